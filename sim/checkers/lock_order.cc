@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "fs/core.h"
+#include "fs/locks.h"
 
 namespace plumeria::sim {
 namespace {

@@ -13,24 +13,27 @@
 #include <set>
 #include <utility>
 
-#include "fs/core.h"
+#include "fs/lease.h"
 
 namespace plumeria::fs {
 
-class Broadcast {
+struct BroadcastUses {
+  World world_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+};
+
+class Broadcast : private BroadcastUses {
  public:
   using Answer = std::function<Task<Status>()>;
 
-  Broadcast(Core& core, TaskScope& tasks, LockName lock, Answer answer)
-      : core_(core),
-        tasks_(tasks),
-        lock_(lock),
-        guard_lock_{lock.lock_class, lock.number + 1},
-        answer_(std::move(answer)) {}
+  Broadcast(BroadcastUses uses, LockName lock, Answer answer)
+      : BroadcastUses(uses), lock_(lock), answer_(std::move(answer)) {}
 
   // To be called before the mount logs anything.
   Task<Status> start();
-  // Ends all waits for locks. Requires: Core::stopping is set.
+  // Ends all waits for locks. Requires: Lease::is_stopping().
   void stop();
 
   // On success every other mount has given an answer that it began after this call, or has joined
@@ -46,9 +49,7 @@ class Broadcast {
   Task<Status> wait_until_none_answers(TimePoint until);
   Task<Result<Pin>> acquire(LockName name, Mode mode, bool is_try, TimePoint until);
 
-  Core& core_;
-  TaskScope& tasks_;
-  const LockName lock_, guard_lock_;
+  const LockName lock_, guard_lock_{lock_.lock_class, lock_.number + 1};
   const Answer answer_;
   Pin guard_;
   bool has_failed_ = false;           // the last send()

@@ -1,6 +1,12 @@
 #include "fs/file_system.h"
 
 #include "base/testing/rare.h"
+#include "fs/calls/file_io.h"
+#include "fs/calls/file_locks.h"
+#include "fs/calls/xattrs.h"
+#include "fs/data/commit/flusher.h"
+#include "fs/data/sharing/hand_over.h"
+#include "fs/namespace/rename.h"
 
 namespace plumeria::fs {
 namespace {
@@ -10,337 +16,432 @@ constexpr Duration reclaim_at_end_max = 10s;
 
 }  // namespace
 
+// Each part is given only parts that stand before it.
+struct FileSystem::Parts {
+  World world;
+  disk::VirtualDisk& disk;
+  wal::Log& log;
+  cache::BlockCache& cache;
+  clerk::Clerk& clerk;
+  const format::Superblock superblock;
+  Upcalls& upcalls;
+  const FileSystemOptions options;
+
+  // clang-format off
+  Lease lease{world.clock, clerk.join_result()};
+  DirtyBudget budget{world, options.dirty_data_max};
+  FileTable files{{world, log, clerk, lease, budget}};
+  Inodes inodes{cache};
+  LostData lost_data{{log, cache, clerk, upcalls, files, inodes}};
+  DataHolds holds{{world, clerk, lease, tasks, files}};
+  DataCache data_cache{{world, disk, cache, clerk, upcalls, lease, tasks, budget, files, inodes,
+      options.cache_size}};
+  LoggedData logged_data{{world, disk, log}};
+  Adoption adoption{{clerk, files, inodes, lost_data, data_cache}};
+
+  Allocator allocator{{world, disk, log, cache, clerk, superblock, upcalls, lease, files, inodes,
+      logged_data}};
+  InodeCount inode_count{{world, disk, cache, clerk, allocator}};
+  Discarder discarder{{world, disk, cache, clerk, superblock, lease, tasks, allocator,
+      options.discards_eagerly}};
+  XattrStore xattr_store{{log, cache, superblock, allocator}};
+  Directories directories{{cache, superblock, allocator}};
+  LookAhead look_ahead{{world, cache, clerk, lease, tasks, files, inodes, data_cache, directories}};
+  InodeLoader loader{{clerk, upcalls, files, inodes, look_ahead}};
+  HeldInodes held{{world, clerk, upcalls, lease, tasks, files}};
+  Orphans orphans{{world, disk, log, cache, clerk, upcalls, lease, files, inodes, data_cache,
+      allocator, xattr_store, directories, held}};
+
+  NewBlocks new_blocks{{world, disk, lease}};
+  Refusals refusals{{world, disk, log, cache, upcalls, lease, files, inodes, lost_data, data_cache,
+      orphans, options.on_loss}};
+  DataWriter writer{{world, disk, log, cache, superblock, lease, files, inodes, data_cache,
+      logged_data, adoption, allocator, orphans, new_blocks}};
+  Extents extents{{disk, log, cache, lease, files, inodes, data_cache, allocator, orphans, writer}};
+  RangedFiles ranged_files{{world, clerk, upcalls, lease, tasks, files, inodes, lost_data,
+      data_cache, loader, {world, disk, log, cache, clerk, lease, files, inodes, xattr_store,
+      refusals, writer}}};
+  ChangeGate change_gate{{world, log, cache, clerk, lease, tasks, budget, files,
+      options.syncs_names}};
+  Committer committer{{disk, clerk, files, refusals, writer, ranged_files, change_gate}};
+  WriteBack write_back{{world, log, clerk, lease, tasks, files, lost_data, orphans, refusals,
+      committer}};
+  Flusher flusher{{world, log, cache, lease, tasks, budget, files, allocator, inode_count,
+      discarder, writer, change_gate, write_back, options.write_back_interval}};
+  SpaceSearch space_search{{world, disk, clerk, lease, tasks, discarder, orphans}};
+  FreeSpace free_space{{world, disk, cache, superblock, lease, budget, inode_count, write_back,
+      space_search}};
+  Transfers transfers{{world, log, cache, clerk, lease, tasks, files, inodes, adoption, refusals,
+      committer, free_space, options.write_back_interval}, options.transfers};
+  HandOver hand_over{{world, log, cache, clerk, lease, tasks, budget, files, inodes, holds,
+      data_cache, logged_data, allocator, held, ranged_files, change_gate, write_back, transfers}};
+
+  FileLocks file_locks{{clerk, lease, lost_data}};
+  OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
+  InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
+      holds, xattr_store, loader, extents, change_gate, committer}};
+  ExtendedAttributes xattrs{{cache, clerk, upcalls, lease, files, lost_data, holds, allocator,
+      xattr_store, loader, change_gate, committer, free_space}};
+  FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
+      holds, data_cache, adoption, loader, refusals, writer, extents, ranged_files, change_gate,
+      committer, free_space, open_files, attributes, options.disk_is_remote}};
+  DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
+  NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader, attributes}};
+  Creation creation{{cache, clerk, superblock, upcalls, lease, files, lost_data, allocator,
+      xattr_store, directories, loader, orphans, change_gate, free_space, open_files, attributes,
+      lookup}};
+  Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,
+      loader, orphans, change_gate, committer, free_space, lookup}};
+  Rename rename{{cache, clerk, upcalls, lease, files, inodes, lost_data, allocator, directories,
+      loader, orphans, change_gate, committer, free_space, directory_renames, creation, links}};
+  // clang-format on
+
+  // The background tasks of all parts. Last, so that they are destroyed before anything they use.
+  TaskScope tasks{};
+};
+
 FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
                        cache::BlockCache& cache, clerk::Clerk& clerk, format::Superblock superblock,
                        Upcalls& upcalls, FileSystemOptions options)
-    : core_{world,
-            disk,
-            log,
-            cache,
-            clerk,
-            std::move(superblock),
-            clerk.join_result().lease,
-            clerk.join_result().slot},
-      allocator_(core_, upcalls),
-      held_(core_, tasks_, upcalls),
-      directory_renames_(core_, tasks_, upcalls, held_),
-      orphans_(core_, upcalls, held_),
-      logged_data_(core_),
-      new_blocks_(core_),
-      data_cache_(core_, tasks_, upcalls, options.cache_size),
-      look_ahead_(core_, tasks_),
-      lost_data_(core_, upcalls),
-      file_locks_(core_, lost_data_),
-      inodes_(core_, upcalls, look_ahead_),
-      open_files_(core_, orphans_, lost_data_, inodes_),
-      holds_(core_, tasks_),
-      write_back_(core_, tasks_, upcalls, orphans_, lost_data_, options.dirty_data_max,
-                  options.on_loss),
-      ranged_files_(core_, tasks_, upcalls, lost_data_, inodes_, write_back_),
-      change_gate_(core_, tasks_, write_back_, options.syncs_names),
-      inode_count_(core_, allocator_),
-      discarder_(core_, tasks_, allocator_, options.discards_eagerly),
-      space_search_(core_, tasks_, orphans_, discarder_),
-      free_space_(core_, write_back_, space_search_, inode_count_),
-      transfers_(core_, tasks_, write_back_, free_space_, options.write_back_interval,
-                 options.transfers),
-      flusher_(core_, tasks_, allocator_, write_back_, transfers_, discarder_, inode_count_,
-               options.write_back_interval),
-      revokes_(core_, tasks_, allocator_, held_, logged_data_, holds_, write_back_, change_gate_,
-               transfers_),
-      attributes_(core_, upcalls, lost_data_, inodes_, open_files_, holds_, write_back_,
-                  change_gate_),
-      xattrs_(core_, upcalls, allocator_, lost_data_, inodes_, holds_, change_gate_, free_space_),
-      file_io_(core_, tasks_, upcalls, lost_data_, inodes_, open_files_, holds_, write_back_,
-               change_gate_, free_space_, attributes_, options.disk_is_remote),
-      lookup_(core_, look_ahead_, lost_data_, inodes_, attributes_),
-      creation_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, open_files_,
-                change_gate_, free_space_, attributes_, lookup_),
-      links_(core_, upcalls, allocator_, orphans_, look_ahead_, lost_data_, inodes_, change_gate_,
-             free_space_, lookup_),
-      rename_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, change_gate_, free_space_,
-              creation_, links_, directory_renames_) {
-  core_.allocator = &allocator_;
-  core_.data_cache = &data_cache_;
-  core_.orphans = &orphans_;
-  core_.logged_data = &logged_data_;
-  core_.lost_data = &lost_data_;
-  core_.new_blocks = &new_blocks_;
-  core_.ranged_files = &ranged_files_;
-}
+    : parts_(new Parts{world, disk, log, cache, clerk, std::move(superblock), upcalls,
+                       std::move(options)}) {}
 
 FileSystem::~FileSystem() = default;
 
 Task<Status> FileSystem::start() {
-  if (core_.is_read_only()) {
+  if (parts_->lease.is_read_only()) {
     // A mount that takes itself for the only one would not tell this one of renamed directories.
-    tasks_.spawn(change_gate_.fetch(presence_lock));
+    parts_->tasks.spawn(parts_->change_gate.fetch(presence_lock));
     co_return Status();
   }
-  CO_TRY_STATUS(co_await orphans_.start());
-  CO_TRY_STATUS(co_await discarder_.broadcast().start());
-  CO_TRY_STATUS(co_await space_search_.broadcast().start());
+  CO_TRY_STATUS(co_await parts_->orphans.start());
+  CO_TRY_STATUS(co_await parts_->discarder.broadcast().start());
+  CO_TRY_STATUS(co_await parts_->space_search.broadcast().start());
   // Granted in single-mount mode, until another mount joins (docs/protocol.md, "Alone").
-  (void)co_await core_.clerk.try_acquire(presence_lock, Mode::exclusive);
-  core_.log.on_pressure([this] { write_back_.wake_trimmer(); });
-  core_.cache.on_pressure([this] { write_back_.wake_trimmer(); });
-  tasks_.spawn(orphans_.run());
-  tasks_.spawn(flusher_.background());
-  tasks_.spawn(flusher_.log_syncer());
-  tasks_.spawn(write_back_.trimmer());
-  tasks_.spawn(change_gate_.fetch(preparation_lock));
-  tasks_.spawn(change_gate_.fetch(presence_lock));
+  (void)co_await parts_->clerk.try_acquire(presence_lock, Mode::exclusive);
+  parts_->log.on_pressure([this] { parts_->change_gate.wake_trimmer(); });
+  parts_->cache.on_pressure([this] { parts_->change_gate.wake_trimmer(); });
+  parts_->tasks.spawn(parts_->orphans.run());
+  parts_->tasks.spawn(parts_->flusher.background([this] { parts_->transfers.recall_overdue(); }));
+  parts_->tasks.spawn(parts_->flusher.log_syncer());
+  parts_->tasks.spawn(parts_->change_gate.trimmer());
+  parts_->tasks.spawn(parts_->change_gate.fetch(preparation_lock));
+  parts_->tasks.spawn(parts_->change_gate.fetch(presence_lock));
   co_return Status();
 }
 
 Task<Status> FileSystem::stop() {
-  orphans_.unmounted();
-  Status status = co_await write_back_.commit_everything();
-  const TimePoint enough = core_.world.clock.now() + reclaim_at_end_max;
-  while (status && !core_.lease_lost && orphans_.is_busy() && core_.world.clock.now() < enough) {
-    co_await sleep_for(core_.world, 1ms);
+  parts_->orphans.unmounted();
+  Status status = co_await parts_->write_back.make_durable();
+  const TimePoint enough = parts_->world.clock.now() + reclaim_at_end_max;
+  while (status && !parts_->lease.is_lost() && parts_->orphans.is_busy() &&
+         parts_->world.clock.now() < enough) {
+    co_await sleep_for(parts_->world, 1ms);
   }
-  core_.stopping = true;
-  orphans_.stop();
-  look_ahead_.stop();
-  discarder_.broadcast().stop();
-  space_search_.broadcast().stop();
-  flusher_.wake_log_syncer();
+  parts_->lease.is_stopping_ = true;
+  parts_->orphans.stop();
+  parts_->look_ahead.stop();
+  parts_->discarder.broadcast().stop();
+  parts_->space_search.broadcast().stop();
+  parts_->flusher.wake_log_syncer();
   // The trimmer may end before it has freed cache space for those that wait.
-  write_back_.notify_clean();
-  write_back_.wake_flusher();
-  write_back_.wake_trimmer();
-  while (tasks_.running() > 0) {
+  parts_->budget.wake_throttled();
+  parts_->budget.wake_flusher();
+  parts_->change_gate.wake_trimmer();
+  while (parts_->tasks.running() > 0) {
     // One of the tasks may be waiting for space in the log.
-    if (core_.log.is_scarce()) (void)co_await core_.cache.checkpoint();
-    co_await sleep_for(core_.world, 1ms);
+    if (parts_->log.is_scarce()) (void)co_await parts_->cache.checkpoint();
+    co_await sleep_for(parts_->world, 1ms);
   }
-  while (status && !core_.is_read_only()) {
-    status = co_await write_back_.commit_everything();
+  while (status && !parts_->lease.is_read_only()) {
+    status = co_await parts_->write_back.make_durable();
     // A revoke after this point must not find anything to log.
-    if (status) status = co_await logged_data_.retire();
-    if (status) status = co_await core_.cache.checkpoint();
-    if (!status || core_.log.trimmed() == core_.log.end()) break;
+    if (status) status = co_await parts_->logged_data.retire();
+    if (status) status = co_await parts_->cache.checkpoint();
+    if (!status || parts_->log.trimmed() == parts_->log.end()) break;
     // A revoke is under way, and not all that it writes is in place yet.
     rarely<"fs: a lock is revoked while the mount ends">();
-    co_await sleep_for(core_.world, 1ms);
+    co_await sleep_for(parts_->world, 1ms);
   }
-  if (!status) write_back_.report_unwritten();
+  if (!status) parts_->refusals.report_unwritten();
   co_return status;
 }
 
 void FileSystem::lose() {
-  core_.lease_lost = true;
-  core_.stopping = true;
+  parts_->lease.is_lost_ = true;
+  parts_->lease.is_stopping_ = true;
   // Nobody trims the log any more. The error is not Errc::lost, because some of the waiters are in
   // the middle of something that must not be retried.
-  core_.log.fail_pending_reservations(Error{Errc::io, "the log is full, and its lease is lost"});
-  data_cache_.invalidate_all();
-  orphans_.stop();
-  discarder_.broadcast().stop();
-  space_search_.broadcast().stop();
-  write_back_.notify_clean();
-  write_back_.wake_flusher();
-  write_back_.wake_trimmer();
-  flusher_.wake_log_syncer();
-  change_gate_.locks_changed();
+  parts_->log.fail_pending_reservations(Error{Errc::io, "the log is full, and its lease is lost"});
+  parts_->data_cache.invalidate_all();
+  parts_->orphans.stop();
+  parts_->discarder.broadcast().stop();
+  parts_->space_search.broadcast().stop();
+  parts_->budget.wake_throttled();
+  parts_->budget.wake_flusher();
+  parts_->change_gate.wake_trimmer();
+  parts_->flusher.wake_log_syncer();
+  parts_->change_gate.locks_changed();
 }
 
 Task<void> FileSystem::prepare_release(LockName name, Mode keep) {
-  if (name == trim_lock) return discarder_.broadcast().prepare_release(keep);
-  if (name == reclaim_lock) return space_search_.broadcast().prepare_release(keep);
-  return revokes_.prepare_release(name, keep);
+  if (name == trim_lock) return parts_->discarder.broadcast().prepare_release(keep);
+  if (name == reclaim_lock) return parts_->space_search.broadcast().prepare_release(keep);
+  return parts_->hand_over.prepare_release(name, keep);
 }
 
 bool FileSystem::may_take(LockName name) {
   const InodeNumber inode = inode_of(name);
-  if (name.lock_class == LockClass::inode) return !look_ahead_.is_in_use(inode);
-  return name == open_lock(inode) ? orphans_.may_take(inode) : directory_renames_.may_take(inode);
+  if (name.lock_class == LockClass::inode) return !parts_->look_ahead.is_in_use(inode);
+  return name == open_lock(inode) ? parts_->orphans.may_take(inode)
+                                  : parts_->directory_renames.may_take(inode);
 }
 
 // The tasks end by themselves when their current wait ends.
 Task<void> FileSystem::wait_for_tasks() {
-  while (tasks_.running() > 0) co_await sleep_for(core_.world, 1ms);
+  while (parts_->tasks.running() > 0) co_await sleep_for(parts_->world, 1ms);
 }
+
+std::uint64_t FileSystem::losses_synced() const { return parts_->lost_data.losses_synced(); }
+
+Task<Result<std::optional<FoundName>>> FileSystem::find_entry(InodeNumber directory,
+                                                              std::string name) {
+  return parts_->lookup.find_entry(directory, std::move(name));
+}
+
+void FileSystem::expect_release(InodeNumber inode) { parts_->held.prepare_to_protect(inode); }
+
+Task<Status> FileSystem::commit_everything() { return parts_->write_back.make_durable(); }
+
+void FileSystem::locks_changed() { parts_->change_gate.locks_changed(); }
+
+bool FileSystem::may_be_mapped(InodeNumber inode) const {
+  return parts_->open_files.may_be_mapped(inode);
+}
+
+std::optional<Attributes> FileSystem::promise_size(InodeNumber inode, std::uint64_t size,
+                                                   std::uint64_t request) {
+  return parts_->attributes.promise_size(inode, size, request);
+}
+
+void FileSystem::end_promise(InodeNumber inode) { parts_->attributes.end_promise(inode); }
+
+bool FileSystem::allocates_from(std::uint64_t alloc_group) const {
+  return parts_->allocator.takes_from(alloc_group);
+}
+
+bool FileSystem::is_held(InodeNumber inode) const { return parts_->held.is_held(inode); }
+
+std::vector<Handle> FileSystem::handles() const { return parts_->open_files.handles(); }
+
+std::vector<Loss> FileSystem::losses() const {
+  return parts_->lost_data.losses(parts_->file_locks.locked_files());
+}
+
+std::optional<Errc> FileSystem::unsynced_loss() const { return parts_->lost_data.unsynced_loss(); }
+
+void FileSystem::adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
+                       std::optional<Errc> unsynced) {
+  parts_->open_files.adopt(handles, losses);
+  if (unsynced && !unsynced_loss()) parts_->lost_data.count_loss(*unsynced);
+  parts_->held.protect_all();
+}
+
+void FileSystem::note_lost(InodeNumber inode) { parts_->lost_data.note_lost(inode); }
+
+std::uint64_t FileSystem::dirty_bytes() const { return parts_->budget.bytes(); }
+
+std::uint64_t FileSystem::clean_bytes() const { return parts_->data_cache.bytes(); }
+
+std::size_t FileSystem::open_files() const { return parts_->open_files.size(); }
+
+std::size_t FileSystem::lost_files() const { return parts_->files.select(&File::is_lost).size(); }
+
+std::uint64_t FileSystem::losses_noted() const { return parts_->lost_data.losses_noted(); }
+
+void FileSystem::check_invariants() { parts_->files.check_invariants(); }
 
 // The operations forward to the parts. They are no coroutines, so they add no frames.
 
 Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std::string name) {
-  return lookup_.lookup(parent, std::move(name));
+  return parts_->lookup.lookup(parent, std::move(name));
 }
 
 void FileSystem::forget(InodeNumber inode) {
-  lost_data_.forget_report(inode);
-  orphans_.use_ended(inode);
+  parts_->lost_data.forget_report(inode);
+  parts_->orphans.use_ended(inode);
 }
 
 void FileSystem::postpone_revoke(InodeNumber inode, Duration time) {
-  core_.clerk.postpone_revoke(inode_lock(inode), time);
+  parts_->clerk.postpone_revoke(inode_lock(inode), time);
 }
 
 Task<Result<Covered<std::vector<InodeNumber>>>> FileSystem::find_names(
     InodeNumber directory, std::vector<std::string> names) {
-  return lookup_.find_names(directory, std::move(names));
+  return parts_->lookup.find_names(directory, std::move(names));
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
-  look_ahead_.will_stat(inode);
-  return attributes_.getattr(inode);
+  parts_->look_ahead.will_stat(inode);
+  return parts_->attributes.getattr(inode);
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber inode) {
-  return attributes_.getattr_under_revoke(inode);
+  return parts_->attributes.getattr_under_revoke(inode);
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber inode, Mode mode) {
-  look_ahead_.will_stat(inode);
-  return attributes_.getattr_unless_revoked(inode, mode);
+  parts_->look_ahead.will_stat(inode);
+  return parts_->attributes.getattr_unless_revoked(inode, mode);
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes changes,
                                                       Caller caller, Access access) {
-  if (!changes.size) look_ahead_.will_change(inode);
-  return attributes_.setattr(inode, changes, std::move(caller), access);
+  if (!changes.size) parts_->look_ahead.will_change(inode);
+  return parts_->attributes.setattr(inode, changes, std::move(caller), access);
 }
 
 Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
-  return attributes_.readlink(inode);
+  return parts_->attributes.readlink(inode);
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::mknod(InodeNumber parent, std::string name,
                                                     std::uint32_t mode, std::uint32_t rdev,
                                                     Caller caller) {
-  return creation_.mknod(parent, std::move(name), mode, rdev, std::move(caller));
+  return parts_->creation.mknod(parent, std::move(name), mode, rdev, std::move(caller));
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::mkdir(InodeNumber parent, std::string name,
                                                     std::uint32_t mode, Caller caller) {
-  return creation_.mkdir(parent, std::move(name), mode, std::move(caller));
+  return parts_->creation.mkdir(parent, std::move(name), mode, std::move(caller));
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::symlink(InodeNumber parent, std::string name,
                                                       std::string target, Caller caller) {
-  return creation_.symlink(parent, std::move(name), std::move(target), std::move(caller));
+  return parts_->creation.symlink(parent, std::move(name), std::move(target), std::move(caller));
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumber parent,
                                                    std::string name, std::uint64_t request) {
-  return links_.link(inode, parent, std::move(name), request);
+  return parts_->links.link(inode, parent, std::move(name), request);
 }
 
 Task<Status> FileSystem::unlink(InodeNumber parent, std::string name, Caller caller) {
-  return links_.unlink(parent, std::move(name), std::move(caller));
+  return parts_->links.unlink(parent, std::move(name), std::move(caller));
 }
 
 Task<Status> FileSystem::rmdir(InodeNumber parent, std::string name, Caller caller) {
-  return links_.rmdir(parent, std::move(name), std::move(caller));
+  return parts_->links.rmdir(parent, std::move(name), std::move(caller));
 }
 
 Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                                 std::string new_name, std::uint32_t flags, Caller caller) {
-  return rename_.rename(parent, std::move(name), new_parent, std::move(new_name), flags,
-                        std::move(caller));
+  return parts_->rename.rename(parent, std::move(name), new_parent, std::move(new_name), flags,
+                               std::move(caller));
 }
 
 Task<Result<Operations::CreateReply>> FileSystem::create(InodeNumber parent, std::string name,
                                                          std::uint32_t mode, std::uint32_t flags,
                                                          Caller caller) {
-  return creation_.create(parent, std::move(name), mode, flags, std::move(caller));
+  return parts_->creation.create(parent, std::move(name), mode, flags, std::move(caller));
 }
 
 Task<Result<HandleId>> FileSystem::open(InodeNumber inode, std::uint32_t flags) {
-  return open_files_.open(inode, flags);
+  return parts_->open_files.open(inode, flags);
 }
 
-Task<Status> FileSystem::release(HandleId handle) { return open_files_.release(handle); }
+Task<Status> FileSystem::release(HandleId handle) { return parts_->open_files.release(handle); }
 
 Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                      Access access) {
-  if (offset == 0 && access == Access::normal) look_ahead_.will_read_start(inode);
-  return file_io_.read(inode, offset, size, access);
+  if (offset == 0 && access == Access::normal) parts_->look_ahead.will_read_start(inode);
+  return parts_->file_io.read(inode, offset, size, access);
 }
 
 Task<Result<Bytes>> FileSystem::read_direct(InodeNumber inode, std::uint64_t offset,
                                             std::uint32_t size) {
-  return file_io_.read_direct(inode, offset, size);
+  return parts_->file_io.read_direct(inode, offset, size);
 }
 
 Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offset,
                                            SharedBytes data, bool append, const Unprivileged* by,
                                            bool durable, Access access, std::uint64_t request) {
-  return file_io_.write(inode, offset, std::move(data), append, by, durable, access, request);
+  const Write::Kind kind = append ? Write::Kind::append : Write::Kind::at_offset;
+  return parts_->file_io.write(
+      {kind, inode, offset, std::move(data), access, by, durable, request});
 }
 
 Task<Result<WriteReply>> FileSystem::write_mapped(InodeNumber inode, std::uint64_t offset,
                                                   SharedBytes data, Access access) {
-  return file_io_.write_mapped(inode, offset, std::move(data), access);
+  return parts_->file_io.write_mapped(
+      {Write::Kind::mapped, inode, offset, std::move(data), access});
 }
 
 Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                                    std::uint32_t mode, const Unprivileged* by, Access access,
                                    std::uint64_t request) {
-  return file_io_.fallocate(inode, offset, length, mode, by, access, request);
+  return parts_->file_io.fallocate(inode, offset, length, mode, by, access, request);
 }
 
 Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                              Access access) {
-  return file_io_.seek(inode, offset, hole, access);
+  return parts_->file_io.seek(inode, offset, hole, access);
 }
 
 Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
-  return file_io_.fsync(inode, data_only);
+  return parts_->file_io.fsync(inode, data_only);
 }
 
-Task<Status> FileSystem::sync_everything() { return write_back_.sync_everything(); }
+Task<Status> FileSystem::sync_everything() { return parts_->write_back.sync_everything(); }
 
 Task<Result<Covered<std::vector<DirectoryEntry>>>> FileSystem::readdir(InodeNumber inode,
                                                                        std::uint64_t cookie,
                                                                        std::size_t max, bool plus) {
-  return lookup_.readdir(inode, cookie, max, plus);
+  return parts_->lookup.readdir(inode, cookie, max, plus);
 }
 
-Task<Result<FileSystemStatistics>> FileSystem::statfs() { return free_space_.statfs(); }
+Task<Result<FileSystemStatistics>> FileSystem::statfs() { return parts_->free_space.statfs(); }
 
 Task<Result<Covered<std::optional<Bytes>>>> FileSystem::getxattr(InodeNumber inode,
                                                                  std::string name) {
-  return xattrs_.getxattr(inode, std::move(name));
+  return parts_->xattrs.getxattr(inode, std::move(name));
 }
 
 Task<Result<std::optional<Bytes>>> FileSystem::getxattr_unless_revoked(InodeNumber inode,
                                                                        std::string name,
                                                                        Access access) {
-  return xattrs_.getxattr_unless_revoked(inode, std::move(name), access);
+  return parts_->xattrs.getxattr_unless_revoked(inode, std::move(name), access);
 }
 
 Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) {
-  return xattrs_.listxattr(inode);
+  return parts_->xattrs.listxattr(inode);
 }
 
 Task<Status> FileSystem::setxattr(InodeNumber inode, std::string name, Bytes value,
                                   std::uint32_t flags, bool kill_sgid, Caller caller) {
-  look_ahead_.will_change(inode);
-  return xattrs_.setxattr(inode, std::move(name), std::move(value), flags, kill_sgid,
-                          std::move(caller));
+  parts_->look_ahead.will_change(inode);
+  return parts_->xattrs.setxattr(inode, std::move(name), std::move(value), flags, kill_sgid,
+                                 std::move(caller));
 }
 
 Task<Status> FileSystem::removexattr(InodeNumber inode, std::string name, Caller caller) {
-  return xattrs_.removexattr(inode, std::move(name), std::move(caller));
+  return parts_->xattrs.removexattr(inode, std::move(name), std::move(caller));
 }
 
 Task<Status> FileSystem::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
-  return file_locks_.set_file_lock(lock, wait, request);
+  return parts_->file_locks.set_file_lock(lock, wait, request);
 }
 
 void FileSystem::cancel_file_lock(std::uint64_t request) {
-  return file_locks_.cancel_file_lock(request);
+  return parts_->file_locks.cancel_file_lock(request);
 }
 
 Task<Result<clerk::FileLock>> FileSystem::test_file_lock(clerk::FileLock lock) {
-  return file_locks_.test_file_lock(lock);
+  return parts_->file_locks.test_file_lock(lock);
 }
 
 Task<Status> FileSystem::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
-  return file_locks_.drop_file_locks(inode, is_flock, owner);
+  return parts_->file_locks.drop_file_locks(inode, is_flock, owner);
 }
 
 }  // namespace plumeria::fs

@@ -1,32 +1,21 @@
 // The file system of one mount under one lease: POSIX operations over cached blocks under locks.
 //
-// FileSystem owns the parts below and forwards each operation to one of them. A part uses Core, the
-// parts that its constructor names, and nothing else; it depends only on parts further down.
+// FileSystem owns the parts of `fs`, and forwards each operation to one of them. A part `X` borrows
+// what its struct `XUses` lists, and can reach nothing else. A directory includes only those below
+// it here, which tests/lint checks:
 //
-//   Rename, Links, Creation, NameLookup   directory operations                  namespace/
-//   FileIo                                read, write, fallocate, seek, fsync   data/
-//   ExtendedAttributes                    xattrs and access control lists       xattr/
-//   InodeAttributes                       getattr, setattr, readlink            attributes.h
-//   Revokes                               write-back before a lock is released  revokes.h
-//   Flusher                               when dirty files are committed        data/
-//   Transfers                             changes that travel with their lock   data/
-//   FreeSpace                             space promised to writers, statfs     alloc/
-//   SpaceSearch                           freeing on all mounts before ENOSPC   alloc/
-//   Discarder                             giving free blocks back to the disk   alloc/
-//   InodeCount                            inodes in use, for statfs             alloc/
-//   ChangeGate                            log reservation and freeze lock       change_gate.h
-//   RangedFiles                           reads and writes under byte ranges    data/
-//   WriteBack                             commits, checkpoints, throttling      data/
-//   DataHolds                             operations that run under a revoke    data/
-//   OpenFiles                             handles                               data/
-//   Orphans                               freeing of inodes without links       namespace/
-//   DirectoryRenames                      telling other mounts of a rename      namespace/
-//   HeldInodes                            locks for what processes may hold     namespace/
-//   InodeLoader                           the inode that a request means        namespace/
-//   LookAhead                             prefetching for tree walks            namespace/
-//   FileLocks                             flock and fcntl locks                 file_locks.h
-//   DataCache                             clean file data, read-ahead           data/
-//   LostData                              errors for changes that were lost     data/
+//   namespace/     lookup, readdir, creation, links, rename
+//   calls/         the calls on one inode: open, read, write, fsync, attributes, file locks
+//   data/sharing/  the hand-over of locks and ranges; changes that travel with their lock
+//   space/         space promised to writers, and the search for it before ENOSPC
+//   data/commit/   why and when files are committed; throttling
+//   data/ranges/   reads and writes under byte ranges
+//   data/blocks/   how data get to the disk, and what happens if it refuses them
+//   orphans/       the freeing of inodes that no mount holds
+//   directory/     the entries of a directory; prefetching for tree walks
+//   xattr/         the blocks of extended attributes; access control lists
+//   alloc/         allocation groups; giving free blocks back to the disk
+//   data/file/     what is in memory of each file. Begin with file.h.
 //
 // Invariant  A change reserves log space, pins its locks in the order of LockName, reads, changes
 //            blocks in one transaction, and drops the pins. To avoid deadlock, a lock that turns
@@ -37,43 +26,24 @@
 // Errors     As fs/operations.h. After lose() the mount replaces this object by a new one.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "fs/alloc/allocator.h"
-#include "fs/alloc/discarder.h"
-#include "fs/alloc/inode_count.h"
-#include "fs/calls/attributes.h"
-#include "fs/calls/file_io.h"
-#include "fs/calls/file_locks.h"
-#include "fs/calls/open_files.h"
-#include "fs/calls/xattrs.h"
-#include "fs/core.h"
-#include "fs/data/blocks/new_blocks.h"
-#include "fs/data/commit/change_gate.h"
-#include "fs/data/commit/flusher.h"
-#include "fs/data/commit/write_back.h"
-#include "fs/data/file/data_cache.h"
-#include "fs/data/file/data_holds.h"
-#include "fs/data/file/logged_data.h"
-#include "fs/data/file/lost_data.h"
-#include "fs/data/ranges/ranged_files.h"
-#include "fs/data/sharing/hand_over.h"
-#include "fs/data/sharing/transfers.h"
-#include "fs/directory/inode_loader.h"
-#include "fs/directory/look_ahead.h"
-#include "fs/namespace/creation.h"
-#include "fs/namespace/directory_renames.h"
-#include "fs/namespace/links.h"
-#include "fs/namespace/lookup.h"
-#include "fs/namespace/rename.h"
+#include "base/world.h"
+#include "disk/disk.h"
+#include "format/superblock.h"
 #include "fs/operations.h"
-#include "fs/orphans/held_inodes.h"
-#include "fs/orphans/orphans.h"
-#include "fs/space/free_space.h"
-#include "fs/space/space_search.h"
 #include "fs/upcalls.h"
+#include "fs/values.h"
+
+namespace plumeria::cache {
+class BlockCache;
+}
+namespace plumeria::wal {
+class Log;
+}
 
 namespace plumeria::fs {
 
@@ -108,7 +78,8 @@ class FileSystem : public Operations {
       InodeNumber directory, std::vector<std::string> names) override;
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode) override;
   Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode) override;
-  Task<Result<Covered<Attributes>>> getattr_unless_revoked(InodeNumber inode, Mode mode) override;
+  Task<Result<Covered<Attributes>>> getattr_unless_revoked(InodeNumber inode,
+                                                           lock::Mode mode) override;
   Task<Result<Covered<Attributes>>> setattr(InodeNumber inode, Changes changes, Caller caller,
                                             Access access) override;
   Task<Result<std::string>> readlink(InodeNumber inode) override;
@@ -147,7 +118,7 @@ class FileSystem : public Operations {
   // server if everything is durable and freed already. Fails, once, if changes were
   // lost since the last call. Each file still reports its own loss.
   Task<Status> sync_everything() override;
-  std::uint64_t losses_synced() const override { return lost_data_.losses_synced(); }
+  std::uint64_t losses_synced() const override;
   Task<Result<Covered<std::vector<DirectoryEntry>>>> readdir(InodeNumber inode,
                                                              std::uint64_t cookie, std::size_t max,
                                                              bool plus) override;
@@ -166,98 +137,61 @@ class FileSystem : public Operations {
   Task<Status> drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) override;
 
   // What a name leads to. It leaves the lock of that inode alone, for those who ask who holds it.
-  Task<Result<std::optional<FoundName>>> find_entry(InodeNumber directory, std::string name) {
-    return lookup_.find_entry(directory, std::move(name));
-  }
+  Task<Result<std::optional<FoundName>>> find_entry(InodeNumber directory, std::string name);
 
   // The file system's step of a revoke (clerk/clerk.h), after the kernel's cache is invalidated.
   // Writes back what `name` covers, and evicts it if `keep` is none. Returns only when that is done
   // or the lease is lost.
-  Task<void> prepare_release(LockName name, Mode keep);
+  Task<void> prepare_release(lock::LockName name, lock::Mode keep);
   // To be called before the kernel's cache is invalidated, if all of the inode's lock is to be
   // released. Requests the locks that prepare_release() would have to wait for.
-  void expect_release(InodeNumber inode) { held_.prepare_to_protect(inode); }
+  void expect_release(InodeNumber inode);
   // Like sync_everything(), but always syncs the log, and does not report earlier losses.
-  Task<Status> commit_everything() { return write_back_.commit_everything(); }
+  Task<Status> commit_everything();
   // To be called when a revoke has begun or ended.
-  void locks_changed() { change_gate_.locks_changed(); }
+  void locks_changed();
   // Whether the file is open for writing on this mount.
-  bool may_be_mapped(InodeNumber inode) const { return open_files_.may_be_mapped(inode); }
+  bool may_be_mapped(InodeNumber inode) const;
   // For a truncation that is answered before it is done: the file's attributes show `size` until
   // end_promise(). Meanwhile the caller holds off the release of the lock and all calls on the
   // data. Returns the attributes. Returns and promises nothing unless the file has a writer here,
   // this mount surely holds its exclusive lock, and its inode is in the cache. Never waits.
   std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
-                                         std::uint64_t request) {
-    return attributes_.promise_size(inode, size, request);
-  }
-  void end_promise(InodeNumber inode) { attributes_.end_promise(inode); }
-  bool allocates_from(std::uint64_t alloc_group) const {
-    return allocator_.takes_from(alloc_group);
-  }
+                                         std::uint64_t request);
+  void end_promise(InodeNumber inode);
+  bool allocates_from(std::uint64_t alloc_group) const;
   // Whether the inode has a handle here, or the kernel has not forgotten it.
-  bool is_held(InodeNumber inode) const { return held_.is_held(inode); }
+  bool is_held(InodeNumber inode) const;
   // Answers another mount's prefetch, or its try of an open lock or a location lock. Never waits.
-  bool may_take(LockName name);
+  bool may_take(lock::LockName name);
 
   // After a lost lease, the next FileSystem adopts the handles and the losses of this one.
-  std::vector<Handle> handles() const { return open_files_.handles(); }
-  std::vector<Loss> losses() const { return lost_data_.losses(file_locks_.locked_files()); }
-  std::optional<Errc> unsynced_loss() const { return lost_data_.unsynced_loss(); }
+  std::vector<Handle> handles() const;
+  std::vector<Loss> losses() const;
+  std::optional<Errc> unsynced_loss() const;
   void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
-             std::optional<Errc> unsynced) {
-    open_files_.adopt(handles, losses);
-    if (unsynced && !unsynced_loss()) lost_data_.count_loss(*unsynced);
-    held_.protect_all();
-  }
-  // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then fail.
-  void note_lost(InodeNumber inode) { lost_data_.note_lost(inode); }
+             std::optional<Errc> unsynced);
+  // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then
+  // fail.
+  void note_lost(InodeNumber inode);
   // To be called when the lease is lost. Ends every wait inside this file system.
   void lose();
   // Waits for the background tasks to end. Requires: lose() was called, and no operation runs.
   Task<void> wait_for_tasks();
 
-  std::uint64_t dirty_bytes() const { return core_.dirty_bytes; }
-  std::uint64_t clean_bytes() const { return data_cache_.bytes(); }
-  std::size_t open_files() const { return open_files_.size(); }
-  std::size_t lost_files() const { return lost_data_.lost_files(); }
+  std::uint64_t dirty_bytes() const;
+  std::uint64_t clean_bytes() const;
+  std::size_t open_files() const;
+  std::size_t lost_files() const;
   // How many losses of changes were recorded, including adopted ones.
-  std::uint64_t losses_noted() const { return lost_data_.losses_noted(); }
+  std::uint64_t losses_noted() const;
+
+  // Aborts if the state of a file is inconsistent. The simulator calls it after each step.
+  void check_invariants();
 
  private:
-  Core core_;
-  Allocator allocator_;
-  HeldInodes held_;
-  DirectoryRenames directory_renames_;
-  Orphans orphans_;
-  LoggedData logged_data_;
-  NewBlocks new_blocks_;
-  DataCache data_cache_;
-  LookAhead look_ahead_;
-  LostData lost_data_;
-  FileLocks file_locks_;
-  InodeLoader inodes_;
-  OpenFiles open_files_;
-  DataHolds holds_;
-  WriteBack write_back_;
-  RangedFiles ranged_files_;
-  ChangeGate change_gate_;
-  InodeCount inode_count_;
-  Discarder discarder_;
-  SpaceSearch space_search_;
-  FreeSpace free_space_;
-  Transfers transfers_;
-  Flusher flusher_;
-  Revokes revokes_;
-  InodeAttributes attributes_;
-  ExtendedAttributes xattrs_;
-  FileIo file_io_;
-  NameLookup lookup_;
-  Creation creation_;
-  Links links_;
-  Rename rename_;
-  // The background tasks of all parts. Last, so that they are destroyed before anything they use.
-  TaskScope tasks_;
+  struct Parts;
+  const std::unique_ptr<Parts> parts_;
 };
 
 }  // namespace plumeria::fs

@@ -14,6 +14,7 @@
 #include "clerk/ranges/file_ranges.h"
 #include "disk/restore_mark.h"
 #include "fs/file_system.h"
+#include "fs/locks.h"
 #include "fsck/scan/superblocks.h"
 #include "lock/messages.h"
 #include "mount/counting_disk.h"
@@ -609,6 +610,10 @@ Mode Mount::may_use(LockName name, lock::Range range) const {
   if (state_->scope == nullptr || !state_->scope->clerk->lasts()) return Mode::none;
   clerk::Clerk& its_clerk = *state_->scope->clerk;
   return std::max(its_clerk.held(name), its_clerk.file_ranges().core().held(name, range));
+}
+
+void Mount::check_invariants() {
+  if (state_->scope && state_->scope->file_system) state_->scope->file_system->check_invariants();
 }
 
 MountStatus Mount::status() const {

@@ -123,6 +123,7 @@ class Mount {
   // For checkers: in which mode this mount may be using any of these bytes of `name` at this
   // moment; none if it holds none of them, or if its lease may be over.
   lock::Mode may_use(lock::LockName name, lock::Range range = lock::all_bytes) const;
+  void check_invariants();  // as in fs::FileSystem
 
  private:
   struct State;

@@ -7,7 +7,7 @@
 
 #include "base/number.h"
 #include "disk/restore_mark.h"
-#include "fs/core.h"
+#include "fs/locks.h"
 
 namespace plumeria::mount {
 

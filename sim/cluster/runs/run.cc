@@ -7,6 +7,7 @@
 #include <set>
 
 #include "base/testing/rare.h"
+#include "lock/lease_clock.h"
 #include "sim/cluster/faults/lasting_faults.h"
 #include "sim/cluster/runs/damage_run.h"
 #include "sim/cluster/runs/rollback_run.h"

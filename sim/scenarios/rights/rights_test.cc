@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "base/number.h"
-#include "fs/core.h"
+#include "fs/locks.h"
 #include "lockd/table/attached_deltas.h"
 #include "sim/scenarios/rights/test_hostile_client.h"
 #include "sim/scenarios/test_write_file.h"

@@ -12,7 +12,6 @@
 #include "disk/discard_and_flush.h"
 #include "format/directory.h"
 #include "format/layout.h"
-#include "fs/data/file/logged_data.h"
 
 namespace plumeria::fs {
 namespace {
@@ -93,11 +92,9 @@ Task<Result<PinnedAllocGroup>> Allocator::load(std::uint64_t number, Pin pin) {
   PinnedAllocGroup alloc_group;
   alloc_group.number = number;
   alloc_group.pin = std::move(pin);
-  if (current_ != number) last_used_[number] = core_.world.clock.now();
-  auto block =
-      co_await core_.cache.get(format::alloc_group_block(number), alloc_group_lock(number));
-  if (!block) co_return fail(std::move(block).error());
-  alloc_group.block = std::move(*block);
+  if (current_ != number) last_used_[number] = world_.clock.now();
+  CO_TRY(alloc_group.block,
+         co_await cache_.get(format::alloc_group_block(number), alloc_group_lock(number)));
   if (!alloc_group.block->never_written()) {
     written_.insert(number);
   } else if (written_.contains(number)) {
@@ -107,9 +104,8 @@ Task<Result<PinnedAllocGroup>> Allocator::load(std::uint64_t number, Pin pin) {
 }
 
 Task<Result<PinnedAllocGroup>> Allocator::pin_number(std::uint64_t number) {
-  auto pin = co_await core_.clerk.acquire(alloc_group_lock(number), Mode::exclusive);
-  if (!pin) co_return fail(std::move(pin).error());
-  auto alloc_group = co_await load(number, std::move(*pin));
+  CO_TRY(Pin pin, co_await clerk_.acquire(alloc_group_lock(number), Mode::exclusive));
+  auto alloc_group = co_await load(number, std::move(pin));
   if (alloc_group && alloc_group->block->never_written()) co_return fail(never_written(number));
   co_return alloc_group;
 }
@@ -123,17 +119,15 @@ Task<Result<bool>> Allocator::was_touched(std::uint64_t alloc_group) {
       {Unit::small_block, format::small_segment}};
   for (const auto& [unit, segment] : regions) {
     const std::uint64_t bytes =
-        format::units_per_alloc_group(unit) * core_.superblock.geometry.stride(segment);
-    auto extent = co_await core_.disk.next_extent(disk::Segment{segment}, alloc_group * bytes);
-    if (!extent) co_return fail(std::move(extent).error());
-    if (*extent && (*extent)->offset < (alloc_group + 1) * bytes) co_return true;
+        format::units_per_alloc_group(unit) * superblock_.geometry.stride(segment);
+    CO_TRY(auto extent, co_await disk_.next_extent(disk::Segment{segment}, alloc_group * bytes));
+    if (extent && extent->offset < (alloc_group + 1) * bytes) co_return true;
   }
   const disk::Segment first{format::data_segment_bit |
                             alloc_group * format::segments_per_alloc_group};
-  auto segments = co_await core_.disk.list_segments(first, 1);
-  if (!segments) co_return fail(std::move(segments).error());
-  co_return !segments->empty() &&
-      raw(segments->front()) < raw(first) + format::segments_per_alloc_group;
+  CO_TRY(auto segments, co_await disk_.list_segments(first, 1));
+  co_return !segments.empty() &&
+      raw(segments.front()) < raw(first) + format::segments_per_alloc_group;
 }
 
 Task<Result<std::vector<PinnedAllocGroup>>> Allocator::pin_numbers(
@@ -142,24 +136,23 @@ Task<Result<std::vector<PinnedAllocGroup>>> Allocator::pin_numbers(
   alloc_groups.erase(std::unique(alloc_groups.begin(), alloc_groups.end()), alloc_groups.end());
   std::vector<PinnedAllocGroup> pinned;
   for (std::uint64_t number : alloc_groups) {
-    auto alloc_group = co_await pin_number(number);
-    if (!alloc_group) co_return fail(std::move(alloc_group).error());
-    pinned.push_back(std::move(*alloc_group));
+    CO_TRY(PinnedAllocGroup alloc_group, co_await pin_number(number));
+    pinned.push_back(std::move(alloc_group));
   }
   co_return pinned;
 }
 
 std::optional<PinnedAllocGroup> Allocator::try_pin(std::uint64_t number) {
-  auto pin = core_.clerk.try_local(alloc_group_lock(number), Mode::exclusive);
+  auto pin = clerk_.try_local(alloc_group_lock(number), Mode::exclusive);
   if (!pin || unusable_.contains(number)) return std::nullopt;
-  BlockRef block = core_.cache.find(format::alloc_group_block(number));
+  BlockRef block = cache_.find(format::alloc_group_block(number));
   if (!block || block->never_written()) return std::nullopt;
-  if (current_ != number) last_used_[number] = core_.world.clock.now();
+  if (current_ != number) last_used_[number] = world_.clock.now();
   return PinnedAllocGroup{std::move(*pin), std::move(block), number};
 }
 
 Task<Result<PinnedAllocGroup>> Allocator::pin_if_free(std::uint64_t number) {
-  CO_TRY(Pin pin, co_await core_.clerk.try_acquire(alloc_group_lock(number), Mode::exclusive));
+  CO_TRY(Pin pin, co_await clerk_.try_acquire(alloc_group_lock(number), Mode::exclusive));
   co_return co_await load(number, std::move(pin));
 }
 
@@ -179,15 +172,15 @@ Task<Result<PinnedAllocGroup>> Allocator::pin(Needs needs) {
 }
 
 bool Allocator::is_alloc_group_away() const {
-  return current_ && (core_.clerk.held(alloc_group_lock(*current_)) != Mode::exclusive ||
-                      core_.clerk.revoking(alloc_group_lock(*current_)));
+  return current_ && (clerk_.held(alloc_group_lock(*current_)) != Mode::exclusive ||
+                      clerk_.revoking(alloc_group_lock(*current_)));
 }
 
 // Returns nothing if there is no current allocation group, or it is too full or damaged.
 Task<Result<std::optional<PinnedAllocGroup>>> Allocator::pin_current(Needs needs) {
   if (!current_) co_return std::nullopt;
   const std::uint64_t number = *current_;
-  CO_TRY(Pin pin, co_await core_.clerk.acquire(alloc_group_lock(number), Mode::exclusive));
+  CO_TRY(Pin pin, co_await clerk_.acquire(alloc_group_lock(number), Mode::exclusive));
   auto alloc_group = co_await load(number, std::move(pin));
   if (!alloc_group && alloc_group.error().code != Errc::corrupt)
     co_return fail(std::move(alloc_group).error());
@@ -226,7 +219,7 @@ void Allocator::leave(std::uint64_t alloc_group) {
   if (current_ == alloc_group) current_.reset();
   alloc_groups_found_ = 0;
   for (std::uint64_t& from : search_from_) from = std::max(from, alloc_group + 1);
-  core_.clerk.give_back(alloc_group_lock(alloc_group));
+  clerk_.give_back(alloc_group_lock(alloc_group));
 }
 
 std::uint64_t Allocator::first_to_search(const Needs& needs) {
@@ -255,12 +248,12 @@ Task<std::uint64_t> Allocator::skip_full_alloc_groups(std::uint64_t first, Needs
     const std::uint64_t count = std::clamp<std::uint64_t>(number - first, 4, alloc_groups_read_max);
     const disk::Address from{disk::Segment{format::alloc_group_segment},
                              format::alloc_group_block(number).offset()};
-    const Result<Bytes> blocks = co_await core_.disk.read(from, count * format::block_size);
+    const Result<Bytes> blocks = co_await disk_.read(from, count * format::block_size);
     if (!blocks) co_return number;
     for (std::uint64_t i = 0; i < count; ++i, ++number) {
       const format::BlockId id = format::alloc_group_block(number);
       const ByteView stored = ByteView(*blocks).subspan(i * format::block_size, format::block_size);
-      const BlockRef here = core_.cache.find(id);
+      const BlockRef here = cache_.find(id);
       if (!here && !format::verify(stored, id)) co_return number;
       const format::AllocGroupView alloc_group(here ? here.bytes() : stored, number);
       if (has_capacity(alloc_group, needs)) co_return number;
@@ -272,7 +265,7 @@ Task<std::uint64_t> Allocator::skip_full_alloc_groups(std::uint64_t first, Needs
 // Requires: search_ is held.
 Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
   if (!alloc_group_limit_) {  // A host's file may not reach as far as the last allocation group.
-    CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
+    CO_TRY(const disk::Usage usage, co_await disk_.usage());
     alloc_group_limit_ =
         std::min(format::alloc_group_limit, usage.segment_max / alloc_group_bytes_max);
   }
@@ -287,11 +280,11 @@ Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
       passed_over(number, needs, nullptr);
       continue;
     }
-    auto pin = co_await core_.clerk.try_acquire(alloc_group_lock(number), Mode::exclusive);
+    auto pin = co_await clerk_.try_acquire(alloc_group_lock(number), Mode::exclusive);
     if (!pin) {
       if (pin.error().code != Errc::again) co_return fail(std::move(pin).error());
       passed_over(number, needs, nullptr);
-      const std::uint64_t skipped = alloc_groups_to_skip(++refusals, core_.world.random);
+      const std::uint64_t skipped = alloc_groups_to_skip(++refusals, world_.random);
       if (skipped > 0) {
         next = (next + skipped) % limit;
         tries_max = tried + 1 + limit;  // The search comes round to the skipped groups at last.
@@ -337,9 +330,7 @@ Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
 
 bool Allocator::inode_usable(InodeNumber inode) const {
   // A file whose creation was lost may still be open here, and must not merge with a new one.
-  if (const FileState* file = core_.find_file(inode); file != nullptr && file->handles > 0) {
-    return false;
-  }
+  if (files_[inode].is_open()) return false;
   // If the kernel still has the removed file cached, a process that is about to open it would open
   // the new one, and a process with an O_PATH descriptor of it would get EIO.
   return known_to_take_ > 0 || upcalls_.cached_generation(inode) == 0;
@@ -361,8 +352,8 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedAllocGroup&
         --tries;
         continue;
       }
-      auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive);
-      if (pin && core_.find_inode(inode)) {
+      auto pin = clerk_.try_local(inode_lock(inode), Mode::exclusive);
+      if (pin && inodes_.find(inode)) {
         give_up(alloc_group.number, contradiction(alloc_group.number));
         return std::nullopt;
       }
@@ -397,11 +388,11 @@ Task<void> Allocator::refill(bool stays) {
       from = *number + 1;
       if (!inode_usable(InodeNumber{*number})) continue;
       const LockName name = inode_lock(InodeNumber{*number});
-      if (core_.clerk.try_local(name, Mode::exclusive)) {
+      if (clerk_.try_local(name, Mode::exclusive)) {
         inode_hint_ = *number;
         co_return;
       }
-      if (core_.clerk.held(name) == Mode::exclusive) {
+      if (clerk_.held(name) == Mode::exclusive) {
         busy = name;
       } else {
         names.push_back(name);
@@ -420,10 +411,9 @@ Task<void> Allocator::refill(bool stays) {
     co_return;
   }
   if (!names.empty()) {
-    const std::size_t granted =
-        co_await core_.clerk.prefetch(names, Mode::exclusive, Take::if_free);
+    const std::size_t granted = co_await clerk_.prefetch(names, Mode::exclusive, Take::if_free);
     const auto here = std::find_if(names.begin(), names.end(), [this](LockName name) {
-      return core_.clerk.held(name) == Mode::exclusive;
+      return clerk_.held(name) == Mode::exclusive;
     });
     if (here != names.end()) inode_hint_ = here->number;
     batches_refused_ = granted > 0 ? 0 : batches_refused_ + 1;
@@ -440,11 +430,11 @@ Task<void> Allocator::refill(bool stays) {
       co_return;
     }
     rarely<"fs: locks of free inodes are taken from mounts that have freed them">();
-    co_await core_.clerk.prefetch(names, Mode::exclusive, Take::if_unused);
+    co_await clerk_.prefetch(names, Mode::exclusive, Take::if_unused);
   }
   // A prefetch does not wait for what somebody else here has asked for.
   const LockName wanted = busy ? *busy : names.front();
-  auto pin = co_await core_.clerk.acquire(wanted, Mode::exclusive);
+  auto pin = co_await clerk_.acquire(wanted, Mode::exclusive);
   inode_hint_ = wanted.number;
 }
 
@@ -464,7 +454,7 @@ std::size_t Allocator::busy_small_blocks(std::uint64_t alloc_group) const {
 void Allocator::forget_durably_freed() {
   for (; !freed_small_.empty(); freed_small_.pop_front()) {
     const auto [record, number] = freed_small_.front();
-    if (record > core_.log.durable()) return;
+    if (record > log_.durable()) return;
     const std::uint64_t alloc_group = format::alloc_group_of(Unit::small_block, number);
     busy_small_[alloc_group].freed.erase(number);
     if (busy_small_blocks(alloc_group) == 0) busy_small_.erase(alloc_group);
@@ -486,7 +476,7 @@ Result<std::uint64_t> Allocator::take(Transaction& transaction, const PinnedAllo
   const auto number = format::AllocGroupView(block).find_free(unit, 0);
   if (!number) return fail(Errc::no_space, "no directory block left");
   const LockName own = alloc_group_lock(alloc_group.number);
-  if (core_.cache.lock_of(format::directory_block(*number)).value_or(own) != own) {
+  if (cache_.lock_of(format::directory_block(*number)).value_or(own) != own) {
     return fail(give_up(alloc_group.number, contradiction(alloc_group.number)));
   }
   use(transaction, alloc_group, unit, *number);
@@ -517,9 +507,17 @@ Status Allocator::free(Transaction& transaction, const PinnedAllocGroup& alloc_g
   return {};
 }
 
+Status Allocator::free(Transaction& transaction, const std::vector<PinnedAllocGroup>& alloc_groups,
+                       Unit unit, std::uint64_t number, std::uint64_t version) {
+  const auto owner = std::ranges::find(alloc_groups, format::alloc_group_of(unit, number),
+                                       &PinnedAllocGroup::number);
+  CHECK(owner != alloc_groups.end());
+  return free(transaction, *owner, unit, number, version);
+}
+
 void Allocator::block_freed(const BlockRef& block) {
-  core_.cache.freed(
-      block, alloc_group_lock(format::alloc_group_of(Unit::directory_block, block->id().number)));
+  cache_.freed(block,
+               alloc_group_lock(format::alloc_group_of(Unit::directory_block, block->id().number)));
 }
 
 std::uint64_t Allocator::take_segment(Transaction& transaction,
@@ -551,7 +549,7 @@ std::vector<std::uint64_t> Allocator::find_small(const PinnedAllocGroup& alloc_g
     if (!number) return {};
     from = *number + 1;
     if (!small_block_usable(*number)) continue;
-    if (!core_.logged_data->holds(*number)) {
+    if (!logged_data_.holds(*number)) {
       numbers.push_back(*number);
     } else if (++held > held_blocks_passed_over) {
       return {};
@@ -577,8 +575,8 @@ void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, Lo
 // The blocks stay reserved until the discards are flushed. (A failed flush ends the lease.)
 Task<Status> Allocator::discard_free_small_blocks(const PinnedAllocGroup* alloc_group) {
   // Blocks that were freed so far become usable once the log is durable.
-  if (core_.log.durable() < core_.log.end()) CO_TRY_STATUS(co_await core_.log.sync_all());
-  CO_TRY_STATUS(co_await core_.logged_data->retire());
+  if (log_.durable() < log_.end()) CO_TRY_STATUS(co_await log_.sync_all());
+  CO_TRY_STATUS(co_await logged_data_.retire());
   forget_durably_freed();
   rarely<"fs: the space of free small blocks is given back">();
   const std::uint64_t number = alloc_group->number;
@@ -586,7 +584,7 @@ Task<Status> Allocator::discard_free_small_blocks(const PinnedAllocGroup* alloc_
   std::vector<disk::ByteRun> runs;
   for (auto free = alloc_group->view().find_free(Unit::small_block, 0); free;
        free = alloc_group->view().find_free(Unit::small_block, *free + 1)) {
-    if (!small_block_usable(*free) || core_.logged_data->holds(*free)) {
+    if (!small_block_usable(*free) || logged_data_.holds(*free)) {
       freed_blocks_.examine_again(number);
       continue;
     }
@@ -597,8 +595,8 @@ Task<Status> Allocator::discard_free_small_blocks(const PinnedAllocGroup* alloc_
     blocks.push_back(*free);
   }
   busy_small_[number].reserved.insert(blocks.begin(), blocks.end());
-  const Status done = co_await disk::discard_and_flush(core_.world.executor, core_.disk,
-                                                       std::move(runs), core_.lease);
+  const Status done =
+      co_await disk::discard_and_flush(world_.executor, disk_, std::move(runs), lease_.number());
   unreserve_small(blocks);
   search_from(Unit::small_block) = std::min(search_from(Unit::small_block), number);
   co_return done;
@@ -609,15 +607,15 @@ std::set<std::uint64_t> Allocator::held_alloc_groups() const {
   if (current_) held.insert(*current_);
   for (const auto& [alloc_group, used] : last_used_) held.insert(alloc_group);
   std::erase_if(held, [this](std::uint64_t alloc_group) {
-    return core_.clerk.held(alloc_group_lock(alloc_group)) != Mode::exclusive;
+    return clerk_.held(alloc_group_lock(alloc_group)) != Mode::exclusive;
   });
   return held;
 }
 
 Task<Result<bool>> Allocator::has_place(InodeNumber inode) {
   const format::BlockId id = format::inode_block(raw(inode));
-  const std::uint64_t offset = core_.superblock.geometry.offset(id);
-  CO_TRY(const auto extent, co_await core_.disk.next_extent(disk::Segment{id.segment}, offset));
+  const std::uint64_t offset = superblock_.geometry.offset(id);
+  CO_TRY(const auto extent, co_await disk_.next_extent(disk::Segment{id.segment}, offset));
   const bool is_there = extent && extent->offset <= offset;
   co_return is_there;
 }
@@ -632,14 +630,13 @@ Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(
   for (auto free = alloc_group->view().find_free(Unit::inode, 0);
        free && unknown.size() < prefetch_batch;
        free = alloc_group->view().find_free(Unit::inode, *free + 1)) {
-    const std::uint64_t offset = core_.superblock.geometry.offset(format::inode_block(*free));
+    const std::uint64_t offset = superblock_.geometry.offset(format::inode_block(*free));
     if (!extent || offset >= extent->offset + extent->length) {
-      CO_TRY(extent, co_await core_.disk.next_extent(segment, offset));
+      CO_TRY(extent, co_await disk_.next_extent(segment, offset));
       if (!extent) break;
     }
     const InodeNumber inode{*free};
-    const FileState* file = core_.find_file(inode);
-    if (offset < extent->offset || (file != nullptr && file->handles > 0)) continue;
+    if (offset < extent->offset || files_[inode].is_open()) continue;
     std::vector<LockName>& names = upcalls_.cached_generation(inode) != 0 ? known : unknown;
     if (names.size() < prefetch_batch) names.push_back(inode_lock(inode));
   }
@@ -648,18 +645,18 @@ Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(
 
 Task<Status> Allocator::refill_with_placed(Needs needs) {
   const Mutex::Guard guard = co_await refilling_.lock();
-  if (core_.world.clock.now() < seeks_placed_at_) co_return fail(Errc::no_space);
+  if (world_.clock.now() < seeks_placed_at_) co_return fail(Errc::no_space);
   const disk::Segment segment{format::inode_segment};
   const std::uint64_t bytes =
-      format::units_per_alloc_group(Unit::inode) * core_.superblock.geometry.stride(raw(segment));
+      format::units_per_alloc_group(Unit::inode) * superblock_.geometry.stride(raw(segment));
   const std::uint64_t freed_before = inodes_freed_;
   for (std::uint64_t number = 0;; ++number) {
     number = co_await skip_full_alloc_groups(number, needs);
-    CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, number * bytes));
+    CO_TRY(const auto extent, co_await disk_.next_extent(segment, number * bytes));
     if (!extent) {
       // What was freed meanwhile may lie where the search had been.
       if (inodes_freed_ == freed_before) {
-        seeks_placed_at_ = core_.world.clock.now() + placed_search_pause;
+        seeks_placed_at_ = world_.clock.now() + placed_search_pause;
       }
       co_return fail(Errc::no_space);
     }
@@ -671,8 +668,8 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
     CO_TRY(const std::vector<LockName> names, co_await placed_free_inodes(&*alloc_group));
     if (names.empty()) continue;
     alloc_group->pin.drop();  // Hold nothing while waiting.
-    co_await core_.clerk.prefetch(names, Mode::exclusive, Take::if_unused);
-    CO_TRY(const Pin first, co_await core_.clerk.acquire(names.front(), Mode::exclusive));
+    co_await clerk_.prefetch(names, Mode::exclusive, Take::if_unused);
+    CO_TRY(const Pin first, co_await clerk_.acquire(names.front(), Mode::exclusive));
     make_current(number);
     inode_hint_ = names.front().number;
     if (upcalls_.cached_generation(InodeNumber{inode_hint_}) != 0) known_to_take_ = names.size();
@@ -681,23 +678,22 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
 }
 
 void Allocator::release_idle_locks() {
-  if (core_.clerk.held(presence_lock) == Mode::exclusive) return;
-  const TimePoint now = core_.world.clock.now();
+  if (clerk_.held(presence_lock) == Mode::exclusive) return;
+  const TimePoint now = world_.clock.now();
   if (current_) last_used_[*current_] = now;
   std::vector<std::uint64_t> idle;
   for (const auto& [alloc_group, used] : last_used_) {
     if (now - used > alloc_group_idle_max) idle.push_back(alloc_group);
   }
   for (const std::uint64_t alloc_group : idle) {
-    if (core_.clerk.held(alloc_group_lock(alloc_group)) == Mode::none)
-      last_used_.erase(alloc_group);
-    core_.clerk.give_back(alloc_group_lock(alloc_group));
+    if (clerk_.held(alloc_group_lock(alloc_group)) == Mode::none) last_used_.erase(alloc_group);
+    clerk_.give_back(alloc_group_lock(alloc_group));
   }
 }
 
 void Allocator::released(std::uint64_t alloc_group) {
   freed_blocks_.released(alloc_group);
-  const BlockRef block = core_.cache.find(format::alloc_group_block(alloc_group));
+  const BlockRef block = cache_.find(format::alloc_group_block(alloc_group));
   if (block && !block->never_written()) written_.insert(alloc_group);
   if (block && current_ == alloc_group)
     inodes_at_release_ = format::AllocGroupView(block.bytes(), alloc_group).used(Unit::inode);

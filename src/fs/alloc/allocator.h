@@ -33,8 +33,10 @@
 
 #include "base/coro/async.h"
 #include "format/alloc_group.h"
+#include "format/superblock.h"
 #include "fs/alloc/freed_blocks.h"
-#include "fs/core.h"
+#include "fs/data/file/inodes.h"
+#include "fs/data/file/logged_data.h"
 #include "fs/upcalls.h"
 
 namespace plumeria::fs {
@@ -58,13 +60,23 @@ struct PinnedAllocGroup {
   format::AllocGroupView view() const { return {block.bytes(), number}; }
 };
 
-class Allocator {
+struct AllocatorUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  const format::Superblock& superblock_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  const FileTable& files_;
+  Inodes& inodes_;
+  LoggedData& logged_data_;
+};
+
+class Allocator : private AllocatorUses {
  public:
-  Allocator(Core& core, const Upcalls& upcalls)
-      : core_(core),
-        upcalls_(upcalls),
-        search_(core.world.executor),
-        freed_blocks_(core.superblock.geometry) {}
+  explicit Allocator(AllocatorUses uses) : AllocatorUses(uses) {}
 
   // Pins an allocation group that can meet `needs`. Waits for no inode lock, so the caller may hold
   // any of them.
@@ -99,6 +111,9 @@ class Allocator {
            std::uint64_t number);
   Status free(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
               std::uint64_t number, std::uint64_t version);
+  // Like free(), in whichever of `alloc_groups` has the number. One of them must.
+  Status free(Transaction& transaction, const std::vector<PinnedAllocGroup>& alloc_groups,
+              Unit unit, std::uint64_t number, std::uint64_t version);
   // To be called after the transaction that freed a block of a directory or of extended attributes.
   void block_freed(const BlockRef& block);
   std::uint64_t take_segment(Transaction& transaction, const PinnedAllocGroup& alloc_group);
@@ -159,15 +174,13 @@ class Allocator {
   // Whether a new file may have the number.
   bool inode_usable(InodeNumber inode) const;
 
-  Core& core_;
-  const Upcalls& upcalls_;
   // How many numbers that the kernel still has cached may be used, because no others were left.
   std::uint64_t known_to_take_ = 0;
   std::optional<std::uint64_t> alloc_group_limit_;  // of this disk, once it was asked
   std::optional<std::uint64_t> current_;
   std::optional<std::uint32_t> inodes_at_release_;  // used in `current_` when its lock went away
-  bool revoked_in_vain_ = false;  // refill() has revoked others' locks, and none is used yet
-  Mutex search_;                  // held during the search for a new `current_`
+  bool revoked_in_vain_ = false;   // refill() has revoked others' locks, and none is used yet
+  Mutex search_{world_.executor};  // held during the search for a new `current_`
   // For each unit, no allocation group below this one is known to have a free one. Freeing lowers
   // it; otherwise files that come and go would take new blocks for ever.
   std::array<std::uint64_t, format::unit_kinds> search_from_{};
@@ -176,10 +189,10 @@ class Allocator {
   // The last use of each allocation group whose lock may be held here.
   std::map<std::uint64_t, TimePoint> last_used_;
   std::uint64_t inode_hint_ = 0;  // where pick_inode() looks first
-  FreedBlocks freed_blocks_;
+  FreedBlocks freed_blocks_{superblock_.geometry};
   TimePoint seeks_placed_at_{};
   std::uint64_t inodes_taken_ = 0, inodes_freed_ = 0;
-  Mutex refilling_{core_.world.executor};
+  Mutex refilling_{world_.executor};
   std::uint64_t batches_refused_ = 0;  // in a row, of refill()
   // Allocation groups that were written, so that a block of zeros in their place is damage.
   absl::flat_hash_set<std::uint64_t> written_;

@@ -40,17 +40,10 @@ Task<bool> has_snapshots(disk::VirtualDisk& disk) {
   co_return has_any;
 }
 
-Discarder::Discarder(Core& core, TaskScope& tasks, Allocator& allocator, bool is_eager)
-    : core_(core),
-      allocator_(allocator),
-      freed_(allocator.freed_blocks()),
-      is_eager_(is_eager),
-      trim_(core, tasks, trim_lock, [&core] { return core.cache.empty_log(); }) {}
-
 // ---- When ----
 
 Task<void> Discarder::discard_if_due() {
-  const TimePoint now = core_.world.clock.now();
+  const TimePoint now = world_.clock.now();
   const std::uint64_t idle = freed_.idle_bytes();
   if (idle > std::exchange(idle_seen_, idle)) grew_at_ = now;
   const bool may_matter =
@@ -65,15 +58,15 @@ Task<void> Discarder::discard_if_due() {
     pause = done ? discard_pause : discard_pause_after_error;
     idle_seen_ = 0;
   }
-  paused_until_ = core_.world.clock.now() + pause;
+  paused_until_ = world_.clock.now() + pause;
 }
 
 Task<std::optional<Discarder::Reach>> Discarder::due_reach() {
-  const Result<disk::Usage> usage = co_await core_.disk.usage();
-  const TimePoint now = core_.world.clock.now();
+  const Result<disk::Usage> usage = co_await disk_.usage();
+  const TimePoint now = world_.clock.now();
   const bool may_sweep = now >= sweeps_at_;
   if (may_sweep) sweeps_at_ = now + (is_eager_ ? sweep_interval_eager : sweep_interval);
-  if (!usage || !core_.disk.traits().frees_space) co_return std::nullopt;
+  if (!usage || !disk_.traits().frees_space) co_return std::nullopt;
   const disk::Space space = disk::space_of(*usage);
   if (may_sweep && (is_eager_ || space.is_nearly_full())) co_return Reach::whole_store;
 
@@ -84,7 +77,7 @@ Task<std::optional<Discarder::Reach>> Discarder::due_reach() {
   const bool is_old = idle >= idle_much && now >= grew_at_ + idle_long;
   if (!is_noticeable && !is_old) co_return std::nullopt;
   // A snapshot may need the blocks, and the disk would then only copy them.
-  const bool may_be_needed = co_await has_snapshots(core_.disk);
+  const bool may_be_needed = co_await has_snapshots(disk_);
   if (may_be_needed) co_return std::nullopt;
   co_return Reach::freed_here;
 }
@@ -98,7 +91,7 @@ Task<Status> Discarder::discard(Reach reach) {
   const FreedBlocks::Idle idle = freed_.take_idle();
   alloc_groups.insert(idle.alloc_groups.begin(), idle.alloc_groups.end());
   Status status;
-  for (auto next = alloc_groups.begin(); next != alloc_groups.end() && !core_.stopping;) {
+  for (auto next = alloc_groups.begin(); next != alloc_groups.end() && !lease_.is_stopping();) {
     std::vector<std::uint64_t> batch;
     for (; next != alloc_groups.end() && batch.size() < alloc_groups_per_batch; ++next) {
       batch.push_back(*next);
@@ -106,7 +99,7 @@ Task<Status> Discarder::discard(Reach reach) {
     const Status done = co_await discard_batch(std::move(batch));
     if (status) status = done;
   }
-  if (has_idle) discarded_at_ = core_.world.clock.now();
+  if (has_idle) discarded_at_ = world_.clock.now();
   if (status) co_return status;
   freed_.put_back(idle);
   if (status.error().code == Errc::io || status.error().code == Errc::unavailable) {
@@ -120,7 +113,7 @@ Task<Result<std::set<std::uint64_t>>> Discarder::further_alloc_groups(Reach reac
   std::set<std::uint64_t> alloc_groups;
   if (reach >= Reach::held_here) alloc_groups = allocator_.held_alloc_groups();
   if (reach < Reach::whole_store) co_return alloc_groups;
-  CO_TRY(const StoredAllocGroups all, co_await read_stored_alloc_groups(core_.disk));
+  CO_TRY(const StoredAllocGroups all, co_await read_stored_alloc_groups(disk_));
   for (const auto& [number, stored] : all) {
     if (!freed_.is_examined(number, stored.version)) alloc_groups.insert(number);
   }
@@ -136,8 +129,8 @@ Task<Status> Discarder::discard_batch(std::vector<std::uint64_t> alloc_groups) {
   };
   std::vector<std::uint64_t> borrowed, marked;
   for (const std::uint64_t alloc_group : alloc_groups) {
-    if (core_.stopping) break;
-    const bool was_held = core_.clerk.held(alloc_group_lock(alloc_group)) != Mode::none;
+    if (lease_.is_stopping()) break;
+    const bool was_held = clerk_.held(alloc_group_lock(alloc_group)) != Mode::none;
     if (!was_held) borrowed.push_back(alloc_group);
     const Status done = co_await mark_and_discard_small(alloc_group, &marked);
     note(alloc_group, done);
@@ -146,13 +139,13 @@ Task<Status> Discarder::discard_batch(std::vector<std::uint64_t> alloc_groups) {
   if (!marked.empty()) emptied = co_await empty_all_logs();
   for (const std::uint64_t alloc_group : marked) {
     Status done = emptied;
-    if (done && !core_.stopping) done = co_await discard_marked(alloc_group);
+    if (done && !lease_.is_stopping()) done = co_await discard_marked(alloc_group);
     note(alloc_group, done);
     freed_.unmark(alloc_group);
   }
   // Other mounts allocate only from allocation groups that nobody keeps.
   for (const std::uint64_t alloc_group : borrowed) {
-    if (!allocator_.takes_from(alloc_group)) core_.clerk.give_back(alloc_group_lock(alloc_group));
+    if (!allocator_.takes_from(alloc_group)) clerk_.give_back(alloc_group_lock(alloc_group));
   }
   co_return status;
 }
@@ -179,7 +172,7 @@ Task<Status> Discarder::mark_and_discard_small(std::uint64_t number,
 }
 
 Task<Status> Discarder::empty_all_logs() {
-  CO_TRY_STATUS(co_await core_.cache.empty_log());
+  CO_TRY_STATUS(co_await cache_.empty_log());
   if (planted(Fault::discard_before_trim)) co_return Status();
   co_return co_await trim_.send();
 }
@@ -196,14 +189,14 @@ Task<Status> Discarder::discard_marked(std::uint64_t number) {
   rarely<"fs: free inodes and directory blocks are discarded">();
   // Operations have gone on meanwhile. Nothing waits between this choice and the cache's hold on
   // the chosen blocks.
-  CO_TRY_STATUS(co_await core_.cache.discard(freed_.discardable(alloc_group.view())));
-  discarded_at_ = core_.world.clock.now();
+  CO_TRY_STATUS(co_await cache_.discard(freed_.discardable(alloc_group.view())));
+  discarded_at_ = world_.clock.now();
   co_return Status();
 }
 
 // Whether the runs take more of the disk than metadata_kept. True if that is slow to find out.
 Task<Result<bool>> Discarder::is_worth_discarding(std::vector<cache::BlockRun> runs) {
-  const format::Geometry geometry = core_.superblock.geometry;
+  const format::Geometry geometry = superblock_.geometry;
   const std::uint64_t kept = is_eager_ ? 0 : metadata_kept;
   std::uint64_t bytes = 0;
   int asked = 0;
@@ -213,7 +206,7 @@ Task<Result<bool>> Discarder::is_worth_discarding(std::vector<cache::BlockRun> r
     const disk::Segment segment{run.first.segment};
     while (from < end) {
       if (++asked > extents_asked_max) co_return true;
-      CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, from));
+      CO_TRY(const auto extent, co_await disk_.next_extent(segment, from));
       if (!extent || extent->offset >= end) break;
       const std::uint64_t to = std::min(end, extent->offset + extent->length);
       bytes += to - std::max(from, extent->offset);

@@ -17,19 +17,31 @@
 #include <set>
 #include <vector>
 
+#include "format/superblock.h"
 #include "fs/alloc/allocator.h"
 #include "fs/broadcast.h"
-#include "fs/core.h"
 
 namespace plumeria::fs {
 
-class Discarder {
+struct DiscarderUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  const format::Superblock& superblock_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  Allocator& allocator_;
+  bool is_eager_;
+};
+
+class Discarder : private DiscarderUses {
  public:
   // Which allocation groups are examined. Each value includes those before it.
   enum class Reach : std::uint8_t { freed_here, held_here, whole_store };
 
-  // With `is_eager` everything is discarded soon, as if space were scarce.
-  Discarder(Core& core, TaskScope& tasks, Allocator& allocator, bool is_eager);
+  // With `is_eager_` everything is discarded soon, as if space were scarce.
+  explicit Discarder(DiscarderUses uses) : DiscarderUses(uses) {}
 
   // Errc::again if another mount has taken an allocation group before its blocks were discarded.
   // Requires: no lock is pinned.
@@ -51,12 +63,10 @@ class Discarder {
   Task<Status> discard_marked(std::uint64_t alloc_group);
   Task<Result<bool>> is_worth_discarding(std::vector<cache::BlockRun> runs);
 
-  Core& core_;
-  Allocator& allocator_;
-  FreedBlocks& freed_;
-  const bool is_eager_;
-  Broadcast trim_;
-  Mutex discarding_{core_.world.executor};
+  FreedBlocks& freed_ = allocator_.freed_blocks();
+  Broadcast trim_{
+      {world_, clerk_, lease_, tasks_}, trim_lock, [this] { return cache_.empty_log(); }};
+  Mutex discarding_{world_.executor};
   TimePoint discarded_at_ = TimePoint::min();
 
   // The state of discard_if_due().

@@ -16,19 +16,19 @@ constexpr Duration publishing_delay = 1s;  // after a change, so that many share
 }  // namespace
 
 Task<std::uint64_t> InodeCount::used() {
-  if (core_.world.clock.now() >= counts_at_) co_await count();
+  if (world_.clock.now() >= counts_at_) co_await count();
   const std::uint64_t with_taken = counted_ + (allocator_.inodes_taken() - taken_then_);
   co_return with_taken - std::min(with_taken, allocator_.inodes_freed() - freed_then_);
 }
 
 Task<void> InodeCount::count() {
-  const TimePoint begun = core_.world.clock.now();
+  const TimePoint begun = world_.clock.now();
   counts_at_ = TimePoint::max();
-  Result<StoredAllocGroups> stored = co_await read_stored_alloc_groups(core_.disk);
-  counts_at_ = begun + count_validity * (core_.world.clock.now() - begun);
+  Result<StoredAllocGroups> stored = co_await read_stored_alloc_groups(disk_);
+  counts_at_ = begun + count_validity * (world_.clock.now() - begun);
   if (!stored) co_return;
   for (const std::uint64_t number : allocator_.held_alloc_groups()) {
-    const BlockRef block = core_.cache.find(format::alloc_group_block(number));
+    const BlockRef block = cache_.find(format::alloc_group_block(number));
     if (block)
       (*stored)[number].inodes_used = format::AllocGroupView(block.bytes()).used(Unit::inode);
   }
@@ -41,8 +41,8 @@ Task<void> InodeCount::count() {
 Task<void> InodeCount::publish() {
   const std::uint64_t changes = allocator_.inodes_taken() + allocator_.inodes_freed();
   if (changes == changes_published_) co_return;
-  if (core_.clerk.held(presence_lock) == Mode::exclusive) co_return;  // There is no other mount.
-  const TimePoint now = core_.world.clock.now();
+  if (clerk_.held(presence_lock) == Mode::exclusive) co_return;  // There is no other mount.
+  const TimePoint now = world_.clock.now();
   if (publishes_at_ == TimePoint::min()) publishes_at_ = now + publishing_delay;  // A first change.
   if (now < publishes_at_) co_return;
   changes_published_ = changes;
@@ -51,7 +51,7 @@ Task<void> InodeCount::publish() {
   for (const std::uint64_t number : allocator_.held_alloc_groups()) {
     blocks.push_back(format::alloc_group_block(number));
   }
-  (void)co_await core_.cache.write_once(blocks);  // The next checkpoint reports an error.
+  (void)co_await cache_.write_once(blocks);  // The next checkpoint reports an error.
   publishes_at_ = TimePoint::min();
 }
 

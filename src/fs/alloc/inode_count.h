@@ -11,13 +11,20 @@
 #include <cstdint>
 
 #include "fs/alloc/allocator.h"
-#include "fs/core.h"
 
 namespace plumeria::fs {
 
-class InodeCount {
+struct InodeCountUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Allocator& allocator_;
+};
+
+class InodeCount : private InodeCountUses {
  public:
-  InodeCount(Core& core, const Allocator& allocator) : core_(core), allocator_(allocator) {}
+  explicit InodeCount(InodeCountUses uses) : InodeCountUses(uses) {}
 
   Task<std::uint64_t> used();
   // Lets other mounts see what this one has changed. To be called often.
@@ -26,8 +33,6 @@ class InodeCount {
  private:
   Task<void> count();
 
-  Core& core_;
-  const Allocator& allocator_;
   // The last count, and the allocator's figures at that moment.
   std::uint64_t counted_ = 0, taken_then_ = 0, freed_then_ = 0;
   std::uint64_t changes_published_ = 0;

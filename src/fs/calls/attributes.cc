@@ -5,16 +5,10 @@
 
 #include <algorithm>
 
-#include "fs/data/blocks/data_writer.h"
-#include "fs/data/blocks/extents.h"
 #include "fs/xattr/permissions.h"
-#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
-
-using format::InodeEditor;
-using format::InodeView;
 
 class UnprivilegedCaller final : public Unprivileged {
  public:
@@ -66,18 +60,17 @@ Status check_mode_and_owner(const Upcalls& upcalls, const InodeView& view, const
 Task<Result<Covered<Attributes>>> InodeAttributes::getattr(InodeNumber inode) {
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   co_await make_sure_of_space(inode);
-  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
-  if (!pin) co_return fail(std::move(pin).error());
+  CO_TRY(Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   auto reply = co_await attributes(inode);
-  if (reply) reply->pins.push_back(std::move(*pin));
+  if (reply) reply->pins.push_back(std::move(pin));
   co_return reply;
 }
 
 Task<Result<Covered<Attributes>>> InodeAttributes::getattr_under_revoke(InodeNumber inode) {
-  CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
+  CO_TRY_STATUS(co_await clerk_.wait_until_lease_lasts());
   // The revoke may be over by the time this runs. Another may begin, and wait for this.
-  if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
+  if (clerk_.held(inode_lock(inode)) == Mode::none) {
     CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
     CO_TRY(DataHolds::Hold hold,
            co_await holds_.hold_data(inode, Mode::shared, Access::under_revoke));
@@ -93,11 +86,10 @@ Task<Result<Covered<Attributes>>> InodeAttributes::getattr_unless_revoked(InodeN
                                                                           Mode mode) {
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   co_await make_sure_of_space(inode);
-  auto hold = co_await holds_.hold_data(inode, mode, Access::normal);
-  if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY(DataHolds::Hold hold, co_await holds_.hold_data(inode, mode, Access::normal));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   auto reply = co_await attributes(inode);
-  if (reply) reply->pins.push_back(std::move(hold->pin));
+  if (reply) reply->pins.push_back(std::move(hold.pin));
   co_return reply;
 }
 
@@ -105,21 +97,19 @@ Task<Result<Covered<Attributes>>> InodeAttributes::getattr_unless_revoked(InodeN
 // remains a guess.
 Task<void> InodeAttributes::make_sure_of_space(InodeNumber inode) {
   const auto is_guessed = [this, inode] {
-    const FileState* file = core_.find_file(inode);
-    if (file == nullptr || !file->is_dirty()) return false;
-    const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
-    return block && is_space_guessed(InodeView(block.bytes()), *file);
+    if (!files_[inode].is_dirty()) return false;
+    const BlockRef block = inodes_.cached(inode);
+    return block && files_.view(block.bytes()).is_space_guessed();
   };
   if (!is_guessed()) co_return;
-  const auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
-  if (pin && is_guessed()) co_await measure_space(core_, inode);
+  const auto pin = co_await clerk_.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
+  if (pin && is_guessed()) co_await extents_.measure_space(inode);
 }
 
 Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode) {
-  auto block = co_await inodes_.load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
   Covered<Attributes> reply;
-  reply.value = attributes_of(block->bytes(), core_.find_file(inode));
+  reply.value = files_.view(block.bytes()).attributes();
   co_return reply;
 }
 
@@ -132,21 +122,19 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
   ChangeGate::Change change;
   DataHolds::Hold hold;
   if (changes.size) {
-    if (access == Access::normal) co_await write_back_.wait_for_cache();
+    if (access == Access::normal) co_await change_gate_.wait_for_cache();
     CO_TRY(change.freeze_pin, co_await change_gate_.hold_freeze_lock(inode, access));
-    auto held = co_await holds_.hold_data(inode, Mode::exclusive, access);
-    if (!held) co_return fail(std::move(held).error());
+    CO_TRY(DataHolds::Hold held, co_await holds_.hold_data(inode, Mode::exclusive, access));
     CO_TRY_STATUS(lost_data_.check_lost(inode));
-    hold.pin = std::move(held->pin);
-    if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
+    hold.pin = std::move(held.pin);
+    if (held.under_revoke) hold.under_revoke.emplace(*std::move(held.under_revoke));
   } else {
     CO_TRY(change, co_await change_gate_.begin_change());
-    CO_TRY(hold.pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+    CO_TRY(hold.pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
     CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   }
-  auto block = co_await inodes_.load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
-  const InodeView view(block->bytes());
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  const InodeView view(block.bytes());
   CO_TRY_STATUS(check_mode_and_owner(upcalls_, view, caller, changes));
   if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
   // A bare kill_suid comes either ahead of a write(2), which clears the bits itself, or from a
@@ -160,44 +148,49 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
   }
   if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   if (changes.size) {
-    CO_TRY_STATUS(core_.check_handles(*block));
+    CO_TRY_STATUS(files_.check_handles(block));
     if (view.is_directory()) co_return fail(Errc::is_directory);
     if (!view.is_regular()) co_return fail(Errc::invalid);
-    const std::uint64_t before = size_of(block->bytes(), core_.find_file(inode));
+    const std::uint64_t before = files_.view(block.bytes()).size();
     const Caller* unprivileged = changes.kill_suid ? &caller : nullptr;
-    CO_TRY_STATUS(co_await truncate(inode, *block, *changes.size, unprivileged));
+    CO_TRY_STATUS(co_await truncate(inode, block, *changes.size, unprivileged));
     if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
-    write_back_.wake_flusher();
+    budget_.wake_flusher();
     wal::Reservation& reservation = change;
-    CO_TRY(reservation, co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
+    CO_TRY(reservation, co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
   }
   CO_TRY_STATUS(co_await set_attributes(inode, changes, change));
-  reply.value = attributes_of(block->bytes(), core_.find_file(inode));
+  reply.value = files_.view(block.bytes()).attributes();
   if (hold.pin) reply.pins.push_back(std::move(hold.pin));
   co_return reply;
 }
 
 std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::uint64_t size,
                                                         std::uint64_t request) {
-  if (!core_.clerk.lasts() || core_.clerk.held(inode_lock(inode)) != Mode::exclusive) return {};
-  const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
-  if (!block || !open_files_.has_writer(inode) || !core_.check_handles(block)) return {};
+  if (!clerk_.lasts() || clerk_.held(inode_lock(inode)) != Mode::exclusive) return {};
+  const BlockRef block = inodes_.cached(inode);
+  if (!block || files_[inode].handles().writers == 0 || !files_.check_handles(block)) return {};
   if (!upcalls_.may_take_effect(request)) return {};
-  FileState& file = core_.file(inode);
-  file.promised_size = size;
-  return attributes_of(block.bytes(), &file);
+  files_.get(inode)->promise_size(size);
+  return files_.view(block.bytes()).attributes();
 }
 
 void InodeAttributes::end_promise(InodeNumber inode) {
-  if (FileState* file = core_.find_file(inode)) file->promised_size.reset();
+  if (const FileRef file = files_.find(inode)) file->promise_size(std::nullopt);
 }
 
 Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
                                        const Caller* unprivileged) {
   std::optional<UnprivilegedCaller> by;
   if (unprivileged != nullptr) by.emplace(*unprivileged);
-  CO_TRY_STATUS(co_await kill_privileges(inode, std::move(block), by ? &*by : nullptr));
-  CO_TRY_STATUS(co_await truncate_data(core_, inode, size));
+  const Unprivileged* const writer = by ? &*by : nullptr;
+  CO_TRY_STATUS(co_await kill_privileges(inode, block, writer));
+  if (size == 0 && files_.view(block.bytes()).size() > 0) {
+    CO_TRY_STATUS(co_await extents_.make_empty(block));
+  } else {
+    CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
+    CO_TRY_STATUS(co_await extents_.truncate(editable, size));
+  }
   if (size == 0) lost_data_.forget(inode);  // The lost data would be gone now anyway.
   co_return Status();
 }
@@ -206,52 +199,46 @@ Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::u
 Task<Status> InodeAttributes::set_attributes(InodeNumber inode, const Changes& changes_by_reference,
                                              wal::Reservation& reservation) {
   const Changes changes = changes_by_reference;
-  auto block = co_await inodes_.load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
-  CO_TRY_STATUS(co_await commit_delta(core_, inode));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
   std::optional<XattrBlocks> xattrs;
-  if (InodeView(block->bytes()).xattr_block() != 0 &&
+  if (InodeView(block.bytes()).xattr_block() != 0 &&
       (changes.mode || changes.kill_suid || changes.kill_capabilities)) {
-    CO_TRY(xattrs, co_await follow_attributes(core_, *block, changes));
-    CO_TRY_STATUS(co_await reserve_log_to_save(core_, &*xattrs, &reservation));
+    CO_TRY(xattrs, co_await follow_attributes(xattr_store_, block, changes));
+    CO_TRY_STATUS(co_await xattr_store_.reserve_log_to_save(&*xattrs, &reservation));
   }
-  const std::int64_t now = core_.now();
-  Transaction transaction(core_.cache);
-  if (xattrs) CO_TRY_STATUS(save_xattrs(core_, transaction, *block, *xattrs, nullptr));
-  MutableByteView bytes = transaction.edit(*block);
-  const InodeView view(bytes);
-  InodeEditor editor(bytes);
+  const std::int64_t now = lease_.store_time();
+  Transaction transaction(cache_);
+  if (xattrs) CO_TRY_STATUS(xattr_store_.save_xattrs(transaction, block, *xattrs, nullptr));
+  const InodeView view(block.bytes());
+  const std::int64_t next_mtime = next_time_stamp(files_.view(block.bytes()).mtime_floor(), now);
+  InodeEditor editor = editable.edit(transaction, now);
   std::uint32_t mode = view.mode();
   if (changes.mode) mode = (mode & S_IFMT) | (*changes.mode & 07777);
   if (changes.kill_suid) mode = without_suid(mode);
   editor.mode(mode);
   if (changes.uid) editor.uid(*changes.uid);
   if (changes.gid) editor.gid(*changes.gid);
-  FileState* file = core_.find_file(inode);
+  const FileRef file = files_.find(inode);
   if (changes.atime_now) editor.atime(now);
   if (changes.atime) editor.atime(raw(*changes.atime));
   if (changes.mtime || changes.mtime_now) {
-    editor.mtime(changes.mtime ? raw(*changes.mtime) : core_.next_mtime(view, now));
-    if (file != nullptr)
-      file->mtime.reset();  // what was written before is older than what was asked for
+    editor.mtime(changes.mtime ? raw(*changes.mtime) : next_mtime);
+    if (file) file->mtime_set();
   }
-  core_.touch_inode(bytes, now);
-  auto position = transaction.commit(reservation);
-  if (!position) co_return fail(std::move(position).error());
-  if (file != nullptr) file->last = *position;
+  CO_TRY(const LogPosition position, transaction.commit(reservation));
+  if (file) file->logged(position);
   co_return Status();
 }
 
 Task<Result<std::string>> InodeAttributes::readlink(InodeNumber inode) {
-  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
-  if (!pin) co_return fail(std::move(pin).error());
-  auto block = co_await inodes_.load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
-  const InodeView view(block->bytes());
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  const InodeView view(block.bytes());
   if (!view.is_symlink()) co_return fail(Errc::invalid);
   std::string target(as_text(view.inline_data()));
   if (target.size() == view.size()) co_return target;
-  CO_TRY(const auto end, co_await load_xattr(core_, *block, format::target_end_name));
+  CO_TRY(const auto end, co_await xattr_store_.load_xattr(block, format::target_end_name));
   if (end) target += as_text(*end);
   if (target.size() != view.size()) {
     co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(inode), " (the end of a symlink)"));
@@ -270,14 +257,14 @@ Task<Status> InodeAttributes::kill_privileges(InodeNumber inode, BlockRef block,
   }
   const bool kills_ids = mode != view.mode();
   if (!kills_ids && view.xattr_block() == 0) co_return Status();
-  CO_TRY(const auto capabilities, co_await load_xattr(core_, block, capability_name));
+  CO_TRY(const auto capabilities, co_await xattr_store_.load_xattr(block, capability_name));
   if (!kills_ids && !capabilities) co_return Status();
   Changes changes;
   if (kills_ids) changes.mode = mode & 07777;
   changes.kill_capabilities = true;
-  CO_TRY(wal::Reservation reservation, co_await core_.log.reserve(operation_log_bytes, true));
+  CO_TRY(wal::Reservation reservation, co_await log_.reserve(operation_log_bytes, true));
   CO_TRY_STATUS(co_await set_attributes(inode, changes, reservation));
-  co_return co_await core_.log.sync_all();
+  co_return co_await log_.sync_all();
 }
 
 }  // namespace plumeria::fs

@@ -7,30 +7,33 @@
 #include <optional>
 #include <string>
 
-#include "fs/calls/open_files.h"
-#include "fs/core.h"
-#include "fs/data/commit/change_gate.h"
-#include "fs/data/commit/write_back.h"
+#include "fs/data/blocks/extents.h"
+#include "fs/data/commit/committer.h"
 #include "fs/data/file/data_holds.h"
-#include "fs/data/file/lost_data.h"
-#include "fs/directory/inode_loader.h"
-#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-class InodeAttributes {
+struct InodeAttributesUses {
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  DirtyBudget& budget_;
+  FileTable& files_;
+  Inodes& inodes_;
+  LostData& lost_data_;
+  DataHolds& holds_;
+  XattrStore& xattr_store_;
+  InodeLoader& loader_;
+  Extents& extents_;
+  ChangeGate& change_gate_;
+  Committer& committer_;
+};
+
+class InodeAttributes : private InodeAttributesUses {
  public:
-  InodeAttributes(Core& core, Upcalls& upcalls, LostData& lost_data, InodeLoader& inodes,
-                  OpenFiles& open_files, DataHolds& holds, WriteBack& write_back,
-                  ChangeGate& change_gate)
-      : core_(core),
-        upcalls_(upcalls),
-        lost_data_(lost_data),
-        inodes_(inodes),
-        open_files_(open_files),
-        holds_(holds),
-        write_back_(write_back),
-        change_gate_(change_gate) {}
+  explicit InodeAttributes(InodeAttributesUses uses) : InodeAttributesUses(uses) {}
 
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode);
   Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode);
@@ -56,15 +59,6 @@ class InodeAttributes {
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // Requires: its lock is held.
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
                               wal::Reservation& reservation);
-
-  Core& core_;
-  Upcalls& upcalls_;
-  LostData& lost_data_;
-  InodeLoader& inodes_;
-  OpenFiles& open_files_;
-  DataHolds& holds_;
-  WriteBack& write_back_;
-  ChangeGate& change_gate_;
 };
 
 }  // namespace plumeria::fs

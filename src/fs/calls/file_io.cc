@@ -1,6 +1,5 @@
 #include "fs/calls/file_io.h"
 
-#include <absl/cleanup/cleanup.h>
 #include <linux/falloc.h>
 #include <sys/stat.h>
 
@@ -9,16 +8,10 @@
 #include "base/check.h"
 #include "base/testing/rare.h"
 #include "disk/lacking.h"
-#include "fs/data/blocks/data_steps.h"
-#include "fs/data/blocks/data_writer.h"
-#include "fs/data/blocks/extents.h"
-#include "fs/data/blocks/refusals.h"
-#include "fs/data/file/deltas.h"
-#include "fs/data/ranges/ranged_files.h"
 
 namespace plumeria::fs {
 
-using format::InodeView;
+// ---- Reads ----
 
 Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                  Access access) {
@@ -26,22 +19,20 @@ Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::u
   for (;;) {
     // The pages of a file that may be mapped need the exclusive lock. While that lock is being
     // revoked, reads can share it.
-    const bool is_revoked = access == Access::under_revoke &&
-                            core_.clerk.releasing(inode_lock(inode)) &&
-                            core_.clerk.held(inode_lock(inode)) == Mode::exclusive;
+    const bool is_revoked = access == Access::under_revoke && clerk_.releasing(inode_lock(inode)) &&
+                            clerk_.held(inode_lock(inode)) == Mode::exclusive;
     const bool exclusive = open_files_.may_be_mapped(inode) && !is_revoked;
     Task<Result<DataHolds::Hold>> holding =
         exclusive && access == Access::normal
             ? holds_.hold_with_readers(inode)
             : holds_.hold_data(inode, exclusive ? Mode::exclusive : Mode::shared, access);
-    auto hold = co_await holding;
-    if (!hold) co_return fail(std::move(hold).error());
+    CO_TRY(const DataHolds::Hold hold, co_await holding);
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     // Such a handle may have been opened during the wait for the shared lock.
     if (!exclusive && open_files_.may_be_mapped(inode) && access == Access::normal) continue;
     // Refilling a few pages costs little, and their reader may be polling for the writer.
     constexpr std::uint32_t many_pages = 64u << 10;  // in bytes
-    if (size >= many_pages) core_.clerk.used_unseen(inode_lock(inode));
+    if (size >= many_pages) clerk_.used_unseen(inode_lock(inode));
     co_return co_await read_held(inode, offset, size, Destination::page_cache);
   }
 }
@@ -50,24 +41,23 @@ Task<Result<Bytes>> FileIo::read_direct(InodeNumber inode, std::uint64_t offset,
                                         std::uint32_t size) {
   CO_TRY_STATUS(lost_data_.check_lost(inode));
   const LockName lock = inode_lock(inode);
-  std::optional<Pin> pin = core_.clerk.try_local(lock, Mode::shared);
+  std::optional<Pin> pin = clerk_.try_local(lock, Mode::shared);
   // A write-back or an fsync keeps its exclusive pin while it waits for the disk. Data that are in
   // memory need not wait with it, because every operation changes them in one step.
-  if (!pin && core_.clerk.usable() && core_.clerk.held(lock) == Mode::exclusive) {
-    if (std::optional<Bytes> bytes = core_.data_cache->read_if_cached(inode, offset, size)) {
+  if (!pin && clerk_.usable() && clerk_.held(lock) == Mode::exclusive) {
+    if (std::optional<Bytes> bytes = data_cache_.read_if_cached(inode, offset, size)) {
       rarely<"fs: cached data are read beside an exclusive pin">();
       cut_to_promised_size(inode, offset, *bytes);
       co_return *std::move(bytes);
     }
   }
-  if (!pin && size > 0 && offset < file_size_max &&
-      core_.ranged_files->applies(inode, Mode::shared)) {
-    Result<Bytes> bytes = co_await core_.ranged_files->read(inode, offset, size);
+  if (!pin && size > 0 && offset < file_size_max && ranged_files_.applies(inode, Mode::shared)) {
+    Result<Bytes> bytes = co_await ranged_files_.read(inode, offset, size);
     if (bytes) cut_to_promised_size(inode, offset, *bytes);
     if (bytes || bytes.error().code != Errc::again) co_return bytes;
   }
   if (!pin) {
-    CO_TRY(pin, co_await core_.clerk.acquire(lock, Mode::shared));
+    CO_TRY(pin, co_await clerk_.acquire(lock, Mode::shared));
     CO_TRY_STATUS(lost_data_.check_lost(inode));
   }
   co_return co_await read_held(inode, offset, size, Destination::application);
@@ -75,7 +65,7 @@ Task<Result<Bytes>> FileIo::read_direct(InodeNumber inode, std::uint64_t offset,
 
 Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                       Destination destination) {
-  Task<Result<Bytes>> reading = core_.data_cache->read(inode, offset, size, destination);
+  Task<Result<Bytes>> reading = data_cache_.read(inode, offset, size, destination);
   auto bytes = co_await reading;
   if (bytes) cut_to_promised_size(inode, offset, *bytes);
   co_return bytes;
@@ -83,26 +73,145 @@ Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, s
 
 // A truncation that waits for this read may have been answered meanwhile.
 void FileIo::cut_to_promised_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const {
-  const FileState* file = core_.find_file(inode);
-  if (file == nullptr || !file->promised_size) return;
-  const std::uint64_t left = std::max(*file->promised_size, offset) - offset;
+  const File& file = files_[inode];
+  if (!file.promised_size()) return;
+  const std::uint64_t left = std::max(*file.promised_size(), offset) - offset;
   if (left < bytes.size()) bytes.resize(left);
 }
 
-Task<Result<WriteReply>> FileIo::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                       bool append, const Unprivileged* by, bool durable,
-                                       Access access, std::uint64_t request) {
-  return write_as(append ? WriteKind::append : WriteKind::at_offset, inode, offset, std::move(data),
-                  by, durable, access, request);
+// ---- Writes ----
+
+// On a full disk, the first pass finds out whether the write can do without new space. Only the
+// second one searches for space, which needs all mounts.
+Task<Result<WriteReply>> FileIo::write(Write call) {
+  const InodeNumber inode = call.inode;
+  for (bool searches = false;; searches = true) {
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+    if (call.data.empty()) co_return WriteReply();
+
+    // 1. Space on the disk and in memory.
+    const std::uint64_t pages = page_up(call.offset % format::block_size + call.data.size());
+    const Status has_space = co_await promise_space(call, pages, searches);
+    if (!has_space) {
+      if (searches || has_space.error().code != Errc::no_space) co_return fail(has_space.error());
+      if (call.access == Access::normal) CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
+    }
+    const auto under_way = free_space_.count_write(has_space ? pages : 0);
+    if (budget_.is_exceeded()) {
+      CO_TRY_STATUS(co_await change_gate_.wait_while_too_dirty(inode, call.access));
+    }
+
+    // 2. The locks: a byte range, the pin of a running write_behind(), or a hold of its own.
+    CO_TRY(const Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, call.access));
+    const bool is_plain = call.access == Access::normal && has_space && !call.durable;
+    if (is_plain && goes_under_ranges(call)) {
+      const Status done = co_await ranged_files_.write(inode, call.offset, call.data, call.request);
+      if (done) co_return WriteReply{call.offset, call.data.size()};
+      if (done.error().code != Errc::again) co_return fail(done.error());
+    }
+    std::optional<DataHolds::Hold> hold;
+    if (!is_plain || !may_join_write_behind(call)) {
+      CO_TRY(auto&& own, co_await holds_.hold_data(inode, Mode::exclusive, call.access));
+      hold.emplace(std::move(own));
+    }
+
+    // 3. The bytes.
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+    CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+    CO_TRY(const std::uint64_t offset, place_in_file(call, block));
+    if (call.data.empty()) co_return WriteReply{offset};
+    if (!has_space) {
+      CO_TRY(const bool needs_space, co_await needs_new_space(inode, offset, call.data.size()));
+      if (needs_space) continue;
+    }
+    co_return co_await take_bytes(call, block, offset, hold);
+  }
 }
 
-Task<Result<WriteReply>> FileIo::write_mapped(InodeNumber inode, std::uint64_t offset,
-                                              SharedBytes data, Access access) {
-  CO_TRY_STATUS(lost_data_.check_lost(inode));
-  const Result<WriteReply> written =
-      co_await write_as(WriteKind::mapped, inode, offset, data, nullptr, false, access, 0);
+// The kernel cannot invalidate its pages until this write is answered. So the disk is not asked for
+// space while the lease runs out, nor for a mapping whose lock is being revoked.
+Task<Status> FileIo::promise_space(const Write& call, std::uint64_t bytes, bool searches) {
+  const bool under_revoke = call.access == Access::under_revoke;
+  const bool is_mapped = call.kind == Write::Kind::mapped;
+  if (under_revoke &&
+      (!clerk_.usable() || (is_mapped && clerk_.releasing(inode_lock(call.inode))))) {
+    free_space_.take_unchecked(bytes);
+    return Task<Status>::ready();
+  }
+  if (searches) return free_space_.wait_for_space(bytes);
+  return under_revoke ? free_space_.take_space(bytes) : free_space_.try_for_space(bytes);
+}
+
+bool FileIo::goes_under_ranges(const Write& call) const {
+  return call.kind == Write::Kind::at_offset &&
+         ranged_files_.applies(call.inode, Mode::exclusive) &&
+         !is_too_big(call.offset, call.data.size());
+}
+
+// Returns the offset at which the data go. Those of a mapping are cut off at the end of the file.
+Result<std::uint64_t> FileIo::place_in_file(Write& call, const BlockRef& block) const {
+  TRY_STATUS(check_regular(block));
+  const std::uint64_t end = files_.view(block.bytes()).size();
+  const std::uint64_t offset = call.kind == Write::Kind::append ? end : call.offset;
+  const std::uint64_t left = std::max(end, offset) - offset;
+  if (call.kind == Write::Kind::mapped && call.data.size() > left) {
+    call.data = call.data.slice(0, left);
+  }
+  if (!call.data.empty() && is_too_big(offset, call.data.size())) return fail(Errc::file_too_big);
+  return offset;
+}
+
+// Bytes that were preallocated or are overwritten need none, unless a snapshot needs the old ones.
+Task<Result<bool>> FileIo::needs_new_space(InodeNumber inode, std::uint64_t offset,
+                                           std::uint64_t length) {
+  const bool keeps_old = co_await has_snapshots(disk_);
+  CO_TRY(const bool is_placed, co_await extents_.has_places(inode, offset, offset + length));
+  co_return keeps_old || !is_placed;
+}
+
+// Without a `hold`, the write runs under the pin of write_behind(), and never waits.
+Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
+                                            std::uint64_t offset,
+                                            std::optional<DataHolds::Hold>& hold) {
+  const InodeNumber inode = call.inode;
+  const FileRef file = files_.get(inode);
+  const bool is_mapped = call.kind == Write::Kind::mapped;
+  // A file whose writes the disk has refused accepts no more until a retry succeeds.
+  if (hold && !is_mapped && wants_early_write(block, *file) &&
+      file->data().bytes() >= writer_.write_behind_max()) {
+    CO_TRY_STATUS(co_await writer_.write_early(inode));
+  }
+  if (!upcalls_.may_take_effect(call.request)) co_return fail(Errc::interrupted);
+  WriteReply reply{offset, call.data.size()};
+  // Most files have no extended attributes, so kill_privileges() can usually be skipped.
+  if (call.by != nullptr || (!is_mapped && InodeView(block.bytes()).xattr_block() != 0)) {
+    const std::uint32_t mode = InodeView(block.bytes()).mode();
+    CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, call.by));
+    reply.changed_mode = InodeView(block.bytes()).mode() != mode;
+  }
+  CO_TRY_STATUS(co_await writer_.write(*file, block, offset, std::move(call.data)));
+  lost_data_.note_written(inode);
+  if (!hold) {
+    CHECK(writing_behind_.contains(inode));
+  } else if (call.durable) {
+    CO_TRY_STATUS(co_await make_write_durable(inode));
+  } else if (wants_early_write(block, *file)) {
+    // The file has taken the bytes, so errors are ignored: they would make the writer repeat them.
+    if (call.access == Access::under_revoke || lease_.is_stopping()) {
+      (void)co_await writer_.write_early(inode);
+    } else {
+      tasks_.spawn(write_behind(inode, std::move(hold->pin)));
+    }
+  }
+  co_return reply;
+}
+
+Task<Result<WriteReply>> FileIo::write_mapped(Write call) {
+  CO_TRY_STATUS(lost_data_.check_lost(call.inode));
+  Task<Result<WriteReply>> writing = write(call);
+  const Result<WriteReply> written = co_await writing;
   if (!written && (written.error().code == Errc::no_space || written.error().code == Errc::io)) {
-    CO_TRY_STATUS(co_await lose_mapped_page(inode, written.error().code, access));
+    CO_TRY_STATUS(co_await lose_mapped_page(call.inode, written.error().code, call.access));
   }
   co_return written;
 }
@@ -110,124 +219,18 @@ Task<Result<WriteReply>> FileIo::write_mapped(InodeNumber inode, std::uint64_t o
 // The kernel does not write the page again, and reports the error only on this machine.
 Task<Status> FileIo::lose_mapped_page(InodeNumber inode, Errc cause, Access access) {
   CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::exclusive, access));
-  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
-  CO_TRY_STATUS(core_.check_handles(block));
-  CO_TRY_STATUS(co_await commit_delta(core_, inode));
-  CO_TRY_STATUS(co_await mark_lost(core_, block, cause));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY_STATUS(files_.check_handles(block));
+  CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
+  CO_TRY_STATUS(co_await refusals_.mark_lost(editable, cause));
   lost_data_.note_reported(block);
   lost_data_.count_loss(cause);
   co_return Status();
 }
 
-Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
-                                          SharedBytes data, const Unprivileged* by, bool durable,
-                                          Access access, std::uint64_t request,
-                                          bool needs_new_space) {
-  CO_TRY_STATUS(lost_data_.check_lost(inode));
-  WriteReply reply;
-  if (data.empty()) co_return reply;
-  Status has_space;
-  // The kernel cannot invalidate its pages until this write is answered. So the disk is not asked
-  // for space while the lease runs out, nor for a mapping whose lock is being revoked.
-  const bool under_revoke = access == Access::under_revoke;
-  const std::uint64_t pages = page_up(offset % format::block_size + data.size());  // in bytes
-  if (under_revoke && (!core_.clerk.usable() ||
-                       (kind == WriteKind::mapped && core_.clerk.releasing(inode_lock(inode))))) {
-    free_space_.take_unchecked(pages);
-  } else if (needs_new_space) {
-    CO_TRY_STATUS(co_await free_space_.wait_for_space(pages));
-  } else {
-    Task<Status> taking =
-        under_revoke ? free_space_.take_space(pages) : free_space_.try_for_space(pages);
-    has_space = co_await taking;
-    if (!has_space && has_space.error().code != Errc::no_space) co_return fail(has_space.error());
-  }
-  if (!has_space && !under_revoke) CO_TRY_STATUS(co_await core_.ranged_files->commit(inode));
-  const std::uint64_t promised = has_space ? pages : 0;
-  free_space_.begin_write(promised);
-  const absl::Cleanup ended = [this, promised] { free_space_.end_write(promised); };
-  if (write_back_.is_half_dirty())
-    CO_TRY_STATUS(co_await write_back_.wait_while_too_dirty(inode, access));
-  CO_TRY(Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, access));
-  const bool is_plain = !under_revoke && has_space && !durable;
-  if (is_plain && kind == WriteKind::at_offset &&
-      core_.ranged_files->applies(inode, Mode::exclusive) && !is_too_big(offset, data.size())) {
-    const Status written = co_await core_.ranged_files->write(inode, offset, data, request);
-    if (written) {
-      reply.offset = offset;
-      reply.written = data.size();
-      co_return reply;
-    }
-    if (written.error().code != Errc::again) co_return fail(written.error());
-  }
-  const std::uint64_t furthest = kind == WriteKind::append ? file_size_max : offset;
-  const bool joins = is_plain && may_join_write_behind(inode, furthest, data.size());
-  Task<Result<DataHolds::Hold>> holding =
-      joins ? Task<Result<DataHolds::Hold>>::ready(DataHolds::Hold())
-            : holds_.hold_data(inode, Mode::exclusive, access);
-  auto hold = co_await holding;
-  if (!hold) co_return fail(std::move(hold).error());
-  CO_TRY_STATUS(lost_data_.check_lost(inode));
-  auto block = co_await inodes_.load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
-  CO_TRY_STATUS(core_.check_handles(*block));
-  const InodeView view(block->bytes());
-  if (!view.is_regular()) co_return fail(Errc::invalid);
-  const std::uint64_t end = size_of(block->bytes(), core_.find_file(inode));
-  reply.offset = kind == WriteKind::append ? end : offset;
-  if (kind == WriteKind::mapped && data.size() > std::max(end, offset) - offset) {
-    data = data.slice(0, std::max(end, offset) - offset);
-    if (data.empty()) co_return reply;
-  }
-  if (is_too_big(reply.offset, data.size())) co_return fail(Errc::file_too_big);
-  // Bytes that were preallocated or are overwritten need no new space, unless a snapshot needs the
-  // old contents. Only the other writes start again and search for space, which needs all mounts.
-  if (!has_space) {
-    const bool is_needed = co_await has_snapshots(core_.disk);
-    const std::uint64_t last = reply.offset + data.size();
-    CO_TRY(const bool is_placed, co_await has_places(core_, inode, reply.offset, last));
-    if (is_needed || !is_placed) {
-      *block = BlockRef();
-      hold->pin.drop();
-      hold->under_revoke.reset();
-      freeze_pin.drop();
-      co_return co_await write_as(kind, inode, offset, std::move(data), by, durable, access,
-                                  request,
-                                  /*needs_new_space=*/true);
-    }
-  }
-  // A file whose writes the disk has refused accepts no more until a retry succeeds.
-  if (const FileState* file = core_.find_file(inode);
-      !joins && file != nullptr && kind != WriteKind::mapped &&
-      file->dirty.bytes() >= write_behind_max(core_) && wants_early_write(block->bytes(), *file)) {
-    CO_TRY_STATUS(co_await write_early(core_, inode));
-  }
-  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
-  reply.written = data.size();
-  // Most files have no extended attributes, so kill_privileges() can usually be skipped.
-  const bool has_attributes = InodeView(block->bytes()).xattr_block() != 0;
-  if (by != nullptr || (kind != WriteKind::mapped && has_attributes)) {
-    const std::uint32_t mode = InodeView(block->bytes()).mode();
-    CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, *block, by));
-    reply.changed_mode = InodeView(block->bytes()).mode() != mode;
-  }
-  const bool was_dirty = core_.file(inode).is_dirty();
-  CO_TRY_STATUS(co_await write_data(core_, *block, reply.offset, std::move(data)));
-  lost_data_.note_written(inode);
-  if (!was_dirty && write_back_.is_half_dirty()) write_back_.wake_flusher();
-  if (joins) {
-    CHECK(writing_behind_.contains(inode));
-  } else if (durable) {
-    CO_TRY_STATUS(co_await commit_written(inode));
-  } else if (const FileState& file = core_.file(inode); wants_early_write(block->bytes(), file)) {
-    // The file has taken the bytes, so errors are ignored: they would make the writer repeat them.
-    if (under_revoke || core_.stopping) {
-      (void)co_await write_early(core_, inode);
-    } else {
-      tasks_.spawn(write_behind(inode, std::move(hold->pin)));
-    }
-  }
-  co_return reply;
+Status FileIo::check_regular(const BlockRef& block) const {
+  TRY_STATUS(files_.check_handles(block));
+  return InodeView(block.bytes()).is_regular() ? Status() : fail(Errc::invalid);
 }
 
 bool FileIo::is_too_big(std::uint64_t offset, std::uint64_t length) const {
@@ -240,47 +243,44 @@ bool FileIo::is_too_big(std::uint64_t offset, std::uint64_t length) const {
 // reports the error.
 Task<void> FileIo::write_behind(InodeNumber inode, Pin exclusive) {
   writing_behind_.insert(inode);
-  co_await yield_to(core_.world.executor);
-  if (!core_.lease_lost) (void)co_await write_early(core_, inode);
+  co_await yield_to(world_.executor);
+  if (!lease_.is_lost()) (void)co_await writer_.write_early(inode);
   writing_behind_.erase(inode);
   // Without this flush, a writer that is faster than the disk would leave more for each flush, and
   // finally for the freeze.
-  if (!core_.lease_lost && write_back_.awaits_snapshot())
-    (void)co_await core_.disk.flush_retained();
+  if (!lease_.is_lost() && budget_.awaits_snapshot()) (void)co_await disk_.flush_retained();
   exclusive.drop();
-  write_back_.notify_clean();
 }
 
 // Whether a write can be done under the pin of write_behind() without waiting. Otherwise a program
 // that writes in small chunks would take turns with the disk.
-bool FileIo::may_join_write_behind(InodeNumber inode, std::uint64_t offset, std::uint64_t length) {
-  if (!writing_behind_.contains(inode) || !core_.clerk.is_undisputed(inode_lock(inode))) {
+bool FileIo::may_join_write_behind(const Write& call) {
+  const InodeNumber inode = call.inode;
+  if (!writing_behind_.contains(inode) || !clerk_.is_undisputed(inode_lock(inode))) {
     return false;
   }
-  const BlockRef block = core_.find_inode(inode);
-  if (!block || !inodes_.has_expected_generation(inode, block)) return false;
+  const BlockRef block = inodes_.find(inode);
+  if (!block || !loader_.has_expected_generation(inode, block)) return false;
   const InodeView view(block.bytes());
   const bool may_have_privileges =
       view.xattr_block() != 0 || (view.mode() & (S_ISUID | S_ISGID)) != 0;
-  return !may_have_privileges &&
-         may_write_meanwhile(core_, block.bytes(), core_.file(inode), offset, length);
+  const std::uint64_t furthest = call.kind == Write::Kind::append ? file_size_max : call.offset;
+  return !may_have_privileges && writer_.may_write_meanwhile(block, furthest, call.data.size());
 }
 
 // Makes a write durable under the lock that it holds. Calling fsync() could deadlock: it would ask
 // for the lock again, and a pending revoke does not end before the write is answered. Requires: the
 // inode is held exclusively.
-Task<Status> FileIo::commit_written(InodeNumber inode) {
-  // A revoke may already have retired the logged data, so no more may be logged under it.
-  const bool is_revoked = core_.clerk.releasing(inode_lock(inode));
-  const SmallData small = is_revoked ? SmallData::flushed : SmallData::logged;
-  Status done = co_await commit_data(core_, inode, small);
-  write_back_.notify_clean();
-  if (done) done = co_await core_.log.sync_all();
+Task<Status> FileIo::make_write_durable(InodeNumber inode) {
+  Status done = co_await committer_.commit(inode, Reason::fsync);
+  if (done) done = co_await log_.sync_all();
   if (done) done = lost_data_.check_lost(inode);
   if (done || done.error().code == Errc::no_space) co_return done;
   // Not Errc::lost: the write would be made a second time.
   co_return fail(Errc::io, done.error().message());
 }
+
+// ---- Holes ----
 
 Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                                std::uint32_t mode, const Unprivileged* by, Access access,
@@ -297,114 +297,110 @@ Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uin
   if (reserves) {
     // The disk is asked now: if the space were not there after the hole is made, the data are gone.
     if ((mode & zero) != 0) free_space_.expire_estimate();
-    const bool may_wait = access == Access::normal || core_.clerk.usable();
+    const bool may_wait = access == Access::normal || clerk_.usable();
     Task<Status> taking =
         may_wait ? free_space_.wait_for_space(length) : free_space_.take_space(length);
     has_space = co_await taking;
     if (!has_space && has_space.error().code != Errc::no_space) co_return has_space;
   }
-  CO_TRY_STATUS(co_await write_back_.wait_while_too_dirty(inode, access));
+  CO_TRY_STATUS(co_await change_gate_.wait_while_too_dirty(inode, access));
   CO_TRY(const Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, access));
-  auto hold = co_await holds_.hold_data(inode, Mode::exclusive, access);
-  if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::exclusive, access));
   CO_TRY_STATUS(lost_data_.check_lost(inode));
-  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
-  CO_TRY_STATUS(core_.check_handles(block));
-  if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY_STATUS(check_regular(block));
   const std::uint64_t longest =
       reserves ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
   // Space that the file has there already is not needed again, unless the range is zeroed and a
   // snapshot needs the old contents.
   if (!has_space) {
-    const bool is_needed = co_await has_snapshots(core_.disk);
+    const bool is_needed = co_await has_snapshots(disk_);
     if (is_needed && (mode & zero) != 0) co_return has_space;
-    const Attributes now = attributes_of(block.bytes(), core_.find_file(inode));
+    const Attributes now = files_.view(block.bytes()).attributes();
     const std::uint64_t has = now.is_lasting ? std::min(now.blocks * 512, now.size) : 0;
     const std::uint64_t wanted = disk::lacking({offset, length}, has, now.size);
     if (wanted > 0) CO_TRY_STATUS(co_await free_space_.take_space(wanted));
   }
   if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   const std::uint64_t end = offset + length;
-  CO_TRY_STATUS(co_await commit_delta(core_, inode));
+  CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
   CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by));
   if ((mode & (punch | zero)) != 0) {
-    CO_TRY_STATUS(co_await punch_data(core_, inode, offset, end));
+    CO_TRY_STATUS(co_await extents_.punch(editable, offset, end));
   }
   if (reserves) {
-    CO_TRY_STATUS(co_await reserve_data(core_, inode, offset, end, (mode & keep) != 0));
+    CO_TRY_STATUS(co_await extents_.reserve(editable, offset, end, (mode & keep) != 0));
   }
   // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.
-  if (core_.file(inode).synchronous_writers > 0) CO_TRY_STATUS(co_await commit_written(inode));
-  write_back_.wake_flusher();
+  if (files_[inode].handles().synchronous_writers > 0)
+    CO_TRY_STATUS(co_await make_write_durable(inode));
+  budget_.wake_flusher();
   co_return Status();
 }
 
 Task<Result<std::uint64_t>> FileIo::seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                          Access access) {
   CO_TRY_STATUS(lost_data_.check_lost(inode));
-  auto hold = co_await holds_.hold_data(inode, Mode::shared, access);
-  if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::shared, access));
   CO_TRY_STATUS(lost_data_.check_lost(inode));
-  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
-  CO_TRY_STATUS(core_.check_handles(block));
-  if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
-  co_return co_await seek_data(core_, inode, offset, hole);
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY_STATUS(check_regular(block));
+  co_return co_await extents_.seek_data(inode, offset, hole);
 }
+
+// ---- fsync ----
 
 // See LostData::report_marked(). This adopts a delta too. Requires: the inode's lock is held.
 Task<Result<bool>> FileIo::report_marked(InodeNumber inode) {
-  CO_TRY(const BlockRef block,
-         co_await core_.cache.get(format::inode_block(raw(inode)), inode_lock(inode)));
-  adopt_delta(core_, *block);
+  CO_TRY(const BlockRef block, co_await adoption_.load(inode));
   CO_TRY_STATUS(lost_data_.report_loss(inode));
   co_return lost_data_.report_marked(block);
 }
 
-Task<Status> FileIo::commit_for_fsync(InodeNumber inode, bool data_only) {
+Task<Status> FileIo::write_for_fsync(InodeNumber inode, bool data_only) {
   if (data_only) {
-    CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+    CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
     CO_TRY(const bool is_rewritten, co_await report_marked(inode));
-    CO_TRY(const bool is_written, co_await write_placed_data(core_, inode, disk_is_remote_));
+    CO_TRY(const bool is_written, co_await writer_.write_placed_data(inode, disk_is_remote_));
     if (is_written && !is_rewritten) co_return Status();
   }
   // The commit's log space comes from the reserve. It queues with the other operations all the
   // same, because it would starve them otherwise.
   CO_TRY(wal::Reservation turn, co_await change_gate_.wait_for_log_space());
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
   turn = {};
   CO_TRY(const bool is_rewritten, co_await report_marked(inode));
-  CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));
+  CO_TRY_STATUS(co_await committer_.commit(inode, Reason::fsync));
   if (!is_rewritten) co_return Status();
-  CO_TRY_STATUS(co_await core_.log.sync_all());
-  CO_TRY(const BlockRef block, co_await core_.load_inode(inode));
-  co_return co_await unmark_lost(core_, block);
+  CO_TRY_STATUS(co_await log_.sync_all());
+  CO_TRY(const BlockRef block, co_await inodes_.load(inode));
+  co_return co_await refusals_.unmark_lost(block);
 }
 
 Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
   CO_TRY_STATUS(lost_data_.report_loss(inode));
-  CO_TRY_STATUS(co_await core_.ranged_files->commit(inode));
+  CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
   // Another mount may have changed the file. It makes that durable before it releases the lock, or
   // the lock brings the changes here, or the inode says that they are lost.
   bool is_rewritten = false;
-  if (const FileState* file = core_.find_file(inode); file == nullptr || !file->is_dirty()) {
+  if (!files_[inode].is_dirty()) {
     Pin pin;
-    if (core_.clerk.held(inode_lock(inode)) == Mode::none || core_.keeps_delta(inode) ||
-        !core_.find_inode(inode)) {
-      CO_TRY(pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+    if (clerk_.held(inode_lock(inode)) == Mode::none || files_.keeps_delta(inode) ||
+        !inodes_.find(inode)) {
+      CO_TRY(pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
     }
     CO_TRY(is_rewritten, co_await report_marked(inode));
   }
-  if (is_rewritten || core_.needs_commit(inode)) {
-    CO_TRY_STATUS(co_await commit_for_fsync(inode, data_only));
-    write_back_.notify_clean();
+  if (is_rewritten || files_.needs_commit(inode)) {
+    CO_TRY_STATUS(co_await write_for_fsync(inode, data_only));
   }
   // The lease may have gone meanwhile, and the data with it.
   CO_TRY_STATUS(lost_data_.check_lost(inode));
-  if (!data_only || core_.log.durable() < core_.log.end()) co_return co_await core_.log.sync_all();
+  if (!data_only || log_.durable() < log_.end()) co_return co_await log_.sync_all();
   // Writes that the disk client kept for a retry are gone if the lease has ended.
-  CO_TRY_STATUS(co_await core_.disk.flush_retained());
-  co_return core_.lease_lost ? fail(Errc::lost) : Status();
+  CO_TRY_STATUS(co_await disk_.flush_retained());
+  co_return lease_.is_lost() ? fail(Errc::lost) : Status();
 }
 
 }  // namespace plumeria::fs

@@ -7,7 +7,7 @@ Task<Status> FileLocks::set_file_lock(clerk::FileLock lock, bool wait, std::uint
   // An unlock takes effect even if the file has lost data, because others wait for it.
   const Status is_whole = lost_data_.check_lost(InodeNumber{lock.inode});
   if (mode != Mode::none) CO_TRY_STATUS(is_whole);
-  Status status = co_await core_.clerk.set_file_lock(lock, wait, request);
+  Status status = co_await clerk_.set_file_lock(lock, wait, request);
   if (status && mode != Mode::none) {
     locked_files_.insert(InodeNumber{lock.inode});
   } else {
@@ -19,20 +19,20 @@ Task<Status> FileLocks::set_file_lock(clerk::FileLock lock, bool wait, std::uint
 // Forgets a file that has no locks left. Otherwise a lost lease would fail everybody who has a file
 // open that was locked long ago.
 void FileLocks::file_locks_dropped(InodeNumber inode) {
-  if (core_.lease_lost) return;  // The set must still show which files had locks.
-  if (!core_.clerk.has_file_locks(raw(inode))) locked_files_.erase(inode);
+  if (lease_.is_lost()) return;  // The set must still show which files had locks.
+  if (!clerk_.has_file_locks(raw(inode))) locked_files_.erase(inode);
 }
 
-void FileLocks::cancel_file_lock(std::uint64_t request) { core_.clerk.cancel_file_lock(request); }
+void FileLocks::cancel_file_lock(std::uint64_t request) { clerk_.cancel_file_lock(request); }
 
 Task<Result<clerk::FileLock>> FileLocks::test_file_lock(clerk::FileLock lock) {
-  return core_.clerk.test_file_lock(lock);
+  return clerk_.test_file_lock(lock);
 }
 
 Task<Status> FileLocks::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
   // Most closes concern files that nobody ever locked.
   if (!locked_files_.contains(inode)) co_return Status();
-  CO_TRY_STATUS(co_await core_.clerk.drop_file_locks(raw(inode), is_flock, owner));
+  CO_TRY_STATUS(co_await clerk_.drop_file_locks(raw(inode), is_flock, owner));
   file_locks_dropped(inode);
   co_return Status();
 }

@@ -7,14 +7,19 @@
 
 #include <set>
 
-#include "fs/core.h"
 #include "fs/data/file/lost_data.h"
 
 namespace plumeria::fs {
 
-class FileLocks {
+struct FileLocksUses {
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  LostData& lost_data_;
+};
+
+class FileLocks : private FileLocksUses {
  public:
-  FileLocks(Core& core, LostData& lost_data) : core_(core), lost_data_(lost_data) {}
+  explicit FileLocks(FileLocksUses uses) : FileLocksUses(uses) {}
 
   Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request);
   void cancel_file_lock(std::uint64_t request);
@@ -27,8 +32,6 @@ class FileLocks {
  private:
   void file_locks_dropped(InodeNumber inode);
 
-  Core& core_;
-  LostData& lost_data_;
   std::set<InodeNumber> locked_files_;
 };
 

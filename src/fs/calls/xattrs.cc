@@ -3,14 +3,11 @@
 #include <sys/stat.h>
 #include <sys/xattr.h>
 
-#include "fs/data/blocks/data_writer.h"
 #include "fs/xattr/acl.h"
 
 namespace plumeria::fs {
 namespace {
 
-using format::InodeEditor;
-using format::InodeView;
 using format::Xattrs;
 
 // What FUSE can fetch of an access control list, a page: fuse_get_acl() in fs/fuse/acl.c of Linux.
@@ -54,7 +51,7 @@ Task<Result<Covered<std::optional<Bytes>>>> ExtendedAttributes::getxattr(InodeNu
                                                                          std::string name) {
   CO_TRY_STATUS(check_xattr_name(name));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
-  CO_TRY(Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+  CO_TRY(Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
   Covered<std::optional<Bytes>> reply;
   CO_TRY(reply.value, co_await find_xattr(inode, std::move(name)));
   reply.pins.push_back(std::move(pin));
@@ -66,24 +63,23 @@ Task<Result<std::optional<Bytes>>> ExtendedAttributes::getxattr_unless_revoked(I
                                                                                Access access) {
   CO_TRY_STATUS(check_xattr_name(name));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
-  auto hold = co_await holds_.hold_data(inode, Mode::shared, access);
-  if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::shared, access));
   co_return co_await find_xattr(inode, std::move(name));
 }
 
 // Requires: the inode's lock is held.
 Task<Result<std::optional<Bytes>>> ExtendedAttributes::find_xattr(InodeNumber inode,
                                                                   std::string name) {
-  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
   if (InodeView(block.bytes()).xattr_block() == 0) co_return std::nullopt;
-  co_return co_await load_xattr(core_, block, std::move(name));
+  co_return co_await xattr_store_.load_xattr(block, std::move(name));
 }
 
 Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber inode) {
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
-  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
-  CO_TRY(const XattrBlocks all, co_await load_xattrs(core_, block));
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY(const XattrBlocks all, co_await xattr_store_.load_xattrs(block));
   std::vector<std::string> names;
   for (const auto& [name, value] : all.xattrs) {
     if (name != format::target_end_name) names.push_back(name);
@@ -108,33 +104,31 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
                                                                   std::uint32_t blocks_promised,
                                                                   std::uint64_t request) {
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
-  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
-  CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY(XattrBlocks all, co_await xattr_store_.load_xattrs(block));
   std::uint32_t mode = InodeView(block.bytes()).mode();
   CO_TRY_STATUS((*edit)(all.xattrs, mode, InodeView(block.bytes()).uid()));
-  if (!may_have(core_, all.xattrs)) co_return fail(Errc::no_space);
+  if (!xattr_store_.may_have(all.xattrs)) co_return fail(Errc::no_space);
   const Needs needs{.directory_blocks = all.blocks_missing()};
   if (needs.directory_blocks > blocks_promised) co_return needs.directory_blocks;
-  CO_TRY_STATUS(co_await commit_delta(core_, inode));
-  CO_TRY_STATUS(co_await reserve_log_to_save(core_, &all, &reservation));
+  CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
+  CO_TRY_STATUS(co_await xattr_store_.reserve_log_to_save(&all, &reservation));
   std::optional<PinnedAllocGroup> alloc_group;
   if (needs.directory_blocks > 0) {
     CO_TRY(alloc_group, co_await allocator_.pin(needs));
   }
   if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
-  Transaction transaction(core_.cache);
-  CO_TRY_STATUS(save_xattrs(core_, transaction, block, all, alloc_group ? &*alloc_group : nullptr));
-  MutableByteView bytes = transaction.edit(block);
-  InodeEditor editor(bytes);
-  editor.mode(mode);
-  core_.touch_inode(bytes, core_.now());
+  Transaction transaction(cache_);
+  CO_TRY_STATUS(
+      xattr_store_.save_xattrs(transaction, block, all, alloc_group ? &*alloc_group : nullptr));
+  editable.edit(transaction, lease_.store_time()).mode(mode);
   CO_TRY(const LogPosition position, transaction.commit(reservation));
-  if (FileState* file = core_.find_file(inode)) file->last = position;
+  if (const FileRef file = files_.find(inode)) file->logged(position);
   static_cast<wal::Reservation&>(reservation) = {};
   // The change is made. Spare blocks that remain do no harm, and the next change frees them.
-  (void)co_await free_spare_xattr_blocks(core_, block, &all);
+  (void)co_await xattr_store_.free_spare_xattr_blocks(block, &all);
   co_return 0;
 }
 

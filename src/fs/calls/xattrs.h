@@ -10,31 +10,30 @@
 #include <string>
 #include <vector>
 
-#include "fs/alloc/allocator.h"
-#include "fs/core.h"
-#include "fs/data/commit/change_gate.h"
 #include "fs/data/file/data_holds.h"
-#include "fs/data/file/lost_data.h"
-#include "fs/directory/inode_loader.h"
 #include "fs/space/free_space.h"
-#include "fs/upcalls.h"
-#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 
-class ExtendedAttributes {
+struct ExtendedAttributesUses {
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  FileTable& files_;
+  LostData& lost_data_;
+  DataHolds& holds_;
+  Allocator& allocator_;
+  XattrStore& xattr_store_;
+  InodeLoader& loader_;
+  ChangeGate& change_gate_;
+  Committer& committer_;
+  FreeSpace& free_space_;
+};
+
+class ExtendedAttributes : private ExtendedAttributesUses {
  public:
-  ExtendedAttributes(Core& core, Upcalls& upcalls, Allocator& allocator, LostData& lost_data,
-                     InodeLoader& inodes, DataHolds& holds, ChangeGate& change_gate,
-                     FreeSpace& free_space)
-      : core_(core),
-        upcalls_(upcalls),
-        allocator_(allocator),
-        lost_data_(lost_data),
-        inodes_(inodes),
-        holds_(holds),
-        change_gate_(change_gate),
-        free_space_(free_space) {}
+  explicit ExtendedAttributes(ExtendedAttributesUses uses) : ExtendedAttributesUses(uses) {}
 
   Task<Result<Covered<std::optional<Bytes>>>> getxattr(InodeNumber inode, std::string name);
   Task<Result<std::optional<Bytes>>> getxattr_unless_revoked(InodeNumber inode, std::string name,
@@ -55,15 +54,6 @@ class ExtendedAttributes {
   Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
                                                 std::uint32_t blocks_promised,
                                                 std::uint64_t request);
-
-  Core& core_;
-  Upcalls& upcalls_;
-  Allocator& allocator_;
-  LostData& lost_data_;
-  InodeLoader& inodes_;
-  DataHolds& holds_;
-  ChangeGate& change_gate_;
-  FreeSpace& free_space_;
 };
 
 }  // namespace plumeria::fs

@@ -12,58 +12,27 @@ using format::Child;
 constexpr std::size_t leaves_ahead_max = 64;
 constexpr std::uint64_t hash_mask = ~(format::cookie_collisions - 1);
 
-Task<Result<BlockRef>> load_block(Core& core, std::uint64_t number, std::uint64_t directory) {
-  const format::BlockId id = format::directory_block(number);
-  auto block = co_await core.cache.get(id, inode_lock(InodeNumber{directory}));
-  if (!block) co_return fail(std::move(block).error());
-  // The cache has checked its contents when it read them.
-  Status status = format::check_directory_owner(block->bytes(), id, directory);
-  if (!status) co_return fail(std::move(status).error());
-  co_return std::move(*block);
-}
-
-// Reads the leaf at `index` and its uncached neighbours, as many as the directory has blocks cached
-// already. So a mount that loses a shared directory with each revoke reads it again in a few steps,
-// while a lookup of one name reads little.
-Task<void> read_leaves(Core& core, BlockRef parent, std::size_t index, std::uint64_t directory) {
-  const LockName lock = inode_lock(InodeNumber{directory});
-  const std::size_t size = format::inner_size(parent.bytes());
-  const std::size_t wanted = std::min(core.cache.count(lock), leaves_ahead_max);
-  std::vector<cache::BlockCache::Wanted> leaves;
-  const auto add = [&](std::size_t at) {
-    const format::BlockId id =
-        format::directory_block(format::inner_child(parent.bytes(), at).block);
-    if (!core.cache.find(id)) leaves.push_back({id, lock});
-  };
-  for (std::size_t distance = 0; distance < size && leaves.size() < wanted; ++distance) {
-    if (index + distance < size) add(index + distance);
-    if (distance > 0 && distance <= index) add(index - distance);
-  }
-  co_await core.cache.read_ahead(std::move(leaves));
-}
-
 MutableByteView edit_area(Transaction& transaction, const DirectoryPath& path) {
   if (path.blocks.empty()) {
-    return format::InodeEditor(transaction.edit(path.inode)).inline_area();
+    return InodeEditor(transaction.edit(path.inode)).inline_area();
   }
   return format::leaf_area(transaction.edit(path.blocks.back()));
 }
 
 void count_entries(Transaction& transaction, const DirectoryPath& path, std::int64_t change) {
   MutableByteView inode = transaction.edit(path.inode);
-  const std::uint64_t entries = format::InodeView(inode).directory_entries();
-  format::InodeEditor(inode).directory_entries(entries + static_cast<std::uint64_t>(change));
+  const std::uint64_t entries = InodeView(inode).directory_entries();
+  InodeEditor(inode).directory_entries(entries + static_cast<std::uint64_t>(change));
 }
 
 // Grows the index of one directory inside a transaction.
 class Inserter {
  public:
-  Inserter(Core& core, Transaction& transaction, DirectoryPath& path,
+  Inserter(Allocator& allocator, Transaction& transaction, DirectoryPath& path,
            const PinnedAllocGroup& alloc_group)
-      : core_(core), transaction_(transaction), path_(path), alloc_group_(alloc_group) {}
+      : allocator_(allocator), transaction_(transaction), path_(path), alloc_group_(alloc_group) {}
 
-  Status insert(const std::string& name, InodeNumber inode, std::uint8_t type) {
-    const std::uint64_t base = format::cookie_base(name, core_.superblock.hash_seed);
+  Status insert(std::uint64_t base, const std::string& name, InodeNumber inode, std::uint8_t type) {
     const auto cookie = format::free_cookie(path_.area(), base);
     if (!cookie) return fail(Errc::no_space, "too many names of one hash in a directory");
     const format::EntryView entry{*cookie, raw(inode), type, name};
@@ -88,10 +57,10 @@ class Inserter {
 
   Result<BlockRef> new_block() {
     TRY(const std::uint64_t number,
-        core_.allocator->take(transaction_, alloc_group_, Unit::directory_block));
+        allocator_.take(transaction_, alloc_group_, Unit::directory_block));
     const MutableByteView inode = transaction_.edit(path_.inode);
-    const std::uint64_t space = format::InodeView(inode).segment_bytes();
-    format::InodeEditor(inode).segment_bytes(space + format::block_size);
+    const std::uint64_t space = InodeView(inode).segment_bytes();
+    InodeEditor(inode).segment_bytes(space + format::block_size);
     return transaction_.create(format::directory_block(number),
                                inode_lock(InodeNumber{directory()}));
   }
@@ -102,12 +71,12 @@ class Inserter {
     MutableByteView to = transaction_.edit(leaf);
     format::format_leaf(to, directory(), alloc_group_.next_version(), 0);
     MutableByteView inode = transaction_.edit(path_.inode);
-    MutableByteView area = format::InodeEditor(inode).inline_area();
+    MutableByteView area = InodeEditor(inode).inline_area();
     for (const format::EntryView& entry : format::sorted_entries(area)) {
       CHECK(format::insert_entry(format::leaf_area(to), entry));
     }
     std::fill(area.begin(), area.end(), std::byte{0});
-    format::InodeEditor editor(inode);
+    InodeEditor editor(inode);
     editor.directory_root(leaf->id().number);
     editor.directory_levels(1);
     path_.blocks = {leaf};
@@ -185,7 +154,7 @@ class Inserter {
 
   Status grow_root(Child right) {
     MutableByteView inode = transaction_.edit(path_.inode);
-    const format::InodeView view(inode);
+    const InodeView view(inode);
     const std::uint32_t levels = view.directory_levels();
     if (levels >= format::directory_levels_max) return fail(Errc::no_space, "directory too large");
     TRY(BlockRef root, new_block());
@@ -193,13 +162,13 @@ class Inserter {
     format::format_inner(block, directory(), alloc_group_.next_version(), 0, levels);
     format::inner_insert(block, 0, Child{0, view.directory_root()});
     format::inner_insert(block, 1, right);
-    format::InodeEditor editor(inode);
+    InodeEditor editor(inode);
     editor.directory_root(root->id().number);
     editor.directory_levels(levels + 1);
     return {};
   }
 
-  Core& core_;
+  Allocator& allocator_;
   Transaction& transaction_;
   DirectoryPath& path_;
   const PinnedAllocGroup& alloc_group_;
@@ -208,56 +177,83 @@ class Inserter {
 }  // namespace
 
 ByteView DirectoryPath::area() const {
-  if (blocks.empty()) return format::InodeView(inode.bytes()).inline_area();
+  if (blocks.empty()) return InodeView(inode.bytes()).inline_area();
   return format::leaf_area(blocks.back().bytes());
 }
 
-Task<Result<DirectoryPath>> directory_path(Core& core, BlockRef inode, std::uint64_t cookie,
-                                           bool walks) {
+Task<Result<BlockRef>> Directories::load_block(std::uint64_t number, std::uint64_t directory) {
+  const format::BlockId id = format::directory_block(number);
+  CO_TRY(BlockRef block, co_await cache_.get(id, inode_lock(InodeNumber{directory})));
+  // The cache has checked its contents when it read them.
+  CO_TRY_STATUS(format::check_directory_owner(block.bytes(), id, directory));
+  co_return std::move(block);
+}
+
+// Reads the leaf at `index` and its uncached neighbours, as many as the directory has blocks cached
+// already. So a mount that loses a shared directory with each revoke reads it again in a few steps,
+// while a lookup of one name reads little.
+Task<void> Directories::read_leaves(BlockRef parent, std::size_t index, std::uint64_t directory) {
+  const LockName lock = inode_lock(InodeNumber{directory});
+  const std::size_t size = format::inner_size(parent.bytes());
+  const std::size_t wanted = std::min(cache_.count(lock), leaves_ahead_max);
+  std::vector<cache::BlockCache::Wanted> leaves;
+  const auto add = [&](std::size_t at) {
+    const format::BlockId id =
+        format::directory_block(format::inner_child(parent.bytes(), at).block);
+    if (!cache_.find(id)) leaves.push_back({id, lock});
+  };
+  for (std::size_t distance = 0; distance < size && leaves.size() < wanted; ++distance) {
+    if (index + distance < size) add(index + distance);
+    if (distance > 0 && distance <= index) add(index - distance);
+  }
+  co_await cache_.read_ahead(std::move(leaves));
+}
+
+Task<Result<DirectoryPath>> Directories::directory_path(BlockRef inode, std::uint64_t cookie,
+                                                        bool walks) {
   DirectoryPath path;
   path.inode = std::move(inode);
-  const format::InodeView view(path.inode.bytes());
+  const InodeView view(path.inode.bytes());
   std::uint64_t number = view.directory_root();
   for (std::uint32_t level = view.directory_levels(); level > 0; --level) {
-    auto block = co_await load_block(core, number, view.number());
-    if (!block) co_return fail(std::move(block).error());
-    const bool inner = format::type_of(block->bytes()) == format::BlockType::directory_inner;
-    if (inner != (level > 1) || (inner && format::inner_level(block->bytes()) != level - 1)) {
+    CO_TRY(BlockRef block, co_await load_block(number, view.number()));
+    const bool inner = format::type_of(block.bytes()) == format::BlockType::directory_inner;
+    if (inner != (level > 1) || (inner && format::inner_level(block.bytes()) != level - 1)) {
       co_return fail(Errc::corrupt,
-                     absl::StrCat(format::to_string((*block)->id()),
+                     absl::StrCat(format::to_string(block->id()),
                                   " (wrong level in the index of directory ", view.number(), ")"));
     }
     if (inner) {
-      const std::size_t index = format::inner_find(block->bytes(), cookie);
-      number = format::inner_child(block->bytes(), index).block;
+      const std::size_t index = format::inner_find(block.bytes(), cookie);
+      number = format::inner_child(block.bytes(), index).block;
       path.indices.push_back(index);
       // If there is more than one inner block, a few leaves are only a small part of the directory.
       const bool reads_ahead = level == 2 && (walks || view.directory_levels() == 2);
-      if (reads_ahead && !core.cache.find(format::directory_block(number))) {
-        co_await read_leaves(core, *block, index, view.number());
+      if (reads_ahead && !cache_.find(format::directory_block(number))) {
+        co_await read_leaves(block, index, view.number());
       }
     }
-    path.blocks.push_back(std::move(*block));
+    path.blocks.push_back(std::move(block));
   }
   co_return path;
 }
 
-Task<Result<NamePath>> find_name(Core& core, BlockRef inode, const std::string& name) {
-  const std::uint64_t base = format::cookie_base(name, core.superblock.hash_seed);
-  auto path = co_await directory_path(core, std::move(inode), base);
-  if (!path) co_return fail(std::move(path).error());
+Task<Result<NamePath>> Directories::find_name(BlockRef inode, const std::string& name) {
+  const std::uint64_t base = format::cookie_base(name, superblock_.hash_seed);
+  CO_TRY(DirectoryPath path, co_await directory_path(std::move(inode), base));
   NamePath result;
-  if (const auto entry = format::find_entry(path->area(), base, name)) {
+  if (const auto entry = format::find_entry(path.area(), base, name)) {
     result.found = FoundName{InodeNumber{entry->inode}, entry->type, entry->cookie};
   }
-  result.path = std::move(*path);
+  result.path = std::move(path);
   co_return result;
 }
 
-Status insert_name(Core& core, Transaction& transaction, DirectoryPath& path,
-                   const PinnedAllocGroup& alloc_group, const std::string& name, InodeNumber inode,
-                   std::uint8_t type) {
-  return Inserter(core, transaction, path, alloc_group).insert(name, inode, type);
+Status Directories::insert_name(Transaction& transaction, DirectoryPath& path,
+                                const PinnedAllocGroup& alloc_group, const std::string& name,
+                                InodeNumber inode, std::uint8_t type) {
+  const std::uint64_t base = format::cookie_base(name, superblock_.hash_seed);
+  return Inserter(allocator_, transaction, path, alloc_group).insert(base, name, inode, type);
 }
 
 void remove_name(Transaction& transaction, const DirectoryPath& path, std::uint64_t cookie) {
@@ -270,8 +266,8 @@ void change_name(Transaction& transaction, const DirectoryPath& path, std::uint6
   format::change_entry(edit_area(transaction, path), cookie, raw(inode), type);
 }
 
-Task<Result<std::vector<ListedName>>> list_names(Core& core, BlockRef inode, std::uint64_t after,
-                                                 std::size_t max) {
+Task<Result<std::vector<ListedName>>> Directories::list_names(BlockRef inode, std::uint64_t after,
+                                                              std::size_t max) {
   std::vector<ListedName> names;
   std::uint64_t from = after;
   // A listing that went back would never end.
@@ -280,9 +276,8 @@ Task<Result<std::vector<ListedName>>> list_names(Core& core, BlockRef inode, std
                                             " (cookies out of order)"));
   };
   for (;;) {
-    auto path = co_await directory_path(core, inode, from, /*walks=*/true);
-    if (!path) co_return fail(std::move(path).error());
-    for (const format::EntryView& entry : format::sorted_entries(path->area())) {
+    CO_TRY(DirectoryPath path, co_await directory_path(inode, from, /*walks=*/true));
+    for (const format::EntryView& entry : format::sorted_entries(path.area())) {
       if (entry.cookie <= after) continue;
       if (names.size() == max) co_return names;
       const bool ascends = names.empty() || entry.cookie > names.back().found.cookie;
@@ -292,10 +287,10 @@ Task<Result<std::vector<ListedName>>> list_names(Core& core, BlockRef inode, std
     }
     // The next leaf begins where the deepest inner block on the path has a further child.
     bool more = false;
-    for (std::size_t depth = path->indices.size(); depth-- > 0 && !more;) {
-      const ByteView block = path->blocks[depth].bytes();
-      if (path->indices[depth] + 1 < format::inner_size(block)) {
-        from = format::inner_child(block, path->indices[depth] + 1).low;
+    for (std::size_t depth = path.indices.size(); depth-- > 0 && !more;) {
+      const ByteView block = path.blocks[depth].bytes();
+      if (path.indices[depth] + 1 < format::inner_size(block)) {
+        from = format::inner_child(block, path.indices[depth] + 1).low;
         more = true;
       }
     }
@@ -303,8 +298,8 @@ Task<Result<std::vector<ListedName>>> list_names(Core& core, BlockRef inode, std
   }
 }
 
-Task<Result<DirectoryPath>> rightmost_path(Core& core, BlockRef inode) {
-  return directory_path(core, std::move(inode), ~std::uint64_t{0});
+Task<Result<DirectoryPath>> Directories::rightmost_path(BlockRef inode) {
+  return directory_path(std::move(inode), ~std::uint64_t{0});
 }
 
 std::vector<std::uint64_t> alloc_groups_of_path(const DirectoryPath& path) {
@@ -315,23 +310,18 @@ std::vector<std::uint64_t> alloc_groups_of_path(const DirectoryPath& path) {
   return alloc_groups;
 }
 
-Result<std::vector<BlockRef>> free_rightmost(Core& core, Transaction& transaction,
-                                             const DirectoryPath& path,
-                                             const std::vector<PinnedAllocGroup>& alloc_groups) {
+Result<std::vector<BlockRef>> Directories::free_rightmost(
+    Transaction& transaction, const DirectoryPath& path,
+    const std::vector<PinnedAllocGroup>& alloc_groups) {
   std::vector<BlockRef> freed;
   for (std::size_t depth = path.blocks.size(); depth-- > 0;) {
     const BlockRef& block = path.blocks[depth];
     const std::uint64_t number = block->id().number;
-    const std::uint64_t alloc_group = format::alloc_group_of(Unit::directory_block, number);
-    const auto owner =
-        std::find_if(alloc_groups.begin(), alloc_groups.end(),
-                     [alloc_group](const PinnedAllocGroup& p) { return p.number == alloc_group; });
-    CHECK(owner != alloc_groups.end());
-    TRY_STATUS(core.allocator->free(transaction, *owner, Unit::directory_block, number,
-                                    block->version() + 1));
+    TRY_STATUS(allocator_.free(transaction, alloc_groups, Unit::directory_block, number,
+                               block->version() + 1));
     freed.push_back(block);
     if (depth == 0) {
-      format::InodeEditor editor(transaction.edit(path.inode));
+      InodeEditor editor(transaction.edit(path.inode));
       editor.directory_root(0);
       editor.directory_levels(0);
       return freed;

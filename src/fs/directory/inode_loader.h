@@ -5,16 +5,21 @@
 // Threads    The executor's.
 #pragma once
 
-#include "fs/core.h"
 #include "fs/directory/look_ahead.h"
-#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-class InodeLoader {
+struct InodeLoaderUses {
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  const FileTable& files_;
+  Inodes& inodes_;
+  LookAhead& look_ahead_;
+};
+
+class InodeLoader : private InodeLoaderUses {
  public:
-  InodeLoader(Core& core, Upcalls& upcalls, LookAhead& look_ahead)
-      : core_(core), upcalls_(upcalls), look_ahead_(look_ahead) {}
+  explicit InodeLoader(InodeLoaderUses uses) : InodeLoaderUses(uses) {}
 
   // The inode's block. Fails with `if_gone` if the inode is free, or is another file by now.
   Task<Result<BlockRef>> load_named(InodeNumber inode, Errc if_gone = Errc::stale);
@@ -28,10 +33,6 @@ class InodeLoader {
  private:
   Task<Result<BlockRef>> fetch_named(InodeNumber inode, Errc if_gone);
   Task<void> report_stale(InodeNumber inode, std::uint64_t meant);
-
-  Core& core_;
-  Upcalls& upcalls_;
-  LookAhead& look_ahead_;
 };
 
 }  // namespace plumeria::fs

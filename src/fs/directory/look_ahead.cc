@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "base/testing/rare.h"
-#include "fs/data/file/data_cache.h"
 
 namespace plumeria::fs {
 namespace {
@@ -25,7 +24,7 @@ constexpr Duration in_use_after_write = 5s, creation_lasts = 500ms;
 // No other mount has seen a directory whose lock has never left this one.
 void LookAhead::listed(InodeNumber directory, InodeNumber parent,
                        std::span<const DirectoryEntry> entries, bool is_first, bool is_miss) {
-  if (core_.never_shared.contains(directory)) return;
+  if (files_.is_never_shared(directory)) return;
   if (is_first) {
     end_idle_walks();
     std::erase_if(walks_, [directory](const WalkPointer& old) { return old->root() == directory; });
@@ -79,14 +78,14 @@ void LookAhead::changes(InodeNumber inode, bool is_miss) {
     walk->changed(now(), inode, is_miss);
     prefetch_if_due(walk);
   }
-  if (!is_miss || core_.stopping) return;
+  if (!is_miss || lease_.is_stopping()) return;
   const AscendingRuns::Numbers next = runs_.missed(now(), inode);
   Walk::Batch batch{.intent = Walk::Intent::change};
   for (std::uint64_t number = next.begin; number < next.end; ++number) {
     const InodeNumber other{number};
     const Mode mode = held(other);
     if (mode == Mode::exclusive) continue;
-    if (mode == Mode::shared || core_.keeps_delta(other) ||
+    if (mode == Mode::shared || files_.keeps_delta(other) ||
         find(&Walk::expects, other) != nullptr) {
       batch.wanted.push_back(other);
     }
@@ -133,14 +132,15 @@ void LookAhead::end_idle_walks() {
 // ---- Fetching ----
 
 void LookAhead::prefetch_if_due(const WalkPointer& walk) {
-  if (!core_.stopping && walk->begin_fetching()) tasks_.spawn(prefetch(walk));
+  if (!lease_.is_stopping() && walk->begin_fetching()) tasks_.spawn(prefetch(walk));
 }
 
 Task<void> LookAhead::prefetch(WalkPointer walk) {
   rarely<"fs: files of a directory are fetched ahead">();
   const Walk::Held held_here = [this](InodeNumber inode) { return held(inode); };
-  while (!core_.stopping && walk->has_work()) {
-    for (auto where = walk->next_scan(); where && !core_.stopping; where = walk->next_scan()) {
+  while (!lease_.is_stopping() && walk->has_work()) {
+    for (auto where = walk->next_scan(); where && !lease_.is_stopping();
+         where = walk->next_scan()) {
       const std::vector<DirectoryEntry> entries = co_await scan(*where);
       walk->scanned(entries, held_here);
     }
@@ -153,11 +153,11 @@ Task<void> LookAhead::prefetch(WalkPointer walk) {
 // Returns no entries if it would have to wait for the directory's lock.
 Task<std::vector<DirectoryEntry>> LookAhead::scan(Walk::Scan where) {
   std::vector<DirectoryEntry> entries;
-  const auto pin = core_.clerk.try_local(inode_lock(where.directory), Mode::shared);
+  const auto pin = clerk_.try_local(inode_lock(where.directory), Mode::shared);
   if (!pin) co_return entries;
-  const auto block = co_await core_.load_inode(where.directory);
-  if (!block || !format::InodeView(block->bytes()).is_directory()) co_return entries;
-  const auto names = co_await list_names(core_, *block, where.after, Walk::scan_size);
+  const auto block = co_await inodes_.load(where.directory);
+  if (!block || !InodeView(block->bytes()).is_directory()) co_return entries;
+  const auto names = co_await directories_.list_names(*block, where.after, Walk::scan_size);
   if (!names) co_return entries;
   entries.reserve(names->size());
   for (const ListedName& name : *names) {
@@ -171,35 +171,35 @@ Task<std::vector<DirectoryEntry>> LookAhead::scan(Walk::Scan where) {
 
 Task<void> LookAhead::fetch(Walk::Batch batch) {
   const bool is_exclusive = batch.intent == Walk::Intent::change;
-  if (is_exclusive && !core_.stopping) {
+  if (is_exclusive && !lease_.is_stopping()) {
     std::vector<LockName> names;
     for (const InodeNumber inode : batch.wanted) {
       if (!is_in_use(inode)) names.push_back(inode_lock(inode));
     }
-    co_await core_.clerk.prefetch(std::move(names), Mode::exclusive, Take::if_unused);
+    co_await clerk_.prefetch(std::move(names), Mode::exclusive, Take::if_unused);
   }
-  if (core_.stopping) co_return;
+  if (lease_.is_stopping()) co_return;
   const Take when = is_exclusive ? Take::if_free : Take::if_unused;
   std::vector<std::optional<Pin>> pins = co_await take(batch.wanted, when);
   std::vector<BlockRef> inodes;
   for (std::size_t i = 0; i < pins.size(); ++i) {
     if (!pins[i]) continue;
-    if (BlockRef block = core_.find_inode(batch.wanted[i])) inodes.push_back(std::move(block));
+    if (BlockRef block = inodes_.find(batch.wanted[i])) inodes.push_back(std::move(block));
   }
-  if (batch.intent == Walk::Intent::read) core_.data_cache->prefetch(inodes);
+  if (batch.intent == Walk::Intent::read) data_cache_.prefetch(inodes);
   co_await read_further_blocks(std::move(inodes));
   pins.clear();
-  if (!core_.stopping) (void)co_await take(batch.tried, Take::if_free);
+  if (!lease_.is_stopping()) (void)co_await take(batch.tried, Take::if_free);
 }
 
 bool LookAhead::is_in_use(InodeNumber inode) const {
-  const FileState* file = core_.find_file(inode);
-  if (file != nullptr && (file->handles > 0 || file->refusal)) return true;
-  const BlockRef block = held(inode) == Mode::exclusive ? core_.find_inode(inode) : BlockRef();
+  const File& file = files_[inode];
+  if (file.is_open() || file.refusal()) return true;
+  const BlockRef block = held(inode) == Mode::exclusive ? inodes_.find(inode) : BlockRef();
   if (!block) return false;
-  const format::InodeView view(block.bytes());
-  const std::int64_t written = file != nullptr && file->mtime ? *file->mtime : view.mtime_floor();
-  return written > core_.now() - in_use_after_write.count() &&
+  const InodeView view(block.bytes());
+  const std::int64_t written = FileView(block.bytes(), file).mtime_floor();
+  return written > lease_.store_time() - in_use_after_write.count() &&
          written - creation_lasts.count() > view.btime();
 }
 
@@ -208,7 +208,7 @@ bool LookAhead::is_in_use(InodeNumber inode) const {
 Task<void> LookAhead::read_further_blocks(std::vector<BlockRef> inodes) {
   std::vector<cache::BlockCache::Wanted> blocks;
   for (const BlockRef& inode : inodes) {
-    const format::InodeView view(inode.bytes());
+    const InodeView view(inode.bytes());
     if (view.is_directory() && view.directory_levels() > 0) {
       blocks.push_back({format::directory_block(view.directory_root()), inode->lock()});
     }
@@ -216,29 +216,29 @@ Task<void> LookAhead::read_further_blocks(std::vector<BlockRef> inodes) {
       blocks.push_back({format::directory_block(view.xattr_block()), inode->lock()});
     }
   }
-  co_await core_.cache.read_ahead(std::move(blocks));
+  co_await cache_.read_ahead(std::move(blocks));
 }
 
 Task<std::vector<std::optional<Pin>>> LookAhead::take(std::vector<InodeNumber> inodes, Take when) {
   std::vector<LockName> missing;
   for (InodeNumber inode : inodes) {
     const LockName name = inode_lock(inode);
-    if (core_.clerk.held(name) == Mode::none) missing.push_back(name);
+    if (clerk_.held(name) == Mode::none) missing.push_back(name);
   }
-  if (!missing.empty()) co_await core_.clerk.prefetch(std::move(missing), Mode::shared, when);
+  if (!missing.empty()) co_await clerk_.prefetch(std::move(missing), Mode::shared, when);
   std::vector<std::optional<Pin>> pins;
   std::vector<cache::BlockCache::Wanted> blocks;
   for (InodeNumber inode : inodes) {
     const LockName name = inode_lock(inode);
-    pins.push_back(core_.clerk.try_local(name, Mode::shared));
+    pins.push_back(clerk_.try_local(name, Mode::shared));
     if (pins.back()) blocks.push_back({format::inode_block(raw(inode)), name});
   }
-  co_await core_.cache.read_ahead(std::move(blocks));
+  co_await cache_.read_ahead(std::move(blocks));
   co_return pins;
 }
 
 Task<void> LookAhead::read_around(InodeNumber inode) {
-  if (core_.cache.status().evictions == 0) co_return;  // Its lock has just come.
+  if (cache_.status().evictions == 0) co_return;  // Its lock has just come.
   const std::uint64_t before = raw(std::exchange(last_absent_, inode));
   if (std::max(before, raw(inode)) - std::min(before, raw(inode)) > nearby) co_return;
   std::vector<Pin> pins;
@@ -247,17 +247,16 @@ Task<void> LookAhead::read_around(InodeNumber inode) {
   const std::uint64_t first = raw(inode) / neighbours * neighbours;
   for (std::uint64_t number = first; number < first + neighbours; ++number) {
     const InodeNumber other{number};
-    if (other == inode || inode_lock(other) == presence_lock ||
-        core_.cache.count(inode_lock(other)) > 0)
+    if (other == inode || inode_lock(other) == presence_lock || cache_.count(inode_lock(other)) > 0)
       continue;
-    auto pin = core_.clerk.try_local(inode_lock(other), Mode::shared);
+    auto pin = clerk_.try_local(inode_lock(other), Mode::shared);
     if (!pin) continue;
     pins.push_back(std::move(*pin));
     blocks.push_back({format::inode_block(number), inode_lock(other)});
   }
-  if (!pins.empty()) co_await core_.cache.read_ahead(std::move(blocks));
+  if (!pins.empty()) co_await cache_.read_ahead(std::move(blocks));
 }
 
-void LookAhead::stop() { core_.clerk.end_prefetches(); }
+void LookAhead::stop() { clerk_.end_prefetches(); }
 
 }  // namespace plumeria::fs

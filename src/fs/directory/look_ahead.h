@@ -7,7 +7,6 @@
 // Walk and AscendingRuns decide, and this class fetches in the background.
 //
 // Locks      A prefetch pins nothing while it waits for locks, so it needs no lock order.
-// Ownership  Borrows the core and the tasks.
 // Threads    The executor's.
 // Errors     None. What cannot be prefetched is left to the operation that wants it.
 #pragma once
@@ -18,16 +17,28 @@
 #include <span>
 #include <vector>
 
-#include "fs/core.h"
+#include "fs/data/file/data_cache.h"
 #include "fs/directory/ascending_runs.h"
 #include "fs/directory/directory.h"
 #include "fs/directory/walk.h"
 
 namespace plumeria::fs {
 
-class LookAhead {
+struct LookAheadUses {
+  World world_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  const FileTable& files_;
+  Inodes& inodes_;
+  DataCache& data_cache_;
+  Directories& directories_;
+};
+
+class LookAhead : private LookAheadUses {
  public:
-  LookAhead(Core& core, TaskScope& tasks) : core_(core), tasks_(tasks) {}
+  explicit LookAhead(LookAheadUses uses) : LookAheadUses(uses) {}
 
   // What programs do. These never wait. `is_miss` says that a lock had to be requested.
   //
@@ -52,14 +63,14 @@ class LookAhead {
   // neighbours, which were probably made with it. Waits for no lock.
   Task<void> read_around(InodeNumber inode);
   // Makes all prefetches end soon, whichever mounts hold the locks that they wait for. Requires:
-  // Core::stopping.
+  // Lease::is_stopping().
   void stop();
 
  private:
   using WalkPointer = std::shared_ptr<Walk>;  // A prefetch may outlast its place in `walks_`.
 
-  TimePoint now() const { return core_.world.clock.now(); }
-  Mode held(InodeNumber inode) const { return core_.clerk.held(inode_lock(inode)); }
+  TimePoint now() const { return world_.clock.now(); }
+  Mode held(InodeNumber inode) const { return clerk_.held(inode_lock(inode)); }
   // The newest walk for which `concerns(inode)` is true, or null.
   WalkPointer find(bool (Walk::*concerns)(InodeNumber) const, InodeNumber inode) const;
   WalkPointer begin_walk(InodeNumber root, bool is_listed);
@@ -73,8 +84,6 @@ class LookAhead {
   Task<void> fetch(Walk::Batch batch);
   Task<void> read_further_blocks(std::vector<BlockRef> inodes);
 
-  Core& core_;
-  TaskScope& tasks_;
   std::vector<WalkPointer> walks_;  // the newest last
   AscendingRuns runs_;
   InodeNumber last_absent_{};

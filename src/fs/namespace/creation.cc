@@ -8,16 +8,11 @@
 #include <cstring>
 
 #include "base/log/log.h"
-#include "fs/directory/directory.h"
 #include "fs/namespace/names.h"
 #include "fs/xattr/permissions.h"
-#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
-
-using format::InodeEditor;
-using format::InodeView;
 
 // How often a creation on a full disk searches for a usable inode. Others may take what it finds.
 constexpr int inode_searches_max = 8;
@@ -33,11 +28,13 @@ std::uint64_t new_generation(std::uint64_t first_version, lock::LeaseNumber leas
 
 }  // namespace
 
+// Takes the inode into use.
 Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
-                                std::uint64_t version, InodeNumber number, const InodeView& parent,
+                                const PinnedAllocGroup& alloc_group, const InodeView& parent,
                                 const NewInode& kind) {
+  const std::uint64_t number = block->id().number, version = alloc_group.next_version();
   MutableByteView bytes = transaction.edit(block);
-  format::format_block(bytes, format::BlockType::inode, raw(number), version);
+  format::format_block(bytes, format::BlockType::inode, number, version);
   const bool directory = S_ISDIR(kind.mode);
   const bool inherits_group = (parent.mode() & S_ISGID) != 0;
   std::uint32_t mode = kind.mode;
@@ -46,10 +43,10 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
   if (inherits_group && runs_as_group && !upcalls_.acts_in_group(kind.caller, parent.gid())) {
     mode &= ~std::uint32_t{S_ISGID};
   }
-  const std::int64_t now = core_.now();
+  const std::int64_t now = lease_.store_time();
   InodeEditor editor(bytes);
   editor.stored_size(parent.stored_size());
-  editor.generation(new_generation(version, core_.lease));
+  editor.generation(new_generation(version, lease_.number()));
   editor.mode(mode);
   editor.links(directory ? 2 : kind.has_name ? 1 : 0);
   editor.uid(kind.caller.uid);
@@ -66,7 +63,34 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
     editor.inline_length(static_cast<std::uint32_t>(length));
     editor.size(kind.target.size());
   }
-  return attributes_of(bytes, nullptr);
+  allocator_.use(transaction, alloc_group, Unit::inode, number);
+  return logged_attributes(InodeView(bytes));
+}
+
+// The inherited access lists, or the end of a long symlink.
+Result<XattrBlocks> Creation::first_xattrs(format::Xattrs inherited, const InodeView& parent,
+                                           const NewInode& kind) {
+  // A directory inherits a long list twice.
+  if (!xattr_store_.may_have(inherited)) return fail(Errc::no_space);
+  if (kind.target.size() > parent.inline_capacity()) {
+    inherited.emplace(format::target_end_name,
+                      to_bytes(as_bytes(kind.target).subspan(parent.inline_capacity())));
+  }
+  return XattrBlocks{{}, std::move(inherited)};
+}
+
+Status Creation::add_name(Transaction& transaction, DirectoryPath& path,
+                          const PinnedAllocGroup& alloc_group, const std::string& name,
+                          const Attributes& inode) {
+  TRY_STATUS(directories_.insert_name(transaction, path, alloc_group, name, inode.inode,
+                                      entry_type(inode.mode)));
+  touch_directory(transaction.edit(path.inode), lease_.store_time(), S_ISDIR(inode.mode) ? 1 : 0);
+  return {};
+}
+
+void Creation::created(InodeNumber inode) {
+  files_.created(inode);
+  lost_data_.forget(inode);
 }
 
 Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string name,
@@ -80,39 +104,27 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
     CO_TRY_STATUS(co_await free_space_.try_for_space_in_reserve());
   }
   for (int searches = 0;;) {
-    auto reservation = co_await change_gate_.begin_change();
-    if (!reservation) co_return fail(std::move(reservation).error());
-    auto directory_pin = co_await core_.clerk.acquire(inode_lock(parent), Mode::exclusive);
-    if (!directory_pin) co_return fail(std::move(directory_pin).error());
-    auto directory = co_await inodes_.load_parent(parent);
-    if (!directory) co_return fail(std::move(directory).error());
-    CO_TRY_STATUS(check_parent(directory->bytes()));
-    auto place = co_await find_name(core_, *directory, name);
-    if (!place) co_return fail(std::move(place).error());
-    if (place->found) co_return fail(Errc::exist);
-    const InodeView parent_view(directory->bytes());
+    CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
+    CO_TRY(Pin directory_pin, co_await clerk_.acquire(inode_lock(parent), Mode::exclusive));
+    CO_TRY(const BlockRef directory, co_await loader_.load_parent(parent));
+    CO_TRY_STATUS(check_parent(directory.bytes()));
+    CO_TRY(NamePath place, co_await directories_.find_name(directory, name));
+    if (place.found) co_return fail(Errc::exist);
+    const InodeView parent_view(directory.bytes());
     if (S_ISDIR(kind.mode) && parent_view.links() >= links_max)
       co_return fail(Errc::too_many_links);
     CO_TRY(Inheritance inherited,
-           co_await inheritance(core_, *directory, kind.mode, kind.caller.umask));
-    // A directory inherits a long list twice.
-    if (!may_have(core_, inherited.xattrs)) co_return fail(Errc::no_space);
-    if (kind.target.size() > parent_view.inline_capacity()) {
-      inherited.xattrs.emplace(
-          format::target_end_name,
-          to_bytes(as_bytes(kind.target).subspan(parent_view.inline_capacity())));
-    }
-    const XattrBlocks xattrs{{}, std::move(inherited.xattrs)};
+           co_await inheritance(xattr_store_, directory, kind.mode, kind.caller.umask));
+    CO_TRY(const XattrBlocks xattrs, first_xattrs(std::move(inherited.xattrs), parent_view, kind));
     Needs needs;
     needs.inodes = 1;
     needs.stays = !has_space;
     needs.directory_blocks = insert_blocks_max + xattrs.blocks_missing();
-    auto alloc_group = co_await allocator_.pin(needs);
-    if (!alloc_group) co_return fail(std::move(alloc_group).error());
-    auto fresh = allocator_.pick_inode(*alloc_group);
+    CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));
+    auto fresh = allocator_.pick_inode(alloc_group);
     if (!fresh) {
-      alloc_group->pin.drop();
-      directory_pin->drop();
+      alloc_group.pin.drop();
+      directory_pin.drop();
       co_await allocator_.refill(needs.stays);
       continue;
     }
@@ -121,8 +133,8 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
       if (!has_place) {
         if (++searches > inode_searches_max) co_return fail(Errc::no_space);
         fresh->pin.drop();
-        alloc_group->pin.drop();
-        directory_pin->drop();
+        alloc_group.pin.drop();
+        directory_pin.drop();
         CO_TRY_STATUS(co_await allocator_.refill_with_placed(needs));
         continue;
       }
@@ -130,32 +142,22 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
     if (!kind.has_name) CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
     if (!upcalls_.may_take_effect(kind.caller.request)) co_return fail(Errc::interrupted);
     const BlockRef block =
-        core_.cache.create(format::inode_block(raw(fresh->number)), inode_lock(fresh->number));
-    Transaction transaction(core_.cache);
+        cache_.create(format::inode_block(raw(fresh->number)), inode_lock(fresh->number));
+    Transaction transaction(cache_);
     Covered<Attributes> reply;
-    const std::uint64_t version = alloc_group->next_version();
-    NewInode as_inherited = kind;
-    as_inherited.mode = inherited.mode;
-    reply.value = format_new(transaction, block, version, fresh->number, parent_view, as_inherited);
-    allocator_.use(transaction, *alloc_group, Unit::inode, raw(fresh->number));
-    CO_TRY_STATUS(save_xattrs(core_, transaction, block, xattrs, &*alloc_group));
+    kind.mode = inherited.mode;
+    reply.value = format_new(transaction, block, alloc_group, parent_view, kind);
+    CO_TRY_STATUS(xattr_store_.save_xattrs(transaction, block, xattrs, &alloc_group));
     if (kind.has_name) {
-      CO_TRY_STATUS(insert_name(core_, transaction, place->path, *alloc_group, name, fresh->number,
-                                entry_type(kind.mode)));
-      const MutableByteView bytes = transaction.edit(*directory);
-      core_.touch_directory(bytes, core_.now());
-      if (S_ISDIR(kind.mode)) InodeEditor(bytes).links(parent_view.links() + 1);
+      CO_TRY_STATUS(add_name(transaction, place.path, alloc_group, name, reply.value));
     } else {
       orphans_.add(transaction, Orphan{OrphanKind::inode, raw(fresh->number)});
     }
-    auto position = transaction.commit(*reservation);
-    if (!position) co_return fail(std::move(position).error());
-    core_.never_shared.insert(fresh->number);
-    core_.clean_tails.insert(fresh->number);
-    lost_data_.forget(fresh->number);
+    CO_TRY_STATUS(transaction.commit(reservation));
+    created(fresh->number);
     if (kind.has_name) CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
     reply.pins.reserve(3);
-    reply.pins.push_back(std::move(*directory_pin));
+    reply.pins.push_back(std::move(directory_pin));
     reply.pins.push_back(std::move(fresh->pin));
     co_return reply;
   }
@@ -170,19 +172,13 @@ Task<Result<Covered<Attributes>>> Creation::mknod(InodeNumber parent, std::strin
       type != S_IFBLK) {
     co_return fail(Errc::invalid);
   }
-  NewInode kind;
-  kind.mode = mode;
-  kind.rdev = rdev;
-  kind.caller = caller;
+  NewInode kind{.mode = mode, .rdev = rdev, .caller = std::move(caller)};
   co_return co_await make(parent, std::move(name), std::move(kind));
 }
 
 Task<Result<Covered<Attributes>>> Creation::mkdir(InodeNumber parent, std::string name,
                                                   std::uint32_t mode, Caller caller) {
-  NewInode kind;
-  kind.mode = (mode & 07777) | S_IFDIR;
-  kind.caller = caller;
-  co_return co_await make(parent, std::move(name), std::move(kind));
+  return make(parent, std::move(name), {.mode = (mode & 07777) | S_IFDIR, .caller = caller});
 }
 
 Task<Result<Covered<Attributes>>> Creation::symlink(InodeNumber parent, std::string name,
@@ -190,15 +186,12 @@ Task<Result<Covered<Attributes>>> Creation::symlink(InodeNumber parent, std::str
   if (target.empty()) co_return fail(Errc::no_entry);
   if (target.size() > symlink_max) co_return fail(Errc::name_too_long);
   if (target.size() > format::inline_max &&
-      (core_.superblock.features & format::feature_long_links) == 0) {
+      (superblock_.features & format::feature_long_links) == 0) {
     log_warning(absl::StrCat("this store was made by a version whose symbolic links hold at most ",
                              format::inline_max, " bytes; one of ", target.size(), " was refused"));
     co_return fail(Errc::name_too_long);
   }
-  NewInode kind;
-  kind.mode = S_IFLNK | 0777;
-  kind.target = std::move(target);
-  kind.caller = caller;
+  NewInode kind{.mode = S_IFLNK | 0777, .target = std::move(target), .caller = std::move(caller)};
   co_return co_await make(parent, std::move(name), std::move(kind));
 }
 
@@ -206,18 +199,14 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
                                                        std::uint32_t mode, std::uint32_t flags,
                                                        Caller caller) {
   for (;;) {
-    NewInode kind;
-    kind.mode = (mode & 07777) | S_IFREG;
-    kind.caller = caller;
-    kind.has_name = !name.empty();
+    NewInode kind{.mode = (mode & 07777) | S_IFREG, .caller = caller, .has_name = !name.empty()};
     auto made = co_await make(parent, name, std::move(kind));
     if (made) {
       Operations::CreateReply reply;
-      reply.handle = open_files_.add_handle(made->value.inode, made->value.generation, flags);
-      if (name.empty()) {
-        core_.file(made->value.inode).may_be_linked = (flags & O_EXCL) == 0;
-        orphans_.reclaim_when_unused(made->value.inode);
-      }
+      const bool may_be_linked = name.empty() && (flags & O_EXCL) == 0;
+      reply.handle =
+          open_files_.add_handle(made->value.inode, made->value.generation, flags, may_be_linked);
+      if (name.empty()) orphans_.reclaim_when_unused(made->value.inode);
       reply.entry = std::move(*made);
       co_return reply;
     }
@@ -227,44 +216,40 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
     // Another mount was faster: open what is there.
     Pin freeze_pin;
     if ((flags & O_TRUNC) != 0) {
-      CO_TRY(freeze_pin, co_await core_.clerk.acquire(freeze_lock, Mode::shared));
+      CO_TRY(freeze_pin, co_await clerk_.acquire(freeze_lock, Mode::shared));
     }
-    auto existing = co_await lookup_.pin_child(parent, name, Mode::exclusive);
-    if (!existing) co_return fail(std::move(existing).error());
-    if (!existing->child) continue;
-    const InodeNumber inode = existing->name.found->inode;
-    const InodeView view(existing->child.bytes());
+    CO_TRY(auto existing, co_await lookup_.pin_child(parent, name, Mode::exclusive));
+    if (!existing.child) continue;
+    const InodeNumber inode = existing.name.found->inode;
+    const InodeView view(existing.child.bytes());
     if (view.is_directory()) co_return fail(Errc::is_directory);
     if (!view.is_regular()) co_return fail(Errc::stale, absl::StrCat("inode ", raw(inode)));
     const bool reads = (flags & O_ACCMODE) != O_WRONLY;
     const bool writes = (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC) != 0;
-    CO_TRY(const bool may, co_await may_open(core_, existing->child, caller, reads, writes));
+    CO_TRY(const bool may, co_await may_open(xattr_store_, existing.child, caller, reads, writes));
     if (!may) co_return fail(Errc::access);
     CO_TRY_STATUS(lost_data_.check_lost(inode));
-    CO_TRY_STATUS(core_.check_handles(existing->child));
+    CO_TRY_STATUS(files_.check_handles(existing.child));
     if ((flags & O_TRUNC) != 0) {
       if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
       const Caller* unprivileged = caller.uid != 0 ? &caller : nullptr;
-      CO_TRY_STATUS(co_await attributes_.truncate(inode, existing->child, 0, unprivileged));
+      CO_TRY_STATUS(co_await attributes_.truncate(inode, existing.child, 0, unprivileged));
     }
     Operations::CreateReply reply;
     reply.handle = open_files_.add_handle(inode, view.generation(), flags);
-    reply.entry.value = attributes_of(existing->child.bytes(), core_.find_file(inode));
-    reply.entry.pins.push_back(std::move(existing->directory_pin));
-    reply.entry.pins.push_back(std::move(existing->child_pin));
+    reply.entry.value = files_.view(existing.child.bytes()).attributes();
+    reply.entry.pins.push_back(std::move(existing.directory_pin));
+    reply.entry.pins.push_back(std::move(existing.child_pin));
     co_return reply;
   }
 }
 
 void Creation::make_whiteout(Transaction& transaction, const PinnedAllocGroup& alloc_group,
                              InodeNumber number, ByteView parent) {
-  NewInode kind;
-  kind.mode = S_IFCHR;
-  const BlockRef block = core_.cache.create(format::inode_block(raw(number)), inode_lock(number));
-  format_new(transaction, block, alloc_group.next_version(), number, InodeView(parent), kind);
-  allocator_.use(transaction, alloc_group, Unit::inode, raw(number));
-  core_.never_shared.insert(number);
-  lost_data_.forget(number);
+  const NewInode kind{.mode = S_IFCHR};
+  const BlockRef block = cache_.create(format::inode_block(raw(number)), inode_lock(number));
+  format_new(transaction, block, alloc_group, InodeView(parent), kind);
+  created(number);
 }
 
 }  // namespace plumeria::fs

@@ -8,36 +8,36 @@
 
 #include <string>
 
-#include "fs/alloc/allocator.h"
-#include "fs/calls/attributes.h"
+#include "format/superblock.h"
 #include "fs/calls/open_files.h"
-#include "fs/core.h"
-#include "fs/data/commit/change_gate.h"
-#include "fs/data/file/lost_data.h"
-#include "fs/directory/inode_loader.h"
 #include "fs/namespace/lookup.h"
-#include "fs/orphans/orphans.h"
 #include "fs/space/free_space.h"
-#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-class Creation {
+struct CreationUses {
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  const format::Superblock& superblock_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  FileTable& files_;
+  LostData& lost_data_;
+  Allocator& allocator_;
+  XattrStore& xattr_store_;
+  Directories& directories_;
+  InodeLoader& loader_;
+  Orphans& orphans_;
+  ChangeGate& change_gate_;
+  FreeSpace& free_space_;
+  OpenFiles& open_files_;
+  InodeAttributes& attributes_;
+  NameLookup& lookup_;
+};
+
+class Creation : private CreationUses {
  public:
-  Creation(Core& core, Upcalls& upcalls, Allocator& allocator, Orphans& orphans,
-           LostData& lost_data, InodeLoader& inodes, OpenFiles& open_files, ChangeGate& change_gate,
-           FreeSpace& free_space, InodeAttributes& attributes, NameLookup& lookup)
-      : core_(core),
-        upcalls_(upcalls),
-        allocator_(allocator),
-        orphans_(orphans),
-        lost_data_(lost_data),
-        inodes_(inodes),
-        open_files_(open_files),
-        change_gate_(change_gate),
-        free_space_(free_space),
-        attributes_(attributes),
-        lookup_(lookup) {}
+  explicit Creation(CreationUses uses) : CreationUses(uses) {}
 
   Task<Result<Covered<Attributes>>> mknod(InodeNumber parent, std::string name, std::uint32_t mode,
                                           std::uint32_t rdev, Caller caller);
@@ -63,20 +63,15 @@ class Creation {
     bool has_name = true;
   };
   Task<Result<Covered<Attributes>>> make(InodeNumber parent, std::string name, NewInode kind);
-  Attributes format_new(Transaction& transaction, const BlockRef& block, std::uint64_t version,
-                        InodeNumber number, const format::InodeView& parent, const NewInode& kind);
-
-  Core& core_;
-  Upcalls& upcalls_;
-  Allocator& allocator_;
-  Orphans& orphans_;
-  LostData& lost_data_;
-  InodeLoader& inodes_;
-  OpenFiles& open_files_;
-  ChangeGate& change_gate_;
-  FreeSpace& free_space_;
-  InodeAttributes& attributes_;
-  NameLookup& lookup_;
+  Result<XattrBlocks> first_xattrs(format::Xattrs inherited, const InodeView& parent,
+                                   const NewInode& kind);
+  Attributes format_new(Transaction& transaction, const BlockRef& block,
+                        const PinnedAllocGroup& alloc_group, const InodeView& parent,
+                        const NewInode& kind);
+  Status add_name(Transaction& transaction, DirectoryPath& path,
+                  const PinnedAllocGroup& alloc_group, const std::string& name,
+                  const Attributes& inode);
+  void created(InodeNumber inode);
 };
 
 }  // namespace plumeria::fs

@@ -17,19 +17,26 @@
 #include <optional>
 #include <vector>
 
-#include "fs/core.h"
 #include "fs/orphans/held_inodes.h"
-#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-class DirectoryRenames {
+struct DirectoryRenamesUses {
+  World world_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  const FileTable& files_;
+  HeldInodes& held_;
+};
+
+class DirectoryRenames : private DirectoryRenamesUses {
  public:
   // How long a rename waits for the other mounts.
   static constexpr Duration timeout = 100ms;
 
-  DirectoryRenames(Core& core, TaskScope& tasks, Upcalls& upcalls, HeldInodes& held)
-      : core_(core), tasks_(tasks), upcalls_(upcalls), held_(held) {}
+  explicit DirectoryRenames(DirectoryRenamesUses uses) : DirectoryRenamesUses(uses) {}
 
   // Waits until the other mounts have followed these directories, which this mount has just
   // renamed. Requires: the caller has no pins, because the others need the directories' locks.
@@ -45,10 +52,6 @@ class DirectoryRenames {
   Task<void> follow(InodeNumber directory);
   std::optional<std::uint64_t> grant_of(InodeNumber directory) const;
 
-  Core& core_;
-  TaskScope& tasks_;
-  Upcalls& upcalls_;
-  HeldInodes& held_;
   // The directories that are being followed, and whether another try has come meanwhile.
   std::map<InodeNumber, bool> following_;
 };

@@ -8,34 +8,32 @@
 
 #include <string>
 
-#include "fs/alloc/allocator.h"
-#include "fs/core.h"
-#include "fs/data/commit/change_gate.h"
-#include "fs/data/file/lost_data.h"
-#include "fs/directory/inode_loader.h"
-#include "fs/directory/look_ahead.h"
 #include "fs/namespace/lookup.h"
-#include "fs/orphans/orphans.h"
 #include "fs/space/free_space.h"
-#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-class Links {
+struct LinksUses {
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  FileTable& files_;
+  LostData& lost_data_;
+  Allocator& allocator_;
+  Directories& directories_;
+  LookAhead& look_ahead_;
+  InodeLoader& loader_;
+  Orphans& orphans_;
+  ChangeGate& change_gate_;
+  Committer& committer_;
+  FreeSpace& free_space_;
+  NameLookup& lookup_;
+};
+
+class Links : private LinksUses {
  public:
-  Links(Core& core, Upcalls& upcalls, Allocator& allocator, Orphans& orphans, LookAhead& look_ahead,
-        LostData& lost_data, InodeLoader& inodes, ChangeGate& change_gate, FreeSpace& free_space,
-        NameLookup& lookup)
-      : core_(core),
-        upcalls_(upcalls),
-        allocator_(allocator),
-        orphans_(orphans),
-        look_ahead_(look_ahead),
-        lost_data_(lost_data),
-        inodes_(inodes),
-        change_gate_(change_gate),
-        free_space_(free_space),
-        lookup_(lookup) {}
+  explicit Links(LinksUses uses) : LinksUses(uses) {}
 
   Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent, std::string name,
                                          std::uint64_t request);
@@ -47,22 +45,11 @@ class Links {
 
   // Removing a link takes two steps, which rename uses too: drop_link() in the transaction, and
   // after_link_drop() after its commit. Requires: the orphan list has a free entry.
-  void drop_link(Transaction& transaction, const BlockRef& child, std::int64_t now);
+  void drop_link(Transaction& transaction, const EditableInode& child, std::int64_t now);
   void after_link_drop(Dentry name, const BlockRef& child);
 
  private:
   Task<Status> remove(InodeNumber parent, std::string name, bool directory, Caller caller);
-
-  Core& core_;
-  Upcalls& upcalls_;
-  Allocator& allocator_;
-  Orphans& orphans_;
-  LookAhead& look_ahead_;
-  LostData& lost_data_;
-  InodeLoader& inodes_;
-  ChangeGate& change_gate_;
-  FreeSpace& free_space_;
-  NameLookup& lookup_;
 };
 
 }  // namespace plumeria::fs

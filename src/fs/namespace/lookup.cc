@@ -14,8 +14,6 @@
 namespace plumeria::fs {
 namespace {
 
-using format::InodeView;
-
 static_assert(format::cookie_dotdot <= reserved_offset_max);
 
 // For numbers that come from outside.
@@ -25,13 +23,14 @@ bool is_inode_number(InodeNumber inode) {
 }
 
 // Returns at most `max` entries after `offset`, with their offsets in place of their cookies.
-Task<Result<std::vector<ListedName>>> list_after_offset(Core& core, BlockRef directory,
-                                                        std::uint64_t offset, std::size_t max) {
+Task<Result<std::vector<ListedName>>> list_after_offset(Directories& directories,
+                                                        BlockRef directory, std::uint64_t offset,
+                                                        std::size_t max) {
   // Some more are read, because the first bucket may be listed already and the last incomplete.
   constexpr std::size_t spare = 8;
   const std::uint64_t after = std::max<std::uint64_t>(first_cookie_at(offset), 1) - 1;
   for (std::size_t count = max + spare;; count *= 2) {
-    CO_TRY(std::vector<ListedName> names, co_await list_names(core, directory, after, count));
+    CO_TRY(std::vector<ListedName> names, co_await directories.list_names(directory, after, count));
     const bool is_all = names.size() < count;
     std::vector<std::uint64_t> cookies;
     cookies.reserve(names.size());
@@ -57,36 +56,32 @@ Task<Result<std::vector<ListedName>>> list_after_offset(Core& core, BlockRef dir
 Task<Result<Operations::LookupReply>> NameLookup::lookup(InodeNumber parent, std::string name) {
   if (name.size() > name_max) co_return fail(Errc::name_too_long);
   if (name == "." || name == "..") co_return co_await lookup_by_number(parent, name == "..");
-  for (;;) {
-    auto child = co_await pin_child(parent, name, Mode::shared);
-    if (!child) co_return fail(std::move(child).error());
-    Operations::LookupReply reply;
-    reply.pins.reserve(2);
-    reply.pins.push_back(std::move(child->directory_pin));
-    if (child->child) {
-      look_ahead_.looked_up(parent, *child->name.found, child->was_asked_for);
-      const FileState* file = core_.find_file(child->name.found->inode);
-      reply.attributes = attributes_of(child->child.bytes(), file);
-      // A file that has lost data here stays uncovered, so that the kernel calls getattr() each
-      // time and gets the error.
-      if (file == nullptr || !file->lost) reply.pins.push_back(std::move(child->child_pin));
-    }
-    co_return reply;
+  CO_TRY(auto&& child, co_await pin_child(parent, name, Mode::shared));
+  Operations::LookupReply reply;
+  reply.pins.reserve(2);
+  reply.pins.push_back(std::move(child.directory_pin));
+  if (child.child) {
+    look_ahead_.looked_up(parent, *child.name.found, child.was_asked_for);
+    const File& file = files_[child.name.found->inode];
+    reply.attributes = FileView(child.child.bytes(), file).attributes();
+    // A file that has lost data here stays uncovered, so that the kernel calls getattr() each
+    // time and gets the error.
+    if (!file.is_lost()) reply.pins.push_back(std::move(child.child_pin));
   }
+  co_return reply;
 }
 
 Task<Result<Covered<std::vector<InodeNumber>>>> NameLookup::find_names(
     InodeNumber directory, std::vector<std::string> names) {
   Covered<std::vector<InodeNumber>> reply;
   reply.value.resize(names.size());
-  CO_TRY(reply.pins.emplace_back(),
-         co_await core_.clerk.acquire(inode_lock(directory), Mode::shared));
-  const auto block = co_await inodes_.load_named(directory);
+  CO_TRY(reply.pins.emplace_back(), co_await clerk_.acquire(inode_lock(directory), Mode::shared));
+  const auto block = co_await loader_.load_named(directory);
   if (!block && block.error().code != Errc::stale) co_return fail(block.error());
   if (!block || !InodeView(block->bytes()).is_directory()) co_return reply;
   if (InodeView(block->bytes()).links() == 0) co_return reply;
   for (std::size_t i = 0; i < names.size(); ++i) {
-    CO_TRY(const NamePath path, co_await find_name(core_, *block, names[i]));
+    CO_TRY(const NamePath path, co_await directories_.find_name(*block, names[i]));
     if (path.found) reply.value[i] = path.found->inode;
   }
   co_return reply;
@@ -96,10 +91,10 @@ Task<Result<std::optional<FoundName>>> NameLookup::find_entry(InodeNumber direct
                                                               std::string name) {
   if (name.size() > name_max) co_return fail(Errc::name_too_long);
   if (!is_inode_number(directory)) co_return fail(Errc::no_entry);
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(directory), Mode::shared));
-  CO_TRY(const BlockRef block, co_await inodes_.load_parent(directory));
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(directory), Mode::shared));
+  CO_TRY(const BlockRef block, co_await loader_.load_parent(directory));
   CO_TRY_STATUS(check_parent(block.bytes()));
-  CO_TRY(const NamePath path, co_await find_name(core_, block, name));
+  CO_TRY(const NamePath path, co_await directories_.find_name(block, name));
   co_return path.found;
 }
 
@@ -107,18 +102,15 @@ Task<Result<std::optional<FoundName>>> NameLookup::find_entry(InodeNumber direct
 Task<Result<Operations::LookupReply>> NameLookup::lookup_by_number(InodeNumber inode, bool parent) {
   if (!is_inode_number(inode)) co_return fail(Errc::stale);  // A handle that we did not make.
   if (parent) {
-    CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
-    CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+    CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
+    CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
     const InodeView view(block.bytes());
     if (!view.is_directory()) co_return fail(Errc::not_directory);
     if (inode != root_inode) inode = InodeNumber{view.parent()};
   }
   CO_TRY(Covered<Attributes> found, co_await attributes_.getattr(inode));
   // The kernel asks only if it does not have the inode, so a removed one only waits to be freed.
-  const FileState* file = core_.find_file(inode);
-  if (found.value.links == 0 && (file == nullptr || file->handles == 0)) {
-    co_return fail(Errc::stale);
-  }
+  if (found.value.links == 0 && !files_[inode].is_open()) co_return fail(Errc::stale);
   Operations::LookupReply reply;
   reply.attributes = found.value;
   reply.pins = std::move(found.pins);
@@ -133,20 +125,12 @@ Task<Result<NameLookup::PinnedChild>> NameLookup::pin_child(InodeNumber parent,
   for (;;) {
     PinnedChild result;
     if (expected) {
-      auto pin = co_await core_.clerk.acquire(inode_lock(*expected), mode);
-      if (!pin) co_return fail(std::move(pin).error());
-      result.child_pin = std::move(*pin);
+      CO_TRY(result.child_pin, co_await clerk_.acquire(inode_lock(*expected), mode));
     }
-    auto pin = co_await core_.clerk.acquire(inode_lock(parent), mode);
-    if (!pin) co_return fail(std::move(pin).error());
-    result.directory_pin = std::move(*pin);
-    auto directory = co_await inodes_.load_parent(parent);
-    if (!directory) co_return fail(std::move(directory).error());
-    result.directory = std::move(*directory);
+    CO_TRY(result.directory_pin, co_await clerk_.acquire(inode_lock(parent), mode));
+    CO_TRY(result.directory, co_await loader_.load_parent(parent));
     CO_TRY_STATUS(check_parent(result.directory.bytes()));
-    auto found = co_await find_name(core_, result.directory, name);
-    if (!found) co_return fail(std::move(found).error());
-    result.name = std::move(*found);
+    CO_TRY(result.name, co_await directories_.find_name(result.directory, name));
     if (!result.name.found) {
       result.child_pin.drop();
       co_return result;
@@ -157,21 +141,19 @@ Task<Result<NameLookup::PinnedChild>> NameLookup::pin_child(InodeNumber parent,
         co_return fail(Errc::corrupt, absl::StrCat("directory ", raw(parent), " (names itself)"));
       }
       result.child_pin.drop();
-      if (auto at_once = core_.clerk.try_local(inode_lock(inode), mode)) {
+      if (auto at_once = clerk_.try_local(inode_lock(inode), mode)) {
         result.child_pin = std::move(*at_once);
       } else if (was_asked_for = true;
                  raw(inode) > raw(parent) || planted(Fault::locked_out_of_order)) {
-        auto child_pin = co_await core_.clerk.acquire(inode_lock(inode), mode);
-        if (!child_pin) co_return fail(std::move(child_pin).error());
-        result.child_pin = std::move(*child_pin);
+        CO_TRY(result.child_pin, co_await clerk_.acquire(inode_lock(inode), mode));
       } else {
         rarely<"fs: a child is locked before its directory">();
         expected = inode;
         continue;
       }
     }
-    if (!was_asked_for && !core_.find_inode(inode)) co_await look_ahead_.read_around(inode);
-    auto child = co_await core_.load_inode(inode);
+    if (!was_asked_for && !inodes_.find(inode)) co_await look_ahead_.read_around(inode);
+    auto child = co_await inodes_.load(inode);
     if (!child) {
       if (child.error().code != Errc::stale) co_return fail(std::move(child).error());
       co_return fail(Errc::corrupt, absl::StrCat("directory ", raw(parent),
@@ -186,16 +168,15 @@ Task<Result<NameLookup::PinnedChild>> NameLookup::pin_child(InodeNumber parent,
 Task<Result<Covered<std::vector<DirectoryEntry>>>> NameLookup::readdir(InodeNumber inode,
                                                                        std::uint64_t cookie,
                                                                        std::size_t max, bool plus) {
-  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
-  if (!pin) co_return fail(std::move(pin).error());
-  auto directory = co_await inodes_.load_named(inode);
+  CO_TRY(Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
+  auto directory = co_await loader_.load_named(inode);
   Covered<std::vector<DirectoryEntry>> reply;
   // Somebody's working directory that was removed elsewhere is empty, as one removed here.
   if (!directory && directory.error().code == Errc::stale) co_return reply;
-  if (!directory) co_return fail(std::move(directory).error());
+  CO_TRY_STATUS(directory);
   const InodeView view(directory->bytes());
   if (!view.is_directory()) co_return fail(Errc::not_directory);
-  reply.pins.push_back(std::move(*pin));
+  reply.pins.push_back(std::move(pin));
   if (view.links() == 0) co_return reply;
   const auto add = [&reply](std::string name, InodeNumber number, std::uint32_t type,
                             std::uint64_t at) {
@@ -212,15 +193,15 @@ Task<Result<Covered<std::vector<DirectoryEntry>>>> NameLookup::readdir(InodeNumb
   if (cookie < format::cookie_dotdot && reply.value.size() < max) {
     add("..", InodeNumber{view.parent()}, S_IFDIR, format::cookie_dotdot);
   }
-  auto names = co_await list_after_offset(core_, *directory, cookie, max - reply.value.size());
-  if (!names) co_return fail(std::move(names).error());
-  for (ListedName& name : *names) {
+  CO_TRY(auto names,
+         co_await list_after_offset(directories_, *directory, cookie, max - reply.value.size()));
+  for (ListedName& name : names) {
     add(std::move(name.name), name.found.inode, std::uint32_t{name.found.type} << 12,
         name.found.cookie);
   }
   const auto lacks_lock = [this](const DirectoryEntry& entry) {
     return entry.cookie > format::cookie_dotdot &&
-           core_.clerk.held(inode_lock(entry.inode)) == Mode::none;
+           clerk_.held(inode_lock(entry.inode)) == Mode::none;
   };
   const bool is_miss = plus && std::ranges::any_of(reply.value, lacks_lock);
   if (plus) co_await add_attributes(reply.value, reply.pins);
@@ -245,9 +226,9 @@ Task<void> NameLookup::add_attributes(std::vector<DirectoryEntry>& entries,
   for (std::size_t i = 0; i < taken.size(); ++i) {
     if (!taken[i]) continue;
     DirectoryEntry& entry = entries[indices[i]];
-    const auto block = co_await core_.load_inode(entry.inode);
+    const auto block = co_await inodes_.load(entry.inode);
     if (!block) continue;  // The lookup that follows will tell.
-    entry.attributes = attributes_of(block->bytes(), core_.find_file(entry.inode));
+    entry.attributes = files_.view(block->bytes()).attributes();
     pins.push_back(std::move(*taken[i]));
   }
 }

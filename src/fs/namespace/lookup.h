@@ -10,15 +10,21 @@
 #include <vector>
 
 #include "fs/calls/attributes.h"
-#include "fs/core.h"
-#include "fs/data/file/lost_data.h"
-#include "fs/directory/directory.h"
-#include "fs/directory/inode_loader.h"
-#include "fs/directory/look_ahead.h"
 
 namespace plumeria::fs {
 
-class NameLookup {
+struct NameLookupUses {
+  clerk::Clerk& clerk_;
+  const FileTable& files_;
+  Inodes& inodes_;
+  LostData& lost_data_;
+  Directories& directories_;
+  LookAhead& look_ahead_;
+  InodeLoader& loader_;
+  InodeAttributes& attributes_;
+};
+
+class NameLookup : private NameLookupUses {
  public:
   struct PinnedChild {
     Pin directory_pin, child_pin;
@@ -27,13 +33,7 @@ class NameLookup {
     bool was_asked_for = false;  // the child's lock could not be pinned at once
   };
 
-  NameLookup(Core& core, LookAhead& look_ahead, LostData& lost_data, InodeLoader& inodes,
-             InodeAttributes& attributes)
-      : core_(core),
-        look_ahead_(look_ahead),
-        lost_data_(lost_data),
-        inodes_(inodes),
-        attributes_(attributes) {}
+  explicit NameLookup(NameLookupUses uses) : NameLookupUses(uses) {}
 
   Task<Result<Operations::LookupReply>> lookup(InodeNumber parent, std::string name);
   Task<Result<Covered<std::vector<InodeNumber>>>> find_names(InodeNumber directory,
@@ -51,12 +51,6 @@ class NameLookup {
  private:
   Task<Result<Operations::LookupReply>> lookup_by_number(InodeNumber inode, bool parent);
   Task<void> add_attributes(std::vector<DirectoryEntry>& entries, std::vector<Pin>& pins);
-
-  Core& core_;
-  LookAhead& look_ahead_;
-  LostData& lost_data_;
-  InodeLoader& inodes_;
-  InodeAttributes& attributes_;
 };
 
 }  // namespace plumeria::fs

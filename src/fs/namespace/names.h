@@ -5,7 +5,7 @@
 
 #include <string>
 
-#include "fs/core.h"
+#include "fs/lease.h"
 
 namespace plumeria::fs {
 
@@ -29,10 +29,20 @@ inline std::uint8_t entry_type(std::uint32_t mode) {
 // Whether the inode is a directory that can have entries. A removed one cannot, although it may
 // still be the working directory of a process.
 inline Status check_parent(ByteView block) {
-  const format::InodeView view(block);
+  const InodeView view(block);
   if (!view.is_directory()) return fail(Errc::not_directory);
   if (view.links() == 0) return fail(Errc::no_entry);
   return {};
+}
+
+// Sets the times of a directory whose entries change at `now`, and adds to its links. A directory
+// has no deferred changes.
+inline void touch_directory(MutableByteView block, std::int64_t now, int more_links = 0) {
+  const InodeView view(block);
+  InodeEditor editor(block);
+  editor.mtime(next_time_stamp(view.mtime_floor(), now));
+  editor.ctime(next_time_stamp(view.ctime(), now));
+  editor.links(view.links() + static_cast<std::uint32_t>(more_links));
 }
 
 }  // namespace plumeria::fs

@@ -11,20 +11,24 @@
 #include <vector>
 
 #include "base/testing/rare.h"
-#include "fs/data/blocks/data_writer.h"
-#include "fs/directory/directory.h"
+#include "fs/namespace/names.h"
 
 namespace plumeria::fs {
 namespace {
-
-using format::InodeEditor;
-using format::InodeView;
 
 Status check_movable(const std::string& name) {
   if (name.size() > name_max) return fail(Errc::name_too_long);
   if (name == "." || name == "..") return fail(Errc::busy);
   if (name.empty()) return fail(Errc::invalid);
   return {};
+}
+
+bool is_directory(const BlockRef& inode) { return InodeView(inode.bytes()).is_directory(); }
+
+Status check_replaceable(const BlockRef& source, const BlockRef& target) {
+  if (!is_directory(target)) return is_directory(source) ? fail(Errc::not_directory) : Status();
+  if (!is_directory(source)) return fail(Errc::is_directory);
+  return InodeView(target.bytes()).directory_entries() > 0 ? fail(Errc::not_empty) : Status();
 }
 
 bool names_directory(const std::optional<FoundName>& found) {
@@ -37,6 +41,16 @@ struct Rename::RenamePeek {
   std::optional<FoundName> source, target;
   bool moves_directory = false;  // a directory changes its parent
   Pin rename_pin;
+};
+
+// All that one attempt has pinned and read.
+struct Rename::Move {
+  std::vector<Pin> pins;
+  BlockRef from, to;  // the directories
+  NamePath old_place, new_place;
+  std::optional<EditableInode> source, target;
+  std::optional<PinnedAllocGroup> alloc_group;
+  std::optional<Allocator::NewInode> whiteout;
 };
 
 Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
@@ -71,15 +85,13 @@ Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber ne
 Task<Result<std::vector<InodeNumber>>> Rename::change_names(const RenameRequest& request) {
   CO_TRY(ChangeGate::Change change, co_await change_gate_.begin_change());
   for (;;) {
-    auto peek = co_await peek_rename(request);
-    if (!peek) co_return fail(std::move(peek).error());
-    auto done = co_await try_rename(request, *peek, change);
-    if (!done) co_return fail(std::move(done).error());
-    if (!*done) continue;
+    CO_TRY(const RenamePeek peek, co_await peek_rename(request));
+    CO_TRY(const bool done, co_await try_rename(request, peek, change));
+    if (!done) continue;
     std::vector<InodeNumber> directories;
-    if (names_directory(peek->source)) directories.push_back(peek->source->inode);
-    if ((request.flags & RENAME_EXCHANGE) != 0 && names_directory(peek->target)) {
-      directories.push_back(peek->target->inode);
+    if (names_directory(peek.source)) directories.push_back(peek.source->inode);
+    if (request.has(RENAME_EXCHANGE) && names_directory(peek.target)) {
+      directories.push_back(peek.target->inode);
     }
     co_return directories;
   }
@@ -89,46 +101,35 @@ Task<Result<std::vector<InodeNumber>>> Rename::change_names(const RenameRequest&
 // another parent, the store-wide rename lock stays pinned. No other directory moves meanwhile, so
 // what is_below() saw stays true.
 Task<Result<Rename::RenamePeek>> Rename::peek_rename(const RenameRequest& request) {
-  const auto look = [](Rename& self, InodeNumber parent,
-                       std::string name) -> Task<Result<std::optional<FoundName>>> {
-    auto pin = co_await self.core_.clerk.acquire(inode_lock(parent), Mode::shared);
-    if (!pin) co_return fail(std::move(pin).error());
-    auto directory = co_await self.inodes_.load_parent(parent);
-    if (!directory) co_return fail(std::move(directory).error());
-    if (!InodeView(directory->bytes()).is_directory()) co_return fail(Errc::not_directory);
-    if (InodeView(directory->bytes()).links() == 0) co_return fail(Errc::no_entry);
-    auto found = co_await find_name(self.core_, *directory, name);
-    if (!found) co_return fail(std::move(found).error());
-    co_return found->found;
-  };
   RenamePeek peek;
   for (bool with_rename_lock : {false, true}) {
-    auto source = co_await look(*this, request.parent, request.name);
-    if (!source) co_return fail(std::move(source).error());
-    auto target = co_await look(*this, request.new_parent, request.new_name);
-    if (!target) co_return fail(std::move(target).error());
-    if (!*source) co_return fail(Errc::no_entry);
-    peek.source = *source;
-    peek.target = *target;
-    const bool exchange = (request.flags & RENAME_EXCHANGE) != 0;
+    CO_TRY(peek.source, co_await peek_name(request.parent, request.name));
+    CO_TRY(peek.target, co_await peek_name(request.new_parent, request.new_name));
+    if (!peek.source) co_return fail(Errc::no_entry);
+    const bool exchange = request.has(RENAME_EXCHANGE);
     peek.moves_directory =
         request.parent != request.new_parent &&
         (names_directory(peek.source) || (exchange && names_directory(peek.target)));
     if (!peek.moves_directory || with_rename_lock) break;
-    auto pin = co_await core_.clerk.acquire(rename_lock, Mode::exclusive);
-    if (!pin) co_return fail(std::move(pin).error());
-    peek.rename_pin = std::move(*pin);
+    CO_TRY(peek.rename_pin, co_await clerk_.acquire(rename_lock, Mode::exclusive));
   }
   if (!peek.moves_directory) co_return peek;
-  auto below = co_await is_below(request.new_parent, peek.source->inode);
-  if (!below) co_return fail(std::move(below).error());
-  if (*below) co_return fail(Errc::invalid);
-  if ((request.flags & RENAME_EXCHANGE) != 0 && peek.target) {
-    auto other_way = co_await is_below(request.parent, peek.target->inode);
-    if (!other_way) co_return fail(std::move(other_way).error());
-    if (*other_way) co_return fail(Errc::invalid);
+  CO_TRY(const bool below, co_await is_below(request.new_parent, peek.source->inode));
+  if (below) co_return fail(Errc::invalid);
+  if (request.has(RENAME_EXCHANGE) && peek.target) {
+    CO_TRY(const bool other_way, co_await is_below(request.parent, peek.target->inode));
+    if (other_way) co_return fail(Errc::invalid);
   }
   co_return peek;
+}
+
+Task<Result<std::optional<FoundName>>> Rename::peek_name(InodeNumber parent,
+                                                         const std::string& name) {
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(parent), Mode::shared));
+  CO_TRY(const BlockRef directory, co_await loader_.load_parent(parent));
+  CO_TRY_STATUS(check_parent(directory.bytes()));
+  CO_TRY(const NamePath place, co_await directories_.find_name(directory, name));
+  co_return place.found;
 }
 
 // Whether `directory` is `ancestor` or lies below it. Requires: the rename lock is pinned.
@@ -139,9 +140,8 @@ Task<Result<bool>> Rename::is_below(InodeNumber directory, InodeNumber ancestor)
   for (;;) {
     if (at == ancestor) co_return true;
     if (at == root_inode) co_return false;
-    auto pin = co_await core_.clerk.acquire(inode_lock(at), Mode::shared);
-    if (!pin) co_return fail(std::move(pin).error());
-    auto block = co_await core_.load_inode(at);
+    CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(at), Mode::shared));
+    auto block = co_await inodes_.load(at);
     if (!block && block.error().code != Errc::stale) co_return fail(std::move(block).error());
     // The rename lock does not keep the directory from being removed.
     if (!block || !InodeView(block->bytes()).is_directory()) co_return fail(Errc::no_entry);
@@ -156,158 +156,147 @@ Task<Result<bool>> Rename::is_below(InodeNumber directory, InodeNumber ancestor)
   }
 }
 
-// Pins all inodes in the order of their numbers and makes the change. Returns false if the caller
-// has to start over, as when a name has changed since the peek.
+// Returns false if the caller has to start over, as when a name has changed since the peek.
 Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const RenamePeek& peek,
                                       wal::Reservation& reservation) {
-  const bool exchange = (request.flags & RENAME_EXCHANGE) != 0;
+  const bool exchange = request.has(RENAME_EXCHANGE),
+             leaves_whiteout = request.has(RENAME_WHITEOUT);
   if (exchange && !peek.target) co_return fail(Errc::no_entry);
-  if ((request.flags & RENAME_NOREPLACE) != 0 && peek.target) co_return fail(Errc::exist);
-  std::vector<InodeNumber> inodes{request.parent, request.new_parent, peek.source->inode};
-  if (peek.target) inodes.push_back(peek.target->inode);
-  std::sort(inodes.begin(), inodes.end());
-  inodes.erase(std::unique(inodes.begin(), inodes.end()), inodes.end());
-  std::vector<Pin> pins;
-  for (InodeNumber inode : inodes) {
-    auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
-    if (!pin) co_return fail(std::move(pin).error());
-    pins.push_back(std::move(*pin));
-  }
-  auto from = co_await inodes_.load_parent(request.parent);
-  if (!from) co_return fail(std::move(from).error());
-  auto to = co_await inodes_.load_parent(request.new_parent);
-  if (!to) co_return fail(std::move(to).error());
-  if (InodeView(to->bytes()).links() == 0) co_return fail(Errc::no_entry);
-  auto old_place = co_await find_name(core_, *from, request.name);
-  if (!old_place) co_return fail(std::move(old_place).error());
-  auto new_place = co_await find_name(core_, *to, request.new_name);
-  if (!new_place) co_return fail(std::move(new_place).error());
-  const auto same = [](const std::optional<FoundName>& a, const std::optional<FoundName>& b) {
-    return a.has_value() == b.has_value() && (!a || (a->inode == b->inode && a->type == b->type));
-  };
-  if (!same(old_place->found, peek.source) || !same(new_place->found, peek.target)) {
-    rarely<"fs: a rename finds other names than it saw">();
-    co_return false;
-  }
-  const InodeNumber source_number = peek.source->inode;
-  if (peek.target && peek.target->inode == source_number) co_return true;  // two links of one file
-  auto source = co_await core_.load_inode(source_number);
-  if (!source) co_return fail(std::move(source).error());
-  CO_TRY_STATUS(links_.check_sticky(*from, *source, request.caller));
-  const bool source_is_directory = InodeView(source->bytes()).is_directory();
-  // A program that writes a new file and renames it over the old one must not replace it by less
-  // than it wrote. If it does not sync, this is the last opportunity to report the loss.
-  if (!source_is_directory && core_.check_handles(*source)) {
-    CO_TRY_STATUS(lost_data_.report_loss(source_number));
-  }
-  BlockRef target;
-  bool target_is_directory = false;
-  if (peek.target) {
-    auto loaded = co_await core_.load_inode(peek.target->inode);
-    if (!loaded) co_return fail(std::move(loaded).error());
-    target = std::move(*loaded);
-    CO_TRY_STATUS(links_.check_sticky(*to, target, request.caller));
-    const InodeView view(target.bytes());
-    target_is_directory = view.is_directory();
-    if (exchange && !target_is_directory && core_.check_handles(target)) {
-      CO_TRY_STATUS(lost_data_.report_loss(peek.target->inode));
-    }
-    if (!exchange) {
-      if (source_is_directory && !target_is_directory) co_return fail(Errc::not_directory);
-      if (!source_is_directory && target_is_directory) co_return fail(Errc::is_directory);
-      if (target_is_directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
-    }
-    // A program that replaces a file must find either the old or the new data after a crash.
-    CO_TRY_STATUS(lost_data_.check_whole(*source));
-    if (exchange) CO_TRY_STATUS(lost_data_.check_whole(target));
-    CO_TRY_STATUS(co_await commit_before_next_record(core_, source_number));
-    if (exchange) CO_TRY_STATUS(co_await commit_before_next_record(core_, peek.target->inode));
-  }
-  CO_TRY_STATUS(co_await commit_delta(core_, source_number));
-  if (peek.target) CO_TRY_STATUS(co_await commit_delta(core_, peek.target->inode));
-  const Dentry old_name{request.parent, request.name},
-      new_name{request.new_parent, request.new_name};
-  if (!upcalls_.is_rename_source(old_name, source_number) ||
+  if (request.has(RENAME_NOREPLACE) && peek.target) co_return fail(Errc::exist);
+  Move move;
+  CO_TRY(const bool is_unchanged, co_await pin_names(request, peek, move));
+  if (!is_unchanged) co_return false;
+  const InodeNumber source = peek.source->inode;
+  if (peek.target && peek.target->inode == source) co_return true;  // two links of one file
+  CO_TRY_STATUS(co_await prepare_inodes(request, move));
+  const Dentry old_name{request.parent, request.name};
+  const Dentry new_name{request.new_parent, request.new_name};
+  if (!upcalls_.is_rename_source(old_name, source) ||
       (exchange && !upcalls_.is_rename_source(new_name, peek.target->inode))) {
     co_return fail(Errc::stale);
   }
-  const bool leaves_whiteout = (request.flags & RENAME_WHITEOUT) != 0;
-  std::optional<PinnedAllocGroup> alloc_group;
   if (!peek.target || leaves_whiteout) {
     Needs needs;
     needs.inodes = leaves_whiteout ? 1 : 0;
     needs.directory_blocks = peek.target ? 0 : insert_blocks_max;
-    auto pinned = co_await allocator_.pin(needs);
-    if (!pinned) co_return fail(std::move(pinned).error());
-    alloc_group = std::move(*pinned);
+    CO_TRY(move.alloc_group, co_await allocator_.pin(needs));
   }
   CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
-  std::optional<Allocator::NewInode> whiteout;
-  if (leaves_whiteout) whiteout = allocator_.pick_inode(*alloc_group);
-  if (leaves_whiteout && !whiteout) {
-    alloc_group.reset();
-    pins.clear();
+  if (leaves_whiteout) move.whiteout = allocator_.pick_inode(*move.alloc_group);
+  if (leaves_whiteout && !move.whiteout) {
+    move.alloc_group.reset();
+    move.pins.clear();
     co_await allocator_.refill(/*stays=*/false);
     co_return false;
   }
   if (!upcalls_.may_take_effect(request.caller.request)) co_return fail(Errc::interrupted);
-  const std::int64_t now = core_.now();
-  const std::uint8_t source_type = old_place->found->type;
-  Transaction transaction(core_.cache);
-  if (exchange) {
-    change_name(transaction, old_place->path, old_place->found->cookie, peek.target->inode,
-                new_place->found->type);
-    change_name(transaction, new_place->path, new_place->found->cookie, source_number, source_type);
-  } else {
-    if (whiteout) {
-      creation_.make_whiteout(transaction, *alloc_group, whiteout->number, from->bytes());
-      change_name(transaction, old_place->path, old_place->found->cookie, whiteout->number,
-                  S_IFCHR >> 12);
-    } else {
-      remove_name(transaction, old_place->path, old_place->found->cookie);
-    }
-    if (peek.target) {
-      change_name(transaction, new_place->path, new_place->found->cookie, source_number,
-                  source_type);
-    } else {
-      CO_TRY_STATUS(insert_name(core_, transaction, new_place->path, *alloc_group, request.new_name,
-                                source_number, source_type));
-    }
-  }
-  // Each ".." entry counts as a link of the parent.
-  std::int64_t from_links = 0;
-  std::int64_t to_links = 0;
-  if (request.parent != request.new_parent) {
-    if (source_is_directory) --from_links, ++to_links;
-    if (exchange && target_is_directory) ++from_links, --to_links;
-  }
-  if (!exchange && target_is_directory) --to_links;
-  for (auto [directory, change] : {std::pair{*from, from_links}, std::pair{*to, to_links}}) {
-    MutableByteView bytes = transaction.edit(directory);
-    const InodeView view(bytes);
-    InodeEditor editor(bytes);
-    editor.links(static_cast<std::uint32_t>(view.links() + change));
-  }
-  core_.touch_directory(transaction.edit(*from), now);
-  if (request.new_parent != request.parent) core_.touch_directory(transaction.edit(*to), now);
-  MutableByteView source_bytes = transaction.edit(*source);
-  InodeEditor source_editor(source_bytes);
-  core_.touch_inode(source_bytes, now);
-  if (source_is_directory) source_editor.parent(raw(request.new_parent));
-  if (target && exchange) {
-    MutableByteView bytes = transaction.edit(target);
-    InodeEditor editor(bytes);
-    core_.touch_inode(bytes, now);
-    if (target_is_directory) editor.parent(raw(request.parent));
-  }
-  if (target && !exchange) links_.drop_link(transaction, target, now);
-  auto position = transaction.commit(reservation);
-  if (!position) co_return fail(std::move(position).error());
-  if (target && !exchange) links_.after_link_drop(new_name, target);
+  const std::int64_t now = lease_.store_time();
+  Transaction transaction(cache_);
+  CO_TRY_STATUS(move_names(transaction, request, move));
+  edit_inodes(transaction, request, move, now);
+  CO_TRY_STATUS(transaction.commit(reservation));
+  if (move.target && !exchange) links_.after_link_drop(new_name, move.target->block());
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
-  upcalls_.renamed(old_name, new_name, source_number,
-                   exchange ? peek.target->inode : InodeNumber{});
+  upcalls_.renamed(old_name, new_name, source, exchange ? peek.target->inode : InodeNumber{});
   co_return true;
+}
+
+// Pins all inodes in the order of their numbers. Returns whether the names still lead to them.
+Task<Result<bool>> Rename::pin_names(const RenameRequest& request, const RenamePeek& peek,
+                                     Move& move) {
+  std::vector<InodeNumber> inodes{request.parent, request.new_parent, peek.source->inode};
+  if (peek.target) inodes.push_back(peek.target->inode);
+  std::sort(inodes.begin(), inodes.end());
+  inodes.erase(std::unique(inodes.begin(), inodes.end()), inodes.end());
+  for (const InodeNumber inode : inodes) {
+    CO_TRY(move.pins.emplace_back(), co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
+  }
+  CO_TRY(move.from, co_await loader_.load_parent(request.parent));
+  CO_TRY(move.to, co_await loader_.load_parent(request.new_parent));
+  if (InodeView(move.to.bytes()).links() == 0) co_return fail(Errc::no_entry);
+  CO_TRY(move.old_place, co_await directories_.find_name(move.from, request.name));
+  CO_TRY(move.new_place, co_await directories_.find_name(move.to, request.new_name));
+  const auto same = [](const std::optional<FoundName>& a, const std::optional<FoundName>& b) {
+    return a.has_value() == b.has_value() && (!a || (a->inode == b->inode && a->type == b->type));
+  };
+  const bool is_unchanged =
+      same(move.old_place.found, peek.source) && same(move.new_place.found, peek.target);
+  if (!is_unchanged) rarely<"fs: a rename finds other names than it saw">();
+  co_return is_unchanged;
+}
+
+// Checks that the two inodes may be moved or replaced, and commits what has to precede the rename.
+Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
+  const bool exchange = request.has(RENAME_EXCHANGE);
+  // A program that writes a new file and renames it over the old one must not replace it by less
+  // than it wrote. If it does not sync, this is the last opportunity to report the loss.
+  const auto report_loss = [this](const BlockRef& moved) {
+    if (is_directory(moved) || !files_.check_handles(moved)) return Status();
+    return lost_data_.report_loss(number_of(moved.bytes()));
+  };
+  CO_TRY(const BlockRef source, co_await inodes_.load(move.old_place.found->inode));
+  CO_TRY_STATUS(links_.check_sticky(move.from, source, request.caller));
+  CO_TRY_STATUS(report_loss(source));
+  if (!move.new_place.found) {
+    CO_TRY(move.source, co_await committer_.make_editable(source));
+    co_return Status();
+  }
+  CO_TRY(const BlockRef target, co_await inodes_.load(move.new_place.found->inode));
+  CO_TRY_STATUS(links_.check_sticky(move.to, target, request.caller));
+  CO_TRY_STATUS(exchange ? report_loss(target) : check_replaceable(source, target));
+  // A program that replaces a file must find either the old or the new data after a crash.
+  CO_TRY_STATUS(lost_data_.check_whole(source));
+  if (exchange) CO_TRY_STATUS(lost_data_.check_whole(target));
+  CO_TRY_STATUS(co_await committer_.commit(move.old_place.found->inode, Reason::replace));
+  if (exchange) {
+    CO_TRY_STATUS(co_await committer_.commit(move.new_place.found->inode, Reason::replace));
+  }
+  CO_TRY(move.source, co_await committer_.make_editable(source));
+  CO_TRY(move.target, co_await committer_.make_editable(target));
+  co_return Status();
+}
+
+Status Rename::move_names(Transaction& transaction, const RenameRequest& request, Move& move) {
+  const FoundName source = *move.old_place.found;
+  const std::optional<FoundName> target = move.new_place.found;
+  const DirectoryPath& old_path = move.old_place.path;
+  if (request.has(RENAME_EXCHANGE)) {
+    change_name(transaction, old_path, source.cookie, target->inode, target->type);
+  } else if (move.whiteout) {
+    const InodeNumber whiteout = move.whiteout->number;
+    creation_.make_whiteout(transaction, *move.alloc_group, whiteout, move.from.bytes());
+    change_name(transaction, old_path, source.cookie, whiteout, entry_type(S_IFCHR));
+  } else {
+    remove_name(transaction, old_path, source.cookie);
+  }
+  if (!target) {
+    return directories_.insert_name(transaction, move.new_place.path, *move.alloc_group,
+                                    request.new_name, source.inode, source.type);
+  }
+  change_name(transaction, move.new_place.path, target->cookie, source.inode, source.type);
+  return {};
+}
+
+void Rename::edit_inodes(Transaction& transaction, const RenameRequest& request, const Move& move,
+                         std::int64_t now) {
+  const bool exchange = request.has(RENAME_EXCHANGE);
+  // Each ".." entry counts as a link of the parent.
+  const int of_source = is_directory(move.source->block()) ? 1 : 0;
+  const int of_target = move.target && is_directory(move.target->block()) ? 1 : 0;
+  const int from_links = (exchange ? of_target : 0) - of_source, to_links = of_source - of_target;
+  if (request.parent == request.new_parent) {
+    touch_directory(transaction.edit(move.from), now, from_links + to_links);
+  } else {
+    touch_directory(transaction.edit(move.from), now, from_links);
+    touch_directory(transaction.edit(move.to), now, to_links);
+  }
+  const auto move_into = [&](const EditableInode& inode, InodeNumber parent) {
+    InodeEditor editor = inode.edit(transaction, now);
+    if (is_directory(inode.block())) editor.parent(raw(parent));
+  };
+  move_into(*move.source, request.new_parent);
+  if (exchange) move_into(*move.target, request.parent);
+  if (move.target && !exchange) links_.drop_link(transaction, *move.target, now);
 }
 
 }  // namespace plumeria::fs

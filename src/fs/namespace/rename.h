@@ -8,39 +8,39 @@
 // Errors     As Operations::rename().
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
-#include "fs/alloc/allocator.h"
-#include "fs/core.h"
-#include "fs/data/commit/change_gate.h"
-#include "fs/data/file/lost_data.h"
-#include "fs/directory/inode_loader.h"
 #include "fs/namespace/creation.h"
 #include "fs/namespace/directory_renames.h"
 #include "fs/namespace/links.h"
-#include "fs/orphans/orphans.h"
-#include "fs/space/free_space.h"
-#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-class Rename {
+struct RenameUses {
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  const FileTable& files_;
+  Inodes& inodes_;
+  LostData& lost_data_;
+  Allocator& allocator_;
+  Directories& directories_;
+  InodeLoader& loader_;
+  Orphans& orphans_;
+  ChangeGate& change_gate_;
+  Committer& committer_;
+  FreeSpace& free_space_;
+  DirectoryRenames& directory_renames_;
+  Creation& creation_;
+  Links& links_;
+};
+
+class Rename : private RenameUses {
  public:
-  Rename(Core& core, Upcalls& upcalls, Allocator& allocator, Orphans& orphans, LostData& lost_data,
-         InodeLoader& inodes, ChangeGate& change_gate, FreeSpace& free_space, Creation& creation,
-         Links& links, DirectoryRenames& directory_renames)
-      : core_(core),
-        upcalls_(upcalls),
-        allocator_(allocator),
-        orphans_(orphans),
-        lost_data_(lost_data),
-        inodes_(inodes),
-        change_gate_(change_gate),
-        free_space_(free_space),
-        creation_(creation),
-        links_(links),
-        directory_renames_(directory_renames) {}
+  explicit Rename(RenameUses uses) : RenameUses(uses) {}
 
   Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                       std::string new_name, std::uint32_t flags, Caller caller);
@@ -51,25 +51,21 @@ class Rename {
     std::string name, new_name;
     std::uint32_t flags = 0;
     Caller caller;
+    bool has(std::uint32_t flag) const { return (flags & flag) != 0; }
   };
   struct RenamePeek;
+  struct Move;
   Task<Result<std::vector<InodeNumber>>> change_names(const RenameRequest& request);
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);
+  Task<Result<std::optional<FoundName>>> peek_name(InodeNumber parent, const std::string& name);
   Task<Result<bool>> is_below(InodeNumber directory, InodeNumber ancestor);
   Task<Result<bool>> try_rename(const RenameRequest& request, const RenamePeek& peek,
                                 wal::Reservation& reservation);
-
-  Core& core_;
-  Upcalls& upcalls_;
-  Allocator& allocator_;
-  Orphans& orphans_;
-  LostData& lost_data_;
-  InodeLoader& inodes_;
-  ChangeGate& change_gate_;
-  FreeSpace& free_space_;
-  Creation& creation_;
-  Links& links_;
-  DirectoryRenames& directory_renames_;
+  Task<Result<bool>> pin_names(const RenameRequest& request, const RenamePeek& peek, Move& move);
+  Task<Status> prepare_inodes(const RenameRequest& request, Move& move);
+  Status move_names(Transaction& transaction, const RenameRequest& request, Move& move);
+  void edit_inodes(Transaction& transaction, const RenameRequest& request, const Move& move,
+                   std::int64_t now);
 };
 
 }  // namespace plumeria::fs

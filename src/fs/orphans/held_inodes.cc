@@ -15,13 +15,8 @@ constexpr Duration release_delay = 1ms;
 
 }  // namespace
 
-bool HeldInodes::is_open(InodeNumber inode) const {
-  const FileState* file = core_.find_file(inode);
-  return file != nullptr && file->handles > 0;
-}
-
 bool HeldInodes::is_held(InodeNumber inode) const {
-  return is_open(inode) || (!is_unmounted_ && upcalls_.may_hold(inode));
+  return files_[inode].is_open() || (!is_unmounted_ && upcalls_.may_hold(inode));
 }
 
 // A lock that is held exclusively counts as missing, because it is to become shared.
@@ -30,7 +25,7 @@ std::vector<LockName> HeldInodes::missing_locks(InodeNumber inode) const {
   std::vector<LockName> names{open_lock(inode)};
   if (upcalls_.is_directory(inode)) names.push_back(location_lock(inode));
   std::erase_if(names, [this](LockName name) {
-    return core_.clerk.held(name) == Mode::shared && !core_.clerk.revoking(name);
+    return clerk_.held(name) == Mode::shared && !clerk_.revoking(name);
   });
   return names;
 }
@@ -39,31 +34,29 @@ Task<void> HeldInodes::protect(InodeNumber inode) {
   for (const LockName name : missing_locks(inode)) {
     rarely<"fs: a held inode's lock is revoked">();
     // If this mount died with the lock exclusive, other mounts could not release the inode's lock.
-    if (core_.clerk.held(name) == Mode::exclusive) core_.clerk.give_back(name);
-    (void)co_await core_.clerk.acquire(name, Mode::shared);
+    if (clerk_.held(name) == Mode::exclusive) clerk_.give_back(name);
+    (void)co_await clerk_.acquire(name, Mode::shared);
   }
 }
 
 void HeldInodes::prepare_to_protect(InodeNumber inode) {
   std::vector<LockName> names = missing_locks(inode);
-  if (!names.empty() && !core_.stopping) tasks_.spawn(fetch(std::move(names)));
+  if (!names.empty() && !lease_.is_stopping()) tasks_.spawn(fetch(std::move(names)));
 }
 
 Task<void> HeldInodes::fetch(std::vector<LockName> names) {
-  (void)co_await core_.clerk.prefetch(std::move(names), Mode::shared, Take::always);
+  (void)co_await clerk_.prefetch(std::move(names), Mode::shared, Take::always);
 }
 
 // Open files come first, because they are surely in use.
 void HeldInodes::protect_all() {
-  std::vector<InodeNumber> inodes;
-  for (const auto& [inode, file] : core_.files) inodes.push_back(inode);
-  std::ranges::sort(inodes);
+  std::vector<InodeNumber> inodes = files_.select([](const File&) { return true; });
   for (const InodeNumber inode : upcalls_.cached_inodes()) inodes.push_back(inode);
   tasks_.spawn(fetch_all(std::move(inodes)));
 }
 
 Task<void> HeldInodes::fetch_all(std::vector<InodeNumber> inodes) {
-  for (std::size_t next = 0; next < inodes.size() && !core_.stopping;) {
+  for (std::size_t next = 0; next < inodes.size() && !lease_.is_stopping();) {
     std::vector<LockName> names;
     for (; next < inodes.size() && names.size() < protected_together; ++next) {
       for (const LockName name : missing_locks(inodes[next])) names.push_back(name);
@@ -73,14 +66,14 @@ Task<void> HeldInodes::fetch_all(std::vector<InodeNumber> inodes) {
 }
 
 void HeldInodes::release_unless_held(InodeNumber inode) {
-  if (core_.never_shared.contains(inode) || is_held(inode)) return;
-  core_.clerk.give_back(open_lock(inode));
-  core_.clerk.give_back(location_lock(inode));
+  if (files_.is_never_shared(inode) || is_held(inode)) return;
+  clerk_.give_back(open_lock(inode));
+  clerk_.give_back(location_lock(inode));
 }
 
 void HeldInodes::release_soon(InodeNumber inode) {
-  if (core_.never_shared.contains(inode) || is_held(inode)) return;
-  if (core_.stopping || core_.clerk.held(open_lock(inode)) != Mode::shared) {
+  if (files_.is_never_shared(inode) || is_held(inode)) return;
+  if (lease_.is_stopping() || clerk_.held(open_lock(inode)) != Mode::shared) {
     return release_unless_held(inode);
   }
   to_release_.push_back(inode);
@@ -89,10 +82,10 @@ void HeldInodes::release_soon(InodeNumber inode) {
 
 // An open lock that has become exclusive is left to Orphans, which is about to free the inode.
 Task<void> HeldInodes::release_gathered() {
-  co_await sleep_for(core_.world, release_delay);
+  co_await sleep_for(world_, release_delay);
   const std::vector<InodeNumber> inodes = std::exchange(to_release_, {});
   for (const InodeNumber inode : inodes) {
-    if (core_.clerk.held(open_lock(inode)) != Mode::exclusive) release_unless_held(inode);
+    if (clerk_.held(open_lock(inode)) != Mode::exclusive) release_unless_held(inode);
   }
 }
 

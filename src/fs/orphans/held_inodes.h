@@ -10,17 +10,24 @@
 
 #include <vector>
 
-#include "fs/core.h"
+#include "fs/data/file/file_table.h"
 #include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-class HeldInodes {
- public:
-  HeldInodes(Core& core, TaskScope& tasks, Upcalls& upcalls)
-      : core_(core), tasks_(tasks), upcalls_(upcalls) {}
+struct HeldInodesUses {
+  World world_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  const FileTable& files_;
+};
 
-  bool is_open(InodeNumber inode) const;
+class HeldInodes : private HeldInodesUses {
+ public:
+  explicit HeldInodes(HeldInodesUses uses) : HeldInodesUses(uses) {}
+
   bool is_held(InodeNumber inode) const;
 
   // Takes the open lock of a held inode, and the location lock too if it is a directory. To be
@@ -44,9 +51,6 @@ class HeldInodes {
   Task<void> fetch_all(std::vector<InodeNumber> inodes);
   Task<void> release_gathered();
 
-  Core& core_;
-  TaskScope& tasks_;
-  Upcalls& upcalls_;
   bool is_unmounted_ = false;
   std::vector<InodeNumber> to_release_;  // not empty while release_gathered() waits
 };

@@ -6,10 +6,6 @@
 #include "base/log/log.h"
 #include "base/testing/rare.h"
 #include "format/log_record.h"
-#include "fs/alloc/allocator.h"
-#include "fs/directory/directory.h"
-#include "fs/orphans/free_inode.h"
-#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
@@ -37,6 +33,21 @@ constexpr Duration removals_gathered_for = 4ms;
 constexpr std::size_t adopted_together = 12;
 static_assert(format::record_size_bound(adopted_together + 1) <= operation_log_bytes);
 
+// The allocation groups that must be pinned to free the inode.
+std::vector<std::uint64_t> alloc_groups_to_free(ByteView inode_block) {
+  const InodeView view(inode_block);
+  std::vector<std::uint64_t> alloc_groups{format::alloc_group_of(Unit::inode, view.number())};
+  if (view.xattr_block() != 0) {
+    alloc_groups.push_back(format::alloc_group_of(Unit::directory_block, view.xattr_block()));
+  }
+  for (std::size_t page = 0; page < format::small_count; ++page) {
+    if (view.small(page) != 0) {
+      alloc_groups.push_back(format::alloc_group_of(Unit::small_block, view.small(page)));
+    }
+  }
+  return alloc_groups;
+}
+
 }  // namespace
 
 void Orphans::warn_unless_reclaimed(Orphan orphan, const Status& status) {
@@ -50,13 +61,10 @@ void Orphans::warn_unless_reclaimed(Orphan orphan, const Status& status) {
       ": ", status.error().message(), is_damage ? "; run `plumeria fsck --repair`" : ""));
 }
 
-Orphans::Orphans(Core& core, Upcalls& upcalls, HeldInodes& held)
-    : core_(core), upcalls_(upcalls), held_(held), wake_(core.world.executor) {}
-
 // A damaged block is logged once. Its entries wait until it has been repaired.
 Task<Result<std::optional<BlockRef>>> Orphans::load(std::uint32_t slot, std::uint64_t number) {
   const format::BlockId id = format::orphan_block(slot, number);
-  auto block = co_await core_.cache.get(id, slot_lock(slot));
+  auto block = co_await cache_.get(id, slot_lock(slot));
   if (block) co_return std::move(*block);
   if (block.error().code != Errc::corrupt) co_return fail(std::move(block).error());
   if (damaged_.insert(id).second) {
@@ -68,11 +76,9 @@ Task<Result<std::optional<BlockRef>>> Orphans::load(std::uint32_t slot, std::uin
 }
 
 Task<Status> Orphans::start() {
-  auto pin = co_await core_.clerk.acquire(slot_lock(core_.slot), Mode::exclusive);
-  if (!pin) co_return fail(std::move(pin).error());
-  slot_pin_ = std::move(*pin);
+  CO_TRY(slot_pin_, co_await clerk_.acquire(slot_lock(lease_.slot()), Mode::exclusive));
   for (std::uint64_t number = 0;; ++number) {
-    CO_TRY(std::optional<BlockRef> block, co_await load(core_.slot, number));
+    CO_TRY(std::optional<BlockRef> block, co_await load(lease_.slot(), number));
     if (!block) {
       blocks_.emplace_back();
       continue;
@@ -85,7 +91,7 @@ Task<Status> Orphans::start() {
         free_places_.push_back({number, i});
       } else if (!places_.emplace(orphan, Place{number, i}).second) {
         co_return fail(Errc::corrupt,
-                       absl::StrCat(format::to_string(format::orphan_block(core_.slot, number)),
+                       absl::StrCat(format::to_string(format::orphan_block(lease_.slot(), number)),
                                     " (an entry stands there twice)"));
       } else {
         // A pending segment that the former owner of the slot did not live to record has no owner.
@@ -102,7 +108,7 @@ Task<Status> Orphans::start() {
 Task<Status> Orphans::reserve_entries(std::size_t count) {
   while (free_places_.size() < count) {
     const std::uint64_t number = blocks_.size();
-    CO_TRY(std::optional<BlockRef> block, co_await load(core_.slot, number));
+    CO_TRY(std::optional<BlockRef> block, co_await load(lease_.slot(), number));
     if (number != blocks_.size()) continue;  // Another operation was faster.
     blocks_.push_back(block ? std::move(*block) : BlockRef());
     if (!block) continue;
@@ -116,7 +122,7 @@ Task<Status> Orphans::reserve_entries(std::size_t count) {
 MutableByteView Orphans::edit(Transaction& transaction, std::uint64_t block) {
   MutableByteView bytes = transaction.edit(blocks_[block]);
   if (format::type_of(bytes) == format::BlockType::none) {
-    format::format_block(bytes, format::BlockType::orphan_list, core_.slot, 1);
+    format::format_block(bytes, format::BlockType::orphan_list, lease_.slot(), 1);
   }
   return bytes;
 }
@@ -145,7 +151,7 @@ void Orphans::let_go(Transaction& transaction, std::uint64_t segment) {
 
 void Orphans::reclaim_when_unused(InodeNumber inode) {
   if (!is_held_here(inode)) return look_at(Orphan{OrphanKind::inode, raw(inode)});
-  if (!held_.is_open(inode)) forget_due_ = core_.world.clock.now() + forget_timeout;
+  if (!files_[inode].is_open()) forget_due_ = world_.clock.now() + forget_timeout;
 }
 
 void Orphans::use_ended(InodeNumber inode) {
@@ -157,7 +163,7 @@ void Orphans::use_ended(InodeNumber inode) {
 // at the close and not at the other mount's next retry. A read-only mount cannot.
 bool Orphans::may_take(InodeNumber inode) {
   if (!held_.is_held(inode)) return true;
-  if (held_.is_open(inode) && !core_.is_read_only()) held_here_.insert(inode);
+  if (files_[inode].is_open() && !lease_.is_read_only()) held_here_.insert(inode);
   upcalls_.prune(inode);
   return false;
 }
@@ -170,7 +176,7 @@ void Orphans::unmounted() {
 }
 
 bool Orphans::is_busy() const {
-  const TimePoint now = core_.world.clock.now();
+  const TimePoint now = world_.clock.now();
   if (reclaiming_since_) return now - *reclaiming_since_ < timeout;
   return !queue_.empty() || !retries_.empty() || (!held_here_.empty() && now < forget_due_);
 }
@@ -190,25 +196,25 @@ void Orphans::look_at_all() {
 }
 
 bool Orphans::is_worth_waiting(TimePoint until) const {
-  const TimePoint now = core_.world.clock.now();
+  const TimePoint now = world_.clock.now();
   const bool is_stuck = reclaiming_since_ && !is_discarding_ && now - *reclaiming_since_ >= timeout;
-  return now < until && !is_stuck && !stopping_ && core_.clerk.usable();
+  return now < until && !is_stuck && !stopping_ && clerk_.usable();
 }
 
 Task<void> Orphans::wait_for_queue(TimePoint until) {
   const std::uint64_t last = attempts_begun_ + queue_.size();
-  while (attempts_ended_ < last && is_worth_waiting(until)) co_await sleep_for(core_.world, 1ms);
+  while (attempts_ended_ < last && is_worth_waiting(until)) co_await sleep_for(world_, 1ms);
 }
 
 // Each step waits only for what is there when it begins, because files may be removed all the time.
 Task<void> Orphans::catch_up(TimePoint until) {
   co_await wait_for_queue(until);
   const TimePoint forgotten = std::min(until, forget_due_);
-  while (!held_here_.empty() && is_worth_waiting(forgotten)) co_await sleep_for(core_.world, 1ms);
+  while (!held_here_.empty() && is_worth_waiting(forgotten)) co_await sleep_for(world_, 1ms);
   co_await wait_for_queue(until);
   if (!retries_.empty()) {
-    const TimePoint retried = std::min(until, core_.world.clock.now() + early_retries_time);
-    while (is_busy() && is_worth_waiting(retried)) co_await sleep_for(core_.world, 1ms);
+    const TimePoint retried = std::min(until, world_.clock.now() + early_retries_time);
+    while (is_busy() && is_worth_waiting(retried)) co_await sleep_for(world_, 1ms);
   }
   co_await wait_for_queue(until);  // for the segments of the inodes that were freed
 }
@@ -223,20 +229,20 @@ void Orphans::stop() {
 }
 
 Task<void> Orphans::run() {
-  TimePoint next_retry = core_.world.clock.now();
+  TimePoint next_retry = world_.clock.now();
   while (!stopping_) {
-    while (!retries_.empty() && retries_.begin()->first <= core_.world.clock.now()) {
+    while (!retries_.empty() && retries_.begin()->first <= world_.clock.now()) {
       queue_.push_back(retries_.extract(retries_.begin()).mapped());
     }
     while (!queue_.empty() && !stopping_) {
       const std::size_t tries = co_await reclaim_some();
       if (tries < 2 || queue_.size() >= inodes_together) continue;
-      co_await sleep_for(core_.world, removals_gathered_for);
+      co_await sleep_for(world_, removals_gathered_for);
       break;
     }
     if (stopping_) break;
-    if (core_.world.clock.now() >= next_retry) {
-      next_retry = core_.world.clock.now() + retry_interval;
+    if (world_.clock.now() >= next_retry) {
+      next_retry = world_.clock.now() + retry_interval;
       look_at_all();
       co_await adopt_if_responsible();
     }
@@ -244,9 +250,9 @@ Task<void> Orphans::run() {
     if (stopping_) break;
     const TimePoint due =
         retries_.empty() ? next_retry : std::min(next_retry, retries_.begin()->first);
-    const TimerId timer = core_.world.executor.at(due, [this] { wake_.notify_all(); });
+    const TimerId timer = world_.executor.at(due, [this] { wake_.notify_all(); });
     co_await wake_.next();
-    core_.world.executor.cancel(timer);  // It must not outlive us.
+    world_.executor.cancel(timer);  // It must not outlive us.
   }
 }
 
@@ -266,12 +272,12 @@ Task<std::size_t> Orphans::reclaim_some() {
       std::erase(inherited_, next);
     }
   }
-  reclaiming_since_ = core_.world.clock.now();
+  reclaiming_since_ = world_.clock.now();
   if (!segments.empty()) {
     is_discarding_ = true;
     const Status status = co_await reclaim_segments(segments);
     is_discarding_ = false;
-    discarded_at_ = core_.world.clock.now();
+    discarded_at_ = world_.clock.now();
     warn_unless_reclaimed(segments.front(), status);
   }
   const std::size_t tries = co_await reclaim_inodes(std::move(inodes));
@@ -281,11 +287,11 @@ Task<std::size_t> Orphans::reclaim_some() {
 }
 
 LogPosition Orphans::log_end_without_reclaiming() const {
-  return core_.log.end() == reclaiming_end_ ? before_reclaiming_ : core_.log.end();
+  return log_.end() == reclaiming_end_ ? before_reclaiming_ : log_.end();
 }
 
-Result<LogPosition> Orphans::commit_reclaiming(Transaction& transaction,
-                                               wal::Reservation& reservation) {
+Result<LogPosition> Orphans::log_reclaiming(Transaction& transaction,
+                                            wal::Reservation& reservation) {
   const LogPosition before = log_end_without_reclaiming();
   TRY(reclaiming_end_, transaction.commit(reservation));
   before_reclaiming_ = before;
@@ -294,24 +300,23 @@ Result<LogPosition> Orphans::commit_reclaiming(Transaction& transaction,
 
 Task<Status> Orphans::drop_entry(Orphan orphan, bool has_lock) {
   if (!places_.contains(orphan)) co_return Status();
-  auto reservation = co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/has_lock);
-  if (!reservation) co_return fail(std::move(reservation).error());
-  Transaction transaction(core_.cache);
+  CO_TRY(wal::Reservation reservation,
+         co_await log_.reserve(operation_log_bytes, /*for_revoke=*/has_lock));
+  Transaction transaction(cache_);
   remove(transaction, orphan);
-  auto position = commit_reclaiming(transaction, *reservation);
-  if (!position) co_return fail(std::move(position).error());
+  CO_TRY_STATUS(log_reclaiming(transaction, reservation));
   co_return Status();
 }
 
 // Each entry was written by the transaction that took the segment from its file, or by a dead mount
 // that did not live to give it to one: nobody owns it.
 Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
-  CO_TRY_STATUS(co_await core_.log.sync_all());
+  CO_TRY_STATUS(co_await log_.sync_all());
   std::vector<Orphan> discarded;
-  if (core_.disk.traits().is_write_through) {
+  if (disk_.traits().is_write_through) {
     std::vector<Task<Status>> discards;
     for (const Orphan orphan : segments) discards.push_back(discard_segment(orphan));
-    const std::vector<Status> results = co_await gather(core_.world.executor, std::move(discards));
+    const std::vector<Status> results = co_await gather(world_.executor, std::move(discards));
     for (std::size_t i = 0; i < segments.size(); ++i) {
       if (results[i]) discarded.push_back(segments[i]);
     }
@@ -323,7 +328,7 @@ Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
     }
   }
   // The discards must be durable before the entries are removed.
-  CO_TRY_STATUS(co_await core_.disk.flush_retained());
+  CO_TRY_STATUS(co_await disk_.flush_retained());
   for (const Orphan orphan : discarded) {
     CO_TRY_STATUS(co_await drop_entry(orphan, /*has_lock=*/false));
     std::erase(inherited_, orphan);
@@ -333,9 +338,9 @@ Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
 
 Task<Status> Orphans::discard_segment(Orphan segment) {
   const disk::Address whole{disk::Segment{segment.number}, 0};
-  const Status status = co_await core_.disk.discard(whole, ~std::uint64_t{0}, core_.lease);
+  const Status status = co_await disk_.discard(whole, ~std::uint64_t{0}, lease_.number());
   warn_unless_reclaimed(segment, status);
-  if (!stopping_) reclaiming_since_ = core_.world.clock.now();
+  if (!stopping_) reclaiming_since_ = world_.clock.now();
   co_return status;
 }
 
@@ -352,7 +357,7 @@ Task<std::size_t> Orphans::reclaim_inodes(std::vector<Attempt> attempts) {
   std::vector<Attempt> confirmed;
   for (const Attempt attempt : attempts) {
     if (stopping_) co_return 0;
-    reclaiming_since_ = core_.world.clock.now();
+    reclaiming_since_ = world_.clock.now();
     const Result<bool> is_due = co_await confirm(InodeNumber{attempt.orphan.number});
     if (!is_due) warn_unless_reclaimed(attempt.orphan, fail(is_due.error()));
     if (is_due && *is_due) confirmed.push_back(attempt);
@@ -360,7 +365,7 @@ Task<std::size_t> Orphans::reclaim_inodes(std::vector<Attempt> attempts) {
   // A mount that has taken an inode's lock since may have freed the inode and reused its number.
   std::erase_if(confirmed, [this](const Attempt& attempt) {
     const LockName name = inode_lock(InodeNumber{attempt.orphan.number});
-    if (core_.clerk.held(name) != Mode::none) return false;
+    if (clerk_.held(name) != Mode::none) return false;
     retry_later(attempt);
     return true;
   });
@@ -368,13 +373,13 @@ Task<std::size_t> Orphans::reclaim_inodes(std::vector<Attempt> attempts) {
   std::size_t tried = 0;
   for (const Attempt attempt : confirmed) {
     const InodeNumber inode{attempt.orphan.number};
-    if (!core_.never_shared.contains(inode)) ++tried;
+    if (!files_.is_never_shared(inode)) ++tried;
     tries.push_back(exclude_holders(inode));
   }
-  const std::vector<Status> answers = co_await gather(core_.world.executor, std::move(tries));
+  const std::vector<Status> answers = co_await gather(world_.executor, std::move(tries));
   for (std::size_t i = 0; i < confirmed.size() && !stopping_; ++i) {
     const InodeNumber inode{confirmed[i].orphan.number};
-    reclaiming_since_ = core_.world.clock.now();
+    reclaiming_since_ = world_.clock.now();
     Status status = answers[i];
     if (status) status = co_await reclaim_inode(inode);
     if (!status && status.error().code == Errc::again) retry_later(confirmed[i]);
@@ -386,29 +391,27 @@ Task<std::size_t> Orphans::reclaim_inodes(std::vector<Attempt> attempts) {
 
 void Orphans::retry_later(Attempt attempt) {
   if (attempt.pause == Duration::zero() || attempt.pause > retry_pause_max) return;
-  retries_.emplace(core_.world.clock.now() + attempt.pause,
-                   Attempt{attempt.orphan, 4 * attempt.pause});
+  retries_.emplace(world_.clock.now() + attempt.pause, Attempt{attempt.orphan, 4 * attempt.pause});
 }
 
 // Whether the inode has no links, and is not held here.
 Task<Result<bool>> Orphans::confirm(InodeNumber inode) {
-  if (held_.is_open(inode) && is_held_here(inode)) co_return false;
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+  if (files_[inode].is_open() && is_held_here(inode)) co_return false;
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
   CO_TRY(const BlockRef block, co_await load_orphan(inode));
   if (!block) co_return false;
   if (!is_held_here(inode)) co_return true;
   // The kernel may have a dentry that another mount has removed or renamed.
   upcalls_.prune(inode);
-  forget_due_ = core_.world.clock.now() + forget_timeout;
+  forget_due_ = world_.clock.now() + forget_timeout;
   co_return false;
 }
 
 // If the inode is free or has links, this drops its entry and returns an empty reference. Requires:
 // the inode is pinned, or an unlink of its last link meanwhile would rely on the dropped entry.
 Task<Result<BlockRef>> Orphans::load_orphan(InodeNumber inode) {
-  CO_TRY(BlockRef block,
-         co_await core_.cache.get(format::inode_block(raw(inode)), inode_lock(inode)));
-  const format::InodeView view(block.bytes());
+  CO_TRY(BlockRef block, co_await inodes_.read(inode));
+  const InodeView view(block.bytes());
   if (!block->never_written() && !view.is_free() && view.links() == 0) co_return block;
   const Orphan orphan{OrphanKind::inode, raw(inode)};
   CO_TRY_STATUS(co_await drop_entry(orphan, /*has_lock=*/true));
@@ -419,19 +422,19 @@ Task<Result<BlockRef>> Orphans::load_orphan(InodeNumber inode) {
 // exclusively, because a mount needs the inode's lock to begin holding it.
 Task<Status> Orphans::exclude_holders(InodeNumber inode) {
   if (is_held_here(inode)) co_return fail(Errc::again);
-  if (core_.never_shared.contains(inode)) co_return Status();
-  const Result<Pin> pin = co_await core_.clerk.try_acquire(open_lock(inode), Mode::exclusive);
+  if (files_.is_never_shared(inode)) co_return Status();
+  const Result<Pin> pin = co_await clerk_.try_acquire(open_lock(inode), Mode::exclusive);
   if (pin) co_return Status();
   rarely<"fs: an orphan is held elsewhere">();
   co_return fail(pin.error());
 }
 
 Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY(BlockRef block, co_await load_orphan(inode));
   if (!block) co_return Status();
   CO_TRY_STATUS(co_await exclude_holders(inode));
-  if (format::InodeView(block.bytes()).is_directory()) {
+  if (InodeView(block.bytes()).is_directory()) {
     CO_TRY_STATUS(co_await take_directory_apart(inode));
   }
   co_return co_await free_inode(std::move(block));
@@ -442,94 +445,110 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
 Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
   for (;;) {
     if (stopping_) co_return fail(Errc::shut_down);  // The next mount goes on with it.
-    auto block = co_await core_.load_inode(inode);
-    if (!block) co_return fail(std::move(block).error());
-    if (format::InodeView(block->bytes()).directory_levels() == 0) co_return Status();
-    auto path = co_await rightmost_path(core_, *block);
-    if (!path) co_return fail(std::move(path).error());
-    auto reservation = co_await core_.log.reserve(operation_log_bytes, true);
-    if (!reservation) co_return fail(std::move(reservation).error());
-    auto alloc_groups = co_await core_.allocator->pin_numbers(alloc_groups_of_path(*path));
-    if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
-    Transaction transaction(core_.cache);
-    CO_TRY(const auto freed, free_rightmost(core_, transaction, *path, *alloc_groups));
-    auto position = commit_reclaiming(transaction, *reservation);
-    if (!position) co_return fail(std::move(position).error());
-    for (const BlockRef& part : freed) core_.allocator->block_freed(part);
+    CO_TRY(const BlockRef block, co_await inodes_.load(inode));
+    if (InodeView(block.bytes()).directory_levels() == 0) co_return Status();
+    CO_TRY(DirectoryPath path, co_await directories_.rightmost_path(block));
+    CO_TRY(wal::Reservation reservation, co_await log_.reserve(operation_log_bytes, true));
+    CO_TRY(auto alloc_groups, co_await allocator_.pin_numbers(alloc_groups_of_path(path)));
+    Transaction transaction(cache_);
+    CO_TRY(const auto freed, directories_.free_rightmost(transaction, path, alloc_groups));
+    CO_TRY_STATUS(log_reclaiming(transaction, reservation));
+    for (const BlockRef& part : freed) allocator_.block_freed(part);
   }
 }
 
 // Frees all blocks of extended attributes but the first, and returns that one. Returns an empty
 // reference if there is none, or the blocks are damaged.
 Task<Result<BlockRef>> Orphans::take_xattrs_apart(BlockRef inode_block) {
-  auto all = co_await load_xattrs(core_, inode_block);
+  auto all = co_await xattr_store_.load_xattrs(inode_block);
   if (!all && all.error().code != Errc::corrupt) co_return fail(std::move(all).error());
   if (!all) log_error(absl::StrCat(all.error().message(), "; its space stays in use"));
   if (!all || all->blocks.empty()) co_return BlockRef();
   std::erase_if(all->xattrs,
                 [](const auto& xattr) { return xattr.first != format::target_end_name; });
-  CO_TRY_STATUS(co_await free_spare_xattr_blocks(core_, inode_block, &*all));
+  CO_TRY_STATUS(co_await xattr_store_.free_spare_xattr_blocks(inode_block, &*all));
   co_return all->blocks.front();
 }
 
 // Requires: the inode is pinned exclusively, has no links, and no mount holds it.
 Task<Status> Orphans::free_inode(BlockRef block) {
   CO_TRY(const BlockRef xattrs, co_await take_xattrs_apart(block));
-  auto reservation = co_await core_.log.reserve(freeing_log_bytes, true);
-  if (!reservation) co_return fail(std::move(reservation).error());
+  CO_TRY(wal::Reservation reservation, co_await log_.reserve(freeing_log_bytes, true));
   std::vector<std::uint64_t> numbers = alloc_groups_to_free(block.bytes());
-  auto alloc_groups = co_await core_.allocator->pin_numbers(std::move(numbers));
-  if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
+  CO_TRY(auto alloc_groups, co_await allocator_.pin_numbers(std::move(numbers)));
   CO_TRY_STATUS(co_await reserve_entries(2));
-  co_return commit_free(block, xattrs, *alloc_groups, *reservation);
+  co_return log_free(block, xattrs, alloc_groups, reservation);
 }
 
 // Frees a file that only this mount has known, if that needs no wait. The background task may be
 // busy for so long that the data of a short-lived file would be written meanwhile.
 bool Orphans::free_at_once(InodeNumber inode) {
-  if (!core_.never_shared.contains(inode) || held_.is_held(inode)) return false;
+  if (!files_.is_never_shared(inode) || held_.is_held(inode)) return false;
   if (free_places_.size() < 2 || stopping_) return false;
-  const auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive);
-  const BlockRef block = pin ? core_.find_inode(inode) : BlockRef();
+  const auto pin = clerk_.try_local(inode_lock(inode), Mode::exclusive);
+  const BlockRef block = pin ? inodes_.find(inode) : BlockRef();
   if (!block) return false;
-  const format::InodeView view(block.bytes());
+  const InodeView view(block.bytes());
   if (view.links() > 0 || view.is_directory() || view.xattr_block() != 0) return false;
   const std::vector<std::uint64_t> numbers = alloc_groups_to_free(block.bytes());
   if (std::ranges::count(numbers, numbers.front()) != std::ssize(numbers)) return false;
-  auto alloc_group = core_.allocator->try_pin(numbers.front());
-  auto reservation = core_.log.try_reserve(freeing_log_bytes);
+  auto alloc_group = allocator_.try_pin(numbers.front());
+  auto reservation = log_.try_reserve(freeing_log_bytes);
   if (!alloc_group || !reservation) return false;
   std::vector<PinnedAllocGroup> alloc_groups;
   alloc_groups.push_back(std::move(*alloc_group));
-  return commit_free(block, BlockRef(), alloc_groups, *reservation).has_value();
+  return log_free(block, BlockRef(), alloc_groups, *reservation).has_value();
 }
 
-// Requires: the list has two free entries, for the inode's segments.
-Status Orphans::commit_free(const BlockRef& block, const BlockRef& xattrs,
-                            const std::vector<PinnedAllocGroup>& alloc_groups,
-                            wal::Reservation& reservation) {
-  const InodeNumber inode{format::InodeView(block.bytes()).number()};
-  Transaction transaction(core_.cache);
-  TRY(const FreedInode freed, free_inode_in(core_, transaction, block, xattrs, alloc_groups));
-  for (const std::uint64_t segment : freed.segments) let_go(transaction, segment);
+// Frees the inode, its small blocks, and `xattrs`, its last block of extended attributes, if it has
+// one. Requires: it has no directory blocks, and the list has two free entries for its segments.
+Status Orphans::log_free(const BlockRef& block, const BlockRef& xattrs,
+                         const std::vector<PinnedAllocGroup>& alloc_groups,
+                         wal::Reservation& reservation) {
+  Transaction transaction(cache_);
+  const MutableByteView bytes = transaction.edit(block);
+  const InodeView view(bytes);
+  const InodeNumber inode{view.number()};
+  std::vector<std::uint64_t> small_blocks;
+  for (std::size_t page = 0; page < format::small_count; ++page) {
+    if (view.small(page) == 0) continue;
+    small_blocks.push_back(view.small(page));
+    TRY_STATUS(allocator_.free(transaction, alloc_groups, Unit::small_block, view.small(page), 0));
+  }
+  if (xattrs) {
+    TRY_STATUS(allocator_.free(transaction, alloc_groups, Unit::directory_block, view.xattr_block(),
+                               xattrs->version() + 1));
+  }
+  const std::uint64_t segments[] = {view.data_segment(), files_[inode].changes().segment};
+  const std::uint64_t generation = view.generation(), version = format::version_of(bytes) + 1;
+  format::format_block(bytes, format::BlockType::inode, raw(inode), version);
+  InodeEditor(bytes).generation(generation);
+  TRY_STATUS(allocator_.free(transaction, alloc_groups, Unit::inode, raw(inode), version));
+  for (const std::uint64_t segment : segments) {
+    if (segment != 0) let_go(transaction, segment);
+  }
   remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
-  TRY(const LogPosition position, commit_reclaiming(transaction, reservation));
-  if (xattrs) core_.allocator->block_freed(xattrs);
-  after_free(core_, inode, freed, position);
-  for (const std::uint64_t segment : freed.segments) look_at(Orphan{OrphanKind::segment, segment});
+  TRY(const LogPosition position, log_reclaiming(transaction, reservation));
+  if (xattrs) allocator_.block_freed(xattrs);
+  allocator_.small_blocks_freed(small_blocks, position);
+  data_cache_.invalidate(inode);
+  files_.freed(inode);
+  for (const std::uint64_t segment : segments) {
+    if (segment != 0) look_at(Orphan{OrphanKind::segment, segment});
+  }
   return {};
 }
 
 // The clerk keeps the lock, and the server refuses it to others without asking this mount.
 Task<Status> Orphans::try_lock(LockName name) {
-  const Result<Pin> pin = co_await core_.clerk.try_acquire(name, Mode::exclusive);
+  const Result<Pin> pin = co_await clerk_.try_acquire(name, Mode::exclusive);
   if (!pin) co_return fail(pin.error());
   co_return Status();
 }
 
 // If every mount tried every slot, the work would grow with the square of their number.
 Task<void> Orphans::adopt_if_responsible() {
-  if (core_.slot >= slots_that_always_adopt) {
+  if (lease_.slot() >= slots_that_always_adopt) {
     const Status is_responsible = co_await try_lock(adoption_lock);
     if (!is_responsible) co_return;
   }
@@ -539,7 +558,7 @@ Task<void> Orphans::adopt_if_responsible() {
 Task<void> Orphans::adopt_foreign_lists() {
   const Mutex::Guard guard = co_await adopting_.lock();
   for (std::uint64_t next = format::orphan_segment_base; !stopping_;) {
-    const auto segments = co_await core_.disk.list_segments(disk::Segment{next}, lists_at_once);
+    const auto segments = co_await disk_.list_segments(disk::Segment{next}, lists_at_once);
     if (!segments) co_return;
     std::vector<std::uint32_t> slots;
     for (const disk::Segment segment : *segments) {
@@ -547,7 +566,7 @@ Task<void> Orphans::adopt_foreign_lists() {
       if (slot < format::slot_limit) slots.push_back(static_cast<std::uint32_t>(slot));
     }
     const bool are_last = slots.size() < lists_at_once;
-    std::erase(slots, core_.slot);
+    std::erase(slots, lease_.slot());
     const Status adopted = co_await adopt_ownerless(std::move(slots));
     if (!adopted || are_last) co_return;
     next = raw(segments->back()) + 1;
@@ -559,7 +578,7 @@ Task<void> Orphans::adopt_foreign_lists() {
 Task<Status> Orphans::adopt_ownerless(std::vector<std::uint32_t> slots) {
   std::vector<Task<Status>> tries;
   for (const std::uint32_t slot : slots) tries.push_back(try_lock(slot_lock(slot)));
-  const std::vector<Status> answers = co_await gather(core_.world.executor, std::move(tries));
+  const std::vector<Status> answers = co_await gather(world_.executor, std::move(tries));
   for (std::size_t i = 0; i < slots.size(); ++i) {
     Status status = answers[i];
     if (status) status = co_await adopt(slots[i]);
@@ -569,8 +588,7 @@ Task<Status> Orphans::adopt_ownerless(std::vector<std::uint32_t> slots) {
 }
 
 Task<Status> Orphans::adopt(std::uint32_t slot) {
-  auto pin = co_await core_.clerk.try_acquire(slot_lock(slot), Mode::exclusive);
-  if (!pin) co_return fail(std::move(pin).error());
+  CO_TRY(Pin pin, co_await clerk_.try_acquire(slot_lock(slot), Mode::exclusive));
   CO_TRY(std::optional<BlockRef> first, co_await load(slot, 0));
   const bool is_empty = first && (*first)->version() == empty_at_[slot];
   for (std::uint64_t number = 0; !is_empty; ++number) {
@@ -584,16 +602,16 @@ Task<Status> Orphans::adopt(std::uint32_t slot) {
   }
   if (first) empty_at_[slot] = (*first)->version();
   first.reset();
-  pin->drop();
-  core_.clerk.give_back(slot_lock(slot));
+  pin.drop();
+  clerk_.give_back(slot_lock(slot));
   co_return Status();
 }
 
 // Adopts entries of a block of another list, starting at `first`.
 Task<Status> Orphans::adopt_some(BlockRef block, std::size_t first) {
-  CO_TRY(wal::Reservation reservation, co_await core_.log.reserve(operation_log_bytes));
+  CO_TRY(wal::Reservation reservation, co_await log_.reserve(operation_log_bytes));
   CO_TRY_STATUS(co_await reserve_entries(adopted_together));
-  Transaction transaction(core_.cache);
+  Transaction transaction(cache_);
   MutableByteView bytes = transaction.edit(block);
   for (std::size_t i = first; i < first + adopted_together && i < format::orphans_per_block; ++i) {
     Orphan orphan = format::orphan_at(bytes, i);
@@ -605,7 +623,7 @@ Task<Status> Orphans::adopt_some(BlockRef block, std::size_t first) {
     add(transaction, orphan);
     look_at(orphan);
   }
-  CO_TRY_STATUS(commit_reclaiming(transaction, reservation));
+  CO_TRY_STATUS(log_reclaiming(transaction, reservation));
   co_return Status();
 }
 

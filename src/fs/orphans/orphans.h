@@ -22,22 +22,39 @@
 #include <vector>
 
 #include "format/alloc_group.h"
-#include "fs/alloc/allocator.h"
-#include "fs/core.h"
+#include "fs/data/file/data_cache.h"
+#include "fs/directory/directory.h"
 #include "fs/orphans/held_inodes.h"
-#include "fs/upcalls.h"
+#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 
 using format::Orphan;
 using format::OrphanKind;
 
-class Orphans {
+struct OrphansUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  FileTable& files_;
+  Inodes& inodes_;
+  DataCache& data_cache_;
+  Allocator& allocator_;
+  XattrStore& xattr_store_;
+  Directories& directories_;
+  HeldInodes& held_;
+};
+
+class Orphans : private OrphansUses {
  public:
   // The background task counts as stuck when it has waited so long for one orphan's locks.
   static constexpr Duration timeout = 2s;
 
-  Orphans(Core& core, Upcalls& upcalls, HeldInodes& held);
+  explicit Orphans(OrphansUses uses) : OrphansUses(uses) {}
 
   // Takes the slot's lock and reads what a former owner of the slot left.
   Task<Status> start();
@@ -109,9 +126,8 @@ class Orphans {
   Task<Result<BlockRef>> take_xattrs_apart(BlockRef inode_block);
   Task<Status> free_inode(BlockRef block);
   bool free_at_once(InodeNumber inode);
-  Status commit_free(const BlockRef& block, const BlockRef& xattrs,
-                     const std::vector<PinnedAllocGroup>& alloc_groups,
-                     wal::Reservation& reservation);
+  Status log_free(const BlockRef& block, const BlockRef& xattrs,
+                  const std::vector<PinnedAllocGroup>& alloc_groups, wal::Reservation& reservation);
   Task<Status> take_directory_apart(InodeNumber inode);
   Task<Status> drop_entry(Orphan orphan, bool has_lock);
   bool is_worth_waiting(TimePoint until) const;
@@ -121,7 +137,7 @@ class Orphans {
   Task<Status> adopt_ownerless(std::vector<std::uint32_t> slots);
   Task<Status> adopt(std::uint32_t slot);
   Task<Status> adopt_some(BlockRef block, std::size_t first);
-  Result<LogPosition> commit_reclaiming(Transaction& transaction, wal::Reservation& reservation);
+  Result<LogPosition> log_reclaiming(Transaction& transaction, wal::Reservation& reservation);
   MutableByteView edit(Transaction& transaction, std::uint64_t block);
 
   struct Less {
@@ -129,9 +145,6 @@ class Orphans {
       return a.kind != b.kind ? a.kind < b.kind : a.number < b.number;
     }
   };
-  Core& core_;
-  Upcalls& upcalls_;
-  HeldInodes& held_;
   Pin slot_pin_;
   std::vector<BlockRef> blocks_;       // all blocks of the list, kept in memory; empty: damaged
   std::set<format::BlockId> damaged_;  // of any list
@@ -147,12 +160,12 @@ class Orphans {
   absl::btree_set<InodeNumber> held_here_;     // to be reclaimed when this mount stops holding them
   TimePoint forget_due_{};                     // by when the kernel should have forgotten those
   std::vector<Orphan> inherited_;              // pending segments of a former owner, or abandoned
-  Event wake_;
-  Mutex adopting_{core_.world.executor};
+  Event wake_{world_.executor};
+  Mutex adopting_{world_.executor};
   std::optional<TimePoint> reclaiming_since_;
   bool is_discarding_ = false;  // which takes long for a large file, but needs no lock
   TimePoint discarded_at_ = TimePoint::min();
-  // The records after the first position, up to the second, are all from commit_reclaiming().
+  // The records after the first position, up to the second, are all from log_reclaiming().
   LogPosition before_reclaiming_{}, reclaiming_end_{};
   bool stopping_ = false;
 };

@@ -20,7 +20,7 @@ std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std:
 }  // namespace
 
 bool FreeSpace::fits_without_asking(std::uint64_t bytes) {
-  if (bytes > space_ || core_.world.clock.now() - space_asked_ > 1s) return false;
+  if (bytes > space_ || world_.clock.now() - space_asked_ > 1s) return false;
   space_ -= bytes;
   return true;
 }
@@ -28,16 +28,15 @@ bool FreeSpace::fits_without_asking(std::uint64_t bytes) {
 // Asks the disk for its free space at least once a second, and counts what is promised in between.
 Task<Result<FreeSpace::Fit>> FreeSpace::fit(std::uint64_t bytes, Reserve reserve) {
   if (fits_without_asking(bytes)) co_return Fit::surely;
-  const TimePoint now = core_.world.clock.now();
+  const TimePoint now = world_.clock.now();
   if (now - space_asked_ > 1s) space_ = 0;  // also for callers that come before the answer
   space_asked_ = now;
-  CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
+  CO_TRY(const disk::Usage usage, co_await disk_.usage());
   segment_max_ = usage.segment_max;
   capacity_ = usage.total;
   // Only the disk knows which changed blocks are new, and which pages around dirty bytes.
-  const std::uint64_t in_doubt =
-      (core_.cache.status().dirty + 2 * core_.dirty_runs) * format::block_size;
-  const std::uint64_t left = beyond(usage.available, core_.dirty_bytes + space_under_way_);
+  const std::uint64_t in_doubt = (cache_.status().dirty + 2 * budget_.runs()) * format::block_size;
+  const std::uint64_t left = beyond(usage.available, budget_.bytes() + space_under_way_);
   space_ = beyond(beyond(left, disk::metadata_reserve + in_doubt), bytes) / space_shares;
   const std::uint64_t free =
       beyond(left, reserve == Reserve::kept ? disk::metadata_reserve : disk::metadata_reserve / 2);
@@ -60,17 +59,17 @@ Task<Status> FreeSpace::try_for_space(std::uint64_t bytes) {
 
 // A directory may need a new block although the call needs no other space.
 Task<Status> FreeSpace::try_for_space_in_reserve() {
-  const bool is_needed = co_await has_snapshots(core_.disk);
+  const bool is_needed = co_await has_snapshots(disk_);
   if (is_needed) co_return fail(Errc::no_space);
   co_return co_await ask_until_sure(format::block_size, Reserve::half_used);
 }
 
 Task<Status> FreeSpace::ask_and_search(std::uint64_t bytes) {
-  if (core_.is_read_only()) co_return fail(Errc::read_only);
+  if (lease_.is_read_only()) co_return fail(Errc::read_only);
   SpaceSearch::Attempt attempt = [this, bytes] { return ask_until_sure(bytes, Reserve::kept); };
   const Status fits = co_await attempt();
   if (fits || fits.error().code != Errc::no_space || bytes > capacity_) co_return fits;
-  co_return co_await search_.retry(std::move(attempt));
+  co_return co_await space_search_.retry(std::move(attempt));
 }
 
 Task<Status> FreeSpace::ask_until_sure(std::uint64_t bytes, Reserve reserve) {
@@ -79,9 +78,9 @@ Task<Status> FreeSpace::ask_until_sure(std::uint64_t bytes, Reserve reserve) {
     const std::uint64_t write_backs_before = write_backs_;
     CO_TRY(const Fit fits, co_await fit(bytes, reserve));
     if (fits == Fit::surely) co_return Status();
-    const TimePoint now = core_.world.clock.now();
+    const TimePoint now = world_.clock.now();
     if (!until) until = now + write_back_timeout;
-    if (core_.stopping || now > *until) co_return fail(Errc::no_space);
+    if (lease_.is_stopping() || now > *until) co_return fail(Errc::no_space);
     if (write_backs_ != write_backs_before) continue;  // The disk was asked before that ended.
     rarely<"fs: space is waited for">();
     if (is_writing_back_) {
@@ -97,8 +96,8 @@ Task<Status> FreeSpace::ask_until_sure(std::uint64_t bytes, Reserve reserve) {
 // Waits for no inode's lock, because a revoke of that lock may wait for the caller.
 Task<Status> FreeSpace::write_back() {
   is_writing_back_ = true;
-  Status done = co_await write_back_.commit_unpinned();
-  if (done) done = co_await core_.cache.checkpoint();
+  Status done = co_await write_back_.write_all(Reason::age);
+  if (done) done = co_await cache_.checkpoint();
   is_writing_back_ = false;
   ++write_backs_;
   write_back_ended_.notify_all();
@@ -107,14 +106,14 @@ Task<Status> FreeSpace::write_back() {
 
 // Only space limits the number of inodes, so as many are free as would fit.
 Task<Result<FileSystemStatistics>> FreeSpace::statfs() {
-  const std::uint64_t inodes_used = co_await inodes_.used();
-  CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
-  const std::uint64_t available = beyond(disk::space_of(usage).available, core_.dirty_bytes);
+  const std::uint64_t inodes_used = co_await inode_count_.used();
+  CO_TRY(const disk::Usage usage, co_await disk_.usage());
+  const std::uint64_t available = beyond(disk::space_of(usage).available, budget_.bytes());
   FileSystemStatistics statistics;
   statistics.block_size = format::block_size;
   statistics.blocks_total = usage.total / format::block_size;
   statistics.blocks_free = available / format::block_size;
-  statistics.inodes_free = available / core_.superblock.geometry.inode_size;
+  statistics.inodes_free = available / superblock_.geometry.inode_size;
   statistics.inodes_total = inodes_used + statistics.inodes_free;
   co_return statistics;
 }

@@ -7,19 +7,32 @@
 // Errors     Errc::no_space, or the error of the disk.
 #pragma once
 
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 
+#include "format/superblock.h"
 #include "fs/alloc/inode_count.h"
-#include "fs/core.h"
 #include "fs/data/commit/write_back.h"
 #include "fs/space/space_search.h"
 
 namespace plumeria::fs {
 
-class FreeSpace {
+struct FreeSpaceUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  cache::BlockCache& cache_;
+  const format::Superblock& superblock_;
+  Lease& lease_;
+  DirtyBudget& budget_;
+  InodeCount& inode_count_;
+  WriteBack& write_back_;
+  SpaceSearch& space_search_;
+};
+
+class FreeSpace : private FreeSpaceUses {
  public:
-  FreeSpace(Core& core, WriteBack& write_back, SpaceSearch& search, InodeCount& inodes)
-      : core_(core), write_back_(write_back), search_(search), inodes_(inodes) {}
+  explicit FreeSpace(FreeSpaceUses uses) : FreeSpaceUses(uses) {}
 
   // Promises `bytes`. If space is short, first has all mounts free what was removed
   // (fs/space/space_search.h). Requires: no lock is pinned.
@@ -37,9 +50,11 @@ class FreeSpace {
   bool surely_has(std::uint64_t bytes) const { return bytes <= space_; }
   // Makes the next request query the disk.
   void expire_estimate() { space_ = 0; }
-  // These bracket a write whose promised bytes do not count as dirty yet.
-  void begin_write(std::uint64_t bytes) { space_under_way_ += bytes; }
-  void end_write(std::uint64_t bytes) { space_under_way_ -= bytes; }
+  // Counts the promised bytes of a write, which are not dirty yet, for as long as the result lives.
+  [[nodiscard]] auto count_write(std::uint64_t bytes) {
+    space_under_way_ += bytes;
+    return absl::Cleanup([this, bytes] { space_under_way_ -= bytes; });
+  }
 
   Task<Result<FileSystemStatistics>> statfs();
   // The longest segment that the disk can hold, in bytes, as of the last query.
@@ -58,10 +73,6 @@ class FreeSpace {
   // is_writing_back_.
   Task<Status> write_back();
 
-  Core& core_;
-  WriteBack& write_back_;
-  SpaceSearch& search_;
-  InodeCount& inodes_;
   std::uint64_t space_ = 0;  // bytes that may still be promised before the disk is asked again
   TimePoint space_asked_{};
   std::uint64_t space_under_way_ = 0;  // bytes promised to writes that have not ended
@@ -69,7 +80,7 @@ class FreeSpace {
   std::uint64_t capacity_ = 0;     // bytes, as of the last query
   std::uint64_t write_backs_ = 0;  // calls of write_back() that have ended
   bool is_writing_back_ = false;
-  Event write_back_ended_{core_.world.executor};
+  Event write_back_ended_{world_.executor};
 };
 
 }  // namespace plumeria::fs

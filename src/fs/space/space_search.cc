@@ -21,36 +21,29 @@ constexpr Duration usage_delay = 15s;
 
 }  // namespace
 
-SpaceSearch::SpaceSearch(Core& core, TaskScope& tasks, Orphans& orphans, Discarder& discarder)
-    : core_(core),
-      tasks_(tasks),
-      orphans_(orphans),
-      discarder_(discarder),
-      reclaim_(core, tasks, reclaim_lock, [this] { return answer(); }) {}
-
 Task<Status> SpaceSearch::retry(Attempt attempt) {
   rarely<"fs: space is searched for">();
   const std::uint64_t wanted = searches_begun_ + 1;
-  const TimePoint until = core_.world.clock.now() + caller_timeout;
+  const TimePoint until = world_.clock.now() + caller_timeout;
   ++callers_;
   const absl::Cleanup left = [this] { --callers_; };
   for (Duration pause = attempt_pause_min;; pause = std::min(2 * pause, attempt_pause_max)) {
-    if (core_.stopping) co_return fail(core_.lease_lost ? Errc::lost : Errc::no_space);
+    if (lease_.is_stopping()) co_return fail(lease_.is_lost() ? Errc::lost : Errc::no_space);
     if (searches_ended_ == searches_begun_ && searches_ended_ < wanted) tasks_.spawn(search());
-    co_await sleep_for(core_.world, pause);
-    const bool is_last = searches_ended_ >= wanted || core_.world.clock.now() >= until;
+    co_await sleep_for(world_, pause);
+    const bool is_last = searches_ended_ >= wanted || world_.clock.now() >= until;
     const Status status = co_await attempt();
     if (status || status.error().code != Errc::no_space) co_return status;
-    if (is_last && !core_.stopping) co_return status;
+    if (is_last && !lease_.is_stopping()) co_return status;
   }
 }
 
 Task<void> SpaceSearch::search() {
   ++searches_begun_;
-  for (int round = 0; round < search_rounds_max && callers_ > 0 && !core_.stopping; ++round) {
-    const TimePoint begun = core_.world.clock.now();
+  for (int round = 0; round < search_rounds_max && callers_ > 0 && !lease_.is_stopping(); ++round) {
+    const TimePoint begun = world_.clock.now();
     const Status sent = co_await reclaim_.send();
-    const bool may_be_unfinished = sent && core_.world.clock.now() - begun >= answer_timeout;
+    const bool may_be_unfinished = sent && world_.clock.now() - begun >= answer_timeout;
     if (callers_ == 0) break;
     co_await orphans_.adopt_foreign_lists();
     const Status done = co_await give_back(Discarder::Reach::whole_store);
@@ -63,12 +56,12 @@ Task<void> SpaceSearch::search() {
 
 // The work may wait for locks, which the release of a lock must not do without a limit.
 Task<Status> SpaceSearch::answer() {
-  if (core_.stopping) co_return Status();
-  const Promise<bool> answered(core_.world.executor);
-  Alarm deadline(core_.world.executor, [answered] {
+  if (lease_.is_stopping()) co_return Status();
+  const Promise<bool> answered(world_.executor);
+  Alarm deadline(world_.executor, [answered] {
     if (!answered.is_set()) answered.set(false);
   });
-  deadline.set(core_.world.clock.now() + answer_timeout);
+  deadline.set(world_.clock.now() + answer_timeout);
   tasks_.spawn(answer_in_background(answered));
   Future<bool> future = answered.future();
   (void)co_await future;
@@ -82,16 +75,16 @@ Task<void> SpaceSearch::answer_in_background(Promise<bool> answered) {
 
 // Returns when the disk's figures show the space of what this mount has removed.
 Task<Status> SpaceSearch::give_back(Discarder::Reach reach) {
-  const TimePoint until = core_.world.clock.now() + answer_timeout;
+  const TimePoint until = world_.clock.now() + answer_timeout;
   co_await orphans_.catch_up(until);
   orphans_.look_at_all();  // Some may have been held at their last attempt.
   co_await orphans_.catch_up(until);
   const Status discarded = co_await discarder_.discard(reach);
-  if (core_.disk.traits().reserves_space) co_return discarded;
+  if (disk_.traits().reserves_space) co_return discarded;
   const TimePoint shown =
       std::max(orphans_.discarded_at(), discarder_.discarded_at()) + usage_delay;
-  while (core_.world.clock.now() < shown && !core_.stopping) {
-    co_await sleep_for(core_.world, 100ms);
+  while (world_.clock.now() < shown && !lease_.is_stopping()) {
+    co_await sleep_for(world_, 100ms);
   }
   co_return discarded;
 }

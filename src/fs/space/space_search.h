@@ -11,15 +11,23 @@
 #include <functional>
 
 #include "fs/alloc/discarder.h"
-#include "fs/broadcast.h"
-#include "fs/core.h"
 #include "fs/orphans/orphans.h"
 
 namespace plumeria::fs {
 
-class SpaceSearch {
+struct SpaceSearchUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  Discarder& discarder_;
+  Orphans& orphans_;
+};
+
+class SpaceSearch : private SpaceSearchUses {
  public:
-  SpaceSearch(Core& core, TaskScope& tasks, Orphans& orphans, Discarder& discarder);
+  explicit SpaceSearch(SpaceSearchUses uses) : SpaceSearchUses(uses) {}
 
   // Repeats `attempt` while it fails with Errc::no_space, until a search that began after this call
   // has ended. Returns the last result. Requires: no lock is pinned.
@@ -34,11 +42,7 @@ class SpaceSearch {
   Task<void> answer_in_background(Promise<bool> answered);
   Task<Status> give_back(Discarder::Reach reach);
 
-  Core& core_;
-  TaskScope& tasks_;
-  Orphans& orphans_;
-  Discarder& discarder_;
-  Broadcast reclaim_;
+  Broadcast reclaim_{{world_, clerk_, lease_, tasks_}, reclaim_lock, [this] { return answer(); }};
   std::uint64_t searches_begun_ = 0, searches_ended_ = 0;  // One runs at a time.
   std::size_t callers_ = 0;                                // of retry()
 };

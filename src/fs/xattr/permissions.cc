@@ -9,14 +9,9 @@
 #include "fs/xattr/acl.h"
 
 namespace plumeria::fs {
-namespace {
 
-using format::InodeView;
-
-}  // namespace
-
-Task<Result<XattrBlocks>> follow_attributes(Core& core, BlockRef block, Changes changes) {
-  CO_TRY(XattrBlocks all, co_await load_xattrs(core, block));
+Task<Result<XattrBlocks>> follow_attributes(XattrStore& store, BlockRef block, Changes changes) {
+  CO_TRY(XattrBlocks all, co_await store.load_xattrs(block));
   if (changes.mode) {
     const auto list = all.xattrs.find(std::string(access_acl_name));
     if (list != all.xattrs.end()) {
@@ -29,14 +24,14 @@ Task<Result<XattrBlocks>> follow_attributes(Core& core, BlockRef block, Changes 
   co_return all;
 }
 
-Task<Result<Inheritance>> inheritance(Core& core, BlockRef parent, std::uint32_t mode,
+Task<Result<Inheritance>> inheritance(XattrStore& store, BlockRef parent, std::uint32_t mode,
                                       std::uint32_t umask) {
   Inheritance result;
   result.mode = mode;
   if (S_ISLNK(mode)) co_return result;
   std::optional<Bytes> list;
   if (InodeView(parent.bytes()).xattr_block() != 0) {
-    CO_TRY(list, co_await load_xattr(core, parent, std::string(default_acl_name)));
+    CO_TRY(list, co_await store.load_xattr(parent, std::string(default_acl_name)));
   }
   if (!list) {
     result.mode &= ~(umask & 0777);
@@ -49,11 +44,12 @@ Task<Result<Inheritance>> inheritance(Core& core, BlockRef parent, std::uint32_t
   co_return result;
 }
 
-Task<Result<bool>> may_open(Core& core, BlockRef inode, Caller caller, bool read, bool write) {
+Task<Result<bool>> may_open(XattrStore& store, BlockRef inode, Caller caller, bool read,
+                            bool write) {
   if (caller.uid == 0) co_return true;
   const std::uint32_t wanted = (read ? 4u : 0u) | (write ? 2u : 0u);
   const InodeView view(inode.bytes());
-  CO_TRY(const auto list, co_await load_xattr(core, inode, std::string(access_acl_name)));
+  CO_TRY(const auto list, co_await store.load_xattr(inode, std::string(access_acl_name)));
   if (list) {
     CO_TRY(const Acl acl, decode_acl(*list));
     co_return grants(acl, view.uid(), view.gid(), caller.uid, caller.gid, caller.groups, wanted);

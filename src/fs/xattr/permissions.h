@@ -4,24 +4,24 @@
 // Threads    The executor's.
 #pragma once
 
-#include "fs/core.h"
 #include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 
 // The extended attributes that the inode is to have after a setattr with `changes`. Nothing is
 // saved. Requires: the inode is held exclusively.
-Task<Result<XattrBlocks>> follow_attributes(Core& core, BlockRef block, Changes changes);
+Task<Result<XattrBlocks>> follow_attributes(XattrStore& store, BlockRef block, Changes changes);
 
 // What a new inode of `mode` gets from the default list of its directory, or else from the umask.
 struct Inheritance {
   std::uint32_t mode = 0;
   format::Xattrs xattrs;
 };
-Task<Result<Inheritance>> inheritance(Core& core, BlockRef parent, std::uint32_t mode,
+Task<Result<Inheritance>> inheritance(XattrStore& store, BlockRef parent, std::uint32_t mode,
                                       std::uint32_t umask);
 
 // Whether the access list, or else the permission bits, let the caller open the inode, as on Linux.
-Task<Result<bool>> may_open(Core& core, BlockRef inode, Caller caller, bool read, bool write);
+Task<Result<bool>> may_open(XattrStore& store, BlockRef inode, Caller caller, bool read,
+                            bool write);
 
 }  // namespace plumeria::fs

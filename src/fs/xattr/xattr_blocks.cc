@@ -16,30 +16,9 @@ constexpr std::uint64_t xattr_log_bytes =
     operation_log_bytes + (format::xattr_blocks_max - xattr_blocks_usual) * format::block_size;
 static_assert(xattr_log_bytes <= wal::record_size_max);
 
-// Loads the chain of blocks, only up to the name `last` if that is given.
-Task<Result<XattrBlocks>> load_chain(Core& core, BlockRef inode_block, const std::string* last) {
-  const format::InodeView inode(inode_block.bytes());
-  const LockName lock = inode_lock(InodeNumber{inode.number()});
-  format::XattrChain chain(inode.number(), inode.xattr_block());
-  XattrBlocks all;
-  while (chain.next() && (last == nullptr || !chain.has_passed(*last))) {
-    CO_TRY(BlockRef block, co_await core.cache.get(*chain.next(), lock));
-    CO_TRY_STATUS(chain.add(block.bytes()));
-    all.blocks.push_back(std::move(block));
-  }
-  all.xattrs = std::move(chain.xattrs());
-  if (all.blocks.size() > 1 && !may_have(core, all.xattrs)) {
-    co_return fail(Errc::corrupt,
-                   absl::StrCat(to_string(all.blocks.front()->id()),
-                                " (more extended attributes than this store allows)"));
-  }
-  co_return all;
-}
-
-Result<BlockRef> add_xattr_block(Core& core, Transaction& transaction, std::uint64_t inode,
-                                 const PinnedAllocGroup& alloc_group) {
-  TRY(const std::uint64_t number,
-      core.allocator->take(transaction, alloc_group, Unit::directory_block));
+Result<BlockRef> add_xattr_block(Allocator& allocator, Transaction& transaction,
+                                 std::uint64_t inode, const PinnedAllocGroup& alloc_group) {
+  TRY(const std::uint64_t number, allocator.take(transaction, alloc_group, Unit::directory_block));
   BlockRef fresh =
       transaction.create(format::directory_block(number), inode_lock(InodeNumber{inode}));
   format::format_block(transaction.edit(fresh), format::BlockType::xattrs, inode,
@@ -49,7 +28,7 @@ Result<BlockRef> add_xattr_block(Core& core, Transaction& transaction, std::uint
 
 void note_chain(Transaction& transaction, const BlockRef& inode_block,
                 const std::vector<BlockRef>& blocks) {
-  format::InodeEditor editor(transaction.edit(inode_block));
+  InodeEditor editor(transaction.edit(inode_block));
   editor.xattr_block(blocks.front()->id().number);
   editor.more_xattr_blocks(static_cast<std::uint32_t>(blocks.size() - 1));
 }
@@ -75,41 +54,61 @@ std::uint32_t XattrBlocks::blocks_missing() const {
                                     blocks.size());
 }
 
-Task<Result<XattrBlocks>> load_xattrs(Core& core, BlockRef inode_block) {
-  return load_chain(core, std::move(inode_block), nullptr);
+// Loads the chain of blocks, only up to the name `last` if that is given.
+Task<Result<XattrBlocks>> XattrStore::load_chain(BlockRef inode_block, const std::string* last) {
+  const InodeView inode(inode_block.bytes());
+  const LockName lock = inode_lock(InodeNumber{inode.number()});
+  format::XattrChain chain(inode.number(), inode.xattr_block());
+  XattrBlocks all;
+  while (chain.next() && (last == nullptr || !chain.has_passed(*last))) {
+    CO_TRY(BlockRef block, co_await cache_.get(*chain.next(), lock));
+    CO_TRY_STATUS(chain.add(block.bytes()));
+    all.blocks.push_back(std::move(block));
+  }
+  all.xattrs = std::move(chain.xattrs());
+  if (all.blocks.size() > 1 && !may_have(all.xattrs)) {
+    co_return fail(Errc::corrupt,
+                   absl::StrCat(to_string(all.blocks.front()->id()),
+                                " (more extended attributes than this store allows)"));
+  }
+  co_return all;
 }
 
-Task<Result<std::optional<Bytes>>> load_xattr(Core& core, BlockRef inode_block, std::string name) {
-  CO_TRY(XattrBlocks some, co_await load_chain(core, std::move(inode_block), &name));
+Task<Result<XattrBlocks>> XattrStore::load_xattrs(BlockRef inode_block) {
+  return load_chain(std::move(inode_block), nullptr);
+}
+
+Task<Result<std::optional<Bytes>>> XattrStore::load_xattr(BlockRef inode_block, std::string name) {
+  CO_TRY(XattrBlocks some, co_await load_chain(std::move(inode_block), &name));
   const auto found = some.xattrs.find(name);
   if (found == some.xattrs.end()) co_return std::nullopt;
   co_return std::move(found->second);
 }
 
-bool may_have(const Core& core, const format::Xattrs& xattrs) {
-  const bool has_chains = (core.superblock.features & format::feature_xattr_chains) != 0;
+bool XattrStore::may_have(const format::Xattrs& xattrs) {
+  const bool has_chains = (superblock_.features & format::feature_xattr_chains) != 0;
   return format::blocks_for(xattrs) <= (has_chains ? format::xattr_blocks_max : 1);
 }
 
 // Uses the log's reserve for revokes: the caller pins a lock, for which others may be waiting while
 // they hold reservations.
-Task<Status> reserve_log_to_save(Core& core, const XattrBlocks* all,
-                                 wal::Reservation* reservation) {
+Task<Status> XattrStore::reserve_log_to_save(const XattrBlocks* all,
+                                             wal::Reservation* reservation) {
   if (format::blocks_for(all->xattrs) <= xattr_blocks_usual) co_return Status();
   rarely<"fs: extended attributes need a long record">();
   *reservation = {};  // A caller must hold no reservation while it waits for one.
-  CO_TRY(*reservation, co_await core.log.reserve(xattr_log_bytes, /*for_revoke=*/true));
+  CO_TRY(*reservation, co_await log_.reserve(xattr_log_bytes, /*for_revoke=*/true));
   co_return Status();
 }
 
-Status save_xattrs(Core& core, Transaction& transaction, const BlockRef& inode_block,
-                   const XattrBlocks& all, const PinnedAllocGroup* alloc_group) {
-  CHECK(may_have(core, all.xattrs));
-  const std::uint64_t inode = format::InodeView(inode_block.bytes()).number();
+Status XattrStore::save_xattrs(Transaction& transaction, const BlockRef& inode_block,
+                               const XattrBlocks& all, const PinnedAllocGroup* alloc_group) {
+  CHECK(may_have(all.xattrs));
+  const std::uint64_t inode = InodeView(inode_block.bytes()).number();
   std::vector<BlockRef> blocks = all.blocks;
   for (std::uint32_t missing = all.blocks_missing(); missing > 0; --missing) {
     CHECK(alloc_group != nullptr);
-    TRY(BlockRef fresh, add_xattr_block(core, transaction, inode, *alloc_group));
+    TRY(BlockRef fresh, add_xattr_block(allocator_, transaction, inode, *alloc_group));
     if (!blocks.empty()) {
       format::set_next_xattr_block(transaction.edit(blocks.back()), fresh->id().number);
     }
@@ -120,25 +119,24 @@ Status save_xattrs(Core& core, Transaction& transaction, const BlockRef& inode_b
   return {};
 }
 
-Task<Status> free_spare_xattr_blocks(Core& core, BlockRef inode_block, XattrBlocks* all) {
+Task<Status> XattrStore::free_spare_xattr_blocks(BlockRef inode_block, XattrBlocks* all) {
   const std::size_t needed = std::max<std::size_t>(1, format::blocks_for(all->xattrs));
   std::vector<BlockRef>& blocks = all->blocks;
   while (blocks.size() > needed) {
     const BlockRef spare = blocks.back();
     const std::uint64_t number = spare->id().number;
-    CO_TRY(wal::Reservation reservation, co_await core.log.reserve(operation_log_bytes, true));
-    CO_TRY(
-        const PinnedAllocGroup alloc_group,
-        co_await core.allocator->pin_number(format::alloc_group_of(Unit::directory_block, number)));
-    Transaction transaction(core.cache);
+    CO_TRY(wal::Reservation reservation, co_await log_.reserve(operation_log_bytes, true));
+    CO_TRY(const PinnedAllocGroup alloc_group,
+           co_await allocator_.pin_number(format::alloc_group_of(Unit::directory_block, number)));
+    Transaction transaction(cache_);
     blocks.pop_back();
     format::set_next_xattr_block(transaction.edit(blocks.back()), 0);
     note_chain(transaction, inode_block, blocks);
     put_row(transaction, blocks, all->xattrs);
-    CO_TRY_STATUS(core.allocator->free(transaction, alloc_group, Unit::directory_block, number,
-                                       spare->version() + 1));
+    CO_TRY_STATUS(allocator_.free(transaction, alloc_group, Unit::directory_block, number,
+                                  spare->version() + 1));
     CO_TRY_STATUS(transaction.commit(reservation));
-    core.allocator->block_freed(spare);
+    allocator_.block_freed(spare);
   }
   co_return Status();
 }

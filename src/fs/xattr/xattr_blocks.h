@@ -12,9 +12,9 @@
 #include <string>
 #include <vector>
 
+#include "format/superblock.h"
 #include "format/xattrs.h"
 #include "fs/alloc/allocator.h"
-#include "fs/core.h"
 
 namespace plumeria::fs {
 
@@ -28,25 +28,41 @@ struct XattrBlocks {
   // How many more blocks the attributes need.
   std::uint32_t blocks_missing() const;
 };
-Task<Result<XattrBlocks>> load_xattrs(Core& core, BlockRef inode_block);
-// Reads no further than it must. The system's attributes sort first.
-Task<Result<std::optional<Bytes>>> load_xattr(Core& core, BlockRef inode_block, std::string name);
 
-// Whether an inode of this store can hold these attributes.
-bool may_have(const Core& core, const format::Xattrs& xattrs);
+struct XattrStoreUses {
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  const format::Superblock& superblock_;
+  Allocator& allocator_;
+};
 
-// Replaces `reservation` by a larger one if the record that saves the attributes may be longer than
-// that of an ordinary operation. Requires: no allocation group is pinned.
-Task<Status> reserve_log_to_save(Core& core, const XattrBlocks* all, wal::Reservation* reservation);
+class XattrStore : private XattrStoreUses {
+ public:
+  explicit XattrStore(XattrStoreUses uses) : XattrStoreUses(uses) {}
 
-// Saves `all.xattrs` in a transaction. Requires: may_have(); if blocks are missing, `alloc_group`
-// is pinned and can supply blocks_missing(). Errc::no_space if it has no block left.
-Status save_xattrs(Core& core, Transaction& transaction, const BlockRef& inode_block,
-                   const XattrBlocks& all, const PinnedAllocGroup* alloc_group);
+  Task<Result<XattrBlocks>> load_xattrs(BlockRef inode_block);
+  // Reads no further than it must. The system's attributes sort first.
+  Task<Result<std::optional<Bytes>>> load_xattr(BlockRef inode_block, std::string name);
 
-// Frees the blocks that the attributes do not need, except the first. Each takes a transaction of
-// its own, because each may lie in a different allocation group. Requires: the attributes are saved
-// or need one block, no allocation group is pinned, and the caller has no log reservation.
-Task<Status> free_spare_xattr_blocks(Core& core, BlockRef inode_block, XattrBlocks* all);
+  // Whether an inode of this store can hold these attributes.
+  bool may_have(const format::Xattrs& xattrs);
+
+  // Replaces `reservation` by a larger one if the record that saves the attributes may be longer
+  // than that of an ordinary operation. Requires: no allocation group is pinned.
+  Task<Status> reserve_log_to_save(const XattrBlocks* all, wal::Reservation* reservation);
+
+  // Saves `all.xattrs` in a transaction. Requires: may_have(); if blocks are missing, `alloc_group`
+  // is pinned and can supply blocks_missing(). Errc::no_space if it has no block left.
+  Status save_xattrs(Transaction& transaction, const BlockRef& inode_block, const XattrBlocks& all,
+                     const PinnedAllocGroup* alloc_group);
+
+  // Frees the blocks that the attributes do not need, except the first. Each takes a transaction of
+  // its own, because each may lie in a different allocation group. Requires: the attributes are
+  // saved or need one block, no allocation group is pinned, and the caller has no log reservation.
+  Task<Status> free_spare_xattr_blocks(BlockRef inode_block, XattrBlocks* all);
+
+ private:
+  Task<Result<XattrBlocks>> load_chain(BlockRef inode_block, const std::string* last);
+};
 
 }  // namespace plumeria::fs

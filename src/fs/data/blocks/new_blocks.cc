@@ -3,7 +3,6 @@
 #include "base/coro/run_all.h"
 #include "base/testing/rare.h"
 #include "disk/write_and_flush.h"
-#include "fs/data/blocks/data_steps.h"
 
 namespace plumeria::fs {
 namespace {
@@ -17,17 +16,17 @@ disk::Address in_small_segment(std::uint64_t offset) {
 void NewBlocks::write(const cache::DirtyData& blocks, disk::Durability durability,
                       std::vector<Task<Status>>& writes) {
   for (const auto& [offset, bytes] : blocks.joined(write_size_max)) {
-    writes.push_back(core_.disk.write(in_small_segment(offset), bytes, core_.lease, durability));
+    writes.push_back(disk_.write(in_small_segment(offset), bytes, lease_.number(), durability));
   }
 }
 
 Task<Status> NewBlocks::write_and_flush(const cache::DirtyData& blocks) {
   const bool is_first = gathering_ == nullptr;
-  if (is_first) gathering_ = std::make_shared<Round>(core_.world.executor);
+  if (is_first) gathering_ = std::make_shared<Round>(world_.executor);
   const std::shared_ptr<Round> round = gathering_;
   for (const auto& [offset, bytes] : blocks.runs()) round->blocks.insert(offset, bytes);
   if (is_first) {
-    co_await yield_to(core_.world.executor);
+    co_await yield_to(world_.executor);
     gathering_.reset();
     round->result = co_await write_and_flush_now(round->blocks);
     round->ended.notify_all();
@@ -43,15 +42,15 @@ Task<Status> NewBlocks::write_and_flush_now(const cache::DirtyData& blocks) {
   const auto runs = blocks.joined(write_size_max);
   if (runs.size() == 1) {
     const disk::Address to = in_small_segment(runs[0].first);
-    co_return co_await disk::write_and_flush(core_.disk, to, runs[0].second, core_.lease);
+    co_return co_await disk::write_and_flush(disk_, to, runs[0].second, lease_.number());
   }
   std::vector<Task<Status>> writes;
   for (const auto& [offset, bytes] : runs) {
     writes.push_back(
-        core_.disk.write(in_small_segment(offset), bytes, core_.lease, disk::Durability::retain));
+        disk_.write(in_small_segment(offset), bytes, lease_.number(), disk::Durability::retain));
   }
-  CO_TRY_STATUS(co_await run_all(core_.world.executor, std::move(writes)));
-  co_return co_await core_.disk.flush_retained();
+  CO_TRY_STATUS(co_await run_all(world_.executor, std::move(writes)));
+  co_return co_await disk_.flush_retained();
 }
 
 }  // namespace plumeria::fs

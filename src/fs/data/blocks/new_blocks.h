@@ -10,13 +10,21 @@
 
 #include "base/coro/async.h"
 #include "cache/dirty_data.h"
-#include "fs/core.h"
+#include "fs/lease.h"
 
 namespace plumeria::fs {
 
-class NewBlocks {
+constexpr std::uint64_t write_size_max = 1u << 20;  // of one write of data to the disk
+
+struct NewBlocksUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  Lease& lease_;
+};
+
+class NewBlocks : private NewBlocksUses {
  public:
-  explicit NewBlocks(Core& core) : core_(core) {}
+  explicit NewBlocks(NewBlocksUses uses) : NewBlocksUses(uses) {}
 
   // In both methods, `blocks` are whole blocks that the caller has reserved, keyed by their offset
   // in the segment of small blocks.
@@ -38,7 +46,6 @@ class NewBlocks {
 
   Task<Status> write_and_flush_now(const cache::DirtyData& blocks);
 
-  Core& core_;
   std::shared_ptr<Round> gathering_;  // the round that has not begun to write
 };
 

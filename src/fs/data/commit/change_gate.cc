@@ -1,37 +1,40 @@
 #include "fs/data/commit/change_gate.h"
 
+#include <absl/strings/str_cat.h>
+
 #include <optional>
 #include <utility>
 
+#include "base/log/log.h"
 #include "base/testing/rare.h"
 
 namespace plumeria::fs {
 
 Task<Result<wal::Reservation>> ChangeGate::wait_for_log_space() {
-  auto reservation = co_await core_.log.reserve(operation_log_bytes);
-  if (!reservation && core_.lease_lost) co_return fail(Errc::lost);
+  auto reservation = co_await log_.reserve(operation_log_bytes);
+  if (!reservation && lease_.is_lost()) co_return fail(Errc::lost);
   co_return reservation;
 }
 
 // The freeze lock comes last, so that nobody who pins it waits for space in the cache or the log.
 Task<Result<ChangeGate::Change>> ChangeGate::begin_change() {
-  if (core_.cache.pressure() >= 1.0) co_await write_back_.wait_for_cache();
-  std::optional<wal::Reservation> reservation = core_.log.try_reserve(operation_log_bytes);
+  if (cache_.pressure() >= 1.0) co_await wait_for_cache();
+  std::optional<wal::Reservation> reservation = log_.try_reserve(operation_log_bytes);
   if (!reservation) {
     CO_TRY(reservation, co_await wait_for_log_space());
   }
   Change change{*std::move(reservation), {}};
-  if (auto pin = core_.clerk.try_local(freeze_lock, Mode::shared)) {
+  if (auto pin = clerk_.try_local(freeze_lock, Mode::shared)) {
     change.freeze_pin = std::move(*pin);
     co_return change;
   }
-  CO_TRY(change.freeze_pin, co_await core_.clerk.acquire(freeze_lock, Mode::shared));
+  CO_TRY(change.freeze_pin, co_await clerk_.acquire(freeze_lock, Mode::shared));
   co_return change;
 }
 
 // The error is never Errc::lost, after which the change would be made a second time.
 Task<Status> ChangeGate::sync_log() {
-  const Status synced = co_await core_.log.sync_all();
+  const Status synced = co_await log_.sync_all();
   if (!synced) co_return fail(Errc::io, synced.error().message());
   co_return Status();
 }
@@ -42,25 +45,69 @@ Task<Status> ChangeGate::sync_log() {
 // may not be in a snapshot, just as it may or may not survive a crash. Other requests are sent back
 // when a revoke of their inode begins, because the revoke may wait for them.
 Task<Result<Pin>> ChangeGate::hold_freeze_lock(InodeNumber inode, Access access) {
-  if (access == Access::under_revoke) co_return Pin();
-  if (core_.is_read_only()) co_return fail(Errc::read_only);
+  using Holding = Task<Result<Pin>>;
+  if (access == Access::under_revoke) return Holding::ready(Pin());
+  if (lease_.is_read_only()) return Holding::ready(fail(Errc::read_only));
+  std::optional<Pin> pin = clerk_.try_local(freeze_lock, Mode::shared);
+  return pin ? Holding::ready(*std::move(pin)) : wait_for_freeze_lock(inode);
+}
+
+Task<Result<Pin>> ChangeGate::wait_for_freeze_lock(InodeNumber inode) {
   for (;;) {
-    if (auto pin = core_.clerk.try_local(freeze_lock, Mode::shared)) co_return std::move(*pin);
-    if (core_.lease_lost) co_return fail(Errc::lost);
-    if (core_.clerk.revoking(inode_lock(inode))) {
+    if (lease_.is_lost()) co_return fail(Errc::lost);
+    if (clerk_.revoking(inode_lock(inode))) {
       rarely<"fs: a request is sent back while a snapshot is made">();
       co_return fail(Errc::again);
     }
     if (!std::exchange(fetching_freeze_lock_, true)) tasks_.spawn(fetch(freeze_lock));
     co_await locks_changed_.next();
+    if (auto pin = clerk_.try_local(freeze_lock, Mode::shared)) co_return std::move(*pin);
   }
 }
 
 Task<void> ChangeGate::fetch(LockName name) {
-  const auto pin = co_await core_.clerk.acquire(name, Mode::shared);
+  const auto pin = co_await clerk_.acquire(name, Mode::shared);
   if (name != freeze_lock) co_return;
   fetching_freeze_lock_ = false;
   if (pin) locks_changed();  // Otherwise the lease is lost, and lose() wakes all waiters.
+}
+
+// The request is sent back when a revoke of its inode begins. Waiting on would deadlock: the revoke
+// waits for the request, and the file's data are not written before the revoke.
+Task<Status> ChangeGate::wait_while_too_dirty(InodeNumber inode, Access access) {
+  while (access == Access::normal && budget_.is_exceeded() && !lease_.is_lost()) {
+    if (clerk_.revoking(inode_lock(inode))) co_return fail(Errc::again);
+    CO_TRY_STATUS(files_.check_refused_bytes());
+    budget_.wake_flusher();
+    co_await budget_.next_throttled_wake();
+  }
+  co_return Status();
+}
+
+Task<void> ChangeGate::wait_for_cache() {
+  while (!lease_.is_lost() && !lease_.is_stopping() && cache_.pressure() >= 1.0) {
+    wake_trimmer_.notify_all();
+    co_await budget_.next_throttled_wake();
+  }
+}
+
+// A checkpoint writes changed blocks to their places and trims the log.
+Task<void> ChangeGate::trimmer() {
+  while (!lease_.is_stopping()) {
+    if (log_.is_scarce() || cache_.pressure() > 0.5) {
+      const Status status = co_await cache_.checkpoint();
+      if (!status) {
+        log_error(absl::StrCat("cannot write metadata back: ", status.error().message()));
+        co_await sleep_for(world_, 1s);
+      } else if (co_await log_.sync_all(); log_.is_scarce()) {
+        // What remains belongs to operations that are under way.
+        co_await sleep_for(world_, 10ms);
+      }
+      budget_.wake_throttled();
+      continue;
+    }
+    co_await wake_trimmer_.next();
+  }
 }
 
 }  // namespace plumeria::fs

@@ -6,26 +6,41 @@
 // Threads    The executor's.
 #pragma once
 
-#include "fs/core.h"
-#include "fs/data/commit/write_back.h"
+#include "fs/data/file/file_table.h"
 
 namespace plumeria::fs {
 
-class ChangeGate {
+struct ChangeGateUses {
+  World world_;
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  DirtyBudget& budget_;
+  const FileTable& files_;
+  bool syncs_names_;
+};
+
+class ChangeGate : private ChangeGateUses {
  public:
   // A log reservation for one operation, and a shared pin of the freeze lock.
   struct Change : wal::Reservation {
     Pin freeze_pin;
   };
 
-  ChangeGate(Core& core, TaskScope& tasks, WriteBack& write_back, bool syncs_names)
-      : core_(core), tasks_(tasks), write_back_(write_back), syncs_names_(syncs_names) {}
+  explicit ChangeGate(ChangeGateUses uses) : ChangeGateUses(uses) {}
 
   // The first step of every operation that changes directories or attributes.
   Task<Result<Change>> begin_change();
-  // The last step of every operation that has changed a directory. With `syncs_names` it makes the
+  // The last step of every operation that has changed a directory. With `syncs_names_` it makes the
   // change durable. The caller keeps its pins meanwhile, so that no revoke overtakes its reply.
   Task<Status> end_change_of_names() { return syncs_names_ ? sync_log() : Task<Status>::ready(); }
+  // Waits until the dirty data are within the limit; with Access::under_revoke it does not wait.
+  // Errc::again if a revoke of `inode` begins. Also fails as FileTable::check_refused_bytes().
+  Task<Status> wait_while_too_dirty(InodeNumber inode, Access access);
+  // Waits while changed blocks take up the whole cache.
+  Task<void> wait_for_cache();
   // Reserves operation_log_bytes in the log.
   Task<Result<wal::Reservation>> wait_for_log_space();
   // Pins the freeze lock for an operation that a revoke of `inode` may have to wait for.
@@ -37,18 +52,19 @@ class ChangeGate {
   // Wakes everybody who waits for something that the start or the end of a revoke may change.
   void locks_changed() {
     locks_changed_.notify_all();
-    write_back_.notify_clean();
+    budget_.wake_throttled();
   }
   auto next_lock_change() { return locks_changed_.next(); }
 
+  // The background task that keeps the log and the cache from filling up.
+  Task<void> trimmer();
+  void wake_trimmer() { wake_trimmer_.notify_all(); }
+
  private:
+  Task<Result<Pin>> wait_for_freeze_lock(InodeNumber inode);
   Task<Status> sync_log();
 
-  Core& core_;
-  TaskScope& tasks_;
-  WriteBack& write_back_;
-  const bool syncs_names_;
-  Event locks_changed_{core_.world.executor};
+  Event locks_changed_{world_.executor}, wake_trimmer_{world_.executor};
   bool fetching_freeze_lock_ = false;
 };
 

@@ -6,8 +6,6 @@
 
 #include "base/testing/rare.h"
 #include "clerk/ranges/file_ranges.h"
-#include "fs/data/blocks/data_steps.h"
-#include "fs/data/blocks/data_writer.h"
 
 namespace plumeria::fs {
 namespace {
@@ -21,25 +19,24 @@ constexpr std::uint64_t large_page_read = 512u << 10;
 
 }  // namespace
 
-DataCache::DataCache(Core& core, TaskScope& tasks, Upcalls& upcalls, std::uint64_t cache_size)
-    : core_(core), tasks_(tasks), upcalls_(upcalls), cache_size_(cache_size) {
-  core_.cache.on_growth([this] { trim(); });
+DataCache::DataCache(DataCacheUses uses) : DataCacheUses(uses) {
+  cache_.on_growth([this] { trim(); });
 }
 
-DataCache::~DataCache() { core_.cache.on_growth({}); }
+DataCache::~DataCache() { cache_.on_growth({}); }
 
 Task<Result<Bytes>> DataCache::read(InodeNumber inode, std::uint64_t offset, std::uint32_t length,
                                     Destination destination, BlockRef block) {
   if (!block) {
-    CO_TRY(block, co_await core_.load_inode(inode));
+    CO_TRY(block, co_await inodes_.load(inode));
   }
-  CO_TRY_STATUS(core_.check_handles(block));
+  CO_TRY_STATUS(files_.check_handles(block));
   const FileRange range = within_file(block, offset, length);
   if (range.empty()) co_return Bytes();
   const FileRange missing = missing_of(block, range);
   // Only a read that read_if_cached() cannot answer would have to wait for an fdatasync.
   if (!missing.empty() || destination == Destination::page_cache) {
-    if (FileState* file = core_.find_file(inode)) file->was_read = true;
+    if (const FileRef file = files_.find(inode)) file->note_read();
   }
   if (missing.empty()) {
     Bytes bytes = read_memory(block, range, destination);
@@ -57,20 +54,20 @@ Task<Result<Bytes>> DataCache::read(InodeNumber inode, std::uint64_t offset, std
 
 std::optional<Bytes> DataCache::read_if_cached(InodeNumber inode, std::uint64_t offset,
                                                std::uint32_t length) {
-  const BlockRef block = core_.find_inode(inode);
-  if (!block || !core_.check_handles(block)) return std::nullopt;
+  const BlockRef block = inodes_.find(inode);
+  if (!block || !files_.check_handles(block)) return std::nullopt;
   const FileRange range = within_file(block, offset, length);
   if (!missing_of(block, range).empty()) return std::nullopt;
   return read_memory(block, range, Destination::application);
 }
 
-void DataCache::written_back(const FileState& file, const cache::DirtyData& written) {
-  const bool keeps = file.mappers > 0 && !upcalls_.caches_writes(file.inode);
+void DataCache::written_back(const File& file, const cache::DirtyData& written) {
+  const bool keeps = file.handles().mappers > 0 && !upcalls_.caches_writes(file.inode());
   for (const auto& [offset, data] : written.runs()) {
     if (keeps) {
-      clean_.insert(raw(file.inode), offset, data);
+      clean_.insert(raw(file.inode()), offset, data);
     } else {
-      invalidate(file.inode, offset, offset + data.size());
+      invalidate(file.inode(), offset, offset + data.size());
     }
   }
   trim();
@@ -86,37 +83,31 @@ void DataCache::invalidate(InodeNumber inode) {
 }
 
 std::uint64_t DataCache::capacity() const {
-  const std::uint64_t others = core_.cache.peak_blocks() * cache::block_memory + core_.dirty_bytes;
+  const std::uint64_t others = cache_.peak_blocks() * cache::block_memory + budget_.bytes();
   return cache_size_ - std::min(cache_size_, others);
-}
-
-const FileState* DataCache::state_of(FileRange range) const {
-  return core_.find_file(InodeNumber{range.file});
 }
 
 DataCache::FileRange DataCache::within_file(const BlockRef& block, std::uint64_t offset,
                                             std::uint64_t length) const {
-  const std::uint64_t file = format::InodeView(block.bytes()).number();
-  const std::uint64_t size = size_of(block.bytes(), core_.find_file(InodeNumber{file}));
+  const std::uint64_t file = InodeView(block.bytes()).number();
+  const std::uint64_t size = files_.view(block.bytes()).size();
   const std::uint64_t begin = std::min(offset, size);
   return {file, begin, begin + std::min(length, size - begin)};
 }
 
 // The least part of the range that contains all that is neither inline, clean nor dirty.
 DataCache::FileRange DataCache::missing_of(const BlockRef& block, FileRange range) const {
-  const FileState* file = state_of(range);
+  const File& file = file_of(range);
   std::vector<FileRange> gaps;
-  if (!Map(block.bytes(), file).is_inline()) gaps = clean_.gaps(range);
-  if (file != nullptr) {
-    std::erase_if(gaps, [file](FileRange gap) { return file->dirty.covers(gap.begin, gap.end); });
-  }
+  if (!FileView(block.bytes(), file).is_inline()) gaps = clean_.gaps(range);
+  std::erase_if(gaps, [&file](FileRange gap) { return file.data().covers(gap.begin, gap.end); });
   if (gaps.empty()) return {range.file, range.begin, range.begin};
   return {range.file, gaps.front().begin, gaps.back().end};
 }
 
 // Holes are left out.
 std::vector<DataCache::Part> DataCache::parts_of(const BlockRef& block, FileRange range) const {
-  const Map map(block.bytes(), state_of(range));
+  const FileView map(block.bytes(), file_of(range));
   std::vector<Part> parts;
   for (std::uint64_t at = range.begin; at < range.end;) {
     std::uint64_t length = range.end - at;
@@ -129,16 +120,16 @@ std::vector<DataCache::Part> DataCache::parts_of(const BlockRef& block, FileRang
 
 // What is missing reads as zeros.
 Bytes DataCache::read_memory(const BlockRef& block, FileRange range, Destination destination) {
-  const FileState* file = state_of(range);
+  const File& file = file_of(range);
   Bytes bytes(range.size());
-  if (!Map(block.bytes(), file).is_inline()) {
+  if (!FileView(block.bytes(), file).is_inline()) {
     clean_.read(range, bytes, destination);
-  } else if (const ByteView data = format::InodeView(block.bytes()).inline_data();
+  } else if (const ByteView data = InodeView(block.bytes()).inline_data();
              range.begin < data.size()) {
     std::copy_n(data.begin() + range.begin, std::min(range.end, data.size()) - range.begin,
                 bytes.begin());
   }
-  if (file != nullptr) file->dirty.overlay(range.begin, bytes);
+  file.data().overlay(range.begin, bytes);
   return bytes;
 }
 
@@ -156,17 +147,14 @@ Task<Result<Bytes>> DataCache::read_memory_and_disk(BlockRef block, FileRange ra
     std::ranges::copy(rest, bytes->begin() + (missing.begin - range.begin));
   }
   // A write that is answered under a revoke does not wait for readers.
-  if (const FileState* file = state_of(range)) file->dirty.overlay(range.begin, *bytes);
+  file_of(range).data().overlay(range.begin, *bytes);
   co_return bytes;
 }
 
 Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destination destination) {
   // A downgrade does not wait for readers. So dirty data can be written back during this read, and
   // the disk may answer with the older bytes.
-  cache::DirtyData dirty;
-  if (const FileState* file = state_of(range)) {
-    dirty = file->dirty.overlapping(range.begin, range.end);
-  }
+  const cache::DirtyData dirty = file_of(range).data().overlapping(range.begin, range.end);
   const FileRange pages =
       within_file(block, page_down(range.begin), page_up(range.end) - page_down(range.begin));
   std::optional<FillId> fill;
@@ -175,7 +163,7 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
   Task<Result<Bytes>> reading = read_parts(wanted, parts_of(block, wanted));
   Result<Bytes> bytes = co_await reading;
   if (bytes) {
-    Status confirmed = co_await core_.cache.confirm_lease();
+    Status confirmed = co_await cache_.confirm_lease();
     if (!confirmed) bytes = fail(std::move(confirmed).error());
   }
   if (fill) {
@@ -192,11 +180,11 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
 
 Task<Result<Bytes>> DataCache::read_parts(FileRange range, std::vector<Part> parts) {
   if (parts.size() == 1 && parts[0].length == range.size()) {
-    co_return co_await core_.disk.read(parts[0].from, parts[0].length);
+    co_return co_await disk_.read(parts[0].from, parts[0].length);
   }
   std::vector<Task<Result<Bytes>>> reads;
-  for (const Part& part : parts) reads.push_back(core_.disk.read(part.from, part.length));
-  auto results = co_await gather(core_.world.executor, std::move(reads));
+  for (const Part& part : parts) reads.push_back(disk_.read(part.from, part.length));
+  auto results = co_await gather(world_.executor, std::move(reads));
   Bytes bytes(range.size());
   for (std::size_t i = 0; i < parts.size(); ++i) {
     if (!results[i]) co_return fail(std::move(results[i]).error());
@@ -207,20 +195,20 @@ Task<Result<Bytes>> DataCache::read_parts(FileRange range, std::vector<Part> par
 }
 
 bool DataCache::may_cache(LockName name, FileRange range) const {
-  return core_.clerk.held(name) != Mode::none ||
-         core_.clerk.file_ranges().core().covers(name, {range.begin, range.end - 1}, Mode::shared);
+  return clerk_.held(name) != Mode::none ||
+         clerk_.file_ranges().core().covers(name, {range.begin, range.end - 1}, Mode::shared);
 }
 
 // The places of the data are looked up now, while the reader holds the lock.
 void DataCache::read_ahead(const BlockRef& block, FileRange range, bool is_miss,
                            Destination destination) {
   if (destination == Destination::page_cache && range.size() >= large_page_read) return;
-  const std::uint64_t window_max = std::min(
-      core_.disk.traits().is_write_through ? wide_read_window : read_window, capacity() / 4);
-  const cache::ReadAhead::Read read{range, size_of(block.bytes(), state_of(range)), is_miss,
-                                    core_.world.clock.now()};
+  const std::uint64_t window_max =
+      std::min(disk_.traits().is_write_through ? wide_read_window : read_window, capacity() / 4);
+  const cache::ReadAhead::Read read{range, files_.view(block.bytes()).size(), is_miss,
+                                    world_.clock.now()};
   for (const FileRange request : streams_.follow(read, window_max)) {
-    if (core_.stopping || core_.clerk.revoking(block->lock())) return;
+    if (lease_.is_stopping() || clerk_.revoking(block->lock())) return;
     const FileRange missing = missing_of(block, request);
     if (missing.empty() || !clean_.fills_of(missing).empty()) continue;
     if (!may_cache(block->lock(), missing)) return;
@@ -234,12 +222,12 @@ void DataCache::read_ahead(const BlockRef& block, FileRange range, bool is_miss,
 }
 
 Task<void> DataCache::fill_in_background(FillId fill, FileRange range, std::vector<Part> parts) {
-  co_await yield_to(core_.world.executor);  // The reader's own request, or its reply, goes first.
+  co_await yield_to(world_.executor);  // The reader's own request, or its reply, goes first.
   SharedBytes data;
   if (clean_.is_filling(fill)) {
     Result<Bytes> bytes = co_await read_parts(range, std::move(parts));
     // Reads are not fenced: past the lease, the disk may show what another mount has written.
-    if (bytes && core_.clerk.lasts()) data = SharedBytes(*std::move(bytes));
+    if (bytes && clerk_.lasts()) data = SharedBytes(*std::move(bytes));
   }
   end_fill(fill, std::move(data));
 }

@@ -22,16 +22,30 @@
 
 #include "cache/clean_data.h"
 #include "cache/read_ahead.h"
-#include "fs/core.h"
+#include "fs/data/file/inodes.h"
 #include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
 using cache::Destination;
 
-class DataCache {
+struct DataCacheUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  DirtyBudget& budget_;
+  FileTable& files_;
+  Inodes& inodes_;
+  std::uint64_t cache_size_;
+};
+
+class DataCache : private DataCacheUses {
  public:
-  DataCache(Core& core, TaskScope& tasks, Upcalls& upcalls, std::uint64_t cache_size);
+  explicit DataCache(DataCacheUses uses);
   ~DataCache();
   DataCache(const DataCache&) = delete;
   DataCache& operator=(const DataCache&) = delete;
@@ -51,13 +65,13 @@ class DataCache {
   void prefetch(const std::vector<BlockRef>& inodes);
 
   // The disk has received these data of the file, and they no longer count as dirty.
-  void written_back(const FileState& file, const cache::DirtyData& written);
+  void written_back(const File& file, const cache::DirtyData& written);
   // The bytes in [begin, end) may have changed.
   void invalidate(InodeNumber inode, std::uint64_t begin, std::uint64_t end);
   // Any of the file's bytes may have changed, or may change without notice from now on.
   void invalidate(InodeNumber inode);
   // Another mount takes the file's lock, so read-ahead may back off. invalidate() must follow.
-  void revoked(cache::FileRange lost) { streams_.revoked(core_.world.clock.now(), lost); }
+  void revoked(cache::FileRange lost) { streams_.revoked(world_.clock.now(), lost); }
   void invalidate_all() { clean_.clear(); }
   // Evicts what no longer fits. To be called when dirty data have grown.
   void trim() { clean_.shrink_to(capacity()); }
@@ -81,7 +95,7 @@ class DataCache {
   };
 
   std::uint64_t capacity() const;
-  const FileState* state_of(FileRange range) const;
+  const File& file_of(FileRange range) const { return files_[InodeNumber{range.file}]; }
   FileRange within_file(const BlockRef& block, std::uint64_t offset, std::uint64_t length) const;
   FileRange missing_of(const BlockRef& block, FileRange range) const;
   std::vector<Part> parts_of(const BlockRef& block, FileRange range) const;
@@ -99,13 +113,9 @@ class DataCache {
   std::optional<FillId> begin_fill(FileRange range, Destination destination);
   void end_fill(FillId fill, SharedBytes data);
 
-  Core& core_;
-  TaskScope& tasks_;
-  Upcalls& upcalls_;
-  const std::uint64_t cache_size_;
   cache::CleanData clean_;
   cache::ReadAhead streams_;
-  Event fill_ended_{core_.world.executor};
+  Event fill_ended_{world_.executor};
 };
 
 }  // namespace plumeria::fs

@@ -21,7 +21,7 @@ void DataCache::prefetch(const std::vector<BlockRef>& inodes) {
   std::vector<Prefetch> files;
   std::uint64_t bytes_left = capacity() / 4;
   for (const BlockRef& block : inodes) {
-    const format::InodeView view(block.bytes());
+    const InodeView view(block.bytes());
     if (!view.is_regular() || view.size() > prefetched_file_max) continue;
     const FileRange missing = missing_of(block, within_file(block, 0, prefetched_file_max));
     if (missing.empty() || upcalls_.may_have_pages(InodeNumber{missing.file})) continue;
@@ -71,7 +71,7 @@ Task<void> DataCache::fill_together(std::vector<Prefetch> files) {
   const Result<Bytes> buffer = co_await read_parts(whole, std::move(requests));
   std::vector<Bytes> data(files.size());
   // Reads are not fenced: past the lease, the disk may show what another mount has written.
-  if (buffer && core_.clerk.lasts()) {
+  if (buffer && clerk_.lasts()) {
     for (const Placed& placed : parts) {
       const FileRange range = files[placed.file].range;
       Bytes& to = data[placed.file];

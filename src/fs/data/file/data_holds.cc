@@ -17,11 +17,11 @@ Task<Result<DataHolds::Hold>> DataHolds::hold_data(InodeNumber inode, Mode mode,
   const LockName lock = inode_lock(inode);
   Hold hold;
   while (access == Access::under_revoke) {
-    CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
-    if (core_.clerk.releasing(lock)) {
+    CO_TRY_STATUS(co_await clerk_.wait_until_lease_lasts());
+    if (clerk_.releasing(lock)) {
       // The request was let through while the kernel's whole cache was invalidated, and this revoke
       // has begun since, for a lock that may be too weak.
-      if (!lock::covers(core_.clerk.held(lock), mode)) co_return fail(Errc::again);
+      if (!lock::covers(clerk_.held(lock), mode)) co_return fail(Errc::again);
       if (may_run_unpinned(inode, mode)) {
         rarely<"fs: a request is answered under a lock that is revoked">();
         hold.under_revoke.emplace(*this, inode, mode);
@@ -32,25 +32,23 @@ Task<Result<DataHolds::Hold>> DataHolds::hold_data(InodeNumber inode, Mode mode,
     }
     // No lock is being revoked. The kernel's cache is being invalidated because the lease is
     // running out, or has run out.
-    if (auto pin = core_.clerk.try_local_to_invalidate(lock, mode)) {
+    if (auto pin = clerk_.try_local_to_invalidate(lock, mode)) {
       rarely<"fs: a request is answered because the lease runs out">();
       hold.pin = std::move(*pin);
       co_return hold;
     }
-    if (core_.lease_lost) co_return fail(Errc::lost);
-    if (!lock::covers(core_.clerk.held(lock), mode)) {
-      auto pin = co_await core_.clerk.acquire_unless_revoked(lock, mode);
+    if (lease_.is_lost()) co_return fail(Errc::lost);
+    if (!lock::covers(clerk_.held(lock), mode)) {
+      auto pin = co_await clerk_.acquire_unless_revoked(lock, mode);
       if (!pin && pin.error().code != Errc::again) co_return fail(std::move(pin).error());
       if (pin) {
         hold.pin = std::move(*pin);
         co_return hold;
       }
     }
-    co_await sleep_for(core_.world, 1ms);
+    co_await sleep_for(world_, 1ms);
   }
-  auto pin = co_await core_.clerk.acquire_unless_revoked(lock, mode);
-  if (!pin) co_return fail(std::move(pin).error());
-  hold.pin = std::move(*pin);
+  CO_TRY(hold.pin, co_await clerk_.acquire_unless_revoked(lock, mode));
   co_return hold;
 }
 
@@ -58,14 +56,14 @@ Task<Result<DataHolds::Hold>> DataHolds::hold_data(InodeNumber inode, Mode mode,
 // would get one read at a time. Once the pin is granted, no read joins it while anybody else wants
 // the lock.
 Task<Result<DataHolds::Hold>> DataHolds::hold_with_readers(InodeNumber inode) {
-  FileState& file = core_.file(inode);
-  std::shared_ptr<ReadersPin> readers = file.readers_pin.lock();
+  std::shared_ptr<ReadersPin> readers = files_[inode].readers_pin();
   const bool joins =
-      readers && (!readers->pin || (*readers->pin && core_.clerk.is_undisputed(inode_lock(inode))));
+      readers && (!readers->pin || (*readers->pin && clerk_.is_undisputed(inode_lock(inode))));
   if (joins) {
     rarely<"fs: readers share an exclusive pin">();
   } else {
-    file.readers_pin = readers = std::make_shared<ReadersPin>(core_.world.executor);
+    readers = std::make_shared<ReadersPin>(world_.executor);
+    files_.get(inode)->share_pin(readers);
     tasks_.spawn(pin_for_readers(inode, readers));
   }
   if (!readers->pin) co_await readers->answered.next();
@@ -78,7 +76,7 @@ Task<Result<DataHolds::Hold>> DataHolds::hold_with_readers(InodeNumber inode) {
 // This is a task of its own, because the first reader may finish and ask for other locks while the
 // pin stays.
 Task<void> DataHolds::pin_for_readers(InodeNumber inode, std::shared_ptr<ReadersPin> readers) {
-  readers->pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
+  readers->pin = co_await clerk_.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
   readers->answered.notify_all();
 }
 

@@ -17,11 +17,26 @@
 #include <optional>
 #include <utility>
 
-#include "fs/core.h"
+#include "fs/data/file/file_table.h"
 
 namespace plumeria::fs {
 
-class DataHolds {
+// One exclusive pin for reads that are under way together; the last of them drops it.
+struct ReadersPin {
+  explicit ReadersPin(Executor& executor) : answered(executor) {}
+  std::optional<Result<Pin>> pin;
+  Event answered;
+};
+
+struct DataHoldsUses {
+  World world_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  FileTable& files_;
+};
+
+class DataHolds : private DataHoldsUses {
  public:
   // Marks an operation that runs without a pin. The inode's lock is not released while this lives.
   class UnderRevoke {
@@ -55,7 +70,7 @@ class DataHolds {
     std::shared_ptr<ReadersPin> with_readers;
   };
 
-  DataHolds(Core& core, TaskScope& tasks) : core_(core), tasks_(tasks) {}
+  explicit DataHolds(DataHoldsUses uses) : DataHoldsUses(uses) {}
 
   Task<Result<Hold>> hold_data(InodeNumber inode, Mode mode, Access access);
   // Pins the lock exclusively for a read, sharing the pin with other reads that are under way.
@@ -63,13 +78,16 @@ class DataHolds {
 
   // Whether an operation runs under the inode's lock without a pin.
   bool has_unpinned(InodeNumber inode) const { return under_revoke_.contains(inode); }
-  // Waits until an operation without a pin, or the write-back for a revoke, ends on any inode.
-  auto next_change() { return under_revoke_changed_.next(); }
-  // These bracket the write-back for a revoke. Requires: not has_unpinned().
-  void begin_write_back(InodeNumber inode) { writing_back_.insert(inode); }
-  void end_write_back(InodeNumber inode) {
+  // Runs the write-back for a revoke when no operation runs without a pin, and lets none start
+  // meanwhile. `write_back` has not started yet.
+  template <class T>
+  Task<T> run_alone(InodeNumber inode, Task<T> write_back) {
+    while (has_unpinned(inode)) co_await under_revoke_changed_.next();
+    writing_back_.insert(inode);
+    T result = co_await write_back;
     writing_back_.erase(inode);
     under_revoke_changed_.notify_all();
+    co_return result;
   }
 
  private:
@@ -79,11 +97,9 @@ class DataHolds {
   bool may_run_unpinned(InodeNumber inode, Mode mode) const;
   Task<void> pin_for_readers(InodeNumber inode, std::shared_ptr<ReadersPin> readers);
 
-  Core& core_;
-  TaskScope& tasks_;
-  std::map<InodeNumber, Unpinned> under_revoke_;      // operations that run without a pin
-  absl::flat_hash_set<InodeNumber> writing_back_;     // inodes that are written back for a revoke
-  Event under_revoke_changed_{core_.world.executor};  // an entry of one of these two has ended
+  std::map<InodeNumber, Unpinned> under_revoke_;   // operations that run without a pin
+  absl::flat_hash_set<InodeNumber> writing_back_;  // inodes that are written back for a revoke
+  Event under_revoke_changed_{world_.executor};    // an entry of one of these two has ended
 };
 
 }  // namespace plumeria::fs

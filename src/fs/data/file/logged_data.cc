@@ -33,7 +33,7 @@ bool LoggedData::holds(std::uint64_t block) const {
   return record != records_.end() && counts(record->second);
 }
 
-bool LoggedData::holds_any_of(const format::InodeView& inode) const {
+bool LoggedData::holds_any_of(const InodeView& inode) const {
   if (!holds_any()) return false;
   for (std::size_t page = 0; page < format::small_count; ++page) {
     if (inode.small(page) != 0 && holds(inode.small(page))) return true;
@@ -50,18 +50,18 @@ Task<Status> LoggedData::retire() {
   const LogPosition last = last_;
   wal::Reservation reservation = std::move(reservation_);
   if (reservation.left() < retire_bytes) {  // A call that failed has used it up.
-    CO_TRY(reservation, co_await core_.log.reserve(retire_bytes, /*for_revoke=*/true));
+    CO_TRY(reservation, co_await log_.reserve(retire_bytes, /*for_revoke=*/true));
   }
   std::vector<disk::Segment> flushed(1, disk::Segment{format::small_segment});
-  if (const Status done = co_await core_.disk.flush_segments(std::move(flushed)); !done) {
+  if (const Status done = co_await disk_.flush_segments(std::move(flushed)); !done) {
     if (reservation_.left() < retire_bytes)
       reservation_ = std::move(reservation);  // A full log waits for the next try.
     co_return done;
   }
   format::RecordBuilder record;
   record.add_data_in_place(raw(last));
-  CO_TRY(const LogPosition position, core_.log.append(record.view(), reservation));
-  CO_TRY_STATUS(co_await core_.log.sync(position));
+  CO_TRY(const LogPosition position, log_.append(record.view(), reservation));
+  CO_TRY_STATUS(co_await log_.sync(position));
   in_place_ = last;
   co_return Status();
 }

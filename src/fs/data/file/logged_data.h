@@ -14,11 +14,17 @@
 
 #include "base/coro/async.h"
 #include "format/log_record.h"
-#include "fs/core.h"
+#include "fs/lease.h"
 
 namespace plumeria::fs {
 
-class LoggedData {
+struct LoggedDataUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  wal::Log& log_;
+};
+
+class LoggedData : private LoggedDataUses {
  public:
   // The record that retire() writes.
   static constexpr std::uint64_t retire_bytes = format::change_header_size;
@@ -28,7 +34,7 @@ class LoggedData {
     return format::record_size_bound(blocks) + wal::record_overhead + retire_bytes;
   }
 
-  explicit LoggedData(Core& core) : core_(core), retiring_(core.world.executor) {}
+  explicit LoggedData(LoggedDataUses uses) : LoggedDataUses(uses) {}
 
   // Whether to log data that qualify, which saves a flush. False for a while if retire(), which
   // costs two flushes, was needed too often lately: some programs overwrite what they have just
@@ -42,19 +48,16 @@ class LoggedData {
   // Whether a recovery may write this block, any block at all, or any block of the inode.
   bool holds(std::uint64_t block) const;
   bool holds_any() const { return counts(last_); }
-  bool holds_any_of(const format::InodeView& inode) const;
+  bool holds_any_of(const InodeView& inode) const;
 
   // After this, a recovery does not write any block that was logged before the call. Costs a flush
   // and a sync of the log, which concurrent callers share.
   Task<Status> retire();
 
  private:
-  bool counts(LogPosition record) const {
-    return record > in_place_ && record > core_.log.forgotten();
-  }
+  bool counts(LogPosition record) const { return record > in_place_ && record > log_.forgotten(); }
 
-  Core& core_;
-  Mutex retiring_;
+  Mutex retiring_{world_.executor};
   wal::Reservation reservation_;  // while holds_any()
   LogPosition last_{};            // newest record that holds data
   LogPosition in_place_{};        // all records up to here are durably retired

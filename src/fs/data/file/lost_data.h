@@ -2,11 +2,11 @@
 // and makes calls on those files fail.
 //
 // Invariant  A file that was open when it lost something fails with Errc::io until its last handle
-//            is closed (FileState::lost). Lost changes also fail the next fsync, link or rename of
+//            is closed (File::is_lost()). Lost changes also fail the next fsync, link or rename of
 //            the file, once, unless a call has failed already while the file was open for writing,
 //            or the file was truncated to 0. If the disk was full, the error is Errc::no_space.
-//            Losses that the inode counts (fs/data/blocks/refusals.h) fail every fsync on every mount,
-//            until a mount that has reported them writes to the file and syncs it.
+//            Losses that the inode counts (fs/data/blocks/refusals.h) fail every fsync on every
+//            mount, until a mount that has reported them writes to the file and syncs it.
 // Threads    The executor's. Nothing here waits.
 #pragma once
 
@@ -15,22 +15,23 @@
 #include <set>
 #include <vector>
 
-#include "fs/core.h"
+#include "fs/data/file/inodes.h"
 #include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-// What the end of a lease, or a refused write, has taken from a file or a directory.
-struct Loss {
-  InodeNumber inode{};
-  std::uint64_t generation = 0;  // 0: unknown
-  bool of_changes = true;        // false: only its file locks were lost
-  Errc cause = Errc::io;
+struct LostDataUses {
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  FileTable& files_;
+  Inodes& inodes_;
 };
 
-class LostData {
+class LostData : private LostDataUses {
  public:
-  LostData(Core& core, Upcalls& upcalls) : core_(core), upcalls_(upcalls) {}
+  explicit LostData(LostDataUses uses) : LostDataUses(uses) {}
 
   // What is lost if the lease ends now: inodes with changes that are not durable or with a delta,
   // `locked_files`, and earlier losses that still have to be reported.
@@ -47,7 +48,7 @@ class LostData {
     without_space_.erase(inode);
   }
 
-  bool has_lost_data(InodeNumber inode) const;
+  bool has_lost_data(InodeNumber inode) const { return files_[inode].is_lost(); }
   // Errc::io if has_lost_data(). The caller must pass the error on, because the loss may now count
   // as reported, and must check again after it has waited for the inode's lock.
   Status check_lost(InodeNumber inode);
@@ -76,7 +77,6 @@ class LostData {
   // The cause of the last loss, unless a sync has reported it.
   std::optional<Errc> unsynced_loss() const;
 
-  std::size_t lost_files() const;  // for which has_lost_data() is true
   // How many losses of changes were recorded, including those adopted from earlier leases.
   std::uint64_t losses_noted() const { return losses_noted_; }
 
@@ -95,8 +95,6 @@ class LostData {
     return without_space_.contains(inode) ? Errc::no_space : Errc::io;
   }
 
-  Core& core_;
-  Upcalls& upcalls_;
   // Lost changes that no writer has seen an error for, with the generation of the inode (0: any).
   std::map<InodeNumber, std::uint64_t> unreported_;
   std::set<InodeNumber> without_space_;  // files whose last loss was for lack of space

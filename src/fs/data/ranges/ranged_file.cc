@@ -9,16 +9,9 @@
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
 #include "clerk/ranges/file_ranges.h"
-#include "fs/data/blocks/data_steps.h"
-#include "fs/data/blocks/data_writer.h"
-#include "fs/data/blocks/refusals.h"
-#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
-
-using format::InodeEditor;
-using format::InodeView;
 
 // Each commit of the times takes the attribute lock from another writer.
 constexpr Duration ranged_times_wait = 5s;
@@ -44,23 +37,22 @@ Task<RangedFile::Turn> RangedFile::take_turn(Mode mode) {
 
 // ---- The inode ----
 
-std::uint64_t RangedFile::size() const { return size_of(inode_.bytes(), core_.find_file(number_)); }
+std::uint64_t RangedFile::size() const { return files_.view(inode_.bytes()).size(); }
 
 Task<Status> RangedFile::load(bool has_end) {
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(attribute_lock(number_), Mode::shared));
+  CO_TRY(const Pin pin, co_await clerk_.acquire(attribute_lock(number_), Mode::shared));
   const Status loaded = co_await load_locked(has_end);
   evict_inode();
   co_return loaded;
 }
 
 Task<Status> RangedFile::load_locked(bool has_end) {
-  CO_TRY(BlockRef block,
-         co_await core_.cache.get(format::inode_block(raw(number_)), inode_lock(number_)));
+  CO_TRY(BlockRef block, co_await inodes_.read(number_));
   const InodeView view(block.bytes());
   if (!inode_) {
     bool suits = !block->never_written() && suits_ranges(view);
     if (suits && view.xattr_block() != 0) {
-      CO_TRY(const auto capabilities, co_await load_xattr(core_, block, capability_name));
+      CO_TRY(const auto capabilities, co_await xattr_store_.load_xattr(block, capability_name));
       suits = !capabilities;
     }
     is_suited_ = suits;
@@ -73,26 +65,21 @@ Task<Status> RangedFile::load_locked(bool has_end) {
 // The block is dirty only if the lease was lost before it could be written.
 void RangedFile::evict_inode() {
   const LockName name = inode_lock(number_);
-  if (!core_.cache.is_dirty(name)) core_.cache.drop(name);
+  if (!cache_.is_dirty(name)) cache_.drop(name);
 }
 
-// A stamp that has changed is another writer's, and ours must not fall below it. One that has not
-// changed is replaced whatever it is, because a user may have set it.
 void RangedFile::adopt(BlockRef fresh) {
-  FileState* file = core_.find_file(number_);
-  if (has_changes() && file != nullptr && file->mtime && file->ctime) {
-    const InodeView before(inode_.bytes()), after(fresh.bytes());
-    if (after.mtime() != before.mtime()) file->mtime = std::max(*file->mtime, after.mtime() + 1);
-    if (after.ctime() != before.ctime()) file->ctime = std::max(*file->ctime, after.ctime() + 1);
+  if (has_changes() && inode_) {
+    files_.get(number_)->follow_times(InodeView(inode_.bytes()), InodeView(fresh.bytes()));
   }
   inode_ = std::move(fresh);
 }
 
 void RangedFile::ranges_released() {
-  const clerk::FileRangeCore& ranges = core_.clerk.file_ranges().core();
+  const clerk::FileRangeCore& ranges = clerk_.file_ranges().core();
   const Mode of_end = ranges.held(inode_lock(number_), end_of_file);
   if (of_end == Mode::none) knows_size_ = false;
-  if (of_end != Mode::exclusive) core_.clean_tails.erase(number_);
+  if (of_end != Mode::exclusive) files_.forget_tail(number_);
   if (ranges.held(inode_lock(number_), lock::all_bytes) == Mode::none) inode_ = BlockRef();
 }
 
@@ -101,161 +88,156 @@ void RangedFile::ranges_released() {
 Task<Status> RangedFile::write(std::uint64_t offset, SharedBytes data) {
   const std::uint64_t end = offset + data.size();
   const lock::Range bytes{offset, end > size() ? lock::last_byte : end - 1};
-  const Status written = co_await write_data(core_, inode_, offset, std::move(data));
+  const FileRef file = files_.get(number_);
+  const Status written = co_await writer_.write(*file, inode_, offset, std::move(data));
   // The tail may have been cleared in part, which also needs a flush before the end is released.
-  if (!written) touch(core_, core_.file(number_), InodeView(inode_.bytes()));
-  if (!changed_) times_due_ = core_.world.clock.now() + ranged_times_wait;
-  changed_ = lock::hull(changed_.value_or(bytes), bytes);
+  if (!written) file->touch(InodeView(inode_.bytes()));
+  if (!file->written_ranges()) times_due_ = world_.clock.now() + ranged_times_wait;
+  file->written_under(bytes);
   ++writes_;
   co_return written;
 }
 
 bool RangedFile::is_much_dirty() const {
-  const FileState* file = core_.find_file(number_);
-  return has_changes() && file != nullptr && wants_early_write(inode_.bytes(), *file);
+  return has_changes() && wants_early_write(inode_, files_[number_]);
 }
 
 bool RangedFile::is_too_dirty(std::uint64_t length) const {
-  return is_much_dirty() &&
-         !may_write_meanwhile(core_, inode_.bytes(), *core_.find_file(number_), 0, length);
+  return is_much_dirty() && !writer_.may_write_meanwhile(inode_, 0, length);
 }
 
 Task<Status> RangedFile::write_early() {
   const auto guard = co_await sending_.lock();
-  co_await yield_to(core_.world.executor);  // The writer's reply goes first.
-  if (!is_much_dirty() || core_.lease_lost) co_return Status();
-  FileState& file = core_.file(number_);
-  co_return co_await write_runs(core_, file, inode_, file.dirty);
+  co_await yield_to(world_.executor);  // The writer's reply goes first.
+  if (!is_much_dirty() || lease_.is_lost()) co_return Status();
+  const FileRef file = files_.get(number_);
+  co_return co_await writer_.write_runs(*file, inode_, file->data());
 }
 
 // ---- Commits ----
 
-Task<Status> RangedFile::commit() {
-  return commit_or_give_up(std::vector<lock::Range>(1, lock::all_bytes), /*is_leaving=*/false);
+Task<Status> RangedFile::write_out() {
+  return write_or_give_up(std::vector<lock::Range>(1, lock::all_bytes), /*is_leaving=*/false);
 }
 
-Task<Status> RangedFile::commit_leaving(std::vector<lock::Range> leaving) {
-  if (!changed_ || !overlaps_any(leaving, *changed_)) return Task<Status>::ready();
+Task<Status> RangedFile::write_leaving(std::vector<lock::Range> leaving) {
+  const std::optional<lock::Range>& written = files_[number_].written_ranges();
+  if (!written || !overlaps_any(leaving, *written)) return Task<Status>::ready();
   rarely<"fs: a range is written back for another mount">();
-  return commit_or_give_up(std::move(leaving), /*is_leaving=*/true);
+  return write_or_give_up(std::move(leaving), /*is_leaving=*/true);
 }
 
-Task<Status> RangedFile::commit_or_give_up(std::vector<lock::Range> bytes, bool is_leaving) {
+Task<Status> RangedFile::write_or_give_up(std::vector<lock::Range> bytes, bool is_leaving) {
   const auto guard = co_await committing_.lock();
   // What is dirty now may belong to the whole lock.
   if (!has_changes()) co_return Status();
-  const Status committed = co_await try_commit(std::move(bytes), is_leaving);
-  if (committed || !is_refusal(core_, committed.error())) co_return committed;
-  FileState& refused = core_.file(number_);
-  note_refusal(core_, refused, committed.error());
-  const bool keeps = write_back_.keeps(*refused.refusal, is_leaving);
+  const FileRef file = files_.get(number_);
+  const Status committed = co_await try_write_out(*file, std::move(bytes), is_leaving);
+  if (committed || !refusals_.is_refusal(committed.error())) co_return committed;
+  refusals_.note(*file, committed.error());
+  const bool keeps = refusals_.keeps(*file, is_leaving);
   // Before a loss this also reads which refusals other mounts have added.
-  if (!refused.is_marked || !keeps) {
-    const Status marked = co_await log_attributes(std::nullopt, Mark::set);
+  if (!file->is_marked() || !keeps) {
+    const Status marked = co_await log_attributes(*file, std::nullopt, Mark::set);
     if (!marked && marked.error().code != Errc::corrupt) co_return marked;
   }
   if (keeps) co_return committed;
   const auto nothing_is_sent = co_await sending_.lock();
-  CO_TRY_STATUS(co_await write_back_.lose_changes(refused, inode_));
-  const FileState* file = core_.find_file(number_);
-  if (file == nullptr || !file->is_dirty()) changed_.reset();
+  // The file stays `ranged` during the flush, so that a release of its ranges waits for that.
+  CO_TRY_STATUS(co_await refusals_.lose(*file, inode_));
+  file->leave_ranges();
   co_return Status();
 }
 
 // Writes go on meanwhile. The times stay dirty until nothing else is, and with them the file.
-Task<Status> RangedFile::try_commit(std::vector<lock::Range> bytes, bool is_leaving) {
+Task<Status> RangedFile::try_write_out(File& file, std::vector<lock::Range> bytes,
+                                       bool is_leaving) {
   const std::uint64_t writes_before = writes_;
   std::optional<std::uint64_t> new_size;
-  if (overlaps_any(bytes, end_of_file)) new_size = core_.file(number_).size;
+  if (overlaps_any(bytes, end_of_file)) new_size = file.changes().size;
   if (new_size && is_leaving) rarely<"fs: the end of a file that has grown is released">();
   if (new_size && planted(Fault::range_size_before_data)) {
-    CO_TRY_STATUS(co_await log_attributes(new_size, Mark::keep));
+    CO_TRY_STATUS(co_await log_attributes(file, new_size, Mark::keep));
   }
   if (!is_leaving) bytes.clear();
   const bool sends_all = !is_leaving || new_size.has_value();
-  CO_TRY_STATUS(co_await send(std::move(bytes), sends_all));
+  CO_TRY_STATUS(co_await send(file, std::move(bytes), sends_all));
   // What write_early() sends from now on may miss the flush.
-  const bool has_sent_all = core_.file(number_).dirty.empty();
-  const bool ends_refusal =
-      core_.file(number_).refusal && (sends_all || (has_sent_all && !core_.file(number_).size));
+  const bool has_sent_all = file.data().empty();
+  const bool ends_refusal = file.refusal() && (sends_all || (has_sent_all && !file.changes().size));
   if (sends_all || !planted(Fault::range_released_before_flush)) {
-    CO_TRY_STATUS(co_await core_.disk.flush_retained());
+    CO_TRY_STATUS(co_await disk_.flush_retained());
     const bool needs_record = is_leaving || new_size || ends_refusal;
-    if (!needs_record && core_.world.clock.now() < times_due_) co_return Status();
-    CO_TRY_STATUS(co_await log_attributes(new_size, ends_refusal ? Mark::clear : Mark::keep));
+    if (!needs_record && world_.clock.now() < times_due_) co_return Status();
+    CO_TRY_STATUS(co_await log_attributes(file, new_size, ends_refusal ? Mark::clear : Mark::keep));
   }
-  times_due_ = core_.world.clock.now() + ranged_times_wait;
-  FileState& file = core_.file(number_);
-  if (file.size == new_size) file.size.reset();
-  if (has_sent_all && writes_ == writes_before && !file.size) {
+  times_due_ = world_.clock.now() + ranged_times_wait;
+  if (new_size) file.size_logged(*new_size);
+  if (has_sent_all && writes_ == writes_before && !file.changes().size) {
     file.forget_changes();
-    changed_.reset();
+    file.leave_ranges();
   }
   co_return Status();
 }
 
 // Sends the dirty data of the `leaving` bytes, or all.
-Task<Status> RangedFile::send(std::vector<lock::Range> leaving, bool sends_all) {
+Task<Status> RangedFile::send(File& file, std::vector<lock::Range> leaving, bool sends_all) {
   const auto guard = co_await sending_.lock();
-  FileState& file = core_.file(number_);
   cache::DirtyData runs;
   if (sends_all) {
-    runs = file.dirty;
+    runs = file.data();
   } else {
     for (const lock::Range range : leaving) {
-      const cache::DirtyData within = file.dirty.overlapping(range.first, lock::end_of(range));
+      const cache::DirtyData within = file.data().overlapping(range.first, lock::end_of(range));
       for (const auto& [offset, data] : within.runs()) runs.insert(offset, data);
     }
   }
   if (runs.empty()) co_return Status();
-  CO_TRY_STATUS(co_await write_runs(core_, file, inode_, std::move(runs)));
+  CO_TRY_STATUS(co_await writer_.write_runs(file, inode_, std::move(runs)));
   // A run that reaches into other bytes is still dirty if those were written meanwhile.
-  for (const lock::Range range : leaving) file.dirty.erase(range.first, lock::end_of(range));
-  core_.count_dirty(file);
+  for (const lock::Range range : leaving) file.drop_data(range.first, lock::end_of(range));
   co_return Status();
 }
 
-Task<Status> RangedFile::log_attributes(std::optional<std::uint64_t> new_size, Mark mark) {
+Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t> new_size,
+                                        Mark mark) {
   CO_TRY(wal::Reservation reservation,
-         co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(attribute_lock(number_), Mode::exclusive));
-  const Status logged = co_await log_locked(new_size, mark, &reservation);
+         co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
+  CO_TRY(const Pin pin, co_await clerk_.acquire(attribute_lock(number_), Mode::exclusive));
+  const Status logged = co_await log_locked(file, new_size, mark, &reservation);
   reservation = {};
   // The next holder of either lock reads the block from its place. Its write syncs the log.
-  while (core_.cache.is_dirty(inode_lock(number_))) {
-    const Status written = co_await core_.cache.write_back(inode_lock(number_));
+  while (cache_.is_dirty(inode_lock(number_))) {
+    const Status written = co_await cache_.write_back(inode_lock(number_));
     if (written) continue;
-    if (core_.lease_lost) co_return fail(Errc::lost);
+    if (lease_.is_lost()) co_return fail(Errc::lost);
     log_error(
         absl::StrCat("cannot write back inode ", raw(number_), ": ", written.error().message()));
-    co_await sleep_for(core_.world, 1s);
+    co_await sleep_for(world_, 1s);
   }
   evict_inode();
   co_return logged;
 }
 
-Task<Status> RangedFile::log_locked(std::optional<std::uint64_t> new_size, Mark mark,
+Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new_size, Mark mark,
                                     wal::Reservation* reservation) {
-  CO_TRY(const BlockRef block,
-         co_await core_.cache.get(format::inode_block(raw(number_)), inode_lock(number_)));
+  CO_TRY(const BlockRef block, co_await inodes_.read(number_));
   adopt(block);
   const InodeView view(block.bytes());
   const std::uint64_t logged_size = std::max(view.size(), new_size.value_or(0));
-  const std::uint64_t space =
-      co_await space_of_segment(core_, core_.file(number_), block, logged_size);
-  FileState& file = core_.file(number_);
-  Transaction transaction(core_.cache);
+  const std::uint64_t space = co_await writer_.space_of_segment(file, block, logged_size);
+  Transaction transaction(cache_);
   const MutableByteView bytes = transaction.edit(block);
-  if (mark == Mark::set && !file.is_marked) count_refusal(bytes, file.refusal->why.code);
+  if (mark == Mark::set && !file.is_marked()) count_refusal(bytes, file.refusal()->why.code);
   if (mark == Mark::clear) uncount_refusal(bytes, file);
   InodeEditor editor(bytes);
   editor.size(logged_size);
   editor.segment_bytes(space);
-  if (file.mtime && !planted(Fault::range_times_not_logged)) editor.mtime(*file.mtime);
-  if (file.ctime && !planted(Fault::range_times_not_logged)) editor.ctime(*file.ctime);
-  CO_TRY(file.last, transaction.commit(*reservation));
-  if (mark == Mark::set) file.is_marked = true;
-  if (mark == Mark::clear) file.forget_refusal();
+  if (!planted(Fault::range_times_not_logged)) show_times(editor, file);
+  CO_TRY(const LogPosition record, transaction.commit(*reservation));
+  file.logged(record);
+  if (mark == Mark::set) file.marked();
+  if (mark == Mark::clear) file.end_refusal();
   co_return Status();
 }
 

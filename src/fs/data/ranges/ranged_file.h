@@ -3,15 +3,14 @@
 //
 // No mount can have the whole lock exclusively meanwhile. So the places of the data stay as they
 // are, and the inode changes only in its size, which grows, its times and its space. Those are read
-// and logged under the file's attribute lock. The changes themselves wait in the FileState, as they
+// and logged under the file's attribute lock. The changes themselves wait in the File, as they
 // do under the whole lock.
 //
 // Invariant  The file has changes only while this mount holds an exclusive range among the changed
 //            bytes, and a new size only while it holds the end. The inode's block is not left in
 //            the block cache, where a holder of the whole lock would take it for current.
-// Ownership  Borrows the Core and the WriteBack.
 // Threads    The executor's.
-// Errors     As fs/data/commit/write_back.h.
+// Errors     As fs/data/blocks/refusals.h.
 #pragma once
 
 #include <cstdint>
@@ -19,8 +18,8 @@
 #include <utility>
 #include <vector>
 
-#include "fs/core.h"
-#include "fs/data/commit/write_back.h"
+#include "fs/data/blocks/data_writer.h"
+#include "fs/data/blocks/refusals.h"
 #include "lock/range.h"
 
 namespace plumeria::fs {
@@ -29,9 +28,23 @@ namespace plumeria::fs {
 constexpr lock::Range end_of_file{lock::last_byte, lock::last_byte};
 
 // Whether each page of the file has its place, and no write would change its mode.
-bool suits_ranges(const format::InodeView& view);
+bool suits_ranges(const InodeView& view);
 
-class RangedFile {
+struct RangedFileUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  FileTable& files_;
+  Inodes& inodes_;
+  XattrStore& xattr_store_;
+  Refusals& refusals_;
+  DataWriter& writer_;
+};
+
+class RangedFile : private RangedFileUses {
  public:
   // Keeps local writes from all other operations on the file while it lives, as pins would.
   class Turn {
@@ -49,8 +62,7 @@ class RangedFile {
     std::uint64_t count_;
   };
 
-  RangedFile(Core& core, WriteBack& write_back, InodeNumber number)
-      : core_(core), write_back_(write_back), number_(number) {}
+  RangedFile(RangedFileUses uses, InodeNumber number) : RangedFileUses(uses), number_(number) {}
 
   Task<Turn> take_turn(Mode mode);
   // Reads the inode. Requires: a range is pinned, which includes the end if `has_end`.
@@ -69,7 +81,7 @@ class RangedFile {
   // Takes the bytes into memory. Requires: they are pinned exclusively, the caller has a turn, and
   // knows_size() if they reach beyond size().
   Task<Status> write(std::uint64_t offset, SharedBytes data);
-  bool has_changes() const { return changed_.has_value(); }
+  bool has_changes() const { return files_[number_].state() == File::State::ranged; }
 
   // Whether enough is dirty for write_early(), and whether `length` more bytes must wait for it.
   bool is_much_dirty() const;
@@ -78,11 +90,11 @@ class RangedFile {
   // Sends the dirty data without a flush. After an error they are still dirty.
   Task<Status> write_early();
   // Makes the data durable, and the size. The times follow if they have waited for five seconds.
-  Task<Status> commit();
+  Task<Status> write_out();
   // Makes durable what the next holder of these bytes may see: their data and the times, and the
   // size if they include the end. After an error it must be repeated until the lease is lost.
   // Requires: they are not pinned, and cannot be.
-  Task<Status> commit_leaving(std::vector<lock::Range> leaving);
+  Task<Status> write_leaving(std::vector<lock::Range> leaving);
 
  private:
   static constexpr std::uint64_t turns_max = 1u << 30;  // A read takes one, and a write all.
@@ -92,27 +104,22 @@ class RangedFile {
 
   Task<Status> load_locked(bool has_end);
   void adopt(BlockRef fresh);
-  Task<Status> commit_or_give_up(std::vector<lock::Range> bytes, bool is_leaving);
-  Task<Status> try_commit(std::vector<lock::Range> bytes, bool is_leaving);
-  Task<Status> send(std::vector<lock::Range> leaving, bool sends_all);
-  Task<Status> log_attributes(std::optional<std::uint64_t> new_size, Mark mark);
-  Task<Status> log_locked(std::optional<std::uint64_t> new_size, Mark mark,
+  Task<Status> write_or_give_up(std::vector<lock::Range> bytes, bool is_leaving);
+  Task<Status> try_write_out(File& file, std::vector<lock::Range> bytes, bool is_leaving);
+  Task<Status> send(File& file, std::vector<lock::Range> leaving, bool sends_all);
+  Task<Status> log_attributes(File& file, std::optional<std::uint64_t> new_size, Mark mark);
+  Task<Status> log_locked(File& file, std::optional<std::uint64_t> new_size, Mark mark,
                           wal::Reservation* reservation);
   void evict_inode();
 
-  Core& core_;
-  WriteBack& write_back_;
   const InodeNumber number_;
   BlockRef inode_;
   bool is_suited_ = false, knows_size_ = false;
-  // The least range around all that was written since the file was clean. It includes the end if
-  // the file has grown.
-  std::optional<lock::Range> changed_;
   std::uint64_t writes_ = 0;  // counts the calls of write()
   TimePoint times_due_{};
-  Semaphore turns_{core_.world.executor, turns_max};
+  Semaphore turns_{world_.executor, turns_max};
   // Data go on being sent while a commit waits for its flush. `committing_` is taken first.
-  Mutex committing_{core_.world.executor}, sending_{core_.world.executor};
+  Mutex committing_{world_.executor}, sending_{world_.executor};
 };
 
 }  // namespace plumeria::fs

@@ -15,21 +15,32 @@
 #include <memory>
 
 #include "clerk/ranges/file_ranges.h"
-#include "fs/core.h"
-#include "fs/data/commit/write_back.h"
-#include "fs/data/file/lost_data.h"
 #include "fs/data/ranges/range_choice.h"
 #include "fs/data/ranges/ranged_file.h"
 #include "fs/directory/inode_loader.h"
-#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
-class RangedFiles {
+struct RangedFilesUses {
+  World world_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  const FileTable& files_;
+  Inodes& inodes_;
+  LostData& lost_data_;
+  DataCache& data_cache_;
+  InodeLoader& loader_;
+  RangedFileUses for_each_file_;
+};
+
+class RangedFiles : private RangedFilesUses {
+  struct Contended;
+
  public:
-  RangedFiles(Core& core, TaskScope& tasks, Upcalls& upcalls, LostData& lost_data,
-              InodeLoader& inodes, WriteBack& write_back);
-  ~RangedFiles();
+  explicit RangedFiles(RangedFilesUses uses) : RangedFilesUses(uses) {}
+  ~RangedFiles() { ranges_.abandon_calls(); }
   RangedFiles(const RangedFiles&) = delete;
   RangedFiles& operator=(const RangedFiles&) = delete;
 
@@ -41,13 +52,27 @@ class RangedFiles {
   Task<Status> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                      std::uint64_t request);
 
-  // Whether what is dirty of the file was written under ranges.
-  bool has_changes(InodeNumber inode) const;
-  // RangedFile::commit(), if has_changes(). Call it before the whole lock is taken for a commit,
-  // because changes that the disk refuses can be kept only with their ranges.
-  Task<Status> commit(InodeNumber inode) {
-    return has_changes(inode) ? commit_changes(inode) : Task<Status>::ready();
+  // RangedFile::write_out(), if the file is `ranged`. Call it before the whole lock is taken for a
+  // commit, because changes that the disk refuses can be kept only with their ranges.
+  Task<Status> write_out(InodeNumber inode) {
+    return has_changes(inode) ? write_changes(inode) : Task<Status>::ready();
   }
+
+  // The steps of a hand-over (fs/data/sharing/hand_over.h). Each needs the result of the last.
+  class Leaving {
+    friend class RangedFiles;
+    Leaving() = default;
+    clerk::LeavingRanges bytes_;
+    std::shared_ptr<Contended> contended_;  // may be null
+  };
+  class Settled {
+    friend class RangedFiles;
+    explicit Settled(Leaving& leaving) : leaving_(&leaving) {}
+    Leaving* leaving_;
+  };
+  Leaving begin_release(clerk::LeavingRanges bytes);
+  Task<Result<Settled>> settle(Leaving& leaving);  // may be repeated after an error
+  void release(Settled settled);
 
   // The whole lock is being released or downgraded, and no delta goes with it.
   void lock_released(InodeNumber inode);
@@ -57,8 +82,7 @@ class RangedFiles {
  private:
   // Exists from a file's first revoke until it is closed and clean. Operations keep it alive.
   struct Contended {
-    Contended(Core& core, WriteBack& write_back, InodeNumber inode)
-        : file(core, write_back, inode) {}
+    Contended(RangedFileUses uses, InodeNumber inode) : file(uses, inode) {}
     RangedFile file;
     RangeChoice choice;
   };
@@ -71,19 +95,13 @@ class RangedFiles {
   Task<Result<Hold>> hold(Contended* contended, std::uint64_t offset, std::uint64_t length,
                           Mode mode);
   Task<void> write_behind(std::shared_ptr<Contended> contended);
-  Task<Status> commit_changes(InodeNumber inode);
-  Task<void> commit_closed(InodeNumber inode);
-  Task<void> release(clerk::LeavingRanges leaving);
+  bool has_changes(InodeNumber inode) const;
+  Task<Status> write_changes(InodeNumber inode);
+  Task<void> write_closed(InodeNumber inode);
   void forget_if_unused(InodeNumber inode);
 
-  Core& core_;
-  TaskScope& tasks_;
-  Upcalls& upcalls_;
-  LostData& lost_data_;
-  InodeLoader& inodes_;
-  WriteBack& write_back_;
-  clerk::FileRanges& ranges_;
-  std::map<InodeNumber, std::shared_ptr<Contended>> files_;
+  clerk::FileRanges& ranges_ = clerk_.file_ranges();
+  std::map<InodeNumber, std::shared_ptr<Contended>> contended_;
 };
 
 }  // namespace plumeria::fs

@@ -2,13 +2,11 @@
 
 #include <absl/strings/str_cat.h>
 
-#include <functional>
+#include <optional>
+#include <utility>
 
 #include "base/log/log.h"
 #include "base/testing/fault.h"
-#include "fs/data/blocks/refusals.h"
-#include "fs/data/file/data_cache.h"
-#include "fs/data/ranges/ranged_files.h"
 
 namespace plumeria::fs {
 namespace {
@@ -21,138 +19,127 @@ constexpr std::uint64_t snapshot_log_max = 256u << 10;
 
 }  // namespace
 
-Task<void> Revokes::prepare_release(LockName name, Mode keep) {
-  for (;;) {
-    Status status;
-    if (name.lock_class == LockClass::inode) {
-      status = co_await write_back_inode(InodeNumber{name.number}, keep);
-    } else if (name == preparation_lock) {
-      status = co_await prepare_for_snapshot();
-    } else if (name == freeze_lock) {
-      status = co_await commit_files();
-    } else {
-      status = co_await core_.cache.write_back(name);
-      // The next owner of an allocation group may reuse its free small blocks, so the log must not
-      // hold data for them.
-      const bool has_blocks = name.lock_class == LockClass::alloc_group && logged_data_.holds_any();
-      if (status && has_blocks) status = co_await logged_data_.retire();
+template <class Leaving>
+Task<void> HandOver::hand_over(Leaving leaving) {
+  do {
+    auto settled = co_await settle(leaving);
+    if (settled) {
+      release(leaving, *std::move(settled));
+      co_return;
     }
-    if (status) break;
-    if (core_.lease_lost) co_return;
-    log_error(absl::StrCat("cannot write back ", lock::to_string(name),
-                           " to give it up: ", status.error().message()));
-    co_await sleep_for(core_.world, 1s);
-    if (core_.lease_lost) co_return;
-  }
-  if (name.lock_class == LockClass::alloc_group) allocator_.released(name.number);
-  // Request the lock again for the next snapshot. It is granted when this one is made.
-  if (name == preparation_lock && keep == Mode::none && !core_.stopping) {
-    tasks_.spawn(change_gate_.fetch(preparation_lock));
-  }
-  // Every mount holds this lock, so that none can take itself for the only one.
-  if (name == presence_lock && keep == Mode::none && !core_.stopping)
-    tasks_.spawn(change_gate_.fetch(presence_lock));
-  if (name == freeze_lock) write_back_.end_snapshot();
-  if (keep != Mode::none) co_return;
-  core_.cache.drop(name);
-  if (name.lock_class == LockClass::inode && !planted(Fault::clean_data_survive_revoke)) {
-    if (core_.clerk.is_revoked(name)) core_.data_cache->revoked({name.number});
-    core_.data_cache->invalidate(InodeNumber{name.number});
-  }
+    if (!lease_.is_lost()) co_await sleep_for(world_, back_off(leaving, settled.error()));
+  } while (!lease_.is_lost());
 }
 
-// Repeats until nothing is dirty under the inode's lock but what travels with it, and no operation
-// runs under it without a pin.
-Task<Status> Revokes::write_back_inode(InodeNumber inode, Mode keep) {
+HandOver::HandOver(HandOverUses uses) : HandOverUses(uses) {
+  clerk_.file_ranges().on_leaving([this](clerk::LeavingRanges bytes) {
+    tasks_.spawn(hand_over(ranged_files_.begin_release(std::move(bytes))));
+  });
+}
+
+Task<void> HandOver::prepare_release(LockName name, Mode keep) {
+  const Lock lock{name, keep};
+  return name.lock_class == LockClass::inode ? hand_over(InodeLock{lock}) : hand_over(lock);
+}
+
+Duration HandOver::back_off(const Lock& lock, const Error& why) {
+  log_error(absl::StrCat("cannot write back ", lock::to_string(lock.name),
+                         " to give it up: ", why.message()));
+  return 1s;
+}
+
+// ---- The lock of an inode ----
+
+// Repeats until nothing is dirty under the lock but what travels with it, and no operation runs
+// under it without a pin.
+Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
+  const InodeNumber inode{lock.name.number};
+  const bool writes_blocks = !planted(Fault::release_before_flush);
   for (;;) {
-    while (holds_.has_unpinned(inode)) co_await holds_.next_change();
-    holds_.begin_write_back(inode);
-    const bool sends = transfers_.may_skip_commit(inode, keep);
-    Task<Status> committing = sends ? transfers_.prepare(inode) : commit_for_release(inode);
-    Status committed = co_await committing;
-    holds_.end_write_back(inode);
-    if (!committed && committed.error().code == Errc::again) {
-      co_await sleep_for(core_.world, WriteBack::retry_pause);
+    auto preparing = holds_.run_alone(inode, transfers_.prepare(inode, lock.keep));
+    const Result<Transfers::Prepared> prepared = co_await preparing;
+    if (!prepared && prepared.error().code == Errc::again) {
+      co_await sleep_for(world_, Refusals::retry_pause);
       continue;
     }
-    if (!committed) co_return committed;
-    write_back_.notify_clean();
-    core_.never_shared.erase(inode);
-    core_.forget_if_idle(inode);
-    if (!planted(Fault::release_before_flush)) {
-      CO_TRY_STATUS(co_await core_.cache.write_back(inode_lock(inode)));
+    CO_TRY_STATUS(prepared);
+    files_.shared(inode);
+    if (writes_blocks) CO_TRY_STATUS(co_await cache_.write_back(lock.name));
+    if (lock.keep == Mode::none) {
+      CO_TRY_STATUS(co_await retire_logged_data(inode));
+      co_await held_.protect(inode);
     }
-    if (keep == Mode::none) CO_TRY_STATUS(co_await retire_logged_data(inode));
-    if (keep == Mode::none) co_await held_.protect(inode);
-    // send() needs the block that may_release() has seen, and a mere look could evict it.
-    const BlockRef kept = core_.find_inode(inode);
     // A synchronous write under the revoke may have begun and ended meanwhile.
-    const bool dirty =
-        !transfers_.may_release(inode, keep, sends) ||
-        (core_.cache.is_dirty(inode_lock(inode)) && !planted(Fault::release_before_flush));
-    if (holds_.has_unpinned(inode) || dirty) continue;
-    if (!core_.needs_commit(inode)) core_.ranged_files->lock_released(inode);
-    if (keep == Mode::none) transfers_.send(inode);
-    if (keep == Mode::none) core_.clean_tails.erase(inode);
-    co_return Status();
+    std::optional<Transfers::Settled> settled = transfers_.settle(*prepared);
+    if (holds_.has_unpinned(inode) || (writes_blocks && cache_.is_dirty(lock.name))) continue;
+    if (settled) co_return *std::move(settled);
   }
 }
 
-// Errc::again if the disk refuses changes that are still worth another attempt.
-Task<Status> Revokes::commit_for_release(InodeNumber inode) {
-  CO_TRY_STATUS(co_await write_back_.commit_or_keep(inode));
-  const FileState* file = core_.find_file(inode);
-  if (file == nullptr || !file->refusal) co_return Status();
-  CO_TRY(const bool travels, co_await transfers_.pass_on_refused(inode));
-  if (travels) co_return Status();
-  if (write_back_.keeps(*file->refusal, /*is_lock_wanted=*/true)) co_return fail(Errc::again);
-  co_return co_await write_back_.give_up(inode);
+void HandOver::release(InodeLock lock, Transfers::Settled settled) {
+  const InodeNumber inode{lock.name.number};
+  if (!files_.needs_commit(inode)) ranged_files_.lock_released(inode);
+  if (lock.keep != Mode::none) return;
+  transfers_.send(std::move(settled));
+  files_.forget_tail(inode);
+  release(lock, WrittenBack{});
+  if (planted(Fault::clean_data_survive_revoke)) return;
+  if (clerk_.is_revoked(lock.name)) data_cache_.revoked({raw(inode)});
+  data_cache_.invalidate(inode);
 }
 
 // Retires the file's logged data before another mount may change them.
-Task<Status> Revokes::retire_logged_data(InodeNumber inode) {
-  const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
-  const bool has_any = block ? logged_data_.holds_any_of(format::InodeView(block.bytes()))
-                             : logged_data_.holds_any();
+Task<Status> HandOver::retire_logged_data(InodeNumber inode) {
+  const BlockRef block = inodes_.cached(inode);
+  const bool has_any =
+      block ? logged_data_.holds_any_of(InodeView(block.bytes())) : logged_data_.holds_any();
   if (has_any) CO_TRY_STATUS(co_await logged_data_.retire());
   co_return Status();
 }
 
+// ---- Other locks ----
+
+Task<Result<HandOver::WrittenBack>> HandOver::settle(Lock lock) {
+  if (lock.name == preparation_lock) {
+    CO_TRY_STATUS(co_await prepare_for_snapshot());
+  } else if (lock.name == freeze_lock) {
+    CO_TRY_STATUS(co_await write_back_.write_all(Reason::snapshot));
+  } else {
+    CO_TRY_STATUS(co_await cache_.write_back(lock.name));
+  }
+  // The next owner of an allocation group may reuse its free small blocks, so the log must not hold
+  // data for them.
+  if (lock.name.lock_class == LockClass::alloc_group && logged_data_.holds_any()) {
+    CO_TRY_STATUS(co_await logged_data_.retire());
+  }
+  co_return WrittenBack();
+}
+
+void HandOver::release(Lock lock, WrittenBack) {
+  if (lock.name.lock_class == LockClass::alloc_group) allocator_.released(lock.name.number);
+  if (lock.name == freeze_lock) budget_.end_snapshot();
+  if (lock.keep != Mode::none) return;
+  // Every mount holds these two: to hear of the next snapshot, and so that none can take itself for
+  // the only one.
+  const bool is_always_held = lock.name == preparation_lock || lock.name == presence_lock;
+  if (is_always_held && !lease_.is_stopping()) tasks_.spawn(change_gate_.fetch(lock.name));
+  cache_.drop(lock.name);
+}
+
 // Operations go on meanwhile, so something is always left dirty. The freeze then has to wait only
 // for that remainder.
-Task<Status> Revokes::prepare_for_snapshot() {
-  write_back_.expect_snapshot();
+Task<Status> HandOver::prepare_for_snapshot() {
+  budget_.expect_snapshot();
   for (int round = 0; round < preparations_max; ++round) {
-    const TimePoint begun = core_.world.clock.now();
-    CO_TRY_STATUS(co_await commit_files());
-    if (round == 0 && core_.log.status().used > snapshot_log_max) {
-      (void)co_await core_.cache.empty_log();  // The snapshot is right without it.
+    const TimePoint begun = world_.clock.now();
+    CO_TRY_STATUS(co_await write_back_.write_all(Reason::snapshot));
+    if (round == 0 && log_.status().used > snapshot_log_max) {
+      (void)co_await cache_.empty_log();  // The snapshot is right without it.
     }
-    if (core_.world.clock.now() - begun < preparation_is_short) break;
+    if (world_.clock.now() - begun < preparation_is_short) break;
   }
-  write_back_.expect_snapshot();
+  budget_.expect_snapshot();
   co_return Status();
-}
-
-Task<Status> Revokes::commit_files() {
-  return write_back_.commit_all_dirty(std::bind_front(&Revokes::commit_dirty, this));
-}
-
-Task<Status> Revokes::commit_dirty(InodeNumber inode) {
-  const Status ranged = co_await core_.ranged_files->commit(inode);
-  if (!ranged) co_return is_refusal(core_, ranged.error()) ? Status() : ranged;
-  for (;;) {
-    if (!core_.needs_commit(inode)) co_return Status();
-    auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
-    if (pin) {
-      CO_TRY_STATUS(co_await write_back_.commit_or_keep(inode));
-      core_.forget_if_idle(inode);
-      co_return Status();
-    }
-    if (pin.error().code != Errc::again) co_return fail(std::move(pin).error());
-    // The revoke commits the file, or sends a delta.
-    if (core_.clerk.revoking(inode_lock(inode))) co_await change_gate_.next_lock_change();
-  }
 }
 
 }  // namespace plumeria::fs

@@ -1,55 +1,74 @@
-// The file system's part of a revoke: writes back what a lock covers before the lock is released or
-// downgraded. For the two snapshot locks that means everything (docs/protocol.md, "Snapshots").
+// The file system's part of a revoke. An inode's lock, byte ranges of it, and any other lock are
+// all handed over in the same two steps:
+//
+//   settle()   makes durable what the next holder may see, or makes it ready to travel. It waits,
+//              and is repeated until it succeeds.
+//   release()  sends what travels, and drops what is cached. It cannot wait, and it needs the value
+//              that only a successful settle() returns.
+//
+// The two snapshot locks cover everything (docs/protocol.md, "Snapshots").
 //
 // Threads    The executor's.
-// Errors     None reach the caller. A failed write-back is retried until the lease is lost.
+// Errors     None reach the caller. After a lost lease nothing is released.
 #pragma once
 
-#include "fs/alloc/allocator.h"
-#include "fs/core.h"
-#include "fs/data/commit/change_gate.h"
-#include "fs/data/commit/write_back.h"
 #include "fs/data/file/data_holds.h"
-#include "fs/data/file/logged_data.h"
 #include "fs/data/sharing/transfers.h"
-#include "fs/orphans/held_inodes.h"
 
 namespace plumeria::fs {
 
-class Revokes {
+struct HandOverUses {
+  World world_;
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  DirtyBudget& budget_;
+  FileTable& files_;
+  Inodes& inodes_;
+  DataHolds& holds_;
+  DataCache& data_cache_;
+  LoggedData& logged_data_;
+  Allocator& allocator_;
+  HeldInodes& held_;
+  RangedFiles& ranged_files_;
+  ChangeGate& change_gate_;
+  WriteBack& write_back_;
+  Transfers& transfers_;
+};
+
+class HandOver : private HandOverUses {
  public:
-  Revokes(Core& core, TaskScope& tasks, Allocator& allocator, HeldInodes& held,
-          LoggedData& logged_data, DataHolds& holds, WriteBack& write_back, ChangeGate& change_gate,
-          Transfers& transfers)
-      : core_(core),
-        tasks_(tasks),
-        allocator_(allocator),
-        held_(held),
-        logged_data_(logged_data),
-        holds_(holds),
-        write_back_(write_back),
-        change_gate_(change_gate),
-        transfers_(transfers) {}
+  // From now on it answers the clerk's revokes of ranges.
+  explicit HandOver(HandOverUses uses);
 
   Task<void> prepare_release(LockName name, Mode keep);  // See FileSystem::prepare_release().
 
  private:
-  Task<Status> write_back_inode(InodeNumber inode, Mode keep);
-  Task<Status> commit_for_release(InodeNumber inode);
+  struct Lock {
+    LockName name;
+    Mode keep;
+  };
+  struct InodeLock : Lock {};
+  using Ranges = RangedFiles::Leaving;
+  struct WrittenBack {};
+
+  template <class Leaving>
+  Task<void> hand_over(Leaving leaving);
+
+  Task<Result<Transfers::Settled>> settle(InodeLock lock);
+  Task<Result<WrittenBack>> settle(Lock lock);
+  Task<Result<RangedFiles::Settled>> settle(Ranges& ranges) { return ranged_files_.settle(ranges); }
+  void release(InodeLock lock, Transfers::Settled settled);
+  void release(Lock lock, WrittenBack);
+  void release(Ranges&, RangedFiles::Settled settled) { ranged_files_.release(settled); }
+  // Reports an error of settle(), unless Refusals has, and returns the pause before the next one.
+  static Duration back_off(const Lock& lock, const Error& why);
+  static Duration back_off(const Ranges&, const Error&) { return Refusals::retry_pause; }
+
   Task<Status> retire_logged_data(InodeNumber inode);
   Task<Status> prepare_for_snapshot();
-  Task<Status> commit_files();
-  Task<Status> commit_dirty(InodeNumber inode);
-
-  Core& core_;
-  TaskScope& tasks_;
-  Allocator& allocator_;
-  HeldInodes& held_;
-  LoggedData& logged_data_;
-  DataHolds& holds_;
-  WriteBack& write_back_;
-  ChangeGate& change_gate_;
-  Transfers& transfers_;
 };
 
 }  // namespace plumeria::fs

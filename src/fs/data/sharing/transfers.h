@@ -6,63 +6,85 @@
 //            mount has sent to the disk of the file, or has logged before its last write, is
 //            durable.
 // Threads    The executor's.
-// Errors     As fs/data/commit/write_back.h.
+// Errors     As fs/data/commit/committer.h.
 #pragma once
 
 #include <cstddef>
+#include <optional>
 #include <set>
 
 #include "clerk/locks/deltas.h"
-#include "fs/core.h"
-#include "fs/data/commit/write_back.h"
 #include "fs/space/free_space.h"
 
 namespace plumeria::fs {
 
-class Transfers final : public clerk::DeltaHandler {
+struct TransfersUses {
+  World world_;
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  FileTable& files_;
+  Inodes& inodes_;
+  Adoption& adoption_;
+  Refusals& refusals_;
+  Committer& committer_;
+  FreeSpace& free_space_;
+  Duration write_back_interval_;
+};
+
+class Transfers final : public clerk::DeltaHandler, private TransfersUses {
  public:
   // A mount that keeps this many copies makes no delta of a further file.
   static constexpr std::size_t copies_max = 64;
 
   // Unless `is_enabled`, this mount lacks the feature, and all its hand-overs are durable.
-  Transfers(Core& core, TaskScope& tasks, WriteBack& write_back, const FreeSpace& free_space,
-            Duration write_back_interval, bool is_enabled);
+  Transfers(TransfersUses uses, bool is_enabled);
   ~Transfers();
   Transfers(const Transfers&) = delete;
   Transfers& operator=(const Transfers&) = delete;
 
-  // The steps of a revoke, in this order. If may_skip_commit(), prepare() takes the place of the
-  // commit. Both are repeated until may_release(), which is told what was done. send() follows
-  // without a wait in between, if nothing of the lock is kept.
-  bool may_skip_commit(InodeNumber inode, Mode keep) const;
-  Task<Status> prepare(InodeNumber inode);
-  bool may_release(InodeNumber inode, Mode keep, bool has_skipped_commit) const;
-  void send(InodeNumber inode);
-  // To be called when the disk has refused the commit of a revoke. Makes a delta of the changes, of
-  // whatever age, as if it had come with the lock. Returns false if they cannot travel.
-  Task<Result<bool>> pass_on_refused(InodeNumber inode);
+  // The steps of a hand-over (fs/data/sharing/hand_over.h). Each needs the result of the last.
+  class Prepared {
+    friend class Transfers;
+    Prepared(InodeNumber inode, Mode keep, bool travels)
+        : inode_(inode), keep_(keep), travels_(travels) {}
+    InodeNumber inode_;
+    Mode keep_;
+    bool travels_;  // instead of being committed
+  };
+  class Settled {
+    friend class Transfers;
+    Settled(InodeNumber inode, BlockRef block) : inode_(inode), block_(std::move(block)) {}
+    InodeNumber inode_;
+    BlockRef block_;  // the one that the decision was made for; may be empty
+  };
+  // Commits the file, or makes its changes ready to travel. Errc::again if the disk refuses changes
+  // that cannot travel, and are still worth another attempt.
+  Task<Result<Prepared>> prepare(InodeNumber inode, Mode keep);
+  // Returns nothing if the file has changed meanwhile, so that it must be prepared again.
+  std::optional<Settled> settle(Prepared prepared) const;
+  // Gives the changes to the release. Requires: no wait since settle(), and no lock is kept.
+  void send(Settled settled);
 
   // Starts to commit the deltas whose time is up, wherever their locks are. To be called twice in
   // each write-back interval.
-  void commit_overdue();
+  void recall_overdue();
 
  private:
   void received(LockName name, const lock::InodeImage* image) override;
   bool would_send(LockName name) override;
   void recalled(LockName name) override;
 
-  bool may_travel(const FileState& file) const;
-  bool needs_sync(const FileState& file) const;
-  void start_commit(InodeNumber inode, bool is_recalled);
-  Task<void> commit(InodeNumber inode, bool is_recalled);
-  Task<void> commit_exclusively(InodeNumber inode);
+  bool may_travel(const File& file) const;
+  bool needs_sync(const File& file) const;
+  bool may_skip_commit(InodeNumber inode, Mode keep) const;
+  Task<Result<bool>> pass_on_refused(File& file);
+  void start_recall(InodeNumber inode, bool is_wanted);
+  Task<void> recall(InodeNumber inode, bool is_wanted);
 
-  Core& core_;
-  TaskScope& tasks_;
-  WriteBack& write_back_;
-  const FreeSpace& free_space_;
-  const Duration write_back_interval_;
-  std::set<InodeNumber> committing_;  // files for which commit() runs
+  std::set<InodeNumber> recalling_;  // files for which recall() runs
 };
 
 }  // namespace plumeria::fs
