@@ -108,6 +108,9 @@ Cluster::Cluster(ClusterOptions options)
   for (std::size_t i = 0; i < mounts_.size(); ++i) {
     mounts_[i].node = &backend_->mount_node(i);
     mounts_[i].checker = std::make_unique<LockChecker>(*this, i);
+    mounts_[i].node->check_each_step([&process = mounts_[i].process] {
+      if (process && process->mount) process->mount->check_invariants();
+    });
     const std::string& name = mounts_[i].node->name();
     if (is_read_only(i)) network_.set_identity(name, Identity::of(PeerRole::read_only, name));
   }

@@ -173,6 +173,7 @@ void Node::wake() {
   } else if (is_set(ready.timer)) {
     take(ready.timer)();
   }
+  if (step_check_ && alive_) step_check_();
   schedule_wake();
 }
 

@@ -95,6 +95,8 @@ class Node {
   // Calls `hook` at each crash, after the queue was dropped. It is meant for the disk and the
   // network, which outlive the simulation's last event.
   void on_crash(std::function<void()> hook) { crash_hooks_.push_back(std::move(hook)); }
+  // Calls `check` after each callback that the node survives. It must change nothing.
+  void check_each_step(std::function<void()> check) { step_check_ = std::move(check); }
 
   // From outside: runs `callback` on the node, unless life `life` is over by then.
   void deliver(std::uint64_t life, Callback callback);
@@ -163,6 +165,7 @@ class Node {
   bool paused_ = false;
   std::uint64_t life_ = 1;
   std::vector<std::function<void()>> crash_hooks_;
+  std::function<void()> step_check_;
 };
 
 struct SimulationOptions {
