@@ -42,6 +42,10 @@ LEVELS = {
     "cli": 14,
     "tests": 15,
 }
+# The levels within src/fs, from the lowest on (fs/file_system.h). Other files are below them all.
+FS_LEVELS = ["data/file/", "alloc/", "xattr/", "directory/", "orphans/", "data/blocks/",
+             "data/ranges/", "data/commit/", "space/", "data/sharing/", "calls/", "namespace/",
+             "file_system."]
 # Parts of a directory that have a level of their own: what decides in the kernel layer, and what
 # puts the daemons into real processes.
 PARTS = {"policy": "fuse/cache/policy/", "shell": "daemon/shell/"}
@@ -175,6 +179,11 @@ def own_include(root, line):
 def is_for_tests(path):
     return path.name.startswith("test_") or path.stem.endswith("_test")
 
+
+def fs_level(name):
+    return next((n for n, part in enumerate(FS_LEVELS) if f"fs/{part}" in name), -1)
+
+
 def check_levels(root, files):
     for path in files:
         directory = directory_of(root, path)
@@ -205,6 +214,8 @@ def check_levels(root, files):
             elif to != directory and LEVELS[to] >= LEVELS[directory]:
                 yield (f"{where}:{number}: {directory} (level {LEVELS[directory]}) includes "
                        f"{to} (level {LEVELS[to]})")
+            elif to == directory == "fs" and fs_level(included) > fs_level(str(where)):
+                yield f"{where}:{number}: includes {included}, which is higher within fs"
             elif to in WORLDLY | PROGRAMS and included not in PORTS and \
                     (directory not in WORLDLY | PROGRAMS or "/".join(where.parts[1:]) in PORTS):
                 yield f"{where}:{number}: {directory} must not know the operating system"

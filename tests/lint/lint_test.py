@@ -17,6 +17,7 @@ BREACHES = [
     ("levels", "src/fs/a.cc", "#include <cli/command.h>"),
     ("levels", "src/fs/a.cc", '# include  "mount/mount.h"'),
     ("levels", "src/clerk/a.h", '#include "lockd/table.h"'),  # sideways
+    ("levels", "src/fs/alloc/a.cc", '#include "fs/calls/file_io.h"'),
     ("levels", "src/fs/a.cc", '#include "misc/a.h"'),
     ("levels", "src/fs/a.cc", '#include "../os/loop/real_world.h"'),
     ("levels", "src/fs/a.cc", '#include "inode.h"'),
