@@ -21,6 +21,21 @@ function(add_layer name)
   endif()
 endfunction()
 
+# uses_exceptions(TARGET…): they catch what a library throws, or call a user's code.
+function(uses_exceptions)
+  foreach(target ${ARGN})
+    target_compile_options(${target} PRIVATE -fexceptions)
+  endforeach()
+endfunction()
+
+# optimize_less(TARGET…): an optimized build compiles them with -O1. Less would slow the other
+# targets too, because the linker keeps only one copy of each template function.
+function(optimize_less)
+  foreach(target ${ARGN})
+    target_compile_options(${target} PRIVATE $<$<CONFIG:Release,RelWithDebInfo>:-O1>)
+  endforeach()
+endfunction()
+
 # runs_briefly(TARGET…): builds them unoptimized; optimizing takes longer than their tests run.
 function(runs_briefly)
   foreach(target ${ARGN})

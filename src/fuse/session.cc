@@ -11,11 +11,11 @@
 
 #include "base/log/log.h"
 #include "base/testing/fault.h"
-#include "fuse/connection/try_thread.h"
 #include "fuse/handlers/dispatcher.h"
 #include "fuse/handlers/status_request.h"
 #include "fuse/timeouts.h"
 #include "mount/subdirectory.h"
+#include "os/loop/try_thread.h"
 #include "snapdir/router.h"
 
 namespace plumeria::fuse {
@@ -148,7 +148,7 @@ Task<Status> Session::unmount(bool lazily) {
   os::RealExecutor& executor = connection_.executor();
   Promise<Status> promise(executor);
   auto future = promise.future();
-  auto thread = try_thread([&executor, &device = connection_.device(), promise, lazily] {
+  auto thread = os::try_thread([&executor, &device = connection_.device(), promise, lazily] {
     Status done = device.unmount(lazily);
     executor.post_from_any_thread([promise, done]() mutable { promise.set(std::move(done)); });
   });

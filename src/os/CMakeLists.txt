@@ -1,11 +1,11 @@
 add_layer(os
   SOURCES file/host_file.cc file/host_path.cc loop/library_threads.cc loop/monitor.cc
-    loop/nested_executor.cc loop/real_world.cc net/address.cc net/asio_transport.cc
-    net/certificates.cc net/connection.cc net/frame.cc net/local_sockets.cc net/peer_user.cc
-    net/pending_connections.cc net/tls.cc net/transfer_meter.cc process/child_call.cc
-    process/child_command.cc process/detached_process.cc process/huge_heap.cc process/life_note.cc
-    process/process_tree.cc process/screen.cc process/signals.cc process/standard_streams.cc
-    process/this_process.cc process/users.cc
+    loop/nested_executor.cc loop/real_world.cc loop/try_thread.cc net/address.cc
+    net/asio_transport.cc net/certificates.cc net/connection.cc net/frame.cc net/local_sockets.cc
+    net/peer_user.cc net/pending_connections.cc net/tls.cc net/transfer_meter.cc
+    process/child_call.cc process/child_command.cc process/detached_process.cc process/huge_heap.cc
+    process/life_note.cc process/process_tree.cc process/screen.cc process/signals.cc
+    process/standard_streams.cc process/this_process.cc process/users.cc
   LINKS base net absl::flat_hash_map absl::strings OpenSSL::SSL Threads::Threads)
 # Asio looks for aligned_alloc in what was included before it, so files might disagree.
 target_compile_definitions(os PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED

@@ -11,7 +11,7 @@
 // then done their work at the call, so callers must await them before they do anything else.
 //
 // Threads    One executor's.
-// Errors     An exception must not leave a coroutine (std::terminate).
+// Errors     An exception must not leave a coroutine; it would end the process.
 //
 // GCC 12 destroys some temporaries of a co_await expression twice, so: never build an aggregate
 // with braces, a lambda coroutine, or a conditional operator inside a co_await expression; name it
@@ -56,14 +56,39 @@ struct PromiseBase {
   void unhandled_exception() noexcept { std::terminate(); }
 };
 
+// Where a task's result is constructed. A std::optional would do the same with seven classes for
+// each of the hundreds of result types, which the compiler pays for in every library.
+template <class T>
+struct Slot {
+  Slot() {}
+  template <class... Parts>
+  explicit Slot(std::in_place_t, Parts&&... parts)
+      : result(std::forward<Parts>(parts)...), is_set(true) {}
+  Slot(Slot&& other) noexcept : is_set(other.is_set) {
+    if (is_set) new (&result) T(std::move(other.result));
+  }
+  Slot& operator=(Slot&& other) noexcept {
+    this->~Slot();
+    return *new (this) Slot(std::move(other));
+  }
+  ~Slot() {
+    if (is_set) result.~T();
+  }
+
+  union {
+    T result;
+  };
+  bool is_set = false;
+};
+
 template <class T>
 struct Promise : PromiseBase {
-  using Value = std::optional<T>;
+  using Value = Slot<T>;
   Value* value = nullptr;  // in the Task, from its start on
   Task<T> get_return_object();
   template <class U>
   void return_value(U&& result) {
-    std::construct_at(value, std::in_place, std::forward<U>(result));  // It is empty.
+    new (value) Value(std::in_place, std::forward<U>(result));  // It is empty.
   }
 };
 
@@ -111,7 +136,7 @@ class [[nodiscard]] Task {
   }
   void await_suspend(std::coroutine_handle<> parent) { promise().continuation = parent; }
   T await_resume() {
-    if constexpr (!std::is_void_v<T>) return *std::move(value_);
+    if constexpr (!std::is_void_v<T>) return std::move(value_.result);
   }
 
  private:

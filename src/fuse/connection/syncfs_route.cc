@@ -12,8 +12,8 @@
 
 #include <cerrno>
 
-#include "fuse/connection/try_thread.h"
 #include "os/file/host_file.h"
+#include "os/loop/try_thread.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -117,7 +117,7 @@ bool mount_on_loop_device(const std::string& source, const std::string& director
   // The default of 512 bytes would differ from the plain type's block size.
   const std::string all_options = absl::StrCat(options, ",blksize=", page_size);
   bool mounted = false;
-  auto thread = try_thread([&] {
+  auto thread = os::try_thread([&] {
     const char* const target = enter_tree(tree, source, directory);
     mounted = target != nullptr &&
               ::mount(source.c_str(), target, "fuseblk.plumeria", flags, all_options.c_str()) == 0;

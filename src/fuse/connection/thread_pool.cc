@@ -7,8 +7,8 @@
 #include "base/check.h"
 #include "base/log/log.h"
 #include "fuse/connection/thread_state.h"
-#include "fuse/connection/try_thread.h"
 #include "fuse/timeouts.h"
+#include "os/loop/try_thread.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -90,7 +90,7 @@ void ThreadPool::look_at_queue() {
 
 void ThreadPool::add_worker() {
   auto worker = std::make_unique<Worker>();
-  auto thread = try_thread([this, &its = *worker] { serve(its); });
+  auto thread = os::try_thread([this, &its = *worker] { serve(its); });
   if (thread) {
     worker->thread = std::move(*thread);
     workers_.push_back(std::move(worker));
