@@ -255,7 +255,6 @@ class Clerk final : public PinOwner {
   LockName program_lock(const lock::ProgramName& name);
   // Byte ranges of such locks, and of the locks of inodes: clerk/ranges/ranges.h.
   Ranges& ranges();
-  Ranges& file_ranges() { return ranges(); }
   // The changes of files that travel with their locks: clerk/locks/deltas.h.
   Deltas& deltas();
   // Whether this exclusive lock is being revoked for a client that takes a delta.

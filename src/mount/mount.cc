@@ -11,7 +11,7 @@
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
 #include "cache/block_cache.h"
-#include "clerk/ranges/file_ranges.h"
+#include "clerk/ranges/ranges.h"
 #include "disk/restore_mark.h"
 #include "fs/file_system.h"
 #include "fs/locks.h"
@@ -235,7 +235,7 @@ void Mount::State::revoke_begins(LockName name, Mode) {
   if (name.lock_class == LockClass::inode) kernel.hold(fs::InodeNumber{name.number});
   if (!knows_file_system()) return;
   // A write that waits for a range is sent back like one that waits for the whole lock.
-  scope->clerk->file_ranges().refuse_writers(name);
+  scope->clerk->ranges().refuse_writers(name);
   scope->file_system->locks_changed();
 }
 
@@ -609,7 +609,7 @@ Mode Mount::may_use(LockName name, lock::Range range) const {
   if (state_->leaving) return Mode::none;
   if (state_->scope == nullptr || !state_->scope->clerk->lasts()) return Mode::none;
   clerk::Clerk& its_clerk = *state_->scope->clerk;
-  return std::max(its_clerk.held(name), its_clerk.file_ranges().core().held(name, range));
+  return std::max(its_clerk.held(name), its_clerk.ranges().files().held(name, range));
 }
 
 void Mount::check_invariants() {

@@ -113,7 +113,6 @@ class Ranges {
   void refuse_writers(LockName name);
   void give_back(LockName name);
   const FileRangeCore& files() const { return files_; }
-  const FileRangeCore& core() const { return files_; }
 
   // ---- For the other parts of the clerk ----
 

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "base/testing/rare.h"
-#include "clerk/ranges/file_ranges.h"
+#include "clerk/ranges/ranges.h"
 
 namespace plumeria::fs {
 namespace {
@@ -196,7 +196,7 @@ Task<Result<Bytes>> DataCache::read_parts(FileRange range, std::vector<Part> par
 
 bool DataCache::may_cache(LockName name, FileRange range) const {
   return clerk_.held(name) != Mode::none ||
-         clerk_.file_ranges().core().covers(name, {range.begin, range.end - 1}, Mode::shared);
+         clerk_.ranges().files().covers(name, {range.begin, range.end - 1}, Mode::shared);
 }
 
 // The places of the data are looked up now, while the reader holds the lock.

@@ -8,7 +8,7 @@
 #include "base/log/log.h"
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
-#include "clerk/ranges/file_ranges.h"
+#include "clerk/ranges/ranges.h"
 
 namespace plumeria::fs {
 namespace {
@@ -76,7 +76,7 @@ void RangedFile::adopt(BlockRef fresh) {
 }
 
 void RangedFile::ranges_released() {
-  const clerk::FileRangeCore& ranges = clerk_.file_ranges().core();
+  const clerk::FileRangeCore& ranges = clerk_.ranges().files();
   const Mode of_end = ranges.held(inode_lock(number_), end_of_file);
   if (of_end == Mode::none) knows_size_ = false;
   if (of_end != Mode::exclusive) files_.forget_tail(number_);

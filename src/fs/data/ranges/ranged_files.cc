@@ -178,7 +178,7 @@ void RangedFiles::forget_if_unused(InodeNumber inode) {
   const auto found = contended_.find(inode);
   if (found == contended_.end() || found->second.use_count() > 1) return;
   const bool is_open = files_[inode].is_open();
-  if (is_open || ranges_.core().held(inode_lock(inode), lock::all_bytes) != Mode::none) return;
+  if (is_open || ranges_.files().held(inode_lock(inode), lock::all_bytes) != Mode::none) return;
   contended_.erase(found);
 }
 

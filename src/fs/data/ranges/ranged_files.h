@@ -14,7 +14,7 @@
 #include <map>
 #include <memory>
 
-#include "clerk/ranges/file_ranges.h"
+#include "clerk/ranges/ranges.h"
 #include "fs/data/ranges/range_choice.h"
 #include "fs/data/ranges/ranged_file.h"
 #include "fs/directory/inode_loader.h"
@@ -87,7 +87,7 @@ class RangedFiles : private RangedFilesUses {
     RangeChoice choice;
   };
   struct Hold {
-    clerk::FileRanges::BytesPin pin;
+    clerk::Ranges::BytesPin pin;
     RangedFile::Turn turn;
   };
 
@@ -100,7 +100,7 @@ class RangedFiles : private RangedFilesUses {
   Task<void> write_closed(InodeNumber inode);
   void forget_if_unused(InodeNumber inode);
 
-  clerk::FileRanges& ranges_ = clerk_.file_ranges();
+  clerk::Ranges& ranges_ = clerk_.ranges();
   std::map<InodeNumber, std::shared_ptr<Contended>> contended_;
 };
 

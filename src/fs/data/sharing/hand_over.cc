@@ -32,7 +32,7 @@ Task<void> HandOver::hand_over(Leaving leaving) {
 }
 
 HandOver::HandOver(HandOverUses uses) : HandOverUses(uses) {
-  clerk_.file_ranges().on_leaving([this](clerk::LeavingRanges bytes) {
+  clerk_.ranges().on_leaving([this](clerk::LeavingRanges bytes) {
     tasks_.spawn(hand_over(ranged_files_.begin_release(std::move(bytes))));
   });
 }
