@@ -1,7 +1,9 @@
 // One mount as the kernel sees it: requests of /dev/fuse become calls of fs::Operations, and their
 // results become replies. docs/kernel.md has the rules.
 //
-//   connection/  the device, the protocol's encoding, threads, the mount table
+//   mounting/    mounting and unmounting, the mount table, the watchdog
+//   protocol/    the encoding of requests and replies
+//   connection/  the device, replies in flight, threads
 //   handlers/    one class for each group of requests
 //   cache/       what the kernel caches, and its invalidation
 //
@@ -39,7 +41,7 @@ struct SessionOptions {
   bool poll_before_sleeping = false;
   // The disk needs many reads in flight to reach its bandwidth (disk::Traits::is_write_through).
   bool reads_far_ahead = false;
-  // Returns the value of status_attribute (fuse/connection/wire.h). Without it there is none.
+  // Returns the value of status_attribute (fuse/protocol/wire.h). Without it there is none.
   std::function<std::string()> status = {};
   // What .snapshots shows; null: there is no such directory. Outlives the session.
   snapdir::SnapshotStore* snapshots = nullptr;

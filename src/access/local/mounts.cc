@@ -11,7 +11,7 @@
 #include "access/location.h"
 #include "admin/questions.h"
 #include "base/log/log.h"
-#include "fuse/connection/mount_flags.h"
+#include "fuse/mounting/mount_flags.h"
 #include "os/file/host_path.h"
 #include "os/process/this_process.h"
 #include "stats/outage.h"

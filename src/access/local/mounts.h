@@ -10,7 +10,7 @@
 #include "access/store.h"
 #include "admin/inquiry.h"
 #include "admin/status.h"
-#include "fuse/connection/mount_table.h"
+#include "fuse/mounting/mount_table.h"
 
 namespace plumeria::access {
 

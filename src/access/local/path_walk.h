@@ -12,7 +12,7 @@
 
 #include "admin/questions.h"
 #include "base/result.h"
-#include "fuse/connection/mount_table.h"
+#include "fuse/mounting/mount_table.h"
 
 namespace plumeria::access {
 

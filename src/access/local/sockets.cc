@@ -6,7 +6,7 @@
 
 #include "base/checksum.h"
 #include "base/log/log.h"
-#include "fuse/connection/mount_table.h"
+#include "fuse/mounting/mount_table.h"
 
 namespace plumeria::access {
 

@@ -7,7 +7,7 @@
 #include <cerrno>
 
 #include "base/number.h"
-#include "fuse/connection/errno.h"
+#include "fuse/protocol/errno.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {

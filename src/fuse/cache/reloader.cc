@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "fuse/connection/encode.h"
+#include "fuse/protocol/encode.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {

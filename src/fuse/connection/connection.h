@@ -15,8 +15,8 @@
 #include "base/coro/async.h"
 #include "fuse/connection/device.h"
 #include "fuse/connection/replies.h"
-#include "fuse/connection/request.h"
 #include "fuse/connection/thread_pool.h"
+#include "fuse/protocol/request.h"
 #include "os/loop/real_world.h"
 
 namespace plumeria::fuse {

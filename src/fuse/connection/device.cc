@@ -20,10 +20,10 @@
 
 #include "base/check.h"
 #include "fs/operations.h"
-#include "fuse/connection/fusermount.h"
-#include "fuse/connection/mount_flags.h"
-#include "fuse/connection/mount_table.h"
-#include "fuse/connection/wire.h"
+#include "fuse/mounting/fusermount.h"
+#include "fuse/mounting/mount_flags.h"
+#include "fuse/mounting/mount_table.h"
+#include "fuse/protocol/wire.h"
 
 namespace plumeria::fuse {
 

@@ -20,8 +20,8 @@
 
 #include "base/bytes.h"
 #include "base/result.h"
-#include "fuse/connection/control_files.h"
-#include "fuse/connection/syncfs_route.h"
+#include "fuse/mounting/control_files.h"
+#include "fuse/mounting/syncfs_route.h"
 #include "os/file/host_file.h"
 
 namespace plumeria::fuse {

@@ -9,8 +9,8 @@
 
 #include "base/log/log.h"
 #include "base/number.h"
-#include "fuse/connection/call_kinds.h"
-#include "fuse/connection/errno.h"
+#include "fuse/protocol/call_kinds.h"
+#include "fuse/protocol/errno.h"
 
 namespace plumeria::fuse {
 namespace {

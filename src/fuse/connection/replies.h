@@ -4,7 +4,7 @@
 //            waiting. The second reply is discarded, as if the kernel had refused it.
 // Threads    The executor's.
 // Ownership  Borrows everything that it is made with.
-// Errors     An Errc becomes an errno (fuse/connection/errno.h). The reason for an EIO goes to the
+// Errors     An Errc becomes an errno (fuse/protocol/errno.h). The reason for an EIO goes to the
 //            log, one line a second at most.
 #pragma once
 
@@ -16,8 +16,8 @@
 #include <vector>
 
 #include "fuse/connection/device.h"
-#include "fuse/connection/request.h"
 #include "fuse/connection/thread_pool.h"
+#include "fuse/protocol/request.h"
 #include "stats/meters.h"
 #include "stats/pending_calls.h"
 

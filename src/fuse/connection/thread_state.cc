@@ -14,7 +14,7 @@
 #include <string>
 #include <string_view>
 
-#include "fuse/connection/wire.h"
+#include "fuse/protocol/wire.h"
 #include "os/file/host_file.h"
 
 namespace plumeria::fuse {

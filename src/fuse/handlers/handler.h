@@ -13,7 +13,7 @@
 
 #include "base/number.h"
 #include "fuse/cache/kernel_cache.h"
-#include "fuse/connection/encode.h"
+#include "fuse/protocol/encode.h"
 #include "fuse/timeouts.h"
 #include "snapdir/snapshot_tree.h"
 

@@ -10,9 +10,9 @@
 #include <tuple>
 
 #include "base/coro/task.h"
-#include "fuse/connection/encode.h"
 #include "fuse/connection/replies.h"
 #include "fuse/handlers/attribute_requests.h"
+#include "fuse/protocol/encode.h"
 
 namespace plumeria::fuse {
 

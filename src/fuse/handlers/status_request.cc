@@ -4,8 +4,8 @@
 
 #include <cerrno>
 
-#include "fuse/connection/wire.h"
 #include "fuse/handlers/xattr_requests.h"
+#include "fuse/protocol/wire.h"
 
 namespace plumeria::fuse {
 

@@ -1,4 +1,4 @@
-// The request for status_attribute (fuse/connection/wire.h). With it `plumeria status` reaches the
+// The request for status_attribute (fuse/protocol/wire.h). With it `plumeria status` reaches the
 // daemon for users of the mount who cannot use the daemon's socket. It needs no lock, and is
 // answered at once.
 #pragma once

@@ -3,7 +3,7 @@
 #include <errno.h>
 
 #include "fuse/connection/thread_state.h"
-#include "fuse/connection/wire.h"
+#include "fuse/protocol/wire.h"
 
 namespace plumeria::fuse {
 namespace {

@@ -8,7 +8,7 @@
 #include "access/served/discovery.h"
 #include "cli/command.h"
 #include "cli/commands/commands.h"
-#include "fuse/connection/mount_flags.h"
+#include "fuse/mounting/mount_flags.h"
 #include "mount/subdirectory.h"
 
 namespace plumeria::cli {

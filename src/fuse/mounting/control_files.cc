@@ -1,4 +1,4 @@
-#include "fuse/connection/control_files.h"
+#include "fuse/mounting/control_files.h"
 
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>

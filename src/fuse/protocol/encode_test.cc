@@ -1,4 +1,4 @@
-#include "fuse/connection/encode.h"
+#include "fuse/protocol/encode.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>
@@ -6,7 +6,7 @@
 #include <sys/sysmacros.h>
 
 #include "base/number.h"
-#include "fuse/connection/errno.h"
+#include "fuse/protocol/errno.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse::encode_test {

@@ -1,8 +1,8 @@
-#include "fuse/connection/syncfs_route.h"
+#include "fuse/mounting/syncfs_route.h"
 
 #include <gtest/gtest.h>
 
-#include "fuse/connection/encode.h"
+#include "fuse/protocol/encode.h"
 
 namespace plumeria::fuse::syncfs_route_test {
 namespace {

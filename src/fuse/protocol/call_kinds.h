@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <string>
 
-#include "fuse/connection/request.h"
+#include "fuse/protocol/request.h"
 #include "stats/activity.h"
 
 namespace plumeria::fuse {

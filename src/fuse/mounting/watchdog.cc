@@ -1,4 +1,4 @@
-#include "fuse/connection/watchdog.h"
+#include "fuse/mounting/watchdog.h"
 
 #include <fcntl.h>
 #include <signal.h>
@@ -14,7 +14,7 @@
 #include <fstream>
 #include <string>
 
-#include "fuse/connection/control_files.h"
+#include "fuse/mounting/control_files.h"
 #include "fuse/timeouts.h"
 #include "os/net/local_sockets.h"
 #include "os/process/pidfd.h"

@@ -1,4 +1,4 @@
-#include "fuse/connection/errno.h"
+#include "fuse/protocol/errno.h"
 
 #include <errno.h>
 

@@ -1,4 +1,4 @@
-#include "fuse/connection/syncfs_route.h"
+#include "fuse/mounting/syncfs_route.h"
 
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>

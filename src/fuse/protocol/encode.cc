@@ -1,4 +1,4 @@
-#include "fuse/connection/encode.h"
+#include "fuse/protocol/encode.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>

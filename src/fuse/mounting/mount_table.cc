@@ -1,4 +1,4 @@
-#include "fuse/connection/mount_table.h"
+#include "fuse/mounting/mount_table.h"
 
 #include <absl/strings/escaping.h>
 #include <absl/strings/match.h>
@@ -25,8 +25,8 @@
 #include <fstream>
 #include <vector>
 
-#include "fuse/connection/fusermount.h"
-#include "fuse/connection/wire.h"
+#include "fuse/mounting/fusermount.h"
+#include "fuse/protocol/wire.h"
 #include "os/file/host_path.h"
 #include "os/net/local_sockets.h"
 #include "os/process/child_call.h"

@@ -1,4 +1,4 @@
-#include "fuse/connection/mount_flags.h"
+#include "fuse/mounting/mount_flags.h"
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
@@ -9,7 +9,7 @@
 #include <optional>
 #include <vector>
 
-#include "fuse/connection/mount_table.h"
+#include "fuse/mounting/mount_table.h"
 
 namespace plumeria::fuse {
 namespace {

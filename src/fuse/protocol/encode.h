@@ -5,7 +5,7 @@
 
 #include "base/bytes.h"
 #include "fs/operations.h"
-#include "fuse/connection/wire.h"
+#include "fuse/protocol/wire.h"
 
 namespace plumeria::fuse {
 

@@ -10,7 +10,7 @@
 #include <cstdint>
 #include <string>
 
-#include "fuse/connection/wire.h"
+#include "fuse/protocol/wire.h"
 #include "os/file/host_file.h"
 
 namespace plumeria::fuse {

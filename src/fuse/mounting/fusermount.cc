@@ -1,4 +1,4 @@
-#include "fuse/connection/fusermount.h"
+#include "fuse/mounting/fusermount.h"
 
 #include <absl/strings/ascii.h>
 #include <absl/strings/match.h>

@@ -1,4 +1,4 @@
-#include "fuse/connection/request.h"
+#include "fuse/protocol/request.h"
 
 #include <gtest/gtest.h>
 

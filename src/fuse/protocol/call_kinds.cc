@@ -1,6 +1,6 @@
-#include "fuse/connection/call_kinds.h"
+#include "fuse/protocol/call_kinds.h"
 
-#include "fuse/connection/wire.h"
+#include "fuse/protocol/wire.h"
 
 namespace plumeria::fuse {
 
