@@ -33,16 +33,20 @@ PLANTED = {
     "logged_data_overwritten": (["--workload", "files", "--fault", "power"], 24, 3),
     "renewal_counted_from_reply": (["--workload", "files", "--fault", "held_answer"], 12, 3),
     "locked_out_of_order": (["--workload", "tree", "--fault", "none"], 16, 1),
-    # broadcast_without_guard needs a given order of events: see scenarios/space_back_test.cc.
+    # broadcast_without_guard needs a given order of events: see
+    # sim/scenarios/space/space_back_test.cc.
     "discard_before_trim": (["--workload", "names", "--fault", "crash"], 16, 2),
-    # The other faults of dirty transfer need a given order too: see scenarios/transfer_test.cc.
+    # The other faults of dirty transfer need a given order too: see
+    # sim/scenarios/sharing/transfer_test.cc.
     "transfer_base_not_checked": (["--workload", "files", "--fault", "none"], 6, 2),
     "transfer_not_adopted_at_read": (["--workload", "files", "--fault", "crash"], 6, 2),
-    # The other faults of ranges need a crash at a given moment: see scenarios/ranges_test.cc.
+    # The other faults of ranges need a crash at a given moment: see
+    # sim/scenarios/sharing/ranges_test.cc.
     "range_size_not_reloaded": (PARTS, 20, 1),
     "range_clean_data_survive": (PARTS, 4, 1),
     "range_times_not_logged": (PARTS, 30, 1),
-    # The other faults of a pool need a given order of events: see scenarios/pool_test.cc.
+    # The other faults of a pool need a given order of events: see
+    # sim/scenarios/stores/pool_test.cc.
     "live_logs_replayed": ([*POOL, "--fault", "coordinator_crash"], 5, 3),
     "neighbour_expired_at_once": ([*POOL, "--fault", "coordinator_crash"], 5, 3),
     "coordinator_never_challenged": ([*POOL, "--fault", "lasting"], 16, 2),

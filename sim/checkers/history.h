@@ -11,9 +11,9 @@
 //          one mount knows, and the value below them; `crash` may fall back to any of these.
 //          `sync`, or a read by another mount, makes the value firm: it can no longer be lost.
 // Deltas   For the keys of a file, a read by another mount makes nothing firm, because the value
-//          may have travelled with the lock (docs/protocol.md, "Dirty transfer"). It is safe as
-//          long as one of its *keepers* lives: the mounts that have written or read it. With the
-//          last one, the key may fall back to any value since the last firm one.
+//          may have travelled with the lock (docs/design/file-data.md, "Dirty transfer"). It is
+//          safe as long as one of its *keepers* lives: the mounts that have written or read it.
+//          With the last one, the key may fall back to any value since the last firm one.
 // Unknown  An operation that never returned may have taken effect at any time after its call, or
 //          not at all.
 #pragma once

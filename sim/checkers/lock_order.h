@@ -1,5 +1,5 @@
-// Checks the locking rules that prevent deadlock and make each operation atomic (docs/protocol.md,
-// "Order"):
+// Checks the locking rules that prevent deadlock and make each operation atomic
+// (docs/design/locks.md, "Order"):
 //
 //   - An operation waits for locks only in the order of lock/name.h. Every call that may wait is
 //     checked, whether it does or not, so a run without contention reveals a possible deadlock too.

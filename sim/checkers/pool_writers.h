@@ -1,12 +1,13 @@
 // Watches every change that a simulated pool applies, and checks who may still write
-// (docs/protocol.md, "Election"):
+// (docs/design/election.md):
 //
 //   - An instance changes segments only while `control` records it as the writer of a lease.
 //   - No change of a lease lands once the view says that it is being recovered, or is gone.
 //   - A coordinator's changes land only during a recovery, and only when no former coordinator is
 //     recorded as a writer. One that serves nobody, as a rollback does, needs no recovery.
 //
-// It reads `control` by itself, as docs/format.md describes it, and asks no code under test.
+// It reads `control` by itself, as docs/reference/format.md describes it, and asks no code under
+// test.
 //
 // Ownership  Borrows the simulation, to which it reports violations, and the pool.
 #pragma once

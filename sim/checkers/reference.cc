@@ -152,7 +152,8 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::setattr(InodeNumber inode
     attributes.size = *changes.size;
     attributes.mtime = now;
   }
-  // A chown(-1, -1) of another user's file succeeds and leaves the set-id bits (docs/limits.md).
+  // A chown(-1, -1) of another user's file succeeds and leaves the set-id bits
+  // (docs/guide/limits.md).
   const bool only_kills = !changes.size && !changes.uid && !changes.gid;
   if (changes.kill_suid && (!only_kills || caller.uid == 0 || caller.uid == attributes.uid)) {
     attributes.mode = without_set_ids(attributes, caller.gid == attributes.gid);

@@ -46,7 +46,7 @@ std::unique_ptr<Backend> make_backend(SimNetwork& network, Node& inspector,
 }
 
 // A rebuild may grant an open lock shared while a mount of a former epoch has it exclusively, but
-// only if that mount lacks the inode's lock (docs/protocol.md, "Proven locks").
+// only if that mount lacks the inode's lock (docs/design/lock-servers.md, "Proven locks").
 bool is_outdated_open_lock(lock::LockName name, const mount::Mount& exclusive,
                            const mount::Mount& shared) {
   return name.lock_class == lock::LockClass::open && shared.may_use(name) == lock::Mode::shared &&

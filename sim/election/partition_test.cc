@@ -1,5 +1,5 @@
-// Machines that half work or leave (docs/protocol.md, "The ballot" and "Handing over"). Random
-// partitions of whole clusters are in sim/cluster/faults/lasting_faults.h.
+// Machines that half work or leave (docs/design/election.md, "The ballot" and "Handing over").
+// Random partitions of whole clusters are in sim/cluster/faults/lasting_faults.h.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

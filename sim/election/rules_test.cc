@@ -1,5 +1,5 @@
-// One interleaving for each of the rules 1 to 12 of docs/protocol.md, "Election". Rule 13 is in
-// store_claim_test.cc.
+// One interleaving for each of the rules 1 to 12 of docs/design/election.md, "Fourteen rules". Rule
+// 13 is in store_claim_test.cc.
 #include <gtest/gtest.h>
 
 #include "sim/election/cluster.h"

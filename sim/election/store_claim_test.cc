@@ -1,4 +1,4 @@
-// Rule 13 of docs/protocol.md, "Election": fsck on a store that others can open too.
+// Rule 13 of docs/design/election.md, "Fourteen rules": fsck on a store that others can open too.
 #include "fsck/repair/store_claim.h"
 
 #include <gmock/gmock.h>

@@ -1,5 +1,5 @@
-// Judges what was read against docs/durability.md. It searches for no order, so it judges every
-// history, however many losses that has.
+// Judges what was read against docs/guide/durability.md. It searches for no order, so it judges
+// every history, however many losses that has.
 //
 // A cell is a part of a file that one call at a time writes, each time with a higher number. A read
 // must return a number that was written there, and none below one that was known before the read

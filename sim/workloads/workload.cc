@@ -183,7 +183,7 @@ Task<void> Workload::pause_between_calls(const Client& client) {
   const Duration pause_max = disk_fails_ ? Duration(400ms) : Duration(4ms);
   co_await sleep_for(world, random_.between(Duration{0}, slowness_ * pause_max));
   // The kernel of a process that was stopped goes on serving what it has cached; applications that
-  // were stopped with it are not to see that (docs/protocol.md, "Suspension").
+  // were stopped with it are not to see that (docs/design/leases.md, "Suspension").
   while (cluster_.simulation().now() < cluster_.resumed_at(client.mount) + 100ms &&
          cluster_.resumed_at(client.mount) > Duration{0}) {
     co_await sleep_for(world, 20ms);

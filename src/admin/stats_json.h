@@ -1,5 +1,5 @@
 // The JSON forms of figures, views and chains of waits (json/json.h). They travel between daemons
-// (docs/protocol.md, "Figures"), and parts of them are what `plumeria who --json` and
+// (docs/reference/wire.md, "Figures"), and parts of them are what `plumeria who --json` and
 // `plumeria top --json` print.
 #pragma once
 

@@ -1,6 +1,6 @@
 // Finds the files that seem to lack data only because a restore has turned their zeros into holes
-// (docs/format.md, "Exemptions"). Once they are exempted, a doubt means as much as in any other
-// store.
+// (docs/reference/format.md, "Exemptions"). Once they are exempted, a doubt means as much as in any
+// other store.
 //
 // Threads  The executor's.
 // Errors   Those of the disk.

@@ -1,5 +1,6 @@
-// What a restore will discard and write, and whether the disk has room for it (docs/protocol.md,
-// "Room"). Making a plan changes nothing, and reads all that is to be written.
+// What a restore will discard and write, and whether the disk has room for it
+// (docs/design/snapshots.md, "Room"). Making a plan changes nothing, and reads all that is to be
+// written.
 //
 // Memory      64 bytes for each change.
 // Threads     The executor's.

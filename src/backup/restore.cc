@@ -22,7 +22,7 @@ namespace {
 // its OSDs. Both serve many writes in the time of one.
 constexpr std::size_t writes_in_flight = 64;
 
-// The holes of a stream that has arrived (docs/format.md, "Restore mark").
+// The holes of a stream that has arrived (docs/reference/format.md, "Restore mark").
 constexpr disk::SegmentRange hole_list{disk::Segment{7}, 0, disk::segment_limit};
 
 Change data_at(disk::Address to, SharedBytes data) {

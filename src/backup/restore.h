@@ -1,4 +1,4 @@
-// Rewrites a store in place, for a receive or a rollback (docs/protocol.md, "Restores").
+// Rewrites a store in place, for a receive or a rollback (docs/design/snapshots.md, "Restores").
 //
 // Order       check_unused(), plan(), begin(), carry_out(), in a receive apply(), then finish() and
 //             release(). Once begin() has been called, release() must follow even after an error.

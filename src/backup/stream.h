@@ -1,4 +1,4 @@
-// Encodes and decodes the stream of `plumeria snapshot send` (docs/format.md, "Stream").
+// Encodes and decodes the stream of `plumeria snapshot send` (docs/reference/format.md, "Stream").
 //
 //   preamble, begin, any number of (data | hole), end
 //

@@ -1,4 +1,4 @@
-// Who is at the other end of a connection, and what it may do (docs/protocol.md, "Rights").
+// Who is at the other end of a connection, and what it may do (docs/design/security.md, "Rights").
 //
 // The transport gives each peer a PeerRole. Every kind of request, on every channel, names the
 // Right that it needs, and its server asks allows() before it acts.

@@ -7,11 +7,11 @@
 // lock is released, or by eviction when it is clean and has no BlockRef.
 //
 // Images     A block's first record after it entered the cache, and after each start of a
-//            write-back, is a full image (docs/format.md, "Log"). Call that record `first`. The
-//            records from `first` on suffice to rebuild the block, so the log can be trimmed up to
-//            the lowest `first` of all blocks that are not yet in place and flushed.
+//            write-back, is a full image (docs/design/log.md, "Versions"). Call that record
+//            `first`. The records from `first` on suffice to rebuild the block, so the log can be
+//            trimmed up to the lowest `first` of all blocks that are not yet in place and flushed.
 // Shortcut   On a write-through disk, a block goes in place without a sync of the log if no other
-//            block has changed since the last durable state (docs/protocol.md, "Revoke").
+//            block has changed since the last durable state (docs/design/locks.md, "Revoke").
 // Invariant  A block is dirty only while this mount holds its lock exclusively.
 // Ownership  Borrows the disk, the log and the clerk, which outlive it.
 // Threads    The executor's. Transactions do not wait, so they are atomic for everyone else.
@@ -228,7 +228,7 @@ class BlockCache {
   Task<Status> empty_log();
   // Discards free blocks durably. They may be taken into use meanwhile, and their writes in place
   // then wait. Requires: no log has a record of them, and their allocation group is pinned
-  // (docs/protocol.md, "Discarding metadata").
+  // (docs/design/space.md, "Discarding metadata").
   Task<Status> discard(std::vector<BlockRun> runs);
 
   std::size_t count(LockName lock) const;  // cached blocks under `lock`

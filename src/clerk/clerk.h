@@ -1,6 +1,6 @@
-// The clerk is a client's side of the lock service (docs/protocol.md, "The lock service"; Calypso,
-// Frangipani §6). It renews the lease and hands locks to local operations. It keeps a granted lock
-// until another client wants it, or it has been unused for an hour.
+// The clerk is a client's side of the lock service (docs/design/locks.md; Calypso, Frangipani §6).
+// It renews the lease and hands locks to local operations. It keeps a granted lock until another
+// client wants it, or it has been unused for an hour.
 //
 // Locks are held on two levels. Globally, this client holds each lock in a Mode that the lock
 // server has granted. Locally, operations hold Pins: many shared or one exclusive, in order of
@@ -125,7 +125,7 @@ struct ClerkOptions {
   std::uint32_t daemon_id = 0;   // see lock::daemon_id_shift; 0: a random one
   bool has_log = true;           // a mount; else a program, which takes only locks of programs
   bool is_read_only = false;     // a mount that needs no log after all, and only shared locks
-  Duration linger_idle = 200us;  // see docs/protocol.md, "Linger"
+  Duration linger_idle = 200us;  // see docs/design/locks.md, "Linger"
   Duration linger_max = 25ms;
   std::uint64_t locks_max = 1'000'000;  // beyond it, unused locks are released, oldest first
   Duration unused_max = 1h;             // a lock that is unused for longer is released
@@ -133,7 +133,8 @@ struct ClerkOptions {
   // If the function is empty, no lock is needed.
   std::function<bool(LockName)> is_needed;
   // A lock that every user of its class holds. While this clerk holds it exclusively there is no
-  // other user, so it requests all locks of that class exclusively: docs/protocol.md, "Alone".
+  // other user, so it requests all locks of that class exclusively: docs/design/locks.md,
+  // "Single-mount mode".
   std::optional<LockName> presence;
   LockObserver* observer = nullptr;  // outlives the clerk
   // Shared with the disk of the same server; outlives the clerk. Null: the clerk has its own.
@@ -244,7 +245,7 @@ class Clerk final : public PinOwner {
   // this lock at once. The lock will then linger at its next revoke.
   void will_be_missed(LockName name);
   // The kernel may go on using what this shared lock covers without any pin. If the grant was slow,
-  // the lock then stays for its whole turn, however idle it looks (docs/protocol.md, "Linger").
+  // the lock then stays for its whole turn, however idle it looks (docs/design/locks.md, "Linger").
   void used_unseen(LockName name);
   // The lock, which need not be held yet, lingers for so long from now if it is revoked. Zero ends
   // that. No revoke is postponed for more than half a second in all.

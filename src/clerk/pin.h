@@ -13,7 +13,7 @@
 
 namespace plumeria::clerk {
 
-// When a request takes a lock (docs/protocol.md, "Try").
+// When a request takes a lock (docs/design/locks.md, "Try").
 enum class Take : std::uint8_t {
   always,     // it waits as long as that takes
   if_unused,  // for the lock of an inode: if its holders say that they are not using the file

@@ -1,5 +1,5 @@
 // Ends the lease of a mount whose daemon has died on this machine, so that other mounts need not
-// wait for it to run out (docs/protocol.md, "The death of a daemon").
+// wait for it to run out (docs/design/leases.md, "The death of a daemon").
 //
 // Errors  None. If the store is out of reach, the lease runs out as that of a dead machine does.
 #pragma once

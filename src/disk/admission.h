@@ -1,5 +1,6 @@
 // Records which leases may change a store: those that were admitted and have not been fenced since
-// (docs/protocol.md, "Fence"). Every VirtualDisk that enforces the fence itself uses this class.
+// (docs/design/leases.md, "Fence"). Every VirtualDisk that enforces the fence itself uses this
+// class.
 //
 // Invariant   A fenced lease is never admitted again.
 // Durability  Does no I/O and reads no clock. The owner makes the result of encode() durable before

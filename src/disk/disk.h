@@ -15,10 +15,10 @@
 //             order, and may tear a write at any multiple of 512 bytes.
 // Fence       Every change carries the lease of its sender. Unless that lease has been admitted and
 //             not fenced since, the change fails with Errc::fenced and has no effect. Reads are not
-//             fenced (docs/protocol.md, "Fence").
+//             fenced (docs/design/leases.md, "Fence").
 // Restarts    A remote disk hides restarts of its server from its callers. It resends requests that
 //             were not acknowledged, and acknowledged writes that the server may have lost.
-//             `Durability` says which writes those are (docs/protocol.md, "Disk sessions").
+//             `Durability` says which writes those are (docs/design/disk.md, "Disk sessions").
 // Threads     Every call comes from the executor's thread, and its task completes there. Many calls
 //             may be in flight at once.
 // Errors      Errc::io, no_space, corrupt, fenced, shut_down, and unavailable (the server did not
@@ -202,7 +202,7 @@ class VirtualDisk {
   virtual Task<Status> admit(LeaseNumber lease) = 0;
   // Refuses every change under `lease` from now on, durably and for ever. Returns only when the
   // lease's changes that are already in progress have finished, so that none lands afterwards
-  // (docs/protocol.md, "Fence"). Fencing a lease that was never admitted is not an error.
+  // (docs/design/leases.md, "Fence"). Fencing a lease that was never admitted is not an error.
   virtual Task<Status> fence(LeaseNumber lease) = 0;
 
   // Announces that the caller has finished changing segments under `lease`, and waits for its

@@ -1,5 +1,5 @@
 // The client of a virtual disk that another process serves (diskd/server.h). The network may lose,
-// duplicate, delay and reorder messages (docs/protocol.md, "Disk sessions").
+// duplicate, delay and reorder messages (docs/design/disk.md, "Disk sessions").
 //
 // Retries     Requests are numbered within a session. The server executes each at most once, and
 //             refuses those of unknown sessions, so a late duplicate of an old write never

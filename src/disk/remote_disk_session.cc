@@ -1,5 +1,5 @@
 // The sessions of a RemoteDisk: retries, and resending changes to a restarted server, so that each
-// call takes effect exactly once (docs/protocol.md, "Disk sessions").
+// call takes effect exactly once (docs/design/disk.md, "Disk sessions").
 #include "base/check.h"
 #include "base/log/log.h"
 #include "base/number.h"

@@ -1,4 +1,4 @@
-// The register that says whether a store is half restored (docs/protocol.md, "Restores").
+// The register that says whether a store is half restored (docs/design/snapshots.md, "Restores").
 //
 // A restore, which is a receive or a rollback, rewrites the disk in place. It sets the mark before
 // its first write, and clears it when its last one is durable. Whoever mounts, serves or checks the

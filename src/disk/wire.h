@@ -1,4 +1,5 @@
-// The messages between disk/remote_disk.h and diskd/server.h (docs/protocol.md, "Disk sessions").
+// The messages between disk/remote_disk.h and diskd/server.h (docs/reference/wire.md, "Disk
+// messages").
 //
 //   client → server   open         asks for a new session, or to resume the previous one
 //                     request      one operation, numbered within the session

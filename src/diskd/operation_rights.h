@@ -1,4 +1,4 @@
-// The right that each operation of the disk needs (docs/protocol.md, "Rights").
+// The right that each operation of the disk needs (docs/design/security.md, "Rights").
 #pragma once
 
 #include "base/rights.h"

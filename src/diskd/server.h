@@ -1,4 +1,4 @@
-// Serves one virtual disk to clients of disk/remote_disk.h (docs/protocol.md, "Disk sessions").
+// Serves one virtual disk to clients of disk/remote_disk.h (docs/design/disk.md, "Disk sessions").
 //
 // Sessions exist only in memory. A restarted server has a new incarnation and no sessions, so its
 // clients open new ones and resend what it may have lost.

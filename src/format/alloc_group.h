@@ -1,4 +1,4 @@
-// Allocation groups and orphan lists (docs/format.md, "Allocation").
+// Allocation groups and orphan lists (docs/reference/format.md, "Allocation").
 //
 // Allocation group p is covered by a lock of its own. It hands out inodes [p·8192, …), directory
 // blocks [p·4096, …), small blocks [p·16384, …) and the numbers of data segments. An allocation

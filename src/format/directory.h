@@ -1,4 +1,4 @@
-// Directories: entry lists, and the index of large ones (docs/format.md, "Directory").
+// Directories: entry lists, and the index of large ones (docs/reference/format.md, "Directory").
 //
 // An entry's cookie orders it: 60 bits of the name's hash (seeded per store), then 3 bits that tell
 // names of equal hash apart. Entries of equal hash are always in one leaf. Cookies are what readdir

@@ -1,5 +1,5 @@
-// The worked examples of docs/format.md are what the code writes, byte for byte.
-#include "format/document.h"  // generated: the text of docs/format.md
+// The worked examples of docs/reference/format.md are what the code writes, byte for byte.
+#include "format/document.h"  // generated: the text of docs/reference/format.md
 
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
@@ -20,7 +20,7 @@ std::string example(std::string_view name) {
   const std::string_view text = format_document;
   const std::string mark = absl::StrCat("<!-- example: ", std::string(name), " -->\n```\n");
   const std::size_t from = text.find(mark);
-  if (from == text.npos) return "no such example in docs/format.md";
+  if (from == text.npos) return "no such example in docs/reference/format.md";
   const std::string_view rest = text.substr(from + mark.size());
   return std::string(rest.substr(0, rest.find("```")));
 }

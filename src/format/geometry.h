@@ -1,4 +1,4 @@
-// How much of the disk a block takes, and where (docs/format.md, "Size of inodes").
+// How much of the disk a block takes, and where (docs/reference/format.md, "Size of inodes").
 //
 // In memory, in the log and for its checksum every block has 4 KiB, so transactions, the log and
 // checksums know only one size. A store may keep less of each inode (`mkfs --inode-size`): the rest

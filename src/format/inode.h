@@ -1,4 +1,4 @@
-// The inode: one block per file, under the lock inode:<number> (docs/format.md, "Inode").
+// The inode: one block per file, under the lock inode:<number> (docs/reference/format.md, "Inode").
 //
 //  32  u64 generation          differs each time the number is used again
 //  40  u32 mode                type and permission bits as in st_mode; 0: free

@@ -1,4 +1,4 @@
-// Where everything lies on the virtual disk (docs/format.md, "Address space").
+// Where everything lies on the virtual disk (docs/reference/format.md, "Address space").
 //
 // Segment numbers have 64 bits. The low ones are regions that all mounts share, in which a block
 // lies at its number times 4 KiB (for inodes see format/geometry.h). Each data segment belongs to

@@ -1,4 +1,4 @@
-// A log on the disk: two header blocks and a ring of chunks (docs/format.md, "Log").
+// A log on the disk: two header blocks and a ring of chunks (docs/reference/format.md, "Log").
 //
 //   block 0, 1    log headers, written in turn. The one with the higher generation counts, and a
 //                 new header overwrites the other one.

@@ -1,5 +1,5 @@
 // One log record: an atomic metadata change, as a list of changes of single blocks
-// (docs/format.md, "Log").
+// (docs/reference/format.md, "Log").
 //
 //   record  change...                          without a count: a record ends where its bytes end
 //   change  0  u64 segment, 8 u64 number       the block
@@ -14,7 +14,7 @@
 //
 // A "data" change is the whole content of a newly allocated small block, without its zero tail. A
 // "data in place" change says that the data of earlier records are durable in their blocks
-// (docs/format.md, "Data in the log").
+// (docs/design/log.md, "Data in the log").
 //
 // Ownership  A Change borrows the record's bytes.
 // Threads    Any; this header has only values and pure functions.

@@ -1,4 +1,5 @@
-// The superblock: the parameters of a store, written once by mkfs (docs/format.md, "Superblock").
+// The superblock: the parameters of a store, written once by mkfs (docs/reference/format.md,
+// "Superblock").
 //
 //  32  u32 format_version        readers refuse another one
 //  36  u32 inode_size            bytes; 0 without feature_small_inodes

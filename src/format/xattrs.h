@@ -1,6 +1,6 @@
-// An inode's extended attributes (docs/format.md, "Extended attributes"): one sorted sequence of
-// entries, the *row*, cut into parts that a chain of blocks holds. The blocks lie in the region of
-// directory blocks, under the inode's lock. The inode names the first.
+// An inode's extended attributes (docs/reference/format.md, "Extended attributes"): one sorted
+// sequence of entries, the *row*, cut into parts that a chain of blocks holds. The blocks lie in
+// the region of directory blocks, under the inode's lock. The inode names the first.
 //
 //  32  u16 used     bytes of this block's part; the row ends in the first block that is not full
 //  34  u48 next     block; 0: none

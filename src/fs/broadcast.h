@@ -1,6 +1,6 @@
-// Lets one mount have all other mounts do something, and wait until they have (docs/protocol.md,
-// "Broadcasts"). Every mount holds the broadcast's lock shared. The sender takes it exclusively,
-// and each mount answers before it releases the lock.
+// Lets one mount have all other mounts do something, and wait until they have
+// (docs/design/space.md, "Broadcasts"). Every mount holds the broadcast's lock shared. The sender
+// takes it exclusively, and each mount answers before it releases the lock.
 //
 // Invariant  From start() on, this mount holds the broadcast's lock or has its guard lock pinned.
 //            It has the guard lock pinned while it answers.

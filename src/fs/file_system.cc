@@ -117,7 +117,8 @@ Task<Status> FileSystem::start() {
   CO_TRY_STATUS(co_await parts_->orphans.start());
   CO_TRY_STATUS(co_await parts_->discarder.broadcast().start());
   CO_TRY_STATUS(co_await parts_->space_search.broadcast().start());
-  // Granted in single-mount mode, until another mount joins (docs/protocol.md, "Alone").
+  // Granted in single-mount mode, until another mount joins (docs/design/locks.md, "Single-mount
+  // mode").
   (void)co_await parts_->clerk.try_acquire(presence_lock, Mode::exclusive);
   parts_->log.on_pressure([this] { parts_->change_gate.wake_trimmer(); });
   parts_->cache.on_pressure([this] { parts_->change_gate.wake_trimmer(); });

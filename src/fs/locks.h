@@ -22,8 +22,9 @@ inline LockName inode_lock(InodeNumber n) { return {LockClass::inode, raw(n)}; }
 // (fs/data/ranges/ranged_file.h).
 inline LockName attribute_lock(InodeNumber n) { return {LockClass::attributes, raw(n)}; }
 inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
-// Held shared by a mount that is to be told when the directory is renamed (docs/protocol.md,
-// "Renamed directories"). It is of the class open, because its holders answer tries.
+// Held shared by a mount that is to be told when the directory is renamed
+// (docs/design/namespace.md, "Renamed directories"). It is of the class open, because its holders
+// answer tries.
 inline LockName location_lock(InodeNumber n) {
   return {LockClass::open, lock::location_lock_bit | raw(n)};
 }
@@ -31,14 +32,15 @@ inline LockName location_lock(InodeNumber n) {
 inline InodeNumber inode_of(LockName name) { return InodeNumber{lock::inode_lock_of(name).number}; }
 inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
 inline LockName slot_lock(std::uint32_t n) { return {LockClass::slot, n}; }
-// Its holder looks for orphan lists that have no owner (docs/protocol.md, "Adopting orphan lists").
+// Its holder looks for orphan lists that have no owner (docs/design/namespace.md, "Adopting orphan
+// lists").
 constexpr LockName adoption_lock{LockClass::slot, format::slot_limit};
 constexpr LockName rename_lock{LockClass::rename, 0};
-// Held shared by every mount, and exclusively by one that is the only mount (docs/protocol.md,
-// "Alone"). No file has the inode number 0.
+// Held shared by every mount, and exclusively by one that is the only mount (docs/design/locks.md,
+// "Single-mount mode"). No file has the inode number 0.
 constexpr LockName presence_lock{LockClass::inode, 0};
 // Held shared by every operation that changes what others may see, exclusively for the moment in
-// which a snapshot is made (docs/protocol.md, "Snapshots").
+// which a snapshot is made (docs/design/snapshots.md, "Snapshots").
 constexpr LockName freeze_lock{LockClass::snapshot, 0};
 // Held shared by every mount. A mount takes it exclusively before the freeze lock. Its revoke makes
 // every mount write everything back while operations still go on, which keeps the freeze short.

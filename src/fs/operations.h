@@ -8,8 +8,8 @@
 //              done here: who owns a file by now, which file has a name by now, the inheritance of
 //              the set-group-id bit, and the clearing of set-id bits by a write.
 // Revokes      With Access::under_revoke the caller answers a request that blocks a revoke
-//              (docs/kernel.md). The operation takes no inode lock, because the revoked one is
-//              still held and nobody else pins it. This is allowed only between hold() and
+//              (docs/design/kernel.md). The operation takes no inode lock, because the revoked one
+//              is still held and nobody else pins it. This is allowed only between hold() and
 //              release() of mount::KernelCache for this inode, while drop() runs.
 // Retry        With Access::normal, read, write and a setattr of the size fail with Errc::again if
 //              a revoke of the inode's lock began (Clerk::revoking) before they could pin it.
@@ -112,7 +112,7 @@ struct DirectoryEntry {
   std::string name;
   InodeNumber inode{};
   std::uint32_t type = 0;    // S_IFMT bits
-  std::uint64_t cookie = 0;  // where readdir resumes after this entry: namespace/offsets.h
+  std::uint64_t cookie = 0;  // where readdir resumes after this entry: fs/directory/offsets.h
   std::optional<Attributes> attributes;  // readdir_plus, if the inode's lock is pinned for it
 };
 
@@ -128,7 +128,7 @@ struct FileSystemStatistics {
 
 struct WriteReply {
   // Where the data went. With O_APPEND the kernel may have expected another offset
-  // (docs/kernel.md).
+  // (docs/design/kernel.md).
   std::uint64_t offset = 0;
   std::uint64_t written = 0;  // bytes
   bool changed_mode = false;  // set-id bits were cleared
@@ -191,7 +191,7 @@ class Operations {
 
   // The `flags` of create() and open() are those of open(2). For open(), O_CREAT is the caller's
   // business and O_TRUNC comes as a setattr. An open for writing obtains the inode's exclusive lock
-  // before it returns (docs/kernel.md).
+  // before it returns (docs/design/kernel.md).
   struct CreateReply {
     Covered<Attributes> entry;
     HandleId handle{};

@@ -1,5 +1,5 @@
 // One mount as the kernel sees it: requests of /dev/fuse become calls of fs::Operations, and their
-// results become replies. docs/kernel.md has the rules.
+// results become replies. docs/design/kernel.md has the rules.
 //
 //   mounting/    mounting and unmounting, the mount table, the watchdog
 //   protocol/    the encoding of requests and replies

@@ -1,4 +1,5 @@
-// The time constants of the kernel layer. docs/kernel.md gives the window that each one leaves.
+// The time constants of the kernel layer. docs/design/kernel.md gives the window that each one
+// leaves.
 #pragma once
 
 #include "base/time.h"

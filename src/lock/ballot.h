@@ -1,6 +1,6 @@
 // What clerks and candidates exchange in order to find the coordinator that most machines reach
-// (docs/protocol.md, "The ballot"). Votes and polls travel on net::Channel::election, and the
-// ballot is a register of the store.
+// (docs/design/election.md, "The ballot"). Votes and polls travel on net::Channel::election, and
+// the ballot is a register of the store.
 //
 // Errors  The decoders accept untrusted bytes, and return nothing for bad ones.
 #pragma once

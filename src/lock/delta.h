@@ -1,5 +1,5 @@
 // The changes of a file that travel with its lock instead of being written back first
-// (docs/protocol.md, "Dirty transfer"). Plain values. Lock servers look only at `base` and
+// (docs/design/file-data.md, "Dirty transfer"). Plain values. Lock servers look only at `base` and
 // `serial`.
 #pragma once
 
@@ -71,7 +71,7 @@ struct Delta {
 struct InodeImage {
   std::uint64_t fence = 0;  // of the grant that the sender releases
   Bytes block;              // the inode's block, without the zeros at its end
-  // With the delta's runs, the file has only zeros behind its end (docs/format.md, "The tail").
+  // With the delta's runs, the file has only zeros behind its end (docs/design/log.md, "The tail").
   bool has_clean_tail = false;
   void fields(auto& wire) {
     wire(fence);

@@ -1,5 +1,5 @@
 // flock and fcntl locks as values, and the range arithmetic on one owner's locks on one file
-// (docs/protocol.md, "File locks").
+// (docs/design/application-locks.md, "File locks").
 //
 // Invariant   A list of held locks belongs to one owner and one file. Its ranges are disjoint and
 //             sorted by start.

@@ -1,5 +1,5 @@
-// The layout says which lock server has which locks (docs/protocol.md, "Several lock servers"). It
-// is a value that the coordinator computes and that clerks and members follow.
+// The layout says which lock server has which locks (docs/design/lock-servers.md, "Several lock
+// servers"). It is a value that the coordinator computes and that clerks and members follow.
 //
 // Locks hash into lock groups, and each group has one server at a time. `since` is the epoch in
 // which the server got the group. A message of an earlier epoch says nothing about its locks.

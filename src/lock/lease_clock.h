@@ -1,5 +1,5 @@
-// Lease arithmetic (docs/protocol.md, "Leases"). Each function is pure and uses only one machine's
-// clock.
+// Lease arithmetic (docs/design/leases.md, "Leases"). Each function is pure and uses only one
+// machine's clock.
 //
 // A clerk counts from just before it sent a renewal, and a server from when it received it. The
 // clock ratio allows for clocks of different speed. The margin gives the clerk time to stop.

@@ -1,5 +1,6 @@
-// The messages between clerks and lock servers, with their encoding and decoding (docs/protocol.md,
-// "Messages"). A transport message is a header and any number of items.
+// The messages between clerks and lock servers, with their encoding and decoding
+// (docs/reference/wire.md, "Lock messages"). A transport message is a header and any number of
+// items.
 //
 // A new item is a struct here, with its `type` and its fields() (base/codec.h), and an entry in
 // `Item`. If clerks send it, lockd/rights/item_rights.h must say who may. Programs refuse items

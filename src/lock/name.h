@@ -1,6 +1,6 @@
 // The names and modes of locks, and the order in which several locks are taken.
 //
-// Invariant   LockName's comparison is the lock order (docs/protocol.md, "Order"). To prevent
+// Invariant   LockName's comparison is the lock order (docs/design/locks.md, "Order"). To prevent
 //             deadlocks, no operation waits for a lock while it holds one that compares greater.
 #pragma once
 

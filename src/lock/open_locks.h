@@ -1,5 +1,5 @@
 // The numbers of the locks of the class open. An inode has two: its open lock and, for a directory,
-// its location lock (docs/protocol.md, "Held inodes" and "Renamed directories").
+// its location lock (docs/design/namespace.md, "Held inodes" and "Renamed directories").
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
 // Value types for the byte ranges of a lock, and for the mode that is held on each byte
-// (docs/protocol.md, "Byte ranges").
+// (docs/design/locks.md, "Byte ranges").
 #pragma once
 
 #include <algorithm>

@@ -1,5 +1,5 @@
 // How a client notices that the store at its address is an older or diverged copy of the one that
-// it has used (docs/protocol.md, "A store that has gone back in time").
+// it has used (docs/design/disk.md, "A store that has gone back in time").
 //
 // Each opening of a store for writing is an incarnation, which gets a random id and counts its
 // durable changes. Servers put the present position into all that they send. A client keeps the

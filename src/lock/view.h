@@ -1,5 +1,5 @@
 // The view is the durable state of the lock service. It lives in the store's register
-// `view_register`, and is changed only by compare-and-swap (docs/protocol.md, "The view").
+// `view_register`, and is changed only by compare-and-swap (docs/design/leases.md, "The view").
 //
 // Invariant   The leases are sorted by number, and all are below next_lease. No two have the same
 //             slot.
@@ -60,8 +60,8 @@ struct LeaseRecord {
   friend bool operator==(const LeaseRecord&, const LeaseRecord&) = default;
 };
 
-// What an elected coordinator publishes about itself (docs/protocol.md, "Election"). All zero or
-// empty where the process that has the store is the coordinator.
+// What an elected coordinator publishes about itself (docs/design/election.md). All zero or empty
+// where the process that has the store is the coordinator.
 struct Coordinator {
   std::string address;  // HOST:PORT; empty: it serves no clerks, as `fsck --repair` does not
   WallTime beat{};      // the store's time at its last change of the view

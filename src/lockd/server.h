@@ -1,5 +1,5 @@
 // The coordinator of the lock service. It decides who holds which lock and which leases are live,
-// and has dead mounts recovered (docs/protocol.md, "The lock service").
+// and has dead mounts recovered (docs/design/locks.md).
 //
 // It is a thin shell around pure state machines for locks, file locks and leases. It receives the
 // clerks' messages, keeps the leases in the store's register "view" by compare-and-swap, admits and
@@ -115,10 +115,10 @@ class LockServer {
   // both durable. Clerks are not served yet: the caller replays what must be replayed first, with
   // own_lease().
   Task<Status> prepare();
-  // Takes the place of prepare() on a store whose coordinator is elected (docs/protocol.md,
-  // "Election"). Tries one compare-and-swap against `version` of the view, and returns
-  // Errc::mismatch if the view has changed. After a success call serve() at once: the mounts go on
-  // writing, so their logs must not be replayed. After an error the server may only be destroyed.
+  // Takes the place of prepare() on a store whose coordinator is elected (docs/design/election.md).
+  // Tries one compare-and-swap against `version` of the view, and returns Errc::mismatch if the
+  // view has changed. After a success call serve() at once: the mounts go on writing, so their logs
+  // must not be replayed. After an error the server may only be destroyed.
   Task<Status> claim(std::uint64_t version, Candidacy candidacy);
   LeaseNumber own_lease() const;
   // The view as this server last read or wrote it.
@@ -167,10 +167,11 @@ class LockServer {
   // Sends lock::FiguresWanted, once.
   void ask_for_figures(LeaseNumber lease, std::uint64_t inode);
 
-  // An administrator's eviction (docs/protocol.md, "Eviction"). The lease is no longer renewed, and
-  // ends when its mount abandons it or when it runs out. `at_once` ends it without that wait, so a
-  // client that still runs may use its locks for a moment after others have got them. Has no effect
-  // on a lease that is not live. A later coordinator knows nothing of it until the lease has ended.
+  // An administrator's eviction (docs/design/leases.md, "Eviction"). The lease is no longer
+  // renewed, and ends when its mount abandons it or when it runs out. `at_once` ends it without
+  // that wait, so a client that still runs may use its locks for a moment after others have got
+  // them. Has no effect on a lease that is not live. A later coordinator knows nothing of it until
+  // the lease has ended.
   void evict(LeaseNumber lease, std::string why, bool at_once);
 
  private:

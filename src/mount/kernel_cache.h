@@ -1,5 +1,5 @@
 // What a mount asks of the kernel above it (or of the simulator's model of one) when a lock is
-// revoked (docs/kernel.md).
+// revoked (docs/design/kernel.md).
 //
 // A revoke of the lock of inode i makes three calls, in this order:
 //
@@ -47,9 +47,9 @@ class KernelCache : public fs::Upcalls {
   // Between hold() and release(): whether a write(2) is among the held requests.
   virtual bool keeps_write(fs::InodeNumber) const { return false; }
   // Invalidates the dentries, attributes and pages of all inodes that no drop() is working on
-  // (docs/protocol.md, "Leases"). Returns true if that was finished before `deadline`; otherwise
-  // the rest continues in the background. Pages of a file that is not open may stay until it is
-  // opened.
+  // (docs/design/leases.md, "Leases"). Returns true if that was finished before `deadline`;
+  // otherwise the rest continues in the background. Pages of a file that is not open may stay until
+  // it is opened.
   virtual Task<bool> invalidate_all(TimePoint deadline) = 0;
   // During invalidate_all(), `handler` is called for each file whose pages are still cached when
   // half of the time has passed.

@@ -3,9 +3,10 @@
 // The kernel does not invalidate a page before its WRITE is answered, and a write may wait for a
 // disk that is unreachable, or for another operation that does. So while the lease is running out,
 // such a write is answered at once and carried out afterwards. It is then called *late*, and every
-// operation that could notice that it has not happened yet waits for it (docs/kernel.md, "Leases").
-// The kernel's limit on dirty pages bounds the memory of late writes. Refusing them instead would
-// lose data at each restart of a server, which a mount cannot tell from being cut off.
+// operation that could notice that it has not happened yet waits for it (docs/design/kernel.md,
+// "Leases"). The kernel's limit on dirty pages bounds the memory of late writes. Refusing them
+// instead would lose data at each restart of a server, which a mount cannot tell from being cut
+// off.
 //
 // The kernel also does not send such a page while a truncation of its file is unanswered. A
 // truncation becomes late in the same way, but only if it holds up the file's pages. Otherwise it

@@ -5,9 +5,9 @@
 //            At most one file system serves calls at a time. It is destroyed only after it has
 //            stopped serving and its last call has returned. operations() stays valid throughout.
 // Lost lease What was dirty is gone. Operations on those files fail with Errc::io until their last
-//            handle is closed, and so do handles that held file locks (docs/protocol.md, "A lost
-//            lease"). The mount joins again by itself, with a new lease and a new slot. Clean files
-//            remain usable.
+//            handle is closed, and so do handles that held file locks (docs/design/leases.md, "A
+//            lost lease"). The mount joins again by itself, with a new lease and a new slot. Clean
+//            files remain usable.
 // Read-only  A read-only mount has no slot, writes nothing, and takes only shared locks. Calls that
 //            would change something fail with Errc::read_only.
 // Denied     While the lock service denies it a new lease, as after the revocation of its

@@ -1,4 +1,4 @@
-// Making snapshots of a store that is in use (docs/protocol.md, "Snapshots"; the backup of
+// Making snapshots of a store that is in use (docs/design/snapshots.md, "Snapshots"; the backup of
 // Frangipani, section 8). First all mounts write back while work continues. Then the freeze lock
 // stops all changes while the rest is written and the disk records its state.
 //

@@ -1,4 +1,4 @@
-// Notices that a mount has lost its store (docs/protocol.md, "A mount without its store").
+// Notices that a mount has lost its store (docs/design/leases.md, "A mount without its store").
 //
 // A request may take long for good reasons, so a late one is only the occasion for a probe. On a
 // pool, which has no connection whose end would tell, an idle mount makes a request now and then.

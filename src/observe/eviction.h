@@ -1,4 +1,4 @@
-// An administrator's side of an eviction (docs/protocol.md, "Eviction").
+// An administrator's side of an eviction (docs/design/leases.md, "Eviction").
 //
 // Threads  Blocks.
 #pragma once

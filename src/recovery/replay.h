@@ -1,5 +1,5 @@
 // Replays logs: brings the blocks that their records name to the newest version
-// (docs/format.md, "Log"; Frangipani, section 4).
+// (docs/design/log.md, "Replay"; Frangipani, section 4).
 //
 // Replay takes no locks, because the dead lease still holds them. The records of all given logs are
 // merged by block and version. A record applies when its version is higher than the block's, and a
@@ -11,7 +11,7 @@
 // logs. In a replay of one log such a block is damage.
 //
 // Data of small files have no versions. They are written again in the order of their records,
-// except for those that the log declares to be in place (docs/format.md, "Data in the log").
+// except for those that the log declares to be in place (docs/design/log.md, "Data in the log").
 //
 // Memory     The records that are not trimmed: at most the sum of the logs' sizes.
 // Threads    The executor's.

@@ -1,5 +1,5 @@
 // A process that may become the coordinator of a store which every process reaches directly, as on
-// a pool (docs/protocol.md, "Election"). It watches the view, and claims the store when the
+// a pool (docs/design/election.md). It watches the view, and claims the store when the
 // coordinator's beat has stopped, or when it has won a ballot. Then it serves leases and locks, and
 // replays the logs of dead mounts, until it is stopped or deposed.
 //

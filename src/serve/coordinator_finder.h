@@ -1,7 +1,7 @@
 // A transport on which one peer is always the present coordinator of a store, whoever that is
-// (docs/protocol.md, "Election"). It finds the coordinator's address in the view, and reads the
-// view again whenever the coordinator falls silent. To a clerk a new coordinator looks like a
-// restarted one. All other peers are passed through.
+// (docs/design/election.md, "Finding the coordinator"). It finds the coordinator's address in the
+// view, and reads the view again whenever the coordinator falls silent. To a clerk a new
+// coordinator looks like a restarted one. All other peers are passed through.
 //
 // Ownership  Borrows world, disk and transport, which outlive it. It takes over the transport's
 //            handlers of net::Channel::lock. It may be destroyed when the executor has stopped.

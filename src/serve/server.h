@@ -1,5 +1,5 @@
 // One server: lock server, disk server and the replay of logs, started in an order that is safe
-// however the last server ended (docs/protocol.md, "Start of a server").
+// however the last server ended (docs/design/lock-servers.md, "Start of a server").
 //
 // Start      1. The lock server reads the view and takes a lease for itself.
 //            2. The register "server" says whether the last server of this store stopped cleanly.

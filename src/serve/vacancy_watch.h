@@ -1,5 +1,5 @@
 // Decides for a CoordinatorFinder when to read the view, and when a candidate must be started
-// (docs/protocol.md, "Election"). A pure state machine.
+// (docs/design/election.md). A pure state machine.
 //
 // While the coordinator answers, the view is not read at all. An unanswered renewal counts by
 // itself, because a coordinator that is cut off from the disk still answers everything else. In a

@@ -1,4 +1,4 @@
-// A mount's files together with the directory .snapshots (docs/kernel.md, "The snapshot
+// A mount's files together with the directory .snapshots (docs/design/kernel.md, "The snapshot
 // directory"). Each call goes by its inode number to the live files or to snapdir/directory.h.
 //
 // A call for a live file is passed on as it is, without a coroutine or an allocation.

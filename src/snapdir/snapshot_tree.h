@@ -1,5 +1,5 @@
-// What the directory .snapshots and the trees below it look like to the kernel (docs/kernel.md,
-// "The snapshot directory"). Does no I/O.
+// What the directory .snapshots and the trees below it look like to the kernel
+// (docs/design/kernel.md, "The snapshot directory"). Does no I/O.
 //
 // The number of a file in a snapshot is made of the snapshot's id and the file's own number:
 //

@@ -1,5 +1,5 @@
-// What one mount reports about itself (docs/protocol.md, "Figures"): its activity, its state, and
-// what `plumeria who` needs to name processes and paths. These are plain values.
+// What one mount reports about itself (docs/reference/wire.md, "Figures"): its activity, its state,
+// and what `plumeria who` needs to name processes and paths. These are plain values.
 //
 // Paths      begin at the root of the store, as "/dir/file", or with "inode N" where the mount
 //            knows no name. Any user chooses their bytes, and those of commands, so whoever shows

@@ -1,5 +1,5 @@
 // The private write-ahead log of one mount: a ring of checksummed chunks on the virtual disk
-// (docs/format.md, "Log"; Frangipani, section 4).
+// (docs/reference/format.md, "Log"; Frangipani, section 4).
 //
 // A record is the bytes of one atomic metadata change (format/log_record.h). Records are numbered
 // from 1 (LogPosition) and stay in memory until a sync writes all waiting ones, in one chunk or a

@@ -1,4 +1,5 @@
-// Reads a log back: for replay, for its next owner, and for people (docs/format.md, "Log").
+// Reads a log back: for replay, for its next owner, and for people (docs/reference/format.md,
+// "Log").
 //
 // Reading changes nothing and takes no lock. Records that are appended meanwhile may or may not be
 // seen.

@@ -1,4 +1,4 @@
-// The version table, which exposes lost writes (docs/format.md, "Version table").
+// The version table, which exposes lost writes (docs/reference/format.md, "Version table").
 //
 // A disk that drops a write leaves an older block with a good checksum. So the version of each
 // metadata block is recorded a second time, in another segment. For a log, log_version() of its

@@ -1,4 +1,4 @@
-// The fence is a barrier on real OSDs (docs/protocol.md, "A store on a pool"). The cluster has
+// The fence is a barrier on real OSDs (docs/design/pool.md, "The fence on a pool"). The cluster has
 // three, because the monitor tells one of them about a blocklist entry, and the others learn later.
 //
 // In each round a victim keeps overwriting 32 objects, and is fenced. A third client then reads

@@ -1,5 +1,5 @@
-// Two ways to take a lock from its readers (docs/protocol.md, "Who sends the revokes"): the server
-// asks them, as the product does, or it names them to the requester, who asks them, as in Calypso.
+// Two ways to take a lock from its readers (ARCHITECTURE.md, "Ways not taken"): the server asks
+// them, as the product does, or it names them to the requester, who asks them, as in Calypso.
 //
 // Both have the product's lock table, messages and transport over TCP on loopback, and the same
 // holders, which release at once. All share one thread. Timed: from the request until the requester

@@ -1,4 +1,4 @@
-/* The ballot that replaces a coordinator which still beats (docs/protocol.md, "The ballot").
+/* The ballot that replaces a coordinator which still beats (docs/design/election.md, "The ballot").
  *
  * Three machines have a mount each. Any of them may be unable to connect to any other, and may be
  * unable to fence. These faults never heal. Machine 0 coordinates at first, and may invite another

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Has SPIN search a model of the protocol (docs/protocol.md, "The model"), and find its faults.
+"""Has SPIN search a model of the protocol (docs/design/verification.md, "The model"), and find its
+faults.
 
     check.py MODEL [--only NAME] [--trail]
 

@@ -1,4 +1,4 @@
-/* The elected coordinator of a store on a pool (docs/protocol.md, "Election").
+/* The elected coordinator of a store on a pool (docs/design/election.md).
  *
  * One lock, exclusive only, over one block. Clerk 0 holds it at the start, changes the block up to
  * MODS times through its log, and may release it. It may stop at any point, for a while or for

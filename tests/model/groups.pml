@@ -1,5 +1,5 @@
-/* A lock goes from one lock server to another while both live (docs/protocol.md, "Several lock
- * servers").
+/* A lock goes from one lock server to another while both live (docs/design/lock-servers.md,
+ * "Several lock servers").
  *
  * Two clerks, two servers, one lock, exclusive only. The coordinator, which manages the clerks'
  * leases and changes the layout, is neither of the two: its actions are steps of the model. A

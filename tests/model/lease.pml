@@ -1,4 +1,4 @@
-/* Leases, the fence and recovery (docs/protocol.md, "Leases", "The view", "Fence";
+/* Leases, the fence and recovery (docs/design/leases.md, "Leases", "The view", "Fence";
  * lockd/leases/lease_table.cc, Leases::bury, clerk/lease/lease_keeper.h, disk/admission.h).
  *
  * Two clerks want one lock, exclusively, MODS times each, and change the block that it covers. A

@@ -1,6 +1,7 @@
 /* The conversation about one lock: request, grant, revoke, downgrade, release, and what is repeated
- * (docs/protocol.md, "Sequence numbers" to "States of a lock at the clerk"; lockd/table/lock_table.cc and
- * clerk/locks/clerk_core.cc, whose functions the inlines are named after).
+ * (docs/design/locks.md, "Sequence numbers" to "States of a lock at the clerk";
+ * lockd/table/lock_table.cc and clerk/locks/clerk_core.cc, whose functions the inlines are named
+ * after).
  *
  * CLERKS clerks make local operations, clerk 0 OPS and the others OPS_OF_OTHERS, one at a time;
  * every one is shared or exclusive, as it pleases. An exclusive one changes the data, which the

@@ -1,5 +1,5 @@
-/* What a new lock server may grant before every lease has reported (docs/protocol.md, "Proven
- * locks").
+/* What a new lock server may grant before every lease has reported (docs/design/lock-servers.md,
+ * "Proven locks").
  *
  * Three clerks, the old server, which goes on serving those that have not heard of the new one, and
  * two locks: an inode's lock and its open lock, each in both modes. A clerk moves to the new server

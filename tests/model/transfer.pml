@@ -1,4 +1,4 @@
-/* Small dirty data travel with the lock (docs/protocol.md, "Dirty transfer").
+/* Small dirty data travel with the lock (docs/design/file-data.md, "Dirty transfer").
  *
  * CLERKS clerks, one server, one lock, exclusive only. The file's content is the number of its last
  * write, and the inode has a version. A holder may at any time write, commit, fail to commit, or

@@ -1,5 +1,6 @@
-/* The view change: a lock goes from one lock server to another (docs/protocol.md, "The view",
- * "Restart and rebuild"), if each server manages leases. groups.pml has what the code does instead.
+/* The view change: a lock goes from one lock server to another (docs/design/leases.md, "The view";
+ * docs/design/lock-servers.md, "Restart and rebuild"), if each server manages leases. groups.pml
+ * has what the code does instead.
  *
  * Two clerks, two servers, one lock, exclusive only. A server serves while its own lease on the
  * view lasts, which it renews by reading the register and finding its epoch there. At any time the

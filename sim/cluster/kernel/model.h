@@ -14,9 +14,9 @@
 //     time, at msync or fsync, or at the latest when the mount invalidates the pages.
 //   - Changes of one directory, and writes of one file, are serialized (the inode's i_rwsem).
 //
-// The daemon's side decides with the production classes of fuse/cache/policy (docs/kernel.md).
-// Unlike Linux, the model takes each reply at once, never ignores a size, and always sends a
-// RENAME. So it has no use for RepliesInFlight, SizeBelief and placeholders.
+// The daemon's side decides with the production classes of fuse/cache/policy
+// (docs/design/kernel.md). Unlike Linux, the model takes each reply at once, never ignores a size,
+// and always sends a RENAME. So it has no use for RepliesInFlight, SizeBelief and placeholders.
 //
 // Coverage   A reply is cached only if it carries a pin of that inode's lock.
 // Ownership  Borrows the operations, which are set before the first call and outlive the last one.

@@ -1,5 +1,5 @@
 // The fault "rollback": while clients work, the store is copied; later the server dies, and the
-// copy is served at its address (docs/protocol.md, "A store that has gone back in time").
+// copy is served at its address (docs/design/disk.md, "A store that has gone back in time").
 //
 // The seed decides how the copy is made (of a stopped server, file by file of a running one, or as
 // a snapshot of the host's disk), how often it is served elsewhere first, and in which order the

@@ -1,5 +1,5 @@
-// An administrator's eviction (docs/protocol.md, "Eviction"). These clerks ignore the notice, as
-// that of a mount does whose write-back hangs.
+// An administrator's eviction (docs/design/leases.md, "Eviction"). These clerks ignore the notice,
+// as that of a mount does whose write-back hangs.
 #include <gtest/gtest.h>
 
 #include "sim/locks/service/service_fixture.h"

@@ -1,4 +1,5 @@
-// What a lock server grants before every lease has reported (docs/protocol.md, "Proven locks").
+// What a lock server grants before every lease has reported (docs/design/lock-servers.md, "Proven
+// locks").
 #include <gtest/gtest.h>
 
 #include "lock/open_locks.h"

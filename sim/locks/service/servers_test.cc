@@ -1,5 +1,5 @@
-// Several lock servers (docs/protocol.md, "Several lock servers"), as they run in production, on
-// simulated machines.
+// Several lock servers (docs/design/lock-servers.md, "Several lock servers"), as they run in
+// production, on simulated machines.
 #include <gtest/gtest.h>
 
 #include <algorithm>

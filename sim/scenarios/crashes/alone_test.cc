@@ -1,4 +1,5 @@
-// The only mount reads under exclusive locks, and two share them (docs/protocol.md, "Alone").
+// The only mount reads under exclusive locks, and two share them (docs/design/locks.md,
+// "Single-mount mode").
 #include <absl/strings/str_cat.h>
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-// The log holds data of small files, and recovery writes them to their blocks (docs/format.md,
+// The log holds data of small files, and recovery writes them to their blocks (docs/design/log.md,
 // "Data in the log"). It must bring back what was synced, and never what has changed since.
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>

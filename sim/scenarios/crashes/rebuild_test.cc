@@ -1,5 +1,5 @@
 // The survivors go on with their own files while a new lock server waits for a dead mount
-// (docs/protocol.md, "Proven locks").
+// (docs/design/lock-servers.md, "Proven locks").
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

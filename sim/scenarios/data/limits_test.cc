@@ -1,5 +1,5 @@
-// The greatest size of a file and number of links (docs/format.md, "Limits"), which no test with a
-// real disk can reach; and the lower limits of older stores.
+// The greatest size of a file and number of links (docs/reference/format.md, "Limits"), which no
+// test with a real disk can reach; and the lower limits of older stores.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-// Time stamps when the store's clock is set back (docs/protocol.md, "Time").
+// Time stamps when the store's clock is set back (docs/design/leases.md, "Time").
 #include <gtest/gtest.h>
 
 #include <cstdlib>

@@ -1,5 +1,5 @@
-// A rename of a directory returns when the other kernels have followed it (docs/protocol.md,
-// "Renamed directories"). Mount 0 has the working directory.
+// A rename of a directory returns when the other kernels have followed it
+// (docs/design/namespace.md, "Renamed directories"). Mount 0 has the working directory.
 #include <gtest/gtest.h>
 
 #include "sim/cluster/cluster.h"

@@ -1,4 +1,4 @@
-// Work on a tree that another mount has made or read goes in batches (docs/protocol.md,
+// Work on a tree that another mount has made or read goes in batches (docs/design/namespace.md,
 // "Prefetching for tree walks"). Mount 0 makes the tree, and mount 1 works on it.
 //
 // Only the network takes time here, so the time of a walk counts the round trips that it has waited

@@ -1,5 +1,5 @@
 // An inode that a kernel has outlives its last name, and is freed soon after the kernel has let it
-// go (docs/protocol.md, "Held inodes"). Mount 0 is the holder.
+// go (docs/design/namespace.md, "Held inodes"). Mount 0 is the holder.
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
 #include <gmock/gmock.h>

@@ -1,5 +1,5 @@
-// A well-behaved mount with a read-only certificate (docs/protocol.md, "Read-only leases"). Mount 0
-// writes, and mount 1 is read-only.
+// A well-behaved mount with a read-only certificate (docs/design/security.md, "Read-only leases").
+// Mount 0 writes, and mount 1 is read-only.
 #include <gtest/gtest.h>
 
 #include "sim/cluster/cluster.h"

@@ -1,5 +1,6 @@
-// What a client that speaks the protocols itself can do with its certificate (docs/protocol.md,
-// "Rights"). The mounts are an administrator's, and mount 0 has written the file "f".
+// What a client that speaks the protocols itself can do with its certificate
+// (docs/design/security.md, "Rights"). The mounts are an administrator's, and mount 0 has written
+// the file "f".
 #include <gtest/gtest.h>
 
 #include "base/number.h"

@@ -1,5 +1,5 @@
-// Promises of the Frangipani paper (SOSP '97) that no other test shows as such. docs/frangipani.md
-// leads from each promise of the paper to its test.
+// Promises of the Frangipani paper (SOSP '97) that no other test shows as such.
+// docs/design/frangipani.md leads from each promise of the paper to its test.
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -1,5 +1,6 @@
-// Mounts that work on different parts of one file lock byte ranges of it (docs/protocol.md, "Byte
-// ranges of files"). sim/workloads/part_workload.cc does the same at random, under all faults.
+// Mounts that work on different parts of one file lock byte ranges of it (docs/design/file-data.md,
+// "Byte ranges of files"). sim/workloads/part_workload.cc does the same at random, under all
+// faults.
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -248,7 +249,7 @@ TEST_P(RangesTest, AnFsyncOnAnyMountAndTheWriteBackMakeDataAndSizeDurable) {
   }
 }
 
-// Rule 7 of docs/durability.md. The other mount knows nothing of the directory d.
+// Rule 7 of docs/guide/durability.md. The other mount knows nothing of the directory d.
 TEST_P(RangesTest, AWriteThatWasReadOutlivesItsMountWithAllNamesBeforeIt) {
   expect_only_without(Fault::block_before_log, [](Halves& halves) {
     Cluster& cluster = halves.cluster;

@@ -1,5 +1,5 @@
-// Dirty transfer (docs/protocol.md): what a hand-over costs, and what becomes of a delta when its
-// mounts, the lock server or the disk fail.
+// Dirty transfer (docs/design/file-data.md, "Dirty transfer"): what a hand-over costs, and what
+// becomes of a delta when its mounts, the lock server or the disk fail.
 //
 // Write-back is so slow here that no delta is committed unless a test brings that about. A test of
 // a rule also breaks the rule with a planted fault, and must then see something else.

@@ -1,4 +1,5 @@
-// Data that the disk refuses (docs/durability.md): one rule for every kind of write and of store.
+// Data that the disk refuses (docs/guide/durability.md): one rule for every kind of write and of
+// store.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <linux/fs.h>

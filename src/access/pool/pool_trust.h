@@ -1,4 +1,5 @@
-// Who is trusted by the processes of a store on a pool (docs/protocol.md, "Rights on a pool").
+// Who is trusted by the processes of a store on a pool (docs/design/security.md, "Rights on a
+// pool").
 //
 // Each Ceph key yields a certificate authority. It counts once its certificate is in the store's
 // list of writers, which only a key that may write can bring about. The store's secret alone yields

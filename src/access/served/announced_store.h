@@ -1,5 +1,5 @@
-// How a served store appears in DNS-SD (docs/protocol.md, "Announcements"), in both directions.
-// Does no I/O.
+// How a served store appears in DNS-SD (docs/reference/wire.md, "Announcements"), in both
+// directions. Does no I/O.
 #pragma once
 
 #include <cstdint>

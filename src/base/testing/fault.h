@@ -29,7 +29,7 @@ enum class Fault {
   discard_before_trim,         // free metadata are discarded while other mounts' logs name them
   broadcast_without_guard,     // a broadcast misses a mount that has just answered another one
   lost_write_ignored,          // a block that is read is not compared with the version table
-  // Rules of dirty transfer (docs/protocol.md).
+  // Rules of dirty transfer (docs/design/file-data.md, "Dirty transfer").
   transfer_base_not_checked,          // a delta is applied to any version of its inode
   transfer_request_without_delta,     // a request does not carry the copy
   transfer_left_out_of_report,        // a report does not carry the copies
@@ -38,7 +38,7 @@ enum class Fault {
   transfer_copy_dropped_at_release,   // the sender of a delta keeps no copy
   transfer_forgotten_after_failure,   // the version rises after a failed commit
   transfer_not_adopted_at_read,       // an inode is read without adopting its delta
-  // Rules of byte ranges of files (docs/protocol.md).
+  // Rules of byte ranges of files (docs/design/file-data.md, "Byte ranges of files").
   range_released_before_flush,  // a range is released before its data are durable
   range_size_before_data,       // a new size is logged before its data are durable
   range_size_not_reloaded,      // a mount takes the end of a file and keeps its old size
@@ -63,14 +63,16 @@ enum class Fault {
   fence_without_barrier,
   // A snapshot of a pool is cut while writers go on.
   snapshot_without_freeze,
-  // What holds without fsync (docs/durability.md), shown by sim/scenarios/names/order_test.cc.
+  // What holds without fsync (docs/guide/durability.md), shown by
+  // sim/scenarios/names/order_test.cc.
   //
   rename_before_data,       // a rename replaces a file by one that is not committed
   rename_before_overwrite,  // or by one whose overwrites are not flushed
   emptied_file_not_due,     // a rewritten file is committed later than its truncation is durable
   delta_before_log,         // a delta is sent although earlier records are not durable
   block_before_log,         // a lone block goes in place although earlier records are not durable
-  // Rules of the kernel's cache (docs/kernel.md), shown by the stress test of two real mounts.
+  // Rules of the kernel's cache (docs/design/kernel.md), shown by the stress test of two real
+  // mounts.
   //
   // Pages are read under a shared lock although the file is open for writing.
   fuse_pages_under_shared_with_writer,

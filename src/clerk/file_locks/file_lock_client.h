@@ -1,6 +1,6 @@
-// The clerk's side of file locks (docs/protocol.md, "File locks"), as a pure state machine. It
-// numbers the calls, retries them until they are answered, and remembers the granted locks for the
-// report in a rebuild.
+// The clerk's side of file locks (docs/design/application-locks.md, "File locks"), as a pure state
+// machine. It numbers the calls, retries them until they are answered, and remembers the granted
+// locks for the report in a rebuild.
 #pragma once
 
 #include <cstdint>

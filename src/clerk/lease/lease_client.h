@@ -1,6 +1,6 @@
 // The part of a clerk that joins the lock service, renews the lease, and leaves or loses it
-// (docs/protocol.md, "Leases"). It tells the other parts when locks may be used and when they are
-// gone.
+// (docs/design/leases.md, "Leases"). It tells the other parts when locks may be used and when they
+// are gone.
 //
 // Invariant   A lease that is over stays over. Locks are usable only while the lease is.
 // Ownership   Borrows the options and the other parts. Outlives its tasks, unless the executor was

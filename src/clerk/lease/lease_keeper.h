@@ -1,5 +1,5 @@
 // A pure state machine that decides when a clerk renews its lease, and when it must stop using its
-// locks (docs/protocol.md, "Leases").
+// locks (docs/design/leases.md, "Leases").
 #pragma once
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// Decides what a clerk does with its locks (docs/protocol.md, "States of a lock at the clerk").
+// Decides what a clerk does with its locks (docs/design/locks.md, "States of a lock at the clerk").
 //
 // A pure state machine: local calls, messages and the time go in, and effects come out. The caller
 // carries them out in order before it does anything else with the clerk. The core does no I/O and

@@ -1,7 +1,7 @@
-// A clerk's copies of the deltas that it has sent or received (docs/protocol.md, "Dirty transfer").
-// Every request, release and report of a lock carries the copy, so that no lost message and no
-// restart of a lock server can lose the delta. The file system decides what is sent, and tells when
-// a copy is void.
+// A clerk's copies of the deltas that it has sent or received (docs/design/file-data.md, "Dirty
+// transfer"). Every request, release and report of a lock carries the copy, so that no lost message
+// and no restart of a lock server can lose the delta. The file system decides what is sent, and
+// tells when a copy is void.
 //
 // Invariant   A copy stays until drop(), or until a newer delta of its lock replaces it.
 // Ownership   Borrows the clock and the handler.

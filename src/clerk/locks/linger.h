@@ -1,5 +1,5 @@
 // Decides how long a revoked lock stays with the local operations that are using it
-// (docs/protocol.md, "Linger").
+// (docs/design/locks.md, "Linger").
 //
 // These are heuristics: they affect speed, never correctness. The class reads no clock.
 //

@@ -148,7 +148,7 @@ void Locks::revoked(const lock::Revoke& revoke) {
 }
 
 // An exclusive open lock says that no other mount holds the inode, which a rebuild may have made
-// untrue (docs/protocol.md, "Proven locks").
+// untrue (docs/design/lock-servers.md, "Proven locks").
 std::vector<lock::Hold> Locks::rejoin() {
   std::vector<lock::Hold> holds = core_.rejoin();
   for (lock::Hold& hold : holds) {

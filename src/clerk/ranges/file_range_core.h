@@ -1,5 +1,5 @@
-// The rules by which a mount pins and releases byte ranges of inode locks (docs/protocol.md, "Byte
-// ranges of files").
+// The rules by which a mount pins and releases byte ranges of inode locks
+// (docs/design/file-data.md, "Byte ranges of files").
 //
 // The mount caches data under its ranges. So bytes are released only after it has written them
 // back, and pins merely keep bytes here: they do not exclude each other, and may span grants. A

@@ -1,6 +1,6 @@
-// The rules by which programs pin and release byte ranges of their locks (docs/protocol.md, "Byte
-// ranges"). There is no local queue. A use that no single held grant can serve goes to the server,
-// which orders all requests.
+// The rules by which programs pin and release byte ranges of their locks (docs/design/locks.md,
+// "Byte ranges"). There is no local queue. A use that no single held grant can serve goes to the
+// server, which orders all requests.
 //
 // Invariant   Each pin lies within one grant, and conflicts with no other pin of that grant. A
 //             grant holds more than it may keep only where it is pinned.

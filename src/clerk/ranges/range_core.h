@@ -1,5 +1,5 @@
-// A clerk's side of the protocol of byte ranges (docs/protocol.md, "Byte ranges"): its requests and
-// grants, and what it does about lost, duplicated and reordered messages.
+// A clerk's side of the protocol of byte ranges (docs/design/locks.md, "Byte ranges"): its requests
+// and grants, and what it does about lost, duplicated and reordered messages.
 //
 // A pure state machine: local calls, messages and the time go in, and effects come out, to be
 // carried out in order. The caller checks that the lease is usable. A subclass has the rules of one

@@ -1,5 +1,6 @@
-// A clerk's byte ranges, of programs' locks and of files (docs/protocol.md, "Byte ranges"). This is
-// the shell around RangeCore, which carries out its decisions. Users get it from Clerk::ranges().
+// A clerk's byte ranges, of programs' locks and of files (docs/design/locks.md, "Byte ranges").
+// This is the shell around RangeCore, which carries out its decisions. Users get it from
+// Clerk::ranges().
 //
 // A range conflicts with overlapping ranges and with the whole lock, whether this clerk or another
 // holds them. But one clerk's pins of a file do not exclude each other. A program's unpinned bytes

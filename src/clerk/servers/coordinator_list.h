@@ -1,9 +1,10 @@
 // A transport on which one peer is whichever of several lock servers is the coordinator
-// (docs/protocol.md, "Finding the coordinator"). It is for clerks that cannot read the view.
+// (docs/design/election.md, "Finding the coordinator"). It is for clerks that cannot read the view.
 //
 // Messages about the lease go to all the servers, and those that do not coordinate ignore them. All
 // other messages go to the server that has answered in the highest epoch. With one server it only
-// passes messages on. It votes for every server that it reaches (docs/protocol.md, "The ballot").
+// passes messages on. It votes for every server that it reaches (docs/design/election.md, "The
+// ballot").
 //
 // Ownership   Borrows the transport and its peers, which outlive it.
 // Threads     Every call comes from the executor.

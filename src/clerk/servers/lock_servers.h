@@ -1,5 +1,6 @@
-// A clerk's connections to the lock servers (docs/protocol.md, "Several lock servers"). This class
-// knows which server has which lock, what must still be reported to each, and whether each answers.
+// A clerk's connections to the lock servers (docs/design/lock-servers.md, "Several lock servers").
+// This class knows which server has which lock, what must still be reported to each, and whether
+// each answers.
 //
 // A server's *place* is its index in the layout. The first is the coordinator, which manages the
 // lease and is always there. The others come and go with the layout. Items are batched until the

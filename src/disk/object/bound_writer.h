@@ -1,7 +1,7 @@
 // The instance through which one lease changes data and index objects, so that a fence can
 // blocklist it without harming anything else in its process.
 //
-// It also keeps the writer's side of snapshots (docs/protocol.md, "Snapshots on a pool"). Each
+// It also keeps the writer's side of snapshots (docs/design/pool.md, "Snapshots on a pool"). Each
 // notification on `control` pauses it, and it answers once its changes in flight have ended. It
 // goes on when a read of `control` that began after the last notification shows no freeze, and
 // takes its snapshot context from that read. A new writer begins paused.

@@ -1,5 +1,5 @@
 // The object `control` of a disk on a pool: named values that are read and compared-and-swapped
-// together (docs/format.md, "Store on a pool").
+// together (docs/reference/format.md, "Store on a pool").
 //
 // Invariant  Every value has a checksum, and every call verifies that the object still belongs to
 //            the store that was opened. A store that was removed and made again is another one.

@@ -1,4 +1,4 @@
-// Fences leases on a pool (docs/protocol.md, "The fence on a pool"). Fences that are in progress
+// Fences leases on a pool (docs/design/pool.md, "The fence on a pool"). Fences that are in progress
 // together share their costly steps, because many mounts may die or leave at once.
 //
 // Invariant  Each fence is covered by an update of `control`, and by a probe, that began after it

@@ -1,5 +1,5 @@
 // Which leases may change a disk on a pool, and through which instances they do it: admission and
-// the fence (docs/protocol.md, "A store on a pool").
+// the fence (docs/design/pool.md, "The fence on a pool").
 //
 // An update of `control` asserts its lease. A write to another object cannot do that, so it goes
 // through an instance that is recorded as a *writer* of the lease, and the fence blocklists those.

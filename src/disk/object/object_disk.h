@@ -1,5 +1,5 @@
-// The virtual disk on an object store (docs/protocol.md, "A store on a pool"). Any number of
-// processes may have the same store open, and all keep the contract of disk/disk.h together.
+// The virtual disk on an object store (docs/design/pool.md). Any number of processes may have the
+// same store open, and all keep the contract of disk/disk.h together.
 //
 // Ownership  Borrows the world. Owns its instances of the object store. It may be destroyed after
 //            close(), or when the executor has stopped.

@@ -1,5 +1,5 @@
-// Which objects make up a disk on a pool, and how they are named (docs/format.md, "Store on a
-// pool").
+// Which objects make up a disk on a pool, and how they are named (docs/reference/format.md, "Store
+// on a pool").
 //
 // Segments are cut into data objects. A pool cannot list objects in order, so each of them also has
 // a key in a tree of index objects:

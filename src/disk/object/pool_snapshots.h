@@ -1,4 +1,4 @@
-// Makes and deletes the snapshots of a disk on a pool (docs/protocol.md, "Snapshots on a pool").
+// Makes and deletes the snapshots of a disk on a pool (docs/design/pool.md, "Snapshots on a pool").
 //
 // An OSD clones an object at the first write that names a new snapshot, so each writer would cut at
 // a moment of its own. The maker therefore freezes all writers, in every process, and adds the

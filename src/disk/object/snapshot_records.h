@@ -1,5 +1,5 @@
 // What the object `control` says about snapshots: their list, and whether the writers are frozen
-// (docs/protocol.md, "Snapshots on a pool").
+// (docs/design/pool.md, "Snapshots on a pool").
 //
 // Ownership  Borrows the control object and the clock.
 #pragma once

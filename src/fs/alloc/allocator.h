@@ -55,7 +55,7 @@ struct PinnedAllocGroup {
   Pin pin;
   BlockRef block;
   std::uint64_t number = 0;
-  // The first version of a block allocated here (docs/format.md, "Versions").
+  // The first version of a block allocated here (docs/design/log.md, "Versions").
   std::uint64_t next_version() const { return view().version_floor() + 1; }
   format::AllocGroupView view() const { return {block.bytes(), number}; }
 };

@@ -1,5 +1,5 @@
 // Returns the space of free inodes, directory blocks and small blocks to the disk, in batches
-// (docs/protocol.md, "Discarding metadata").
+// (docs/design/space.md, "Discarding metadata").
 //
 // Free blocks keep their space until it matters, because the next files are written faster there.
 // In the background they are discarded when they are a noticeable part of the free space, or when

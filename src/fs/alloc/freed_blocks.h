@@ -3,8 +3,8 @@
 //
 // Invariant  A block is marked only if it has been free at the last mark() of its allocation group,
 //            has not been freed since, and the group's lock has not been released since. So all
-//            records of its last use were logged before that mark() (docs/protocol.md, "Discarding
-//            metadata").
+//            records of its last use were logged before that mark() (docs/design/space.md,
+//            "Discarding metadata").
 #pragma once
 
 #include <array>

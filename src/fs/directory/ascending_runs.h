@@ -1,6 +1,6 @@
 // Recognizes programs that change files in the order of their inode numbers, and decides which
-// numbers come next (docs/protocol.md, "Prefetching for tree walks"). It does no I/O and reads no
-// clock.
+// numbers come next (docs/design/namespace.md, "Prefetching for tree walks"). It does no I/O and
+// reads no clock.
 //
 // A mount numbers the files that it creates consecutively, so this is the order of a program that
 // removes files as it has made them. fts(3) also sorts large directories by number.

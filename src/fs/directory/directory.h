@@ -1,4 +1,5 @@
-// The entries of one directory: the inline list or the B+ tree of docs/format.md, "Directory".
+// The entries of one directory: the inline list or the B+ tree of docs/reference/format.md,
+// "Directory".
 //
 // Locks    Every function requires that the directory's lock is pinned: shared to read, and
 //          exclusively to change.

@@ -1,5 +1,5 @@
 // Prefetches the locks, inodes and small data of the files that a program will probably use next
-// (docs/protocol.md, "Prefetching for tree walks").
+// (docs/design/namespace.md, "Prefetching for tree walks").
 //
 // A program that walks a tree of another mount would wait at each file, first for the lock and then
 // for the disk. A batch of files instead takes one message of lock requests, one write-back on the

@@ -1,6 +1,6 @@
-// The offsets that readdir hands out (docs/format.md, "Offsets"). They fit into 31 bits, because no
-// request tells whether the caller is a 32-bit program. They follow from the cookies alone,
-// so they are valid for every handle and every mount. Does no I/O.
+// The offsets that readdir hands out (docs/reference/format.md, "Offsets"). They fit into 31 bits,
+// because no request tells whether the caller is a 32-bit program. They follow from the cookies
+// alone, so they are valid for every handle and every mount. Does no I/O.
 //
 // The upper 31 bits of a cookie would not do: in a directory of 100,000 entries two have the same,
 // and a listing that is resumed between them would skip or repeat one. So cookies are grouped into

@@ -1,5 +1,5 @@
 // Follows one program through a directory tree, and decides which inodes to prefetch for it
-// (docs/protocol.md, "Prefetching for tree walks"). It does no I/O and reads no clock.
+// (docs/design/namespace.md, "Prefetching for tree walks"). It does no I/O and reads no clock.
 //
 // The program's listings show where it is, and its other calls show its *intent*. A call that has
 // to wait for a lock or for data is a *miss*. A miss lets the caller scan directories for a

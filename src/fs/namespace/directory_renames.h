@@ -1,6 +1,6 @@
 // Tells the other mounts that a directory has been renamed, and follows their renames
-// (docs/protocol.md, "Renamed directories"). getcwd(2) and ".." send no request, so a kernel has to
-// learn of the rename before rename(2) returns.
+// (docs/design/namespace.md, "Renamed directories"). getcwd(2) and ".." send no request, so a
+// kernel has to learn of the rename before rename(2) returns.
 //
 // A mount that holds a directory without its inode lock has its location lock (HeldInodes). The
 // renamer tries that lock exclusively, again and again. A holder refuses, makes its kernel follow,

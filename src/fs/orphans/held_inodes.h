@@ -1,4 +1,4 @@
-// Keeps other mounts from freeing the inodes that this mount holds (docs/protocol.md, "Held
+// Keeps other mounts from freeing the inodes that this mount holds (docs/design/namespace.md, "Held
 // inodes"). An inode is held while it has a handle here, or the kernel has not forgotten it.
 //
 // Invariant  For each held inode this mount has the inode's lock or its open lock, except for a

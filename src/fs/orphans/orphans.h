@@ -1,9 +1,9 @@
-// The orphan list of this mount's slot, and the reclaiming of its entries (docs/format.md,
-// "Orphan lists").
+// The orphan list of this mount's slot, and the reclaiming of its entries
+// (docs/reference/format.md, "Orphan lists").
 //
-// A background task frees the entries: an inode when no mount holds it (docs/protocol.md, "Held
-// inodes"), and a segment when the record that freed it is durable. It also adopts the lists of
-// slots that no mount owns.
+// A background task frees the entries: an inode when no mount holds it (docs/design/namespace.md,
+// "Held inodes"), and a segment when the record that freed it is durable. It also adopts the lists
+// of slots that no mount owns.
 //
 // Invariant  The transaction that removes the last link of an inode, or takes a data segment from
 //            its file, also puts the inode or segment into the list. An open lock is tried only for

@@ -1,5 +1,5 @@
 // What a call does before it fails with ENOSPC: it has all mounts free the files that were removed,
-// and discard their free blocks (docs/protocol.md, "The search for space").
+// and discard their free blocks (docs/design/space.md, "The search for space").
 //
 // Locks      A search runs in the background, and callers wait for it only for a limited time. It
 //            may thus need a lock whose revoke waits for such a caller.

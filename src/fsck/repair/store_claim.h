@@ -1,6 +1,6 @@
 // Keeps the check, the repair and the removal of a store apart from its users where no lock of the
-// host can: on a store that any machine may open, such as one on a pool (docs/protocol.md,
-// "Election", rule 13).
+// host can: on a store that any machine may open, such as one on a pool (docs/design/election.md,
+// "Fourteen rules", rule 13).
 //
 //   fsck            observe_use(), then refuse_if_in_use()
 //   fsck --repair   RepairOptions::is_shared, which does all this by itself

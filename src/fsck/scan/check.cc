@@ -56,7 +56,7 @@ class Checker {
     CO_TRY_STATUS(co_await list_data_segments());
     inode_scan_.conclude();
     CO_TRY(const bool has_small_blocks, co_await reader_->has_small_blocks());
-    // A log may hold the data of small blocks (docs/format.md, "Data in the log").
+    // A log may hold the data of small blocks (docs/design/log.md, "Data in the log").
     if (!has_small_blocks && report_.small_blocks > 0 && report_.logs == 0) {
       findings_.problem(absl::StrCat("the region of small blocks is missing; files have ",
                                      report_.small_blocks, " of them"));

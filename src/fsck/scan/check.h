@@ -2,7 +2,8 @@
 // recovery.
 //
 // It examines the store as it will be once all logs are replayed, and changes nothing. So it needs
-// no recovery first, but the store must not change meanwhile. It checks (see docs/format.md):
+// no recovery first, but the store must not change meanwhile. It checks (see
+// docs/reference/format.md):
 //
 //   - the checksum, type, owner and content of every metadata block;
 //   - directory entries, their cookies and the order of the index;

@@ -21,7 +21,7 @@
 namespace plumeria::fsck {
 
 // A restore turns zeros into holes, and exempts the files that would be doubted for that
-// (docs/format.md, "Exemptions"). Returns the place of an inode's entry.
+// (docs/reference/format.md, "Exemptions"). Returns the place of an inode's entry.
 constexpr disk::Address exemption_of(std::uint64_t inode) { return {disk::Segment{8}, 8 * inode}; }
 // Whether the snapshot, or the live disk, has had a restore that has exempted nothing. Its doubts
 // then mean little.

@@ -1,5 +1,5 @@
-// Reads the superblock of a disk and its spare (docs/format.md, "Superblock"). A copy that cannot
-// be read (Errc::io) counts as damaged.
+// Reads the superblock of a disk and its spare (docs/reference/format.md, "Superblock"). A copy
+// that cannot be read (Errc::io) counts as damaged.
 //
 // Threads     Every call comes from the executor's thread.
 // Errors      Those of the disk and of format::decode_superblock().

@@ -1,4 +1,4 @@
-// Which attributes the kernel may have cached, and their invalidation (docs/kernel.md,
+// Which attributes the kernel may have cached, and their invalidation (docs/design/kernel.md,
 // "Attributes").
 //
 // Threads    The executor's.

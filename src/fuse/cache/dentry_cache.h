@@ -1,5 +1,5 @@
 // The kernel's dentries: what the handlers of names, the file system and a revoke have to tell
-// about them and to ask (docs/kernel.md, "Dentries", "Two renames").
+// about them and to ask (docs/design/kernel.md, "Dentries" and "Two renames").
 //
 // Invariant  While a directory may have stale dentries or a former parent, the kernel has not
 //            cached its attributes. Whoever replies with attributes sees to that, by

@@ -1,5 +1,5 @@
 // Compares the cached dentries of a directory with its entries after a revoke, and takes those that
-// differ out of use (docs/kernel.md, "Dentries"). DentryTable decides; this class acts.
+// differ out of use (docs/design/kernel.md, "Dentries"). DentryTable decides; this class acts.
 //
 // To invalidate a dentry the kernel locks its directory, whose holder may be among the callers that
 // wait for the check. Then threads of the daemon revalidate the dentries instead, which needs no

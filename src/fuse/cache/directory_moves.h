@@ -1,5 +1,5 @@
 // Makes the kernel move a directory that another mount has renamed, by looking up its new path
-// (docs/kernel.md, "Renamed directories").
+// (docs/design/kernel.md, "Renamed directories").
 //
 // The kernel refuses the move while the old parent is locked, or while any rename between
 // directories runs. It is repeated until it succeeds, and other calls make way for it.

@@ -1,6 +1,6 @@
 // Takes from the kernel the names of a file that no longer lead to it, so that the file can be
-// given under its present one (docs/kernel.md, "Two renames"). DirectoryMoves does the same for
-// directories.
+// given under its present one (docs/design/kernel.md, "Two renames"). DirectoryMoves does the same
+// for directories.
 //
 // Threads    The executor's. Invalidations sleep in the kernel on threads of the pool.
 // Ownership  Borrows everything that it is made with.

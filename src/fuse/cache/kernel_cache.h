@@ -1,5 +1,5 @@
 // What the kernel of one mount has cached: the parts of this directory, put together.
-// docs/kernel.md explains them.
+// docs/design/kernel.md explains them.
 //
 //   decide (policy/)        act
 //   DentryTable             DentryCache, DirectoryChecks

@@ -1,5 +1,5 @@
 // The sizes that the kernel believes regular files to have, and how it is made to believe the true
-// ones (docs/kernel.md, "Sizes"). SizeBelief keeps the bounds; this class acts on them.
+// ones (docs/design/kernel.md, "Sizes"). SizeBelief keeps the bounds; this class acts on them.
 //
 // Threads    The executor's.
 // Ownership  Borrows everything that it is made with.

@@ -1,6 +1,6 @@
 // Invalidates everything that the kernel has cached, when the lease runs out or is lost
-// (docs/kernel.md, "Leases"). Requests may be waiting for a store that does not answer, so it works
-// against a deadline, and around the pages that they have locked.
+// (docs/design/kernel.md, "Leases"). Requests may be waiting for a store that does not answer, so
+// it works against a deadline, and around the pages that they have locked.
 //
 // Threads    The executor's.
 // Ownership  Borrows everything that it is made with.

@@ -1,5 +1,5 @@
 // Invalidates the kernel's pages: all of a file at a revoke, and single ones that a write has made
-// stale (docs/kernel.md, "Revoking pages"). PageGate decides; this class acts.
+// stale (docs/design/kernel.md, "Revoking pages"). PageGate decides; this class acts.
 //
 // Threads    The executor's. Invalidations sleep in the kernel on threads of the pool.
 // Ownership  Borrows everything that it is made with.

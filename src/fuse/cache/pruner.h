@@ -1,5 +1,5 @@
 // Makes the kernel drop inodes that have lost their last link, so that it forgets them as soon as
-// no process holds them (docs/kernel.md, "Removed files").
+// no process holds them (docs/design/kernel.md, "Removed files").
 //
 // One task works for all of them, so that the removal of a large tree does not start thousands of
 // threads. It passes many names to one thread, because waking that costs more than dropping a name.

@@ -1,5 +1,5 @@
 // Makes the kernel take the attributes of a file, and with them a smaller size, for which FUSE has
-// no notification (docs/kernel.md, "Sizes").
+// no notification (docs/design/kernel.md, "Sizes").
 //
 // A thread of the daemon looks up a name in a private directory of the root, and is answered with
 // the file. That directory has a random name, is not listed, and answers no other thread. A

@@ -96,8 +96,8 @@ class Replies {
   void failed(const Request& request, int error);
   void failed(const Request& request, const Error& error);
   void status(const Request& request, const Status& status);
-  // For a direct READ whose reply may block until other requests are answered (docs/kernel.md,
-  // "Direct handles"): another thread sends it.
+  // For a direct READ whose reply may block until other requests are answered
+  // (docs/design/kernel.md, "Direct handles"): another thread sends it.
   void send_from_pool(const Request& request, Result<Bytes> bytes);
 
   std::uint64_t errors() const { return errors_; }

@@ -1,8 +1,8 @@
 // Threads for system calls that may sleep in the kernel until the daemon has answered a request.
 //
 // Replies wait for such calls, and the calls wait for replies. With a fixed number of threads that
-// is a deadlock as soon as all of them sleep (docs/kernel.md, "Threads"). So the pool has no limit,
-// and no call depends on the end of another one.
+// is a deadlock as soon as all of them sleep (docs/design/kernel.md, "Threads"). So the pool has no
+// limit, and no call depends on the end of another one.
 //
 // Threads    Up to `threads_kept` are started as soon as there are calls for them, and stay. While
 //            calls are queued and no thread takes any, one more is started every millisecond; those

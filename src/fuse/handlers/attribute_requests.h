@@ -1,5 +1,5 @@
 // GETATTR, STATX and SETATTR. A reply tells the kernel only a size that it is sure to
-// believe (docs/kernel.md, "Sizes").
+// believe (docs/design/kernel.md, "Sizes").
 #pragma once
 
 #include <map>

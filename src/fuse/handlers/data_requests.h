@@ -1,5 +1,5 @@
-// The requests for handles and for the data of files (docs/kernel.md, "Direct handles", "Revoking
-// pages").
+// The requests for handles and for the data of files (docs/design/kernel.md, "Direct handles" and
+// "Revoking pages").
 #pragma once
 
 #include "fuse/handlers/attribute_requests.h"

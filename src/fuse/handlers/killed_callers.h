@@ -7,7 +7,7 @@
 //
 // The request of a killed caller is answered with EINTR (Replies::kill), while its handler goes on
 // waiting. If it is a change, the file system refuses it in the end (fs::Upcalls::may_take_effect).
-// docs/limits.md lists the calls that cannot be killed.
+// docs/guide/limits.md lists the calls that cannot be killed.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// The requests that find, list, make and remove names (docs/kernel.md, "Dentries"). Each inode that
-// a reply names counts as a lookup until the kernel forgets it.
+// The requests that find, list, make and remove names (docs/design/kernel.md, "Dentries"). Each
+// inode that a reply names counts as a lookup until the kernel forgets it.
 #pragma once
 
 #include <map>

@@ -1,5 +1,5 @@
 // Placeholder inodes. One stands for a file that the kernel may still hold under a former name, so
-// that rename(2) sees two inodes and sends its request (docs/kernel.md, "Two renames").
+// that rename(2) sees two inodes and sends its request (docs/design/kernel.md, "Two renames").
 //
 // A placeholder has the file's attributes and a node id that is given once. Nothing of it is
 // cached. What needs the kernel's real inode gets ESTALE, after which the kernel starts the call

@@ -1,5 +1,5 @@
-// How a mount gets the kernel to pass sync(2) and syncfs(2) on to its daemon (docs/kernel.md,
-// "sync and syncfs").
+// How a mount gets the kernel to pass sync(2) and syncfs(2) on to its daemon
+// (docs/design/kernel.md, "sync and syncfs").
 //
 // Threads  Any; all calls block.
 // Errors   None is reported: a mount works without these requests, and `plumeria status` says so.

@@ -1,9 +1,10 @@
 // A second process that aborts the FUSE connection of a daemon that is dying and cannot end, and
 // cleans up after one that has died.
 //
-// A thread that waits in the kernel for an invalidation (docs/kernel.md) cannot be killed. Once the
-// daemon's other threads are gone, nobody answers the request that it waits for. The process would
-// stay for ever, and so would everybody who uses the mount. Only an abort from outside ends that.
+// A thread that waits in the kernel for an invalidation (docs/design/kernel.md) cannot be killed.
+// Once the daemon's other threads are gone, nobody answers the request that it waits for. The
+// process would stay for ever, and so would everybody who uses the mount. Only an abort from
+// outside ends that.
 //
 // Life     The watchdog ends when the daemon has, or after the cleanup if it is armed.
 // Threads  Call start() before the program starts any.

@@ -1,5 +1,5 @@
 // The beat of an elected coordinator: it rewrites the view again and again, which shows candidates
-// that it lives, and shows itself that it has not been replaced (docs/protocol.md, "Election").
+// that it lives, and shows itself that it has not been replaced (docs/design/election.md).
 //
 // Invariant   A renewal is answered only after a compare-and-swap that began after the renewal
 //             came. A successor's claim is later than that, and so is the lease duration that it

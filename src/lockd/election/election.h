@@ -1,5 +1,5 @@
-// Decides when a candidate claims a store whose coordinator is elected (docs/protocol.md,
-// "Election"). Pure state machines: the readings of the view and their times go in.
+// Decides when a candidate claims a store whose coordinator is elected (docs/design/election.md).
+// Pure state machines: the readings of the view and their times go in.
 //
 // A wrong decision costs only time. Safety rests on the compare-and-swap of the claim, and on the
 // rule that a coordinator renews no lease without a compare-and-swap of its own

@@ -1,5 +1,6 @@
-// The term of this process as coordinator (docs/protocol.md, "The view"). A term begins by raising
-// the epoch in the store's view. It ends when it is stopped, or when another process begins a term.
+// The term of this process as coordinator (docs/design/leases.md, "The view"). A term begins by
+// raising the epoch in the store's view. It ends when it is stopped, or when another process begins
+// a term.
 //
 // Invariant   view() is the content of the register when this term last read or wrote it. A change
 //             is made only if no other process has changed the register (compare-and-swap).

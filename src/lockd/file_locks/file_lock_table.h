@@ -1,5 +1,5 @@
-// The flock and fcntl locks of all clients (docs/protocol.md, "File locks"), as a pure state
-// machine.
+// The flock and fcntl locks of all clients (docs/design/application-locks.md, "File locks"), as a
+// pure state machine.
 //
 // An owner is a lease together with an owner number within that client. fcntl and flock locks do
 // not conflict with each other. Each client numbers its calls, and each call is executed only once.

@@ -1,5 +1,5 @@
-// The leases that the coordinator manages, and when each expires (docs/protocol.md, "Leases"). A
-// pure state machine in memory; lock/view.h has the durable record.
+// The leases that the coordinator manages, and when each expires (docs/design/leases.md, "Leases").
+// A pure state machine in memory; lock/view.h has the durable record.
 #pragma once
 
 #include <absl/container/btree_map.h>

@@ -240,7 +240,7 @@ void Leases::beat_resumed() {
   groups_.was_stopped();
 }
 
-// ---- A store that does not answer (docs/protocol.md, "A mount without its store") ----
+// ---- A store that does not answer (docs/design/leases.md, "A mount without its store") ----
 
 Duration Leases::store_silence() const {
   return std::max(beat_.age(), options_.prober != nullptr ? options_.prober->age() : Duration());
@@ -371,7 +371,7 @@ void Leases::tick() {
   }
 }
 
-// The order of death: docs/protocol.md, "The view".
+// The order of death: docs/design/leases.md, "The order of death".
 void Leases::end(LeaseNumber lease, std::string why) {
   if (!live(lease)) return;
   const LeaseRecord& record = *term_.view().find(lease);

@@ -1,5 +1,5 @@
-// The life of the clerks' leases, from joining until their logs are replayed (docs/protocol.md,
-// "Leases" and "The view").
+// The life of the clerks' leases, from joining until their logs are replayed
+// (docs/design/leases.md, "Leases" and "The view").
 //
 // Invariant   A lease is recorded as live in the view before the disk admits it, and is admitted
 //             before its clerk hears of it. A lease that dies is recorded as expired, fenced,

@@ -1,6 +1,6 @@
-// The store's time, from which mounts take their time stamps (docs/protocol.md, "Time"). It is the
-// coordinator's wall clock, unless that of a former coordinator was a little ahead. Then it goes on
-// from there, slightly slower than real time, until the wall clock has caught up.
+// The store's time, from which mounts take their time stamps (docs/design/leases.md, "Time"). It is
+// the coordinator's wall clock, unless that of a former coordinator was a little ahead. Then it
+// goes on from there, slightly slower than real time, until the wall clock has caught up.
 //
 // Ownership  Borrows the clock.
 #pragma once

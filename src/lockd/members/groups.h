@@ -1,6 +1,6 @@
 // The lock groups of one lock server, and its exchange with the clerks about their locks
-// (docs/protocol.md, "Several lock servers"). The coordinator and the members both use this class.
-// They tell it which leases are live and which groups it has.
+// (docs/design/lock-servers.md, "Several lock servers"). The coordinator and the members both use
+// this class. They tell it which leases are live and which groups it has.
 //
 // Ownership   Borrows the world and the transport.
 // Threads     Every call comes from the executor.

@@ -1,5 +1,5 @@
 // A member is a lock server other than the coordinator. It takes over the locks of some lock groups
-// to spread the load (docs/protocol.md, "Several lock servers").
+// to spread the load (docs/design/lock-servers.md, "Several lock servers").
 //
 // A member has no lease and never touches the disk. The coordinator tells it which groups it has
 // and which leases are live. A member that was cut off or stopped may have stale beliefs, which do

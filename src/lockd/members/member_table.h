@@ -1,5 +1,5 @@
 // The coordinator's record of the members: which want to take part, and which are silent
-// (docs/protocol.md, "Several lock servers"). A pure state machine.
+// (docs/design/lock-servers.md, "Several lock servers"). A pure state machine.
 //
 // Its judgement only decides how long the locks of a dead member are unavailable. Taking a live
 // member for dead does no harm.

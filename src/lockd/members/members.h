@@ -1,6 +1,6 @@
-// The coordinator's management of the members (docs/protocol.md, "Several lock servers"). It admits
-// them, assigns lock groups to them, and drops them when they are silent. Each member gets the
-// membership list, which has the layout and all leases that are not gone.
+// The coordinator's management of the members (docs/design/lock-servers.md, "Several lock
+// servers"). It admits them, assigns lock groups to them, and drops them when they are silent. Each
+// member gets the membership list, which has the layout and all leases that are not gone.
 //
 // Invariant   No two layouts have the same epoch. Changes are batched for a moment, and each batch
 //             raises the epoch in the view before it is announced.

@@ -1,5 +1,5 @@
 // Tracks which clerks have reported their locks to a lock server after the servers have changed
-// (docs/protocol.md, "Restart and rebuild"). A pure state machine.
+// (docs/design/lock-servers.md, "Restart and rebuild"). A pure state machine.
 //
 // Every lease that is not gone reports in each epoch. A server that gains a lock group in some
 // epoch grants only proven locks in it until complete() is true in that epoch or a later one.

@@ -1,5 +1,5 @@
-// Which items a peer may send to a lock server (docs/protocol.md, "Rights"). Whose lease a message
-// names is checked elsewhere, in Groups::admit().
+// Which items a peer may send to a lock server (docs/design/security.md, "Rights"). Whose lease a
+// message names is checked elsewhere, in Groups::admit().
 #pragma once
 
 #include <algorithm>

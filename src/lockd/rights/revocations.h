@@ -1,5 +1,5 @@
-// The certificates that the coordinator has revoked (docs/protocol.md, "Revoked certificates"). It
-// keeps them in the view, and has its transport refuse them.
+// The certificates that the coordinator has revoked (docs/design/security.md, "Revoked
+// certificates"). It keeps them in the view, and has its transport refuse them.
 //
 // Invariant   A certificate is refused before its revocation is durable, so that a slow or full
 //             disk does not keep a machine in.

@@ -1,4 +1,4 @@
-// The deltas that are attached to the locks of one lock server (docs/protocol.md, "Dirty
+// The deltas that are attached to the locks of one lock server (docs/design/file-data.md, "Dirty
 // transfer"). This is a part of the lock table, which decides whose messages count. It does no I/O.
 //
 // A *keeper* is a lease that has sent or was granted a delta of the attached one's base, and so may

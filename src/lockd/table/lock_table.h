@@ -1,4 +1,4 @@
-// Decides who holds which lock (docs/protocol.md, "States of a lock at the server").
+// Decides who holds which lock (docs/design/locks.md, "States of a lock at the server").
 //
 // A pure state machine: events and the time go in, decisions come out, to be carried out in order.
 // It does no I/O and never reads a clock. `now` never goes back.

@@ -1,4 +1,5 @@
-// How LockTable treats locks to which a delta is attached (docs/protocol.md, "Dirty transfer").
+// How LockTable treats locks to which a delta is attached (docs/design/file-data.md, "Dirty
+// transfer").
 #include <algorithm>
 
 #include "base/check.h"

@@ -1,4 +1,4 @@
-// What LockTable grants during a rebuild (docs/protocol.md, "Proven locks").
+// What LockTable grants during a rebuild (docs/design/lock-servers.md, "Proven locks").
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
 #include "lockd/table/lock_table.h"

@@ -1,5 +1,5 @@
-// The holders of byte ranges of one lock (docs/protocol.md, "Byte ranges"). This is a part of the
-// lock table, which itself has the queue and the holders of the whole lock. It does no I/O.
+// The holders of byte ranges of one lock (docs/design/locks.md, "Byte ranges"). This is a part of
+// the lock table, which itself has the queue and the holders of the whole lock. It does no I/O.
 //
 // Each grant is a holder of its own, and can conflict with other grants of the same lease.
 //

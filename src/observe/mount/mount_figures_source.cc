@@ -55,7 +55,7 @@ std::string MountFiguresSource::path_of(std::uint64_t inode) const {
   return shortened_path(calls_.kernel_cache().path_of(fs::InodeNumber{inode}));
 }
 
-// The lock of inode 0 is no file's (docs/protocol.md, "Alone").
+// The lock of inode 0 is no file's (docs/design/locks.md, "Single-mount mode").
 std::string MountFiguresSource::path_of(lock::LockName name) const {
   return name.lock_class == lock::LockClass::inode && name.number != 0 ? path_of(name.number) : "";
 }

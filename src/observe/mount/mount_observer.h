@@ -1,5 +1,5 @@
-// Reports a mount's figures to the coordinator (docs/protocol.md, "Figures"), has its slow calls
-// and outages logged, and answers the questions of `top` and `who` at its admin socket.
+// Reports a mount's figures to the coordinator (docs/reference/wire.md, "Figures"), has its slow
+// calls and outages logged, and answers the questions of `top` and `who` at its admin socket.
 //
 // Ownership  Borrows its constructor's arguments. The mount's clerk calls it, so it is made before
 //            the mount. Its tasks use the mount, so it is destroyed before it, when the executor

@@ -1,4 +1,4 @@
-// net::Transport over TCP and Unix sockets (docs/protocol.md, "Connections").
+// net::Transport over TCP and Unix sockets (docs/reference/wire.md, "Connections").
 //
 // Every connection starts with a handshake and continues with frames (frame.h). A peer of another
 // protocol version is refused with a message that names both versions. Anything malformed closes

@@ -1,4 +1,4 @@
-// One connected socket of an AsioTransport (docs/protocol.md, "Connections").
+// One connected socket of an AsioTransport (docs/reference/wire.md, "Connections").
 //
 // Threads  The executor's.
 #pragma once

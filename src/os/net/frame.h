@@ -1,5 +1,5 @@
-// The wire format of a connection (docs/protocol.md, "Connections"): one handshake each way, then
-// frames. This file only encodes and checks. Integers are little-endian.
+// The wire format of a connection (docs/reference/wire.md, "Connections"): one handshake each way,
+// then frames. This file only encodes and checks. Integers are little-endian.
 //
 //   handshake  magic "PLUMERIA", u32 protocol version, u32 zero, u64 features, u64 features needed,
 //              u64 identity of what is served (0: nothing), u64 checksum of all before. Magic and

@@ -1,5 +1,5 @@
 // The accepted connections whose peers have not authenticated yet, and which of them gives way when
-// a server has no place for a new one (docs/protocol.md, "Strangers").
+// a server has no place for a new one (docs/design/security.md, "Strangers").
 //
 // It is the oldest one from the source that has the most. So a flood from a few sources displaces
 // only its own connections, and any flood has to outrun a handshake to displace a client's.

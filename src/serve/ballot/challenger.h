@@ -1,5 +1,5 @@
-// A candidate's part in the ballot against a coordinator that still beats (docs/protocol.md, "The
-// ballot"). One object serves for one term of that coordinator.
+// A candidate's part in the ballot against a coordinator that still beats (docs/design/election.md,
+// "The ballot"). One object serves for one term of that coordinator.
 //
 // Ownership  Borrows all constructor arguments.
 // Threads    The executor's.

@@ -1,5 +1,5 @@
 // The clerks that are connected to a candidate, and which of them answer its polls
-// (docs/protocol.md, "The ballot").
+// (docs/design/election.md, "The ballot").
 //
 // Ownership  Borrows the transport, and sets its handlers of net::Channel::election.
 // Threads    The executor's.

@@ -1,6 +1,6 @@
-// The coordinator's part in the ballot (docs/protocol.md, "The ballot" and "Handing over"). It
-// tells its clerks about challengers, publishes how many machines reach it, and invites successors.
-// It never resigns by itself: a challenger that has won claims the store.
+// The coordinator's part in the ballot (docs/design/election.md, "The ballot" and "Handing over").
+// It tells its clerks about challengers, publishes how many machines reach it, and invites
+// successors. It never resigns by itself: a challenger that has won claims the store.
 //
 // Ownership  Borrows all constructor arguments. It may be destroyed after stop(), or when the
 //            executor has stopped.

@@ -1,5 +1,5 @@
-// A clerk's part in the ballot (docs/protocol.md, "The ballot"). It connects to the challengers
-// that it hears of, and answers their polls and those of the coordinator.
+// A clerk's part in the ballot (docs/design/election.md, "The ballot"). It connects to the
+// challengers that it hears of, and answers their polls and those of the coordinator.
 //
 // Ownership  Borrows the transport, and sets its handlers of net::Channel::election.
 // Threads    The executor's.

@@ -1,5 +1,6 @@
-// The files of a directory store other than its segments (docs/format.md, "Directory store"). They
-// record its identity, its holder, whether it was closed cleanly, its leases and its registers.
+// The files of a directory store other than its segments (docs/reference/format.md, "Directory
+// store"). They record its identity, its holder, whether it was closed cleanly, its leases and its
+// registers.
 //
 //   store         identity, as text: format, identity number, checksum
 //   lock          flock(2)ed while the store is open; names the holder

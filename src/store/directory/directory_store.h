@@ -1,6 +1,6 @@
 // A virtual disk (disk/disk.h) stored in a directory of the host, with one sparse file for each
-// segment (docs/format.md, "Directory store"). Only one process at a time may have it open for
-// writing: the file `lock` is locked with flock(2) and names its holder.
+// segment (docs/reference/format.md, "Directory store"). Only one process at a time may have it
+// open for writing: the file `lock` is locked with flock(2) and names its holder.
 //
 // Writes, and reads of cached pages, run inline on the executor's thread, because a hand-off to
 // another CPU (40 to 80 us) costs more than they do. Calls that must wait for the device go to the

@@ -1,6 +1,6 @@
-// The file `history` of a directory store (docs/format.md, "History"). It holds a random id and a
-// count of durable changes for each recent incarnation. With these a server notices that its store
-// was replaced by an older copy (lock/store_history.h).
+// The file `history` of a directory store (docs/reference/format.md, "History"). It holds a random
+// id and a count of durable changes for each recent incarnation. With these a server notices that
+// its store was replaced by an older copy (lock/store_history.h).
 //
 // The count is written with every flush, but synced only once a second, so that a flush does not
 // cost two syncs. A copy of the file is therefore exact, while after a power cut the count may lag

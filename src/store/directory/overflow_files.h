@@ -1,5 +1,5 @@
 // The table of a directory store's overflow files. They hold the bytes of a segment that lie beyond
-// the host's maximum file size, 16 TiB on ext4 (docs/format.md, "Overflow files").
+// the host's maximum file size, 16 TiB on ext4 (docs/reference/format.md, "Overflow files").
 //
 // A segment is cut into parts of reach() bytes. Part 0 is the segment's own file. Every other part
 // that was written has a *stand-in*: a hidden segment that is written, synced and copied for

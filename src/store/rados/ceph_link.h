@@ -1,5 +1,5 @@
 // A store's current instance of librados, and the calls that wait for it. The link replaces an
-// instance that has stopped working, or is about to (docs/protocol.md, "Replacing an instance").
+// instance that has stopped working, or is about to (docs/design/pool.md, "Replacing an instance").
 //
 // A call that a former instance does not answer is *abandoned*, and its caller repeats it. If it is
 // a change it can still land, so the caller must first shut that instance out.

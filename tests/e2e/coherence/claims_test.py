@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Two mounts make the same rename at once, like workers that claim a job. Exactly one succeeds
-(docs/kernel.md, "Two renames")."""
+(docs/design/kernel.md, "Two renames")."""
 import contextlib
 import ctypes
 import errno

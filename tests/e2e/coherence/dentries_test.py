@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """The kernel caches dentries, and after another mount's change only those are invalidated that have
-changed (docs/kernel.md, "Dentries").
+changed (docs/design/kernel.md, "Dentries").
 
 A directory that keeps changing hands has no cached dentries. So these tests use a new directory for
 each round, where the other tests of names mostly meet the uncached case.

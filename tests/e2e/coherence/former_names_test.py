@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A kernel still has a file or a directory under a name that another mount has changed
-(docs/kernel.md, "Two renames" and "Renamed directories")."""
+(docs/design/kernel.md, "Two renames" and "Renamed directories")."""
 import ctypes
 import errno
 import os

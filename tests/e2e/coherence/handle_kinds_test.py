@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Handles that both read and write, which are direct or cached depending on the kernel's version
-(docs/kernel.md, "Direct handles"). tests/vm/suite runs these tests on the old kernels."""
+(docs/design/kernel.md, "Direct handles"). tests/vm/suite runs these tests on the old kernels."""
 import errno
 import mmap
 import os

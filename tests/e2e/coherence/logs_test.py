@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Files that are appended to while another mount changes their size (docs/kernel.md, "Sizes")."""
+"""Files that are appended to while another mount changes their size (docs/design/kernel.md,
+"Sizes")."""
 import fcntl
 import mmap
 import os

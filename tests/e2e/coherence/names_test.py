@@ -360,7 +360,7 @@ class Names(harness.SharedCase):
             longest, results = mover.result()
             self.assertLess(longest, 2)
             self.assertLessEqual(set(results), {0, errno.ENOENT, errno.ESTALE})
-            # Away and back between the kernel's two tries (docs/kernel.md).
+            # Away and back between the kernel's two tries (docs/design/kernel.md).
             self.assertLess(10 * results[errno.ESTALE], results[0])
 
     @harness.slow

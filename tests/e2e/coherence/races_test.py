@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Two processes use one mount, and the kernel may process their replies out of order. Once both are
-done, the kernel's cache must be right (docs/kernel.md, "Replies in flight")."""
+done, the kernel's cache must be right (docs/design/kernel.md, "Replies in flight")."""
 import ctypes
 import mmap
 import os

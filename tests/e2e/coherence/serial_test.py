@@ -102,7 +102,7 @@ def is_explained(kinds, told, state):
 
 def has_no_moment(call, result, company):
     """Refusals that the kernel makes of two lookups, each true at its time. link(2) does so on any
-    file system; for rename(2) see docs/kernel.md, "Two renames"."""
+    file system; for rename(2) see docs/design/kernel.md, "Two renames"."""
     if result not in ("EEXIST", "ENOENT", "EISDIR", "ENOTDIR", "EPERM"):
         return False
     return call[0] in (("link", "rename if free") if company == 2 else RENAMES)

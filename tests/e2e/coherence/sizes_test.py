@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Linux zeroes cached bytes beyond the file size that it knows. These tests let another mount
-change the size, and time the calls so that the zeroing would hit real data (docs/kernel.md,
+change the size, and time the calls so that the zeroing would hit real data (docs/design/kernel.md,
 "Sizes")."""
 import concurrent.futures
 import contextlib

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Small changes of a file travel with its lock between real mounts (docs/protocol.md, "Dirty
-transfer"). sim/scenarios/sharing/transfer_test.cc has the exact orders of events."""
+"""Small changes of a file travel with its lock between real mounts (docs/design/file-data.md,
+"Dirty transfer"). sim/scenarios/sharing/transfer_test.cc has the exact orders of events."""
 import os
 
 import harness

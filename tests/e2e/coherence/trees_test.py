@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""The standard tools work on another mount's tree in batches (docs/protocol.md, "Prefetching for
-tree walks"), and the other mount sees the result. sim/scenarios/names/foreign_tree_test.cc counts
-more exactly; this shows that the real programs and the real kernel behave as that assumes."""
+"""The standard tools work on another mount's tree in batches (docs/design/namespace.md,
+"Prefetching for tree walks"), and the other mount sees the result.
+sim/scenarios/names/foreign_tree_test.cc counts more exactly; this shows that the real programs and
+the real kernel behave as that assumes."""
 import os
 
 import harness

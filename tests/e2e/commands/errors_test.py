@@ -22,7 +22,7 @@ VERSION = wire.PROTOCOL_VERSION
 
 
 def greeting(version=VERSION):
-    """The handshake of docs/protocol.md, "Connections"."""
+    """The handshake of docs/reference/wire.md, "Connections"."""
     said = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, 0, 0, 0)
     if version == VERSION:
         return said + struct.pack("<Q", wire.checksum(said))

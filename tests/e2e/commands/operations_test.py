@@ -480,7 +480,8 @@ class Failures(harness.Case):
         a.kill()
         path = server.store / f"segments/regions/{(1 << 32) + slot:016x}"
         whole = path.read_bytes()
-        # The first chunk that counts is where the newer header says (docs/format.md, "Log").
+        # The first chunk that counts is where the newer header says (docs/reference/format.md,
+        # "Log").
         newer = max((whole[:4096], whole[4096:8192]), key=lambda h: struct.unpack_from("<Q", h, 8))
         start = 8192 + struct.unpack_from("<Q", newer, 48)[0]
         with open(path, "r+b") as file:

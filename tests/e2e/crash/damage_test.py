@@ -17,7 +17,7 @@ import time
 import harness
 from harness import PLUMERIA, run
 
-MAGIC = b"PLMB"  # docs/format.md, "Block header"
+MAGIC = b"PLMB"  # docs/reference/format.md, "Block header"
 KINDS = {1: "superblock", 2: "allocation group", 3: "inode", 4: "directory leaf",
          5: "directory inner block", 6: "orphan list", 7: "log header", 8: "extended attributes"}
 BLOCK = 4096
@@ -386,7 +386,8 @@ class Damage(harness.Case):
         for name in OWN_FILES:
             whole = (store / name).read_bytes()
             places = range(len(whole))
-            if name != "store":  # The bytes that mean something (docs/format.md, "Slot file").
+            # The bytes that mean something (docs/reference/format.md, "Slot file").
+            if name != "store":
                 slots = (0, len(whole) // 2)
                 places = [at for slot in slots for at in
                           range(slot, slot + 32 + struct.unpack_from("<Q", whole, slot + 16)[0])]

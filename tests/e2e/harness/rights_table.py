@@ -73,7 +73,7 @@ def report(*lists):
     return bytes(5) + b"".join(struct.pack("<H", bool(one)) + one for one in lists)
 
 
-# (number, what, fields, who) as in docs/protocol.md, "Messages".
+# (number, what, fields, who) as in docs/reference/wire.md, "Lock messages".
 LOCK_ITEMS = [
     (1, "join", bytes(18) + b"\0", "urwa"),
     (1, "join with a log", bytes(18) + b"\1", "wa"),

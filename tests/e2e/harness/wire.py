@@ -1,5 +1,5 @@
-"""A client that speaks Plumeria's protocols by hand (docs/protocol.md). It shares no code with the
-program, and so none of its restraint."""
+"""A client that speaks Plumeria's protocols by hand (docs/reference/wire.md). It shares no code
+with the program, and so none of its restraint."""
 import ctypes
 import json
 import socket

@@ -221,7 +221,7 @@ class Replayers(BusyCase):
     FILES = 4000  # so many that their replay takes a while
 
     def writers(self):
-        """The leases that have begun to write (docs/format.md)."""
+        """The leases that have begun to write (docs/reference/format.md)."""
         keys = self.cluster.rados("-N", namespace_of(self.store), "listomapkeys", "control")
         return {key for key in keys.split() if key.startswith("writer/")}
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What a Ceph key may do at the coordinator (docs/protocol.md, "Rights on a pool")."""
+"""What a Ceph key may do at the coordinator (docs/design/security.md, "Rights on a pool")."""
 import hmac
 import socket
 import ssl

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """File data are cached once: by the daemon if the kernel does not cache them, else by the kernel
-(docs/protocol.md, "Cached file data")."""
+(docs/design/file-data.md, "Cached file data")."""
 import os
 import random
 import signal

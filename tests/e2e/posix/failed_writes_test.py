@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A change of a file's data fails, or its caller is killed. Afterwards both mounts must show the
-same contents, and no other writer's bytes may be lost (docs/kernel.md, "Direct handles")."""
+same contents, and no other writer's bytes may be lost (docs/design/kernel.md, "Direct handles")."""
 import contextlib
 import ctypes
 import errno

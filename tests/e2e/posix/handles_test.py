@@ -8,7 +8,7 @@ import time
 import harness
 from harness.file_handles import content_of, handle_of, open_handle
 
-INODES_PER_ALLOC_GROUP = 8192  # docs/format.md, "Allocation"
+INODES_PER_ALLOC_GROUP = 8192  # docs/reference/format.md, "Allocation"
 
 
 def forget_names():

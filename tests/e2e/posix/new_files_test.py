@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Writes to a new file bypass the kernel's page cache, which is filled when the file is closed
-(docs/kernel.md, "Direct handles"). No reader may see stale bytes."""
+(docs/design/kernel.md, "Direct handles"). No reader may see stale bytes."""
 import contextlib
 import mmap
 import os

@@ -1,5 +1,6 @@
 // Takes written bytes into memory, gives them places on the disk, writes them there, and logs the
-// record that shows them (docs/format.md, "File data"). fs/data/commit/committer.h decides when.
+// record that shows them (docs/reference/format.md, "File data"). fs/data/commit/committer.h
+// decides when.
 //
 // Locks    Every method requires that the inode's lock is pinned, or is being revoked while nobody
 //          else pins it. The lock must be exclusive. fs/data/ranges/ranged_file.h calls those that
@@ -89,7 +90,7 @@ class DataWriter : private DataWriterUses {
   // undo the truncation that set this end after those bytes are gone.
   Task<Status> make_end_durable(BlockRef block);
   // To be called before the file grows. Zeroes what lies past its end; the zeros become durable
-  // before the record that shows them (docs/format.md, "The tail").
+  // before the record that shows them (docs/design/log.md, "The tail").
   Task<Status> clear_tail(File& file, BlockRef block);
   // Frees the space that a truncation has cut off the file's segment, if any.
   Task<Status> give_back_tail(File& file, BlockRef block);

@@ -1,5 +1,5 @@
 // The rule for changes that the disk refuses, under the whole lock and under ranges alike
-// (docs/durability.md, "Data that the disk refuses"):
+// (docs/guide/durability.md, "Data that the disk refuses"):
 //
 //   1. They stay dirty, and the inode counts them as missing until they are written. So their loss
 //      needs no further record, however it comes about.

@@ -3,7 +3,7 @@
 // An overwrite exposes nothing, so it is not flushed before its record. The next sync of the log
 // covers both with one flush, and a power cut during that flush may keep the log and drop the data.
 // A record that must not survive without the data therefore asks here whether to flush first
-// (docs/durability.md, "Why the rules hold").
+// (docs/guide/durability.md, "Why the rules hold").
 //
 // Invariant  The sync that makes a record durable covers every write that was acknowledged before
 //            the record was appended. So an entry counts until a later record is durable.

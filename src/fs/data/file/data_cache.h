@@ -1,5 +1,5 @@
 // Reads of file data: from memory where possible, else from the disk, with read-ahead for
-// sequential readers (docs/protocol.md, "Cached file data").
+// sequential readers (docs/design/file-data.md, "Cached file data").
 //
 // The kernel caches nothing for a direct handle, so what is read through one is kept here. So is
 // what has been written back while such a handle could read it. What is read for the kernel's page

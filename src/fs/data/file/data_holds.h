@@ -2,7 +2,8 @@
 //
 // Normally the operation pins the lock. But the kernel may be unable to invalidate a page until a
 // request for it is answered, and waiting for the revoked lock would then deadlock. Such a request
-// runs without a pin, under the lock that is being revoked (Access::under_revoke, docs/kernel.md).
+// runs without a pin, under the lock that is being revoked (Access::under_revoke,
+// docs/design/kernel.md).
 //
 // Invariant  Operations without a pin exclude each other as pins do. None starts during the
 //            write-back for the revoke, and the lock is not released while one runs.

@@ -1,6 +1,6 @@
-// Turns a file's deferred changes into a delta and back (docs/protocol.md, "Dirty transfer"). The
-// clerk has the copies (clerk/locks/deltas.h), and fs/data/sharing/transfers.h decides when one is
-// sent.
+// Turns a file's deferred changes into a delta and back (docs/design/file-data.md, "Dirty
+// transfer"). The clerk has the copies (clerk/locks/deltas.h), and fs/data/sharing/transfers.h
+// decides when one is sent.
 //
 // To *adopt* a delta is to take its changes into the file's state, as if they had been made here.
 //

@@ -88,7 +88,7 @@ class FileTable : private FileTableUses {
   // Whether the inode was made here and its lock was never released. No other mount can hold it.
   bool is_never_shared(InodeNumber inode) const { return never_shared_.contains(inode); }
   void shared(InodeNumber inode) { never_shared_.erase(inode); }
-  // Whether the disk is known to hold zeros past the file's end (docs/format.md, "The tail").
+  // Whether the disk is known to hold zeros past the file's end (docs/design/log.md, "The tail").
   bool has_clean_tail(InodeNumber inode) const { return clean_tails_.contains(inode); }
   void tail_cleared(InodeNumber inode) { clean_tails_.insert(inode); }
   void forget_tail(InodeNumber inode) { clean_tails_.erase(inode); }

@@ -1,5 +1,5 @@
 // A file as its inode and its deferred changes describe it together: its size, its attributes, and
-// where its bytes are (docs/format.md, "File data").
+// where its bytes are (docs/reference/format.md, "File data").
 //
 // Ownership  Borrows the block and the File, and follows the changes of both.
 #pragma once

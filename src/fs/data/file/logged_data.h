@@ -1,5 +1,5 @@
 // Tracks data of small files that are in the log as well as in their blocks. Logging the data lets
-// one flush make both a new file and its record durable (docs/format.md, "Data in the log").
+// one flush make both a new file and its record durable (docs/design/log.md, "Data in the log").
 //
 // Invariant  A recovery of this mount would write the logged data to their blocks again. So such a
 //            block is not changed, reused or handed to another mount until the record has left the

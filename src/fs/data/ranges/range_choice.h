@@ -1,5 +1,5 @@
-// Decides whether a mount locks byte ranges of one open file, or the whole of it (docs/protocol.md,
-// "When ranges are used").
+// Decides whether a mount locks byte ranges of one open file, or the whole of it
+// (docs/design/file-data.md, "When ranges are used").
 //
 // This is a heuristic: it affects speed, never correctness. The class reads no clock.
 #pragma once

@@ -1,5 +1,5 @@
 // What a mount knows of a file, and has changed in it, under byte ranges of its lock
-// (docs/protocol.md, "Byte ranges of files").
+// (docs/design/file-data.md, "Byte ranges of files").
 //
 // No mount can have the whole lock exclusively meanwhile. So the places of the data stay as they
 // are, and the inode changes only in its size, which grows, its times and its space. Those are read

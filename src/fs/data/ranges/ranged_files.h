@@ -1,5 +1,6 @@
 // Reads and writes of contended files under byte ranges of their locks, so that mounts which work
-// on different parts of a file do not take turns (docs/protocol.md, "Byte ranges of files").
+// on different parts of a file do not take turns (docs/design/file-data.md, "Byte ranges of
+// files").
 //
 // Whatever else is done with such a file takes the whole lock as usual. That revokes the ranges,
 // this mount's own too, so the other parts of the file system never meet their changes.

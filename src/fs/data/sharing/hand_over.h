@@ -6,7 +6,7 @@
 //   release()  sends what travels, and drops what is cached. It cannot wait, and it needs the value
 //              that only a successful settle() returns.
 //
-// The two snapshot locks cover everything (docs/protocol.md, "Snapshots").
+// The two snapshot locks cover everything (docs/design/snapshots.md, "Snapshots").
 //
 // Threads    The executor's.
 // Errors     None reach the caller. After a lost lease nothing is released.

@@ -1,6 +1,6 @@
 // Dirty transfer: decides when the changes of a revoked file travel with its lock instead of being
-// written back, and has deltas committed that have waited long enough (docs/protocol.md, "Dirty
-// transfer").
+// written back, and has deltas committed that have waited long enough (docs/design/file-data.md,
+// "Dirty transfer").
 //
 // Invariant  A delta is sent only if its base is the version that the disk has, and all that this
 //            mount has sent to the disk of the file, or has logged before its last write, is

@@ -1,6 +1,6 @@
-// Remembers the files whose pages other mounts keep revoking (docs/protocol.md, "Contended files").
-// Their new read-only handles are direct, because the kernel's read-ahead cannot be turned off for
-// one file. Does no I/O and reads no clock; `now` never goes back.
+// Remembers the files whose pages other mounts keep revoking (docs/design/kernel.md, "Contended
+// files"). Their new read-only handles are direct, because the kernel's read-ahead cannot be turned
+// off for one file. Does no I/O and reads no clock; `now` never goes back.
 //
 // Memory     The files that have lost pages within twenty seconds before the last one did.
 #pragma once

@@ -1,6 +1,6 @@
 // Decides for how long the kernel may cache each dentry, and remembers those that it may use
-// without asking, so that they can be compared with their directory after a revoke (docs/kernel.md,
-// "Dentries"). Does no I/O and reads no clock; `now` never goes back.
+// without asking, so that they can be compared with their directory after a revoke
+// (docs/design/kernel.md, "Dentries"). Does no I/O and reads no clock; `now` never goes back.
 //
 //   checked ── revoked() ──► unchecked ── begin_check(), compare(), end_check() ──► checked
 //

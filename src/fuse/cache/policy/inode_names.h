@@ -1,5 +1,5 @@
 // The names under which the kernel may hold each inode, whether or not their timeouts have passed
-// (docs/kernel.md, "Two renames"). Does no I/O and reads no clock.
+// (docs/design/kernel.md, "Two renames"). Does no I/O and reads no clock.
 //
 // A name is *active* while a rename(2) may have it, or could get it without a LOOKUP. A rename
 // keeps its directories locked. So a name stays active until somebody else has locked its directory

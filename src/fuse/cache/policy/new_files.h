@@ -1,5 +1,5 @@
 // What was written to new files past the kernel's cache, to be given to it when they are closed
-// (docs/kernel.md, "Direct handles").
+// (docs/design/kernel.md, "Direct handles").
 //
 // The bytes are collected for a file that is written from its start on through the handle that made
 // it, as long as it is small and nothing else happens to it.

@@ -1,5 +1,5 @@
 // Decides which handles go past the kernel's page cache, and counts the handles of each file by
-// what they can do to its pages (docs/kernel.md, "Direct handles"). Does no I/O.
+// what they can do to its pages (docs/design/kernel.md, "Direct handles"). Does no I/O.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

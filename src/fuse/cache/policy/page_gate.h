@@ -1,6 +1,6 @@
 // Decides, for one inode, which requests wait while its lock is revoked, which are answered under
-// that lock, and which pages must be invalidated (docs/kernel.md, "Revoking pages"). Does no I/O
-// and reads no clock: events go in, decisions come out.
+// that lock, and which pages must be invalidated (docs/design/kernel.md, "Revoking pages"). Does no
+// I/O and reads no clock: events go in, decisions come out.
 //
 //   open ── hold() ──► held ── begin_drop() ──► dropping ── end_drop() ──► held
 //                        └────────────── release() ──► open

@@ -1,6 +1,6 @@
 // The replies that have been sent, but that the kernel may not have acted on. It does so only when
 // the caller's thread runs again, which may be after an invalidation that was meant to come later
-// (docs/kernel.md, "Replies in flight"). Does no I/O and reads no clock.
+// (docs/design/kernel.md, "Replies in flight"). Does no I/O and reads no clock.
 //
 // A reply counts as taken when its thread sends another request, is seen asleep, or has had a CPU
 // since it was first looked at. If the thread cannot be seen, only time can tell.

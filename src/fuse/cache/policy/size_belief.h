@@ -2,7 +2,7 @@
 // I/O.
 //
 // The kernel takes a size from a reply only when the caller runs again. It ignores the size if the
-// inode was invalidated since the request, or while another caller writes (docs/kernel.md,
+// inode was invalidated since the request, or while another caller writes (docs/design/kernel.md,
 // "Sizes"). So all that is known are bounds, until the kernel is made to reload the size.
 #pragma once
 

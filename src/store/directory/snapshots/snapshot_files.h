@@ -1,4 +1,4 @@
-// The snapshots of a directory store (docs/format.md, "Snapshots").
+// The snapshots of a directory store (docs/reference/format.md, "Snapshots").
 //
 // The segment files always hold the live data. Before a range is first changed after a snapshot,
 // its old content is copied, durably, into the newest snapshot, which then "keeps" it. A segment

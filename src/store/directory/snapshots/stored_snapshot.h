@@ -1,5 +1,5 @@
-// One snapshot of a directory store and its files (docs/format.md, "Snapshots"). snapshot_files.h
-// explains how snapshots depend on each other.
+// One snapshot of a directory store and its files (docs/reference/format.md, "Snapshots").
+// snapshot_files.h explains how snapshots depend on each other.
 //
 //   snapshots/ID/index      a record for each copy-on-write extent
 //   snapshots/ID/data       the bytes of those extents
