@@ -5,7 +5,6 @@
 // Threads    The calls that return no Task run the executor, so they must not come from a task.
 #pragma once
 
-#include <functional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -16,6 +15,7 @@
 #include "disk/disk.h"
 #include "format/superblock.h"
 #include "lock/store_history.h"
+#include "store/directory/salvage.h"
 
 namespace plumeria::access {
 
@@ -36,7 +36,7 @@ enum class Purpose {
 
 struct OpenOptions {
   // Both are as in stores::DirectoryStore::Options.
-  std::function<void(std::string_view)> salvage;
+  stores::Salvage salvage;
   bool had_broken = false;
 };
 

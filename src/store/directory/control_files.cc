@@ -136,7 +136,7 @@ Error directory_is_missing(const std::string& path) {
 // those of the snapshots too. These are created first, so that they are not taken for damage if
 // this function is interrupted.
 Status make_anew(const std::string& store, std::vector<std::string> directories,
-                 const std::function<void(std::string_view)>& tell) {
+                 const Salvage& tell) {
   for (const std::string& id :
        os::names_in(store + "/snapshots").value_or(std::vector<std::string>())) {
     const std::string snapshot = absl::StrCat(store, "/snapshots/", id);
@@ -145,7 +145,8 @@ Status make_anew(const std::string& store, std::vector<std::string> directories,
     }
   }
   tell(
-      absl::StrCat("lost: whatever lay in ", directories.back(), " and ", directories.size() - 1,
+      Salvaged::lost,
+      absl::StrCat("whatever lay in ", directories.back(), " and ", directories.size() - 1,
                    " more missing directories; unless they were empty, large files read as zeros"));
   for (const std::string& dir : directories) {
     TRY_STATUS(os::make_directory(dir));
@@ -193,8 +194,7 @@ void ControlFiles::unmake(const std::string& path) {
   }
 }
 
-Result<ControlFiles> ControlFiles::open(std::string path, bool read_only,
-                                        const std::function<void(std::string_view)>& salvage) {
+Result<ControlFiles> ControlFiles::open(std::string path, bool read_only, const Salvage& salvage) {
   ControlFiles store;
   store.path_ = std::move(path);
   TRY_STATUS(store.read_identity());

@@ -24,6 +24,7 @@
 #include "disk/admission.h"
 #include "disk/disk.h"
 #include "os/file/host_file.h"
+#include "store/directory/salvage.h"
 #include "store/directory/slot_file.h"
 
 namespace plumeria::stores {
@@ -64,8 +65,7 @@ class ControlFiles {
   // Checks the identity, takes the lock and reads everything. For errors see
   // DirectoryStore::open(). With `salvage`, missing directories of data segments are recreated and
   // reported to it.
-  static Result<ControlFiles> open(std::string path, bool read_only,
-                                   const std::function<void(std::string_view)>& salvage = {});
+  static Result<ControlFiles> open(std::string path, bool read_only, const Salvage& salvage = {});
   // Opens for reading, without leases and registers. A damaged state counts as unclean.
   static Result<ControlFiles> open_for_snapshots(std::string path);
   // Durably starts a new incarnation and marks the store unclean. Call it before any change.

@@ -40,6 +40,7 @@
 #include "disk/disk.h"
 #include "lock/store_history.h"
 #include "os/loop/real_world.h"
+#include "store/directory/salvage.h"
 
 namespace plumeria::stores {
 
@@ -49,9 +50,8 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
     bool read_only = false;          // changes fail with Errc::read_only; several readers at once
     std::size_t open_files_max = 0;  // 0: a quarter of `ulimit -n`, at most 1024
     // If set, open() repairs instead of failing: it deletes snapshots whose files are damaged, and
-    // recreates missing directories of data segments. It reports each step to this function first,
-    // as "lost: …" or "repaired: …".
-    std::function<void(std::string_view)> salvage = nullptr;
+    // recreates missing directories of data segments. It reports each step to this function first.
+    Salvage salvage = nullptr;
     // The previous user stopped because the store broke, not because it was killed. The host's disk
     // may still be failing, and syncing its whole file system could make that read-only.
     bool had_broken = false;

@@ -176,9 +176,10 @@ class Fsck {
 
   Result<fsck::RepairReport> open_and_repair() {
     std::uint64_t losses = 0, repairs = 0;
-    const auto salvage = [&](std::string_view line) {
-      ++(line.starts_with("lost") ? losses : repairs);
-      tell_of_repair(line);
+    const auto salvage = [&](stores::Salvaged outcome, std::string_view what) {
+      const bool is_lost = outcome == stores::Salvaged::lost;
+      ++(is_lost ? losses : repairs);
+      tell_of_repair((is_lost ? "lost: " : "repaired: ") + std::string(what));
     };
     TRY(open_, store_.open(runtime_, access::Purpose::repair, {.salvage = salvage}));
     runtime_.on_signal([this](int signal) {

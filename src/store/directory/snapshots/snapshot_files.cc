@@ -104,7 +104,7 @@ Result<SnapshotFiles> SnapshotFiles::open(std::string store, bool read_only, boo
   files.dir_ = std::move(store) + "/snapshots";
   Status read = files.read_list(read_only, was_clean, salvage);
   if (!read && salvage && is_damage(read.error())) {
-    salvage(absl::StrCat("lost: all snapshots, ", read.error().what));
+    salvage(Salvaged::lost, absl::StrCat("all snapshots, ", read.error().what));
     files.chain_.clear();
     files.list_is_behind_ = true;
     return files;
@@ -136,7 +136,7 @@ Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& s
   const Bytes value = list.take_value();
   if (list.one_slot_damaged()) {
     if (was_clean && !salvage) return fail(Errc::corrupt, path);
-    if (was_clean) salvage(absl::StrCat("repaired: ", path, ": one of its two copies"));
+    if (was_clean) salvage(Salvaged::repaired, absl::StrCat(path, ": one of its two copies"));
     list_is_behind_ = true;
   }
   Reader reader(value);
@@ -173,7 +173,8 @@ Status SnapshotFiles::read_snapshots(bool was_clean, const Salvage& salvage) {
     if (!salvage || !is_damage(read.error())) return read;
     for (std::size_t lost = first_lost; lost <= i; ++lost) {
       if (std::exchange(chain_[lost]->is_rest, true)) continue;
-      salvage(absl::StrCat("lost: snapshot ", chain_[lost]->name, ", ", read.error().what));
+      salvage(Salvaged::lost,
+              absl::StrCat("snapshot ", chain_[lost]->name, ", ", read.error().what));
     }
     list_is_behind_ = true;
   }

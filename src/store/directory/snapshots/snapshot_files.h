@@ -35,6 +35,7 @@
 #include <vector>
 
 #include "disk/disk.h"
+#include "store/directory/salvage.h"
 #include "store/directory/slot_file.h"
 #include "store/directory/snapshots/stored_snapshot.h"
 
@@ -43,7 +44,6 @@ namespace plumeria::stores {
 class SnapshotFiles {
  public:
   // Receives a line for each thing that is lost or repaired, worded as in fsck/repair/repair.h.
-  using Salvage = std::function<void(std::string_view)>;
   // Reads the snapshots and changes nothing on disk. Errc::corrupt names a damaged file. With
   // `salvage`, the snapshots that need that file are deleted in memory instead. Blocks.
   static Result<SnapshotFiles> open(std::string store, bool read_only, bool was_clean,

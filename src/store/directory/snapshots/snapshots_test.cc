@@ -79,7 +79,9 @@ class SnapshotsTest : public testing::Test {
     // The first refusal must not make the damage look like what a crash leaves.
     for (int i = 0; i < 2; ++i) EXPECT_EQ(reopen(false).error().code, Errc::corrupt);
     DirectoryStore::Options options;
-    options.salvage = [&lines](std::string_view line) { lines.emplace_back(line); };
+    options.salvage = [&lines](Salvaged outcome, std::string_view what) {
+      lines.push_back((outcome == Salvaged::lost ? "lost: " : "repaired: ") + std::string(what));
+    };
     store = DirectoryStore::open(executor, pool, path, options).value();
     EXPECT_TRUE(reopen(true));
     return lines;

@@ -1,0 +1,12 @@
+// How a directory store that is opened for repair reports each step before it takes it.
+#pragma once
+
+#include <functional>
+#include <string_view>
+
+namespace plumeria::stores {
+
+enum class Salvaged { repaired, lost };
+using Salvage = std::function<void(Salvaged outcome, std::string_view what)>;
+
+}  // namespace plumeria::stores
