@@ -61,7 +61,8 @@ Status OpenDirectory::open_when_free(const std::string& path) {
       .had_broken = options_.had_broken,
       .snapshots_only = purpose_ == Purpose::read_snapshots};
   const TimePoint begun = runtime_.executor.now();
-  for (Duration timeout = holder_timeout;;) {
+  // The short timeout applies only after a look at the holder.
+  for (Duration timeout = exit_timeout;;) {
     auto opened = stores::DirectoryStore::open(runtime_.executor, runtime_.pool, path, options);
     if (opened || opened.error().code != Errc::in_use ||
         runtime_.executor.now() > begun + timeout) {
