@@ -21,11 +21,16 @@ using Kind = Location::Kind;
 
 constexpr Duration holder_answer_timeout = 5s;
 
+// Whether the text names a store by itself, without a look at any file or host.
+bool is_url(const std::string& text) { return stores::is_rados_url(text); }
+
+Result<Location> parse_url(const std::string& text) {
+  TRY(const stores::RadosUrl url, stores::parse_rados_url(text));
+  return Location{Kind::pool, url.text()};
+}
+
 Result<Location> parse(const std::string& text, Naming naming) {
-  if (stores::is_rados_url(text)) {
-    TRY(const stores::RadosUrl url, stores::parse_rados_url(text));
-    return Location{Kind::pool, url.text()};
-  }
+  if (is_url(text)) return parse_url(text);
   if (naming == Naming::unchecked) return Location{Kind::directory, text};
   const Result<std::string> path = directory_path(text);
   if (path) return Location{Kind::directory, *path};
@@ -55,13 +60,13 @@ Result<Location> store_of_mount(const fuse::MountEntry& mount, Context& context)
   // The source comes from the mount table, because JSON cannot carry a path that is not UTF-8.
   const std::string& source = mount.source;
   if (status->snapshot) return fail(Errc::invalid, mount.directory + " is a snapshot itself");
-  if (stores::is_rados_url(source)) {
+  if (is_url(source)) {
     // Ceph's options can name files to write and code to load, so no stranger's are taken.
     if (os::is_socket_directory_trusted()) {
       TRY(const auto ceph, ask_daemon(daemon, admin::AskCeph(), holder_answer_timeout));
       adopt_ceph_access(ceph, context.ceph);
     }
-    return parse(source, Naming::store);
+    return parse_url(source);
   }
   if (status->is_unchangeable) return Location{Kind::directory, source};
   if (status->store) return Location{Kind::mounted, source, admin_address(source)};
@@ -100,7 +105,7 @@ Result<Location> locate(const std::string& text, Naming naming, Context& context
                                  "(if another user serves it, give its HOST:PORT)");
 }
 
-bool may_be_path(const std::string& text) { return !stores::is_rados_url(text); }
+bool may_be_path(const std::string& text) { return !is_url(text); }
 
 bool may_be_label(const std::string& text) {
   return may_be_path(text) && text.size() <= format::label_max && !absl::StrContains(text, "/");

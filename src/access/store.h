@@ -4,7 +4,7 @@
 // ask() its lock servers. The acts are built on these, unless a kind has a way of its own. What
 // does not apply to a kind fails with Errc::invalid, and says what to do instead.
 //
-// A new kind of store is a subclass, a case in find_store(), and its syntax in access/location.cc.
+// A new kind of store is a subclass; see ARCHITECTURE.md, "What a change touches".
 //
 // Ownership  A Store holds no connection, file or thread, so it survives a fork. What it returns
 //            borrows only the Runtime that it was given.

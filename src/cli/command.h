@@ -1,8 +1,8 @@
 // What all commands share: their common options, the checks of values, and the way they print.
 //
 // Each command has a file in commands/ with a function add_NAME(), which declares its arguments and
-// names the function that runs it. That one calls a library, and prints the result. A new command
-// is also listed in cli/commands/commands.h and cli/program.cc.
+// names the function that runs it. That one calls a library, and prints the result. For a new one
+// see ARCHITECTURE.md, "What a change touches".
 #pragma once
 
 #include <cstdint>

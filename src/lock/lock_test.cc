@@ -246,6 +246,15 @@ Bytes encode_one(const std::vector<Item>& items, Direction direction) {
   return messages.at(0);
 }
 
+TEST(MessagesTest, EveryKindOfItemHasAnExample) {
+  std::vector<bool> has_example(std::variant_size_v<Item>);
+  for (const Item& item : clerk_items()) has_example[item.index()] = true;
+  for (const Item& item : server_items()) has_example[item.index()] = true;
+  for (std::size_t kind = 0; kind < has_example.size(); ++kind) {
+    EXPECT_TRUE(has_example[kind]) << "alternative " << kind << " of Item";
+  }
+}
+
 TEST(MessagesTest, EveryItemSurvivesEncoding) {
   for (Direction direction : {Direction::from_clerk, Direction::from_server}) {
     const auto items = direction == Direction::from_clerk ? clerk_items() : server_items();
