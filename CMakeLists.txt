@@ -29,13 +29,6 @@ find_package(OpenSSL 3 REQUIRED)
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 
-# Errors are values, so only the targets named by uses_exceptions() need code for unwinding.
-add_compile_options(-fno-exceptions)
-if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
-  # GCC collects its garbage from 128 MB on, which in units of this size frees little, many times.
-  add_compile_options(--param=ggc-min-heapsize=786432)
-endif()
-
 add_library(plumeria_options INTERFACE)
 target_compile_options(plumeria_options INTERFACE -Wall -Wextra -Wshadow -Wnon-virtual-dtor
   -Woverloaded-virtual -Wno-missing-field-initializers -fcoroutines -fno-omit-frame-pointer)

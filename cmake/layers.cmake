@@ -21,13 +21,6 @@ function(add_layer name)
   endif()
 endfunction()
 
-# uses_exceptions(TARGET…): they catch what a library throws, or call a user's code.
-function(uses_exceptions)
-  foreach(target ${ARGN})
-    target_compile_options(${target} PRIVATE -fexceptions)
-  endforeach()
-endfunction()
-
 # optimize_less(TARGET…): an optimized build compiles them with -O1. Less would slow the other
 # targets too, because the linker keeps only one copy of each template function.
 function(optimize_less)
@@ -149,7 +142,9 @@ function(add_unit_tests layer)
   add_executable(${ARG_NAME}_test ${ARG_SOURCES})
   target_link_libraries(${ARG_NAME}_test PRIVATE planted_faults ${layer} ${ARG_LINKS}
     GTest::gmock GTest::gtest_main)
-  if(NOT ARG_COST)
+  if(ARG_COST)
+    optimize_less(${ARG_NAME}_test)
+  else()
     runs_briefly(${ARG_NAME}_test)
   endif()
   set(variants release asan)

@@ -329,7 +329,6 @@ class Transaction {
   // As BlockCache::create(), for a block that is free under one lock and will be used under `lock`.
   // Without a commit it returns to the former lock.
   BlockRef create(BlockId id, LockName lock);
-  bool edits_anything() const { return !edits_.empty(); }
   // Adds the data of this small block to the record. They have already been written in place.
   void log_data(std::uint64_t number, ByteView block) { record_.add_data(number, block); }
 

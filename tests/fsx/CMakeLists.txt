@@ -1,6 +1,5 @@
 # Random calls on the contents of one file through real mounts, compared with a model.
 add_executable(plumeria-fsx fsx.cc)
-uses_exceptions(plumeria-fsx)
 target_link_libraries(plumeria-fsx PRIVATE plumeria_options)
 add_mount_test(NAME fsx SCRIPT fsx_test.py ENVIRONMENT PLUMERIA_FSX=$<TARGET_FILE:plumeria-fsx>
   LABELS e2e fuse BUILDS plumeria-fsx)

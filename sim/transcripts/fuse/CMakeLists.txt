@@ -4,6 +4,5 @@ target_link_libraries(fuse_transcript_test PRIVATE fuse_policy GTest::gtest)
 target_compile_definitions(fuse_transcript_test
   PRIVATE PLUMERIA_FUSE_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")
 runs_briefly(fuse_transcript_test)
-uses_exceptions(fuse_transcript_test)
 add_program_test(NAME unit.fuse_transcripts COMMAND fuse_transcript_test
   VARIANTS release asan LABELS unit BUILDS fuse_transcript_test)

@@ -11,7 +11,7 @@
 // then done their work at the call, so callers must await them before they do anything else.
 //
 // Threads    One executor's.
-// Errors     An exception must not leave a coroutine; it would end the process.
+// Errors     An exception must not leave a coroutine (std::terminate).
 //
 // GCC 12 destroys some temporaries of a co_await expression twice, so: never build an aggregate
 // with braces, a lambda coroutine, or a conditional operator inside a co_await expression; name it

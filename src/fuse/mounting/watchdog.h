@@ -28,9 +28,8 @@ class Watchdog {
 
   // Names the connection that is to be aborted (Device::connection()).
   void watch(std::uint32_t connection);
-  // The cleanup is cut short after `timeout`. Both require: watch().
+  // The cleanup is cut short after `timeout`, and zero disarms it. Requires: watch().
   void arm(std::chrono::seconds timeout);
-  void disarm() { arm({}); }
 
  private:
   explicit Watchdog(os::FileDescriptor to_child) : to_child_(std::move(to_child)) {}

@@ -139,7 +139,7 @@ void RealExecutor::run() {
   stopping_.exchange(false);
 }
 
-void RealExecutor::run_until(const bool& done) noexcept {
+void RealExecutor::run_until(const bool& done) {
   while (!done && !stopping_.load(std::memory_order_relaxed)) {
     if (batch_at_ == batch_.size()) {
       batch_.clear();
@@ -192,7 +192,7 @@ void RealExecutor::poll_if_long_since(TimePoint began) {
   if (now() - began > long_turn) run_since_poll_ = events_per_poll;
 }
 
-void RealExecutor::run_until_done(Task<void> task) noexcept {
+void RealExecutor::run_until_done(Task<void> task) {
   struct Run {
     static Task<void> one(Task<void> inner, RealExecutor* executor, bool* done) {
       co_await inner;

@@ -10,7 +10,6 @@
 //             things up may call anything. Under a NestedExecutor the executor's thread changes.
 // Ownership   The caller that posts a callback keeps alive what it refers to. Callbacks that are
 //             still queued when the executor is destroyed are dropped without being run.
-// Errors      An exception that leaves a callback or a task ends the process (std::terminate).
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -58,7 +57,7 @@ class RealExecutor final : public Executor, public Clock {
   // Runs `task` to its end and returns its result; for main() and tests. Other work runs meanwhile.
   template <class T>
   T run_until_done(Task<T> task);
-  void run_until_done(Task<void> task) noexcept;
+  void run_until_done(Task<void> task);
   // Makes run() return after the current event. May be called from any thread, including the
   // executor's own callbacks.
   void stop();
@@ -86,7 +85,7 @@ class RealExecutor final : public Executor, public Clock {
  private:
   friend class NestedExecutor;
   // As run(), but also returns once an event has set `done`, and leaves a stop() for run() to see.
-  void run_until(const bool& done) noexcept;
+  void run_until(const bool& done);
   // Runs the posted events, and those that they post. Serves neither timers nor file descriptors.
   void run_posted();
   // `notify` is called by each post_from_any_thread(), on the thread of its caller.
