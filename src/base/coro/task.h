@@ -69,7 +69,8 @@ struct Slot {
   }
   Slot& operator=(Slot&& other) noexcept {
     this->~Slot();
-    return *new (this) Slot(std::move(other));
+    new (this) Slot(std::move(other));
+    return *this;
   }
   ~Slot() {
     if (is_set) result.~T();
