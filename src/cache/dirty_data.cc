@@ -102,6 +102,7 @@ void DirtyData::erase_unchanged(const DirtyData& earlier) {
 }
 
 void DirtyData::overlay(std::uint64_t offset, MutableByteView to) const {
+  if (to.empty()) return;  // Its pointer may be null, which memcpy() does not allow.
   const std::uint64_t end = offset + to.size();
   for (auto run = first_beyond(offset); run != runs_.end() && run->first < end; ++run) {
     const std::uint64_t first = std::max(run->first, offset);
