@@ -5,7 +5,6 @@ import fcntl
 import mmap
 import os
 import pathlib
-import re
 import signal
 import stat
 import threading
@@ -263,12 +262,12 @@ class Embedded(harness.Case):
         fd = os.open(mount / "file", os.O_RDONLY)
 
         def look(times):
-            before = self.reads_of(mount)
+            before = mount.replies()
             for _ in range(times):
                 self.assertEqual(os.stat(mount / "file").st_size, 8192)
                 self.assertEqual(len(os.pread(fd, 4096, 4096)), 4096)
                 self.assertFalse(os.path.exists(mount / "none"))
-            return self.reads_of(mount) - before
+            return mount.replies() - before
 
         look(2)
         self.assertLess(look(1000), 200)
@@ -301,12 +300,6 @@ class Embedded(harness.Case):
             self.assertIn(str(second.path), harness.mount_table())
             self.eventually(lambda: harness.run(harness.PLUMERIA, "status", second.path,
                                                 check=False).returncode == 0, 5, "it answers")
-
-    @staticmethod
-    def reads_of(process):
-        """The calls of read(2) and the like so far; a daemon needs one for each request."""
-        text = pathlib.Path(f"/proc/{process.popen.pid}/io").read_text(encoding="utf-8")
-        return int(re.search(r"(?m)^syscr: (\d+)$", text)[1])
 
     def test_kernel_unmount_writes_back_too(self):
         store = self.world.mkfs()
