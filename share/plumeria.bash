@@ -53,7 +53,8 @@ _plumeria_value() {
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
         -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot= dirsync
-          nosnapdir idmap allow_other subdir= ceph_conf= ceph_user= ceph_keyring=" -- "${current##*,}")
+          nosnapdir idmap allow_other plainroot subdir= ceph_conf= ceph_user=
+          ceph_keyring=" -- "${current##*,}")
       ;;
     --log)
       compopt -o filenames

@@ -11,7 +11,8 @@ add_layer(fuse
     handlers/lock_requests.cc handlers/name_requests.cc handlers/placeholders.cc
     handlers/statfs_requests.cc handlers/status_request.cc handlers/sync_requests.cc
     handlers/xattr_requests.cc mounting/control_files.cc mounting/fusermount.cc
-    mounting/mount_flags.cc mounting/mount_table.cc mounting/syncfs_route.cc mounting/watchdog.cc
+    mounting/mount_device.cc mounting/mount_flags.cc mounting/mount_table.cc mounting/outer_root.cc
+    mounting/syncfs_route.cc mounting/watchdog.cc
     protocol/call_kinds.cc protocol/encode.cc protocol/errno.cc
   LINKS base fuse_policy lock mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)

@@ -1,16 +1,12 @@
 #include "fuse/session.h"
 
-#include <absl/strings/str_cat.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cstdio>
 #include <thread>
 
-#include "base/log/log.h"
-#include "base/testing/fault.h"
 #include "fuse/handlers/dispatcher.h"
 #include "fuse/handlers/status_request.h"
 #include "fuse/timeouts.h"
@@ -34,7 +30,7 @@ bool invalidates_negative_dentries() {
 }  // namespace
 
 Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor, SessionOptions options) {
-  TRY(std::unique_ptr<Device> device, Device::open(options.mount_point));
+  TRY(std::unique_ptr<Device> device, Device::open(options.mount_point, options.is_alone));
   return std::unique_ptr<Session>(new Session(executor, std::move(device), std::move(options)));
 }
 
@@ -65,7 +61,7 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
     router_ = std::make_unique<snapdir::Router>(operations, *snapshots_);
   }
   operations_ = router_ != nullptr ? router_.get() : &operations;
-  lease_margin_ = lease_margin;
+  initialize(lease_margin);
   ended_ = std::move(ended);
   Connection::Listener listener;
   listener.on_request = [this](Request request, Arguments& arguments) {
@@ -73,9 +69,7 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
       return reply_with_status(connection_.replies(), request, arguments, options_.mount_point,
                                options_.status());
     }
-    if (dispatcher_ != nullptr) return dispatcher_->dispatch(std::move(request), arguments);
-    if (request.opcode != FUSE_INIT) return connection_.replies().failed(request, EPROTO);
-    initialize(request, arguments.get<fuse_init_in>());
+    dispatcher_->dispatch(std::move(request), arguments);
   };
   listener.on_pause = [this] {
     if (CacheParts* parts = cache_.parts()) parts->pack();
@@ -83,28 +77,19 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
   };
   listener.on_end = [this] { end(); };
   connection_.serve(std::move(listener), options_.poll_before_sleeping);
-  connection_.drain();  // INIT is waiting.
+  connection_.drain();  // The device may hold a request that epoll does not report.
 }
 
-void Session::initialize(const Request& request, const fuse_init_in& in) {
-  if (in.major != FUSE_KERNEL_VERSION || in.minor < minor_least) {
-    log_error(absl::StrCat("this kernel speaks FUSE ", in.major, ".", in.minor, "; Plumeria needs ",
-                           FUSE_KERNEL_VERSION, ".", minor_least, " or newer"));
-    return connection_.replies().failed(request, EPROTO);
-  }
+void Session::initialize(Duration lease_margin) {
   const Device& device = connection_.device();
-  fuse_init_out out =
-      encode_init(in, options_.is_alone, device.syncfs_route() == SyncfsRoute::init_flag,
-                  options_.mount_point.wants_idmap);
-  if (planted(Fault::fuse_writers_cached)) out.flags2 &= ~direct_io_allow_mmap_2;
+  const fuse_init_out& out = device.init();
   const CacheOptions cache{
-      .timeout = options_.is_alone ? for_ever : std::min(cache_timeout_max, lease_margin_),
+      .timeout = options_.is_alone ? for_ever : std::min(cache_timeout_max, lease_margin),
       .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,
       .caches_absence = invalidates_negative_dentries(),
       .allows_idmap = (out.flags2 & allow_idmap_2) != 0};
   dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out);
   if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);
-  connection_.replies().with(request, out);
   // With two READs in flight, the disk works on one while the other is copied. Only root may set
   // this, and the daemon reads ahead by itself as well.
   const std::uint32_t reads = options_.reads_far_ahead ? 16 : 2;

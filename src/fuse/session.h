@@ -99,7 +99,7 @@ class Session {
  private:
   Session(os::RealExecutor& executor, std::unique_ptr<Device> device, SessionOptions options);
 
-  void initialize(const Request& request, const fuse_init_in& in);
+  void initialize(Duration lease_margin);
   void hold_subdirectory(KernelState& kernel);
   void end();
 
@@ -108,10 +108,9 @@ class Session {
   std::optional<snapdir::Directory> snapshots_;
   std::unique_ptr<fs::Operations> router_;  // to snapshots_ and the live files
   KernelCache cache_;
-  std::unique_ptr<Dispatcher> dispatcher_;  // from INIT on
+  std::unique_ptr<Dispatcher> dispatcher_;  // from start() on
   fs::Operations* operations_ = nullptr;
-  std::optional<fs::Covered<fs::Attributes>> subdirectory_;  // from show_only() until INIT
-  Duration lease_margin_{};
+  std::optional<fs::Covered<fs::Attributes>> subdirectory_;  // from show_only() until start()
   Callback ended_;
   os::HugeHeap heap_;
 };

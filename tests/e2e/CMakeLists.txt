@@ -10,7 +10,7 @@ set(quick applications/git applications/sqlite applications/tools
   crash/killed_calls security/containers security/local_users security/security
   security/rights security/unprivileged)
 list(APPEND quick commands/snapshot_directory)
-list(APPEND quick posix/space_back)
+list(APPEND quick posix/root posix/space_back)
 list(APPEND quick commands/manners commands/manuals commands/subdir)
 list(APPEND quick commands/observe)
 list(APPEND quick commands/backup crash/dead_daemon)

@@ -29,7 +29,7 @@
 
 namespace plumeria::fuse {
 
-// Exists from INIT on.
+// Exists from Session::start() on.
 struct CacheParts {
   CacheParts(Connection& connection, fs::Operations& operations, CacheOptions options)
       : kernel(connection, operations, options) {}

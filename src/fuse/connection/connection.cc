@@ -6,6 +6,7 @@
 #include <cerrno>
 
 #include "base/log/log.h"
+#include "fuse/mounting/outer_root.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
@@ -97,8 +98,13 @@ void Connection::drain_waiting() {
 
 void Connection::handle(ByteView bytes) {
   Arguments arguments(bytes);
-  const auto header = arguments.get<fuse_in_header>();
+  auto header = arguments.get<fuse_in_header>();
   if (!arguments.ok()) return log_error("the kernel has sent a request without a header");
+  if (header.opcode == FUSE_SYNCFS) header.nodeid = device_->root_node();
+  if (header.nodeid == FUSE_ROOT_ID && device_->root_node() != FUSE_ROOT_ID) {
+    ++requests_;
+    return answer_for_outer_root(device_->fd(), header);
+  }
   Request request;
   request.unique = request.caller.request = header.unique;
   request.opcode = header.opcode;

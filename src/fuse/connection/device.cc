@@ -7,35 +7,25 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/mman.h>
-#include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <fstream>
 #include <vector>
 
 #include "base/check.h"
 #include "fs/operations.h"
-#include "fuse/mounting/fusermount.h"
-#include "fuse/mounting/mount_flags.h"
 #include "fuse/mounting/mount_table.h"
+#include "fuse/mounting/outer_root.h"
 #include "fuse/protocol/wire.h"
 
 namespace plumeria::fuse {
 
 namespace {
-
-Error system_error(std::string what, int error) {
-  const Errc code = error == EPERM || error == EACCES ? Errc::not_permitted
-                    : error == ENOENT                 ? Errc::no_entry
-                    : error == EBUSY                  ? Errc::busy
-                                                      : Errc::io;
-  return fail_because(code, absl::StrCat(what, ": ", strerror(error))).value();
-}
 
 void* unreadable_page() {
   static void* const page =
@@ -46,37 +36,6 @@ void* unreadable_page() {
 
 iovec bytes_at(const void* first, std::size_t size) { return {const_cast<void*>(first), size}; }
 
-// Returns the mounted device. Sets `route` to none if it had to mount without SYNCFS.
-Result<os::FileDescriptor> mount_device(const MountPoint& where, const std::string& directory,
-                                        SyncfsRoute& route) {
-  os::FileDescriptor fd(::open("/dev/fuse", O_RDWR | O_CLOEXEC | O_NONBLOCK));
-  if (!fd) {
-    const char* const remedy =
-        errno == EACCES ? "which users need with the mode 0666" : "which a container must be given";
-    return fail(system_error(absl::StrCat("cannot open /dev/fuse (", remedy, ")"), errno));
-  }
-  const std::string common = absl::StrCat("default_permissions,max_read=", fs::io_size_max);
-  const std::string options = absl::StrCat("fd=", fd.get(), ",rootmode=40000,user_id=", ::getuid(),
-                                           ",group_id=", ::getgid(), ",allow_other,", common);
-  if (route == SyncfsRoute::block_device) {
-    if (mount_on_loop_device(where.source, directory, where.flags, options)) return fd;
-    route = SyncfsRoute::none;
-  }
-  const char* const source = where.source.c_str();
-  if (::mount(source, directory.c_str(), "fuse.plumeria", where.flags, options.c_str()) == 0) {
-    return fd;
-  }
-  if (errno != EPERM) return fail(system_error("cannot mount at " + where.directory, errno));
-  if (::geteuid() == 0) {
-    return fail(Errc::not_permitted,
-                absl::StrCat("mounting at ", where.directory, " (root needs CAP_SYS_ADMIN)"));
-  }
-  route = SyncfsRoute::none;
-  return mount_as_user(where.source, directory,
-                       absl::StrCat(fusermount_options(where.flags), common,
-                                    where.allows_others ? ",allow_other" : ""));
-}
-
 // The mount table tells. A stat(2) of the mount point would wait for the daemon.
 std::uint32_t connection_at(const std::string& directory) {
   const std::optional<MountEntry> mounted = find_mount(directory);
@@ -85,7 +44,7 @@ std::uint32_t connection_at(const std::string& directory) {
 
 }  // namespace
 
-Result<std::unique_ptr<Device>> Device::open(const MountPoint& where) {
+Result<std::unique_ptr<Device>> Device::open(const MountPoint& where, bool kernel_keeps_locks) {
   char resolved[PATH_MAX];
   struct stat status {};
   if (::realpath(where.directory.c_str(), resolved) == nullptr || ::stat(resolved, &status) != 0) {
@@ -97,22 +56,24 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where) {
   const std::string parent_name(resolved, std::string_view(resolved).rfind('/') + 1);
   os::FileDescriptor parent(::open(parent_name.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
   if (!parent) return fail(system_error(absl::StrCat("cannot open ", parent_name), errno));
-  SyncfsRoute route = where.wants_syncfs ? probe_syncfs_route() : SyncfsRoute::none;
   os::FileDescriptor mount_namespace(::open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC));
-  TRY(os::FileDescriptor fd, mount_device(where, resolved, route));
-  std::unique_ptr<Device> device(new Device(std::move(fd), std::move(parent), resolved));
-  device->syncfs_route_ = route;
+  TRY(MountedDevice mounted, mount_device(where, resolved, kernel_keeps_locks));
+  std::unique_ptr<Device> device(new Device(std::move(mounted), std::move(parent), resolved));
   device->mount_namespace_ = std::move(mount_namespace);
   return device;
 }
 
-Device::Device(os::FileDescriptor fd, os::FileDescriptor parent, std::string directory)
-    : fd_(std::move(fd)),
+Device::Device(MountedDevice mounted, os::FileDescriptor parent, std::string directory)
+    : fd_(std::move(mounted.fd)),
       parent_(std::move(parent)),
       directory_(std::move(directory)),
       connection_(connection_at(directory_)),
       control_(connection_),
-      root_(FUSE_ROOT_ID) {}
+      root_(FUSE_ROOT_ID),
+      root_node_(mounted.root_node),
+      init_(mounted.init),
+      syncfs_route_(mounted.syncfs_route),
+      early_request_(std::move(mounted.early_request)) {}
 
 void Device::set_root(std::uint64_t inode, std::string path) {
   root_ = inode;
@@ -120,8 +81,8 @@ void Device::set_root(std::uint64_t inode, std::string path) {
 }
 
 std::uint64_t Device::swap_roots(std::uint64_t number) const {
-  if (number == root_) return FUSE_ROOT_ID;
-  return number == FUSE_ROOT_ID ? root_ : number;
+  if (number == root_) return root_node_;
+  return number == root_node_ ? root_ : number;
 }
 
 // Somebody may have unmounted the file system and mounted another one in its place, and that one
@@ -135,6 +96,10 @@ Device::~Device() {
 }
 
 Result<std::size_t> Device::read(MutableByteView buffer) {
+  if (!early_request_.empty()) {
+    std::ranges::copy(early_request_, buffer.begin());
+    return std::exchange(early_request_, {}).size();
+  }
   for (;;) {
     const ssize_t length = ::read(fd(), buffer.data(), buffer.size());
     if (length > 0) return static_cast<std::size_t>(length);
@@ -228,7 +193,7 @@ std::optional<std::uint64_t> Device::inode_at(int directory, const std::string& 
 os::FileDescriptor Device::open_if_root(int directory, const std::string& name) const {
   os::FileDescriptor root(::openat(directory, name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
   if (!root) return root;
-  // Until the kernel has the root's attributes, it shows the node id as the inode number.
+  // Until the kernel has the root's attributes, it shows 1 as the inode number.
   const std::optional<std::uint64_t> inode = inode_at(root.get(), "");
   const bool is_root = inode && (*inode == root_ || *inode == FUSE_ROOT_ID);
   return is_root ? std::move(root) : os::FileDescriptor();
@@ -246,7 +211,8 @@ os::FileDescriptor Device::open_root() const {
              ? mount_again_on_loop_device(makedev(connection_ >> 20, connection_ & 0xfffff))
              : mount_again(fd());
   // Once the file system has ended, its loop device may belong to another.
-  return is_connected() ? std::move(root) : os::FileDescriptor();
+  if (!is_connected()) return {};
+  return root_node_ == FUSE_ROOT_ID ? std::move(root) : open_inner_root(root);
 }
 
 // See Documentation/ABI/testing/sysfs-class-bdi of Linux.

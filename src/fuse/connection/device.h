@@ -21,40 +21,33 @@
 #include "base/bytes.h"
 #include "base/result.h"
 #include "fuse/mounting/control_files.h"
+#include "fuse/mounting/mount_device.h"
 #include "fuse/mounting/syncfs_route.h"
 #include "os/file/host_file.h"
 
 namespace plumeria::fuse {
 
-struct MountPoint {
-  std::string source;         // what /proc/mounts and df show
-  std::string directory;      // an existing directory
-  unsigned long flags = 0;    // MS_RDONLY and others of mount(2)
-  bool wants_syncfs = false;  // Where the kernel cannot send SYNCFS, it mounts all the same.
-  bool wants_idmap = false;   // The same holds where the kernel has no idmapped FUSE mounts.
-  // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.
-  bool allows_others = false;
-};
-
 class Device {
  public:
-  // Mounts with mount(2), or with fusermount3 if that is not permitted. Errors name the directory
-  // and the reason.
-  static Result<std::unique_ptr<Device>> open(const MountPoint& where);
+  // Mounts with mount_device(). Errors name the directory and the reason.
+  static Result<std::unique_ptr<Device>> open(const MountPoint& where, bool kernel_keeps_locks);
   ~Device();  // Unmounts lazily if it is still mounted.
   Device(const Device&) = delete;
   Device& operator=(const Device&) = delete;
 
   int fd() const { return fd_.get(); }
   SyncfsRoute syncfs_route() const { return syncfs_route_; }
+  const fuse_init_out& init() const { return init_; }  // the reply to INIT
 
   // The directory that is the root of the mount, and its path in the store ("" for the store's own
   // root). Requires: nothing is served yet.
   void set_root(std::uint64_t inode, std::string path);
   std::uint64_t root() const { return root_; }
   const std::string& root_path() const { return root_path_; }
-  // Converts an inode number to the kernel's node id, or back. They are the same, except that the
-  // mount's root and the store's root swap theirs. The notifications below do that themselves.
+  // The node id of the mount's root. Unless it is FUSE_ROOT_ID, there is an outer root.
+  std::uint64_t root_node() const { return root_node_; }
+  // Converts an inode number to the kernel's node id, or back. They are the same, except that
+  // root() and root_node() are swapped. The notifications below do that themselves.
   std::uint64_t swap_roots(std::uint64_t number) const;
 
   // Reads one request and returns its length, or 0 if none is waiting. Errc::shut_down: the file
@@ -98,7 +91,7 @@ class Device {
   Status unmount(bool lazily) const;
 
  private:
-  Device(os::FileDescriptor fd, os::FileDescriptor parent, std::string directory);
+  Device(MountedDevice mounted, os::FileDescriptor parent, std::string directory);
 
   // `announced`: bytes that the header counts beyond those of `parts`.
   int notify(fuse_notify_code code, std::vector<iovec> parts, std::size_t announced = 0) const;
@@ -113,8 +106,11 @@ class Device {
   const ControlFiles control_;
   std::uint64_t root_;
   std::string root_path_;
+  const std::uint64_t root_node_;
+  const fuse_init_out init_;
+  const SyncfsRoute syncfs_route_;
+  Bytes early_request_;  // It was read while mounting, and read() returns it first.
   bool has_ended_ = false;
-  SyncfsRoute syncfs_route_ = SyncfsRoute::none;
   // Unmounting fuseblk waits for the reply to FUSE_DESTROY. A killed daemon that is the last
   // process of its mount namespace would wait for itself on kernels that take the namespace down
   // before they release /dev/fuse. This reference delays that until all files are released.

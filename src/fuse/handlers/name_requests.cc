@@ -48,8 +48,8 @@ fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view 
       is_found ? Effect::caches_attributes : Effect::creates);
   fuse_entry_out entry = encode_entry(attributes, timeouts);
   if (attributes.inode == kernel_.connection.root()) {
-    // The kernel has made its root inode without a LOOKUP, and given it the generation 0.
-    entry.nodeid = FUSE_ROOT_ID;
+    // The kernel has had this inode since it was mounted, with the generation 0.
+    entry.nodeid = kernel_.connection.device().root_node();
     entry.generation = 0;
   }
   return entry;

@@ -17,26 +17,27 @@ namespace {
 struct Flag {
   std::string_view name;
   unsigned long set, clear;
+  unsigned attribute = 0;
 };
 constexpr unsigned long atime_flags = MS_NOATIME | MS_RELATIME | MS_STRICTATIME;
 constexpr Flag flags_by_name[] = {
-    {"ro", MS_RDONLY, 0},
+    {"ro", MS_RDONLY, 0, MOUNT_ATTR_RDONLY},
     {"rw", 0, MS_RDONLY},
-    {"nosuid", MS_NOSUID, 0},
+    {"nosuid", MS_NOSUID, 0, MOUNT_ATTR_NOSUID},
     {"suid", 0, MS_NOSUID},
-    {"nodev", MS_NODEV, 0},
+    {"nodev", MS_NODEV, 0, MOUNT_ATTR_NODEV},
     {"dev", 0, MS_NODEV},
-    {"noexec", MS_NOEXEC, 0},
+    {"noexec", MS_NOEXEC, 0, MOUNT_ATTR_NOEXEC},
     {"exec", 0, MS_NOEXEC},
     {"sync", MS_SYNCHRONOUS, 0},
     {"async", 0, MS_SYNCHRONOUS},
-    {"noatime", MS_NOATIME, atime_flags},
+    {"noatime", MS_NOATIME, atime_flags, MOUNT_ATTR_NOATIME},
     {"atime", 0, MS_NOATIME},
     {"relatime", MS_RELATIME, atime_flags},
     {"norelatime", 0, MS_RELATIME},
-    {"strictatime", MS_STRICTATIME, atime_flags},
+    {"strictatime", MS_STRICTATIME, atime_flags, MOUNT_ATTR_STRICTATIME},
     {"nostrictatime", 0, MS_STRICTATIME},
-    {"nodiratime", MS_NODIRATIME, 0},
+    {"nodiratime", MS_NODIRATIME, 0, MOUNT_ATTR_NODIRATIME},
     {"diratime", 0, MS_NODIRATIME},
 };
 
@@ -52,6 +53,14 @@ bool apply_flag(std::string_view option, unsigned long& flags) {
 }
 
 bool is_read_only(unsigned long flags) { return (flags & MS_RDONLY) != 0; }
+
+unsigned mount_attributes(unsigned long flags) {
+  unsigned attributes = 0;
+  for (const Flag& flag : flags_by_name) {
+    if ((flags & flag.set) != 0) attributes |= flag.attribute;
+  }
+  return attributes;
+}
 
 std::string fusermount_options(unsigned long flags) {
   std::string options;

@@ -11,6 +11,8 @@ namespace plumeria::fuse {
 // Applies an option such as "ro" to `flags`. Returns false if the option is no flag.
 bool apply_flag(std::string_view option, unsigned long& flags);
 bool is_read_only(unsigned long flags);
+// Those flags that belong to a mount, and not to its file system, as fsmount(2) takes them.
+unsigned mount_attributes(unsigned long flags);
 // The options that make fusermount3 set these flags, each followed by a comma. It always adds
 // nosuid and nodev, and of the flags on access times it knows only noatime.
 std::string fusermount_options(unsigned long flags);

@@ -26,6 +26,7 @@
 #include <vector>
 
 #include "fuse/mounting/fusermount.h"
+#include "fuse/mounting/outer_root.h"
 #include "fuse/protocol/wire.h"
 #include "os/file/host_path.h"
 #include "os/net/local_sockets.h"
@@ -67,7 +68,7 @@ std::vector<MountLine> mount_table() {
                        absl::StrContains(line, " - fuseblk.plumeria "),
                    {.directory = unescaped(fields[4]),
                     .connection = (major << 20) | minor,
-                    .is_whole = fields[3] == "/",
+                    .is_whole = fields[3] == "/" || fields[3] == absl::StrCat("/", inner_root_name),
                     .options = fields[5] + (is_synchronous ? ",sync" : ""),
                     .source = unescaped(fields[fields.size() - 2]),
                     .owner = owner_in(fields.back())}});

@@ -1,6 +1,7 @@
 #include "fuse/mounting/syncfs_route.h"
 
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_split.h>
 #include <fcntl.h>
 #include <linux/loop.h>
 #include <sched.h>
@@ -11,7 +12,9 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <vector>
 
+#include "fuse/mounting/mount_flags.h"
 #include "os/file/host_file.h"
 #include "os/loop/try_thread.h"
 
@@ -25,13 +28,16 @@ bool set_parameter(const os::FileDescriptor& context, const char* key, const std
   return ::fsconfig(context.get(), FSCONFIG_SET_STRING, key, value.c_str(), 0) == 0;
 }
 
-bool create_superblock(const os::FileDescriptor& context) {
-  return ::fsconfig(context.get(), FSCONFIG_CMD_CREATE, nullptr, nullptr, 0) == 0;
+// `option` is "key" or "key=value".
+bool set_option(const os::FileDescriptor& context, const std::string& option) {
+  const std::size_t equals = option.find('=');
+  return equals == std::string::npos
+             ? ::fsconfig(context.get(), FSCONFIG_SET_FLAG, option.c_str(), nullptr, 0) == 0
+             : set_parameter(context, option.substr(0, equals).c_str(), option.substr(equals + 1));
 }
 
-os::FileDescriptor mount_detached(const os::FileDescriptor& context) {
-  if (!create_superblock(context)) return {};
-  return os::FileDescriptor(::fsmount(context.get(), FSMOUNT_CLOEXEC, 0));
+bool create_superblock(const os::FileDescriptor& context) {
+  return ::fsconfig(context.get(), FSCONFIG_CMD_CREATE, nullptr, nullptr, 0) == 0;
 }
 
 // The kernel detaches the device when the last descriptor and the last file system on it are gone.
@@ -56,9 +62,7 @@ os::FileDescriptor attach_loop_device() {
 
 // The root of a new tmpfs that is attached nowhere and holds a node of `device` at `path`.
 os::FileDescriptor make_tree_with_node(const std::string& path, dev_t device) {
-  const os::FileDescriptor context(::fsopen("tmpfs", FSOPEN_CLOEXEC));
-  if (!context) return {};
-  os::FileDescriptor root = mount_detached(context);
+  os::FileDescriptor root = mount_nowhere("none", "tmpfs", 0, "");
   if (!root) return {};
   const std::string relative = "./" + path;
   for (std::size_t end = 0; (end = relative.find('/', end + 1)) != std::string::npos;) {
@@ -107,43 +111,47 @@ SyncfsRoute probe_syncfs_route() {
 // The kernel resolves the source as a path to find the device, and shows the text as it was given.
 // So a thread with a root and working directory of its own mounts, in which that very text is the
 // path of the device. df(1), `mount -a` and systemd then see the store, as with the plain type.
-bool mount_on_loop_device(const std::string& source, const std::string& directory,
-                          unsigned long flags, const std::string& options) {
+bool with_loop_device(const std::string& source, const std::string& directory,
+                      const std::function<bool(const char* target)>& mount) {
   const os::FileDescriptor loop = attach_loop_device();
   struct stat status {};
   if (!loop || ::fstat(loop.get(), &status) != 0) return false;
   const os::FileDescriptor tree = make_tree_with_node(source, status.st_rdev);
   if (!tree) return false;
-  // The default of 512 bytes would differ from the plain type's block size.
-  const std::string all_options = absl::StrCat(options, ",blksize=", page_size);
   bool mounted = false;
   auto thread = os::try_thread([&] {
     const char* const target = enter_tree(tree, source, directory);
-    mounted = target != nullptr &&
-              ::mount(source.c_str(), target, "fuseblk.plumeria", flags, all_options.c_str()) == 0;
+    mounted = target != nullptr && mount(target);
   });
   if (thread) thread->join();
   return mounted;
 }
 
+os::FileDescriptor mount_nowhere(const std::string& source, const char* type, unsigned long flags,
+                                 const std::string& options) {
+  const os::FileDescriptor context(::fsopen(type, FSOPEN_CLOEXEC));
+  if (!context || !set_parameter(context, "source", source)) return {};
+  std::vector<std::string> all = absl::StrSplit(options, ',', absl::SkipEmpty());
+  if (is_read_only(flags)) all.emplace_back("ro");
+  if ((flags & MS_SYNCHRONOUS) != 0) all.emplace_back("sync");
+  for (const std::string& option : all) {
+    if (!set_option(context, option)) return {};
+  }
+  if (!create_superblock(context)) return {};
+  return os::FileDescriptor(::fsmount(context.get(), FSMOUNT_CLOEXEC, mount_attributes(flags)));
+}
+
 // Since Linux 5.15 a device that is in use names its file system (fuse_get_tree()).
 os::FileDescriptor mount_again(int fuse_device) {
-  const os::FileDescriptor context(::fsopen("fuse", FSOPEN_CLOEXEC));
-  if (!context || !set_parameter(context, "fd", absl::StrCat(fuse_device))) return {};
-  return mount_detached(context);
+  return mount_nowhere("none", "fuse", 0, absl::StrCat("fd=", fuse_device));
 }
 
 // The kernel finds the file system by its block device, but only with the same read-only flag.
 os::FileDescriptor mount_again_on_loop_device(dev_t loop_device) {
   const os::FileDescriptor tree = make_tree_with_node("loop", loop_device);
   const std::string source = absl::StrCat("/proc/self/fd/", tree.get(), "/loop");
-  for (const char* const flag : {"rw", "ro"}) {
-    const os::FileDescriptor context(::fsopen("fuseblk", FSOPEN_CLOEXEC));
-    if (!tree || !context || !set_parameter(context, "source", source)) break;
-    if (::fsconfig(context.get(), FSCONFIG_SET_FLAG, flag, nullptr, 0) != 0) break;
-    if (os::FileDescriptor root = mount_detached(context)) return root;
-  }
-  return {};
+  os::FileDescriptor root = mount_nowhere(source, "fuseblk", 0, "rw");
+  return root ? std::move(root) : mount_nowhere(source, "fuseblk", 0, "ro");
 }
 
 }  // namespace plumeria::fuse

@@ -8,6 +8,7 @@
 #include <sys/types.h>
 
 #include <cstdint>
+#include <functional>
 #include <string>
 
 #include "fuse/protocol/wire.h"
@@ -27,11 +28,16 @@ SyncfsRoute syncfs_route_of(const fuse_init_in& init);
 // makes a FUSE file system that is never attached anywhere, and reads its INIT request.
 SyncfsRoute probe_syncfs_route();
 
-// Mounts with the type fuseblk.plumeria, on a new loop device that the kernel detaches when the
-// file system is gone. The mount table shows `source`, not the device. `directory` is absolute.
-// False: nothing was mounted, and no loop device is left.
-bool mount_on_loop_device(const std::string& source, const std::string& directory,
-                          unsigned long flags, const std::string& options);
+// Calls `mount` on a thread for which `source` is the path of a new loop device, and `target` that
+// of `directory`, which is absolute. The kernel detaches the device when no file system is on it.
+// Returns the result of `mount`, or false if there is no device.
+bool with_loop_device(const std::string& source, const std::string& directory,
+                      const std::function<bool(const char* target)>& mount);
+
+// The root of a new file system that is attached nowhere; invalid if that has failed. The arguments
+// are as for mount(2).
+os::FileDescriptor mount_nowhere(const std::string& source, const char* type, unsigned long flags,
+                                 const std::string& options);
 
 // The root of a further mount of a file system that is mounted already. The new mount is attached
 // nowhere, and ends with its last descriptor. Invalid without CAP_SYS_ADMIN.

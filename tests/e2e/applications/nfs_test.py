@@ -81,6 +81,14 @@ class Gateways(harness.Case):
         os.unlink(again / "home/renamed")
         self.eventually(lambda: self.is_stale(self.client(first), handle), 10, "it is stale")
 
+    def test_a_user_works_in_the_root_directory(self):
+        self.mounts[0].path.chmod(0o1777)
+        first, second = (self.client(gateway) for gateway in self.gateways)
+        first.write("/f", b"x", os.O_CREAT)
+        self.assertCountEqual(second.listdir("/"), ["f", "home"])
+        second.call("rename", "/f", "/home/f")
+        self.assertEqual(first.listdir("/"), ["home"])
+
     @staticmethod
     def is_stale(client, handle):
         try:

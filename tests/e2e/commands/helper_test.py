@@ -140,6 +140,9 @@ class Helper(harness.Case):
     def test_fstab_with_the_plain_type(self):
         self.use_fstab("nosyncfs")
 
+    def test_fstab_with_a_plain_root(self):
+        self.use_fstab("plainroot")
+
     def use_fstab(self, option):
         fstab = self.world.directory / "fstab"
         fstab.write_text(f"{self.store} {self.point} fuse.plumeria nofail,noexec,log={self.log},"
@@ -193,9 +196,20 @@ class Helper(harness.Case):
                                        (address, "defaults", ",_netdev")):
             self.mount_by_fstab(source, options)
             self.mount_by_fstab(source, options)  # `mount -a` finds it mounted.
-            self.assertIn(f"{self.point} ROOT=/ OPTS=uhelper=fuse.plumeria{noted}\n",
+            self.assertIn(f"{self.point} ROOT=/.plumeria OPTS=uhelper=fuse.plumeria{noted}\n",
                           pathlib.Path("/run/mount/utab").read_text())
+            self.assertIn(f"uhelper=fuse.plumeria{noted}\n",
+                          run("findmnt", "-mno", "OPTIONS", self.point).stdout)
             run("umount", self.point)
+            self.assertNotIn(str(self.point), pathlib.Path("/run/mount/utab").read_text())
+
+    def test_only_mount_a_passes_over_a_store_that_is_mounted(self):
+        for source in (self.store, f"{self.store}/"):
+            self.mount_by_fstab(source, "defaults")
+        again = run("mount", "-t", "fuse.plumeria", "-onoatime", self.store, self.point,
+                    check=False)
+        self.assertIn("mounted here already", again.stderr)
+        self.assertEqual(len(harness.mounts_below(self.world.directory)), 1)
 
     def test_what_the_unit_of_the_server_runs(self):
         """As systemd would, with a configuration as the example is."""

@@ -160,8 +160,9 @@ class Surroundings(harness.Case):
         resource.setrlimit(resource.RLIMIT_STACK,
                            (8 * MIB, resource.getrlimit(resource.RLIMIT_STACK)[1]))
         server = self.world.serve(self.world.mkfs())
-        # Asking the kernel about syncfs takes a thread, whose stack the C library would use again.
-        a, b = self.world.mount(server, "a", "-o", "nosyncfs"), self.world.mount(server, "b")
+        # Mounting otherwise takes a thread, whose stack the C library would use again.
+        a = self.world.mount(server, "a", "-o", "nosyncfs,plainroot")
+        b = self.world.mount(server, "b")
         (b / "f").write_bytes(b"old")
         self.assertEqual((a / "f").read_bytes(), b"old")  # Only pages need a thread to go.
         with open(f"/proc/{a.popen.pid}/statm", encoding="ascii") as file:

@@ -48,7 +48,7 @@ class Commands(StoreCase):
                          ("home", None, []))
         run(PLUMERIA, "mount", self.store, self.point, "--log", self.log)
         (self.point / "f").write_bytes(b"x" * 5_000_000)
-        self.assertEqual(run("findmnt", "-no", "SOURCE", self.point).stdout.strip(), self.store)
+        self.assertEqual(run("findmnt", "-nvo", "SOURCE", self.point).stdout.strip(), self.store)
         status = self.world.status(self.store)
         self.assertEqual([lease["state"] for lease in status["leases"]], ["live"])
         self.assertTrue(status["coordinator"]["provisional"])

@@ -40,6 +40,7 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
       {"snapdir", &settings.has_snapshot_directory, true},
       {"nosnapdir", &settings.has_snapshot_directory, false},
       {"idmap", &settings.point.wants_idmap, true},
+      {"plainroot", &settings.point.wants_plain_root, true},
       {"allow_other", &settings.point.allows_others, true},
       {"nonempty", &settings.over_files, true}};
   for (const auto& [name, setting, value] : switches) {
@@ -134,7 +135,7 @@ void add_mount(Command parent) {
       "reaching the daemon and waiting for it, idmap to allow idmapped mounts of it, allow_other\n"
       "to open a user's mount to other users, and snapshot=NAME to mount a snapshot, read-only.\n"
       "subdir=PATH mounts only that directory of the store. With dirsync, a change of a directory\n"
-      "is durable when its call returns.\n"
+      "is durable when its call returns. plainroot keeps the NFS handles of earlier versions.\n"
       "Snapshots appear in the hidden directory DIR/.snapshots, unless nosnapdir is given.\n"
       "  plumeria mount /srv/store /mnt\n"
       "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"

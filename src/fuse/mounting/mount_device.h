@@ -1,0 +1,44 @@
+// Opens /dev/fuse, mounts it in the best way that this process is permitted, and answers INIT.
+//
+// Threads  Any; the call blocks.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "base/bytes.h"
+#include "base/result.h"
+#include "fuse/mounting/syncfs_route.h"
+#include "fuse/protocol/wire.h"
+#include "os/file/host_file.h"
+
+namespace plumeria::fuse {
+
+struct MountPoint {
+  std::string source;         // what /proc/mounts and df show
+  std::string directory;      // an existing directory
+  unsigned long flags = 0;    // MS_RDONLY and others of mount(2)
+  bool wants_syncfs = false;  // Where the kernel cannot send SYNCFS, it mounts all the same.
+  bool wants_idmap = false;   // The same holds where the kernel has no idmapped FUSE mounts.
+  // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.
+  bool allows_others = false;
+  bool wants_plain_root = false;  // Do without an outer root (fuse/mounting/outer_root.h).
+};
+
+struct MountedDevice {
+  os::FileDescriptor fd;
+  SyncfsRoute syncfs_route = SyncfsRoute::none;
+  fuse_init_out init{};                    // the reply to INIT
+  std::uint64_t root_node = FUSE_ROOT_ID;  // of the directory at the mount point
+  Bytes early_request;                     // Unless empty, it was read and is still to be answered.
+};
+
+// Tries an inner root, then a plain mount(2), then fusermount3. `directory` is that of `where`,
+// absolute and without symbolic links. After an error nothing is mounted.
+Result<MountedDevice> mount_device(const MountPoint& where, const std::string& directory,
+                                   bool kernel_keeps_locks);
+
+// The error of a system call on a mount or its device: `what`, and the text of the errno.
+Error system_error(const std::string& what, int error);
+
+}  // namespace plumeria::fuse
