@@ -1,7 +1,8 @@
 # Clerks and lock servers without a file system. In cores/ the test carries each message between
 # their state machines. In service/ they run whole, on simulated machines.
 add_executable(lock_service_test main.cc cores/core_world.cc cores/file_lock_order_test.cc
-  cores/lease_test.cc cores/random_test.cc cores/range_test.cc service/eviction_test.cc
+  cores/lease_test.cc cores/random_test.cc cores/range_test.cc service/delegation_test.cc
+  service/eviction_test.cc service/file_lock_workload.cc
   service/groups_test.cc service/memory_test.cc service/rebuild_test.cc service/servers_test.cc
   service/service_random_test.cc service/service_test.cc service/service_world.cc
   ../transcripts/lock/transcript_test.cc ../world/tell_run.cc)

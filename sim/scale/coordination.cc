@@ -29,7 +29,7 @@ Task<Status> fill_log(Application* application, const Experiment* experiment) {
   co_return co_await application->kernel().sync();
 }
 
-// No clerk keeps file locks, so this needs a coordinator that grants.
+// The first lock on a file needs a coordinator that grants.
 Task<Status> lock_the_file(Application* application) {
   CO_TRY(const Descriptor file, co_await application->open_to_read(application->own("file")));
   co_return co_await application->kernel().flock(file, lock::Mode::exclusive, /*wait=*/true);

@@ -10,7 +10,7 @@
 namespace plumeria::admin {
 
 const char* kind_name(stats::Party::Kind kind) {
-  constexpr std::array names = {"lock", "flock", "fcntl", "call"};
+  constexpr std::array names = {"lock", "flock", "fcntl", "delegation", "call"};
   return names[raw(kind)];
 }
 
@@ -231,6 +231,7 @@ void code(Coder coder, lock::Parties& value) {
   coder.field("waiters", value.waiters);
   coder.field("file_holders", value.file_holders);
   coder.field("file_waiters", value.file_waiters);
+  coder.sparse("delegate", value.delegate);
 }
 
 void code(Coder coder, stats::Party& value) {

@@ -29,7 +29,9 @@ struct Clerk::State {
         locks(w, options, servers, [this] { rearm(); }),
         ranges(
             w, options, servers, [this] { return usable(); }, [this] { rearm(); }),
-        file_locks(w, servers, [this] { rearm(); }),
+        file_locks(
+            w, servers, [this] { return usable() && !lease_client.join_result().is_read_only; },
+            [this] { rearm(); }),
         lease_client(w, options, servers, locks, ranges, file_locks, [this] { rearm(); }) {}
 
   TimePoint now() const { return world.clock.now(); }
@@ -144,6 +146,8 @@ void Clerk::State::receive_of_epoch(std::size_t server, const lock::Item& item) 
     lease_client.renewed(answer->sent, answer->terms, answer->wall);
   } else if (const auto* file_lock = std::get_if<lock::FileLockAnswer>(&item)) {
     file_locks.answered(*file_lock);
+  } else if (const auto* recall = std::get_if<lock::DelegationRecall>(&item)) {
+    file_locks.recalled(recall->inode);
   } else if (const auto* wanted = std::get_if<lock::FiguresWanted>(&item)) {
     if (options.monitor != nullptr) options.monitor->figures_wanted(wanted->inode);
   } else if (const auto* evicted = std::get_if<lock::Evicted>(&item)) {

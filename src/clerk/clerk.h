@@ -95,7 +95,7 @@ class RevokeHandler {
   virtual void lost(std::string_view reason) = 0;
 };
 
-using lock::FileLock;  // State lives at the lock server.
+using lock::FileLock;
 
 // Lets tests and checkers watch what happens to locks. base/coro/task_context.h tells which
 // operation a call belongs to.
@@ -280,7 +280,8 @@ class Clerk final : public PinOwner {
 
   // Sets or removes a file lock. With `wait` it waits until the lock is granted or the call is
   // cancelled. `request` names the call for cancel_file_lock(), and is unique among the waiting
-  // calls. Errors: Errc::again (without `wait`), deadlock and interrupted.
+  // calls. Errors: Errc::again (without `wait`), deadlock and interrupted. Even without `wait`, and
+  // in a test, the call waits for another client that has the file's delegation to return it.
   Task<Status> set_file_lock(FileLock lock, bool wait, std::uint64_t request);
   void cancel_file_lock(std::uint64_t request);
   // Returns the first conflicting lock, or a lock with mode none.

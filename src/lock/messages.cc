@@ -20,7 +20,7 @@ constexpr std::size_t hold_size = 35;         // with a range
 constexpr std::size_t file_lock_size = 38;
 
 static_assert(header_size + 16 + report_holds_max * hold_size <= lock_message_max);
-static_assert(header_size + 16 + report_file_locks_max * file_lock_size <= lock_message_max);
+static_assert(header_size + 64 + report_file_locks_max * file_lock_size <= lock_message_max);
 static_assert(header_size + 16 + figures_size_max <= lock_message_max);
 constexpr std::size_t delta_size_max = encoded_delta_bound(delta_runs_max, delta_bytes_max);
 static_assert(header_size + 64 + delta_size_max + inode_image_max <= lock_message_max);
@@ -106,8 +106,16 @@ std::string details(const FileLockCall& i) {
   return StrCat(" ", names[raw(i.kind)], " call ", raw(i.call), i.wait ? " wait " : " ",
                 to_string(i.lock));
 }
+std::string details(const DelegationRequest& i) {
+  return StrCat(" call ", raw(i.call), " inode=", i.inode);
+}
+std::string details(const DelegationReturn& i) {
+  return StrCat(" call ", raw(i.call), " inode=", i.inode, " with ", i.locks.size(), " of ",
+                i.total, " locks");
+}
+std::string details(const DelegationRecall& i) { return StrCat(" inode=", i.inode); }
 std::string details(const FileLockAnswer& i) {
-  constexpr const char* names[] = {"?", "ok", "again", "deadlock", "interrupted"};
+  constexpr const char* names[] = {"?", "ok", "again", "deadlock", "interrupted", "delegated"};
   return StrCat(" call ", raw(i.call), " ", names[raw(i.result)]);
 }
 

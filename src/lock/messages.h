@@ -233,6 +233,30 @@ struct FileLockCall {
   void fields(auto& wire) { wire(call, done_below, kind, wait, lock); }
   friend bool operator==(const FileLockCall&, const FileLockCall&) = default;
 };
+// Asks for the right to decide the file locks of one file (docs/design/application-locks.md,
+// "Delegations"). It is numbered and answered like a FileLockCall: ok, or again for a refusal.
+struct DelegationRequest {
+  static constexpr ItemType type{19, "delegation request"};
+  CallNumber call{}, done_below{};
+  std::uint64_t inode = 0;
+  void fields(auto& wire) { wire(call, done_below, inode); }
+  friend bool operator==(const DelegationRequest&, const DelegationRequest&) = default;
+};
+// One page of the locks on a delegated file, numbered and answered like a FileLockCall. The
+// delegation ends when `total` locks have arrived.
+struct DelegationReturn {
+  static constexpr ItemType type{20, "delegation return"};
+  CallNumber call{}, done_below{};
+  std::uint64_t inode = 0;
+  CallNumber delegation{};  // the call that has asked for it
+  std::uint64_t total = 0;
+  std::vector<FileLock> locks;
+  void fields(auto& wire) {
+    wire(call, done_below, inode, delegation, total, locks);
+    for (const FileLock& one : locks) wire.require(one.inode == inode && one.mode != Mode::none);
+  }
+  friend bool operator==(const DelegationReturn&, const DelegationReturn&) = default;
+};
 
 // A member's heartbeat to the coordinator, sent as long as it takes part or wants to.
 struct Serve {
@@ -436,9 +460,22 @@ struct Evicted {
   void fields(auto& wire) { wire(why); }
   friend bool operator==(const Evicted&, const Evicted&) = default;
 };
-enum class FileLockResult : std::uint8_t { ok = 1, again = 2, deadlock = 3, interrupted = 4 };
+// Asks a clerk to return its delegation of this file.
+struct DelegationRecall {
+  static constexpr ItemType type{87, "delegation recall"};
+  std::uint64_t inode = 0;
+  void fields(auto& wire) { wire(inode); }
+  friend bool operator==(const DelegationRecall&, const DelegationRecall&) = default;
+};
+enum class FileLockResult : std::uint8_t {
+  ok = 1,
+  again = 2,
+  deadlock = 3,
+  interrupted = 4,
+  delegated = 5,  // Nothing was done, because the caller has the file's delegation.
+};
 constexpr bool is_known(FileLockResult result) {
-  return result >= FileLockResult::ok && result <= FileLockResult::interrupted;
+  return result >= FileLockResult::ok && result <= FileLockResult::delegated;
 }
 struct FileLockAnswer {
   static constexpr ItemType type{76, "file lock answer"};
@@ -456,7 +493,8 @@ using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, R
                           Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
                           ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
                           Evict, Pong, MembershipList, Removed, RolledBack, Working, Denied,
-                          Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld>;
+                          Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld,
+                          DelegationRequest, DelegationReturn, DelegationRecall>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

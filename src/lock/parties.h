@@ -32,6 +32,8 @@ struct Parties {
   std::vector<Mount> holders, waiters;  // waiters in order of arrival
   // The flock and fcntl locks of the inode. Only the coordinator knows them.
   std::vector<Owner> file_holders, file_waiters;
+  // The mount that has the file's delegation, if any. Its locks and calls are not in these lists.
+  LeaseNumber delegate{};
 };
 
 }  // namespace plumeria::lock

@@ -309,6 +309,10 @@ lock::Parties LockServer::parties(lock::LockName name) const {
   return list_parties(state_->groups, state_->world.clock.now(), name);
 }
 
+void LockServer::recall_delegation(std::uint64_t inode) {
+  if (state_->serving()) state_->groups.recall_delegation(inode);
+}
+
 std::optional<ReportedFigures> LockServer::figures_of(LeaseNumber lease) const {
   const auto found = state_->figures.find(lease);
   if (found == state_->figures.end()) return std::nullopt;

@@ -161,6 +161,8 @@ class LockServer {
   ListPage program_locks(const ListQuestion& question) const;
   // Has holders and waiters only if the lock is in one of the coordinator's own groups.
   lock::Parties parties(lock::LockName name) const;
+  // Asks the file's delegate, if any, to return its file locks, so that parties() can list them.
+  void recall_delegation(std::uint64_t inode);
 
   // Nothing if the mount has not reported to this coordinator yet.
   std::optional<ReportedFigures> figures_of(LeaseNumber lease) const;

@@ -15,7 +15,7 @@ namespace {
 using RoleNow = std::function<LockServerRole()>;
 using LeaseSet = std::set<lock::LeaseNumber>;
 
-constexpr Duration refresh_timeout = 1s, refresh_look_again = 5ms;
+constexpr Duration refresh_timeout = 1s, recall_timeout = 500ms, refresh_look_again = 5ms;
 constexpr const char* not_the_coordinator = "this lock server is not the coordinator";
 
 stats::ClusterView view_without_figures(const lockd::LockServer& coordinator,
@@ -96,10 +96,22 @@ Task<Result<stats::ClusterView>> answer_cluster(World world, RoleNow role,
   co_return view;
 }
 
-Result<lock::Parties> answer_parties(const LockServerRole& role, lock::LockName name) {
+Result<lock::Parties> known_parties(const LockServerRole& role, lock::LockName name) {
   if (role.coordinator != nullptr) return role.coordinator->parties(name);
   if (role.member != nullptr) return role.member->parties(name);
   return fail(Errc::unavailable, "this lock server has no locks now");
+}
+
+// The file locks of a delegated file are known only after its delegate has returned them.
+Task<Result<lock::Parties>> answer_parties(World world, RoleNow role, lock::LockName name) {
+  const TimePoint until = world.clock.now() + recall_timeout;
+  for (;;) {
+    Result<lock::Parties> parties = known_parties(role(), name);
+    const bool is_delegated = parties && parties->delegate != lock::LeaseNumber::none;
+    if (!is_delegated || world.clock.now() >= until) co_return parties;
+    role().coordinator->recall_delegation(name.number);
+    co_await sleep_for(world, refresh_look_again);
+  }
 }
 
 lockd::ListPage page_of_locks(const LockServerRole& role, const lockd::ListQuestion& question) {
@@ -123,8 +135,8 @@ void answer_about_cluster(admin::Server& server, World world,
                           std::function<LockServerRole()> role) {
   server.answer_later<admin::AskCluster>(
       [world, role](const auto& asked) { return answer_cluster(world, role, asked); });
-  server.answer<admin::AskParties>(
-      [role](auto asked) { return answer_parties(role(), asked.name); });
+  server.answer_later<admin::AskParties>(
+      [world, role](const auto& asked) { return answer_parties(world, role, asked.name); });
   server.answer<admin::AskLocks>([role](auto asked) {
     return admin::list_of(page_of_locks(role(), {asked.from, asked.chain_of}));
   });

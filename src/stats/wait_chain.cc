@@ -111,6 +111,19 @@ Party file_lock_holder(const Parties::Owner& holder, const Parties& parties, con
   return party;
 }
 
+// A delegate that does not answer is in the way itself. Its owners are those that it reported last.
+void add_delegate(LockReport& report, const Parties& parties, const Client& client) {
+  report.holders.push_back(client.party(Party::Kind::delegation, lock::Mode::none));
+  report.holders.back().blocks = !parties.file_waiters.empty();
+  for (const FileLockOwner& owner : client.figures().file_lock_owners) {
+    if (owner.inode != report.name.number) continue;
+    const Party::Kind kind = owner.is_flock ? Party::Kind::flock : Party::Kind::fcntl;
+    Party& party = report.holders.emplace_back(client.party(kind, lock::Mode::none));
+    party.process = owner.process;
+    party.duration = client.until_now(owner.held);
+  }
+}
+
 void add_lock_waiters(LockReport& report, const Parties::Mount& waiter, const Client& client) {
   Party mount = client.party(Party::Kind::lock, waiter.mode);
   const std::size_t before = report.waiters.size();
@@ -165,6 +178,7 @@ const LockReport* WaitChain::find(LockName name) const {
 
 std::vector<LeaseNumber> leases_among(const Parties& parties) {
   std::vector<LeaseNumber> leases;
+  if (parties.delegate != LeaseNumber::none) leases.push_back(parties.delegate);
   for (const Parties::Owner& one : parties.file_holders) add_once(leases, one.lease);
   for (const Parties::Owner& one : parties.file_waiters) add_once(leases, one.lease);
   for (const Parties::Mount& one : parties.waiters) add_once(leases, one.lease);
@@ -177,6 +191,9 @@ LockReport describe_lock(LockName name, std::string path, const Parties& parties
   LockReport report{name, std::move(path), {}, {}};
   for (const Parties::Mount& one : parties.holders) {
     report.holders.push_back(lock_holder(name, one, parties, Client(view, one.lease)));
+  }
+  if (parties.delegate != LeaseNumber::none) {
+    add_delegate(report, parties, Client(view, parties.delegate));
   }
   for (const Parties::Owner& one : parties.file_holders) {
     report.holders.push_back(file_lock_holder(one, parties, Client(view, one.lease)));
@@ -227,7 +244,8 @@ std::vector<const Party*> in_the_way(const WaitChain& chain) {
 
 std::string to_string(const Party& party, const std::string& user) {
   std::string mount = absl::StrCat(party.mount, " (lease ", raw(party.lease));
-  const bool is_mount_itself = party.kind == Party::Kind::lock && !party.process;
+  const bool is_mount_itself =
+      (party.kind == Party::Kind::lock || party.kind == Party::Kind::delegation) && !party.process;
   if (is_mount_itself && party.daemon != 0) absl::StrAppend(&mount, ", daemon ", party.daemon);
   absl::StrAppend(&mount, party.state == "live" ? "" : ", " + party.state, ")");
   if (!party.process) return mount;

@@ -22,9 +22,10 @@ struct Party {
     lock,  // the lock that keeps the mounts' caches coherent
     flock,
     fcntl,
-    call,  // a call on the file that waits for the disk or for its own mount, and for no lock
+    delegation,  // The mount decides the file locks by itself, and has not told them when asked.
+    call,        // a call on the file that waits for the disk or for its own mount, and for no lock
   };
-  bool is_file_lock() const { return kind == Kind::flock || kind == Kind::fcntl; }
+  bool is_file_lock() const { return kind != Kind::lock && kind != Kind::call; }
 
   Kind kind = Kind::lock;
   lock::Mode mode = lock::Mode::none;

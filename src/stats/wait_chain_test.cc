@@ -52,6 +52,15 @@ class WaitChainTest : public testing::Test {
   ClusterView view_;
 };
 
+TEST_F(WaitChainTest, ASilentDelegateIsInTheWayAndItsLastReportNamesTheOwners) {
+  figures(1).file_lock_owners = {{7, true, 100, {100, 1000, "flock"}, 8s}};
+  view_.clients[0].state = "silent";
+  const WaitChain chain =
+      chain_of({.file_waiters = {flock(2, first, 200)}, .delegate = LeaseNumber{1}});
+  EXPECT_EQ(holders_text(chain, true), "a file lock, held by a:/mnt (lease 1, silent)");
+  EXPECT_EQ(chain.locks[0].holders.at(1).process->pid, 100u);
+}
+
 TEST_F(WaitChainTest, TheMountsAddUsersAndTimesToWhatTheServerKnows) {
   figures(1).file_lock_owners = {{7, true, 100, {100, 1000, "flock"}, 8s}};
   view_.clients[0].figures_age = 1s;

@@ -1,7 +1,7 @@
 # Real processes and real mounts. Each test has a watchdog of its own.
 
 # What README.md promises. Single tests of these programs are marked as slow or timed (see harness/).
-set(quick applications/git applications/sqlite applications/tools
+set(quick applications/git applications/sqlite applications/tools coherence/delegations
   coherence/data coherence/dentries coherence/handle_kinds coherence/held coherence/locks
   coherence/model coherence/names coherence/order commands/errors commands/lock_command
   commands/lock_library commands/operations commands/snapshot crash/crash crash/durability

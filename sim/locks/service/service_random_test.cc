@@ -10,6 +10,8 @@
 namespace plumeria::lock_test::service_random_test {
 namespace {
 
+constexpr std::uint64_t file_lock_seeds = 5;  // Seeds that are multiples of this use file locks.
+
 void disturb_a_member(ServiceWorld& world, sim::RandomStream& rng, const std::string& client) {
   const int victim = static_cast<int>(rng.below(static_cast<std::uint64_t>(world.members())));
   sim::Node& node = world.member_node(victim);
@@ -56,6 +58,14 @@ void crash_some(ServiceWorld& world, sim::RandomStream& rng) {
   }
 }
 
+void evict(ServiceWorld& world, Machine& victim) {
+  if (!victim.joined()) return;
+  const LeaseNumber lease = victim.clerk().join_result().lease;
+  world.server_node().deliver(world.server_node().life(), [&world, lease] {
+    world.server().evict(lease, "evicted by the test", /*at_once=*/false);
+  });
+}
+
 // A request stands behind one of each other clerk at most, and as many grants may be on their way
 // when it is made. An operation may need a request for each one of its own clerk before it. That
 // holds while no request is lost, so not when the servers change.
@@ -83,9 +93,10 @@ ServiceOptions choose_cluster(std::uint64_t seed, sim::RandomStream& rng) {
     options.clients = 5 + static_cast<int>(rng.below(8));
     options.workers = 1;
   }
-  options.programs = rng.with_probability(1, 5);
+  options.file_locks = seed % file_lock_seeds == 0;
+  options.programs = !options.file_locks && rng.with_probability(1, 5);
   if (options.programs && rng.with_probability(1, 3)) options.program_deadline = 1s;
-  options.wild_clocks = !options.programs && rng.with_probability(1, 10);
+  options.wild_clocks = !options.programs && !options.file_locks && rng.with_probability(1, 10);
   options.network.lost = static_cast<std::uint32_t>(rng.below(20'000));
   options.network.doubled = static_cast<std::uint32_t>(rng.below(20'000));
   options.network.reordered = static_cast<std::uint32_t>(rng.below(20'000));
@@ -110,6 +121,7 @@ Duration random_run(std::uint64_t seed, int rounds) {
     const int victim = static_cast<int>(rng.below(static_cast<std::uint64_t>(options.clients)));
     sim::Node& node = world.client(victim).node();
     if (rng.with_probability(1, 20)) crash_some(world, rng);
+    if (options.file_locks && rng.with_probability(1, 20)) evict(world, world.client(victim));
     switch (rng.below(7)) {
       case 0:
         rng.with_probability(1, 5) ? world.client(victim).abandon() : world.crash_client(victim);
@@ -187,9 +199,9 @@ TEST_F(ServiceTest, TheCheckOfFairnessCountsForMountsAndForPrograms) {
 
 using PlantedFaultDeathTest = ServiceTest;
 
-void run_planted(Fault fault) {
+void run_planted(Fault fault, std::uint64_t stride = 1) {
   plant(fault);
-  for (std::uint64_t seed = 1; seed <= 200; ++seed) random_run(seed, 30);
+  for (std::uint64_t seed = 1; seed <= 200; ++seed) random_run(seed * stride, 30);
 }
 
 TEST_F(PlantedFaultDeathTest, GrantingBeforeEverybodyHasReportedIsFound) {
@@ -203,6 +215,17 @@ TEST_F(PlantedFaultDeathTest, ADiskWithoutAFenceIsFound) {
 }
 TEST_F(PlantedFaultDeathTest, GrantingWhileARevokeIsOnItsWayIsFound) {
   EXPECT_DEATH(run_planted(Fault::in_transition_ignored), "simulation failed");
+}
+TEST_F(PlantedFaultDeathTest, DelegatingAFileThatOthersHaveLockedIsFound) {
+  EXPECT_DEATH(run_planted(Fault::delegated_beside_holder, file_lock_seeds), "two owners hold");
+}
+TEST_F(PlantedFaultDeathTest, UsingADelegationWithoutALeaseIsFound) {
+  EXPECT_DEATH(run_planted(Fault::delegation_used_while_suspended, file_lock_seeds),
+               "after the end of its lease");
+}
+TEST_F(PlantedFaultDeathTest, KeepingADelegationOfAFormerCoordinatorIsFound) {
+  EXPECT_DEATH(run_planted(Fault::delegation_outlives_epoch, file_lock_seeds),
+               "two owners hold|without cause");
 }
 
 }  // namespace

@@ -111,6 +111,10 @@ Task<Status> ServiceWorld::recover(LeaseNumber dead, std::uint32_t slot) {
   co_return Status{};
 }
 
+bool ServiceWorld::is_gone(LeaseNumber lease) const {
+  return recovered_.contains(lease) && (!server_ || server_->view().find(lease) == nullptr);
+}
+
 // ---- The other lock servers ----
 
 void ServiceWorld::start_member(int index) {
@@ -337,13 +341,19 @@ Task<void> Machine::work(Machine* self) {
     LockName second{lock::LockClass::inode, random.below(locks)};
     if (second < first) std::swap(first, second);
     const Mode mode = random.with_probability(1, 2) ? Mode::shared : Mode::exclusive;
-    Task<void> operation = self->world_.options_.programs
+    Task<void> operation = self->world_.options_.file_locks ? operate_on_file_locks(self)
+                           : self->world_.options_.programs
                                ? operate_as_program(self, first.number, mode)
                                : operate(self, first, second, mode);
     ++self->operating_;
     co_await operation;
     --self->operating_;
   }
+}
+
+Task<void> Machine::operate_on_file_locks(Machine* self) {
+  co_await self->world_.file_locks_.transact(self->index_);
+  ++self->operations_;
 }
 
 // Some operations only try, and some cancel their wait.

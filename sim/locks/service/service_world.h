@@ -17,6 +17,7 @@
 #include "clerk/ranges/ranges.h"
 #include "lockd/members/member.h"
 #include "lockd/server.h"
+#include "sim/locks/service/file_lock_workload.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"
 #include "sim/world/world.h"
@@ -38,6 +39,7 @@ struct ServiceOptions {
   bool in_process = false;
   bool programs =
       false;  // the clients have no logs, and work on locks of programs and their ranges
+  bool file_locks = false;   // the clients work on flock and fcntl locks
   bool wild_clocks = false;  // far beyond the configured ratio: only the fence is promised
   sim::NetworkOptions network;
 };
@@ -93,6 +95,8 @@ class ServiceWorld final : public lockd::Recoverer {
   sim::SimNetwork& network() { return network_; }
   sim::SimDisk& disk() { return disk_; }
   std::uint64_t recoveries() const { return recoveries_; }
+  // Whether the lease has been recovered, and no server keeps its locks any more.
+  bool is_gone(LeaseNumber lease) const;
 
  private:
   friend class Machine;
@@ -124,6 +128,7 @@ class ServiceWorld final : public lockd::Recoverer {
   sim::SimDisk disk_;
   sim::Node& server_node_;
   sim::RandomStream random_;
+  FileLockWorkload file_locks_{*this, random_};
   std::unique_ptr<sim::SimTransport> server_transport_;
   std::unique_ptr<disk::VirtualDisk> server_disk_;
   std::unique_ptr<lockd::LockServer> server_;
@@ -173,6 +178,7 @@ class Machine final : public clerk::RevokeHandler {
   static Task<void> join(Machine* self);
   static Task<void> work(Machine* self);
   static Task<void> operate(Machine* self, LockName first, LockName second, Mode mode);
+  static Task<void> operate_on_file_locks(Machine* self);
   static Task<void> operate_as_program(Machine* self, std::uint64_t number, Mode mode);
   static Task<Result<clerk::ProgramPin>> wait_as_program(Machine* self, clerk::ProgramWish wish);
   static Task<void> write_fence(Machine* self, LockName name, std::uint64_t fence);

@@ -44,6 +44,11 @@ enum class Fault {
   range_size_not_reloaded,      // a mount takes the end of a file and keeps its old size
   range_clean_data_survive,     // cached data stay when their range is released
   range_times_not_logged,       // the times of writes under ranges are not logged
+  // Rules of delegated file locks (docs/design/application-locks.md, "Delegations").
+  delegated_beside_holder,          // a file is delegated although another mount has locks on it
+  delegation_used_while_suspended,  // a clerk grants file locks although its lease has run out
+  delegation_outlives_epoch,        // a clerk keeps its delegations under a new coordinator
+  delegation_hides_deadlock,        // a call waits in the clerk for one that waits at the server
   // Rules of a store on a pool, and of its elected coordinator.
   // A coordinator answers a renewal without a later compare-and-swap.
   renewal_answered_from_memory,

@@ -6,21 +6,31 @@
 
 namespace plumeria::clerk {
 
-FileLockCalls::FileLockCalls(World world, LockServers& servers, Callback rearm)
-    : world_(world), servers_(servers), rearm_(std::move(rearm)) {}
+FileLockCalls::FileLockCalls(World world, LockServers& servers, std::function<bool()> may_decide,
+                             Callback rearm)
+    : world_(world),
+      servers_(servers),
+      may_decide_(std::move(may_decide)),
+      rearm_(std::move(rearm)) {}
 
-void FileLockCalls::send(const FileLockClient::Messages& messages) {
-  for (const lock::FileLockCall& message : messages) servers_.send(message);
+void FileLockCalls::carry_out(const FileLockClient::Step& step) {
+  for (const FileLockSession::Message& message : step.messages) {
+    std::visit([this](const auto& item) { servers_.send(item); }, message);
+  }
+  for (const lock::FileLockAnswer& answer : step.ended) {
+    const auto waiting = waiting_.extract(answer.call);
+    CHECK(!waiting.empty());
+    waiting.mapped().set(answer);
+  }
 }
 
 Task<FileLockCalls::Answer> FileLockCalls::call(lock::FileLockKind kind, FileLock lock, bool wait,
                                                 std::uint64_t request) {
-  FileLockClient::Messages messages;
-  const CallNumber number = client_.begin(world_.clock.now(), kind, lock, wait, request, messages);
-  send(messages);
+  FileLockClient::Step step = begin_step();
   Promise<Answer> promise(world_.executor);
-  waiting_.emplace(number, promise);
-  rearm_();
+  waiting_.emplace(client_.begin(kind, lock, wait, request, step), promise);
+  carry_out(step);
+  if (!step.messages.empty()) rearm_();
   auto future = promise.future();
   Answer answer = co_await future;
   co_return answer;
@@ -30,24 +40,17 @@ Task<Status> FileLockCalls::set(FileLock lock, bool wait, std::uint64_t request)
   if (lock.mode == lock::Mode::none && client_.nothing_to_drop(lock)) co_return Status{};
   Task<Answer> calling = call(lock::FileLockKind::set, lock, wait, request);
   CO_TRY(const lock::FileLockAnswer answer, co_await calling);
-  switch (answer.result) {
-    case lock::FileLockResult::ok:
-      break;
-    case lock::FileLockResult::again:
-      co_return fail(Errc::again, lock::to_string(lock));
-    case lock::FileLockResult::deadlock:
-      co_return fail(Errc::deadlock, lock::to_string(lock));
-    case lock::FileLockResult::interrupted:
-      co_return fail(Errc::interrupted, lock::to_string(lock));
-  }
-  co_return Status{};
+  if (answer.result == lock::FileLockResult::ok) co_return Status{};
+  const Errc code = answer.result == lock::FileLockResult::again      ? Errc::again
+                    : answer.result == lock::FileLockResult::deadlock ? Errc::deadlock
+                                                                      : Errc::interrupted;
+  co_return fail(code, lock::to_string(lock));
 }
 
 void FileLockCalls::cancel(std::uint64_t request) {
-  FileLockClient::Messages messages;
-  client_.cancel(world_.clock.now(), request, messages);
-  send(messages);
-  rearm_();
+  FileLockClient::Step step = begin_step();
+  client_.cancel(request, step);
+  carry_out(step);
 }
 
 Task<Result<FileLock>> FileLockCalls::test(FileLock lock) {
@@ -68,36 +71,38 @@ Task<Status> FileLockCalls::drop(std::uint64_t inode, bool is_flock, std::uint64
 }
 
 void FileLockCalls::answered(const lock::FileLockAnswer& answer) {
-  FileLockClient::Messages messages;
-  const std::optional<CallNumber> ended = client_.answered(answer, messages);
-  send(messages);
-  if (!ended) return;
-  auto at = waiting_.find(*ended);
-  CHECK(at != waiting_.end());
-  const Promise<Answer> promise = at->second;
-  waiting_.erase(at);
-  promise.set(answer);
+  FileLockClient::Step step = begin_step();
+  client_.answered(answer, step);
+  carry_out(step);
+}
+
+void FileLockCalls::recalled(std::uint64_t inode) {
+  FileLockClient::Step step = begin_step();
+  client_.recalled(inode, step);
+  carry_out(step);
+}
+
+void FileLockCalls::return_delegations() {
+  FileLockClient::Step step = begin_step();
+  client_.return_delegations(step);
+  carry_out(step);
 }
 
 void FileLockCalls::ask_again() {
-  FileLockClient::Messages messages;
-  client_.ask_again(world_.clock.now(), messages);
-  send(messages);
+  FileLockClient::Step step = begin_step();
+  client_.ask_again(step);
+  carry_out(step);
 }
 
 void FileLockCalls::tick() {
-  FileLockClient::Messages messages;
-  client_.tick(world_.clock.now(), messages);
-  send(messages);
+  FileLockClient::Step step = begin_step();
+  client_.tick(step);
+  carry_out(step);
 }
 
 void FileLockCalls::lose(const Error& why) {
-  for (CallNumber number : client_.lose()) {
-    auto at = waiting_.find(number);
-    const Promise<Answer> promise = at->second;
-    waiting_.erase(at);
-    promise.set(fail(why));
-  }
+  client_ = FileLockClient();
+  for (const auto& [number, promise] : std::exchange(waiting_, {})) promise.set(fail(why));
 }
 
 }  // namespace plumeria::clerk

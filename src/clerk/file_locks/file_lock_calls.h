@@ -1,5 +1,5 @@
-// A clerk's outstanding calls for file locks. FileLockClient numbers and retries them, and this
-// class makes their callers wait for the answers.
+// A clerk's outstanding calls for file locks. FileLockClient gets them decided, and this class
+// makes their callers wait for the answers.
 //
 // Ownership   Borrows the servers.
 // Threads     Every call comes from the executor.
@@ -7,9 +7,9 @@
 //             given to lose().
 #pragma once
 
-#include <absl/container/flat_hash_map.h>
-
 #include <cstdint>
+#include <functional>
+#include <map>
 #include <vector>
 
 #include "base/coro/async.h"
@@ -22,8 +22,10 @@ namespace plumeria::clerk {
 
 class FileLockCalls {
  public:
+  // `may_decide` is as in FileLockClient::Step.
   // `rearm` is called when next_tick() may have changed.
-  FileLockCalls(World world, LockServers& servers, Callback rearm);
+  FileLockCalls(World world, LockServers& servers, std::function<bool()> may_decide,
+                Callback rearm);
 
   // As in Clerk. Requires: the lease is not over.
   Task<Status> set(FileLock lock, bool wait, std::uint64_t request);
@@ -32,6 +34,9 @@ class FileLockCalls {
   Task<Status> drop(std::uint64_t inode, bool is_flock, std::uint64_t owner);
 
   void answered(const lock::FileLockAnswer& answer);
+  void recalled(std::uint64_t inode);
+  // Sends the locks and waiting calls of all delegated files to the coordinator.
+  void return_delegations();
   // Resends every unanswered call.
   void ask_again();
   // What was granted, for the report.
@@ -47,13 +52,15 @@ class FileLockCalls {
  private:
   using Answer = Result<lock::FileLockAnswer>;
   Task<Answer> call(lock::FileLockKind kind, FileLock lock, bool wait, std::uint64_t request);
-  void send(const FileLockClient::Messages& messages);
+  FileLockClient::Step begin_step() const { return {world_.clock.now(), may_decide_()}; }
+  void carry_out(const FileLockClient::Step& step);
 
   World world_;
   LockServers& servers_;
+  std::function<bool()> may_decide_;
   Callback rearm_;
   FileLockClient client_;
-  absl::flat_hash_map<CallNumber, Promise<Answer>> waiting_;
+  std::map<CallNumber, Promise<Answer>> waiting_;
 };
 
 }  // namespace plumeria::clerk

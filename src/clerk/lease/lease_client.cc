@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/log/log.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 
 namespace plumeria::clerk {
 
@@ -168,6 +169,8 @@ void LeaseClient::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
                         " of ", servers_.count(), " lock servers"));
   owes_time_ = join_result_.slot != lock::no_slot;
   send_renewal();
+  // A new coordinator knows no delegations, and learns their locks from the report.
+  if (!planted(Fault::delegation_outlives_epoch)) file_locks_.return_delegations();
   if (leaving_) return;
   std::vector<lock::Hold> holds = locks_.rejoin();
   ranges_.programs().list(holds);

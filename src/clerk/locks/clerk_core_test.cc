@@ -704,49 +704,58 @@ TEST(LeaseKeeperTest, OldAnswersAndAnswersToNothingDoNotCount) {
   EXPECT_EQ(keeper.deadline(), TimePoint{12s});
 }
 
+lock::FileLockCall last_sent(const FileLockClient::Step& step) {
+  return std::get<lock::FileLockCall>(step.messages.back());
+}
+
 TEST(FileLockClientTest, RemembersWhatWasGrantedAndRepeatsWhatWasNot) {
   FileLockClient client;
-  FileLockClient::Messages out;
+  FileLockClient::Step step;
   const FileLock lock{.inode = 1, .owner = 2, .start = 0, .end = 9, .mode = Mode::exclusive};
-  const CallNumber first = client.begin(TimePoint{}, lock::FileLockKind::set, lock, false, 0, out);
+  const CallNumber first = client.begin(lock::FileLockKind::set, lock, false, 0, step);
   EXPECT_FALSE(client.nothing_to_drop(lock));
-  EXPECT_TRUE(client.answered({first, lock::FileLockResult::ok, lock}, out));
-  EXPECT_FALSE(client.answered({first, lock::FileLockResult::ok, lock}, out));  // a duplicate
+  client.answered({first, lock::FileLockResult::ok, lock}, step);
+  client.answered({first, lock::FileLockResult::ok, lock}, step);  // a duplicate
+  EXPECT_EQ(step.ended.size(), 1u);
   EXPECT_EQ(client.held(), std::vector<FileLock>{lock});
   FileLock other = lock;
   other.owner = 3;
   EXPECT_TRUE(client.nothing_to_drop(other));
-  const CallNumber second = client.begin(TimePoint{}, lock::FileLockKind::set, other, true, 5, out);
-  out.clear();
-  client.tick(client.next_tick(), out);
-  ASSERT_EQ(out.size(), 1u);
-  EXPECT_EQ(out[0].call, second);
-  EXPECT_EQ(out[0].done_below, second);
-  out.clear();
-  client.cancel(TimePoint{}, 5, out);
-  EXPECT_EQ(out.back().kind, lock::FileLockKind::cancel);
-  EXPECT_TRUE(client.answered({second, lock::FileLockResult::interrupted, other}, out));
+  const CallNumber second = client.begin(lock::FileLockKind::set, other, true, 5, step);
+  step = {.now = client.next_tick()};
+  client.tick(step);
+  ASSERT_EQ(step.messages.size(), 1u);
+  EXPECT_EQ(last_sent(step).call, second);
+  EXPECT_EQ(last_sent(step).done_below, second);
+  client.cancel(5, step);
+  EXPECT_EQ(last_sent(step).kind, lock::FileLockKind::cancel);
+  client.answered({second, lock::FileLockResult::interrupted, other}, step);
+  EXPECT_EQ(step.ended.size(), 1u);
   EXPECT_EQ(client.next_tick(), TimePoint::max());
 }
 
 TEST(FileLockClientTest, AWaitDoesNotMakeTheServerKeepAllLaterAnswers) {
   using lock::FileLockKind, lock::FileLockResult;
   FileLockClient client;
-  FileLockClient::Messages out;
+  FileLockClient::Step step;
   const FileLock lock{.inode = 1, .owner = 2, .start = 0, .end = 9, .mode = Mode::exclusive};
-  const CallNumber begun = client.begin(TimePoint{}, FileLockKind::set, lock, true, 5, out);
-  CallNumber waiting = begun;
+  const CallNumber begun = client.begin(FileLockKind::set, lock, true, 5, step);
+  CallNumber waiting = last_sent(step).call;
   for (int i = 0; i < 20'000; ++i) {
-    out.clear();
-    const CallNumber other = client.begin(TimePoint{}, FileLockKind::test, lock, false, 0, out);
-    ASSERT_LT(raw(other) - raw(out.front().done_below), 5000u);
-    ASSERT_EQ(client.answered({other, FileLockResult::ok, lock}, out), other);
-    if (out.back().kind != FileLockKind::cancel) continue;
-    ASSERT_FALSE(client.answered({waiting, FileLockResult::interrupted, lock}, out));
-    ASSERT_TRUE(out.back().kind == FileLockKind::set && out.back().wait);
-    waiting = out.back().call;
+    step = {};
+    const CallNumber other = client.begin(FileLockKind::test, lock, false, 0, step);
+    const auto sent = std::get<lock::FileLockCall>(step.messages.front());
+    ASSERT_LT(raw(sent.call) - raw(sent.done_below), 5000u);
+    client.answered({sent.call, FileLockResult::ok, lock}, step);
+    ASSERT_EQ(step.ended.at(0).call, other);
+    if (last_sent(step).kind != FileLockKind::cancel) continue;
+    client.answered({waiting, FileLockResult::interrupted, lock}, step);
+    ASSERT_EQ(step.ended.size(), 1u);
+    ASSERT_TRUE(last_sent(step).kind == FileLockKind::set && last_sent(step).wait);
+    waiting = last_sent(step).call;
   }
-  EXPECT_EQ(client.answered({waiting, FileLockResult::ok, lock}, out), begun);
+  client.answered({waiting, FileLockResult::ok, lock}, step);
+  EXPECT_EQ(step.ended.back().call, begun);
   EXPECT_EQ(client.held(), std::vector<FileLock>{lock});
 }
 

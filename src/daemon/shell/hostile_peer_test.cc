@@ -184,7 +184,12 @@ class HostilePeerTest : public testing::Test {
         return lock::Keep{name(), sequence, number()};
       case 4:
         return report();
-      case 5:
+      case 5: {
+        const lock::FileLock held = file_lock();
+        const lock::CallNumber call{number()}, delegation{number()};
+        if (one_in(2)) return lock::DelegationRequest{call, {}, held.inode};
+        return lock::DelegationReturn{call, {}, held.inode, delegation, number(), {held}};
+      }
       case 6:
         return lock::FileLockCall{lock::CallNumber{number()}, lock::CallNumber{number()},
                                   static_cast<lock::FileLockKind>(1 + below(4)), one_in(2),

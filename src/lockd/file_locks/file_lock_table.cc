@@ -4,6 +4,8 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::lockd {
 
@@ -11,56 +13,130 @@ using lock::FileLockKind;
 using lock::FileLockResult;
 using lock::Mode;
 
-namespace {
+// ---- Calls ----
 
-const FileLock* first_in_the_way(const std::vector<FileLock>& held, const FileLock& lock) {
-  for (const FileLock& other : lock::overlapping(held, lock)) {
-    if (!lock::compatible(lock.mode, other.mode)) return &other;
+// Returns true if the call has been answered before.
+bool FileLockTable::repeats_answer(LeaseNumber from, CallNumber call, CallNumber done_below,
+                                   Output& out) {
+  Client& client = clients_[from];
+  client.done_below = std::max(client.done_below, done_below);
+  client.answered.erase(client.answered.begin(), client.answered.lower_bound(client.done_below));
+  const auto answered = client.answered.find(call);
+  if (answered == client.answered.end()) return call < client.done_below;
+  out.answers.push_back({from, answered->second});
+  return true;
+}
+
+void FileLockTable::finish(LeaseNumber from, lock::FileLockAnswer answer, Output& out) {
+  Client& client = clients_[from];
+  answer.after = std::exchange(client.answered_last, answer.call);
+  client.waiting.erase(answer.call);
+  client.answered.emplace(answer.call, answer);
+  out.answers.push_back({from, answer});
+}
+
+void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::FileLockCall& call,
+                         Output& out) {
+  if (repeats_answer(from, call.call, call.done_below, out)) return;
+  const LeaseNumber holder = delegate(call.lock.inode);
+  if (holder == from) {
+    rarely<"lock server: a call for a file lock has crossed its delegation">();
+    return finish(from, {call.call, FileLockResult::delegated}, out);
   }
-  return nullptr;
-}
-
-}  // namespace
-
-const FileLock* FileLockTable::conflicting(LeaseNumber from, const FileLock& lock) const {
-  auto file = files_.find(file_of(lock));
-  if (file == files_.end() || lock.mode == Mode::none) return nullptr;
-  const FileLock* first = nullptr;
-  for (const auto& [owner, held] : file->second) {
-    if (owner == Owner{from, lock.owner}) continue;
-    const FileLock* other = first_in_the_way(held, lock);
-    if (other != nullptr && (first == nullptr || other->start < first->start)) first = other;
+  if (call.kind == FileLockKind::cancel) {
+    // The answer is recorded even if the call has not arrived yet, so that the call finds it later.
+    std::erase_if(deferred_, [&](const Deferred& one) {
+      return one.lease == from && one.call.call == call.call;
+    });
+    return decide(from, call, out);
   }
-  return first;
+  if (!clients_[from].waiting.insert(call.call).second) return;
+  delegations_.note_call(now, from, call.lock.inode);
+  // An unlock does not depend on the delegate's locks, and its caller cannot be killed.
+  if (holder == LeaseNumber::none || call.lock.mode == Mode::none) return decide(from, call, out);
+  deferred_.push_back({from, call});
+  recall(now, call.lock.inode, out);
 }
 
-// The caller's own first lock in the range. F_OFD_GETLK with F_UNLCK asks for it since Linux 6.6.
-const FileLock* FileLockTable::own(LeaseNumber from, const FileLock& lock) const {
-  const auto file = files_.find(file_of(lock));
-  if (file == files_.end()) return nullptr;
-  const auto owner = file->second.find(Owner{from, lock.owner});
-  if (owner == file->second.end()) return nullptr;
-  const auto held = lock::overlapping(owner->second, lock);
-  return held.empty() ? nullptr : &held.front();
-}
-
-std::vector<FileLockTable::Owner> FileLockTable::blockers(LeaseNumber from,
-                                                          const FileLock& lock) const {
-  std::vector<Owner> owners;
-  auto file = files_.find(file_of(lock));
-  if (file == files_.end()) return owners;
-  for (const auto& [owner, held] : file->second) {
-    if (owner == Owner{from, lock.owner}) continue;
-    if (first_in_the_way(held, lock) != nullptr) owners.push_back(owner);
+void FileLockTable::decide(LeaseNumber from, const lock::FileLockCall& call, Output& out) {
+  Answers answers;
+  arbiter_.decide(from, call, answers);
+  const bool is_refused = !answers.empty() && answers[0].answer.result == FileLockResult::again;
+  if (is_refused || call.kind == FileLockKind::test) {
+    for (const auto owner : arbiter_.blockers(from, call.lock)) {
+      if (owner.lease != from) ++clients_[owner.lease].conflicts;
+    }
   }
-  return owners;
+  for (const auto& [lease, answer] : answers) finish(lease, answer, out);
 }
 
-void FileLockTable::count_conflicts(LeaseNumber from, const FileLock& lock) {
-  for (const Owner owner : blockers(from, lock)) {
-    if (owner.lease != from) ++clients_[owner.lease].conflicts;
+// ---- Delegations ----
+
+bool FileLockTable::is_only_user(LeaseNumber lease, std::uint64_t inode) const {
+  if (planted(Fault::delegated_beside_holder)) return true;
+  bool is_alone = std::ranges::none_of(arbiter_.waiting(), [&](const Waiting& one) {
+    return one.lock.inode == inode && one.lease != lease;
+  });
+  arbiter_.for_each_owner(inode, [&](LeaseNumber of, const auto&) { is_alone &= of == lease; });
+  return is_alone;
+}
+
+// The clerk applies answers in order, so it knows the file's locks by the time that it gets this
+// one. It makes the interrupted calls again.
+void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::DelegationRequest& request,
+                         Output& out) {
+  if (repeats_answer(from, request.call, request.done_below, out)) return;
+  if (!delegations_.may_grant(now, from, request.inode) || !is_only_user(from, request.inode)) {
+    return finish(from, {request.call, FileLockResult::again}, out);
+  }
+  const auto is_for_file = [&](const Waiting& one) { return one.lock.inode == request.inode; };
+  for (const Waiting& one : arbiter_.take_waiting(is_for_file)) {
+    decide(one.lease, {.call = one.call, .kind = FileLockKind::cancel, .lock = one.lock}, out);
+  }
+  arbiter_.drop_file(request.inode);
+  delegations_.grant(from, request);
+  finish(from, {request.call, FileLockResult::ok}, out);
+}
+
+// A former coordinator's delegation is not accepted, because its locks were in the clerk's report.
+void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::DelegationReturn& page,
+                         Output& out) {
+  if (repeats_answer(from, page.call, page.done_below, out)) return;
+  finish(from, {page.call, FileLockResult::ok}, out);
+  if (!delegations_.accept(now, from, page)) return;
+  for (const FileLock& lock : page.locks) arbiter_.change(from, lock);
+  decide_deferred(out);
+}
+
+void FileLockTable::decide_deferred(Output& out) {
+  for (const Deferred& one : std::exchange(deferred_, {})) {
+    if (delegate(one.call.lock.inode) == LeaseNumber::none) {
+      decide(one.lease, one.call, out);
+    } else {
+      deferred_.push_back(one);
+    }
   }
 }
+
+// ---- The end of a lease ----
+
+void FileLockTable::dying(LeaseNumber lease) {
+  const auto is_its = [lease](const auto& call) { return call.lease == lease; };
+  arbiter_.take_waiting(is_its);
+  std::erase_if(deferred_, is_its);
+  clients_.erase(lease);
+}
+
+void FileLockTable::gone(LeaseNumber lease, Output& out) {
+  dying(lease);
+  Answers answers;
+  arbiter_.drop_lease(lease, answers);
+  for (const auto& [to, answer] : answers) finish(to, answer, out);
+  delegations_.gone(lease);
+  decide_deferred(out);
+}
+
+// ---- Queries ----
 
 std::uint64_t FileLockTable::conflicts_with(LeaseNumber lease) const {
   const auto client = clients_.find(lease);
@@ -68,179 +144,10 @@ std::uint64_t FileLockTable::conflicts_with(LeaseNumber lease) const {
 }
 
 bool FileLockTable::keeps_waiting(LeaseNumber lease) const {
-  return std::ranges::any_of(waiting_, [&](const Waiting& one) {
-    return one.lease != lease &&
-           std::ranges::count(blockers(one.lease, one.lock), lease, &Owner::lease) > 0;
+  return std::ranges::any_of(arbiter_.waiting(), [&](const Waiting& one) {
+    return one.lease != lease && std::ranges::count(arbiter_.blockers(one.lease, one.lock), lease,
+                                                    &lock::FileLockArbiter::Owner::lease) > 0;
   });
-}
-
-// Whether an owner that this call would wait for is waiting, directly or not, for the caller.
-bool FileLockTable::would_deadlock(LeaseNumber from, const FileLock& lock) const {
-  const Owner self{from, lock.owner};
-  std::set<Owner> seen;
-  std::vector<Owner> open = blockers(from, lock);
-  while (!open.empty()) {
-    const Owner owner = open.back();
-    open.pop_back();
-    if (owner == self) return true;
-    if (!seen.insert(owner).second) continue;
-    for (const Waiting& waiting : waiting_) {
-      if (waiting.lock.is_flock || Owner{waiting.lease, waiting.lock.owner} != owner) continue;
-      for (Owner next : blockers(waiting.lease, waiting.lock)) open.push_back(next);
-    }
-  }
-  return false;
-}
-
-void FileLockTable::change(LeaseNumber from, const FileLock& lock) {
-  auto file = files_.try_emplace(file_of(lock)).first;
-  auto owner = file->second.try_emplace(Owner{from, lock.owner}).first;
-  lock::apply(owner->second, lock);
-  if (owner->second.empty()) file->second.erase(owner);
-  if (file->second.empty()) files_.erase(file);
-}
-
-void FileLockTable::finish(LeaseNumber from, lock::FileLockAnswer answer, Answers& out) {
-  Client& client = clients_[from];
-  answer.after = std::exchange(client.answered_last, answer.call);
-  client.waiting.erase(answer.call);
-  client.answered.emplace(answer.call, answer);
-  out.push_back({from, answer});
-}
-
-void FileLockTable::call(LeaseNumber from, const lock::FileLockCall& call, Answers& out) {
-  Client& client = clients_[from];
-  client.done_below = std::max(client.done_below, call.done_below);
-  client.answered.erase(client.answered.begin(), client.answered.lower_bound(client.done_below));
-  if (call.call < client.done_below) return;
-  auto answered = client.answered.find(call.call);
-  if (answered != client.answered.end()) {
-    out.push_back({from, answered->second});
-    return;
-  }
-  if (call.kind == FileLockKind::cancel) {
-    cancel(from, call, out);
-    return;
-  }
-  if (client.waiting.contains(call.call)) return;
-  switch (call.kind) {
-    case FileLockKind::set:
-      set(from, call, out);
-      break;
-    case FileLockKind::test: {
-      lock::FileLockAnswer answer{call.call, FileLockResult::ok, call.lock};
-      const FileLock* found =
-          call.lock.mode == Mode::none ? own(from, call.lock) : conflicting(from, call.lock);
-      if (found != nullptr) {
-        answer.lock = *found;
-        count_conflicts(from, call.lock);
-      } else {
-        answer.lock.mode = Mode::none;
-      }
-      finish(from, answer, out);
-      break;
-    }
-    case FileLockKind::drop:
-      drop(from, call.lock);
-      finish(from, {call.call, FileLockResult::ok, call.lock}, out);
-      wake(file_of(call.lock), out);
-      break;
-    case FileLockKind::cancel:
-      break;
-  }
-}
-
-void FileLockTable::set(LeaseNumber from, const lock::FileLockCall& call, Answers& out) {
-  const FileLock& lock = call.lock;
-  // A flock conversion releases the old lock first, as on Linux.
-  if (lock.is_flock) drop(from, lock);
-  lock::FileLockAnswer answer{call.call, FileLockResult::ok, lock};
-  if (conflicting(from, lock) == nullptr) {
-    change(from, lock);
-    finish(from, answer, out);
-    // An unlock, a downgrade, or a conversion may let others in.
-    wake(file_of(lock), out);
-    return;
-  }
-  if (!call.wait) {
-    count_conflicts(from, lock);
-    answer.result = FileLockResult::again;
-  } else if (!lock.is_flock && would_deadlock(from, lock)) {
-    answer.result = FileLockResult::deadlock;
-  } else {
-    clients_[from].waiting.insert(call.call);
-    waiting_.push_back({from, call.call, lock});
-    if (lock.is_flock) wake(file_of(lock), out);
-    return;
-  }
-  finish(from, answer, out);
-  if (lock.is_flock) wake(file_of(lock), out);
-}
-
-void FileLockTable::drop(LeaseNumber from, const FileLock& lock) {
-  auto file = files_.find(file_of(lock));
-  if (file == files_.end()) return;
-  file->second.erase(Owner{from, lock.owner});
-  if (file->second.empty()) files_.erase(file);
-}
-
-// The answer is recorded even if the call has not arrived yet, so that the call finds it later.
-void FileLockTable::cancel(LeaseNumber from, const lock::FileLockCall& call, Answers& out) {
-  std::erase_if(waiting_, [&](const Waiting& waiting) {
-    return waiting.lease == from && waiting.call == call.call;
-  });
-  const FileLock* held = own(from, call.lock);
-  finish(from, {call.call, FileLockResult::interrupted, held != nullptr ? *held : FileLock{}}, out);
-}
-
-// Called for every waiter at each change, so it checks the last known blocker before all owners.
-bool FileLockTable::is_blocked(Waiting& waiting) const {
-  const auto file = files_.find(file_of(waiting.lock));
-  if (file == files_.end()) return false;
-  const Owners& owners = file->second;
-  const auto blocks = [&waiting](const Owners::value_type& owner) {
-    return owner.first != Owner{waiting.lease, waiting.lock.owner} &&
-           first_in_the_way(owner.second, waiting.lock) != nullptr;
-  };
-  auto found = owners.find(waiting.blocker);
-  if (found == owners.end() || !blocks(*found)) found = std::ranges::find_if(owners, blocks);
-  if (found == owners.end()) return false;
-  waiting.blocker = found->first;
-  return true;
-}
-
-void FileLockTable::wake(File file, Answers& out) {
-  for (std::size_t i = 0; i < waiting_.size();) {
-    const Waiting waiting = waiting_[i];
-    if (file_of(waiting.lock) != file || is_blocked(waiting_[i])) {
-      ++i;
-      continue;
-    }
-    waiting_.erase(waiting_.begin() + static_cast<std::ptrdiff_t>(i));
-    const bool replaces = own(waiting.lease, waiting.lock) != nullptr;
-    change(waiting.lease, waiting.lock);
-    finish(waiting.lease, {waiting.call, FileLockResult::ok, waiting.lock}, out);
-    if (replaces) i = 0;  // An owner's own change (exclusive to shared) may let an earlier one in.
-  }
-}
-
-void FileLockTable::reported(LeaseNumber from, const FileLock& lock) { change(from, lock); }
-
-void FileLockTable::dying(LeaseNumber lease) {
-  std::erase_if(waiting_, [lease](const Waiting& waiting) { return waiting.lease == lease; });
-  clients_.erase(lease);
-}
-
-void FileLockTable::gone(LeaseNumber lease, Answers& out) {
-  dying(lease);
-  std::vector<File> changed;
-  for (auto file = files_.begin(); file != files_.end();) {
-    const auto removed = std::erase_if(
-        file->second, [lease](const auto& owner) { return owner.first.lease == lease; });
-    if (removed > 0) changed.push_back(file->first);
-    file = file->second.empty() ? files_.erase(file) : std::next(file);
-  }
-  for (File file : changed) wake(file, out);
 }
 
 // An owner may have thousands of ranges. Those that somebody waits for must not be cut off.
@@ -248,18 +155,15 @@ std::vector<FileLockTable::Party> FileLockTable::holders(std::uint64_t inode,
                                                          std::size_t count) const {
   const std::vector<Party> waiting = waiters(inode, count);
   std::vector<Party> wanted, others;
-  for (auto file = files_.lower_bound(File{inode, false});
-       file != files_.end() && file->first.inode == inode; ++file) {
-    for (const auto& [owner, held] : file->second) {
-      for (const FileLock& lock : held) {
-        const bool is_wanted = std::ranges::any_of(waiting, [&lock](const Party& waiter) {
-          return waiter.lock.is_flock == lock.is_flock && lock::overlap(waiter.lock, lock);
-        });
-        std::vector<Party>& list = is_wanted ? wanted : others;
-        if (list.size() < count) list.push_back({owner.lease, lock});
-      }
+  arbiter_.for_each_owner(inode, [&](LeaseNumber lease, const std::vector<FileLock>& held) {
+    for (const FileLock& lock : held) {
+      const bool is_wanted = std::ranges::any_of(waiting, [&lock](const Party& waiter) {
+        return waiter.lock.is_flock == lock.is_flock && lock::overlap(waiter.lock, lock);
+      });
+      std::vector<Party>& list = is_wanted ? wanted : others;
+      if (list.size() < count) list.push_back({lease, lock});
     }
-  }
+  });
   others.resize(std::min(others.size(), count - wanted.size()));
   wanted.insert(wanted.end(), others.begin(), others.end());
   return wanted;
@@ -268,34 +172,21 @@ std::vector<FileLockTable::Party> FileLockTable::holders(std::uint64_t inode,
 std::vector<FileLockTable::Party> FileLockTable::waiters(std::uint64_t inode,
                                                          std::size_t count) const {
   std::vector<Party> found;
-  for (const Waiting& waiting : waiting_) {
-    if (waiting.lock.inode == inode && found.size() < count) {
-      found.push_back({waiting.lease, waiting.lock});
-    }
-  }
+  const auto add = [&](LeaseNumber lease, const FileLock& lock) {
+    if (lock.inode == inode && found.size() < count) found.push_back({lease, lock});
+  };
+  for (const Waiting& one : arbiter_.waiting()) add(one.lease, one.lock);
+  for (const Deferred& one : deferred_) add(one.lease, one.call.lock);
   return found;
 }
 
-std::uint64_t FileLockTable::locks() const {
-  std::uint64_t count = 0;
-  for (const auto& [file, owners] : files_) {
-    for (const auto& [owner, held] : owners) count += held.size();
-  }
-  return count;
-}
-
 void FileLockTable::check_invariants() const {
-  for (const auto& [file, owners] : files_) {
-    CHECK(!owners.empty());
-    for (const auto& [owner, held] : owners) {
-      CHECK(!held.empty());
-      for (const FileLock& lock : held) CHECK(conflicting(owner.lease, lock) == nullptr);
-    }
+  arbiter_.check_invariants();
+  for (const Waiting& one : arbiter_.waiting()) {
+    CHECK(clients_.at(one.lease).waiting.contains(one.call));
+    CHECK(delegate(one.lock.inode) == LeaseNumber::none);
   }
-  for (const Waiting& waiting : waiting_) {
-    CHECK(conflicting(waiting.lease, waiting.lock) != nullptr);
-    CHECK(clients_.at(waiting.lease).waiting.contains(waiting.call));
-  }
+  for (const Deferred& one : deferred_) CHECK(delegate(one.call.lock.inode) != LeaseNumber::none);
 }
 
 }  // namespace plumeria::lockd

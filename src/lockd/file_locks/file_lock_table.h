@@ -1,49 +1,53 @@
 // The flock and fcntl locks of all clients (docs/design/application-locks.md, "File locks"), as a
-// pure state machine.
+// pure state machine. Each client numbers its calls, and each call is executed only once.
 //
-// An owner is a lease together with an owner number within that client. fcntl and flock locks do
-// not conflict with each other. Each client numbers its calls, and each call is executed only once.
-//
-// Invariant   Locks of one kind on one file that have different owners do not conflict where they
-//             overlap. No call waits that could be granted.
+// Invariant   While a file is delegated, no lock on it is granted, refused or tested here.
 #pragma once
 
 #include <cstdint>
 #include <map>
 #include <set>
-#include <tuple>
 #include <vector>
 
-#include "lock/file_locks.h"
-#include "lock/lease.h"
-#include "lock/messages.h"
+#include "lock/file_lock_arbiter.h"
 #include "lock/parties.h"
+#include "lockd/file_locks/delegations.h"
 
 namespace plumeria::lockd {
 
 using lock::CallNumber;
 using lock::FileLock;
-using lock::LeaseNumber;
 
 class FileLockTable {
  public:
-  struct Answer {
-    LeaseNumber lease{};
-    lock::FileLockAnswer answer;
+  using Answers = lock::FileLockArbiter::Answers;
+  struct Output {
+    Answers answers;
+    Delegations::Recalls recalls;
   };
-  using Answers = std::vector<Answer>;
 
-  // Handles a call of a live lease. A retry gets the same answer again, or none while it waits.
-  void call(LeaseNumber from, const lock::FileLockCall& call, Answers& out);
+  // Handle a call of a live lease. A retry gets the same answer again, or none while it waits.
+  void call(TimePoint now, LeaseNumber from, const lock::FileLockCall& call, Output& out);
+  void call(TimePoint now, LeaseNumber from, const lock::DelegationRequest& request, Output& out);
+  void call(TimePoint now, LeaseNumber from, const lock::DelegationReturn& page, Output& out);
   // One lock of a rebuild's report.
-  void reported(LeaseNumber from, const FileLock& lock);
-  // Drops the lease's waiting calls, but keeps its locks.
+  void reported(LeaseNumber from, const FileLock& lock) { arbiter_.change(from, lock); }
+  // Drops the lease's waiting calls, but keeps its locks and delegations.
   void dying(LeaseNumber lease);
-  // Drops the lease's locks.
-  void gone(LeaseNumber lease, Answers& out);
+  // Drops the lease's locks and delegations.
+  void gone(LeaseNumber lease, Output& out);
+
+  // As in Delegations.
+  LeaseNumber delegate(std::uint64_t inode) const { return delegations_.holder(inode); }
+  void recall(TimePoint now, std::uint64_t inode, Output& out) {
+    delegations_.recall(now, inode, out.recalls);
+  }
+  void tick(TimePoint now, Output& out) { delegations_.tick(now, out.recalls); }
+  void was_stopped(TimePoint now) { delegations_.was_stopped(now); }
 
   using Party = lock::Parties::Owner;
   // At most `count` of the locks on a file, of both kinds, and of the calls that wait for one.
+  // Those of the file's delegate are not known here.
   std::vector<Party> holders(std::uint64_t inode, std::size_t count) const;
   std::vector<Party> waiters(std::uint64_t inode, std::size_t count) const;
 
@@ -52,51 +56,33 @@ class FileLockTable {
   // A counter that grows with each call of another lease that finds a lock of this one in its way.
   std::uint64_t conflicts_with(LeaseNumber lease) const;
 
-  std::uint64_t locks() const;
-  std::uint64_t waiting() const { return waiting_.size(); }
+  std::uint64_t locks() const { return arbiter_.locks().size(); }
+  std::uint64_t waiting() const { return arbiter_.waiting().size() + deferred_.size(); }
   void check_invariants() const;
 
  private:
-  struct Owner {
+  using Waiting = lock::FileLockArbiter::Waiting;
+  // A call that waits for the end of another lease's delegation.
+  struct Deferred {
     LeaseNumber lease{};
-    std::uint64_t number = 0;
-    friend auto operator<=>(const Owner&, const Owner&) = default;
-  };
-  struct File {
-    std::uint64_t inode = 0;
-    bool is_flock = false;
-    friend auto operator<=>(const File&, const File&) = default;
-  };
-  using Owners = std::map<Owner, std::vector<FileLock>>;  // disjoint ranges, by start
-  struct Waiting {
-    LeaseNumber lease{};
-    CallNumber call{};
-    FileLock lock;
-    Owner blocker;  // the owner that was last found to block it
+    lock::FileLockCall call;
   };
   struct Client {
     CallNumber done_below{}, answered_last{};
     std::map<CallNumber, lock::FileLockAnswer> answered;  // kept for retries
-    std::set<CallNumber> waiting;
+    std::set<CallNumber> waiting;                         // or deferred
     std::uint64_t conflicts = 0;
   };
 
-  static File file_of(const FileLock& lock) { return {lock.inode, lock.is_flock}; }
-  const FileLock* conflicting(LeaseNumber from, const FileLock& lock) const;
-  const FileLock* own(LeaseNumber from, const FileLock& lock) const;
-  std::vector<Owner> blockers(LeaseNumber from, const FileLock& lock) const;
-  void count_conflicts(LeaseNumber from, const FileLock& lock);
-  bool would_deadlock(LeaseNumber from, const FileLock& lock) const;
-  void change(LeaseNumber from, const FileLock& lock);
-  void set(LeaseNumber from, const lock::FileLockCall& call, Answers& out);
-  void drop(LeaseNumber from, const FileLock& lock);
-  void cancel(LeaseNumber from, const lock::FileLockCall& call, Answers& out);
-  void finish(LeaseNumber from, lock::FileLockAnswer answer, Answers& out);
-  bool is_blocked(Waiting& waiting) const;
-  void wake(File file, Answers& out);
+  bool repeats_answer(LeaseNumber from, CallNumber call, CallNumber done_below, Output& out);
+  void decide(LeaseNumber from, const lock::FileLockCall& call, Output& out);
+  void decide_deferred(Output& out);
+  void finish(LeaseNumber from, lock::FileLockAnswer answer, Output& out);
+  bool is_only_user(LeaseNumber lease, std::uint64_t inode) const;
 
-  std::map<File, Owners> files_;
-  std::vector<Waiting> waiting_;  // in order of arrival
+  lock::FileLockArbiter arbiter_;
+  Delegations delegations_;
+  std::vector<Deferred> deferred_;  // in order of arrival
   std::map<LeaseNumber, Client> clients_;
 };
 

@@ -35,15 +35,15 @@ class FileLockTableTest : public ::testing::Test {
   }
   std::string send(LeaseNumber from, const FileLockCall& message) {
     last_ = message;
-    FileLockTable::Answers answers;
-    table_.call(from, message, answers);
+    FileLockTable::Output out;
+    table_.call(TimePoint{}, from, message, out);
     table_.check_invariants();
-    return say(from, answers);
+    return say(from, out);
   }
-  static std::string say(LeaseNumber from, const FileLockTable::Answers& answers) {
+  static std::string say(LeaseNumber from, const FileLockTable::Output& out) {
     constexpr const char* names[] = {"?", "ok", "again", "deadlock", "interrupted"};
     std::string text;
-    for (const auto& [lease, answer] : answers) {
+    for (const auto& [lease, answer] : out.answers) {
       if (!text.empty()) text += ", ";
       if (lease != from) absl::StrAppend(&text, raw(lease), ": ");
       text += names[raw(answer.result)];
@@ -67,9 +67,9 @@ TEST_F(FileLockTableTest, ATestWithoutAModeTellsTheOwnersOwnLock) {
     message.call = CallNumber{++calls_[from]};
     message.kind = FileLockKind::test;
     message.lock = range(1, start, 99, Mode::none);
-    FileLockTable::Answers answers;
-    table_.call(from, message, answers);
-    const auto& [to, answer] = answers.at(0);
+    FileLockTable::Output out;
+    table_.call(TimePoint{}, from, message, out);
+    const auto& [to, answer] = out.answers.at(0);
     return answer.lock;
   };
   EXPECT_EQ(own(first, 15), range(1, 10, 19, Mode::shared));
@@ -160,17 +160,17 @@ TEST_F(FileLockTableTest, ACancelThatOvertakesItsCallIsItsAnswer) {
 TEST_F(FileLockTableTest, TestTellsTheFirstConflictingLock) {
   EXPECT_EQ(set(first, range(1, 10, 19, Mode::shared)), "ok");
   EXPECT_EQ(set(first, range(2, 0, 5, Mode::exclusive)), "ok");
-  FileLockTable::Answers answers;
+  FileLockTable::Output out;
   FileLockCall test;
   test.call = CallNumber{1};
   test.kind = FileLockKind::test;
   test.lock = range(1, 3, 99, Mode::exclusive);
-  table_.call(second, test, answers);
-  EXPECT_EQ(answers.at(0).answer.lock, range(2, 0, 5, Mode::exclusive));
+  table_.call(TimePoint{}, second, test, out);
+  EXPECT_EQ(out.answers.at(0).answer.lock, range(2, 0, 5, Mode::exclusive));
   test.call = CallNumber{2};
   test.lock = range(1, 10, 12, Mode::shared);
-  table_.call(second, test, answers);
-  EXPECT_EQ(answers.at(1).answer.lock.mode, Mode::none);
+  table_.call(TimePoint{}, second, test, out);
+  EXPECT_EQ(out.answers.at(1).answer.lock.mode, Mode::none);
 }
 
 TEST_F(FileLockTableTest, EverythingOfALeaseGoesWithIt) {
@@ -180,9 +180,9 @@ TEST_F(FileLockTableTest, EverythingOfALeaseGoesWithIt) {
   EXPECT_EQ(wait(second, flock(1, Mode::shared)), "waits");
   table_.dying(first);
   EXPECT_EQ(table_.waiting(), 2u);
-  FileLockTable::Answers answers;
-  table_.gone(first, answers);
-  EXPECT_EQ(say(second, answers), "ok, ok");
+  FileLockTable::Output out;
+  table_.gone(first, out);
+  EXPECT_EQ(say(second, out), "ok, ok");
   table_.check_invariants();
 }
 
@@ -197,8 +197,8 @@ TEST_F(FileLockTableTest, RandomCallsKeepTheInvariants) {
     lock.is_flock = random.below(4) == 0;
     if (lock.is_flock) lock.start = 0, lock.end = ~0ull;
     if (random.below(200) == 0) {
-      FileLockTable::Answers answers;
-      table_.gone(from, answers);
+      FileLockTable::Output out;
+      table_.gone(from, out);
       calls_[from] += 10;
     } else if (random.below(5) == 0) {
       FileLockCall cancel;

@@ -110,7 +110,7 @@ void Groups::revive(LeaseNumber lease) {
 
 void Groups::gone(LeaseNumber lease) {
   Decisions decisions;
-  FileLockTable::Answers answers;
+  FileLockTable::Output answers;
   links_.erase(lease);
   reports_.gone(lease);
   locks_.gone(world_.clock.now(), lease, decisions);
@@ -172,7 +172,6 @@ bool Groups::is_about_ours(Epoch epoch, LockName name) const {
 bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
   const TimePoint now = world_.clock.now();
   Decisions decisions;
-  FileLockTable::Answers answers;
   if (!locks_.has_room_for_deltas(from, item)) {
     // The whole item is dropped, because the lock must not move on without its delta.
     const std::string why = "it has sent more deltas than a lock server keeps for one lease";
@@ -191,8 +190,11 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
   } else if (const auto* page = std::get_if<lock::Report>(&item)) {
     if (epoch == epoch_) report(from, *page);
   } else if (const auto* call = std::get_if<lock::FileLockCall>(&item)) {
-    // During a rebuild the call gets no answer, and the clerk retries it.
-    if (locks_.granting()[0]) file_locks_.call(from, *call, answers);
+    call_file_locks(from, *call);
+  } else if (const auto* wanted = std::get_if<lock::DelegationRequest>(&item)) {
+    call_file_locks(from, *wanted);
+  } else if (const auto* returned = std::get_if<lock::DelegationReturn>(&item)) {
+    call_file_locks(from, *returned);
   } else if (const auto* named = std::get_if<lock::Named>(&item)) {
     names_.learn(
         named->name, named->called, [this](LockName name) { return locks_.has(name); },
@@ -203,8 +205,21 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     return false;
   }
   carry_out(decisions);
-  carry_out(answers);
   return true;
+}
+
+// During a rebuild the call gets no answer, and the clerk retries it.
+template <class Call>
+void Groups::call_file_locks(LeaseNumber from, const Call& call) {
+  FileLockTable::Output output;
+  if (locks_.granting()[0]) file_locks_.call(world_.clock.now(), from, call, output);
+  carry_out(output);
+}
+
+void Groups::recall_delegation(std::uint64_t inode) {
+  FileLockTable::Output output;
+  file_locks_.recall(world_.clock.now(), inode, output);
+  carry_out(output);
 }
 
 // A report may be older than what this server knows, so two kinds of holds are skipped: those in
@@ -357,13 +372,20 @@ void Groups::carry_out(const Decisions& decisions) {
   }
 }
 
-void Groups::carry_out(const FileLockTable::Answers& answers) {
-  for (const FileLockTable::Answer& answer : answers) send(answer.lease, answer.answer);
+void Groups::carry_out(const FileLockTable::Output& output) {
+  for (const auto& [lease, answer] : output.answers) send(lease, answer);
+  for (const auto& [lease, inode, age] : output.recalls) {
+    send(lease, lock::DelegationRecall{inode});
+    if (age < revoke_deadline_) continue;
+    evict_(lease, absl::StrCat("it has not returned the file locks of inode ", inode,
+                               " within the revoke deadline"));
+  }
 }
 
 void Groups::was_stopped() {
   reports_.extend_all(world_.clock.now());
   locks_.was_stopped(world_.clock.now());
+  file_locks_.was_stopped(world_.clock.now());
 }
 
 void Groups::tick() {
@@ -373,6 +395,9 @@ void Groups::tick() {
       evict_(lease, "it has not reported its locks in time");
     }
   }
+  FileLockTable::Output recalls;
+  file_locks_.tick(now, recalls);
+  carry_out(recalls);
   Decisions decisions;
   locks_.tick(now, decisions);
   // Repeated revokes must not sustain a backlog that keeps their own answers from being read.

@@ -70,6 +70,7 @@ class Groups {
   // Handles an item whose sender knew `epoch`. Returns false if the item is not about locks.
   // Requires: the lease is live.
   bool receive(LeaseNumber from, Epoch epoch, const lock::Item& item);
+  void recall_delegation(std::uint64_t inode);
 
   void send(LeaseNumber to, const lock::Item& item);
   void send_to_all(const lock::Item& item);
@@ -98,13 +99,15 @@ class Groups {
   };
   Status check_rights(const Identity& sender, const lock::Message& message) const;
   void report(LeaseNumber from, const lock::Report& report);
+  template <class Call>
+  void call_file_locks(LeaseNumber from, const Call& call);
   void prove_open_lock(LockName name, Decisions& out);
   void finish_rebuild();
   lock::Header header_for(LeaseNumber lease) const;
   std::string describe(LockName name) const;
   bool is_about_ours(Epoch epoch, LockName name) const;
   void carry_out(const Decisions& decisions);
-  void carry_out(const FileLockTable::Answers& answers);
+  void carry_out(const FileLockTable::Output& output);
 
   World world_;
   net::Transport& transport_;

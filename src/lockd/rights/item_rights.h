@@ -51,6 +51,9 @@ class ItemRights {
   bool operator()(const lock::FileLockCall& call) const {
     return call.kind == lock::FileLockKind::set ? may_set(call.lock) : may(Right::read);
   }
+  // A delegate can hold up every call for its file, and claim any lock on it.
+  bool operator()(const lock::DelegationRequest&) const { return may(Right::write); }
+  bool operator()(const lock::DelegationReturn&) const { return may(Right::write); }
 
   // A lock server can grant anything to anybody, and have any lease evicted.
   bool operator()(const lock::Serve&) const { return may(Right::administer); }

@@ -85,6 +85,8 @@ TEST(ItemRightsTest, AReaderSetsOnlySharedFileLocksButMayTestForAny) {
             "rwa");
   EXPECT_EQ(senders_of(lock::Report{.file_locks = {shared}}), "rwa");
   EXPECT_EQ(senders_of(lock::Report{.file_locks = {shared, exclusive}}), "wa");
+  EXPECT_EQ(senders_of(lock::DelegationRequest{}), "wa");
+  EXPECT_EQ(senders_of(lock::DelegationReturn{}), "wa");
 }
 
 TEST(ItemRightsTest, OnlyWritersGetALogAndOnlyAdministratorsAreLockServers) {

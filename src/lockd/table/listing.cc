@@ -94,6 +94,7 @@ lock::Parties list_parties(const Groups& groups, TimePoint now, LockName name) {
     parties.waiters = mounts_among(found.waiters, now);
   }
   if (name.lock_class == lock::LockClass::inode) {
+    parties.delegate = groups.file_locks().delegate(name.number);
     parties.file_holders = groups.file_locks().holders(name.number, lock::Parties::listed_max);
     parties.file_waiters = groups.file_locks().waiters(name.number, lock::Parties::listed_max);
   }

@@ -117,7 +117,14 @@ std::vector<stats::FileLockOwner> MountFiguresSource::file_lock_owners(
 
 std::vector<MountFiguresSource::Pending> MountFiguresSource::pending(Duration at_least) const {
   std::vector<stats::PendingCall> calls = calls_.pending_calls();
-  const auto locks = stats::awaited_locks(calls, mount_.pending_locks());
+  const std::vector<stats::PendingLock> asked = mount_.pending_locks();
+  // Even a call that does not block waits for the file's delegate, unless it needs the file's size.
+  for (stats::PendingCall& one : calls) {
+    if (one.call.operation != stats::Operation::lock || one.wants_file_lock) continue;
+    const lock::LockName name{lock::LockClass::inode, one.call.inode};
+    one.wants_file_lock = std::ranges::count(asked, name, &stats::PendingLock::name) == 0;
+  }
+  const auto locks = stats::awaited_locks(calls, asked);
   const TimePoint latest = clock_.now() - at_least;
   std::vector<Pending> found;
   for (std::size_t i = 0; i < calls.size() && calls[i].call.since <= latest; ++i) {

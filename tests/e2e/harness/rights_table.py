@@ -109,6 +109,8 @@ LOCK_ITEMS = [
     (16, "figures", bytes(2), "rwa"),
     (17, "store time", bytes(8), "wa"),
     (18, "stalled", bytes(9), "rwa"),
+    (19, "delegation request", bytes(24), "wa"),
+    (20, "delegation return", bytes(42), "wa"),
 ]
 # (number in disk/wire.h, arguments, who). On a pool Ceph has the disk.
 DISK_OPERATIONS = [
