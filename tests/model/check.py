@@ -4,7 +4,8 @@ faults.
 
     check.py MODEL [--only NAME] [--trail]
 
-MODEL is one of ballot, election, groups, locks, lease, rebuild, transfer and view.
+MODEL is one of ballot, deadlock, delegation, election, groups, locks, lease, rebuild, transfer and
+view.
 
 Each model is searched exhaustively, without and with a planted fault. Without one nothing may be
 found, and with one something must be. Prints for each search what it found, how many states there
@@ -129,6 +130,24 @@ MODELS = {
             ("gone_before_layout", CONFLICT),
             ("open_lock_without_proof", CONFLICT),
             ("open_lock_stays_exclusive", CONFLICT),
+        ]),
+    ],
+    "delegation": [
+        Search("2 clerks, 1 death, 1 restart", "", optimize="-O0"),
+        *faults("", [
+            ("not_recalled", "holds"),
+            ("granted_beside_holder", "holds"),
+            ("crossing_call_executed", "holds"),
+            ("return_of_any_number", "holds"),
+            ("used_while_suspended", "holds"),
+            ("outlives_epoch", "holds"),
+            ("outlives_lease", r"\bcall"),
+        ]),
+    ],
+    "deadlock": [
+        Search("3 owners, 3 files", "", optimize="-O0"),
+        *faults("", [
+            ("waiter_stays", "in_cycle"),
         ]),
     ],
     "transfer": [
