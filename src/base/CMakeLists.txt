@@ -1,6 +1,6 @@
 add_layer(base
-  SOURCES bytes.cc check.cc checksum.cc result.cc rights.cc coro/frame_pool.cc coro/task.cc
-    log/limited_log.cc log/log.cc testing/no_fault.cc testing/rare.cc
+  SOURCES buffer_pool.cc bytes.cc check.cc checksum.cc result.cc rights.cc coro/frame_pool.cc
+    coro/task.cc log/limited_log.cc log/log.cc testing/no_fault.cc testing/rare.cc
   LINKS absl::any_invocable absl::strings PkgConfig::XXHASH)
 # Linked to programs of the tests (fault.h): its objects come before those of a library, and take
 # the place of testing/no_fault.cc, which therefore is an object of its own.
@@ -8,7 +8,8 @@ set_source_files_properties(testing/no_fault.cc PROPERTIES SKIP_UNITY_BUILD_INCL
 add_library(planted_faults OBJECT testing/planted_fault.cc)
 target_link_libraries(planted_faults PUBLIC plumeria_options)
 add_unit_tests(base
-  SOURCES bytes_test.cc result_test.cc containers/number_set_test.cc containers/packed_map_test.cc
+  SOURCES buffer_pool_test.cc bytes_test.cc result_test.cc
+    containers/number_set_test.cc containers/packed_map_test.cc
     coro/async_test.cc coro/frame_pool_test.cc coro/scoped_executor_test.cc coro/task_test.cc
     codec_test.cc log/limited_log_test.cc testing/rare_test.cc
   LINKS absl::btree absl::flat_hash_map)

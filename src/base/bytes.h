@@ -41,8 +41,10 @@ class SharedBytes {
  public:
   SharedBytes() = default;
   explicit SharedBytes(Bytes&& bytes)
-      : owner_(std::make_shared<const Bytes>(std::move(bytes))), view_(*owner_) {}
+      : owner_(std::make_shared<Bytes>(std::move(bytes))), view_(*owner_) {}
   static SharedBytes copy_of(ByteView view) { return SharedBytes(to_bytes(view)); }
+  // For storage with a deleter of its own. Nobody may change it afterwards.
+  static SharedBytes owning(std::shared_ptr<Bytes> storage);
 
   SharedBytes slice(std::size_t from, std::size_t length) const {
     SharedBytes part = *this;
@@ -52,9 +54,11 @@ class SharedBytes {
   ByteView view() const { return view_; }
   std::size_t size() const { return view_.size(); }
   bool empty() const { return view_.empty(); }
+  // Leaves this empty. The only owner of a whole storage gives it away, and any other makes a copy.
+  Bytes take();
 
  private:
-  std::shared_ptr<const Bytes> owner_;
+  std::shared_ptr<Bytes> owner_;
   ByteView view_;
 };
 
