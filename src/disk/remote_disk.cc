@@ -33,8 +33,8 @@ Result<T> error_of(const auto& answer) {
 RemoteDisk::RemoteDisk(World world, net::Transport& transport, std::string address, Options options)
     : state_(std::make_unique<State>(world, transport, std::move(address), options)) {
   State* state = state_.get();
-  transport.on_message(Channel::disk, [state](PeerId from, ByteView message) {
-    if (from == state->server) state->receive(message);
+  transport.on_split_message(Channel::disk, [state](PeerId from, ByteView head, Bytes payload) {
+    if (from == state->server) state->receive(head, std::move(payload));
   });
   transport.on_connection(Channel::disk, [state](PeerId peer, bool connected) {
     if (peer == state->server) state->connection(connected);

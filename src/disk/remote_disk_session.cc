@@ -168,14 +168,15 @@ void RemoteDisk::State::end_after_rollback() {
 
 // ---- messages
 
-void RemoteDisk::State::receive(ByteView message) {
+void RemoteDisk::State::receive(ByteView message, Bytes payload) {
   const auto type = wire::type_of(message);
   if (type == wire::MessageType::rolled_back && message.size() == 1) seen.set_rolled_back();
   if (seen.is_rolled_back()) return end_after_rollback();
   if (type == wire::MessageType::reply) {
-    ByteView payload;
-    auto reply = wire::decode_reply(message, &payload);
-    if (reply) return answered(*std::move(reply), payload);
+    ByteView rest;
+    auto reply = wire::decode_reply(message, &rest);
+    payload.insert(payload.begin(), rest.begin(), rest.end());
+    if (reply) return answered(*std::move(reply), std::move(payload));
   } else if (type == wire::MessageType::opened) {
     const auto decoded = wire::decode_opened(message);
     if (decoded) return opened(*decoded);
@@ -191,7 +192,7 @@ void RemoteDisk::State::receive(ByteView message) {
   transport.disconnect(server, "disk: cannot read the server's answer");
 }
 
-void RemoteDisk::State::answered(Reply reply, ByteView payload) {
+void RemoteDisk::State::answered(Reply reply, Bytes payload) {
   if (reply.session != session) return;  // It belongs to an earlier session.
   const auto found = under_way.find(reply.number);
   if (found == under_way.end()) return;  // A duplicate.
@@ -220,7 +221,7 @@ void RemoteDisk::State::answered(Reply reply, ByteView payload) {
   }
   Answer answer;
   answer.reply = std::move(reply);
-  answer.payload = to_bytes(payload);
+  answer.payload = std::move(payload);
   answer.incarnation = session.incarnation;
   call.promise->set(std::move(answer));
   call_ended.notify_all();

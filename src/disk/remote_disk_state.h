@@ -86,8 +86,8 @@ struct RemoteDisk::State {
   Answer revocation_answer() const;
 
   // Messages (remote_disk_session.cc).
-  void receive(ByteView message);
-  void answered(Reply reply, ByteView payload);
+  void receive(ByteView message, Bytes payload);
+  void answered(Reply reply, Bytes payload);
   void send_first_time(Call& call);
   void transmit(Call& call);
   void tick();

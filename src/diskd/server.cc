@@ -7,6 +7,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/buffer_pool.h"
 #include "base/check.h"
 #include "base/coro/async.h"
 #include "base/log/limited_log.h"
@@ -34,7 +35,7 @@ struct Answer {
 
 // How each kind of result goes into a reply; see the table in disk::wire::Reply.
 Answer answer_of(Error error) { return {{.error = std::move(error)}}; }
-Answer answer_of(Bytes data) { return {.payload = SharedBytes(std::move(data))}; }
+Answer answer_of(Bytes data) { return {.payload = share_and_recycle(std::move(data))}; }
 Answer answer_of(std::uint64_t number) { return {{.first = number}}; }
 Answer answer_of(disk::SnapshotId id) { return answer_of(raw(id)); }
 Answer answer_of(std::optional<disk::Extent> extent) {
@@ -128,9 +129,9 @@ struct DiskServer::State {
   State(World w, net::Transport& t, disk::VirtualDisk& d, std::uint64_t i, DiskServerOptions o)
       : world(w), transport(t), disk(d), incarnation(i), options(o) {}
 
-  void receive(PeerId from, ByteView message);
+  void receive(PeerId from, ByteView message, Bytes payload);
   void open(PeerId from, const disk::wire::Open& message);
-  void request(PeerId from, Request message, ByteView payload);
+  void request(PeerId from, Request message, Bytes payload);
   void refuse(PeerId from, const Request& request);
   void disconnected(PeerId peer);
   Task<void> execute(PeerId from, Request request, SharedBytes payload);
@@ -171,8 +172,9 @@ DiskServer::DiskServer(World world, net::Transport& transport, disk::VirtualDisk
                        std::uint64_t incarnation, DiskServerOptions options)
     : state_(std::make_unique<State>(world, transport, disk, incarnation, options)) {
   State* state = state_.get();
-  transport.on_message(Channel::disk,
-                       [state](PeerId from, ByteView message) { state->receive(from, message); });
+  transport.on_split_message(Channel::disk, [state](PeerId from, ByteView head, Bytes payload) {
+    state->receive(from, head, std::move(payload));
+  });
   transport.on_connection(Channel::disk, [state](PeerId peer, bool connected) {
     if (!connected) state->disconnected(peer);
   });
@@ -197,12 +199,12 @@ DiskServerStatus DiskServer::status() const {
   return status;
 }
 
-void DiskServer::State::receive(PeerId from, ByteView message) {
+void DiskServer::State::receive(PeerId from, ByteView message, Bytes payload) {
   if (stopping) return;
   const auto type = disk::wire::type_of(message);
   if (type == disk::wire::MessageType::open) {
     const auto decoded = disk::wire::decode_open(message);
-    if (!decoded) return garbage(from, "cannot read the request for a session");
+    if (!decoded || !payload.empty()) return garbage(from, "cannot read the request for a session");
     if (transport.identity(from).may(Right::read)) return open(from, *decoded);
     // A client that may not read gets a dummy session, so that it sends a request and learns why
     // it is refused.
@@ -210,14 +212,15 @@ void DiskServer::State::receive(PeerId from, ByteView message) {
     return send_answer(from, encode(opened), {});
   }
   if (type != disk::wire::MessageType::request) return garbage(from, "not a request");
-  ByteView payload;
-  auto decoded = disk::wire::decode_request(message, &payload);
+  ByteView rest;
+  auto decoded = disk::wire::decode_request(message, &rest);
+  payload.insert(payload.begin(), rest.begin(), rest.end());
   if (!decoded || !makes_sense(*decoded, payload.size())) {
     return garbage(from, "cannot read a request");
   }
   const Right needed = right_for(*decoded).right;
   if (!transport.identity(from).may(needed)) return refuse(from, *decoded);
-  request(from, *std::move(decoded), payload);
+  request(from, *std::move(decoded), std::move(payload));
 }
 
 // The request never reaches a session, so a retry is refused again.
@@ -265,7 +268,7 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
   transport.send(from, Channel::disk, encode(opened));
 }
 
-void DiskServer::State::request(PeerId from, Request message, ByteView payload) {
+void DiskServer::State::request(PeerId from, Request message, Bytes payload) {
   const auto found = clients.find(message.session.number);
   if (message.session.incarnation != incarnation || found == clients.end() ||
       !transport.identity(from).may_act_for(found->second.owner)) {
@@ -282,7 +285,7 @@ void DiskServer::State::request(PeerId from, Request message, ByteView payload) 
                                 memory_needed(message, payload.size()))) {
     case Session::Arrival::execute:
       ++executing;
-      scope.spawn(execute(from, std::move(message), SharedBytes::copy_of(payload)));
+      scope.spawn(execute(from, std::move(message), share_and_recycle(std::move(payload))));
       return;
     case Session::Arrival::repeat:
       ++counters.repeated;

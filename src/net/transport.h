@@ -46,6 +46,8 @@ class Transport {
  public:
   // `message` is valid during the call only.
   using MessageHandler = absl::AnyInvocable<void(PeerId from, ByteView message)>;
+  // The message is `head` followed by `payload`, which is either the sender's payload or empty.
+  using SplitHandler = absl::AnyInvocable<void(PeerId from, ByteView head, Bytes payload)>;
   // If `connected` is false, unanswered messages may be lost. If true, a new connection is up.
   using ConnectionHandler = absl::AnyInvocable<void(PeerId peer, bool connected)>;
 
@@ -63,6 +65,13 @@ class Transport {
   // Each channel has one message handler and one connection handler.
   virtual void on_message(Channel channel, MessageHandler handler) = 0;
   virtual void on_connection(Channel channel, ConnectionHandler handler) = 0;
+  // Like on_message(), for a receiver that keeps payloads. A transport may receive a large one into
+  // a buffer of its own, which spares a copy. Requires: `handler` is not empty.
+  virtual void on_split_message(Channel channel, SplitHandler handler) {
+    on_message(channel, [split = std::move(handler)](PeerId from, ByteView message) mutable {
+      split(from, message, {});
+    });
+  }
 
   // Bytes queued for this peer and not yet taken by the network: for back-pressure.
   virtual std::size_t queued(PeerId peer) const = 0;

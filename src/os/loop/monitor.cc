@@ -113,6 +113,14 @@ void GuardedTransport::on_message(net::Channel channel, MessageHandler handler) 
       });
 }
 
+void GuardedTransport::on_split_message(net::Channel channel, SplitHandler handler) {
+  inner_.on_split_message(channel, [this, handler = std::move(handler)](
+                                       net::PeerId from, ByteView head, Bytes payload) mutable {
+    const Monitor::Guard guard(monitor_);
+    handler(from, head, std::move(payload));
+  });
+}
+
 void GuardedTransport::on_connection(net::Channel channel, ConnectionHandler handler) {
   if (!handler) return inner_.on_connection(channel, {});
   inner_.on_connection(

@@ -83,6 +83,7 @@ class GuardedTransport final : public net::Transport {
     inner_.send(to, channel, std::move(head), std::move(payload));
   }
   void on_message(net::Channel channel, MessageHandler handler) override;
+  void on_split_message(net::Channel channel, SplitHandler handler) override;
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override { return inner_.queued(peer); }
   bool is_revoked_at(net::PeerId server) const override { return inner_.is_revoked_at(server); }

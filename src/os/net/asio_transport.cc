@@ -117,7 +117,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   Result<Identity> authenticate(Peer& peer, Connection& connection);
   Result<Identity> look_at_user(Peer& peer, Socket& socket);
   void established(Connection& connection) override;
-  void message(Connection& connection, Channel channel, ByteView message) override;
+  void message(Connection& connection, Channel channel, ByteView head, Bytes payload) override;
   void ended(Connection& connection, const Error& reason) override;
 
   Result<std::string> listen(std::string_view address);
@@ -147,7 +147,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   asio::io_context& io;
   asio::ip::tcp::resolver resolver;
   HandshakeFields own_fields;
-  std::array<std::shared_ptr<MessageHandler>, net::channels> message_handlers;
+  std::array<std::shared_ptr<SplitHandler>, net::channels> message_handlers;
   std::array<std::shared_ptr<ConnectionHandler>, net::channels> connection_handlers;
   std::map<PeerId, Peer> peers;
   std::uint64_t last_peer = 0;
@@ -505,9 +505,10 @@ void AsioTransport::State::established(Connection& connection) {
   report(connection.peer(), true);
 }
 
-void AsioTransport::State::message(Connection& connection, Channel channel, ByteView message) {
+void AsioTransport::State::message(Connection& connection, Channel channel, ByteView head,
+                                   Bytes payload) {
   const auto handler = message_handlers.at(raw(channel));
-  if (handler && *handler) (*handler)(connection.peer(), message);
+  if (handler) (*handler)(connection.peer(), head, std::move(payload));
 }
 
 void AsioTransport::State::log_end(const Peer& peer, const Connection& connection,
@@ -577,7 +578,17 @@ void AsioTransport::send(PeerId to, Channel channel, Bytes head, SharedBytes pay
 }
 
 void AsioTransport::on_message(Channel channel, MessageHandler handler) {
-  state_->message_handlers.at(raw(channel)) = std::make_shared<MessageHandler>(std::move(handler));
+  if (!handler) return state_->message_handlers.at(raw(channel)).reset();
+  on_split_message(channel,
+                   [whole = std::move(handler)](PeerId from, ByteView head, Bytes payload) mutable {
+                     if (payload.empty()) return whole(from, head);
+                     payload.insert(payload.begin(), head.begin(), head.end());
+                     whole(from, payload);
+                   });
+}
+
+void AsioTransport::on_split_message(Channel channel, SplitHandler handler) {
+  state_->message_handlers.at(raw(channel)) = std::make_shared<SplitHandler>(std::move(handler));
 }
 
 void AsioTransport::on_connection(Channel channel, ConnectionHandler handler) {

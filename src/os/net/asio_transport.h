@@ -60,6 +60,7 @@ class AsioTransport final : public net::Transport {
   net::PeerId connect(std::string_view address) override;
   void send(net::PeerId to, net::Channel channel, Bytes head, SharedBytes payload) override;
   void on_message(net::Channel channel, MessageHandler handler) override;
+  void on_split_message(net::Channel channel, SplitHandler handler) override;
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override;
   const Identity& identity(net::PeerId peer) const override;

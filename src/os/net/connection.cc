@@ -5,6 +5,9 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
+
+#include "base/buffer_pool.h"
 
 namespace plumeria::os {
 
@@ -16,6 +19,8 @@ namespace {
 // The buffer starts small, because there may be thousands of peers that send little.
 constexpr std::size_t buffer_size_first = 4u << 10, buffer_size_min = 64u << 10;
 constexpr std::size_t buffers_per_write = 48;
+// So many bytes pass between TLS and the socket at a time. They stay in the CPU's cache meanwhile.
+constexpr std::size_t tls_batch = 256u << 10;
 // After writing this many bytes a connection lets others take a turn.
 constexpr std::size_t bytes_per_turn = 4u << 20;
 // Back-pressure: a server stops reading from a client that has left this many bytes of lock or
@@ -115,16 +120,28 @@ void Connection::end(Error reason, Ending ending) {
   owner->ended(*self, reason);
 }
 
+// Where the next bytes of the peer's messages belong.
+MutableByteView Connection::free_part() {
+  if (split_) return MutableByteView(split_->payload).subspan(split_->received);
+  const MutableByteView part = MutableByteView(buffer_).subspan(end_);
+  // Another large payload is likely, and what comes of it together with its head has to be copied.
+  const bool expects_head = begin_ == end_ && last_size_ > buffer_size_min;
+  return expects_head ? part.first(std::min(part.size(), buffer_size_first)) : part;
+}
+
 void Connection::read_more() {
   reading_waits_ = backlog_ > backlog_max;
   if (reading_waits_) return;
-  const asio::mutable_buffer free_part =
-      tls_ ? asio::buffer(encrypted_) : asio::buffer(buffer_.data() + end_, buffer_.size() - end_);
+  if (has_filled_encrypted_ && established_) {
+    encrypted_.resize(std::min(4 * encrypted_.size(), tls_batch));
+  }
+  const MutableByteView into = tls_ ? MutableByteView(encrypted_) : free_part();
   socket_.async_read_some(
-      free_part, [self = shared_from_this()](asio::error_code error, std::size_t count) {
+      asio::buffer(into.data(), into.size()),
+      [self = shared_from_this()](asio::error_code error, std::size_t count) {
         if (self->owner_ == nullptr) return;
         if (error) {
-          const bool half = self->begin_ < self->end_;
+          const bool half = self->is_within_message();
           return self->end(Error{Errc::unavailable,
                                  half ? "closed in the middle of a message" : error.message()},
                            half ? Ending::other : ending_of(error));
@@ -149,11 +166,11 @@ void Connection::resume_reading() {
   });
 }
 
-// Handles `count` bytes that have just been placed at `end_`.
+// Handles `count` bytes that have just been placed in free_part().
 void Connection::came(std::size_t count) {
   last_came_ = executor_.now();
-  if (begin_ == end_) since_ = last_came_;
-  end_ += count;
+  if (!is_within_message()) since_ = last_came_;
+  (split_ ? split_->received : end_) += count;
   if (!established_ && !take_handshake()) return;
   take_messages();
 }
@@ -180,7 +197,7 @@ void Connection::came_encrypted(std::size_t count) {
                Ending::by_tls);
   }
   const Status taken = tls_->receive(come);
-  if (count == encrypted_.size()) encrypted_.resize(buffer_size_min);
+  has_filled_encrypted_ = count == encrypted_.size();
   if (is_clear) tell_that_tls_is_wanted();
   write_now();  // this side's part of the negotiation, or an alert
   if (owner_ == nullptr) return;
@@ -190,8 +207,7 @@ void Connection::came_encrypted(std::size_t count) {
 
 void Connection::take_decrypted() {
   while (owner_ != nullptr && backlog_ <= backlog_max) {
-    const MutableByteView free_part = MutableByteView(buffer_).subspan(end_);
-    const Result<std::size_t> plain = tls_->read(free_part);
+    const Result<std::size_t> plain = tls_->read(free_part());
     if (!plain) return end(plain.error(), Ending::by_tls);
     if (*plain == 0) return;
     came(*plain);
@@ -225,6 +241,7 @@ bool Connection::take_handshake() {
 }
 
 bool Connection::take_message() {
+  if (split_) return take_split_message();
   const ByteView come = ByteView(buffer_).subspan(begin_, end_ - begin_);
   if (come.size() < frame_header_size) {
     reserve_buffer(frame_header_size);
@@ -236,29 +253,63 @@ bool Connection::take_message() {
     return false;
   }
   const std::size_t whole = frame_header_size + frame->body;
-  if (come.size() < whole) {
+  const ByteView body = come.first(std::min(come.size(), whole)).subspan(frame_header_size);
+  const bool splits = come.size() < whole && body.size() >= frame->head && may_split(*frame);
+  if (come.size() < whole && !splits) {
     // Grow to at most twice what has arrived, because the announced length cannot be trusted.
     reserve_buffer(std::min(whole, std::max(2 * come.size(), buffer_size_min)));
     return false;
   }
-  const ByteView body = come.subspan(frame_header_size, frame->body);
   const Status checked = check_head(*frame, body);
   if (!checked) {
     end(checked.error());
     return false;
   }
+  if (splits) {
+    begin_split(*frame, body);
+    return false;
+  }
   small_messages_ = whole > buffer_size_min ? 0 : small_messages_ + 1;
   begin_ += whole;
+  deliver(frame->channel, body, {});
+  return true;
+}
+
+// The announced length is trusted only if the peer has sent half as much in one message before.
+bool Connection::may_split(const Frame& frame) const {
+  return frame.head > 0 && frame.body - frame.head >= pooled_size_min &&
+         frame.body <= 2 * longest_size_;
+}
+
+void Connection::begin_split(const Frame& frame, ByteView body_so_far) {
+  const ByteView payload = body_so_far.subspan(frame.head);
+  split_ = Split{frame.channel, to_bytes(body_so_far.first(frame.head)),
+                 uncleared_buffer(frame.body - frame.head), payload.size()};
+  std::ranges::copy(payload, split_->payload.begin());
+  begin_ = end_ = 0;
+  if (buffer_.size() > buffer_size_min) buffer_ = Bytes(buffer_size_min);
+}
+
+bool Connection::take_split_message() {
+  if (split_->received < split_->payload.size()) return false;
+  Split whole = *std::move(split_);
+  split_.reset();
+  deliver(whole.channel, whole.head, std::move(whole.payload));
+  return true;
+}
+
+void Connection::deliver(Channel channel, ByteView head, Bytes payload) {
+  last_size_ = head.size() + payload.size();
+  longest_size_ = std::max(longest_size_, last_size_);
   has_spoken_ = true;
   since_ = last_came_;
-  owner_->message(*this, frame->channel, body);
-  return true;
+  owner_->message(*this, channel, head, std::move(payload));
 }
 
 void Connection::look_for_timeout(const AsioTransport::Options& options) {
   if (owner_ == nullptr || !established_ || reading_waits_) return;
   const TimePoint now = executor_.now();
-  const bool half = begin_ < end_;
+  const bool half = is_within_message();
   if (!has_spoken_ && now - since_ > options.silence_max) {
     end(Error{Errc::corrupt, "said nothing after its handshake"});
   } else if (half &&
@@ -352,20 +403,35 @@ void Connection::write_now() {
   if (owner_ != nullptr && !outgoing_.empty()) wait_to_write();
 }
 
-void Connection::write_encrypted() {
+// Small parts are joined, because each write makes a record, which costs more than their copy.
+Status Connection::encrypt_some() {
   std::vector<asio::const_buffer> buffers;
+  gather(buffers);
+  Writer small;
+  std::size_t taken = 0;
+  for (const asio::const_buffer& buffer : buffers) {
+    const ByteView part(static_cast<const std::byte*>(buffer.data()),
+                        std::min(buffer.size(), tls_batch));
+    if (part.size() <= buffer_size_first) {
+      small.put_raw(part);
+    } else {
+      TRY_STATUS(tls_->write(std::exchange(small, {}).view()));
+      TRY_STATUS(tls_->write(part));
+    }
+    taken += part.size();
+    if (taken >= tls_batch) break;
+  }
+  consume(taken);
+  return tls_->write(small.view());
+}
+
+void Connection::write_encrypted() {
   for (std::size_t done = 0; owner_ != nullptr;) {
     if (tls_->output().empty()) {
       if (!tls_->is_open() || outgoing_.empty()) return;
       if (done > bytes_per_turn) return schedule_write();
-      buffers.clear();
-      const std::size_t wanted = gather(buffers);
-      for (const asio::const_buffer& buffer : buffers) {
-        const Status encrypted =
-            tls_->write({static_cast<const std::byte*>(buffer.data()), buffer.size()});
-        if (!encrypted) return end(encrypted.error(), Ending::by_tls);
-      }
-      consume(wanted);
+      const Status encrypted = encrypt_some();
+      if (!encrypted) return end(encrypted.error(), Ending::by_tls);
     }
     const ByteView output = tls_->output();
     asio::error_code error;

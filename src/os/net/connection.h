@@ -30,7 +30,9 @@ class ConnectionOwner {
   // Called when the peer's handshake has arrived. An error closes the connection.
   virtual Status accepts(Connection& connection) = 0;
   virtual void established(Connection& connection) = 0;
-  virtual void message(Connection& connection, net::Channel channel, ByteView message) = 0;
+  // See net::Transport::SplitHandler.
+  virtual void message(Connection& connection, net::Channel channel, ByteView head,
+                       Bytes payload) = 0;
   virtual void ended(Connection& connection, const Error& reason) = 0;
 
  protected:
@@ -79,6 +81,16 @@ class Connection final : public std::enable_shared_from_this<Connection> {
     std::size_t size() const { return header_size + head.size() + payload.size(); }
   };
 
+  // A message whose payload is received into a buffer of its own.
+  struct Split {
+    net::Channel channel{};
+    Bytes head;
+    Bytes payload;  // not cleared beyond `received`
+    std::size_t received = 0;
+  };
+
+  bool is_within_message() const { return begin_ < end_ || split_; }
+  MutableByteView free_part();
   void end(Error reason, Ending ending = Ending::other);
   void read_more();
   void resume_reading();
@@ -91,10 +103,15 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   // These return false if the next part has not fully arrived.
   bool take_handshake();
   bool take_message();
+  bool take_split_message();
+  bool may_split(const Frame& frame) const;
+  void begin_split(const Frame& frame, ByteView body_so_far);
+  void deliver(net::Channel channel, ByteView head, Bytes payload);
   void reserve_buffer(std::size_t wanted);
   void schedule_write();
   void write_now();
   void write_encrypted();
+  Status encrypt_some();
   void wait_to_write();
   void consume(std::size_t written);
   std::size_t gather(std::vector<asio::const_buffer>& buffers) const;
@@ -110,14 +127,17 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   TimerId handshake_timer_{};
 
   const bool is_client_;
-  std::unique_ptr<TlsSession> tls_;  // null: in the clear
-  Bytes encrypted_;                  // receive buffer for TLS records
+  std::unique_ptr<TlsSession> tls_;    // null: in the clear
+  Bytes encrypted_;                    // receive buffer for TLS records
+  bool has_filled_encrypted_ = false;  // at the last read
   Bytes buffer_;
   std::size_t begin_ = 0, end_ = 0;  // bytes received and not yet consumed
   bool has_spoken_ = false;          // a whole message has come
   TimePoint since_{};  // time of the handshake, the last whole message, or the start of this one
   TimePoint last_came_{};
   int small_messages_ = 0;
+  std::optional<Split> split_;                    // `buffer_` is empty meanwhile
+  std::size_t last_size_ = 0, longest_size_ = 0;  // of the messages that have come
 
   std::deque<Outgoing> outgoing_;
   std::size_t front_written_ = 0;  // bytes of the first one

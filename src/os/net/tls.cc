@@ -39,6 +39,10 @@ TlsContext new_context() {
   TlsContext owned(::SSL_CTX_new(::TLS_method()));
   SSL_CTX* const context = owned.get();
   CHECK(context != nullptr && ::SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1);
+  // OpenSSL's three suites, but the fastest first.
+  constexpr const char* suites =
+      "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
+  CHECK(::SSL_CTX_set_ciphersuites(context, suites) == 1);
   ::SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   ::SSL_CTX_set_num_tickets(context, 0);  // Every connection shows its certificate.
   ::SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
@@ -90,6 +94,49 @@ bool is_of_a_server(const TlsContext& context) {
   return ::X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1 &&
          allows(facts_of(*certificate).role, Right::administer);
 }
+
+// The encrypted bytes of a session, as a BIO. OpenSSL's memory BIO would copy them once more each
+// way, and clear its buffer after each use.
+struct Records {
+  static int read(BIO* bio, char* to, std::size_t size, std::size_t* done) {
+    ByteView& from = static_cast<Records*>(::BIO_get_data(bio))->input;
+    *done = as_text(from).copy(to, size);
+    from = from.subspan(*done);
+    BIO_clear_retry_flags(bio);
+    if (*done == 0) BIO_set_retry_read(bio);
+    return *done > 0 ? 1 : 0;
+  }
+  static int write(BIO* bio, const char* from, std::size_t size, std::size_t* done) {
+    Bytes& to = static_cast<Records*>(::BIO_get_data(bio))->output;
+    const ByteView bytes = as_bytes({from, size});
+    to.insert(to.end(), bytes.begin(), bytes.end());
+    *done = size;
+    return 1;
+  }
+  static long control(BIO*, int command, long, void*) { return command == BIO_CTRL_FLUSH ? 1 : 0; }
+
+  // The BIO borrows this object.
+  BIO* new_bio() {
+    static const BIO_METHOD* const method = [] {
+      BIO_METHOD* const made =
+          ::BIO_meth_new(::BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "records");
+      CHECK(made != nullptr);
+      ::BIO_meth_set_read_ex(made, read);
+      ::BIO_meth_set_write_ex(made, write);
+      ::BIO_meth_set_ctrl(made, control);
+      return made;
+    }();
+    BIO* const bio = ::BIO_new(method);
+    CHECK(bio != nullptr);
+    ::BIO_set_data(bio, this);
+    ::BIO_set_init(bio, 1);
+    return bio;
+  }
+
+  ByteView input;
+  Bytes output;
+  std::size_t sent = 0;  // bytes of `output`
+};
 
 }  // namespace
 
@@ -226,9 +273,8 @@ struct TlsSession::State {
   CertificateFacts peer;
   std::shared_ptr<TlsIdentity::State> identity;
   std::shared_ptr<const RevokedCertificates> revoked;
+  Records records;
   std::unique_ptr<SSL, Free<::SSL_free>> session;
-  BIO* incoming = nullptr;  // both owned by the session
-  BIO* outgoing = nullptr;
 };
 
 TlsSession::TlsSession(const TlsIdentity& identity, const std::string& server,
@@ -237,10 +283,9 @@ TlsSession::TlsSession(const TlsIdentity& identity, const std::string& server,
   state_->identity = identity.state_;
   SSL* const session = state_->identity->new_session(/*as_server=*/server.empty());
   state_->session.reset(session);
-  state_->incoming = ::BIO_new(::BIO_s_mem());
-  state_->outgoing = ::BIO_new(::BIO_s_mem());
-  CHECK(session != nullptr && state_->incoming != nullptr && state_->outgoing != nullptr);
-  ::SSL_set_bio(session, state_->incoming, state_->outgoing);
+  CHECK(session != nullptr);
+  BIO* const bio = state_->records.new_bio();
+  ::SSL_set_bio(session, bio, bio);  // The session owns it.
   state_->revoked = std::move(revoked);
   CHECK(SSL_set_app_data(session, state_.get()) == 1);
   ::SSL_set_verify(session, ::SSL_get_verify_mode(session), State::check_peer);
@@ -279,7 +324,6 @@ Status TlsSession::proceed() {
   SSL* const session = state_->session.get();
   const int done = ::SSL_do_handshake(session);
   const int error = done == 1 ? SSL_ERROR_NONE : ::SSL_get_error(session, done);
-  collect_output();
   if (error == SSL_ERROR_NONE || error == SSL_ERROR_WANT_READ) return {};
   const long verified = ::SSL_get_verify_result(session);
   const std::string why =
@@ -291,8 +335,7 @@ Status TlsSession::proceed() {
 }
 
 Status TlsSession::receive(ByteView encrypted) {
-  CHECK(::BIO_write(state_->incoming, encrypted.data(), static_cast<int>(encrypted.size())) ==
-        static_cast<int>(encrypted.size()));
+  state_->records.input = encrypted;
   return proceed();
 }
 
@@ -303,8 +346,8 @@ Result<std::size_t> TlsSession::read(MutableByteView into) {
   std::size_t size = 0;
   const int done = ::SSL_read_ex(session, into.data(), into.size(), &size);
   const int error = done == 1 ? SSL_ERROR_NONE : ::SSL_get_error(session, done);
-  collect_output();  // an answer to a change of keys
   if (error == SSL_ERROR_NONE) return size;
+  state_->records.input = {};  // Any that is left lies behind the end of the session.
   if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_ZERO_RETURN) return std::size_t{0};
   // A client's half of the handshake ends before the server looks at its certificate. So the alert
   // comes here, encrypted, and nobody on the way can forge it.
@@ -321,25 +364,20 @@ Status TlsSession::write(ByteView plain) {
   ::ERR_clear_error();
   std::size_t size = 0;
   const int done = ::SSL_write_ex(state_->session.get(), plain.data(), plain.size(), &size);
-  collect_output();
   if (done == 1 && size == plain.size()) return {};
   return fail(failure(ssl_error()));
 }
 
-void TlsSession::collect_output() {
-  const char* data = nullptr;
-  const long size = ::BIO_get_mem_data(state_->outgoing, &data);
-  if (size <= 0) return;
-  const auto* const bytes = reinterpret_cast<const std::byte*>(data);
-  output_.insert(output_.end(), bytes, bytes + size);
-  (void)BIO_reset(state_->outgoing);
+ByteView TlsSession::output() const {
+  return ByteView(state_->records.output).subspan(state_->records.sent);
 }
 
 void TlsSession::sent(std::size_t size) {
-  sent_ += size;
-  if (sent_ < output_.size()) return;
-  output_.clear();
-  sent_ = 0;
+  Records& records = state_->records;
+  records.sent += size;
+  if (records.sent < records.output.size()) return;
+  records.output.clear();
+  records.sent = 0;
 }
 
 }  // namespace plumeria::os

@@ -1,8 +1,8 @@
 // TLS 1.3 between machines whose certificates come from one authority.
 //
 // TLS sits inside the transport, between its buffers and the socket, so no higher layer knows of
-// it. It costs one more copy each way, and nothing when it is off. A tunnel beside the daemons
-// would have to be set up correctly on every machine before the first mount.
+// it. The bytes are copied into OpenSSL's record and out of it, and nowhere else. A tunnel beside
+// the daemons would have to be set up correctly on every machine before the first mount.
 //
 // A machine's identity is a directory with `ca.crt` (the authority that it trusts), `node.crt` and
 // `node.key`, made by certificates.h or by any other tool. Both sides present a certificate. A
@@ -76,8 +76,8 @@ class TlsSession {
   TlsSession(const TlsSession&) = delete;
   TlsSession& operator=(const TlsSession&) = delete;
 
-  // Takes bytes from the network. Errc::access: the peer is not authorized; output() may then still
-  // hold an alert for it.
+  // Borrows bytes from the network until read() returns 0, which must precede the next call.
+  // Errc::access: the peer is not authorized; output() may then still hold an alert for it.
   Status receive(ByteView encrypted);
   // Decrypts received bytes into `into` and returns their count; 0 if there are no more.
   // Errc::not_permitted: the peer says that this side's certificate is revoked.
@@ -89,18 +89,15 @@ class TlsSession {
   CertificateFacts peer() const;
 
   // The bytes waiting to be sent. sent() removes the first `size` of them.
-  ByteView output() const { return ByteView(output_).subspan(sent_); }
+  ByteView output() const;
   void sent(std::size_t size);
 
  private:
   Status proceed();
   Error failure(const std::string& why);
-  void collect_output();
 
   struct State;
   std::unique_ptr<State> state_;
-  Bytes output_;
-  std::size_t sent_ = 0;
 };
 
 }  // namespace plumeria::os

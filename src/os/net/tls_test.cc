@@ -11,6 +11,7 @@
 #include <functional>
 #include <mutex>
 
+#include "base/buffer_pool.h"
 #include "base/log/log.h"
 #include "os/net/asio_transport.h"
 #include "os/net/certificates.h"
@@ -147,6 +148,36 @@ TEST_F(TlsTest, TheAuthorityOfReadersMakesClientsButNoServers) {
   EXPECT_EQ(talk(of(rotated)), "xxxxx");
   EXPECT_EQ(talk(of(writer)), "xxxxx");
   EXPECT_EQ(derive_authority("w", "one").certificate, writer.certificate);
+}
+
+TEST_F(TlsTest, APayloadComesInItsOwnBufferOnceThePeerHasSentHalfAsMuch) {
+  for (const auto& identity : {server_identity, std::shared_ptr<const TlsIdentity>()}) {
+    AsioTransport server(executor, random, {.tls = identity});
+    AsioTransport client(executor, random, {.tls = identity});
+    std::vector<std::string> sent, heard;
+    std::vector<std::size_t> apart;
+    server.on_split_message(Channel::disk, [&](PeerId, ByteView head, Bytes payload) {
+      heard.emplace_back(as_text(head)).append(as_text(payload));
+      apart.push_back(payload.size());
+      recycle(std::move(payload));
+      if (heard.size() == sent.size()) executor.stop();
+    });
+    client.on_connection(Channel::disk, [&](PeerId peer, bool) {
+      for (const std::size_t size : {300'000, 500'000, 3, 499'999, 2'000'000}) {
+        std::string payload(size, 'x');
+        for (std::size_t i = 0; i < size; i += 97) payload[i] = static_cast<char>(i + size);
+        client.send(peer, Channel::disk, to_bytes(as_bytes("head")),
+                    SharedBytes::copy_of(as_bytes(payload)));
+        sent.push_back("head" + payload);
+      }
+    });
+    client.connect(*server.listen("127.0.0.1:0"));
+    timer = executor.at(executor.now() + 60s, [this] { executor.stop(); });
+    executor.run();
+    executor.cancel(timer);
+    EXPECT_TRUE(heard == sent);
+    EXPECT_THAT(apart, ElementsAre(0, 500'000, 0, 499'999, 0));
+  }
 }
 
 TEST_F(TlsTest, QuestionsThatWaitedForABacklogAreAllAnswered) {
