@@ -10,10 +10,12 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstring>
 #include <set>
 #include <utility>
 #include <vector>
 
+#include "base/buffer_pool.h"
 #include "base/check.h"
 #include "base/coro/run_all.h"
 #include "base/log/log.h"
@@ -216,14 +218,14 @@ Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
     co_return co_await State::read_runs(*this, disk::SnapshotId::none, runs, from.offset, length);
   }
   CO_TRY(const SegmentFilePointer file, state_->find(from.segment));
-  Bytes bytes(length);
-  if (!file || from.offset >= file->length) co_return bytes;
+  if (!file || from.offset >= file->length) co_return Bytes(length);
   const std::uint64_t stored = std::min(length, file->length - from.offset);
+  Bytes bytes = uncleared_buffer(length);
+  std::memset(bytes.data() + stored, 0, length - stored);
   const MutableByteView wanted = MutableByteView(bytes).first(stored);
   const std::size_t done = read_cached(*file, from.offset, wanted);
   if (done == stored) co_return bytes;
-  const auto read_rest = [file, from, done, stored,
-                          bytes = std::move(bytes)]() mutable -> Result<Bytes> {
+  auto read_rest = [file, from, done, stored, bytes = std::move(bytes)]() mutable -> Result<Bytes> {
     const MutableByteView rest = MutableByteView(bytes).subspan(done, stored - done);
     TRY_STATUS(os::read_at(file->file.get(), file->path, from.offset + done, rest));
     return std::move(bytes);

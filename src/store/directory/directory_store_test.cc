@@ -14,6 +14,7 @@
 #include <set>
 #include <sstream>
 
+#include "base/buffer_pool.h"
 #include "base/number.h"
 #include "disk/test_contract.h"
 #include "store/directory/control_files.h"
@@ -143,6 +144,15 @@ TEST_F(DirectoryStoreTest, ListingReadsTheDirectoriesOnceAndPassesOverEmptyFiles
   ASSERT_TRUE(write(*store, {data(4), 0}, Bytes(1)));
   ASSERT_TRUE(wait(store->discard({data(1), 0}, ~std::uint64_t{0}, me)));
   EXPECT_EQ(wait(store->list_segments(data(0), 9)).value(), (std::vector{data(2), data(4)}));
+}
+
+TEST_F(DirectoryStoreTest, AReusedBufferShowsNothingOfItsEarlierRead) {
+  const Address full{Segment{1ull << 63}, 0}, tiny{Segment{(1ull << 63) + 1}, 0};
+  auto store = create_with_me();
+  ASSERT_TRUE(write(*store, full, Bytes(pooled_size_min, std::byte{1})));
+  ASSERT_TRUE(write(*store, tiny, Bytes(1)));
+  recycle(wait(store->read(full, pooled_size_min)).value());
+  EXPECT_TRUE(all_zero(wait(store->read(tiny, pooled_size_min)).value()));
 }
 
 TEST_F(DirectoryStoreTest, ADirectoryThatCouldNotBeListedIsReadTheNextTime) {

@@ -10,6 +10,7 @@
 #include <rados/librados.hpp>
 #include <vector>
 
+#include "base/buffer_pool.h"
 #include "base/bytes.h"
 
 namespace plumeria::stores {
@@ -21,12 +22,8 @@ inline librados::bufferlist copy_to_buffer(ByteView bytes) {
 }
 
 inline Bytes copy_from_buffer(const librados::bufferlist& buffer) {
-  Bytes bytes;
-  bytes.reserve(buffer.length());
-  for (const auto& part : buffer.buffers()) {
-    const auto* const begin = reinterpret_cast<const std::byte*>(part.c_str());
-    bytes.insert(bytes.end(), begin, begin + part.length());
-  }
+  Bytes bytes = uncleared_buffer(buffer.length());
+  if (!bytes.empty()) buffer.begin().copy(buffer.length(), reinterpret_cast<char*>(bytes.data()));
   return bytes;
 }
 

@@ -12,7 +12,13 @@ using disk::ObjectChange;
 struct AddStep {
   void operator()(const ObjectChange::Create&) const { operation.create(/*exclusive=*/false); }
   void operator()(const ObjectChange::Write& step) const {
-    operation.write(step.offset, buffers.lend(step.data));
+    const std::uint64_t end = step.offset + step.data.size();
+    gathered.append(buffers.lend(step.data));
+    // An OSD allocates and checksums each write by itself, so adjacent ones go as one.
+    const auto* const following = std::get_if<ObjectChange::Write>(next);
+    if (following != nullptr && following->offset == end) return;
+    operation.write(end - gathered.length(), gathered);
+    gathered.clear();
   }
   void operator()(const ObjectChange::SetKeys& step) const {
     KeyBuffers keys;
@@ -30,6 +36,8 @@ struct AddStep {
 
   librados::ObjectWriteOperation& operation;
   LentBuffers& buffers;
+  librados::bufferlist& gathered;  // the data of the writes that this step continues
+  const ObjectChange::Step* next;  // null after the last
 };
 
 }  // namespace
@@ -74,7 +82,11 @@ librados::ObjectWriteOperation operation_for(const ObjectChange& change, LentBuf
     }
     operation.omap_cmp(comparisons, nullptr);
   }
-  for (const ObjectChange::Step& step : change.steps) std::visit(AddStep{operation, buffers}, step);
+  librados::bufferlist gathered;
+  for (const ObjectChange::Step& step : change.steps) {
+    const auto* const next = &step == &change.steps.back() ? nullptr : &step + 1;
+    std::visit(AddStep{operation, buffers, gathered, next}, step);
+  }
   return operation;
 }
 
