@@ -62,7 +62,7 @@ bool Connection::drain() {
   spare_buffers_.pop_back();
   std::optional<TimePoint> batch_end;
   for (std::size_t i = 0; i < batch_requests_max && is_served_; ++i) {
-    const Result<std::size_t> length = device_->read(buffer);
+    const Result<std::size_t> length = device_->read(write_buffer_.parts(buffer));
     if (!length) {
       if (length.error().code == Errc::shut_down) {
         end();
@@ -73,7 +73,7 @@ bool Connection::drain() {
       break;
     }
     if (*length == 0) break;
-    handle(ByteView(buffer).first(*length));
+    handle(MutableByteView(buffer).first(*length));
     const TimePoint handled = now();
     if (!batch_end) batch_end = handled + batch_time_max;
     if (handled > *batch_end) break;
@@ -96,8 +96,9 @@ void Connection::drain_waiting() {
   }
 }
 
-void Connection::handle(ByteView bytes) {
-  Arguments arguments(bytes);
+void Connection::handle(MutableByteView bytes) {
+  const SharedBytes data = write_buffer_.take(bytes);
+  Arguments arguments(bytes.first(bytes.size() - data.size()), &data);
   auto header = arguments.get<fuse_in_header>();
   if (!arguments.ok()) return log_error("the kernel has sent a request without a header");
   if (header.opcode == FUSE_SYNCFS) header.nodeid = device_->root_node();

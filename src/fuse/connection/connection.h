@@ -16,6 +16,7 @@
 #include "fuse/connection/device.h"
 #include "fuse/connection/replies.h"
 #include "fuse/connection/thread_pool.h"
+#include "fuse/connection/write_buffer.h"
 #include "fuse/protocol/request.h"
 #include "os/loop/real_world.h"
 
@@ -68,7 +69,7 @@ class Connection {
   std::uint64_t requests() const { return requests_; }
 
  private:
-  void handle(ByteView bytes);
+  void handle(MutableByteView bytes);
   void end();
 
   os::RealExecutor& executor_;
@@ -79,6 +80,7 @@ class Connection {
   bool is_served_ = false, polls_ = false, has_ended_ = false;
   int nested_drains_ = 0;
   std::vector<Bytes> spare_buffers_;
+  WriteBuffer write_buffer_;
   std::uint64_t requests_ = 0;  // without FORGETs and INTERRUPTs, which overtake the others
 };
 

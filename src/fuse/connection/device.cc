@@ -95,13 +95,16 @@ Device::~Device() {
   }
 }
 
-Result<std::size_t> Device::read(MutableByteView buffer) {
+Result<std::size_t> Device::read(std::span<const iovec> parts) {
   if (!early_request_.empty()) {
-    std::ranges::copy(early_request_, buffer.begin());
+    CHECK(early_request_.size() <= parts[0].iov_len);
+    std::ranges::copy(early_request_, static_cast<std::byte*>(parts[0].iov_base));
     return std::exchange(early_request_, {}).size();
   }
   for (;;) {
-    const ssize_t length = ::read(fd(), buffer.data(), buffer.size());
+    const ssize_t length = parts.size() == 1
+                               ? ::read(fd(), parts[0].iov_base, parts[0].iov_len)
+                               : ::readv(fd(), parts.data(), static_cast<int>(parts.size()));
     if (length > 0) return static_cast<std::size_t>(length);
     if (length == 0) return fail(Errc::shut_down, directory_);
     switch (errno) {

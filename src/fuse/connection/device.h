@@ -52,7 +52,7 @@ class Device {
 
   // Reads one request and returns its length, or 0 if none is waiting. Errc::shut_down: the file
   // system was unmounted, or the connection aborted.
-  Result<std::size_t> read(MutableByteView buffer);
+  Result<std::size_t> read(std::span<const iovec> parts);
   // False once the file system is unmounted or aborted.
   bool is_connected() const;
   // Returns an errno, or 0. ENOENT: the kernel has no such request.

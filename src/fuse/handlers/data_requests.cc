@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cerrno>
 
+#include "base/buffer_pool.h"
 #include "fuse/connection/thread_state.h"
 
 namespace plumeria::fuse {
@@ -86,6 +87,7 @@ Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
     replies_.send_from_pool(request, std::move(bytes));
   } else if (bytes) {
     replies_.send(request, bytes->data(), bytes->size());
+    recycle(*std::move(bytes));
   } else {
     replies_.failed(request, bytes.error());
   }
@@ -102,7 +104,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
     return operations_.read(inode, in.offset, in.size, access);
   };
   for (std::uint32_t rereads_left = rereads_max;;) {
-    const Result<Bytes> bytes = co_await turn.run(call);
+    Result<Bytes> bytes = co_await turn.run(call);
     if (!bytes) co_return replies_.failed(request, bytes.error());
     const std::uint64_t end = in.offset + bytes->size();
     // The kernel would zero what the page has beyond the end that it knows. While a WRITE settles,
@@ -131,6 +133,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::fills_pages, inode,
                              pages_touched(range));
       replies_.send(request, bytes->data(), bytes->size());
+      recycle(*std::move(bytes));
       co_return;
     }
   }

@@ -147,7 +147,7 @@ Task<void> Dispatcher::handle_data(Request& request, Arguments& arguments) {
     }
     case FUSE_WRITE: {
       const auto in = arguments.get<fuse_write_in>();
-      return data_.write(request, in, SharedBytes::copy_of(arguments.bytes(in.size)));
+      return data_.write(request, in, arguments.data(in.size));
     }
     case FUSE_FALLOCATE:
       return data_.fallocate(request, arguments.get<fuse_fallocate_in>());

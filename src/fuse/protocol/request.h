@@ -23,7 +23,9 @@ struct Request {
 // The bytes of a request behind its header, taken apart without reading past their end.
 class Arguments {
  public:
-  explicit Arguments(ByteView bytes) : bytes_(bytes) {}
+  // Borrows both. `data` are those of a WRITE, which are not among the `bytes`.
+  explicit Arguments(ByteView bytes, const SharedBytes* data = nullptr)
+      : bytes_(bytes), data_(data) {}
 
   template <class T>
   T get() {
@@ -52,11 +54,17 @@ class Arguments {
     ok_ = false;
     return {};
   }
+  SharedBytes data(std::size_t count) {
+    if (data_ != nullptr && data_->size() >= count) return data_->slice(0, count);
+    ok_ = false;
+    return {};
+  }
   ByteView rest() const { return bytes_; }
   bool ok() const { return ok_; }
 
  private:
   ByteView bytes_;
+  const SharedBytes* data_;
   bool ok_ = true;
 };
 
