@@ -106,7 +106,8 @@ add_unit_tests(sim_cluster
   COST 900 SANITIZER_TIER long)
 # The scenarios of mounts that share files are a program of their own, which runs beside that one.
 add_unit_tests(sim_cluster NAME sim_sharing
-  SOURCES scenarios/crashes/rebuild_test.cc scenarios/names/foreign_tree_test.cc
+  SOURCES scenarios/crashes/rebuild_test.cc scenarios/data/streaming_test.cc
+    scenarios/names/foreign_tree_test.cc
     scenarios/names/order_test.cc scenarios/sharing/many_mounts_test.cc
     scenarios/sharing/paper_test.cc scenarios/sharing/ranges_test.cc
     scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/transfer_test.cc

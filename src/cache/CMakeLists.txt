@@ -3,4 +3,5 @@ add_layer(cache
   LINKS base clerk disk format lock wal absl::btree absl::flat_hash_map)
 add_unit_tests(cache
   SOURCES block_cache_test.cc clean_data_test.cc dirty_data_test.cc read_ahead_test.cc
+    transfer_window_test.cc
   LINKS sim)

@@ -4,6 +4,7 @@
 #include <cstring>
 #include <iterator>
 
+#include "base/buffer_pool.h"
 #include "base/check.h"
 #include "base/testing/rare.h"
 
@@ -65,6 +66,22 @@ void CleanData::read(FileRange range, MutableByteView to, Destination destinatio
       extents_.splice(extents_.end(), extents_, extent);
     }
   }
+}
+
+Bytes CleanData::over_zeros(FileRange range, Destination destination) {
+  const auto entry = destination == Destination::page_cache ? first_overlap(range) : index_.end();
+  if (entry != index_.end() && entry->second->range == range &&
+      entry->second->destination == destination) {
+    Bytes whole = entry->second->data.take();
+    remove(entry->second);
+    return whole;
+  }
+  Bytes bytes = uncleared_buffer(range.size());
+  for (const FileRange gap : gaps(range)) {
+    std::memset(bytes.data() + (gap.begin - range.begin), 0, gap.size());
+  }
+  read(range, bytes, destination);
+  return bytes;
 }
 
 CleanData::FillId CleanData::begin_fill(FileRange range, Destination destination) {

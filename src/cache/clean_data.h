@@ -44,6 +44,8 @@ class CleanData {
   // Copies what is here of the range to its place in `to`, which has the size of the range. An
   // extent that was filled for the page cache is dropped when the page cache has read to its end.
   void read(FileRange range, MutableByteView to, Destination destination);
+  // Like read(), with zeros in the gaps. An extent that is read whole and dropped is not copied.
+  Bytes over_zeros(FileRange range, Destination destination);
 
   FillId begin_fill(FileRange range, Destination destination);
   // `data` has the size of the fill's range, or is empty if the read has failed.

@@ -5,6 +5,7 @@
 #include <random>
 #include <string>
 
+#include "base/buffer_pool.h"
 #include "base/testing/heap_size.h"
 
 namespace plumeria::cache::clean_data_test {
@@ -29,6 +30,23 @@ TEST(CleanData, NewerBytesReplaceOlderOnesOfTheSameFile) {
   data.insert(file, 2, text("bbb"));
   EXPECT_EQ(read(data, {file, 0, 10}), "aabbbaaa..");
   EXPECT_EQ(read(data, {other, 0, 5}), "oooo.");
+}
+
+TEST(CleanData, AGapShowsNothingOfAReusedBuffer) {
+  CleanData data;
+  data.insert(other, 0, text(std::string(pooled_size_min, 's')));
+  data.insert(file, 9, SharedBytes(Bytes(1)));
+  recycle(data.over_zeros({other, 0, pooled_size_min}, application));
+  EXPECT_TRUE(all_zero(data.over_zeros({file, 0, pooled_size_min}, application)));
+}
+
+TEST(CleanData, ThePageCacheGetsAWholeExtentWithoutACopy) {
+  CleanData data;
+  SharedBytes bytes = text("abc");
+  const std::byte* const place = bytes.view().data();
+  data.end_fill(data.begin_fill({file, 0, 3}, page_cache), std::move(bytes));
+  EXPECT_EQ(data.over_zeros({file, 0, 3}, page_cache).data(), place);
+  EXPECT_EQ(data.bytes(), 0u);
 }
 
 TEST(CleanData, GapsAreWhatIsNotThere) {

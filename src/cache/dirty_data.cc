@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 
+#include "base/buffer_pool.h"
 #include "base/check.h"
 
 namespace plumeria::cache {
@@ -117,9 +118,9 @@ SharedBytes DirtyData::over_zeros(std::uint64_t offset, std::size_t length) cons
     const auto& [start, data] = *std::prev(after);
     if (offset + length <= start + data.size()) return data.slice(offset - start, length);
   }
-  Bytes bytes(length);
+  Bytes bytes = covers(offset, offset + length) ? uncleared_buffer(length) : Bytes(length);
   overlay(offset, bytes);
-  return SharedBytes(std::move(bytes));
+  return share_and_recycle(std::move(bytes));
 }
 
 DirtyData DirtyData::overlapping(std::uint64_t from, std::uint64_t to) const {
@@ -130,26 +131,44 @@ DirtyData DirtyData::overlapping(std::uint64_t from, std::uint64_t to) const {
   return found;
 }
 
-std::vector<std::pair<std::uint64_t, SharedBytes>> DirtyData::joined(std::uint64_t size_max) const {
-  std::vector<std::pair<std::uint64_t, SharedBytes>> all;
-  for (auto run = runs_.begin(); run != runs_.end();) {
-    const std::uint64_t start = run->first;
-    auto end = std::next(run);
-    std::uint64_t size = run->second.size();
-    while (end != runs_.end() && end->first == start + size &&
-           size + end->second.size() <= size_max) {
-      size += end->second.size();
-      ++end;
-    }
-    if (std::next(run) == end) {
-      all.emplace_back(start, run->second);
-    } else {
-      Writer bytes(size);
-      for (; run != end; ++run) bytes.put_raw(run->second.view());
-      all.emplace_back(start, SharedBytes(bytes.take()));
-    }
-    run = end;
+DirtyData DirtyData::next_batch(const DirtyData& busy, std::uint64_t size) const {
+  DirtyData batch;
+  for (const auto& [start, data] : runs_) {
+    const std::uint64_t end = start + data.size();
+    const auto other = busy.first_beyond(start);
+    if (other != busy.runs_.end() && other->first < end) continue;
+    batch.runs_.emplace_hint(batch.runs_.end(), start, data);
+    batch.bytes_ += data.size();
+    const bool is_contiguous = batch.runs_.begin()->first + batch.bytes_ == end;
+    if (batch.bytes_ >= size || (is_contiguous && end % size == 0)) break;
   }
+  return batch;
+}
+
+std::vector<std::pair<std::uint64_t, SharedBytes>> DirtyData::joined(std::uint64_t size_max) const {
+  // Copying a large run costs more than a further write. But the cut must not fall within a page,
+  // which the disk would have to read first.
+  constexpr std::uint64_t large = 256u << 10, page = 4096;
+  std::vector<std::pair<std::uint64_t, SharedBytes>> all;
+  std::uint64_t begin = 0, end = 0;  // of the adjacent bytes that are not in `all` yet
+  const auto cut_at = [&](std::uint64_t cut) {
+    if (begin < cut) all.emplace_back(begin, over_zeros(begin, cut - begin));
+    begin = cut;
+  };
+  for (const auto& [start, data] : runs_) {
+    if (start != end) {
+      cut_at(end);
+      begin = start;
+    }
+    end = start + data.size();
+    if (data.size() >= large) {
+      if (begin < start) cut_at((start + page - 1) / page * page);
+      cut_at(runs_.contains(end) ? end / page * page : end);
+    } else if (end - begin > size_max) {
+      cut_at(start);
+    }
+  }
+  cut_at(end);
   return all;
 }
 

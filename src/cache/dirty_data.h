@@ -35,8 +35,11 @@ class DirtyData {
   SharedBytes over_zeros(std::uint64_t offset, std::size_t length) const;
   // The runs that overlap [from, to), whole.
   DirtyData overlapping(std::uint64_t from, std::uint64_t to) const;
-  // All runs by offset, adjacent ones joined up to `size_max` bytes, so that what came in little
-  // fragments costs few writes.
+  // The first runs that overlap nothing of `busy`, unchanged: enough for `size` bytes, or fewer if
+  // they are adjacent and end at a multiple of `size`, so that the next batch is aligned.
+  DirtyData next_batch(const DirtyData& busy, std::uint64_t size) const;
+  // All bytes by offset, adjacent runs joined up to about `size_max` bytes, so that what came in
+  // little fragments costs few writes. Of a large run only a page that it shares is copied.
   std::vector<std::pair<std::uint64_t, SharedBytes>> joined(std::uint64_t size_max) const;
   // Whether all of [from, to) is here.
   bool covers(std::uint64_t from, std::uint64_t to) const;

@@ -5,6 +5,8 @@
 #include <random>
 #include <string>
 
+#include "base/buffer_pool.h"
+
 namespace plumeria::cache {
 namespace {
 
@@ -97,6 +99,27 @@ TEST(DirtyData, AdjacentRunsAreJoinedUpToASize) {
                                  {8192, std::string(4096, 'c')},
                                  {16384, std::string(4096, 'e')}};
   EXPECT_EQ(found, expected);
+}
+
+TEST(DirtyData, AGapShowsNothingOfAReusedBuffer) {
+  Bytes used = uncleared_buffer(pooled_size_min);
+  used.back() = std::byte{1};
+  recycle(std::move(used));
+  EXPECT_TRUE(all_zero(DirtyData().over_zeros(0, pooled_size_min).view()));
+}
+
+// So the kernel splits a MiB whose buffer is not aligned.
+TEST(DirtyData, OfALargeRunOnlyASharedPageIsCopied) {
+  constexpr std::size_t size = 1u << 20;
+  const SharedBytes large = text(std::string(size - 2, 'a'));
+  DirtyData data;
+  data.insert(0, large);
+  data.insert(size - 2, text("bb"));
+  const auto writes = data.joined(size);
+  ASSERT_EQ(writes.size(), 2u);
+  EXPECT_EQ(writes[0].second.view().data(), large.view().data());
+  EXPECT_EQ(writes[0].second.size(), size - 4096);
+  EXPECT_EQ(as_text(writes[1].second.view()), std::string(4094, 'a') + "bb");
 }
 
 TEST(DirtyData, BehavesLikeAnArray) {

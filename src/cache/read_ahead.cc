@@ -7,6 +7,7 @@ namespace plumeria::cache {
 namespace {
 
 constexpr std::uint64_t window_per_byte_read = 4;
+constexpr std::uint64_t speculative_length_min = 4u << 20;
 
 }  // namespace
 
@@ -29,7 +30,7 @@ std::vector<FileRange> ReadAhead::follow(const Read& read, std::uint64_t window_
   stream.length += range.end - std::max(range.begin, stream.position);
   stream.position = range.end;
   if (is_paused(read.now, range.file)) window_max = 0;
-  return streams_.emplace_back(stream).fill_window(read.file_size, window_max);
+  return streams_.emplace_back(stream).fill_window(read, window_max);
 }
 
 void ReadAhead::revoked(TimePoint now, FileRange lost) {
@@ -61,16 +62,19 @@ bool ReadAhead::Stream::is_continued_by(FileRange range) const {
          position <= range.end + range.size();
 }
 
-// A request ends at a multiple of its size, so that it does not span two objects of a pool.
-std::vector<FileRange> ReadAhead::Stream::fill_window(std::uint64_t file_size,
-                                                      std::uint64_t window_max) {
+// A request ends at a multiple of its size, so that it does not span two objects of a pool. For
+// speculative reads it ends where one of them will, whose reply then needs no copy.
+std::vector<FileRange> ReadAhead::Stream::fill_window(const Read& read, std::uint64_t window_max) {
   std::vector<FileRange> requests;
   if (window_max < window_min) return requests;
+  if (read.is_speculative && length < speculative_length_min) return requests;
   const std::uint64_t window = std::clamp(window_per_byte_read * length, window_min, window_max);
   const std::uint64_t step = std::min(std::bit_floor(window / 2), request_max);
   requested = std::max(requested, position);
-  while (requested < file_size) {
-    const std::uint64_t end = std::min((requested / step + 1) * step, file_size);
+  const std::uint64_t origin = read.is_speculative ? position : 0;
+  while (requested < read.file_size) {
+    const std::uint64_t end =
+        std::min(requested + step - (requested - origin) % step, read.file_size);
     if (end > position + window) break;
     requests.push_back({file, requested, end});
     requested = end;

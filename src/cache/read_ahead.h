@@ -32,6 +32,10 @@ class ReadAhead {
     std::uint64_t file_size = 0;
     bool is_miss = false;  // its data are neither in memory nor on their way
     TimePoint now{};
+    // It is part of the kernel's own, enlarged read-ahead. Several of those in a row may be a
+    // single page fault, so only a longer stream is followed. Its requests match the reads that
+    // will come.
+    bool is_speculative = false;
   };
   // Returns the ranges to request now, in order. None if `window_max` is less than window_min.
   std::vector<FileRange> follow(const Read& read, std::uint64_t window_max);
@@ -48,7 +52,7 @@ class ReadAhead {
     std::uint64_t length = 0;     // the bytes that it has read since its window was last reset
 
     bool is_continued_by(FileRange range) const;
-    std::vector<FileRange> fill_window(std::uint64_t file_size, std::uint64_t window_max);
+    std::vector<FileRange> fill_window(const Read& read, std::uint64_t window_max);
   };
 
   struct Pause {

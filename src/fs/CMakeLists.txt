@@ -1,18 +1,18 @@
 add_layer(fs
-  SOURCES alloc/allocator.cc alloc/discarder.cc alloc/freed_blocks.cc alloc/inode_count.cc
-    alloc/stored_alloc_groups.cc broadcast.cc calls/attributes.cc calls/file_io.cc
+  SOURCES broadcast.cc file_system.cc alloc/allocator.cc alloc/discarder.cc alloc/freed_blocks.cc
+    alloc/inode_count.cc alloc/stored_alloc_groups.cc calls/attributes.cc calls/file_io.cc
     calls/file_locks.cc calls/open_files.cc calls/xattrs.cc data/blocks/data_writer.cc
     data/blocks/extents.cc data/blocks/new_blocks.cc data/blocks/refusals.cc
-    data/commit/change_gate.cc data/commit/committer.cc data/commit/flusher.cc
-    data/commit/write_back.cc data/file/data_cache.cc data/file/data_cache_prefetch.cc
-    data/file/data_holds.cc data/file/deltas.cc data/file/file.cc data/file/file_table.cc
-    data/file/file_view.cc data/file/logged_data.cc data/file/lost_data.cc
+    data/blocks/write_behind.cc data/commit/change_gate.cc data/commit/committer.cc
+    data/commit/flusher.cc data/commit/write_back.cc data/file/data_cache.cc
+    data/file/data_cache_prefetch.cc data/file/data_holds.cc data/file/deltas.cc data/file/file.cc
+    data/file/file_table.cc data/file/file_view.cc data/file/logged_data.cc data/file/lost_data.cc
     data/ranges/range_choice.cc data/ranges/ranged_file.cc data/ranges/ranged_files.cc
     data/sharing/hand_over.cc data/sharing/transfers.cc directory/ascending_runs.cc
     directory/directory.cc directory/inode_loader.cc directory/look_ahead.cc directory/offsets.cc
-    directory/walk.cc file_system.cc namespace/creation.cc namespace/directory_renames.cc
-    namespace/links.cc namespace/lookup.cc namespace/rename.cc orphans/held_inodes.cc
-    orphans/orphans.cc space/free_space.cc space/space_search.cc xattr/acl.cc xattr/permissions.cc
+    directory/walk.cc namespace/creation.cc namespace/directory_renames.cc namespace/links.cc
+    namespace/lookup.cc namespace/rename.cc orphans/held_inodes.cc orphans/orphans.cc
+    space/free_space.cc space/space_search.cc xattr/acl.cc xattr/permissions.cc
     xattr/xattr_blocks.cc
   LINKS base cache clerk disk format lock wal absl::btree absl::flat_hash_map absl::flat_hash_set)
 add_unit_tests(fs

@@ -57,10 +57,11 @@ struct FileSystem::Parts {
       orphans, options.on_loss}};
   DataWriter writer{{world, disk, log, cache, superblock, lease, files, inodes, data_cache,
       logged_data, adoption, allocator, orphans, new_blocks}};
+  WriteBehind write_behind{{world, disk, lease, budget, writer}};
   Extents extents{{disk, log, cache, lease, files, inodes, data_cache, allocator, orphans, writer}};
   RangedFiles ranged_files{{world, clerk, upcalls, lease, tasks, files, inodes, lost_data,
       data_cache, loader, {world, disk, log, cache, clerk, lease, files, inodes, xattr_store,
-      refusals, writer}}};
+      refusals, writer, write_behind}}};
   ChangeGate change_gate{{world, log, cache, clerk, lease, tasks, budget, files,
       options.syncs_names}};
   Committer committer{{disk, clerk, files, refusals, writer, ranged_files, change_gate}};
@@ -83,8 +84,8 @@ struct FileSystem::Parts {
   ExtendedAttributes xattrs{{cache, clerk, upcalls, lease, files, lost_data, holds, allocator,
       xattr_store, loader, change_gate, committer, free_space}};
   FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
-      holds, data_cache, adoption, loader, refusals, writer, extents, ranged_files, change_gate,
-      committer, free_space, open_files, attributes, options.disk_is_remote}};
+      holds, data_cache, adoption, loader, refusals, writer, write_behind, extents, ranged_files,
+      change_gate, committer, free_space, open_files, attributes, options.disk_is_remote}};
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader, attributes}};
   Creation creation{{cache, clerk, superblock, upcalls, lease, files, lost_data, allocator,

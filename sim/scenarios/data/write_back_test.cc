@@ -324,7 +324,7 @@ TEST(WriteBackTest, AWriterOfALargeFileHearsOfADiskThatRefusesAndLosesNothing) {
   ASSERT_TRUE(write(0));
   ASSERT_TRUE(cluster.run(0, kernel.fsync(file)));
   cluster.simulation().run_for(50ms);
-  cluster.disk().fail_next(DiskOperation::write, Errc::no_space, 5);  // 1 + 2 + 2 steps
+  cluster.disk().fail_next(DiskOperation::write, Errc::no_space, 4);  // each step, and then both
   ASSERT_TRUE(write(1));
   ASSERT_TRUE(write(2));
   const auto refused = write(3);

@@ -109,6 +109,10 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
       if (done) co_return WriteReply{call.offset, call.data.size()};
       if (done.error().code != Errc::again) co_return fail(done.error());
     }
+    while (is_plain && may_join_write_behind(call) &&
+           !write_behind_.has_room(files_[inode], call.data.size())) {
+      co_await write_behind_.next_change();
+    }
     std::optional<DataHolds::Hold> hold;
     if (!is_plain || !may_join_write_behind(call)) {
       CO_TRY(auto&& own, co_await holds_.hold_data(inode, Mode::exclusive, call.access));
@@ -178,13 +182,14 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
   const bool is_mapped = call.kind == Write::Kind::mapped;
   // A file whose writes the disk has refused accepts no more until a retry succeeds.
   if (hold && !is_mapped && wants_early_write(block, *file) &&
-      file->data().bytes() >= writer_.write_behind_max()) {
+      file->data().bytes() >= write_behind_.window()) {
     CO_TRY_STATUS(co_await writer_.write_early(inode));
   }
   if (!upcalls_.may_take_effect(call.request)) co_return fail(Errc::interrupted);
   WriteReply reply{offset, call.data.size()};
   // Most files have no extended attributes, so kill_privileges() can usually be skipped.
-  if (call.by != nullptr || (!is_mapped && InodeView(block.bytes()).xattr_block() != 0)) {
+  const bool has_xattrs = InodeView(block.bytes()).xattr_block() != 0;
+  if (hold && (call.by != nullptr || (!is_mapped && has_xattrs))) {
     const std::uint32_t mode = InodeView(block.bytes()).mode();
     CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, call.by));
     reply.changed_mode = InodeView(block.bytes()).mode() != mode;
@@ -193,6 +198,7 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
   lost_data_.note_written(inode);
   if (!hold) {
     CHECK(writing_behind_.contains(inode));
+    write_behind_.written(inode);
   } else if (call.durable) {
     CO_TRY_STATUS(co_await make_write_durable(inode));
   } else if (wants_early_write(block, *file)) {
@@ -200,7 +206,10 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
     if (call.access == Access::under_revoke || lease_.is_stopping()) {
       (void)co_await writer_.write_early(inode);
     } else {
-      tasks_.spawn(write_behind(inode, std::move(hold->pin)));
+      // A write that joins cannot remove privileges. None can be added while the pin lasts.
+      const bool may_have_privileges =
+          (is_mapped && has_xattrs) || (InodeView(block.bytes()).mode() & (S_ISUID | S_ISGID)) != 0;
+      tasks_.spawn(write_behind(inode, std::move(hold->pin), !may_have_privileges));
     }
   }
   co_return reply;
@@ -238,22 +247,31 @@ bool FileIo::is_too_big(std::uint64_t offset, std::uint64_t length) const {
   return offset > longest || length > longest - offset;
 }
 
-// Writes a large file's data after the writer has had its reply, so that the writer has its next
-// bytes ready when these are on the disk. Data that fail stay dirty, and a later write or fsync
-// reports the error.
-Task<void> FileIo::write_behind(InodeNumber inode, Pin exclusive) {
-  writing_behind_.insert(inode);
+// Writes a large file's data after the writer has had its reply, and those of the writes that join,
+// until anybody else wants the lock. Data that fail stay dirty, and a later write or fsync reports
+// the error.
+Task<void> FileIo::write_behind(InodeNumber inode, Pin exclusive, bool may_be_joined) {
+  if (may_be_joined) writing_behind_.insert(inode);
   co_await yield_to(world_.executor);
-  if (!lease_.is_lost()) (void)co_await writer_.write_early(inode);
+  Result<BlockRef> block = fail(Errc::lost);
+  if (!lease_.is_lost()) block = co_await writer_.prepare_early_write(inode);
+  if (block) {
+    const FileRef file = files_.get(inode);
+    Task<Status> sending = write_behind_.run(*file, *std::move(block), [this, inode] {
+      return clerk_.is_undisputed(inode_lock(inode)) && !budget_.awaits_snapshot();
+    });
+    (void)co_await sending;
+  }
   writing_behind_.erase(inode);
+  budget_.wake_throttled();
   // Without this flush, a writer that is faster than the disk would leave more for each flush, and
   // finally for the freeze.
   if (!lease_.is_lost() && budget_.awaits_snapshot()) (void)co_await disk_.flush_retained();
   exclusive.drop();
 }
 
-// Whether a write can be done under the pin of write_behind() without waiting. Otherwise a program
-// that writes in small chunks would take turns with the disk.
+// Whether a write can be done under the pin of write_behind(), where it must not wait for the disk.
+// To queue for the lock instead would drain the window.
 bool FileIo::may_join_write_behind(const Write& call) {
   const InodeNumber inode = call.inode;
   if (!writing_behind_.contains(inode) || !clerk_.is_undisputed(inode_lock(inode))) {
@@ -261,11 +279,10 @@ bool FileIo::may_join_write_behind(const Write& call) {
   }
   const BlockRef block = inodes_.find(inode);
   if (!block || !loader_.has_expected_generation(inode, block)) return false;
-  const InodeView view(block.bytes());
-  const bool may_have_privileges =
-      view.xattr_block() != 0 || (view.mode() & (S_ISUID | S_ISGID)) != 0;
-  const std::uint64_t furthest = call.kind == Write::Kind::append ? file_size_max : call.offset;
-  return !may_have_privileges && writer_.may_write_meanwhile(block, furthest, call.data.size());
+  const std::uint64_t size = files_.view(block.bytes()).size();
+  const bool grows = call.kind == Write::Kind::append || call.offset > size ||
+                     call.data.size() > size - call.offset;
+  return !grows || files_.has_clean_tail(inode);
 }
 
 // Makes a write durable under the lock that it holds. Calling fsync() could deadlock: it would ask

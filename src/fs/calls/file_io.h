@@ -48,6 +48,7 @@ struct FileIoUses {
   InodeLoader& loader_;
   Refusals& refusals_;
   DataWriter& writer_;
+  WriteBehind& write_behind_;
   Extents& extents_;
   RangedFiles& ranged_files_;
   ChangeGate& change_gate_;
@@ -87,14 +88,14 @@ class FileIo : private FileIoUses {
                                       std::optional<DataHolds::Hold>& hold);
   Status check_regular(const BlockRef& block) const;
   bool is_too_big(std::uint64_t offset, std::uint64_t length) const;
-  Task<void> write_behind(InodeNumber inode, Pin exclusive);
+  Task<void> write_behind(InodeNumber inode, Pin exclusive, bool may_be_joined);
   bool may_join_write_behind(const Write& call);
   Task<Status> make_write_durable(InodeNumber inode);
   Task<Status> lose_mapped_page(InodeNumber inode, Errc cause, Access access);
   Task<Result<bool>> report_marked(InodeNumber inode);
   Task<Status> write_for_fsync(InodeNumber inode, bool data_only);
 
-  absl::flat_hash_set<InodeNumber> writing_behind_;  // files for which write_behind() runs
+  absl::flat_hash_set<InodeNumber> writing_behind_;  // files whose write_behind() may be joined
 };
 
 }  // namespace plumeria::fs

@@ -17,13 +17,6 @@ using format::block_size;
 using format::small_count;
 using format::small_limit;
 
-// Dirty bytes, or runs of them, from which on a large file's data go to the disk ahead of their
-// record.
-constexpr std::uint64_t early_write_bytes = 1u << 20, early_write_runs = 1024;
-
-// A write-through disk reaches its bandwidth only with many writes in flight.
-constexpr std::uint64_t write_through_window = 16u << 20;
-
 // Pages of the first small_count that hold dirty bytes.
 std::vector<std::size_t> dirty_small_pages(const File& file) {
   std::vector<std::size_t> pages;
@@ -182,27 +175,13 @@ Task<std::uint64_t> DataWriter::space_of_segment(const File& file, BlockRef bloc
 
 // ---- Ahead of the record ----
 
-bool wants_early_write(const BlockRef& block, const File& file) {
-  const bool is_much =
-      file.data().bytes() >= early_write_bytes || file.data().runs().size() >= early_write_runs;
-  return is_much && FileView(block.bytes(), file).size() > small_limit;
-}
-
-std::uint64_t DataWriter::write_behind_max() const {
-  return 2 * (disk_.traits().is_write_through ? write_through_window : early_write_bytes);
-}
-
-bool DataWriter::may_write_meanwhile(const BlockRef& block, std::uint64_t offset,
-                                     std::uint64_t length) const {
-  const File& file = files_[number_of(block.bytes())];
-  const std::uint64_t size = FileView(block.bytes(), file).size();
-  const bool grows = offset > size || length > size - offset;
-  return (!grows || files_.has_clean_tail(file.inode())) &&
-         file.data().bytes() + length < write_behind_max() &&
-         file.data().runs().size() + 2 < 2 * early_write_runs;
-}
-
 Task<Status> DataWriter::write_early(InodeNumber inode) {
+  CO_TRY(const BlockRef block, co_await prepare_early_write(inode));
+  const FileRef file = files_.get(inode);
+  co_return co_await write_runs(*file, block, file->data());
+}
+
+Task<Result<BlockRef>> DataWriter::prepare_early_write(InodeNumber inode) {
   CO_TRY(const BlockRef block, co_await inodes_.load(inode));
   const FileRef file = files_.get(inode);
   const InodeView view(block.bytes());
@@ -211,7 +190,7 @@ Task<Status> DataWriter::write_early(InodeNumber inode) {
   CO_TRY_STATUS(co_await retire_any_of(block));
   rarely<"fs: data go out ahead of their record">();
   file->begin_early_write();
-  co_return co_await write_runs(*file, block, file->data());
+  co_return block;
 }
 
 Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode, bool may_flush) {

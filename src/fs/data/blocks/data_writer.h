@@ -30,8 +30,6 @@ enum class SmallData : std::uint8_t {
 
 // Puts the deferred times into the inode.
 void show_times(InodeEditor editor, const File& file);
-// Whether the file is large, and so much of it is dirty that write_early() is due.
-bool wants_early_write(const BlockRef& block, const File& file);
 
 struct DataWriterUses {
   World world_;
@@ -58,16 +56,12 @@ class DataWriter : private DataWriterUses {
   Task<Status> write(File& file, BlockRef block, std::uint64_t offset, SharedBytes data);
 
   // Sends the dirty data of a large file ahead of their record, so that memory stays bounded. They
-  // show only with the next commit. Requires: the file has a segment, or wants_early_write().
+  // show only with the next commit. Requires: the file has a segment, or is large.
   Task<Status> write_early(InodeNumber inode);
+  // Its first step. While the pin lasts, all that is or becomes dirty may then go to write_runs().
+  Task<Result<BlockRef>> prepare_early_write(InodeNumber inode);
   // Sends `sent`, which are dirty data of the file and have their places, without a flush.
   Task<Status> write_runs(File& file, BlockRef block, cache::DirtyData sent);
-  // The most dirty bytes of one file: those that write_early() has sent, and as many again that
-  // gather meanwhile. A file has more only if the disk has refused writes.
-  std::uint64_t write_behind_max() const;
-  // Whether write() may run while write_early() waits: it would not have to wait itself, and its
-  // bytes fit in memory.
-  bool may_write_meanwhile(const BlockRef& block, std::uint64_t offset, std::uint64_t length) const;
   // Writes the dirty data if they only overwrite existing bytes and so need no record. Returns
   // false if that is not so. The times stay dirty. With `may_flush`, a single write may include the
   // flush that the caller is about to ask for.

@@ -4,22 +4,26 @@
 #include <cstring>
 #include <utility>
 
+#include "base/buffer_pool.h"
 #include "base/testing/rare.h"
 #include "clerk/ranges/ranges.h"
 
 namespace plumeria::fs {
 namespace {
 
-// The largest windows of read-ahead. A write-through disk needs many requests in flight to reach
-// its bandwidth (disk::Traits).
-constexpr std::uint64_t read_window = 4u << 20, wide_read_window = 16u << 20;
-// A kernel that asks for this much at once has had its own read-ahead enlarged. Reading further
-// ahead here would only add a copy.
+// The bounds of the window of read-ahead. A write-through disk always needs the widest to reach its
+// bandwidth (disk::Traits).
+constexpr std::uint64_t read_window_min = 4u << 20, read_window_max = 16u << 20;
+// A kernel that asks for this much at once has had its own read-ahead enlarged, to suit the least
+// window of the disk.
 constexpr std::uint64_t large_page_read = 512u << 10;
 
 }  // namespace
 
-DataCache::DataCache(DataCacheUses uses) : DataCacheUses(uses) {
+DataCache::DataCache(DataCacheUses uses)
+    : DataCacheUses(uses),
+      window_(disk_.traits().is_write_through ? read_window_max : read_window_min,
+              read_window_max) {
   cache_.on_growth([this] { trim(); });
 }
 
@@ -121,11 +125,10 @@ std::vector<DataCache::Part> DataCache::parts_of(const BlockRef& block, FileRang
 // What is missing reads as zeros.
 Bytes DataCache::read_memory(const BlockRef& block, FileRange range, Destination destination) {
   const File& file = file_of(range);
-  Bytes bytes(range.size());
-  if (!FileView(block.bytes(), file).is_inline()) {
-    clean_.read(range, bytes, destination);
-  } else if (const ByteView data = InodeView(block.bytes()).inline_data();
-             range.begin < data.size()) {
+  const bool is_inline = FileView(block.bytes(), file).is_inline();
+  Bytes bytes = is_inline ? Bytes(range.size()) : clean_.over_zeros(range, destination);
+  const ByteView data = is_inline ? InodeView(block.bytes()).inline_data() : ByteView();
+  if (range.begin < data.size()) {
     std::copy_n(data.begin() + range.begin, std::min(range.end, data.size()) - range.begin,
                 bytes.begin());
   }
@@ -169,8 +172,9 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
   if (fill) {
     SharedBytes kept;
     if (bytes) {
-      kept = SharedBytes(*std::move(bytes));
-      bytes = to_bytes(kept.view().subspan(range.begin - pages.begin, range.size()));
+      kept = share_and_recycle(*std::move(bytes));
+      bytes = uncleared_buffer(range.size());
+      std::memcpy(bytes->data(), &kept.view()[range.begin - pages.begin], range.size());
     }
     end_fill(*fill, std::move(kept));
   }
@@ -180,7 +184,10 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
 
 Task<Result<Bytes>> DataCache::read_parts(FileRange range, std::vector<Part> parts) {
   if (parts.size() == 1 && parts[0].length == range.size()) {
-    co_return co_await disk_.read(parts[0].from, parts[0].length);
+    const auto request = window_.begin(world_.clock.now(), range.size());
+    Result<Bytes> whole = co_await disk_.read(parts[0].from, parts[0].length);
+    window_.end(world_.clock.now(), request, whole.has_value());
+    co_return whole;
   }
   std::vector<Task<Result<Bytes>>> reads;
   for (const Part& part : parts) reads.push_back(disk_.read(part.from, part.length));
@@ -202,11 +209,12 @@ bool DataCache::may_cache(LockName name, FileRange range) const {
 // The places of the data are looked up now, while the reader holds the lock.
 void DataCache::read_ahead(const BlockRef& block, FileRange range, bool is_miss,
                            Destination destination) {
-  if (destination == Destination::page_cache && range.size() >= large_page_read) return;
+  const bool is_speculative =
+      destination == Destination::page_cache && range.size() >= large_page_read;
   const std::uint64_t window_max =
-      std::min(disk_.traits().is_write_through ? wide_read_window : read_window, capacity() / 4);
+      is_speculative && !window_.has_grown() ? 0 : std::min(window_.bytes(), capacity() / 4);
   const cache::ReadAhead::Read read{range, files_.view(block.bytes()).size(), is_miss,
-                                    world_.clock.now()};
+                                    world_.clock.now(), is_speculative};
   for (const FileRange request : streams_.follow(read, window_max)) {
     if (lease_.is_stopping() || clerk_.revoking(block->lock())) return;
     const FileRange missing = missing_of(block, request);
@@ -227,7 +235,7 @@ Task<void> DataCache::fill_in_background(FillId fill, FileRange range, std::vect
   if (clean_.is_filling(fill)) {
     Result<Bytes> bytes = co_await read_parts(range, std::move(parts));
     // Reads are not fenced: past the lease, the disk may show what another mount has written.
-    if (bytes && clerk_.lasts()) data = SharedBytes(*std::move(bytes));
+    if (bytes && clerk_.lasts()) data = share_and_recycle(*std::move(bytes));
   }
   end_fill(fill, std::move(data));
 }

@@ -22,6 +22,7 @@
 
 #include "cache/clean_data.h"
 #include "cache/read_ahead.h"
+#include "cache/transfer_window.h"
 #include "fs/data/file/inodes.h"
 #include "fs/upcalls.h"
 
@@ -115,6 +116,7 @@ class DataCache : private DataCacheUses {
 
   cache::CleanData clean_;
   cache::ReadAhead streams_;
+  cache::TransferWindow window_;
   Event fill_ended_{world_.executor};
 };
 

@@ -95,6 +95,7 @@ Task<Status> RangedFile::write(std::uint64_t offset, SharedBytes data) {
   if (!file->written_ranges()) times_due_ = world_.clock.now() + ranged_times_wait;
   file->written_under(bytes);
   ++writes_;
+  write_behind_.written(number_);
   co_return written;
 }
 
@@ -103,7 +104,18 @@ bool RangedFile::is_much_dirty() const {
 }
 
 bool RangedFile::is_too_dirty(std::uint64_t length) const {
-  return is_much_dirty() && !writer_.may_write_meanwhile(inode_, 0, length);
+  return is_much_dirty() && !write_behind_.has_room(files_[number_], length);
+}
+
+Task<Status> RangedFile::make_room(std::uint64_t length) {
+  while (is_too_dirty(length) && write_behind_.is_running(number_)) {
+    co_await write_behind_.next_change();
+  }
+  if (!is_too_dirty(length)) co_return Status();
+  ++writers_waiting_;
+  const Status sent = co_await write_early();
+  --writers_waiting_;
+  co_return sent;
 }
 
 Task<Status> RangedFile::write_early() {
@@ -111,7 +123,9 @@ Task<Status> RangedFile::write_early() {
   co_await yield_to(world_.executor);  // The writer's reply goes first.
   if (!is_much_dirty() || lease_.is_lost()) co_return Status();
   const FileRef file = files_.get(number_);
-  co_return co_await writer_.write_runs(*file, inode_, file->data());
+  Task<Status> sending = write_behind_.run(
+      *file, inode_, [this] { return !committing_.is_locked() && writers_waiting_ == 0; });
+  co_return co_await sending;
 }
 
 // ---- Commits ----

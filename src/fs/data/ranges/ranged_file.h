@@ -20,6 +20,7 @@
 
 #include "fs/data/blocks/data_writer.h"
 #include "fs/data/blocks/refusals.h"
+#include "fs/data/blocks/write_behind.h"
 #include "lock/range.h"
 
 namespace plumeria::fs {
@@ -42,6 +43,7 @@ struct RangedFileUses {
   XattrStore& xattr_store_;
   Refusals& refusals_;
   DataWriter& writer_;
+  WriteBehind& write_behind_;
 };
 
 class RangedFile : private RangedFileUses {
@@ -89,6 +91,8 @@ class RangedFile : private RangedFileUses {
   bool is_sending() const { return sending_.is_locked(); }
   // Sends the dirty data without a flush. After an error they are still dirty.
   Task<Status> write_early();
+  // Waits while is_too_dirty(), or fails as write_early() does.
+  Task<Status> make_room(std::uint64_t length);
   // Makes the data durable, and the size. The times follow if they have waited for five seconds.
   Task<Status> write_out();
   // Makes durable what the next holder of these bytes may see: their data and the times, and the
@@ -115,7 +119,8 @@ class RangedFile : private RangedFileUses {
   const InodeNumber number_;
   BlockRef inode_;
   bool is_suited_ = false, knows_size_ = false;
-  std::uint64_t writes_ = 0;  // counts the calls of write()
+  std::size_t writers_waiting_ = 0;  // for a write_early() to end
+  std::uint64_t writes_ = 0;         // counts the calls of write()
   TimePoint times_due_{};
   Semaphore turns_{world_.executor, turns_max};
   // Data go on being sent while a commit waits for its flush. `committing_` is taken first.

@@ -78,7 +78,7 @@ Task<Status> RangedFiles::write(InodeNumber inode, std::uint64_t offset, SharedB
   const std::shared_ptr<Contended> contended = find(inode);
   RangedFile& file = contended->file;
   if (file.is_too_dirty(data.size())) {
-    CO_TRY_STATUS(co_await file.write_early());
+    CO_TRY_STATUS(co_await file.make_room(data.size()));
     if (!applies(inode, Mode::exclusive)) co_return fail(Errc::again);
   }
   CO_TRY(const Hold held, co_await hold(contended.get(), offset, data.size(), Mode::exclusive));
