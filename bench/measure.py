@@ -97,6 +97,15 @@ class Peer:
         command = (self.program, "sync") if self.system.is_plumeria else ("sync", "-f")
         run(*command, self.mounts[0])
 
+    def thread_seconds(self):
+        """The CPU time so far of each thread of the clients and the server, but not of OSDs."""
+        seconds = {}
+        for pid_file in self._state.glob("*.pid"):
+            for thread in pathlib.Path("/proc", pid_file.read_text().strip()).glob("task/*"):
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                    seconds[thread] = int((thread / "schedstat").read_text().split()[0]) / 1e9
+        return seconds
+
     def empty_caches(self):
         """Those of the clients, and a directory store's pages. OSDs keep theirs. In the virtual
         machine a new mount is too slow, so only what the second client never saw is cold."""

@@ -29,6 +29,7 @@ SYSTEMS = {
     "ext4": System("ext4", "ext4.sh"),
     "embedded": System("embedded", "plumeria-embedded.sh"),
     "served": System("served", "plumeria.sh"),
+    "tls": System("served with TLS", "plumeria-tls.sh"),
     "nfs": System("kernel NFS", "nfs.sh"),
     "pool": System("pool", "plumeria-rados.sh", is_on_ceph=True),
     "one-copy": System("pool of one copy", "plumeria-rados-size1.sh", is_on_ceph=True),
@@ -67,7 +68,7 @@ SUITES = {
          sharing.appends, sharing.locked_updates), delay_ms=10, is_in_vm=True),
     "meta": Suite("small files on one mount", ("ext4", "served", "pool"),
                   (calls.names, calls.small_files, calls.fsyncs)),
-    "seq": Suite("a large file", ("ext4", "served", "pool"), (calls.large_file,)),
+    "seq": Suite("a large file", ("ext4", "served", "tls", "pool"), (calls.large_file,)),
     "share": Suite(
         "two mounts at the same files", ("served", "pool"),
         (sharing.hand_overs, sharing.ping_pong, sharing.appends, sharing.locked_updates,

@@ -83,9 +83,13 @@ def large_file(trial):
     choices = random.Random(4)
     block, blocks, path = choices.randbytes(MIB), trial.count(2560), trial.b / "large"
 
-    def stream(metric, move, where):
-        began = time.monotonic()
-        trial.report(metric, move(where, block, blocks) / (time.monotonic() - began), "MB/s")
+    def stream(metric, move, where, cpu_metric=None):
+        before, began = trial.peer.thread_seconds(), time.monotonic()
+        megabytes = move(where, block, blocks)
+        trial.report(metric, megabytes / (time.monotonic() - began), "MB/s")
+        spent = [now - before.get(thread, 0) for thread, now in trial.peer.thread_seconds().items()]
+        if cpu_metric and spent:
+            trial.report(cpu_metric, max(spent) * 1000 / megabytes, "s")
 
     def offsets(full):
         return (choices.randrange(0, blocks * MIB, len(PAGE)) for _ in trial.steps(full))
@@ -97,9 +101,10 @@ def large_file(trial):
     def read(offset):
         assert block.startswith(os.pread(fd, len(PAGE), offset), offset % MIB)
 
-    stream("write, fsync", write_large, trial.a / "large")
+    busiest = "CPU time of the busiest thread for a GB"
+    stream("write, fsync", write_large, trial.a / "large", f"{busiest} written")
     trial.empty_caches()
-    stream("read, cold", read_large, path)
+    stream("read, cold", read_large, path, f"{busiest} read")
     stream("read, again", read_large, path)
     trial.empty_caches()
     with opened(path, os.O_RDONLY) as fd:
