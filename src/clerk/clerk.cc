@@ -115,6 +115,8 @@ void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& head
   if (const auto* grant = std::get_if<lock::Grant>(&item)) {
     if (!servers.has(server, grant->name, header.epoch)) return;
     grant->range ? ranges.granted(*grant) : locks.granted(*grant);
+  } else if (const auto* images = std::get_if<lock::GrantImages>(&item)) {
+    if (servers.has(server, images->name, header.epoch)) locks.keep_for_grant(*images);
   } else if (const auto* refused = std::get_if<lock::Refused>(&item)) {
     if (!servers.has(server, refused->name, header.epoch)) return;
     refused->range ? ranges.refused(*refused) : locks.refused(*refused);
@@ -284,11 +286,21 @@ Task<std::size_t> Clerk::prefetch(std::vector<LockName> names, Mode mode, Take t
 
 void Clerk::end_prefetches() { state_->locks.end_prefetches(); }
 void Clerk::give_back(LockName name) { state_->locks.give_back(name); }
+void Clerk::downgrade(LockName name) { state_->locks.downgrade(name); }
 void Clerk::used_unseen(LockName name) { state_->locks.used_unseen(name); }
 void Clerk::postpone_revoke(LockName name, Duration time) {
   state_->locks.postpone_revoke(name, time);
 }
 void Clerk::will_be_missed(LockName name) { state_->locks.will_be_missed(name); }
+
+// ---- Images ----
+
+void Clerk::on_images(OnImages callback) { state_->locks.on_images(std::move(callback)); }
+bool Clerk::is_awaited(LockName name) const { return state_->locks.core().is_awaited(name); }
+
+void Clerk::send_images(LockName name, std::vector<lock::BlockImage> blocks) {
+  state_->locks.send_images(name, std::move(blocks));
+}
 
 // ---- Construction, joining and leaving ----
 

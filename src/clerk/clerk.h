@@ -52,6 +52,7 @@
 #include "clerk/monitor.h"
 #include "clerk/pin.h"
 #include "lock/file_locks.h"
+#include "lock/images.h"
 #include "lock/lease.h"
 #include "lock/name.h"
 #include "lock/program_name.h"
@@ -241,6 +242,9 @@ class Clerk final : public PinOwner {
   void end_prefetches();
   // Releases an idle lock in the background. The handler is called as for a revoke to none.
   void give_back(LockName name);
+  // Downgrades a lock in the background, for a client that is expected to ask for it. Requires: it
+  // is held exclusively.
+  void downgrade(LockName name);
   // Called from the handler's prepare_release() if it is holding back a writer that will ask for
   // this lock at once. The lock will then linger at its next revoke.
   void will_be_missed(LockName name);
@@ -250,6 +254,17 @@ class Clerk final : public PinOwner {
   // The lock, which need not be held yet, lingers for so long from now if it is revoked. Zero ends
   // that. No revoke is postponed for more than half a second in all.
   void postpone_revoke(LockName name, Duration time);
+
+  // Images of blocks (docs/design/locks.md, "Images"). The callback gets those that a grant has
+  // brought, after its delta and before any operation has a pin. Without it none are asked for.
+  using OnImages = std::function<void(const lock::Images&)>;
+  void on_images(OnImages callback);
+  // Whether the lock is released for an operation: another client's if it is held exclusively, and
+  // else a local one that upgrades it. A prefetch does not count.
+  bool is_awaited(LockName name) const;
+  // Sends images to the lock's next holder. Requires: the handler's prepare_release() is about to
+  // return, and the disk has the same blocks.
+  void send_images(LockName name, std::vector<lock::BlockImage> blocks);
 
   // The lock for a program's name. The clerk remembers the name and sends it with each request,
   // until some time after the lock is released.

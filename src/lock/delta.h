@@ -10,13 +10,13 @@
 
 #include "base/bytes.h"
 #include "base/time.h"
+#include "lock/images.h"
 #include "lock/name.h"
 
 namespace plumeria::lock {
 
 constexpr std::size_t delta_bytes_max = 48u << 10;  // in all runs together
 constexpr std::size_t delta_runs_max = 64;
-constexpr std::size_t inode_image_max = 4096;                          // bytes
 constexpr std::uint64_t delta_end_max = (std::uint64_t{1} << 63) - 1;  // the longest file
 
 // All that has changed in a regular file since one version of its inode. A later delta of the same
@@ -77,7 +77,7 @@ struct InodeImage {
     wire(fence);
     wire.blob(block);
     wire(has_clean_tail);
-    wire.require(fence != 0 && block.size() <= inode_image_max);
+    wire.require(fence != 0 && block.size() <= image_size_max);
   }
   friend bool operator==(const InodeImage&, const InodeImage&) = default;
 };

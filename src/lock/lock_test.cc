@@ -144,6 +144,8 @@ std::vector<Item> clerk_items() {
           Renew{TimePoint(3ns)},
           Working{},
           Stalled{3s, true},
+          ReleaseImages{{some_name, 5, {{2, 7, Bytes(30, std::byte{1})}, {3, 9, {}}}}},
+          ImagesWanted{},
           StoreTime{WallTime{7}},
           Figures{to_bytes(as_bytes("{}"))},
           Leave{},
@@ -197,6 +199,7 @@ std::vector<Item> server_items() {
           DelegationRecall{5},
           Pong{},
           Withheld{},
+          GrantImages{{some_name, 13, {{2, 7, Bytes(30, std::byte{1})}}}},
           MembershipList{3,
                          1,
                          true,
@@ -286,7 +289,7 @@ bool decodes(const Release& release) {
 TEST(MessagesTest, TheLargestDeltaFitsIntoAMessageAndALargerOneIsGarbage) {
   const SharedBytes part(Bytes(delta_bytes_max / delta_runs_max));
   Release release{some_name, Sequence{1}, Mode::none, {}, Delta{}, 1, some_image()};
-  release.image->block.resize(inode_image_max);
+  release.image->block.resize(image_size_max);
   release.delta->size = 1u << 30;
   std::vector<Delta::Run>& runs = release.delta->runs;
   for (std::uint64_t i = 0; i < delta_runs_max; ++i) runs.push_back({i << 20, part});

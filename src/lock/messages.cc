@@ -23,7 +23,8 @@ static_assert(header_size + 16 + report_holds_max * hold_size <= lock_message_ma
 static_assert(header_size + 64 + report_file_locks_max * file_lock_size <= lock_message_max);
 static_assert(header_size + 16 + figures_size_max <= lock_message_max);
 constexpr std::size_t delta_size_max = encoded_delta_bound(delta_runs_max, delta_bytes_max);
-static_assert(header_size + 64 + delta_size_max + inode_image_max <= lock_message_max);
+static_assert(header_size + 64 + delta_size_max + image_size_max <= lock_message_max);
+static_assert(header_size + 32 + images_max * (20 + image_size_max) <= lock_message_max);
 static_assert(delta_size_max <= report_delta_bytes_max);
 static_assert(header_size + 16 + report_delta_bytes_max <= lock_message_max);
 constexpr std::size_t layout_size_max =
@@ -53,6 +54,9 @@ std::string text_of(const Delta& delta) {
   return StrCat(" delta ", delta.serial, " of version ", delta.base, " with ", delta.bytes(),
                 " bytes");
 }
+std::string text_of(const Images& images) {
+  return StrCat(" ", to_string(images.name), " of ", images.blocks.size(), " blocks");
+}
 template <class T>
 std::string text_of(const std::optional<T>& value) {
   return value ? text_of(*value) : "";
@@ -70,6 +74,8 @@ std::string details(const Evict& i) { return StrCat(" lease=", raw(i.lease), ": 
 std::string details(const Joined& i) { return StrCat(" lease=", raw(i.lease), " slot=", i.slot); }
 std::string details(const Refused& i) { return about(i) + text_of(i.range); }
 std::string details(const Recall& i) { return " " + to_string(i.name); }
+std::string details(const ReleaseImages& i) { return text_of(i); }
+std::string details(const GrantImages& i) { return text_of(i); }
 std::string details(const ReportReceived& i) { return StrCat(" page ", i.page); }
 std::string details(const Request& i) {
   return about(i) + text_of(i.mode) + text_of(i.range) + text_of(i.delta);

@@ -22,6 +22,7 @@
 #include "base/result.h"
 #include "lock/delta.h"
 #include "lock/file_locks.h"
+#include "lock/images.h"
 #include "lock/layout.h"
 #include "lock/lease.h"
 #include "lock/lease_clock.h"
@@ -164,6 +165,15 @@ struct Release {
     wire.require(!concerns_deltas() || is_whole_inode(name, range));
   }
   friend bool operator==(const Release&, const Release&) = default;
+};
+// Precedes a release. The disk has the same blocks.
+struct ReleaseImages : Images {
+  static constexpr ItemType type{23, "release images"};
+};
+// Asks this server for GrantImages from now on. It precedes requests, and is not acknowledged.
+struct ImagesWanted {
+  static constexpr ItemType type{24, "images wanted"};
+  friend bool operator==(const ImagesWanted&, const ImagesWanted&) = default;
 };
 struct Keep {
   static constexpr ItemType type{6, "keep"};
@@ -365,6 +375,10 @@ struct Grant {
   }
   friend bool operator==(const Grant&, const Grant&) = default;
 };
+// Precedes the grant with the same fence number, and is valid only for that.
+struct GrantImages : Images {
+  static constexpr ItemType type{91, "grant images"};
+};
 struct Refused {
   static constexpr ItemType type{72, "refused"};
   LockName name;
@@ -489,12 +503,13 @@ struct FileLockAnswer {
   friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
 };
 
-using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall,
-                          Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
-                          ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
-                          Evict, Pong, MembershipList, Removed, RolledBack, Working, Denied,
-                          Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld,
-                          DelegationRequest, DelegationReturn, DelegationRecall>;
+using Item =
+    std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined,
+                 JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived,
+                 Ready, FileLockAnswer, Named, Ping, Unreachable, Serve, Evict, Pong,
+                 MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
+                 Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
+                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

@@ -38,6 +38,9 @@ enum class Fault {
   transfer_copy_dropped_at_release,   // the sender of a delta keeps no copy
   transfer_forgotten_after_failure,   // the version rises after a failed commit
   transfer_not_adopted_at_read,       // an inode is read without adopting its delta
+  // Rules of images (docs/design/locks.md, "Images").
+  images_outlast_grant,      // a lock server sends them with later grants too
+  images_fence_not_checked,  // a lock server takes them from an earlier hold
   // Rules of byte ranges of files (docs/design/file-data.md, "Byte ranges of files").
   range_released_before_flush,  // a range is released before its data are durable
   range_size_before_data,       // a new size is logged before its data are durable

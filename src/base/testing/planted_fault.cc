@@ -48,6 +48,8 @@ bool plant_named(std::string_view names) {
       {"transfer_copy_dropped_at_release", Fault::transfer_copy_dropped_at_release},
       {"transfer_forgotten_after_failure", Fault::transfer_forgotten_after_failure},
       {"transfer_not_adopted_at_read", Fault::transfer_not_adopted_at_read},
+      {"images_outlast_grant", Fault::images_outlast_grant},
+      {"images_fence_not_checked", Fault::images_fence_not_checked},
       {"range_released_before_flush", Fault::range_released_before_flush},
       {"range_size_before_data", Fault::range_size_before_data},
       {"range_size_not_reloaded", Fault::range_size_not_reloaded},

@@ -287,7 +287,7 @@ void ClerkCore::request(TimePoint now, Entry& entry, Mode mode, Take take, Effec
   entry.asked_how = take;
   entry.asked_at = now;
   entry.remembered_keep = Mode::exclusive;
-  entry.may_transfer = false;
+  entry.may_transfer = entry.is_awaited = false;
   entry.ask_again_after = options_.request_again;
   entry.ask_again_at = now + entry.ask_again_after;
   request_timers_.insert({entry.ask_again_at, entry.name});
@@ -461,6 +461,7 @@ void ClerkCore::revoke(TimePoint now, const lock::Revoke& revoke, Effects& out) 
     return;
   }
   entry->may_transfer = revoke.may_transfer;
+  entry->is_awaited |= !revoke.is_try;
   if (entry->asked != Mode::none) {
     // The revoke has overtaken its grant. A try is not remembered, because the lock is about to be
     // used.
@@ -666,6 +667,7 @@ std::vector<lock::Hold> ClerkCore::rejoin() {
 
 void ClerkCore::downgrade(TimePoint now, LockName name, Effects& out) {
   Entry& entry = *find(name);
+  entry.is_awaited = true;
   if (entry.stage == Entry::Stage::lingering) end_linger(now, entry, out);
   if (entry.stage == Entry::Stage::none) begin_release(now, entry, Mode::shared, out);
 }
@@ -737,6 +739,13 @@ bool ClerkCore::is_revoked(LockName name) const {
 bool ClerkCore::may_transfer(LockName name) const {
   const Entry* entry = lost_ ? nullptr : awake(name);
   return entry != nullptr && entry->held == Mode::exclusive && entry->may_transfer;
+}
+
+bool ClerkCore::is_awaited(LockName name) const {
+  const Entry* entry = awake(name);
+  if (entry == nullptr) return false;
+  if (entry->held == Mode::exclusive) return entry->is_awaited;
+  return std::ranges::count(entry->waiters, Mode::exclusive, &Entry::Waiter::mode) > 0;
 }
 
 std::optional<TimePoint> ClerkCore::time_of_revoked_grant(LockName name) const {

@@ -156,6 +156,7 @@ class ClerkCore {
   bool is_wanted(LockName name) const;     // by a waiter, or by a revoke at any stage
   bool is_revoked(LockName name) const;    // Another client has asked for it since it was granted.
   bool may_transfer(LockName name) const;  // as in Clerk
+  bool is_awaited(LockName name) const;    // as in Clerk
   std::optional<TimePoint> time_of_revoked_grant(LockName name) const;  // as in Clerk
   std::vector<stats::PendingLock> pending_locks() const;                // as in Clerk
   std::uint64_t held_shared() const { return held_shared_; }
@@ -193,6 +194,7 @@ class ClerkCore {
     TimePoint listed_at{};  // when it was moved to the end of the LRU list
     bool written_since_grant = false;
     bool taken = false;           // another client has revoked it since the grant
+    bool is_awaited = false;      // since the grant: a revoke that is no try, or downgrade()
     bool may_transfer = false;    // the last revoke has allowed a delta
     bool exceeds_revoke = false;  // all of it is released where a downgrade would have done
     TimePoint asked_at{};

@@ -126,7 +126,19 @@ void Locks::give_back(LockName name) {
   process();
 }
 
+void Locks::downgrade(LockName name) {
+  CHECK(core_.held(name) == Mode::exclusive);
+  core_.downgrade(now(), name, effects_);
+  process();
+}
+
 // ---- Messages ----
+
+void Locks::send_images(LockName name, std::vector<lock::BlockImage> blocks) {
+  CHECK(core_.releasing(name));
+  const std::uint64_t fence = core_.fence(name);
+  if (fence != 0) servers_.send(name, lock::ReleaseImages{{name, fence, std::move(blocks)}});
+}
 
 void Locks::granted(const lock::Grant& grant) {
   const Mode before = core_.held(grant.name);
@@ -134,6 +146,9 @@ void Locks::granted(const lock::Grant& grant) {
   const Mode after = core_.held(grant.name);
   if (observer_ != nullptr && after > before) observer_->granted(grant.name, after);
   if (after > before) deltas_.granted(grant);  // before process() hands out the pins
+  const lock::Images images = std::exchange(next_images_, {});
+  const bool has_images = images.name == grant.name && images.fence == grant.fence;
+  if (after > before && has_images && images_callback_) images_callback_(images);
   process();
 }
 
@@ -231,6 +246,7 @@ void Locks::carry_out(const Effect& effect) {
       lock::Request request{effect.name, effect.sequence, effect.mode, effect.is_try};
       request.is_prefetch = effect.is_prefetch;
       deltas_.complete(request);
+      if (images_callback_ && !request.is_try) servers_.send(effect.name, lock::ImagesWanted{});
       servers_.request(request);
       break;
     }

@@ -17,6 +17,7 @@
 #include <cstdint>
 #include <optional>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/coro/async.h"
@@ -59,11 +60,17 @@ class Locks {
   Task<std::size_t> prefetch(std::vector<LockName> names, Mode mode, Take take);
   void end_prefetches();
   void give_back(LockName name);
+  void downgrade(LockName name);
   void used_unseen(LockName name) { core_.used_unseen(name); }
   void postpone_revoke(LockName name, Duration time) { core_.postpone_revoke(now(), name, time); }
   void will_be_missed(LockName name) { core_.will_be_missed(name); }
 
+  // See Clerk.
+  void on_images(Clerk::OnImages callback) { images_callback_ = std::move(callback); }
+  void send_images(LockName name, std::vector<lock::BlockImage> blocks);
+
   // Messages of the server that has the lock.
+  void keep_for_grant(const lock::Images& images) { next_images_ = images; }
   void granted(const lock::Grant& grant);
   void refused(const lock::Refused& refused);
   void revoked(const lock::Revoke& revoke);
@@ -107,6 +114,8 @@ class Locks {
   Monitor* const monitor_;
   RevokeHandler* handler_ = nullptr;
   Deltas deltas_;
+  Clerk::OnImages images_callback_;
+  lock::Images next_images_;  // until the next grant
   ClerkCore core_;
   Effects effects_;  // not yet carried out
   bool processing_ = false, suspended_ = false, is_abandoned_ = false;

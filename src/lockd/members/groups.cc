@@ -185,6 +185,10 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     }
   } else if (const auto* release = std::get_if<lock::Release>(&item)) {
     if (is_about_ours(epoch, release->name)) locks_.release(now, from, *release, decisions);
+  } else if (const auto* images = std::get_if<lock::ReleaseImages>(&item)) {
+    if (is_about_ours(epoch, images->name)) locks_.attach(from, *images);
+  } else if (std::get_if<lock::ImagesWanted>(&item) != nullptr) {
+    links_[from].wants_images = true;
   } else if (const auto* keep = std::get_if<lock::Keep>(&item)) {
     if (is_about_ours(epoch, keep->name)) locks_.keep(now, from, *keep, decisions);
   } else if (const auto* page = std::get_if<lock::Report>(&item)) {
@@ -345,11 +349,18 @@ void Groups::hang_up(std::string_view why) {
   }
 }
 
+void Groups::send_images(const Decision& grant) {
+  const auto link = links_.find(grant.lease);
+  if (link == links_.end() || !link->second.wants_images) return;
+  send(grant.lease, lock::GrantImages{{grant.name, grant.fence, grant.images}});
+}
+
 void Groups::carry_out(const Decisions& decisions) {
   for (const Decision& decision : decisions) {
     switch (decision.kind) {
       case Decision::Kind::grant:
         ++grants_;
+        if (!decision.images.empty()) send_images(decision);
         send(decision.lease, grant_of(decision));
         break;
       case Decision::Kind::refused:

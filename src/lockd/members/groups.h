@@ -96,11 +96,13 @@ class Groups {
     net::PeerId peer{};
     lock::Outbox outbox;
     Principal owner{};
+    bool wants_images = false;
   };
   Status check_rights(const Identity& sender, const lock::Message& message) const;
   void report(LeaseNumber from, const lock::Report& report);
   template <class Call>
   void call_file_locks(LeaseNumber from, const Call& call);
+  void send_images(const Decision& grant);
   void prove_open_lock(LockName name, Decisions& out);
   void finish_rebuild();
   lock::Header header_for(LeaseNumber lease) const;

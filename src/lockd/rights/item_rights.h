@@ -40,6 +40,9 @@ class ItemRights {
   bool operator()(const lock::Release& release) const {
     return may_hold(release, shared) && (!release.concerns_deltas() || may(Right::write));
   }
+  // The next holder believes images as it believes the disk.
+  bool operator()(const lock::ReleaseImages&) const { return may(Right::write); }
+  bool operator()(const lock::ImagesWanted&) const { return may(Right::read); }
   bool operator()(const lock::Keep& keep) const { return may_hold(keep, shared); }
   bool operator()(const lock::Report& report) const {
     const auto is_allowed = [this](const lock::Hold& hold) { return may_hold(hold, hold.mode); };

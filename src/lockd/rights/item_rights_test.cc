@@ -77,6 +77,11 @@ TEST(ItemRightsTest, OnlyWritersTakeBringOrVoidDeltas) {
   EXPECT_EQ(senders_of(report), "wa");
 }
 
+TEST(ItemRightsTest, ImagesNeedTheSameRightsAsTheDisk) {
+  EXPECT_EQ(senders_of(lock::ReleaseImages{}), "wa");
+  EXPECT_EQ(senders_of(lock::ImagesWanted{}), "rwa");
+}
+
 TEST(ItemRightsTest, AReaderSetsOnlySharedFileLocksButMayTestForAny) {
   const lock::FileLock shared{.mode = Mode::shared}, exclusive{.mode = Mode::exclusive};
   EXPECT_EQ(senders_of(lock::FileLockCall{.lock = shared}), "rwa");

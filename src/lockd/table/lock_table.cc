@@ -271,6 +271,16 @@ void LockTable::keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, De
   serve_queue(now, keep.name, nothing_freed, out);
 }
 
+// A late duplicate may come when its sender has the lock again, and so the fence number must match.
+void LockTable::attach(LeaseNumber from, const lock::Images& images) {
+  Entry* entry = entries_.find(images.name);
+  const Holder* holder = entry == nullptr ? nullptr : find_holder(*entry, from);
+  if (holder == nullptr || dying_.contains(from) || read_only_.contains(from)) return;
+  if (holder->fence == images.fence || planted(Fault::images_fence_not_checked)) {
+    images_.attach(from, images);
+  }
+}
+
 void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
   CHECK(!granting(hold.name) || planted(Fault::gainer_grants_early));
   if (knows_holders(hold.name)) return;  // The hold was granted here, and may have ended since.
@@ -331,6 +341,7 @@ void LockTable::forget(const lock::GroupSet& groups) {
   granting_ &= ~groups;
   forget_proofs(groups);
   deltas_.forget(groups);
+  images_.forget(groups);
   std::vector<LockName> names;
   entries_.for_each([&](LockName name, const Entry& entry) {
     if (!groups[lock::group_of(name)]) return;
@@ -392,6 +403,7 @@ std::vector<LockName> LockTable::names_held_by(LeaseNumber lease) const {
 
 void LockTable::dying(TimePoint now, LeaseNumber lease, Decisions& out) {
   if (!dying_.insert(lease).second) return;
+  images_.forget(lease);
   for (LockName name : contended_with(lease)) {
     remove_waiters(entries_[name], lease);
     serve_queue(now, name, nothing_freed, out);
@@ -478,6 +490,7 @@ void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& 
                       Decisions& out) {
   Decision decision{Decision::Kind::grant, to.lease, name, to.sequence, to.mode};
   decision.fence = ++last_fence_;
+  std::vector<lock::BlockImage> images = images_.detach(name);
   if (!proofs_.empty() && !granting(name)) rarely<"lock server: a proven lock is granted">();
   if (to.range) {
     decision.range = range_to_grant(entry, to);
@@ -488,8 +501,9 @@ void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& 
   } else {
     add_holder(entry, {to.lease, to.sequence, to.mode, Mode::exclusive, decision.fence, now});
     decision.cargo = deltas_.grant(name, to.lease);
+    decision.images = std::move(images);
   }
-  out.push_back(decision);
+  out.push_back(std::move(decision));
 }
 
 // The range to grant: the requested bytes, extended on both sides as far as no holder or waiter

@@ -29,6 +29,7 @@
 #include "lock/messages.h"
 #include "lock/name.h"
 #include "lockd/table/attached_deltas.h"
+#include "lockd/table/attached_images.h"
 #include "lockd/table/range_holders.h"
 
 namespace plumeria::lockd {
@@ -57,8 +58,9 @@ struct Decision {
   std::uint64_t round = 0;
   std::uint64_t fence = 0;  // of a grant
   std::optional<Range> range;
-  bool may_transfer = false;    // of a revoke
-  AttachedDeltas::Cargo cargo;  // of a grant
+  bool may_transfer = false;             // of a revoke
+  AttachedDeltas::Cargo cargo;           // of a grant
+  std::vector<lock::BlockImage> images;  // of a grant
 };
 using Decisions = std::vector<Decision>;
 
@@ -77,6 +79,7 @@ class LockTable {
   void request(TimePoint now, LeaseNumber from, const lock::Request& request, Decisions& out);
   void release(TimePoint now, LeaseNumber from, const lock::Release& release, Decisions& out);
   void keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, Decisions& out);
+  void attach(LeaseNumber from, const lock::Images& images);
   // One lock of a rebuild's report. Requires: !granting(hold.name).
   void reported(LeaseNumber from, const lock::Hold& hold);
   void reported_delta(LeaseNumber from, const lock::KeptDelta& kept);
@@ -269,6 +272,7 @@ class LockTable {
   Duration program_deadline_{};
   PackedMap<LockName, Entry, PackedEntry> entries_;
   AttachedDeltas deltas_;  // also of locks without an entry
+  AttachedImages images_;  // also of locks without an entry
   absl::btree_set<std::uint64_t> of_programs_;
   absl::btree_set<LockName> contended_;
   absl::btree_set<std::pair<TimePoint, LockName>> timers_;

@@ -111,6 +111,8 @@ LOCK_ITEMS = [
     (18, "stalled", bytes(9), "rwa"),
     (19, "delegation request", bytes(24), "wa"),
     (20, "delegation return", bytes(42), "wa"),
+    (23, "release images", struct.pack("<BQQH", INODE, 7, 1, 0), "wa"),
+    (24, "images wanted", b"", "rwa"),
 ]
 # (number in disk/wire.h, arguments, who). On a pool Ceph has the disk.
 DISK_OPERATIONS = [

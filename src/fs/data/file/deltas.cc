@@ -6,7 +6,7 @@
 namespace plumeria::fs {
 namespace {
 
-static_assert(lock::inode_image_max == format::block_size);
+static_assert(lock::image_size_max == format::block_size);
 
 bool is_delta_of(const lock::Delta& delta, const cache::Block& block) {
   const InodeView view(block.bytes());
