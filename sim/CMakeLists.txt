@@ -107,7 +107,7 @@ add_unit_tests(sim_cluster
 # The scenarios of mounts that share files are a program of their own, which runs beside that one.
 add_unit_tests(sim_cluster NAME sim_sharing
   SOURCES scenarios/crashes/rebuild_test.cc scenarios/data/streaming_test.cc
-    scenarios/names/foreign_tree_test.cc
+    scenarios/names/foreign_tree_test.cc scenarios/names/hand_over_test.cc
     scenarios/names/order_test.cc scenarios/sharing/many_mounts_test.cc
     scenarios/sharing/paper_test.cc scenarios/sharing/ranges_test.cc
     scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/transfer_test.cc
@@ -201,7 +201,7 @@ add_program_test(NAME sim.ace_long
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --cuts one --length 2 --sample 100 --cuts one
   VARIANTS asan LABELS sim TIMEOUT 600 BUILDS plumeria-ace)
-foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_renewed
+foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_renewed images_outlast_grant
     no_fence release_before_flush trim_before_flush replay_without_version_check
     delta_without_image gainer_grants_early in_transition_ignored kernel_invalidation_left_out
     stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order

@@ -88,7 +88,7 @@ Duration SimPool::trip_time() {
   if (options_.hardware != nullptr) return options_.hardware->model().latency;
   const bool straggles = random_.with_probability(options_.stragglers, 1'000'000);
   const Duration longest = straggles ? options_.straggler_time_max : options_.trip_time_max;
-  return random_.between(options_.trip_time_max / 10, longest);
+  return random_.between(options_.trip_time_min.value_or(options_.trip_time_max / 10), longest);
 }
 
 void SimPool::travel(const Node& node, Callback arrive, std::optional<Duration> takes) {

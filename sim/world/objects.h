@@ -33,7 +33,8 @@ namespace plumeria::sim {
 struct PoolOptions {
   std::uint64_t quota = 1ull << 40;  // bytes
   std::uint32_t placement_groups = 8;
-  Duration trip_time_max = 300us;  // of a request, and again of its answer
+  Duration trip_time_max = 300us;         // of a request, and again of its answer
+  std::optional<Duration> trip_time_min;  // by default a tenth of the maximum
   // Requests per million that take up to straggler_time_max instead.
   std::uint32_t stragglers = 2'000;
   Duration straggler_time_max = 30ms;

@@ -171,7 +171,9 @@ void BlockCache::install(BlockId id, LockName lock, ByteView start) {
   if (blocks_.contains(id)) return;
   const BlockRef block(this, enter(id, lock));
   std::ranges::copy(start, MutableByteView(block.block_->bytes_).begin());
-  if (block->never_written() || !check(block.bytes(), *block)) leave(block.block_);
+  const bool is_possible = !block->never_written() && geometry_.fits(block.bytes(), id);
+  if (!is_possible || !check(block.bytes(), *block)) return leave(block.block_);
+  if (read_callback_) read_callback_(*block);
 }
 
 Status BlockCache::check(ByteView bytes, const Block& as) const {
@@ -291,6 +293,17 @@ double BlockCache::pressure() const {
 std::size_t BlockCache::count(LockName lock) const {
   const auto siblings = by_lock_.find(lock);
   return siblings == by_lock_.end() ? 0 : siblings->second.size();
+}
+
+std::vector<BlockId> BlockCache::recently_used(LockName lock, std::size_t max) const {
+  constexpr int looks_max = 256;
+  std::vector<BlockId> ids;
+  const Block* block = lru_.older_;
+  for (int looks = 0; block != &lru_ && ids.size() < max && looks < looks_max; ++looks) {
+    if (block->lock_ == lock) ids.push_back(block->id_);
+    block = block->older_;
+  }
+  return ids;
 }
 
 bool BlockCache::is_dirty(LockName lock) const {

@@ -196,7 +196,7 @@ class BlockCache {
   // end. Does nothing if it is damaged, or the block is cached. Requires: its lock is held, and the
   // disk has the same block.
   void install(BlockId id, LockName lock, ByteView start);
-  // The callback gets each block that was read from the disk, before anybody else does.
+  // The callback gets each block that was read or installed, before anybody else does.
   using OnRead = absl::AnyInvocable<void(const Block&)>;
   void on_read(OnRead callback) { read_callback_ = std::move(callback); }
 
@@ -232,6 +232,8 @@ class BlockCache {
   Task<Status> discard(std::vector<BlockRun> runs);
 
   std::size_t count(LockName lock) const;  // cached blocks under `lock`
+  // Up to `max` unreferenced blocks under `lock` that were used a moment ago, the newest first.
+  std::vector<BlockId> recently_used(LockName lock, std::size_t max) const;
   bool is_dirty(LockName lock) const;
   // The dirty fraction of the capacity. Callers that are about to change blocks wait while it is 1
   // or more. The callback runs when it rises above one half, inside the change, so it may only

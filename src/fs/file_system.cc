@@ -74,8 +74,11 @@ struct FileSystem::Parts {
       space_search}};
   Transfers transfers{{world, log, cache, clerk, lease, tasks, files, inodes, adoption, refusals,
       committer, free_space, options.write_back_interval}, options.transfers};
+  RelatedLocks related_locks{{cache, clerk, lease, tasks, files, inodes, free_space}};
+  BlockImages images{{cache, clerk, inodes, related_locks}};
   HandOver hand_over{{world, log, cache, clerk, lease, tasks, budget, files, inodes, holds,
-      data_cache, logged_data, allocator, held, ranged_files, change_gate, write_back, transfers}};
+      data_cache, logged_data, allocator, held, ranged_files, change_gate, write_back, transfers,
+      related_locks, images}};
 
   FileLocks file_locks{{clerk, lease, lost_data}};
   OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
@@ -87,14 +90,16 @@ struct FileSystem::Parts {
       holds, data_cache, adoption, loader, refusals, writer, write_behind, extents, ranged_files,
       change_gate, committer, free_space, open_files, attributes, options.disk_is_remote}};
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
-  NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader, attributes}};
+  NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader,
+      related_locks, attributes}};
   Creation creation{{cache, clerk, superblock, upcalls, lease, files, lost_data, allocator,
-      xattr_store, directories, loader, orphans, change_gate, free_space, open_files, attributes,
-      lookup}};
+      xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
+      attributes, lookup}};
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,
-      loader, orphans, change_gate, committer, free_space, lookup}};
+      loader, orphans, change_gate, committer, free_space, related_locks, lookup}};
   Rename rename{{cache, clerk, upcalls, lease, files, inodes, lost_data, allocator, directories,
-      loader, orphans, change_gate, committer, free_space, directory_renames, creation, links}};
+      loader, orphans, change_gate, committer, free_space, related_locks, directory_renames,
+      creation, links}};
   // clang-format on
 
   // The background tasks of all parts. Last, so that they are destroyed before anything they use.

@@ -83,16 +83,16 @@ TEST_F(PoolCostsTest, AFileWithAHoleTakesLessSpaceThanItsSize) {
   EXPECT_EQ(cluster_.run(1, b().stat("sparse")).value().blocks, 16u);
 }
 
-// Both mounts read the inode, because the writer releases its shared lock in order to upgrade it.
+// The image of the inode travels with its lock, so neither mount reads it.
 TEST_F(PoolCostsTest, TheHandOverOfATinyFileWritesOnlyItsInode) {
-  expect_requests(1, 2, [this](int) {
+  expect_requests(1, 0, [this](int) {
     write("file", 100);
     read_on_b("file");
   });
 }
 
 TEST_F(PoolCostsTest, TheHandOverOfASmallFileWritesItsDataAndItsInode) {
-  expect_requests(2, 3, [this](int) {
+  expect_requests(2, 1, [this](int) {
     write("file", 8192);
     read_on_b("file");
   });

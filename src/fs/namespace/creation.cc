@@ -85,6 +85,7 @@ Status Creation::add_name(Transaction& transaction, DirectoryPath& path,
   TRY_STATUS(directories_.insert_name(transaction, path, alloc_group, name, inode.inode,
                                       entry_type(inode.mode)));
   touch_directory(transaction.edit(path.inode), lease_.store_time(), S_ISDIR(inode.mode) ? 1 : 0);
+  related_locks_.named(number_of(path.inode.bytes()), inode.inode);
   return {};
 }
 
@@ -96,6 +97,7 @@ void Creation::created(InodeNumber inode) {
 Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string name,
                                                  NewInode kind) {
   if (kind.has_name) CO_TRY_STATUS(check_name(name));
+  related_locks_.request_ahead(parent);  // The disk may have to be asked for its free space.
   // On a full disk, a free inode will do if it still has its space from an earlier use.
   const Status has_space = co_await free_space_.wait_for_space(2 * format::block_size);
   if (!has_space) {

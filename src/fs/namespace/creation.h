@@ -30,6 +30,7 @@ struct CreationUses {
   Orphans& orphans_;
   ChangeGate& change_gate_;
   FreeSpace& free_space_;
+  RelatedLocks& related_locks_;
   OpenFiles& open_files_;
   InodeAttributes& attributes_;
   NameLookup& lookup_;

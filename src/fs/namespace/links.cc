@@ -16,6 +16,7 @@ Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber par
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
   if (inode == parent) co_return fail(Errc::not_permitted);
   Covered<Attributes> reply;
+  related_locks_.request_ahead(std::max(inode, parent));
   for (InodeNumber number : {std::min(inode, parent), std::max(inode, parent)}) {
     CO_TRY(Pin pin, co_await clerk_.acquire(inode_lock(number), Mode::exclusive));
     reply.pins.push_back(std::move(pin));
@@ -46,6 +47,7 @@ Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber par
   if (gets_first) orphans_.remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   CO_TRY_STATUS(transaction.commit(reservation));
   if (const FileRef file = files_.find(inode)) file->linked();
+  related_locks_.named(parent, inode);
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
   reply.value = files_.view(target.bytes()).attributes();
   co_return reply;

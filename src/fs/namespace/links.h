@@ -28,6 +28,7 @@ struct LinksUses {
   ChangeGate& change_gate_;
   Committer& committer_;
   FreeSpace& free_space_;
+  RelatedLocks& related_locks_;
   NameLookup& lookup_;
 };
 

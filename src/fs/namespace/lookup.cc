@@ -122,6 +122,11 @@ Task<Result<NameLookup::PinnedChild>> NameLookup::pin_child(InodeNumber parent,
   std::optional<InodeNumber>
       expected;  // pinned before the directory because it comes first in the order
   bool was_asked_for = false;
+  // The shared lock tells the child, whose lock can then come during the directory's upgrade.
+  if (mode == Mode::exclusive && clerk_.held(inode_lock(parent)) == Mode::shared) {
+    const auto seen = co_await find_entry(parent, name);
+    if (seen && *seen) was_asked_for = related_locks_.request_ahead((*seen)->inode);
+  }
   for (;;) {
     PinnedChild result;
     if (expected) {

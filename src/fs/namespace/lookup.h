@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "fs/calls/attributes.h"
+#include "fs/data/sharing/related_locks.h"
 
 namespace plumeria::fs {
 
@@ -21,6 +22,7 @@ struct NameLookupUses {
   Directories& directories_;
   LookAhead& look_ahead_;
   InodeLoader& loader_;
+  RelatedLocks& related_locks_;
   InodeAttributes& attributes_;
 };
 

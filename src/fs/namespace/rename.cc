@@ -195,6 +195,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   CO_TRY_STATUS(move_names(transaction, request, move));
   edit_inodes(transaction, request, move, now);
   CO_TRY_STATUS(transaction.commit(reservation));
+  related_locks_.named(request.new_parent, source);
   if (move.target && !exchange) links_.after_link_drop(new_name, move.target->block());
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
   upcalls_.renamed(old_name, new_name, source, exchange ? peek.target->inode : InodeNumber{});
@@ -208,6 +209,7 @@ Task<Result<bool>> Rename::pin_names(const RenameRequest& request, const RenameP
   if (peek.target) inodes.push_back(peek.target->inode);
   std::sort(inodes.begin(), inodes.end());
   inodes.erase(std::unique(inodes.begin(), inodes.end()), inodes.end());
+  for (std::size_t i = 1; i < inodes.size(); ++i) related_locks_.request_ahead(inodes[i]);
   for (const InodeNumber inode : inodes) {
     CO_TRY(move.pins.emplace_back(), co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
   }

@@ -33,6 +33,7 @@ struct RenameUses {
   ChangeGate& change_gate_;
   Committer& committer_;
   FreeSpace& free_space_;
+  RelatedLocks& related_locks_;
   DirectoryRenames& directory_renames_;
   Creation& creation_;
   Links& links_;

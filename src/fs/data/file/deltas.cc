@@ -6,8 +6,6 @@
 namespace plumeria::fs {
 namespace {
 
-static_assert(lock::image_size_max == format::block_size);
-
 bool is_delta_of(const lock::Delta& delta, const cache::Block& block) {
   const InodeView view(block.bytes());
   if (!view.is_regular() || view.generation() != delta.generation) return false;
@@ -69,17 +67,6 @@ lock::Delta make_delta(const cache::Block& block, const File& file, std::uint64_
   delta.has_holes = file.changes().has_holes;
   for (const auto& [offset, bytes] : file.data().runs()) delta.runs.push_back({offset, bytes});
   return delta;
-}
-
-Bytes image_of(const cache::Block& block) {
-  Bytes image = to_bytes(block.bytes());
-  format::seal(image, block.id());
-  // A search for the very last byte would take longer than sending.
-  constexpr std::size_t step = 256;
-  std::size_t size = image.size();
-  while (size > step && all_zero(ByteView(image).subspan(size - step, step))) size -= step;
-  image.resize(size);
-  return image;
 }
 
 }  // namespace plumeria::fs

@@ -45,7 +45,5 @@ void void_delta(MutableByteView inode_block, const File& file);
 bool fits_in_delta(const BlockRef& block, const File& file);
 // Requires: fits_in_delta(), and the block is clean.
 lock::Delta make_delta(const cache::Block& block, const File& file, std::uint64_t serial);
-// The block as it is on the disk, for lock::InodeImage. Requires: it is clean.
-Bytes image_of(const cache::Block& block);
 
 }  // namespace plumeria::fs

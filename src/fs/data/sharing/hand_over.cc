@@ -55,6 +55,7 @@ Duration HandOver::back_off(const Lock& lock, const Error& why) {
 Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
   const InodeNumber inode{lock.name.number};
   const bool writes_blocks = !planted(Fault::release_before_flush);
+  related_locks_.release_begins(inode, lock.keep);
   for (;;) {
     auto preparing = holds_.run_alone(inode, transfers_.prepare(inode, lock.keep));
     const Result<Transfers::Prepared> prepared = co_await preparing;
@@ -79,6 +80,7 @@ Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
 void HandOver::release(InodeLock lock, Transfers::Settled settled) {
   const InodeNumber inode{lock.name.number};
   if (!files_.needs_commit(inode)) ranged_files_.lock_released(inode);
+  if (!files_[inode].is_dirty()) images_.send(inode, lock.keep);  // A delta has its own image.
   if (lock.keep != Mode::none) return;
   transfers_.send(std::move(settled));
   files_.forget_tail(inode);

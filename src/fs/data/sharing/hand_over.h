@@ -13,6 +13,7 @@
 #pragma once
 
 #include "fs/data/file/data_holds.h"
+#include "fs/data/sharing/block_images.h"
 #include "fs/data/sharing/transfers.h"
 
 namespace plumeria::fs {
@@ -36,6 +37,8 @@ struct HandOverUses {
   ChangeGate& change_gate_;
   WriteBack& write_back_;
   Transfers& transfers_;
+  RelatedLocks& related_locks_;
+  BlockImages& images_;
 };
 
 class HandOver : private HandOverUses {

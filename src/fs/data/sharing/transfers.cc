@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
+#include "fs/data/sharing/block_images.h"
 
 namespace plumeria::fs {
 
