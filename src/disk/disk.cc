@@ -4,6 +4,7 @@
 #include <iterator>
 #include <utility>
 
+#include "base/coro/run_all.h"
 #include "disk/write_and_flush.h"
 
 namespace plumeria::disk {
@@ -14,15 +15,41 @@ Error no_snapshots() { return Error{Errc::not_supported, "snapshots of this disk
 
 }  // namespace
 
+bool fits_in_batch(const std::vector<Write>& writes) {
+  std::uint64_t bytes = 0;
+  for (const Write& write : writes) bytes += write.data.size();
+  return writes.size() <= UINT8_MAX && bytes <= transfer_max;
+}
+
+Task<Result<std::uint64_t>> write_batch(VirtualDisk& disk, Batch batch, LeaseNumber lease) {
+  if (auto* able = dynamic_cast<FlushesWrites*>(&disk)) {
+    co_return co_await able->write_batch(std::move(batch), lease);
+  }
+  for (Write& write : batch.writes) {
+    CO_TRY_STATUS(co_await disk.write(write.to, std::move(write.data), lease, Durability::retain));
+  }
+  Task<Status> flushing =
+      batch.flushed.empty() ? disk.flush_retained() : disk.flush_segments(std::move(batch.flushed));
+  CO_TRY_STATUS(co_await flushing);
+  if (!batch.measured) co_return 0;
+  co_return co_await disk.allocated(*batch.measured);
+}
+
 Task<Status> write_and_flush(VirtualDisk& disk, Address to, SharedBytes data, LeaseNumber lease,
                              std::vector<Segment> segments) {
-  if (auto* able = dynamic_cast<FlushesWrites*>(&disk)) {
-    co_return co_await able->write_and_flush(to, std::move(data), lease, std::move(segments));
+  Batch batch{.flushed = std::move(segments)};
+  batch.writes.push_back({to, std::move(data)});
+  CO_TRY_STATUS(co_await write_batch(disk, std::move(batch), lease));
+  co_return Status();
+}
+
+Task<Status> write_all(Executor& executor, VirtualDisk& disk, std::vector<Write> writes,
+                       LeaseNumber lease, Durability durability) {
+  std::vector<Task<Status>> tasks;
+  for (Write& write : writes) {
+    tasks.push_back(disk.write(write.to, std::move(write.data), lease, durability));
   }
-  CO_TRY_STATUS(co_await disk.write(to, std::move(data), lease, Durability::retain));
-  Task<Status> flushing =
-      segments.empty() ? disk.flush_retained() : disk.flush_segments(std::move(segments));
-  co_return co_await std::move(flushing);
+  return run_all(executor, std::move(tasks));
 }
 
 Task<Result<SnapshotId>> VirtualDisk::create_snapshot(std::string, WallTime, LeaseNumber) {

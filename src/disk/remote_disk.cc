@@ -156,14 +156,15 @@ Task<Status> RemoteDisk::State::flush(std::vector<Segment> segments) {
   Request request;
   request.operation = Operation::flush;
   request.flushed = std::move(segments);
-  return make_durable(std::move(request), SharedBytes());
+  CO_TRY_STATUS(co_await make_durable(std::move(request), SharedBytes()));
+  co_return Status();
 }
 
-Task<Status> RemoteDisk::State::make_durable(Request flushing, SharedBytes payload) {
+Task<Result<std::uint64_t>> RemoteDisk::State::make_durable(Request flushing, SharedBytes payload) {
   const Answer answer = co_await call(std::move(flushing), std::move(payload));
   if (answer.reply.error) co_return fail(*answer.reply.error);
   if (!losses.empty()) co_return fail(losses.begin()->second);
-  co_return Status();
+  co_return answer.reply.first;
 }
 
 // A restarted server does not know whether it has already applied the update. In that case the
@@ -309,15 +310,25 @@ Task<Status> RemoteDisk::flush_segments(std::vector<Segment> segments) {
   return state_->flush(std::move(segments));
 }
 
-Task<Status> RemoteDisk::write_and_flush(Address to, SharedBytes data, LeaseNumber lease,
-                                         std::vector<Segment> segments) {
-  CHECK(!data.empty() && data.size() <= transfer_max && segments.size() <= flushed_singly_max);
+Task<Result<std::uint64_t>> RemoteDisk::write_batch(Batch batch, LeaseNumber lease) {
+  CHECK(fits_in_batch(batch.writes) && batch.flushed.size() <= flushed_singly_max);
   Request request;
-  request.operation = Operation::write_and_flush;
-  request.address = to;
   request.lease = lease;
-  request.flushed = std::move(segments);
-  return state_->make_durable(std::move(request), std::move(data));
+  request.flushed = std::move(batch.flushed);
+  if (batch.writes.size() == 1 && !batch.measured) {
+    request.operation = Operation::write_and_flush;
+    request.address = batch.writes.front().to;
+    return state_->make_durable(std::move(request), std::move(batch.writes.front().data));
+  }
+  request.operation = Operation::write_batch;
+  request.address.segment = batch.measured.value_or(Segment{});
+  request.length = batch.measured ? 1 : 0;
+  Writer payload;
+  for (const auto& [to, data] : batch.writes) {
+    request.places.push_back({to.segment, to.offset, to.offset + data.size()});
+    payload.put_raw(data.view());
+  }
+  return state_->make_durable(std::move(request), SharedBytes(payload.take()));
 }
 
 Task<Result<std::optional<Extent>>> RemoteDisk::next_extent(Segment segment, std::uint64_t from) {

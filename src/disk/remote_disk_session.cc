@@ -215,7 +215,8 @@ void RemoteDisk::State::answered(Reply reply, Bytes payload) {
     retained.acknowledged(order, std::move(call.request), std::move(call.payload),
                           session.incarnation);
   } else if (!reply.error && (call.request.operation == Operation::flush ||
-                              call.request.operation == Operation::write_and_flush)) {
+                              call.request.operation == Operation::write_and_flush ||
+                              call.request.operation == Operation::write_batch)) {
     retained.covered(call.covers, session.incarnation, call.request.flushed);
     retained_shrunk.notify_all();
   }

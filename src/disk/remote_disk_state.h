@@ -58,7 +58,7 @@ struct RemoteDisk::State {
   Task<Answer> call(Request request) { return call(std::move(request), SharedBytes()); }
   Task<Status> change(Request request, SharedBytes payload);
   Task<Status> flush(std::vector<Segment> segments);  // none: all
-  Task<Status> make_durable(Request flushing, SharedBytes payload);
+  Task<Result<std::uint64_t>> make_durable(Request flushing, SharedBytes payload);
   Task<void> flush_in_background();
   Task<Result<std::uint64_t>> update_register(Request request, SharedBytes value);
   Task<Result<Bytes>> read(Request request);

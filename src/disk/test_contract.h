@@ -267,6 +267,15 @@ TEST_P(DiskContract, AWriteCanBeFlushedInTheSameCall) {
   EXPECT_EQ(read({data_segment, 512}, 4096), pattern(4096, 2));
   const LeaseNumber stranger{8};
   EXPECT_EQ(code(wait(write_and_flush(disk(), {region, 0}, data, stranger))), Errc::fenced);
+
+  const Batch batch{
+      {{{region, 1u << 20}, data.slice(1, 9)}, {{data_segment, 1u << 20}, data}}, {}, data_segment};
+  EXPECT_EQ(code(wait(write_batch(disk(), batch, stranger))), Errc::fenced);
+  const std::uint64_t space = wait(write_batch(disk(), batch, me)).value();
+  EXPECT_EQ(space, wait(disk().allocated(data_segment)).value());
+  for (const Write& one : batch.writes) {
+    EXPECT_EQ(wait(disk().read(one.to, one.data.size())).value(), to_bytes(one.data.view()));
+  }
   EXPECT_EQ(read({region, 0}, 100), pattern(100, 1));
 }
 

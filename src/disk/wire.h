@@ -60,6 +60,7 @@ enum class Operation : std::uint8_t {
   list_snapshot_segments = 20,
   read_snapshot_register = 21,
   list_changes = 22,
+  write_batch = 23,
 };
 
 constexpr std::size_t register_name_max = 256;
@@ -109,14 +110,18 @@ struct Request {
   SnapshotId newer{};            // sent only for list_changes, whose older one is `snapshot`
   std::string name;              // of a register or a new snapshot
   std::vector<Segment> flushed;  // segments to flush, at most flushed_singly_max; empty: all
+  // Sent only for write_batch: where the consecutive parts of the payload go. `address` then names
+  // the segment to measure, if `length` is not 0.
+  std::vector<SegmentRange> places;
   void fields(auto& wire) {
     wire(session, number, answered_below, operation, address.segment, address.offset, length, lease,
          durability, snapshot);
     if (operation == Operation::list_changes) wire(newer);
+    if (operation == Operation::write_batch) wire(places);
     wire(name);
     wire.blob(flushed);
     wire.require(number != 0 && answered_below <= number);
-    wire.require(operation >= Operation::read && operation <= Operation::list_changes);
+    wire.require(operation >= Operation::read && operation <= Operation::write_batch);
     wire.require(durability <= Durability::logged);
     wire.require(name.size() <= register_name_max && flushed.size() <= flushed_singly_max);
   }
@@ -129,6 +134,7 @@ struct Reply {
   // usage             total     available    (payload: Usage::segment_max in 8 bytes)
   // next extent       offset    length       (length 0: there is none)
   // allocated         bytes
+  // write_batch       bytes
   // registers         version   0
   // create_snapshot   id        0
   std::uint64_t first = 0, second = 0;

@@ -31,6 +31,7 @@ inline OperationRight right_for(const disk::wire::Request& request) {
       return {Right::read, "reading the store"};
     case Operation::write:
     case Operation::write_and_flush:
+    case Operation::write_batch:
     case Operation::discard:
     case Operation::preallocate:
     case Operation::flush:

@@ -14,6 +14,7 @@
 #include "base/log/log.h"
 #include "base/number.h"
 #include "disk/wire.h"
+#include "disk/write_and_flush.h"
 #include "diskd/operation_rights.h"
 #include "diskd/session.h"
 
@@ -73,6 +74,14 @@ Task<Answer> refusal(Errc code, std::string what) {
   return Task<Answer>::ready(answer_of(Error{code, std::move(what)}));
 }
 
+bool are_filled_by(const std::vector<disk::SegmentRange>& places, std::uint64_t bytes) {
+  for (const disk::SegmentRange& place : places) {
+    if (place.length() > bytes) return false;
+    bytes -= place.length();
+  }
+  return bytes == 0;
+}
+
 // Checks the preconditions of VirtualDisk, which a client must not be able to violate.
 bool makes_sense(const Request& request, std::size_t payload) {
   switch (request.operation) {
@@ -82,6 +91,8 @@ bool makes_sense(const Request& request, std::size_t payload) {
     case Operation::write:
     case Operation::write_and_flush:
       return payload > 0 && payload <= disk::transfer_max;
+    case Operation::write_batch:
+      return payload <= disk::transfer_max && are_filled_by(request.places, payload);
     case Operation::list_changes:
       return request.length > 0 && request.length <= disk::changes_listed_max && payload == 0;
     case Operation::write_register:
@@ -100,7 +111,7 @@ std::uint64_t memory_needed(const Request& request, std::size_t payload) {
 // Whoever may look at snapshots may also ask for the space, as the dashboard does.
 bool looks_at_snapshots(Operation operation) {
   return operation == Operation::usage || operation == Operation::list_snapshots ||
-         operation >= Operation::read_snapshot;
+         (operation >= Operation::read_snapshot && operation <= Operation::list_changes);
 }
 static_assert(Operation::read_snapshot_register > Operation::read_snapshot);
 
@@ -139,6 +150,7 @@ struct DiskServer::State {
   Task<std::string> name_of(disk::SnapshotId id);
   Task<Answer> perform(const Request& request, SharedBytes payload);
   Task<Status> write_and_flush(const Request& request, SharedBytes payload);
+  Task<Result<std::uint64_t>> write_batch(const Request& request, SharedBytes payload);
   Task<Status> flush(const Request& request) {
     return request.flushed.empty() ? disk.flush() : disk.flush_segments(request.flushed);
   }
@@ -371,6 +383,9 @@ Task<Answer> DiskServer::State::perform(const Request& request, SharedBytes payl
     case Operation::write_and_flush:
       counters.bytes_written += payload.size();
       return answer_to(write_and_flush(request, std::move(payload)));
+    case Operation::write_batch:
+      counters.bytes_written += payload.size();
+      return answer_to(write_batch(request, std::move(payload)));
     case Operation::flush:
       return answer_to(flush(request));
     case Operation::discard:
@@ -419,6 +434,21 @@ Task<Status> DiskServer::State::write_and_flush(const Request& request, SharedBy
   CO_TRY_STATUS(co_await disk.write(request.address, std::move(payload), request.lease,
                                     disk::Durability::retain));
   co_return co_await flush(request);
+}
+
+Task<Result<std::uint64_t>> DiskServer::State::write_batch(const Request& request,
+                                                           SharedBytes payload) {
+  std::vector<disk::Write> writes;
+  std::size_t taken = 0;
+  for (const disk::SegmentRange& place : request.places) {
+    writes.push_back({place.start(), payload.slice(taken, place.length())});
+    taken += place.length();
+  }
+  CO_TRY_STATUS(co_await disk::write_all(world.executor, disk, std::move(writes), request.lease,
+                                         disk::Durability::retain));
+  CO_TRY_STATUS(co_await flush(request));
+  if (request.length == 0) co_return 0;
+  co_return co_await disk.allocated(request.address.segment);
 }
 
 void DiskServer::State::disconnected(PeerId peer) {

@@ -213,11 +213,12 @@ TEST_P(FactTest, AWriteThatIsFlushedInTheSameCallIsDurableWithWhatIsNamed) {
   ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
   ASSERT_TRUE(write(*remote, {other, 0}, bytes(2)));
-  ASSERT_TRUE(wait(remote->write_and_flush({segment, 512}, SharedBytes(bytes(3)), me, {segment})));
+  ASSERT_TRUE(
+      wait(disk::write_and_flush(*remote, {segment, 512}, SharedBytes(bytes(3)), me, {segment})));
   EXPECT_EQ(medium.peek_durable({segment, 0}, 512), bytes(1));
   EXPECT_EQ(medium.peek_durable({segment, 512}, 512), bytes(3));
   EXPECT_TRUE(all_zero(medium.peek_durable({other, 0}, 512)));
-  ASSERT_TRUE(wait(remote->write_and_flush({segment, 1024}, SharedBytes(bytes(4)), me, {})));
+  ASSERT_TRUE(wait(disk::write_and_flush(*remote, {segment, 1024}, SharedBytes(bytes(4)), me, {})));
   EXPECT_EQ(medium.peek_durable({other, 0}, 512), bytes(2));
   EXPECT_EQ(remote->counters().retained_bytes, 0u);
   restart_server(Unflushed::dropped);
@@ -232,7 +233,7 @@ TEST_P(FactTest, AWriteAndFlushIsOneRequestThatTellsOfEitherError) {
   const RemoteDisk::Counters before = remote->counters();
   const auto error_under = [&](LeaseNumber lease) {
     const Status done =
-        wait(remote->write_and_flush({segment, 512}, SharedBytes(bytes(2)), lease, {}));
+        wait(disk::write_and_flush(*remote, {segment, 512}, SharedBytes(bytes(2)), lease, {}));
     return done ? std::nullopt : std::optional(done.error().code);
   };
   EXPECT_EQ(error_under(LeaseNumber{999}), Errc::fenced);
@@ -249,7 +250,8 @@ TEST_P(FactTest, AWriteAndFlushThatWasUnderWayIsMadeAgainAfterAPowerCut) {
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1, 1024)));
   crash_server(Unflushed::dropped);
   simulation.after(1s, [this] { start_server(); });
-  ASSERT_TRUE(wait(remote->write_and_flush({segment, 512}, SharedBytes(bytes(2)), me, {segment})));
+  ASSERT_TRUE(
+      wait(disk::write_and_flush(*remote, {segment, 512}, SharedBytes(bytes(2)), me, {segment})));
   EXPECT_EQ(medium.peek_durable({segment, 0}, 512), bytes(1));
   EXPECT_EQ(medium.peek_durable({segment, 512}, 512), bytes(2));
 }
@@ -494,7 +496,7 @@ class ChaosTest : public DiskServerTest {
         const SharedBytes data(numbered(acknowledged[index - first], 1024));
         const Address place{segment, index * 1024};
         std::vector<Segment> own(1, segment);
-        flushed = co_await remote->write_and_flush(place, data, me, std::move(own));
+        flushed = co_await disk::write_and_flush(*remote, place, data, me, std::move(own));
       } else {
         flushed = co_await remote->flush();
       }

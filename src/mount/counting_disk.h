@@ -3,6 +3,7 @@
 // when nothing can be written any more.
 #pragma once
 
+#include <algorithm>
 #include <functional>
 #include <map>
 #include <utility>
@@ -62,26 +63,25 @@ class CountingDisk : public disk::ForwardingDisk, public disk::FlushesWrites {
     unflushed_.covered(mark);
     co_return Status();
   }
-  Task<Status> write_and_flush(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
-                               std::vector<disk::Segment> segments) override {
+  Task<Result<std::uint64_t>> write_batch(disk::Batch batch, disk::LeaseNumber lease) override {
     const disk::Unflushed::Mark mark = unflushed_.begin();
-    const bool is_all = segments.empty();
+    std::vector<disk::Segment> own;
+    for (const disk::Write& one : batch.writes) own.push_back(one.to.segment);
+    if (batch.measured) own.push_back(*batch.measured);
+    const bool is_all = batch.flushed.empty();
     if (is_all) {
-      segments = unflushed_.segments();
-      std::erase(segments, to.segment);
-      segments.push_back(to.segment);
+      batch.flushed = unflushed_.segments();
+      for (const disk::Segment segment : own) {
+        if (std::ranges::count(batch.flushed, segment) == 0) batch.flushed.push_back(segment);
+      }
+      if (batch.flushed.size() > disk::flushed_singly_max) batch.flushed.clear();
     }
-    if (segments.size() > disk::flushed_singly_max) {
-      CO_TRY_STATUS(co_await write(to, std::move(data), lease, disk::Durability::retain));
-      co_return co_await flush_retained();
-    }
-    Task<Status> writing =
-        disk::write_and_flush(below(), to, std::move(data), lease, std::move(segments));
-    const Status done = co_await counted(std::move(writing), lease);
+    Task<Result<std::uint64_t>> writing = disk::write_batch(below(), std::move(batch), lease);
+    const Result<std::uint64_t> done = co_await counted(std::move(writing), lease);
     if (done && is_all) unflushed_.covered(mark);
     if (done) co_return done;
-    unflushed_.changed(to.segment);
-    if (to.segment == log_) {
+    for (const disk::Segment segment : own) unflushed_.changed(segment);
+    if (std::ranges::count(own, log_) > 0) {
       if (on_failure_) on_failure_(done.error());
     } else {
       (void)co_await flush_retained();  // It may fail too, if the flush was the cause.
@@ -138,8 +138,9 @@ class CountingDisk : public disk::ForwardingDisk, public disk::FlushesWrites {
     unflushed_.changed(segment);
     co_return status;
   }
-  Task<Status> counted(Task<Status> change, disk::LeaseNumber lease) {
-    Status status = co_await watch_.watched(std::move(change));
+  template <class T>
+  Task<Result<T>> counted(Task<Result<T>> change, disk::LeaseNumber lease) {
+    Result<T> status = co_await watch_.watched(std::move(change));
     if (!status && status.error().code == Errc::fenced) {
       ++fenced_;
       if (on_fenced_) on_fenced_(lease);

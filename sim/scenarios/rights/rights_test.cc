@@ -105,8 +105,8 @@ TEST_F(RightsTest, TheDiskGoesByTheCertificateAndNotByTheLeaseThatIsNamed) {
     EXPECT_FALSE(of_reader.is_refused(operation, of_mount_)) << int{raw(operation)};
   }
   for (const Operation operation :
-       {Operation::write, Operation::write_and_flush, Operation::preallocate, Operation::discard,
-        Operation::flush, Operation::create_snapshot}) {
+       {Operation::write, Operation::write_and_flush, Operation::write_batch,
+        Operation::preallocate, Operation::discard, Operation::flush, Operation::create_snapshot}) {
     EXPECT_TRUE(of_reader.is_refused(operation, of_mount_)) << int{raw(operation)};
     EXPECT_FALSE(of_writer.is_refused(operation, of_mount_)) << int{raw(operation)};
   }

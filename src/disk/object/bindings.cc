@@ -12,6 +12,12 @@ Task<Status> Bindings::write(Address to, SharedBytes data, LeaseNumber lease,
   co_return done;
 }
 
+void Bindings::expect_object(Address at, LeaseNumber lease) {
+  const auto found = bindings_.find(lease);
+  if (found != bindings_.end() && found->second->is_usable)
+    found->second->segments->expect_object(at);
+}
+
 Task<Status> Bindings::discard(Address from, std::uint64_t length, LeaseNumber lease) {
   CO_TRY(Binding* const binding, co_await enter(lease));
   const Status done = co_await binding->segments->discard(from, length);

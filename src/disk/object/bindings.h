@@ -23,6 +23,7 @@ class Bindings {
 
   // These are the calls of VirtualDisk.
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease, Durability durability);
+  void expect_object(Address at, LeaseNumber lease);
   Task<Status> discard(Address from, std::uint64_t length, LeaseNumber lease);
   std::uint64_t discard_progress() const { return discard_progress_; }
   Task<Status> unbind(LeaseNumber lease);

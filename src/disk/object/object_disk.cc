@@ -60,9 +60,13 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
   // What the pool has acknowledged is durable.
   Task<Status> flush() override { return Task<Status>::ready(); }
   Task<Status> flush_segments(std::vector<Segment>) override { return flush(); }
-  Task<Status> write_and_flush(Address to, SharedBytes data, LeaseNumber lease,
-                               std::vector<Segment>) override {
-    return write(to, std::move(data), lease, Durability::retain);
+  // Batches come from logs, and from programs that overwrite their files in place.
+  Task<Result<std::uint64_t>> write_batch(Batch batch, LeaseNumber lease) override {
+    for (const Write& one : batch.writes) bindings_.expect_object(one.to, lease);
+    CO_TRY_STATUS(co_await write_all(world_.executor, *this, std::move(batch.writes), lease,
+                                     Durability::retain));
+    if (!batch.measured) co_return 0;
+    co_return co_await allocated(*batch.measured);
   }
 
   Task<Result<std::optional<Extent>>> next_extent(Segment segment, std::uint64_t from) override {

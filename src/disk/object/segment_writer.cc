@@ -69,9 +69,13 @@ Task<Status> SegmentWriter::send(ObjectId object, ObjectChange change) {
   ObjectChange::Step entry = ObjectChange::SetKeys{{{object.key(), Bytes()}}};
   CO_TRY_STATUS(co_await joiner_.add(object.parent(), std::move(entry), /*even_if_full=*/true));
   CO_TRY_STATUS(co_await writer_.change(object.name(), std::move(change)));
+  remember(object);
+  co_return Status();
+}
+
+void SegmentWriter::remember(ObjectId object) {
   if (written_.size() >= written_max) written_.clear();
   written_.insert(object);
-  co_return Status();
 }
 
 Task<Status> SegmentWriter::index(std::vector<ObjectId> objects) {

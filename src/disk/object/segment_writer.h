@@ -30,6 +30,8 @@ class SegmentWriter {
   // Both are those of VirtualDisk.
   Task<Status> write(Address to, SharedBytes data, Durability durability);
   Task<Status> discard(Address from, std::uint64_t length);
+  // A hint that the object at this address exists, which saves its first write a round trip.
+  void expect_object(Address at) { remember(split_at_objects(at, 1).front().object); }
   // Writes all keys that lead from the root to these objects.
   Task<Status> index(std::vector<ObjectId> objects);
 
@@ -45,6 +47,7 @@ class SegmentWriter {
   };
 
   Task<Status> send(ObjectId object, ObjectChange change);
+  void remember(ObjectId object);
   bool probably_exists(ObjectId object) const;
 
   Task<Status> clear(ObjectRange part);

@@ -8,7 +8,7 @@ import struct
 
 LOCK, DISK, ADMIN = 1, 2, 3
 PROTOCOL_VERSION, LOCK_VERSION = 12, 9
-LIST_CHANGES, NOT_PERMITTED = 22, 11  # of the disk
+LIST_CHANGES, WRITE_BATCH, NOT_PERMITTED = 22, 23, 11  # of the disk
 DENIED = 85  # of the lock service
 XXHASH = ctypes.CDLL("libxxhash.so.0")
 XXHASH.XXH3_64bits_withSeed.restype = ctypes.c_uint64
@@ -81,5 +81,5 @@ class Client:
         self.requests += 1
         request = struct.pack("<B16sQQBQQQQBQ", 3, self.session, self.requests, 0, operation, 0,
                               0, length, lease, 0, snapshot)
-        request += bytes(8 * (operation == LIST_CHANGES)) + blob(name) + blob(b"")
+        request += bytes({LIST_CHANGES: 8, WRITE_BATCH: 1}.get(operation, 0)) + blob(name) + blob(b"")
         return self.exchange(DISK, request + payload)[25]
