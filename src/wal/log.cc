@@ -20,6 +20,7 @@
 namespace plumeria::wal {
 namespace {
 
+using disk::Write;
 using format::ChunkBuilder;
 using format::ChunkHeader;
 using format::log_ring_start;
@@ -39,11 +40,6 @@ struct Chunk {
   std::uint64_t end = 0;
   LogPosition last{};
   std::uint64_t checksum = 0;
-};
-
-struct Write {
-  disk::Address to;
-  SharedBytes bytes;
 };
 
 struct ReservationWaiter {
@@ -128,7 +124,8 @@ struct Log::State : std::enable_shared_from_this<State> {
   bool header_wanted = false;
   std::uint64_t marked_durable = 0;  // the highest durable end that a header on the disk records
   TimerId marker_timer{};            // runs only while pump() does not
-  bool joinable = false;             // the round has not begun to flush
+  Mutex writing_header{world.executor};  // A marker and the next header share their block.
+  bool joinable = false;                 // the round has not begun to flush
   std::vector<Promise<Status>> joined, joining_next;
   TaskScope scope;
 
@@ -225,16 +222,17 @@ void Log::State::write_marker_later() {
   marker_timer = world.executor.at(world.clock.now() + marker_delay, [weak = weak_from_this()] {
     const std::shared_ptr<State> state = weak.lock();
     if (state == nullptr || state->sealed) return;
-    state->pumping = true;
     state->scope.spawn(state->write_marker());
   });
 }
 
 // Writes the durable-LSN marker. Each chunk proves that those before it were durable; when no chunk
-// follows the last one, this header does so. Nobody waits for it, and the next flush covers it. It
-// goes into the block of the next header, which is free until that one is durable, so the header
+// follows the last one, this header does so. Rounds go on beside it, and the next flush covers it.
+// It goes into the block of the next header, which is free until that one is durable, so the header
 // that counts is untouched.
 Task<void> Log::State::write_marker() {
+  const Mutex::Guard guard = co_await writing_header.lock();
+  if (sealed || marked_durable >= durable_end) co_return;
   LogHeader written = header;
   written.generation = header.generation + 1;
   written.durable = durable_end;
@@ -245,7 +243,6 @@ Task<void> Log::State::write_marker() {
   const Status status = co_await disk.write(to, std::move(block), lease, disk::Durability::retain);
   if (!status) seal(status.error());
   marked_durable = written.durable;
-  co_await pump();  // Serves what was requested meanwhile.
 }
 
 Task<void> Log::State::round() {
@@ -306,7 +303,9 @@ Task<Status> Log::State::write_and_flush() {
   std::vector<Write> writes;
   put_writes(writes);
   LogHeader written = header;
+  std::optional<Mutex::Guard> guard;
   if (finishing || next_header.start > header.start || forgotten < to_forget) {
+    guard.emplace(co_await writing_header.lock());
     // The older of the two header blocks: the newer one stays good until this one is durable.
     rarely<"log: its start moves on">();
     written = next_header;
@@ -320,19 +319,14 @@ Task<Status> Log::State::write_and_flush() {
   }
   const LogPosition target = closed;
   const std::uint64_t target_end = closed_end;
-  if (writes.size() == 1) {
+  if (!writes.empty() && disk::fits_in_batch(writes)) {
     // No caller may join this round now: what it wrote before it came might miss the flush.
-    Write& only = writes.front();
-    CO_TRY_STATUS(co_await disk::write_and_flush(disk, only.to, std::move(only.bytes), lease));
+    disk::Batch batch{std::move(writes)};
+    CO_TRY_STATUS(co_await disk::write_batch(disk, std::move(batch), lease));
   } else {
     joinable = true;
-    std::vector<Task<Status>> under_way;
-    for (Write& write : writes) {
-      under_way.push_back(
-          disk.write(write.to, std::move(write.bytes), lease, disk::Durability::retain));
-    }
-    const std::vector<Status> results = co_await gather(world.executor, std::move(under_way));
-    for (const Status& result : results) CO_TRY_STATUS(result);
+    CO_TRY_STATUS(co_await disk::write_all(world.executor, disk, std::move(writes), lease,
+                                           disk::Durability::retain));
     joinable = false;
     CO_TRY_STATUS(co_await disk.flush_retained());
   }
@@ -549,7 +543,7 @@ Task<Status> Log::finish() {
 }
 
 Task<void> Log::drain_writes() {
-  while (state_->pumping) co_await sleep_for(state_->world, 1ms);
+  while (state_->scope.running() > 0) co_await sleep_for(state_->world, 1ms);
 }
 
 LogPosition Log::end() const { return state_->end; }
