@@ -51,8 +51,7 @@ TEST_P(SendAndReceive, TheCopyEqualsEachSnapshotAndNeedsNoRecovery) {
   EXPECT_THAT(copy.findings(), IsEmpty());
   EXPECT_EQ(copy.tree("monday"), original.monday);
   EXPECT_EQ(copy.tree("tuesday"), original.tuesday);
-  const bool logs_data = (copy.superblock().features & format::feature_logged_data) != 0;
-  EXPECT_EQ(logs_data, to == StoreKind::disk);
+  EXPECT_NE(copy.superblock().features & format::feature_data_ranges, 0u);
 }
 
 TEST_P(SendAndReceive, ACopyThatHasTakenOverSendsItsChangesBack) {

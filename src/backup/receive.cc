@@ -140,13 +140,12 @@ class Receiver {
     co_return taken;
   }
 
-  // It differs from the sender's in what mkfs would have chosen for this disk.
+  // It differs from the sender's in what mkfs would have chosen.
   format::Superblock own_superblock() const {
     format::Superblock superblock = header_.superblock;
     for (std::uint64_t& half : superblock.uuid) half = world_.random.next();
     superblock.has_spare = true;
-    superblock.features |= format::feature_logged_data;
-    if (disk_.traits().is_write_through) superblock.features &= ~format::feature_logged_data;
+    superblock.features |= format::feature_logged_data | format::feature_data_ranges;
     return superblock;
   }
 

@@ -528,6 +528,7 @@ Task<Status> BlockCache::checkpoint() {
   // checkpoint, and so do later records that hold data and change no block.
   const std::size_t covered = unflushed_.size();
   const LogPosition end = log_.end();
+  if (checkpoint_callback_) CO_TRY_STATUS(co_await checkpoint_callback_());
   if (!planted(Fault::trim_before_flush)) CO_TRY_STATUS(co_await disk_.flush());
   unflushed_.erase(unflushed_.begin(), unflushed_.begin() + covered);
   const LogPosition last = std::min(end, wal::before(lowest_needed()));
@@ -602,6 +603,7 @@ Transaction::~Transaction() {
 }
 
 Result<LogPosition> Transaction::commit(wal::Reservation& reservation) {
+  const bool has_data = !record_.empty();
   std::vector<Block*> changed;
   changed.reserve(edits_.size());
   for (Edit& edit : edits_) {
@@ -629,6 +631,10 @@ Result<LogPosition> Transaction::commit(wal::Reservation& reservation) {
   }
   TRY(const LogPosition position, cache_.log_.append(record_.view(), reservation));
   for (Block* block : changed) cache_.changed(block, position);
+  // File data count as another block: no inode may take the shortcut ahead of them.
+  if (has_data && !planted(Fault::inode_before_logged_data)) {
+    cache_.newest_record_ = cache_.newest_other_record_ = position;
+  }
   edits_.clear();
   return position;
 }

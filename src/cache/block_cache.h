@@ -222,6 +222,9 @@ class BlockCache {
 
   // Writes everything dirty back, flushes, and trims the log as far as that allows.
   Task<Status> checkpoint();
+  // Each checkpoint runs the callback, which must put the file data of all records so far in place.
+  using OnCheckpoint = absl::AnyInvocable<Task<Status>()>;
+  void on_checkpoint(OnCheckpoint callback) { checkpoint_callback_ = std::move(callback); }
   // Brings the version table up to date (cache/recorded_versions.h). To be called often.
   Task<void> record_versions() { return versions_.write_batch(); }
   // Makes checkpoints until no replay can see a record that was logged before the call.
@@ -311,6 +314,7 @@ class BlockCache {
   std::uint64_t peak_blocks_ = 0;
   Callback pressure_callback_, growth_callback_;
   OnRead read_callback_;
+  OnCheckpoint checkpoint_callback_;
 };
 
 // An atomic change of several blocks, in memory and in the log. Undone by the destructor unless
@@ -331,8 +335,11 @@ class Transaction {
   // As BlockCache::create(), for a block that is free under one lock and will be used under `lock`.
   // Without a commit it returns to the former lock.
   BlockRef create(BlockId id, LockName lock);
-  // Adds the data of this small block to the record. They have already been written in place.
+  // These add file data to the record: a whole small block, or any bytes.
   void log_data(std::uint64_t number, ByteView block) { record_.add_data(number, block); }
+  void log_data(disk::Address at, ByteView data) {
+    record_.add_data_range(raw(at.segment), at.offset, data);
+  }
 
   // Logs all differences as one record. If there are none, logs nothing and returns log.end().
   // Errc::corrupt if a block was formatted with a version that it has had before.

@@ -75,12 +75,12 @@ enum class Durability : std::uint8_t {
   // File data and log records. A remote disk keeps the write until a flush covers it, and resends
   // it to a restarted server. So the caller must hold its lock until it has flushed.
   retain,
-  // A metadata block written in place, whose log record is durable and not trimmed. Log replay
+  // Metadata or file data in place, whose log record is durable and not trimmed. Log replay
   // restores it. It is never resent once acknowledged, because another mount may hold the lock by
   // then.
   logged,
-  // File data that the caller also puts into the log, in the record that it appends next. Treated
-  // like `retain`, except that flush_retained() need not cover the write.
+  // File data that the caller also puts into the log. Treated like `retain`, except that
+  // flush_retained() need not cover the write.
   in_log,
 };
 

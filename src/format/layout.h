@@ -29,5 +29,8 @@ constexpr std::uint64_t data_segment_bit = 1ull << 63;
 constexpr std::uint64_t log_segment(std::uint32_t slot) { return log_segment_base + slot; }
 constexpr std::uint64_t orphan_segment(std::uint32_t slot) { return orphan_segment_base + slot; }
 constexpr bool is_data_segment(std::uint64_t segment) { return (segment & data_segment_bit) != 0; }
+constexpr bool holds_file_data(std::uint64_t segment) {
+  return is_data_segment(segment) || segment == small_segment;
+}
 
 }  // namespace plumeria::format

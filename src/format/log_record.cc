@@ -13,7 +13,7 @@ namespace plumeria::format {
 namespace {
 
 constexpr std::size_t word = 8;
-constexpr std::size_t range_header_size = 4;
+constexpr std::size_t range_offset_size = 2, range_header_size = 4;
 // The version and the checksum are never part of a delta.
 constexpr std::size_t hidden_from = 8, hidden_to = 24;
 
@@ -119,6 +119,20 @@ Status check_data(const Change& change) {
   return {};
 }
 
+DeltaRange data_range_of(const Change& change) {
+  return {load<std::uint16_t>(change.payload.data()), change.payload.subspan(range_offset_size)};
+}
+
+Status check_data_range(const Change& change) {
+  if (!holds_file_data(change.block.segment)) return bad(change, "data of a metadata block");
+  if (change.block.number >= data_range_limit / block_size)
+    return bad(change, "data beyond the segment");
+  if (change.payload.size() <= range_offset_size) return bad(change, "data of impossible size");
+  const DeltaRange range = data_range_of(change);
+  if (range.offset + range.bytes.size() > block_size) return bad(change, "data beyond the block");
+  return {};
+}
+
 Status check_change(const Change& change) {
   switch (change.kind) {
     case ChangeKind::image:
@@ -128,6 +142,8 @@ Status check_change(const Change& change) {
     case ChangeKind::data:
     case ChangeKind::data_in_place:
       return check_data(change);
+    case ChangeKind::data_range:
+      return check_data_range(change);
   }
   return bad(change, "unknown kind of change");
 }
@@ -149,7 +165,7 @@ std::size_t RecordBuilder::begin_change(BlockId id, std::uint64_t version, Chang
 
 void RecordBuilder::end_change(std::size_t at) {
   const std::size_t length = bytes_.size() - at - change_header_size;
-  CHECK(length <= block_size);
+  CHECK(length <= range_offset_size + block_size);
   store(bytes_.data() + at + 26, static_cast<std::uint16_t>(length));
 }
 
@@ -185,6 +201,20 @@ void RecordBuilder::add_data(std::uint64_t number, ByteView block) {
   end_change(at);
 }
 
+void RecordBuilder::add_data_range(std::uint64_t segment, std::uint64_t offset, ByteView data) {
+  while (!data.empty()) {
+    const auto within = static_cast<std::uint16_t>(offset % block_size);
+    const ByteView part = data.first(std::min<std::size_t>(data.size(), block_size - within));
+    const std::size_t at = begin_change({segment, offset / block_size}, 0, ChangeKind::data_range);
+    bytes_.resize(bytes_.size() + range_offset_size);
+    store(bytes_.data() + at + change_header_size, within);
+    bytes_.insert(bytes_.end(), part.begin(), part.end());
+    end_change(at);
+    offset += part.size();
+    data = data.subspan(part.size());
+  }
+}
+
 void RecordBuilder::add_data_in_place(std::uint64_t last) {
   end_change(begin_change({small_segment, 0}, last, ChangeKind::data_in_place));
 }
@@ -218,6 +248,11 @@ std::vector<DeltaRange> delta_ranges(const Change& change) {
 
 void apply_change(const Change& change, MutableByteView block) {
   CHECK(block.size() == block_size);
+  if (change.kind == ChangeKind::data_range) {
+    const DeltaRange range = data_range_of(change);
+    std::ranges::copy(range.bytes, block.begin() + range.offset);
+    return;
+  }
   if (change.kind != ChangeKind::delta) {
     const auto end = std::copy(change.payload.begin(), change.payload.end(), block.begin());
     std::fill(end, block.end(), std::byte{0});

@@ -13,6 +13,7 @@
 // (bytes 8 to 23): apply_change() sets the version, seal() the checksum.
 //
 // A "data" change is the whole content of a newly allocated small block, without its zero tail. A
+// "data range" is a u16 offset and new bytes for a small block or a page of a data segment. A
 // "data in place" change says that the data of earlier records are durable in their blocks
 // (docs/design/log.md, "Data in the log").
 //
@@ -30,13 +31,29 @@
 
 namespace plumeria::format {
 
-enum class ChangeKind : std::uint16_t { image = 1, delta = 2, data = 3, data_in_place = 4 };
+enum class ChangeKind : std::uint16_t {
+  image = 1,
+  delta = 2,
+  data = 3,
+  data_in_place = 4,
+  data_range = 5
+};
+constexpr bool is_file_data(ChangeKind kind) {
+  return kind == ChangeKind::data || kind == ChangeKind::data_range;
+}
 
 constexpr std::size_t change_header_size = 28;
 constexpr std::size_t change_size_max = change_header_size + block_size;
+// No data range ends beyond this offset. A replay writes whole blocks, and the last block of a
+// segment is one byte short.
+constexpr std::uint64_t data_range_limit = (std::uint64_t{1} << 63) - block_size;
 
 // What a record of `blocks` changes can need at most: for reservations.
 constexpr std::uint64_t record_size_bound(std::uint64_t blocks) { return blocks * change_size_max; }
+// What add_data_range() needs at most for so many bytes.
+constexpr std::uint64_t data_range_size_bound(std::uint64_t bytes) {
+  return bytes + (bytes / block_size + 2) * (change_header_size + sizeof(std::uint16_t));
+}
 
 struct Change {
   BlockId block;
@@ -57,10 +74,12 @@ class RecordBuilder {
   void add_delta(BlockId id, ByteView before, ByteView after);
   // Adds the content of the small block `number`.
   void add_data(std::uint64_t number, ByteView block);
+  // Adds file data at a byte offset of their segment, as one change for each block.
+  void add_data_range(std::uint64_t segment, std::uint64_t offset, ByteView data);
   // The data of all records up to `last` are durable in their blocks.
   void add_data_in_place(std::uint64_t last);
 
-  std::size_t size() const { return bytes_.size(); }  // never above record_size_bound(changes)
+  std::size_t size() const { return bytes_.size(); }
   bool empty() const { return bytes_.empty(); }
   ByteView view() const { return bytes_; }
   // The record; the builder is empty again.

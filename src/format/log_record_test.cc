@@ -149,6 +149,26 @@ TEST(LogRecord, DataAreAllOfASmallBlock) {
   EXPECT_EQ(changes->at(1).version, 1234u);
 }
 
+TEST(LogRecord, ADataRangeIsCutAtBlocksAndLeavesTheirOtherBytes) {
+  RecordBuilder builder;
+  builder.add_data_range(data_segment_bit, 3 * block_size - 1, Bytes(block_size + 2, std::byte{7}));
+  EXPECT_EQ(builder.size(), data_range_size_bound(block_size + 2));
+  Bytes record = builder.take();
+  const std::vector<Change> changes = decode_record(record).value();
+  ASSERT_EQ(changes.size(), 3u);
+  EXPECT_EQ(changes[0].block, (BlockId{data_segment_bit, 2}));
+  Bytes block(block_size, std::byte{1}), expected = block;
+  expected.back() = std::byte{7};
+  apply_change(changes[0], block);
+  EXPECT_EQ(block, expected);
+
+  Bytes beyond = record;
+  store(beyond.data() + change_header_size, std::uint16_t{block_size});
+  EXPECT_FALSE(decode_record(beyond));
+  store(record.data(), inode_segment);
+  EXPECT_FALSE(decode_record(record));
+}
+
 TEST(LogRecord, DataOfAMetadataBlockAreRefused) {
   RecordBuilder builder;
   builder.add_data(9, Bytes(block_size, std::byte{1}));

@@ -33,8 +33,11 @@ constexpr std::uint64_t feature_logged_data = 2;
 constexpr std::uint64_t feature_small_inodes = 4;
 // Extended attributes may take more than one block.
 constexpr std::uint64_t feature_xattr_chains = 8;
-constexpr std::uint64_t known_features =
-    feature_long_links | feature_logged_data | feature_small_inodes | feature_xattr_chains;
+// Log records may hold any bytes of files.
+constexpr std::uint64_t feature_data_ranges = 16;
+constexpr std::uint64_t known_features = feature_long_links | feature_logged_data |
+                                         feature_small_inodes | feature_xattr_chains |
+                                         feature_data_ranges;
 constexpr std::size_t label_max = 63;
 
 struct Superblock {

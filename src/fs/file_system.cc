@@ -19,7 +19,7 @@ constexpr Duration reclaim_at_end_max = 10s;
 // Each part is given only parts that stand before it.
 struct FileSystem::Parts {
   World world;
-  disk::VirtualDisk& disk;
+  disk::VirtualDisk& store;
   wal::Log& log;
   cache::BlockCache& cache;
   clerk::Clerk& clerk;
@@ -29,6 +29,8 @@ struct FileSystem::Parts {
 
   // clang-format off
   Lease lease{world.clock, clerk.join_result()};
+  LoggedData logged_data{store, {world, log, cache, lease, tasks}};
+  disk::VirtualDisk& disk = logged_data;
   DirtyBudget budget{world, options.dirty_data_max};
   FileTable files{{world, log, clerk, lease, budget}};
   Inodes inodes{cache};
@@ -36,7 +38,6 @@ struct FileSystem::Parts {
   DataHolds holds{{world, clerk, lease, tasks, files}};
   DataCache data_cache{{world, disk, cache, clerk, upcalls, lease, tasks, budget, files, inodes,
       options.cache_size}};
-  LoggedData logged_data{{world, disk, log}};
   Adoption adoption{{clerk, files, inodes, lost_data, data_cache}};
 
   Allocator allocator{{world, disk, log, cache, clerk, superblock, upcalls, lease, files, inodes,
@@ -56,7 +57,7 @@ struct FileSystem::Parts {
   Refusals refusals{{world, disk, log, cache, upcalls, lease, files, inodes, lost_data, data_cache,
       orphans, options.on_loss}};
   DataWriter writer{{world, disk, log, cache, superblock, lease, files, inodes, data_cache,
-      logged_data, adoption, allocator, orphans, new_blocks}};
+      logged_data, adoption, allocator, orphans, new_blocks, options.disk_is_remote}};
   WriteBehind write_behind{{world, disk, lease, budget, writer}};
   Extents extents{{disk, log, cache, lease, files, inodes, data_cache, allocator, orphans, writer}};
   RangedFiles ranged_files{{world, clerk, upcalls, lease, tasks, files, inodes, lost_data,
@@ -88,7 +89,7 @@ struct FileSystem::Parts {
       xattr_store, loader, change_gate, committer, free_space}};
   FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
       holds, data_cache, adoption, loader, refusals, writer, write_behind, extents, ranged_files,
-      change_gate, committer, free_space, open_files, attributes, options.disk_is_remote}};
+      change_gate, committer, free_space, open_files, attributes}};
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader,
       related_locks, attributes}};
@@ -129,7 +130,10 @@ Task<Status> FileSystem::start() {
   parts_->log.on_pressure([this] { parts_->change_gate.wake_trimmer(); });
   parts_->cache.on_pressure([this] { parts_->change_gate.wake_trimmer(); });
   parts_->tasks.spawn(parts_->orphans.run());
-  parts_->tasks.spawn(parts_->flusher.background([this] { parts_->transfers.recall_overdue(); }));
+  parts_->tasks.spawn(parts_->flusher.background([this] {
+    parts_->transfers.recall_overdue();
+    parts_->logged_data.write_behind();
+  }));
   parts_->tasks.spawn(parts_->flusher.log_syncer());
   parts_->tasks.spawn(parts_->change_gate.trimmer());
   parts_->tasks.spawn(parts_->change_gate.fetch(preparation_lock));

@@ -65,8 +65,6 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
   format::Superblock superblock;
   superblock.features = format::known_features;
   if (inode_size == format::block_size) superblock.features &= ~format::feature_small_inodes;
-  // Data in the log save a flush, which a write-through disk does not need.
-  if (disk.traits().is_write_through) superblock.features &= ~format::feature_logged_data;
   superblock.geometry = options.geometry;
   superblock.log_size = options.log_size;
   superblock.lease_milliseconds = static_cast<std::uint64_t>(

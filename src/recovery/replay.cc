@@ -138,7 +138,7 @@ class Replayer {
       report_.skipped.push_back(read.error().message());
       if (data_dropped_ > 0) {
         report_.skipped.push_back(absl::StrCat("the data of ", data_dropped_,
-                                               " blocks of small files in the log of slot ", slot,
+                                               " blocks of files in the log of slot ", slot,
                                                ": they were synced, and may be older now"));
       }
       report_.damaged_logs.push_back(slot);
@@ -183,8 +183,10 @@ class Replayer {
 
   void note_doubtful_data(std::ptrdiff_t first) {
     for (auto at = changes_.begin() + first; at != changes_.end(); ++at) {
-      if (at->change.kind != ChangeKind::data) continue;
-      report_.doubtful_data.insert(at->change.block.number);
+      if (!is_file_data(at->change.kind)) continue;
+      const BlockId id = at->change.block;
+      report_.doubtful_data.insert(format::is_data_segment(id.segment) ? BlockId{id.segment, 0}
+                                                                       : id);
     }
   }
 
@@ -193,7 +195,7 @@ class Replayer {
   std::ptrdiff_t drop_data(std::ptrdiff_t first, std::uint64_t last) {
     const auto kept = std::remove_if(
         changes_.begin() + first, changes_.end(), [last](const LoggedChange& logged) {
-          return logged.change.kind == ChangeKind::data && logged.change.version <= last;
+          return is_file_data(logged.change.kind) && logged.change.version <= last;
         });
     const std::ptrdiff_t dropped = changes_.end() - kept;
     changes_.erase(kept, changes_.end());
@@ -211,8 +213,8 @@ class Replayer {
         data_in_place_ = std::max(data_in_place_, change.version);
         continue;
       }
-      // Data have no version; a block has at most one such change.
-      if (change.kind == ChangeKind::data) change.version = raw(record.number);
+      // Data have no version. Those of one record do not overlap.
+      if (is_file_data(change.kind)) change.version = raw(record.number);
       changes_.push_back(LoggedChange{change, slot});
     }
     if (memory_.empty() || memory_.back().view().data() != record.memory.view().data()) {
@@ -230,7 +232,8 @@ class Replayer {
     });
     for (std::size_t i = 0; i + 1 < changes_.size();) {
       const LoggedChange &a = changes_[i], &b = changes_[i + 1];
-      if (a.change.block != b.change.block || a.change.version != b.change.version) {
+      if (a.change.block != b.change.block || a.change.version != b.change.version ||
+          (is_file_data(a.change.kind) && a.slot == b.slot)) {
         ++i;
         continue;
       }
@@ -313,8 +316,8 @@ class Replayer {
 
   // Whether the block has changed and is sealed.
   Result<bool> bring_up_to_date(MutableByteView block, const BlockChanges& changes) {
-    if (changes.id.segment == format::small_segment) {
-      rarely<"replay: data of a small file are written again">();
+    if (format::holds_file_data(changes.id.segment)) {
+      rarely<"replay: data of a file are written again">();
       for (const LoggedChange& logged : changes.changes) format::apply_change(logged.change, block);
       return true;
     }

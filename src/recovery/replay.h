@@ -10,7 +10,7 @@
 // was then torn by the power cut, since every unflushed write in place has its record in one of the
 // logs. In a replay of one log such a block is damage.
 //
-// Data of small files have no versions. They are written again in the order of their records,
+// File data have no versions. They are written again in the order of their records,
 // except for those that the log declares to be in place (docs/design/log.md, "Data in the log").
 //
 // Memory     The records that are not trimmed: at most the sum of the logs' sizes.
@@ -45,8 +45,9 @@ struct ReplayReport {
   std::vector<format::BlockId> damaged_blocks;
   // Damaged blocks that claimed to be newer than the image that has replaced them.
   std::set<format::BlockId> set_back;
-  // Small blocks whose data were in a damaged log. They may still hold a former file's bytes.
-  std::set<std::uint64_t> doubtful_data;
+  // Small blocks, and data segments (as their block 0), for which a damaged log had data. They may
+  // lack those, and a small block may still hold a former file's bytes.
+  std::set<format::BlockId> doubtful_data;
 };
 
 struct ReplayOptions {

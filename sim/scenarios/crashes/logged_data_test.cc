@@ -60,7 +60,7 @@ TEST(LoggedDataTest, AnFsyncOfNewDataTakesOneFlush) {
   flushes_of({"other", 'o'});
   EXPECT_EQ(flushes_of({"file", 'a'}), 1u);
   EXPECT_EQ(flushes_of({"file", 'b', file_size, 5000}), 1u) << "appended, in new blocks";
-  EXPECT_EQ(flushes_of({"file", 'c'}), 3u) << "the log has to say first that the data are in place";
+  EXPECT_EQ(flushes_of({"file", 'c'}), 1u) << "overwritten, in the log alone";
   EXPECT_EQ(flushes_of({"file", 'd'}), 1u);
 }
 
@@ -73,6 +73,16 @@ TEST(LoggedDataTest, AnOlderStoreGetsNoSuchRecords) {
   const std::uint64_t before = cluster.disk().flushes();
   ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
   EXPECT_EQ(cluster.disk().flushes(), before + 2) << "one for the data, one for the record";
+}
+
+TEST(LoggedDataTest, AStoreWithoutDataRangesRetiresWhatIsOverwritten) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  make_older(cluster, format::feature_data_ranges);
+  ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
+  const std::uint64_t before = cluster.disk().flushes();
+  ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b'})));
+  EXPECT_EQ(cluster.disk().flushes(), before + 3);
 }
 
 // As SQLite does with its journal for each transaction.
@@ -126,6 +136,7 @@ TEST(LoggedDataTest, AFailedFlushBeforeDataAreWrittenOverLosesNothing) {
   for (const std::uint32_t errors : {1u, 2u, 3u}) {
     Cluster cluster({.mounts = 1, .embedded = true});
     cluster.start();
+    make_older(cluster, format::feature_data_ranges);
     ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
     cluster.disk().fail_next(DiskOperation::flush, Errc::io, errors);
     EXPECT_FALSE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b'})));
@@ -195,6 +206,7 @@ TEST(LoggedDataTest, WhatWasCutOffDoesNotComeBackWithNewData) {
   for (std::uint64_t seed = 1; seed <= (is_slow ? 10 : 60); ++seed) {
     Cluster cluster({.seed = seed, .mounts = 1, .embedded = true});
     cluster.start();
+    if (seed % 2 == 0) make_older(cluster, format::feature_data_ranges);
     Kernel& kernel = cluster.kernel(0);
     ASSERT_TRUE(cluster.run(0, carry_out(&kernel, {"file", 'f'})));
     ASSERT_TRUE(cluster.run(0, carry_out(&kernel, {"new", 'o'})));

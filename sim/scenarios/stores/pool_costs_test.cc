@@ -59,20 +59,20 @@ TEST_F(PoolCostsTest, TheFsyncOfANewTinyFileIsOneWrite) {
   expect_requests(1, 0, [this](int i) { write_and_sync(absl::StrCat(i), 100); });
 }
 
-TEST_F(PoolCostsTest, TheFsyncOfANewSmallFileWritesItsDataAndTheLog) {
-  expect_requests(2, 0, [this](int i) { write_and_sync(absl::StrCat(i), 8192); });
+TEST_F(PoolCostsTest, TheFsyncOfANewSmallFileIsOneWrite) {
+  expect_requests(1, 0, [this](int i) { write_and_sync(absl::StrCat(i), 8192); });
 }
 
-// The read makes sure that the new segment is empty.
-TEST_F(PoolCostsTest, TheFsyncOfANewLargeFileAlsoWritesTheIndex) {
-  expect_requests(3, 1, [this](int i) { write_and_sync(absl::StrCat(i), 100'000); });
+// Its object follows later, and several files share the write of their keys.
+TEST_F(PoolCostsTest, TheFsyncOfANewLargeFileWritesTheLogAndItsObject) {
+  expect_requests(2.2, 0, [this](int i) { write_and_sync(absl::StrCat(i), 100'000); });
 }
 
 TEST_F(PoolCostsTest, AFileThatGrowsWithoutHolesKnowsItsSpaceWithoutAsking) {
   write_and_sync("log", 8192);  // These stay in small blocks.
   write_and_sync("log", 100'000, 8192);
   std::uint64_t size = 108'192;
-  expect_requests(2, 0,
+  expect_requests(1, 0,
                   [&](int) { write_and_sync("log", 1000, std::exchange(size, size + 1000)); });
   EXPECT_EQ(cluster_.run(1, b().stat("log")).value().blocks, (size + 4095) / 4096 * 8);
 }
@@ -113,6 +113,7 @@ TEST_F(PoolCostsTest, WhatWasHandedOverWithoutTheLogSurvivesItsWriter) {
 TEST_F(PoolCostsTest, RemovedFilesAreDiscardedSideBySide) {
   constexpr int files = 64;
   for (int i = 0; i < files; ++i) write_and_sync(absl::StrCat(i), 100'000);
+  cluster_.simulation().run_for(1s);
   const std::size_t objects = pool().objects().size();
   pool().set_cut_off(cluster_.node(0), true);
   for (int i = 0; i < files; ++i) ASSERT_TRUE(cluster_.run(0, a().unlink(absl::StrCat(i))));

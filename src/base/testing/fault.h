@@ -23,6 +23,10 @@ enum class Fault {
   clean_data_survive_revoke,     // cached file data stay when their lock is released
   // Data are overwritten in place while a replay would restore the old ones.
   logged_data_overwritten,
+  deferred_data_trimmed,       // the log is trimmed while it has the only copy of file data
+  deferred_data_withheld,      // a lock is downgraded while the file's data are only in the log
+  inode_before_logged_data,    // an inode goes in place before the record that has its data
+  segment_assumed_empty,       // a new segment keeps what a dead mount has written there
   renewal_counted_from_reply,  // the clerk counts its lease from the reply, not from the request
   locked_out_of_order,         // an operation waits for a lock that others take first
   old_server_believed,         // a clerk obeys a lock server that no longer has the lock

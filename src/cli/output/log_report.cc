@@ -109,6 +109,8 @@ const char* name_of(format::ChangeKind kind) {
       return "data";
     case format::ChangeKind::data_in_place:
       return "data in place";
+    case format::ChangeKind::data_range:
+      return "data range";
   }
   return "unknown";
 }

@@ -18,10 +18,6 @@ constexpr std::size_t removed_together = 16;
 constexpr std::size_t removed_per_page = 256;  // objects whose keys go in one request
 constexpr std::size_t spans_per_page = 4;
 
-bool holds_file_data(Segment segment) {
-  return format::is_data_segment(raw(segment)) || raw(segment) == format::small_segment;
-}
-
 }  // namespace
 
 SegmentWriter::SegmentWriter(Executor& executor, BoundWriter& writer,
@@ -36,7 +32,8 @@ SegmentWriter::SegmentWriter(Executor& executor, BoundWriter& writer,
 
 Task<Status> SegmentWriter::write(Address to, SharedBytes data, Durability durability) {
   // A full pool must not stop logs, metadata or a replay, or nothing could be deleted any more.
-  const bool even_if_full = durability == Durability::logged || !holds_file_data(to.segment);
+  const bool even_if_full =
+      durability == Durability::logged || !format::holds_file_data(raw(to.segment));
   std::vector<Task<Status>> writes;
   std::size_t taken = 0;
   for (const ObjectRange& part : split_at_objects(to, data.size())) {

@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/log/log.h"
+#include "base/testing/fault.h"
 #include "base/testing/rare.h"
 #include "disk/discard_and_flush.h"
 #include "format/directory.h"
@@ -525,22 +526,35 @@ std::uint64_t Allocator::take_segment(Transaction& transaction,
   return format::AllocGroupEditor(edit(transaction, alloc_group)).take_segment();
 }
 
+Task<bool> Allocator::is_empty_segment(std::uint64_t segment) {
+  if (planted(Fault::segment_assumed_empty)) co_return true;
+  if (segment < empty_segments_.first || segment >= empty_segments_.end) {
+    const auto used = co_await disk_.list_segments(disk::Segment{segment}, 1);
+    if (!used) co_return false;
+    const std::uint64_t last = segment | (format::segments_per_alloc_group - 1);
+    empty_segments_ = {segment, used->empty() ? last : std::min(last, raw(used->front()))};
+  }
+  co_return segment < empty_segments_.end;
+}
+
 // Hundreds of files are written back in parallel, so the search starts past the blocks that the
 // others have reserved.
 std::vector<std::uint64_t> Allocator::reserve_small(const PinnedAllocGroup& alloc_group,
-                                                    std::size_t count) {
+                                                    std::size_t count, bool deferred) {
   BusyBlocks& busy = busy_small_[alloc_group.number];
   freed_blocks_.examine_again(alloc_group.number);  // They may be written, and no record follow.
   std::vector<std::uint64_t> numbers;
-  if (!busy.reserved.empty()) numbers = find_small(alloc_group, count, busy.after_reserved);
-  if (numbers.empty()) numbers = find_small(alloc_group, count, 0);
+  if (!busy.reserved.empty())
+    numbers = find_small(alloc_group, count, busy.after_reserved, deferred);
+  if (numbers.empty()) numbers = find_small(alloc_group, count, 0, deferred);
   busy.reserved.insert(numbers.begin(), numbers.end());
   if (!numbers.empty()) busy.after_reserved = numbers.back() + 1;
   return numbers;
 }
 
 std::vector<std::uint64_t> Allocator::find_small(const PinnedAllocGroup& alloc_group,
-                                                 std::size_t count, std::uint64_t from) {
+                                                 std::size_t count, std::uint64_t from,
+                                                 bool deferred) {
   const format::AllocGroupView view = alloc_group.view();
   std::vector<std::uint64_t> numbers;
   std::size_t held = 0;
@@ -549,7 +563,7 @@ std::vector<std::uint64_t> Allocator::find_small(const PinnedAllocGroup& alloc_g
     if (!number) return {};
     from = *number + 1;
     if (!small_block_usable(*number)) continue;
-    if (!logged_data_.holds(*number)) {
+    if (deferred || !logged_data_.holds(*number)) {
       numbers.push_back(*number);
     } else if (++held > held_blocks_passed_over) {
       return {};
@@ -693,6 +707,7 @@ void Allocator::release_idle_locks() {
 
 void Allocator::released(std::uint64_t alloc_group) {
   freed_blocks_.released(alloc_group);
+  if (format::alloc_group_of_segment(empty_segments_.first) == alloc_group) empty_segments_ = {};
   const BlockRef block = cache_.find(format::alloc_group_block(alloc_group));
   if (block && !block->never_written()) written_.insert(alloc_group);
   if (block && current_ == alloc_group)

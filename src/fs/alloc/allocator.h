@@ -117,11 +117,15 @@ class Allocator : private AllocatorUses {
   // To be called after the transaction that freed a block of a directory or of extended attributes.
   void block_freed(const BlockRef& block);
   std::uint64_t take_segment(Transaction& transaction, const PinnedAllocGroup& alloc_group);
+  // Whether a segment that was just taken is known to be empty. One question to the disk answers
+  // that for the following ones too, until the allocation group is released. Requires: it is pinned.
+  Task<bool> is_empty_segment(std::uint64_t segment);
 
   // Chooses small blocks that a later transaction takes into use; the allocation group must stay
   // pinned until then. Empty if there are not enough, although LoggedData::retire() may make more
-  // usable.
-  std::vector<std::uint64_t> reserve_small(const PinnedAllocGroup& alloc_group, std::size_t count);
+  // usable. Blocks whose data will be `deferred` may be those of which the log has older data.
+  std::vector<std::uint64_t> reserve_small(const PinnedAllocGroup& alloc_group, std::size_t count,
+                                           bool deferred);
   void unreserve_small(const std::vector<std::uint64_t>& numbers);
   void small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record);
 
@@ -167,7 +171,7 @@ class Allocator : private AllocatorUses {
   void forget_durably_freed();
   bool small_block_usable(std::uint64_t number) const;
   std::vector<std::uint64_t> find_small(const PinnedAllocGroup& alloc_group, std::size_t count,
-                                        std::uint64_t from);
+                                        std::uint64_t from, bool deferred);
   std::size_t busy_small_blocks(std::uint64_t alloc_group) const;
   MutableByteView edit(Transaction& transaction, const PinnedAllocGroup& alloc_group);
 
@@ -190,6 +194,10 @@ class Allocator : private AllocatorUses {
   std::map<std::uint64_t, TimePoint> last_used_;
   std::uint64_t inode_hint_ = 0;  // where pick_inode() looks first
   FreedBlocks freed_blocks_{superblock_.geometry};
+  // The segments in [first, end), all of one allocation group, were empty before they were taken.
+  struct {
+    std::uint64_t first = 0, end = 0;
+  } empty_segments_;
   TimePoint seeks_placed_at_{};
   std::uint64_t inodes_taken_ = 0, inodes_freed_ = 0;
   Mutex refilling_{world_.executor};

@@ -379,7 +379,7 @@ Task<Status> FileIo::write_for_fsync(InodeNumber inode, bool data_only) {
   if (data_only) {
     CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
     CO_TRY(const bool is_rewritten, co_await report_marked(inode));
-    CO_TRY(const bool is_written, co_await writer_.write_placed_data(inode, disk_is_remote_));
+    CO_TRY(const bool is_written, co_await writer_.write_placed_data(inode));
     if (is_written && !is_rewritten) co_return Status();
   }
   // The commit's log space comes from the reserve. It queues with the other operations all the

@@ -56,7 +56,6 @@ struct FileIoUses {
   FreeSpace& free_space_;
   OpenFiles& open_files_;
   InodeAttributes& attributes_;
-  bool disk_is_remote_;
 };
 
 class FileIo : private FileIoUses {

@@ -51,7 +51,7 @@ class ExclusiveAccess {
   wal::Log& log() { return *log_; }  // Requires: take_over_logs().
   std::uint64_t replayed_blocks() const { return replayed_blocks_; }
   // Small blocks whose data may have been lost with a damaged log.
-  const std::set<std::uint64_t>& doubtful_data() const { return doubtful_data_; }
+  const std::set<format::BlockId>& doubtful_data() const { return doubtful_data_; }
   // Corrects the block in place if exactly one bit of it is wrong. Returns whether it did.
   Task<Result<bool>> put_flipped_bit_right(format::BlockId id);
 
@@ -81,7 +81,7 @@ class ExclusiveAccess {
   lock::LeaseNumber lease_{};
   std::optional<wal::Log> log_;
   std::vector<std::uint32_t> damaged_logs_;
-  std::set<std::uint64_t> doubtful_data_;
+  std::set<format::BlockId> doubtful_data_;
   std::uint64_t replayed_blocks_ = 0;
 };
 

@@ -212,8 +212,13 @@ void SalvageTable::look_at_data(const InodeView& inode) {
   all.inline_is_cut |= change.inline_is_cut;
 }
 
-void SalvageTable::tell_of_doubt(std::uint64_t small_block) {
-  const auto place = small_blocks_.find(small_block);
+void SalvageTable::tell_of_doubt(format::BlockId block) {
+  if (const auto large = segments_.find(block.segment); large != segments_.end()) {
+    reporter_.lost(absl::StrCat("inode ", large->second.inode,
+                                ": its last writes were in a damaged log, and may be missing"));
+  }
+  if (block.segment != format::small_segment) return;
+  const auto place = small_blocks_.find(block.number);
   if (place == small_blocks_.end()) return;
   const User& user = place->second;
   reporter_.lost(absl::StrCat("inode ", user.inode, ": its page at byte ",

@@ -66,8 +66,8 @@ class SalvageTable {
 
   // `had_small_blocks`: whether the region of small blocks existed before the logs were replayed.
   Task<Status> scan(bool had_small_blocks);
-  // Reports the file, if any, whose data may never have reached this block.
-  void tell_of_doubt(std::uint64_t small_block);
+  // Reports the file, if any, whose data may never have reached this small block or segment.
+  void tell_of_doubt(format::BlockId block);
   // Writes the blocks whose flipped bit was corrected, and the inodes that must drop references to
   // data that are unreadable or belong to another inode.
   Task<Status> write_back(BlockWriter& writer);

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/coro/run_all.h"
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
 #include "disk/write_and_flush.h"
@@ -16,6 +15,11 @@ namespace {
 using format::block_size;
 using format::small_count;
 using format::small_limit;
+
+// The most dirty data that one record defers. A write of 128 KiB may bring the inline data and a
+// cleared tail along.
+constexpr std::uint64_t deferred_commit_bytes = (128u << 10) + 2 * block_size;
+constexpr std::size_t deferred_commit_runs = 256;
 
 // Pages of the first small_count that hold dirty bytes.
 std::vector<std::size_t> dirty_small_pages(const File& file) {
@@ -53,14 +57,31 @@ bool is_placed(const InodeView& view, const File& file) {
          (view.size() <= small_limit && unplaced_pages(view, file).empty());
 }
 
-// The address of the dirty data, if a single write covers them all.
-std::optional<disk::Address> single_place(const FileView& map, const File& file) {
-  if (file.data().runs().size() != 1 || file.data().bytes() > write_size_max) return {};
-  std::uint64_t length = file.data().bytes();
-  const disk::Address to = map.find(file.data().runs().begin()->first, length);
-  CHECK(raw(to.segment) != 0);
-  if (length < file.data().bytes()) return {};
-  return to;
+// The writes that take data of the file to their places. Pages that have none yet are left out.
+std::vector<disk::Write> placed_writes(const FileView& map, const cache::DirtyData& data) {
+  std::vector<disk::Write> writes;
+  for (const auto& [start, run] : data.joined(write_size_max)) {
+    for (std::uint64_t at = 0, length; at < run.size(); at += length) {
+      length = std::min<std::uint64_t>(run.size() - at, write_size_max);
+      const disk::Address to = map.find(start + at, length);
+      CHECK(raw(to.segment) != 0 || map.size() <= small_limit);
+      if (raw(to.segment) != 0) writes.push_back({to, run.slice(at, length)});
+    }
+  }
+  return writes;
+}
+
+// Whether the file's data must be durable before the record of its commit, unless they are in it.
+bool needs_data_first(const InodeView& view, const File& file) {
+  const DeferredChanges& changes = file.changes();
+  const std::uint64_t size = changes.size.value_or(view.size());
+  const bool exposes = changes.segment != 0 || changes.left_inline || size > view.size();
+  // A later record may expose a tail that is cleared now, and if that record holds its data, it
+  // waits for no flush.
+  const bool clears_tail = file.data().end() > size;
+  // The record makes all copies of a delta void.
+  const bool ends_delta = file.has_delta() && !planted(Fault::transfer_record_before_flush);
+  return exposes || clears_tail || ends_delta || file.is_marked();
 }
 
 // The bytes that the segment of a file of `size` takes if the file has no holes.
@@ -100,7 +121,7 @@ Task<Status> DataWriter::write(File& file, BlockRef block, std::uint64_t offset,
 
 // ---- The segment and the tail ----
 
-Task<Status> DataWriter::take_segment(File& file) {
+Task<Status> DataWriter::take_segment(File& file, Waiter waiter) {
   if (file.changes().segment != 0) co_return Status();
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
@@ -114,7 +135,11 @@ Task<Status> DataWriter::take_segment(File& file) {
   // A crash can take the number's record back after data went there; then it is handed out once
   // more, and must be empty.
   const disk::Address whole{disk::Segment{segment}, 0};
-  const Status emptied = co_await disk_.discard(whole, ~std::uint64_t{0}, lease_.number());
+  bool is_empty = false;
+  if (waiter != Waiter::none && disk_is_remote_)
+    is_empty = co_await allocator_.is_empty_segment(segment);
+  Status emptied;
+  if (!is_empty) emptied = co_await disk_.discard(whole, ~std::uint64_t{0}, lease_.number());
   if (emptied) {
     file.segment_taken(segment);
   } else {
@@ -158,19 +183,29 @@ Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
   co_return Status();
 }
 
+// Returns nothing if only the disk knows, or if asking it costs no round trip.
+std::optional<std::uint64_t> DataWriter::known_space(const File& file, const BlockRef& block,
+                                                     std::uint64_t size) const {
+  const InodeView view(block.bytes());
+  const FileView map(block.bytes(), file);
+  const std::uint64_t logged = view.segment_bytes();
+  if (map.segment() == 0) return logged;
+  // With no hole in it, the space cannot have grown.
+  if (!file.changes().space_changed && file.changes().segment == 0 && logged >= size) return logged;
+  if (!disk_is_remote_ || map.may_have_holes()) return std::nullopt;
+  const bool may_be_preallocated =
+      disk_.traits().reserves_space && logged > space_without_holes(view, view.size());
+  if (!may_be_preallocated) return space_without_holes(view, size);
+  return size == view.size() ? std::optional(logged) : std::nullopt;
+}
+
 Task<std::uint64_t> DataWriter::space_of_segment(const File& file, BlockRef block,
                                                  std::uint64_t size) {
-  const InodeView view(block.bytes());
-  const std::uint64_t logged = view.segment_bytes();
-  // With no hole in it, the space cannot have grown.
-  if (!file.changes().space_changed && file.changes().segment == 0 && logged >= size)
-    co_return logged;
-  if (disk_.traits().is_write_through && !FileView(block.bytes(), file).may_have_holes()) {
-    co_return space_without_holes(view, size);
-  }
+  if (const auto known = known_space(file, block, size)) co_return *known;
   const disk::Segment segment{FileView(block.bytes(), file).segment()};
   const auto now = co_await disk_.allocated(segment);
-  co_return now ? *now : logged;  // After an error st_blocks stays as it was.
+  // After an error st_blocks stays as it was.
+  co_return now.value_or(InodeView(block.bytes()).segment_bytes());
 }
 
 // ---- Ahead of the record ----
@@ -187,59 +222,48 @@ Task<Result<BlockRef>> DataWriter::prepare_early_write(InodeNumber inode) {
   const InodeView view(block.bytes());
   file->leave_inline(view);
   if (view.data_segment() == 0) CO_TRY_STATUS(co_await take_segment(*file));
-  CO_TRY_STATUS(co_await retire_any_of(block));
   rarely<"fs: data go out ahead of their record">();
   file->begin_early_write();
   co_return block;
 }
 
-Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode, bool may_flush) {
+Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode) {
   CO_TRY(const BlockRef block, co_await inodes_.load(inode));
   const FileRef file = files_.find(inode);
   if (!file || !is_placed(InodeView(block.bytes()), *file)) co_return false;
-  CO_TRY_STATUS(co_await retire_any_of(block));
+  const FileView map(block.bytes(), *file);
+  const cache::DirtyData sent = file->data();
+  disk::Batch batch{placed_writes(map, sent)};
+  const bool is_write_through = disk_.traits().is_write_through;
+  const bool syncs_log = log_.durable() < log_.end();
+  // On a pool, a write into a hole may have to create its object.
+  const auto is_logged = [this](const disk::Write& one) { return logged_data_.holds(one); };
+  const bool takes_more_trips = std::ranges::any_of(batch.writes, is_logged) ||
+                                (is_write_through && (syncs_log || map.may_have_holes()));
+  if (takes_more_trips && may_defer(*file)) co_return false;
   rarely<"fs: data are written over without a record">();
   file->begin_unflushed_write();
   // The lock stays pinned during the flush. So the write does not include it if readers would wait,
   // or if a sync of the log flushes anyway.
   const bool has_readers = file->take_was_read();
-  const bool flushes = may_flush && !has_readers && log_.durable() == log_.end();
-  const auto to = flushes ? single_place(FileView(block.bytes(), *file), *file) : std::nullopt;
-  if (to) {
-    const cache::DirtyData sent = file->data();
-    const SharedBytes data = sent.runs().begin()->second;
-    CO_TRY_STATUS(co_await disk::write_and_flush(disk_, *to, data, lease_.number()));
-    went_out(*file, sent);
+  const bool flushes = is_write_through || (disk_is_remote_ && !has_readers && !syncs_log);
+  if (flushes && !sent.empty() && disk::fits_in_batch(batch.writes)) {
+    CO_TRY_STATUS(co_await disk::write_batch(disk_, std::move(batch), lease_.number()));
   } else {
-    CO_TRY_STATUS(co_await write_runs(*file, block, file->data()));
+    CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(batch.writes),
+                                           lease_.number(), disk::Durability::retain));
     unflushed_overwrites_.note(inode, log_.end(), log_.durable());
   }
+  went_out(*file, sent);
   co_return true;
 }
 
 Task<Status> DataWriter::write_runs(File& file, BlockRef block, cache::DirtyData sent) {
-  const FileView map(block.bytes(), file);
-  std::vector<Task<Status>> writes;
-  for (const auto& [start, data] : sent.joined(write_size_max)) {
-    write_mapped(map, start, data, writes);
-  }
-  CO_TRY_STATUS(co_await run_all(world_.executor, std::move(writes)));
+  std::vector<disk::Write> writes = placed_writes(FileView(block.bytes(), file), sent);
+  CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(writes), lease_.number(),
+                                         disk::Durability::retain));
   went_out(file, sent);
   co_return Status();
-}
-
-// Writes [offset, offset + data) as it is mapped, none of it in a hole.
-void DataWriter::write_mapped(const FileView& map, std::uint64_t offset, const SharedBytes& data,
-                              std::vector<Task<Status>>& writes) {
-  std::uint64_t at = 0;
-  while (at < data.size()) {
-    std::uint64_t length = std::min<std::uint64_t>(data.size() - at, write_size_max);
-    const disk::Address to = map.find(offset + at, length);
-    CHECK(raw(to.segment) != 0);
-    writes.push_back(
-        disk_.write(to, data.slice(at, length), lease_.number(), disk::Durability::retain));
-    at += length;
-  }
 }
 
 void DataWriter::went_out(File& file, const cache::DirtyData& sent) {
@@ -247,45 +271,52 @@ void DataWriter::went_out(File& file, const cache::DirtyData& sent) {
   data_cache_.written_back(file, sent);
 }
 
-// To be called before one of the file's small blocks is overwritten.
-Task<Status> DataWriter::retire_any_of(const BlockRef& block) {
-  const bool holds_any = logged_data_.holds_any_of(InodeView(block.bytes()));
-  return holds_any ? logged_data_.retire() : Task<Status>::ready();
-}
-
 // ---- With the record ----
 
-// New small blocks for the pages that need them, chosen but not in use before commit.
-struct DataWriter::SmallPlan {
+// Where the data of one commit go.
+struct DataWriter::Plan {
+  Waiter waiter{};
+  // Data that have a place are written there before the record, or are deferred.
+  std::vector<disk::Write> direct, deferred;
+  // New small blocks for the other pages, chosen but not in use before the record.
   std::optional<PinnedAllocGroup> alloc_group;
   std::vector<std::size_t> pages;
   std::vector<std::uint64_t> numbers;
   std::vector<SharedBytes> bytes;  // a whole block each
   cache::DirtyData blocks;         // the same by their places
+
+  bool logs_all = false;               // The record holds all data, and need not wait for a flush.
+  bool defers_all = false;             // Even the new blocks are written after the record.
+  bool flushes = false;                // before the record
+  std::optional<std::uint64_t> space;  // of the segment, once it is known
+
+  // What the data, and the record that retires them, may take in the log; 0 if none are logged.
+  std::uint64_t log_bytes() const {
+    std::uint64_t sum = logs_all ? format::record_size_bound(pages.size()) : 0;
+    for (const disk::Write& one : deferred) sum += format::data_range_size_bound(one.data.size());
+    return sum == 0 ? 0 : sum + wal::record_overhead + LoggedData::retire_bytes;
+  }
 };
 
-Task<Status> DataWriter::write_out(InodeNumber inode, SmallData small) {
+Task<Status> DataWriter::write_out(InodeNumber inode, Waiter waiter) {
   if (files_.keeps_delta(inode)) CO_TRY_STATUS(co_await adoption_.load(inode));
   const FileRef file = files_.find(inode);
   if (!file || !file->is_dirty()) co_return Status();
   CO_TRY(const BlockRef block, co_await inodes_.load(inode));
   if (file->changes().cut_tail) CO_TRY_STATUS(co_await give_back_tail(*file, block));
-  Result<LogPosition> position = LogPosition::none;
   if (FileView(block.bytes(), *file).fits_inline()) {
     CO_TRY(wal::Reservation reservation,
            co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
-    position = log_inline(*file, block, reservation);
-  } else {
-    position = co_await write_to_places(*file, block, small);
-    if (!position && position.error().code == Errc::no_space && logged_data_.holds_any()) {
-      // Then free blocks can be used that have space on the disk.
-      CO_TRY_STATUS(co_await logged_data_.retire());
-      position = co_await write_to_places(*file, block, SmallData::flushed);
-    }
+    CO_TRY(const LogPosition position, log_inline(*file, block, reservation));
+    data_cache_.written_back(*file, file->committed(position));
+    co_return Status();
   }
-  CO_TRY_STATUS(position);
-  data_cache_.written_back(*file, file->committed(*position));
-  co_return Status();
+  const Status written = co_await write_to_places(*file, block, waiter);
+  if (written || written.error().code != Errc::no_space || !logged_data_.holds_any())
+    co_return written;
+  // Then free blocks can be used that have space on the disk.
+  CO_TRY_STATUS(co_await logged_data_.retire());
+  co_return co_await write_to_places(*file, block, Waiter::none);
 }
 
 bool DataWriter::needs_alloc_group(InodeNumber inode) const {
@@ -299,84 +330,90 @@ bool DataWriter::needs_alloc_group(InodeNumber inode) const {
          !unplaced_pages(view, file).empty();
 }
 
-Task<Result<LogPosition>> DataWriter::write_to_places(File& file, BlockRef block, SmallData small) {
+Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter waiter) {
   const InodeView view(block.bytes());
   file.leave_inline(view);
   const FileView map(block.bytes(), file);
-  const std::uint64_t size = map.size();
-  SmallPlan plan;
-  const bool large = map.segment() != 0 || size > small_limit;
-  const auto unplaced = unplaced_pages(view, file);
-  if (large) {
-    const bool beyond = file.data().end() > small_limit;
-    if (map.segment() == 0 && (!unplaced.empty() || beyond)) {
-      CO_TRY_STATUS(co_await take_segment(file));
+  Plan plan{waiter};
+  if (map.segment() == 0) {
+    std::vector<std::size_t> unplaced = unplaced_pages(view, file);
+    if (map.size() <= small_limit) {
+      plan.pages = std::move(unplaced);
+    } else if (!unplaced.empty() || file.data().end() > small_limit) {
+      CO_TRY_STATUS(co_await take_segment(file, waiter));
     }
-  } else {
-    plan.pages = unplaced;
   }
-  const bool writes_over = plan.pages.size() != dirty_small_pages(file).size();
-  if (writes_over) CO_TRY_STATUS(co_await retire_any_of(block));
-  const bool in_log = small == SmallData::logged && !plan.pages.empty() && !writes_over &&
-                      !has_unflushed_overwrites(file.inode()) &&
-                      (superblock_.features & format::feature_logged_data) != 0 &&
-                      logged_data_.is_worth_it();
-  const std::uint64_t for_data = in_log ? LoggedData::log_bytes(plan.pages.size()) : 0;
+  plan.direct = placed_writes(map, file.data());
+  plan.space = known_space(file, block, map.size());
+  if (waiter != Waiter::none) choose_logged(file, map, plan);
+  plan.flushes = (!plan.pages.empty() || needs_data_first(view, file)) && !plan.logs_all &&
+                 !planted(Fault::release_before_flush);
   CO_TRY(wal::Reservation reservation,
-         co_await log_.reserve(operation_log_bytes + for_data, /*for_revoke=*/true));
+         co_await log_.reserve(operation_log_bytes + plan.log_bytes(), /*for_revoke=*/true));
   CO_TRY_STATUS(co_await plan_small(file, plan));
-  std::vector<Task<Status>> writes;
-  write_placed(map, file, plan, writes);
-  // A record that exposes bytes for the first time must not be durable before them, unless it
-  // contains them.
-  const bool exposes = !plan.pages.empty() || file.changes().segment != 0 ||
-                       file.changes().left_inline || size > view.size();
-  // A tail that is cleared now needs the flush too. A later record may expose it, and if that
-  // record holds its data, it waits for no flush.
-  const bool clears_tail = file.data().end() > size;
-  // The record makes all copies of a delta void, so it must not be durable before their bytes.
-  const bool ends_delta = file.has_delta() && !planted(Fault::transfer_record_before_flush);
-  const bool flushes = (exposes || clears_tail || ends_delta || file.is_marked()) && !in_log &&
-                       !planted(Fault::release_before_flush);
-  Status written;
-  if (flushes && writes.empty() && !plan.pages.empty()) {
-    written = co_await new_blocks_.write_and_flush(plan.blocks);
-  } else {
-    const auto durability = in_log ? disk::Durability::in_log : disk::Durability::retain;
-    new_blocks_.write(plan.blocks, durability, writes);
-    written = co_await run_all(world_.executor, std::move(writes));
-    if (written && flushes) {
-      Task<Status> flushing =
-          small == SmallData::flushed ? shared_flush_.sync() : disk_.flush_retained();
-      written = co_await flushing;
+
+  std::uint64_t unmeasured = 0;  // bytes
+  if (!plan.defers_all) {
+    const Status sent = co_await send(file, block, plan);
+    if (!sent) {
+      // Writes that did go out must not be retried once another mount may own their blocks.
+      (void)co_await disk_.flush();
+      allocator_.unreserve_small(plan.numbers);
+      co_return sent;
     }
+    if (!plan.space) plan.space = co_await space_of_segment(file, block, map.size());
+  } else if (!plan.space) {
+    plan.space = co_await least_space(file, block, plan);
+    unmeasured = file.changes().early_bytes + file.data().bytes();
   }
-  if (!written) {
-    // Writes that did go out must not be retried once another mount may own their blocks.
-    (void)co_await disk_.flush();
-    allocator_.unreserve_small(plan.numbers);
-    co_return fail(std::move(written).error());
-  }
-  std::uint64_t space = view.segment_bytes();
-  if (map.segment() != 0) space = co_await space_of_segment(file, block, size);
+
   const LogPosition end = log_.end();
-  if (!flushes && !in_log) unflushed_overwrites_.note(file.inode(), end, log_.durable());
-  auto position = log_places(file, block, plan, in_log, space, reservation);
+  if (!plan.flushes && !plan.logs_all)
+    unflushed_overwrites_.note(file.inode(), end, log_.durable());
+  const Result<LogPosition> position = log_places(file, block, plan, reservation);
   allocator_.unreserve_small(plan.numbers);
+  CO_TRY_STATUS(position);
   // Data are normally flushed with the record that follows them, before the lock is released. But
   // there is no record if a change of attributes has logged the times already.
-  if (position && *position == end && !flushes) CO_TRY_STATUS(co_await disk_.flush_retained());
-  co_return position;
+  if (*position == end && !plan.flushes) CO_TRY_STATUS(co_await disk_.flush_retained());
+  data_cache_.written_back(file, file.committed(*position));
+  if (unmeasured > 0 && map.is_logged_sparse()) file.space_estimated(view, unmeasured);
+  co_return Status();
 }
 
-Task<Status> DataWriter::plan_small(const File& file, SmallPlan& plan) {
+bool DataWriter::may_defer(const File& file) const {
+  const cache::DirtyData& data = file.data();
+  return (superblock_.features & format::feature_data_ranges) != 0 && logged_data_.may_defer() &&
+         !file.refusal() && data.bytes() <= deferred_commit_bytes &&
+         data.runs().size() <= deferred_commit_runs && data.end() <= format::data_range_limit;
+}
+
+// A pool takes deferred data even when it is full. Another disk must have given them space, so
+// there only overwrites of logged blocks are deferred, which would else have to be retired first.
+void DataWriter::choose_logged(const File& file, const FileView& map, Plan& plan) {
+  const bool defers = plan.waiter == Waiter::fsync && may_defer(file);
+  if (disk_.traits().is_write_through) {
+    if (defers) plan.deferred = std::exchange(plan.direct, {});
+    plan.logs_all = plan.defers_all = defers;
+    return;
+  }
+  for (disk::Write& one : std::exchange(plan.direct, {})) {
+    (defers && logged_data_.holds(one) ? plan.deferred : plan.direct).push_back(std::move(one));
+  }
+  plan.logs_all = plan.direct.empty() && map.segment() == 0 &&
+                  !has_unflushed_overwrites(file.inode()) &&
+                  (superblock_.features & format::feature_logged_data) != 0 &&
+                  (plan.pages.empty() ? !plan.deferred.empty() : logged_data_.is_worth_it());
+}
+
+Task<Status> DataWriter::plan_small(const File& file, Plan& plan) {
   if (plan.pages.empty()) co_return Status();
   Needs needs;
   needs.small_blocks = small_count;
   while (plan.numbers.empty()) {
     plan.alloc_group.reset();
     CO_TRY(plan.alloc_group, co_await allocator_.pin(needs));
-    plan.numbers = allocator_.reserve_small(*plan.alloc_group, plan.pages.size());
+    plan.numbers = allocator_.reserve_small(*plan.alloc_group, plan.pages.size(), plan.defers_all);
     // Too many of the free blocks have old data in the log, which a recovery would write.
     if (plan.numbers.empty()) CO_TRY_STATUS(co_await logged_data_.retire());
   }
@@ -388,28 +425,46 @@ Task<Status> DataWriter::plan_small(const File& file, SmallPlan& plan) {
   co_return Status();
 }
 
-// Everything dirty that has a place outside of new small blocks.
-void DataWriter::write_placed(const FileView& map, const File& file, const SmallPlan& plan,
-                              std::vector<Task<Status>>& writes) {
-  const auto is_planned = [&plan](std::uint64_t page) {
-    return std::find(plan.pages.begin(), plan.pages.end(), page) != plan.pages.end();
-  };
-  for (const auto& [start, data] : file.data().joined(write_size_max)) {
-    std::uint64_t at = 0;
-    while (at < data.size()) {
-      const std::uint64_t offset = start + at;
-      if (offset >= small_limit || plan.pages.empty()) {
-        write_mapped(map, offset, data.slice(at, data.size() - at), writes);
-        break;
-      }
-      const std::uint64_t length =
-          std::min<std::uint64_t>(data.size() - at, block_size - offset % block_size);
-      if (!is_planned(offset / block_size)) {
-        write_mapped(map, offset, data.slice(at, length), writes);
-      }
-      at += length;
-    }
+// Writes what must precede the record. If that also tells the space, it is entered into the plan.
+Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
+  const bool saves_trips =
+      plan.waiter != Waiter::none && disk_is_remote_ && !disk_.traits().is_write_through;
+  if (!saves_trips && plan.flushes && plan.direct.empty() && !plan.pages.empty()) {
+    co_return co_await new_blocks_.write_and_flush(plan.blocks);
   }
+  disk::Batch batch{NewBlocks::writes_of(plan.blocks)};
+  batch.writes.insert(batch.writes.end(), plan.direct.begin(), plan.direct.end());
+  if (!plan.space) batch.measured = disk::Segment{FileView(block.bytes(), file).segment()};
+  const bool has_steps = batch.measured || (plan.flushes && !batch.writes.empty());
+  if (saves_trips && has_steps && disk::fits_in_batch(batch.writes)) {
+    CO_TRY(const std::uint64_t space,
+           co_await disk::write_batch(disk_, std::move(batch), lease_.number()));
+    if (!plan.space) plan.space = space;
+    co_return Status();
+  }
+  const auto durability = plan.logs_all ? disk::Durability::in_log : disk::Durability::retain;
+  CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(batch.writes),
+                                         lease_.number(), durability));
+  if (!plan.flushes) co_return Status();
+  Task<Status> flushing =
+      plan.waiter == Waiter::none ? shared_flush_.sync() : disk_.flush_retained();
+  co_return co_await flushing;
+}
+
+// The space that a segment with holes takes at least, once the deferred data are in place. Too high
+// a figure would make fsck report missing data.
+Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, const Plan& plan) {
+  const DeferredChanges& changes = file.changes();
+  std::uint64_t before = changes.space.value_or(InodeView(block.bytes()).segment_bytes());
+  if (!changes.space && (changes.space_changed || changes.data_written)) {
+    const std::uint64_t size = FileView(block.bytes(), file).size();
+    before = co_await space_of_segment(file, block, size);
+  }
+  std::uint64_t deferred = 0;
+  for (const disk::Write& one : plan.deferred) {
+    if (format::is_data_segment(raw(one.to.segment))) deferred += one.data.size();
+  }
+  co_return std::max(before, page_up(deferred));
 }
 
 Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& block,
@@ -432,31 +487,34 @@ Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& blo
 }
 
 Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& block,
-                                           const SmallPlan& plan, bool with_data,
-                                           std::uint64_t segment_bytes,
-                                           wal::Reservation& reservation) {
+                                           const Plan& plan, wal::Reservation& reservation) {
   Transaction transaction(cache_);
   MutableByteView bytes = transaction.edit(block);
   InodeEditor editor(bytes);
   for (std::size_t i = 0; i < plan.pages.size(); ++i) {
     allocator_.use(transaction, *plan.alloc_group, Unit::small_block, plan.numbers[i]);
     editor.small(plan.pages[i], plan.numbers[i]);
-    if (with_data) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
+    if (plan.logs_all) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
   }
+  for (const disk::Write& one : plan.deferred) transaction.log_data(one.to, one.data.view());
   if (file.changes().segment != 0) {
     editor.data_segment(file.changes().segment);
     orphans_.remove(transaction, Orphan{OrphanKind::pending_segment, file.changes().segment});
   }
-  editor.segment_bytes(segment_bytes);
+  editor.segment_bytes(*plan.space);
   if (file.changes().left_inline) {
     std::ranges::fill(editor.inline_area(), std::byte{0});
     editor.inline_length(0);
   }
   show_changes(bytes, file);
   TRY(const LogPosition position, transaction.commit(reservation));
-  if (with_data) {
-    logged_data_.logged(plan.numbers, position, reservation.split(LoggedData::retire_bytes));
+  if (plan.log_bytes() == 0) return position;
+  std::vector<disk::Write> made, deferred = plan.deferred;
+  for (std::size_t i = 0; plan.logs_all && i < plan.pages.size(); ++i) {
+    const disk::Address to{disk::Segment{format::small_segment}, plan.numbers[i] * block_size};
+    (plan.defers_all ? deferred : made).push_back({to, plan.bytes[i]});
   }
+  logged_data_.logged(position, made, deferred, reservation.split(LoggedData::retire_bytes));
   return position;
 }
 

@@ -22,10 +22,12 @@
 
 namespace plumeria::fs {
 
-// How the data of a small file become durable.
-enum class SmallData : std::uint8_t {
-  flushed,  // before the record that shows them: many files share the flush
-  logged,   // in that record: for a file that somebody waits for
+// Who waits for a commit. That decides how its data become durable (docs/design/log.md, "The round
+// trips of an fsync").
+enum class Waiter : std::uint8_t {
+  none,    // before their record, by a flush that many files share
+  rename,  // with as few flushes as possible, so new small blocks go into the record too
+  fsync,   // likewise, and some may be in the record alone for a while
 };
 
 // Puts the deferred times into the inode.
@@ -46,6 +48,7 @@ struct DataWriterUses {
   Allocator& allocator_;
   Orphans& orphans_;
   NewBlocks& new_blocks_;
+  bool disk_is_remote_;
 };
 
 class DataWriter : private DataWriterUses {
@@ -63,12 +66,12 @@ class DataWriter : private DataWriterUses {
   // Sends `sent`, which are dirty data of the file and have their places, without a flush.
   Task<Status> write_runs(File& file, BlockRef block, cache::DirtyData sent);
   // Writes the dirty data if they only overwrite existing bytes and so need no record. Returns
-  // false if that is not so. The times stay dirty. With `may_flush`, a single write may include the
-  // flush that the caller is about to ask for.
-  Task<Result<bool>> write_placed_data(InodeNumber inode, bool may_flush);
+  // false if that is not so, or if a commit is faster. The times stay dirty. The writes may include
+  // the flush that the caller is about to ask for.
+  Task<Result<bool>> write_placed_data(InodeNumber inode);
 
   // Writes what is dirty, then logs size, times and places as one record.
-  Task<Status> write_out(InodeNumber inode, SmallData small);
+  Task<Status> write_out(InodeNumber inode, Waiter waiter);
   // Whether write_out() will pin an allocation group, as far as the cache tells. Needs no pin.
   bool needs_alloc_group(InodeNumber inode) const;
   // Whether the file's overwrites need a flush to be durable before the next record.
@@ -79,7 +82,7 @@ class DataWriter : private DataWriterUses {
   Task<std::uint64_t> space_of_segment(const File& file, BlockRef block, std::uint64_t size);
 
   // Gives the file a data segment, if it has none, which the next commit records.
-  Task<Status> take_segment(File& file);
+  Task<Status> take_segment(File& file, Waiter waiter = Waiter::none);
   // To be called before bytes past the file's end are changed in place. Otherwise a crash could
   // undo the truncation that set this end after those bytes are gone.
   Task<Status> make_end_durable(BlockRef block);
@@ -90,20 +93,20 @@ class DataWriter : private DataWriterUses {
   Task<Status> give_back_tail(File& file, BlockRef block);
 
  private:
-  struct SmallPlan;
+  struct Plan;
 
-  Task<Result<LogPosition>> write_to_places(File& file, BlockRef block, SmallData small);
-  Task<Status> plan_small(const File& file, SmallPlan& plan);
-  Task<Status> retire_any_of(const BlockRef& block);
-  void write_mapped(const FileView& map, std::uint64_t offset, const SharedBytes& data,
-                    std::vector<Task<Status>>& writes);
-  void write_placed(const FileView& map, const File& file, const SmallPlan& plan,
-                    std::vector<Task<Status>>& writes);
+  std::optional<std::uint64_t> known_space(const File& file, const BlockRef& block,
+                                           std::uint64_t size) const;
+  bool may_defer(const File& file) const;
+  Task<Status> write_to_places(File& file, BlockRef block, Waiter waiter);
+  void choose_logged(const File& file, const FileView& map, Plan& plan);
+  Task<Status> plan_small(const File& file, Plan& plan);
+  Task<Status> send(const File& file, BlockRef block, Plan& plan);
+  Task<std::uint64_t> least_space(const File& file, BlockRef block, const Plan& plan);
   void went_out(File& file, const cache::DirtyData& sent);
   Result<LogPosition> log_inline(const File& file, const BlockRef& block,
                                  wal::Reservation& reservation);
-  Result<LogPosition> log_places(const File& file, const BlockRef& block, const SmallPlan& plan,
-                                 bool with_data, std::uint64_t segment_bytes,
+  Result<LogPosition> log_places(const File& file, const BlockRef& block, const Plan& plan,
                                  wal::Reservation& reservation);
 
   UnflushedOverwrites unflushed_overwrites_;

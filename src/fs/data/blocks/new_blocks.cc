@@ -1,23 +1,15 @@
 #include "fs/data/blocks/new_blocks.h"
 
-#include "base/coro/run_all.h"
 #include "base/testing/rare.h"
-#include "disk/write_and_flush.h"
 
 namespace plumeria::fs {
-namespace {
 
-disk::Address in_small_segment(std::uint64_t offset) {
-  return {disk::Segment{format::small_segment}, offset};
-}
-
-}  // namespace
-
-void NewBlocks::write(const cache::DirtyData& blocks, disk::Durability durability,
-                      std::vector<Task<Status>>& writes) {
+std::vector<disk::Write> NewBlocks::writes_of(const cache::DirtyData& blocks) {
+  std::vector<disk::Write> writes;
   for (const auto& [offset, bytes] : blocks.joined(write_size_max)) {
-    writes.push_back(disk_.write(in_small_segment(offset), bytes, lease_.number(), durability));
+    writes.push_back({{disk::Segment{format::small_segment}, offset}, bytes});
   }
+  return writes;
 }
 
 Task<Status> NewBlocks::write_and_flush(const cache::DirtyData& blocks) {
@@ -39,17 +31,12 @@ Task<Status> NewBlocks::write_and_flush(const cache::DirtyData& blocks) {
 }
 
 Task<Status> NewBlocks::write_and_flush_now(const cache::DirtyData& blocks) {
-  const auto runs = blocks.joined(write_size_max);
-  if (runs.size() == 1) {
-    const disk::Address to = in_small_segment(runs[0].first);
-    co_return co_await disk::write_and_flush(disk_, to, runs[0].second, lease_.number());
+  std::vector<disk::Write> writes = writes_of(blocks);
+  if (writes.size() == 1) {
+    co_return co_await disk::write_and_flush(disk_, writes[0].to, writes[0].data, lease_.number());
   }
-  std::vector<Task<Status>> writes;
-  for (const auto& [offset, bytes] : runs) {
-    writes.push_back(
-        disk_.write(in_small_segment(offset), bytes, lease_.number(), disk::Durability::retain));
-  }
-  CO_TRY_STATUS(co_await run_all(world_.executor, std::move(writes)));
+  CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(writes), lease_.number(),
+                                         disk::Durability::retain));
   co_return co_await disk_.flush_retained();
 }
 

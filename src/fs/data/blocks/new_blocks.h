@@ -10,6 +10,7 @@
 
 #include "base/coro/async.h"
 #include "cache/dirty_data.h"
+#include "disk/write_and_flush.h"
 #include "fs/lease.h"
 
 namespace plumeria::fs {
@@ -29,9 +30,7 @@ class NewBlocks : private NewBlocksUses {
   // In both methods, `blocks` are whole blocks that the caller has reserved, keyed by their offset
   // in the segment of small blocks.
 
-  // Appends the necessary writes to `writes`, without starting them.
-  void write(const cache::DirtyData& blocks, disk::Durability durability,
-             std::vector<Task<Status>>& writes);
+  static std::vector<disk::Write> writes_of(const cache::DirtyData& blocks);
   // Writes the blocks, then does what flush_retained() does. `blocks` outlives the call. No caller
   // fails because of another caller's blocks.
   Task<Status> write_and_flush(const cache::DirtyData& blocks);

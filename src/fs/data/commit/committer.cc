@@ -32,9 +32,11 @@ Task<Status> Committer::commit(InodeNumber inode, Reason reason) {
     if (!pin) co_return Status();
   }
   // A revoke may already have retired the logged data, so no more may be logged under it.
-  const bool logs_data = is_urgent(reason) && !clerk_.releasing(inode_lock(inode));
-  const SmallData small = logs_data ? SmallData::logged : SmallData::flushed;
-  const Status written = co_await writer_.write_out(inode, small);
+  Waiter waiter = Waiter::none;
+  if (is_urgent(reason) && !clerk_.releasing(inode_lock(inode))) {
+    waiter = reason == Reason::fsync ? Waiter::fsync : Waiter::rename;
+  }
+  const Status written = co_await writer_.write_out(inode, waiter);
   if (!written) co_return co_await handle_failure(inode, reason, written.error());
   if (reason == Reason::replace && writer_.has_unflushed_overwrites(inode) &&
       !planted(Fault::rename_before_overwrite)) {

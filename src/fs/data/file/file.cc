@@ -92,7 +92,10 @@ bool File::close(const Handle& handle) {
 
 // ---- Changes in memory ----
 
-void File::become_own() { state_ = has_delta() ? State::amended : State::dirty; }
+void File::become_own() {
+  state_ = has_delta() ? State::amended : State::dirty;
+  changes_.is_only_space = false;
+}
 
 void File::stamp(const InodeView& inode) {
   become_own();
@@ -171,6 +174,7 @@ void File::sent(const cache::DirtyData& data) {
 void File::begin_space_change() {
   const Transition transition(*this);
   changes_.space_changed = true;
+  changes_.space.reset();
 }
 
 void File::space_measured(std::uint64_t segment_bytes) {
@@ -215,6 +219,14 @@ cache::DirtyData File::committed(LogPosition record) {
   end_delta();
   last_record_ = record;
   return become_clean().data;
+}
+
+void File::space_estimated(const InodeView& inode, std::uint64_t bytes) {
+  const Transition transition(*this);
+  become_own();
+  changes_.ctime = inode.ctime();
+  changes_.early_bytes = bytes;
+  changes_.is_only_space = true;
 }
 
 DeferredChanges File::become_clean() {

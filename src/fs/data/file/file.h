@@ -50,6 +50,7 @@ struct DeferredChanges {
   bool space_changed = false;          // holes were made or space was allocated
   bool has_holes = false;              // it may have holes that the inode does not show
   bool has_unflushed = false;          // the disk has got changes that no flush may cover
+  bool is_only_space = false;          // the inode lacks nothing but the exact space
 
   // Whether they have begun to rearrange the file on the disk, so that only a commit can end them.
   bool have_reached_disk() const {
@@ -150,6 +151,9 @@ class File {
   void shrunk(LogPosition record, std::uint64_t size, std::uint64_t old_size, bool was_sparse);
   // The record shows all changes. Returns the data that were dirty.
   cache::DirtyData committed(LogPosition record);
+  // That record could not count the space of so many bytes, which may have filled holes. The file
+  // is dirty again, so that stat(2) or the next commit asks the disk.
+  void space_estimated(const InodeView& inode, std::uint64_t bytes);
   // The changes have travelled, were logged under ranges, or are lost.
   void forget_changes() { become_clean(); }
 

@@ -24,7 +24,8 @@ std::vector<Loss> LostData::losses(const std::set<InodeNumber>& locked_files) co
     loss.of_changes |= of_changes;
   };
   const auto has_changes = [this](const File& file) {
-    return file.is_dirty() || file.last_record() > log_.durable();
+    return (file.is_dirty() && !file.changes().is_only_space) ||
+           file.last_record() > log_.durable();
   };
   for (const InodeNumber inode : files_.select(has_changes)) add(inode, true);
   for (const InodeNumber inode : files_.select(&File::is_lost)) add(inode, false);

@@ -65,9 +65,12 @@ Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
     }
     CO_TRY_STATUS(prepared);
     files_.shared(inode);
+    const bool is_logged = has_logged_data(inode) && !planted(Fault::deferred_data_withheld);
+    if (is_logged) logged_data_.write_behind();  // beside the inode
     if (writes_blocks) CO_TRY_STATUS(co_await cache_.write_back(lock.name));
+    if (is_logged) CO_TRY_STATUS(co_await logged_data_.write_deferred());
     if (lock.keep == Mode::none) {
-      CO_TRY_STATUS(co_await retire_logged_data(inode));
+      if (has_logged_data(inode)) CO_TRY_STATUS(co_await logged_data_.retire());
       co_await held_.protect(inode);
     }
     // A synchronous write under the revoke may have begun and ended meanwhile.
@@ -90,13 +93,10 @@ void HandOver::release(InodeLock lock, Transfers::Settled settled) {
   data_cache_.invalidate(inode);
 }
 
-// Retires the file's logged data before another mount may change them.
-Task<Status> HandOver::retire_logged_data(InodeNumber inode) {
+bool HandOver::has_logged_data(InodeNumber inode) const {
+  if (!logged_data_.holds_any()) return false;
   const BlockRef block = inodes_.cached(inode);
-  const bool has_any =
-      block ? logged_data_.holds_any_of(InodeView(block.bytes())) : logged_data_.holds_any();
-  if (has_any) CO_TRY_STATUS(co_await logged_data_.retire());
-  co_return Status();
+  return !block || logged_data_.holds_any_of(InodeView(block.bytes()));
 }
 
 // ---- Other locks ----

@@ -70,7 +70,7 @@ class HandOver : private HandOverUses {
   static Duration back_off(const Lock& lock, const Error& why);
   static Duration back_off(const Ranges&, const Error&) { return Refusals::retry_pause; }
 
-  Task<Status> retire_logged_data(InodeNumber inode);
+  bool has_logged_data(InodeNumber inode) const;
   Task<Status> prepare_for_snapshot();
 };
 
