@@ -113,6 +113,10 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/transfer_test.cc
     scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
   COST 100 SANITIZER_TIER full)
+add_unit_tests(sim_cluster NAME sim_fsync
+  SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
+    world/tell_run.cc
+  SANITIZER_TIER full)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)
 # Many seeds: what each runs, and which faults strike, follows from the seed. Each tier of ./test
@@ -189,14 +193,16 @@ endforeach()
 # Generated sequences of operations with power cuts: all of one operation; then some of each pair and
 # a sample of three; then all of two.
 add_program_test(NAME sim.ace_of_one COMMAND plumeria-ace --length 1 --length 1 --mount served
+    --length 1 --cuts one --mount pool
   LABELS sim TIMEOUT 600 COST 60 BUILDS plumeria-ace)
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 2 --each 2 --cuts one --length 3 --sample 1500 --cuts one
     --length 3 --sample 500 --seed 3 --cuts one --mount served
+    --length 3 --sample 500 --seed 4 --cuts one --mount pool
   TIER full LABELS sim TIMEOUT 600 COST 60 BUILDS plumeria-ace)
 add_program_test(NAME sim.ace_long
   COMMAND plumeria-ace --length 2 --length 3 --sample 20000 --seed 2
-    --length 2 --cuts one --mount served
+    --length 2 --cuts one --mount served --length 2 --sample 20000 --cuts one --mount pool
   TIER long LABELS sim TIMEOUT 6000 COST 1500 BUILDS plumeria-ace)
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --cuts one --length 2 --sample 100 --cuts one

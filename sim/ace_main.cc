@@ -1,10 +1,10 @@
 // plumeria-ace: all, or many, generated sequences of file-system operations with power cuts
 // (sim/workloads/ace_run.h, sim/workloads/ace_sequence.h).
 //
-//   --length N [--each M | --sample M] [--seed S] [--cuts one|many] [--mount embedded|served]
+//   --length N [--each M | --sample M] [--seed S] [--cuts one|many] [--mount embedded|served|pool]
 //       All sequences of that length; or M for each combination of operations, or M of all, that
 //       the seed picks. Several --length may follow each other, each with its own options.
-//   --length N --number X [--cuts many] [--mount served]
+//   --length N --number X [--cuts many] [--mount served|pool]
 //       That one alone, with its text. Failures print these arguments.
 //
 // Exit code 0: no failure; else the first five are printed, and it is 1.
@@ -31,7 +31,10 @@ struct Task {
   Cuts cuts = Cuts::many;
   Deployment deployment = Deployment::embedded;
 
-  const char* mount() const { return deployment == Deployment::served ? "served" : "embedded"; }
+  const char* mount() const {
+    if (deployment == Deployment::pool) return "pool";
+    return deployment == Deployment::served ? "served" : "embedded";
+  }
 };
 
 constexpr std::uint64_t failures_max = 5;
@@ -107,6 +110,7 @@ bool set_option(Task& task, const std::string& option, const std::string& value)
   }
   if (option == "--mount") {
     task.deployment = value == "served" ? Deployment::served : Deployment::embedded;
+    if (value == "pool") task.deployment = Deployment::pool;
     return value == task.mount();
   }
   if (*rest != 0 || value.empty()) return false;

@@ -11,6 +11,7 @@
 #include "base/checksum.h"
 #include "base/number.h"
 #include "sim/checkers/reference.h"
+#include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
 #include "sim/workloads/posix.h"
 
@@ -246,6 +247,7 @@ ClusterOptions one_mount(std::uint64_t seed, Deployment deployment = Deployment:
   options.seed = seed;
   options.embedded = deployment == Deployment::embedded;
   options.mounts = 1;
+  if (deployment == Deployment::pool) options.store = StoreKind::pool;
   return options;
 }
 
@@ -261,7 +263,7 @@ class Run {
     cluster_.start();
   }
   ~Run() {
-    cluster_.disk().on_change({});
+    cluster_.backend().on_change({});
     reference_node_.crash();
   }
 
@@ -337,9 +339,21 @@ class Run {
   }
 
   bool cut_now(Unflushed how, const Persistence& persistence) {
-    Cluster after(one_mount(random_.next()));
-    after.disk().become_copy_after_power_cut(cluster_.disk(), how);
-    return look_after(after, history_, persistence);
+    return look_after(*copy_after_cut(how), history_, persistence);
+  }
+
+  bool is_on_pool() const { return cluster_.options().store == StoreKind::pool; }
+
+  // A pool's identity follows from the seed, so its copy needs the same one.
+  std::unique_ptr<Cluster> copy_after_cut(Unflushed how) {
+    auto copy =
+        std::make_unique<Cluster>(is_on_pool() ? cluster_.options() : one_mount(random_.next()));
+    if (is_on_pool()) {
+      copy->pool_backend().pool().become_copy_of(cluster_.pool_backend().pool());
+    } else {
+      copy->disk().become_copy_after_power_cut(cluster_.disk(), how);
+    }
+    return copy;
   }
 
   // `persistence`: what returned just before the cut.
@@ -354,7 +368,8 @@ class Run {
     if (!seen) return failed("after the cut: ", seen.error().message());
     const std::string wrong = history.judge(found);
     if (!wrong.empty()) return failed("after the cut: ", wrong);
-    if (persistence.what == Persist::file && found.at(persistence.path).is_regular) {
+    if (persistence.what == Persist::file && found.at(persistence.path).is_regular &&
+        !is_on_pool()) {
       const std::uint64_t before = blocks_now(persistence.path);
       const std::uint64_t blocks = found.at(persistence.path).blocks;
       if (blocks != before) {
@@ -382,10 +397,9 @@ class Run {
   void plan_cut_at_any_moment(std::size_t steps) {
     if (cuts_ == Cuts::one && !random_.with_probability(1, 4)) return;
     changes_left_ = random_.below(6 * steps);
-    cluster_.disk().on_change([this](Place) {
+    cluster_.backend().on_change([this](Place) {
       if (moment_ || changes_left_-- > 0) return;
-      moment_ = std::make_unique<Cluster>(one_mount(random_.next()));
-      moment_->disk().become_copy_after_power_cut(cluster_.disk());
+      moment_ = copy_after_cut(Unflushed::at_random);
       history_then_ = history_;
       if (during_) history_then_.add(*during_);
     });

@@ -9,7 +9,8 @@
 //           is one that it has had since, and so is each byte within that size. Two writes that
 //           were not fsynced can survive in part and in any order, but a byte that the file never
 //           had at that offset never appears.
-// Space     What was fsynced last occupies as much space (st_blocks) as before the cut.
+// Space     What was fsynced last occupies as much space (st_blocks) as before the cut. On a pool
+//           that figure is approximate.
 // Store     fsck finds nothing, both before and after the store is mounted again.
 //
 // Without a power cut, every operation must have the same effect as on the reference.
@@ -35,7 +36,7 @@ enum class Cuts {
 };
 
 // Of the mount that does the operations; the power of all is cut at once.
-enum class Deployment { embedded, served };
+enum class Deployment { embedded, served, pool };
 
 // The same arguments take the same course.
 Outcome run(const Sequence& sequence, std::uint64_t seed, Cuts cuts,

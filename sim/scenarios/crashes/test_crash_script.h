@@ -69,6 +69,12 @@ class Actor {
       return put(kernel, path, losing::filled(length, letter), offset, /*empties=*/false);
     });
   }
+  Step write_and_fsync(std::string path, char letter, std::size_t length,
+                       std::uint64_t offset = 0) const {
+    return step([=](Kernel* kernel) {
+      return losing::write_file(kernel, path, offset, losing::filled(length, letter));
+    });
+  }
   // With O_TRUNC.
   Step rewrite(std::string path, char letter, std::size_t length) const {
     return step([=](Kernel* kernel) {
