@@ -118,7 +118,7 @@ class Allocator : private AllocatorUses {
   void block_freed(const BlockRef& block);
   std::uint64_t take_segment(Transaction& transaction, const PinnedAllocGroup& alloc_group);
   // Whether a segment that was just taken is known to be empty. One question to the disk answers
-  // that for the following ones too, until the allocation group is released. Requires: it is pinned.
+  // that for the following ones too, until their group is released. Requires: the group is pinned.
   Task<bool> is_empty_segment(std::uint64_t segment);
 
   // Chooses small blocks that a later transaction takes into use; the allocation group must stay

@@ -81,5 +81,6 @@ class Client:
         self.requests += 1
         request = struct.pack("<B16sQQBQQQQBQ", 3, self.session, self.requests, 0, operation, 0,
                               0, length, lease, 0, snapshot)
-        request += bytes({LIST_CHANGES: 8, WRITE_BATCH: 1}.get(operation, 0)) + blob(name) + blob(b"")
+        request += bytes({LIST_CHANGES: 8, WRITE_BATCH: 1}.get(operation, 0))
+        request += blob(name) + blob(b"")
         return self.exchange(DISK, request + payload)[25]
