@@ -16,6 +16,12 @@ namespace {
 constexpr std::size_t blocks_per_write = 128;                 // 512 KiB in one write
 constexpr std::size_t blocks_per_batch = 2048;                // 8 MiB on their way at once
 constexpr std::size_t neighbours_max = blocks_per_write / 2;  // on each side
+constexpr std::uint64_t capacity_min = 64;                    // blocks
+// Clean blocks stay whole in a sixteenth of the capacity. Dirty ones can always have a quarter.
+constexpr std::uint64_t whole_divisor = 16, dirty_divisor = 4;
+// So many referenced blocks may exceed the capacity. A prefetch has them only for a moment, and
+// would otherwise empty a small cache.
+constexpr std::uint64_t referenced_allowance = 512;
 
 tl::unexpected<Error> not_of(BlockId id, LockName lock) {
   return fail(Errc::corrupt,
@@ -47,7 +53,7 @@ BlockCache::BlockCache(World world, disk::VirtualDisk& disk, wal::Log& log, cler
       log_(log),
       clerk_(clerk),
       lease_(clerk.join_result().lease),
-      capacity_(std::max<std::uint64_t>(capacity, 64)),
+      capacity_(std::max(capacity, capacity_min)),
       geometry_(geometry),
       memory_({.max_blocks_per_chunk = 256, .largest_required_pool_block = format::block_size}),
       progress_(world.executor),
@@ -63,11 +69,27 @@ Block* BlockCache::enter(BlockId id, LockName lock) {
   block->id_ = id;
   join_lock(block, lock);
   blocks_[id] = std::move(owned);
-  if (blocks_.size() > peak_blocks_) {
-    peak_blocks_ = blocks_.size();
-    if (growth_callback_) growth_callback_();
-  }
+  note_growth();
   return block;
+}
+
+// Returns an empty reference if the block is not among the packed ones.
+BlockRef BlockCache::unpack(BlockId id) {
+  const std::optional<LockName> lock = packed_.lock_of(id);
+  if (!lock) return {};
+  rarely<"cache: a block is unpacked">();
+  Block* block = enter(id, *lock);
+  packed_.take(id, block->bytes_);
+  return BlockRef(this, block);
+}
+
+// The index of the packed blocks cannot use memory that the pool has once had.
+void BlockCache::note_growth() {
+  peak_of_pool_ = std::max(peak_of_pool_, blocks_.size() + packed_.pages());
+  const std::uint64_t taken = peak_of_pool_ + packed_.index_pages();
+  if (taken <= peak_blocks_) return;
+  peak_blocks_ = taken;
+  if (growth_callback_) growth_callback_();
 }
 
 void BlockCache::join_lock(Block* block, LockName lock) {
@@ -111,6 +133,7 @@ void BlockCache::referenced(Block* block) {
   block->newer_->older_ = block->older_;
   block->older_->newer_ = block->newer_;
   block->newer_ = block->older_ = nullptr;
+  --lru_size_;
 }
 
 void BlockCache::unreferenced(Block* block) {
@@ -119,7 +142,7 @@ void BlockCache::unreferenced(Block* block) {
     return;
   }
   make_newest(block);
-  if (blocks_.size() > capacity_) evict();
+  evict();
 }
 
 void BlockCache::make_newest(Block* block) {
@@ -127,48 +150,58 @@ void BlockCache::make_newest(Block* block) {
   block->newer_ = &lru_;
   lru_.older_->newer_ = block;
   lru_.older_ = block;
+  ++lru_size_;
 }
 
+// Packs the least recently used clean blocks, and evicts packed ones beyond the capacity.
 void BlockCache::evict() {
+  const auto has_too_many = [this] {
+    return lru_size_ > capacity_ / whole_divisor + dirty_.size() || blocks_.size() > capacity_;
+  };
   Block* next = lru_.newer_;
-  for (int looked_at = 0; next != &lru_ && blocks_.size() > capacity_ && looked_at < 64;
-       ++looked_at) {
+  for (int looked_at = 0; next != &lru_ && has_too_many() && looked_at < 64; ++looked_at) {
     Block* block = std::exchange(next, next->newer_);
     if (block->first_ != LogPosition::none || block->writing_) {
-      referenced(
-          block);  // Dirty: to the other end, so that the next search does not meet it again.
+      // Dirty: to the other end, so that the next search does not meet it again.
+      referenced(block);
       make_newest(block);
       continue;
     }
+    packed_.put(block->id_, block->lock_, block->bytes());
+    leave(block);
+    note_growth();
+  }
+  const std::uint64_t most = capacity_ + std::min(blocks_.size() - lru_size_, referenced_allowance);
+  while (packed_.pages() > 0 && blocks_.size() + packed_size() > most) {
     rarely<"cache: a block is evicted">();
     ++counters_.evictions;
-    leave(block);
+    packed_.evict();
   }
 }
 
 BlockRef BlockCache::find(BlockId id) {
   const auto entry = blocks_.find(id);
-  if (entry == blocks_.end() || entry->second->loading_) return {};
+  if (entry == blocks_.end()) return unpack(id);
+  if (entry->second->loading_) return {};
   return BlockRef(this, entry->second.get());
 }
 
 std::optional<LockName> BlockCache::lock_of(BlockId id) const {
   const auto entry = blocks_.find(id);
-  if (entry == blocks_.end()) return std::nullopt;
+  if (entry == blocks_.end()) return packed_.lock_of(id);
   return entry->second->lock_;
 }
 
 BlockRef BlockCache::create(BlockId id, LockName lock) {
-  const auto entry = blocks_.find(id);
-  Block* block = entry == blocks_.end() ? enter(id, lock) : entry->second.get();
-  CHECK(!block->loading_);
-  if (block->lock_ != lock) change_lock(block, lock);  // It was free.
-  return BlockRef(this, block);
+  BlockRef block = lock_of(id) ? find(id) : BlockRef(this, enter(id, lock));
+  CHECK(block);                                               // Nobody reads a free block.
+  if (block->lock_ != lock) change_lock(block.block_, lock);  // It was free.
+  return block;
 }
 
 void BlockCache::install(BlockId id, LockName lock, ByteView start) {
   CHECK(start.size() <= format::block_size);
-  if (blocks_.contains(id)) return;
+  if (lock_of(id)) return;
   const BlockRef block(this, enter(id, lock));
   std::ranges::copy(start, MutableByteView(block.block_->bytes_).begin());
   const bool is_possible = !block->never_written() && geometry_.fits(block.bytes(), id);
@@ -205,12 +238,10 @@ Task<Result<BlockRef>> BlockCache::get(BlockId id, LockName lock) {
 }
 
 Task<Result<BlockRef>> BlockCache::fetch(BlockId id, LockName lock) {
-  for (;;) {
-    const auto entry = blocks_.find(id);
-    if (entry == blocks_.end()) break;
-    if (!entry->second->loading_) {
-      if (entry->second->lock_ != lock) co_return not_of(id, lock);
-      co_return BlockRef(this, entry->second.get());
+  while (lock_of(id)) {
+    if (BlockRef here = find(id)) {
+      if (here->lock_ != lock) co_return not_of(id, lock);
+      co_return here;
     }
     co_await progress_.next();
   }
@@ -226,7 +257,7 @@ Task<void> BlockCache::read_ahead(std::vector<Wanted> wanted) {
             [](const Wanted& a, const Wanted& b) { return a.id < b.id; });
   std::vector<std::vector<BlockRef>> runs;
   for (const Wanted& one : wanted) {
-    if (blocks_.contains(one.id)) continue;
+    if (lock_of(one.id)) continue;
     const auto follows = [&one](const std::vector<BlockRef>& run) {
       const BlockId last = run.back()->id();
       return run.size() < blocks_per_write && last.segment == one.id.segment &&
@@ -280,19 +311,23 @@ Task<Status> BlockCache::read_run(std::vector<BlockRef> run) {
 }
 
 void BlockCache::drop(LockName lock) {
+  packed_.drop(lock);
   const auto siblings = by_lock_.find(lock);
   if (siblings == by_lock_.end()) return;
   const std::vector<Block*> blocks = siblings->second;
   for (Block* block : blocks) leave(block);
 }
 
+// A dirty block displaces dozens of packed inodes, so it is better written early.
 double BlockCache::pressure() const {
-  return static_cast<double>(dirty_.size() + writing_.size()) / static_cast<double>(capacity_);
+  const std::uint64_t clean = std::min(capacity_, packed_size() + capacity_ / whole_divisor);
+  const std::uint64_t most = std::max({capacity_ - clean, capacity_ / dirty_divisor, capacity_min});
+  return static_cast<double>(dirty_.size() + writing_.size()) / static_cast<double>(most);
 }
 
 std::size_t BlockCache::count(LockName lock) const {
   const auto siblings = by_lock_.find(lock);
-  return siblings == by_lock_.end() ? 0 : siblings->second.size();
+  return packed_.count(lock) + (siblings == by_lock_.end() ? 0 : siblings->second.size());
 }
 
 std::vector<BlockId> BlockCache::recently_used(LockName lock, std::size_t max) const {
@@ -328,9 +363,8 @@ void BlockCache::changed(Block* block, LogPosition position) {
   clerk_.note_change(block->lock_);
   if (block->first_ == LogPosition::none) {
     block->first_ = position;
-    const bool above_half = pressure() > 0.5;
     dirty_[block->id_] = block;
-    if (!above_half && pressure() > 0.5 && pressure_callback_) pressure_callback_();
+    if (pressure() > 0.5 && pressure_callback_) pressure_callback_();
   }
   block->last_ = position;
   block->needs_image_ = false;
@@ -570,7 +604,7 @@ bool BlockCache::is_being_discarded(BlockId id) const {
 
 BlockCacheStatus BlockCache::status() const {
   BlockCacheStatus status = counters_;
-  status.blocks = blocks_.size();
+  status.blocks = blocks_.size() + packed_size();
   status.dirty = dirty_.size() + writing_.size();
   return status;
 }

@@ -4,7 +4,8 @@
 // A block is kept in its on-disk form. It enters the cache by get() (read and verified) or create()
 // (known to be free). A Transaction changes it and logs the difference. It is written in place
 // after its log record is durable and before its lock is released. It leaves by drop() when its
-// lock is released, or by eviction when it is clean and has no BlockRef.
+// lock is released, or by eviction when it is clean and has no BlockRef. Of such blocks only the
+// most recently used stay whole. The others are packed (cache/packed_blocks.h) until needed.
 //
 // Images     A block's first record after it entered the cache, and after each start of a
 //            write-back, is a full image (docs/design/log.md, "Versions"). Call that record
@@ -35,6 +36,7 @@
 #include "base/coro/task.h"
 #include "base/result.h"
 #include "base/world.h"
+#include "cache/packed_blocks.h"
 #include "cache/recorded_versions.h"
 #include "clerk/clerk.h"
 #include "disk/disk.h"
@@ -157,12 +159,13 @@ struct BlockRun {
 };
 
 struct BlockCacheStatus {
-  std::uint64_t blocks = 0, dirty = 0, reads = 0, writes = 0, evictions = 0;
+  std::uint64_t blocks = 0;  // the memory in use, in whole blocks
+  std::uint64_t dirty = 0, reads = 0, writes = 0, evictions = 0;
 };
 
 class BlockCache {
  public:
-  // `capacity` is in blocks. Beyond it clean blocks are evicted; for dirty ones see pressure().
+  // `capacity` is in whole blocks. Beyond it clean ones are evicted; for dirty ones see pressure().
   BlockCache(World world, disk::VirtualDisk& disk, wal::Log& log, clerk::Clerk& clerk,
              std::uint64_t capacity, format::Geometry geometry);
   ~BlockCache();
@@ -238,12 +241,12 @@ class BlockCache {
   // Up to `max` unreferenced blocks under `lock` that were used a moment ago, the newest first.
   std::vector<BlockId> recently_used(LockName lock, std::size_t max) const;
   bool is_dirty(LockName lock) const;
-  // The dirty fraction of the capacity. Callers that are about to change blocks wait while it is 1
-  // or more. The callback runs when it rises above one half, inside the change, so it may only
-  // post.
+  // The dirty blocks, as a fraction of how many there may be. Callers that are about to change
+  // blocks wait while it is 1 or more. The callback runs when it rises while above one half, inside
+  // the change, so it may only post.
   double pressure() const;
   void on_pressure(Callback callback) { pressure_callback_ = std::move(callback); }
-  // The most blocks that were cached at once; their memory stays with the cache. The callback runs
+  // The most memory that was in use, in whole blocks; it stays with the cache. The callback runs
   // whenever that number has grown, and must not call anything else of the cache.
   std::uint64_t peak_blocks() const { return peak_blocks_; }
   void on_growth(Callback callback) { growth_callback_ = std::move(callback); }
@@ -264,6 +267,9 @@ class BlockCache {
   };
 
   Block* enter(BlockId id, LockName lock);
+  BlockRef unpack(BlockId id);
+  std::uint64_t packed_size() const { return packed_.pages() + packed_.index_pages(); }
+  void note_growth();
   Task<Result<BlockRef>> fetch(BlockId id, LockName lock);
   Status check(ByteView bytes, const Block& as) const;
   Task<Status> read_run(std::vector<BlockRef> run);
@@ -296,6 +302,7 @@ class BlockCache {
   // would keep the heap from shrinking (measured: four times the memory in use). Declared before
   // the members that hold blocks, because it must outlive them.
   std::pmr::unsynchronized_pool_resource memory_;
+  PackedBlocks packed_{memory_};  // none of them is in `blocks_`
   absl::flat_hash_map<BlockId, std::unique_ptr<Block>> blocks_;
   absl::flat_hash_map<LockName, std::vector<Block*>> by_lock_;
   absl::btree_map<BlockId, Block*> dirty_;  // ordered: written back in this order
@@ -303,7 +310,8 @@ class BlockCache {
   absl::btree_map<BlockId, std::uint64_t> discarding_;  // runs: first block and count
   std::vector<LogPosition> unflushed_;  // `first` of blocks in place but not flushed
   Block lru_{&memory_};                 // anchor: newer_ is the oldest, older_ the newest
-  Event progress_;                      // a block was loaded, or a write or discard ended
+  std::uint64_t lru_size_ = 0;
+  Event progress_;  // a block was loaded, or a write or discard ended
   Mutex checkpointing_;
   std::shared_ptr<Gathered> gathering_;  // while further locks may join
   // The block that changed last, its newest record, and the newest record of any other block.
@@ -311,7 +319,7 @@ class BlockCache {
   LogPosition newest_record_{}, newest_other_record_{};
   LogPosition committed_in_place_{};  // All records up to this one are durable or in place.
   BlockCacheStatus counters_;
-  std::uint64_t peak_blocks_ = 0;
+  std::uint64_t peak_blocks_ = 0, peak_of_pool_ = 0;
   Callback pressure_callback_, growth_callback_;
   OnRead read_callback_;
   OnCheckpoint checkpoint_callback_;

@@ -128,8 +128,9 @@ struct ClerkOptions {
   bool is_read_only = false;     // a mount that needs no log after all, and only shared locks
   Duration linger_idle = 200us;  // see docs/design/locks.md, "Linger"
   Duration linger_max = 25ms;
-  std::uint64_t locks_max = 1'000'000;  // beyond it, unused locks are released, oldest first
-  Duration unused_max = 1h;             // a lock that is unused for longer is released
+  // Beyond it, unused locks are released. It suffices for a million files and their directories.
+  std::uint64_t locks_max = 1'250'000;
+  Duration unused_max = 1h;  // a lock that is unused for longer is released
   // Whether a lock is needed although it is not pinned. A needed lock is not released for its age.
   // If the function is empty, no lock is needed.
   std::function<bool(LockName)> is_needed;

@@ -62,6 +62,7 @@ inline std::uint64_t owner_of(ByteView block) { return load<std::uint64_t>(block
 inline void set_version(MutableByteView block, std::uint64_t version) {
   store(block.data() + 8, version);
 }
+inline void clear_checksum(MutableByteView block) { store(block.data() + 16, std::uint64_t{0}); }
 
 // Zeroes the block and writes its header.
 void format_block(MutableByteView block, BlockType type, std::uint64_t owner,

@@ -1,6 +1,10 @@
 // Reading a directory that another mount has filled does not wait for each file.
 #include <absl/strings/str_cat.h>
 #include <gtest/gtest.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <random>
 
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
@@ -23,6 +27,25 @@ Task<std::uint64_t> add_sizes(Kernel* kernel, std::uint64_t first, std::uint64_t
     if (found) sum += found->size;
   }
   co_return sum;
+}
+
+// Mount 0 makes empty files. Returns their paths in random order.
+std::vector<std::string> make_shuffled_tree(Cluster& cluster, int directories, int files_each) {
+  std::vector<std::string> paths;
+  for (int directory = 0; directory < directories; ++directory) {
+    EXPECT_TRUE(cluster.run(0, cluster.kernel(0).mkdir(absl::StrCat(directory), 0755)));
+    for (int file = 0; file < files_each; ++file) {
+      paths.push_back(absl::StrCat(directory, "/file", file));
+      EXPECT_TRUE(cluster.run(0, cluster.kernel(0).mknod(paths.back(), S_IFREG | 0644, 0)));
+    }
+  }
+  std::ranges::shuffle(paths, std::mt19937(1));
+  return paths;
+}
+
+Task<Status> stat_all(Kernel* kernel, std::vector<std::string> paths) {
+  for (const std::string& path : paths) CO_TRY_STATUS(co_await kernel->stat(path));
+  co_return Status();
 }
 
 TEST(LookAheadTest, AWalkThroughADirectoryOfAnotherMountIsNotManyWaits) {
@@ -66,6 +89,23 @@ TEST(LookAheadTest, ADirectoryThatAnotherMountChangedIsReadAgainInAFewSteps) {
   const Duration reading = time_to_look(1, 300);
   // There are some 50 blocks of names. Read one after the other, they take as long as all else.
   EXPECT_LT(reading, time_to_look(301, 600) * 7 / 4);
+}
+
+// This is a million files in the default cache, to scale.
+TEST(LookAheadTest, FilesThatWereSeenOnceAreNotReadAgain) {
+  constexpr std::uint64_t scale = 128, files = 1'000'000 / scale;
+  Cluster cluster({.lease = 20s, .cache_size = mount::MountOptions{}.cache_size / scale});
+  cluster.start();
+  const std::vector<std::string> paths = make_shuffled_tree(cluster, 8, files / 8);
+  std::vector<std::string> in_order = paths;
+  std::ranges::sort(in_order);
+  ASSERT_TRUE(cluster.run(1, stat_all(&cluster.kernel(1), in_order)));
+  for (const std::size_t mount : {0, 1}) {
+    cluster.kernel(mount).drop_caches();
+    const std::uint64_t reads = cluster.disk().reads();
+    ASSERT_TRUE(cluster.run(mount, stat_all(&cluster.kernel(mount), paths)));
+    EXPECT_EQ(cluster.disk().reads(), reads) << "mount " << mount;
+  }
 }
 
 // What cannot be read ahead is read by whoever asks for it.

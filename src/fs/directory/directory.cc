@@ -200,7 +200,7 @@ Task<void> Directories::read_leaves(BlockRef parent, std::size_t index, std::uin
   const auto add = [&](std::size_t at) {
     const format::BlockId id =
         format::directory_block(format::inner_child(parent.bytes(), at).block);
-    if (!cache_.find(id)) leaves.push_back({id, lock});
+    if (!cache_.lock_of(id)) leaves.push_back({id, lock});
   };
   for (std::size_t distance = 0; distance < size && leaves.size() < wanted; ++distance) {
     if (index + distance < size) add(index + distance);

@@ -58,7 +58,7 @@ class LookAhead : private LookAheadUses {
   Task<std::vector<std::optional<Pin>>> take(std::vector<InodeNumber> inodes, Take when);
   // Whether this mount is using the file or directory, so that no prefetch may take its lock.
   bool is_in_use(InodeNumber inode) const;
-  // To be called when an inode's lock is held but its block is not cached; a mount keeps many more
+  // To be called when an inode's lock is held but its block is not cached; a mount may keep more
   // locks than blocks. If the same has just happened to an inode nearby, reads the block with its
   // neighbours, which were probably made with it. Waits for no lock.
   Task<void> read_around(InodeNumber inode);
