@@ -371,6 +371,7 @@ LockName Clerk::program_lock(const lock::ProgramName& name) {
 }
 
 std::uint64_t Clerk::fence(LockName name) const { return state_->locks.core().fence(name); }
+bool Clerk::is_full() const { return state_->locks.core().is_full(); }
 Mode Clerk::held(LockName name) const { return state_->locks.core().held(name); }
 bool Clerk::is_revoked(LockName name) const { return state_->locks.core().is_revoked(name); }
 bool Clerk::revoking(LockName name) const { return state_->locks.core().revoking(name); }

@@ -239,6 +239,8 @@ class Clerk final : public PinOwner {
   // upgrades a lock that is held shared.
   Task<std::size_t> prefetch(std::vector<LockName> names, Mode mode, Take take,
                              std::source_location by = std::source_location::current());
+  // Whether it holds about `locks_max` locks, so that each further one displaces another.
+  bool is_full() const;
   // Makes all running prefetches return now.
   void end_prefetches();
   // Releases an idle lock in the background. The handler is called as for a revoke to none.

@@ -10,12 +10,13 @@ add_layer(fs
     data/ranges/range_choice.cc data/ranges/ranged_file.cc data/ranges/ranged_files.cc
     data/sharing/block_images.cc data/sharing/hand_over.cc data/sharing/related_locks.cc
     data/sharing/transfers.cc directory/ascending_runs.cc directory/directory.cc
-    directory/inode_loader.cc directory/look_ahead.cc directory/offsets.cc directory/walk.cc
-    namespace/creation.cc namespace/directory_renames.cc namespace/links.cc namespace/lookup.cc
-    namespace/rename.cc orphans/held_inodes.cc orphans/orphans.cc space/free_space.cc
-    space/space_search.cc xattr/acl.cc xattr/permissions.cc xattr/xattr_blocks.cc
+    directory/inode_loader.cc directory/look_ahead.cc directory/offsets.cc directory/sweeps.cc
+    directory/walk.cc namespace/creation.cc namespace/directory_renames.cc namespace/links.cc
+    namespace/lookup.cc namespace/rename.cc orphans/held_inodes.cc orphans/orphans.cc
+    space/free_space.cc space/space_search.cc xattr/acl.cc xattr/permissions.cc
+    xattr/xattr_blocks.cc
   LINKS base cache clerk disk format lock wal absl::btree absl::flat_hash_map absl::flat_hash_set)
 add_unit_tests(fs
   SOURCES alloc/freed_blocks_test.cc data/blocks/unflushed_overwrites_test.cc
     data/ranges/range_choice_test.cc directory/ascending_runs_test.cc directory/offsets_test.cc
-    directory/walk_test.cc xattr/acl_test.cc)
+    directory/sweeps_test.cc directory/walk_test.cc xattr/acl_test.cc)

@@ -47,7 +47,8 @@ struct FileSystem::Parts {
       options.discards_eagerly}};
   XattrStore xattr_store{{log, cache, superblock, allocator}};
   Directories directories{{cache, superblock, allocator}};
-  LookAhead look_ahead{{world, cache, clerk, lease, tasks, files, inodes, data_cache, directories}};
+  LookAhead look_ahead{{world, cache, clerk, upcalls, lease, tasks, files, inodes, data_cache,
+      directories}};
   InodeLoader loader{{clerk, upcalls, files, inodes, look_ahead}};
   HeldInodes held{{world, clerk, upcalls, lease, tasks, files}};
   Orphans orphans{{world, disk, log, cache, clerk, upcalls, lease, files, inodes, data_cache,

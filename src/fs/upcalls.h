@@ -32,6 +32,8 @@ class Upcalls {
   virtual std::vector<InodeNumber> cached_inodes() const { return {}; }
   // Whether the kernel has the inode, and it is a directory.
   virtual bool is_directory(InodeNumber) const { return false; }
+  // The directory in which the kernel has last found the inode, or 0. It guides prefetches.
+  virtual InodeNumber directory_of(InodeNumber) const { return {}; }
   // The inode has no link left. The kernel is to drop its dentries in the background, so that it
   // forgets the inode as soon as no process holds it.
   virtual void prune(InodeNumber) {}

@@ -193,6 +193,7 @@ class Kernel final : public mount::KernelCache {
   bool may_hold(InodeNumber inode) const override;
   std::vector<InodeNumber> cached_inodes() const override { return known_.all(); }
   bool is_directory(InodeNumber inode) const override { return known_.is_directory(inode); }
+  InodeNumber directory_of(InodeNumber inode) const override { return names_.last_parent(inode); }
   void prune(InodeNumber inode) override;
   Task<void> follow_rename(InodeNumber directory) override;
   bool caches_writes(InodeNumber inode) const override { return handles_.has_cached_writer(inode); }

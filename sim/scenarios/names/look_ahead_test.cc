@@ -91,6 +91,40 @@ TEST(LookAheadTest, ADirectoryThatAnotherMountChangedIsReadAgainInAFewSteps) {
   EXPECT_LT(reading, time_to_look(301, 600) * 7 / 4);
 }
 
+// Each wait for a lock takes a message of its own.
+std::uint64_t messages_to_stat(Cluster& cluster, const std::vector<std::string>& paths) {
+  const std::uint64_t before = cluster.mount(1).status().clerk.messages_sent;
+  EXPECT_TRUE(cluster.run(1, stat_all(&cluster.kernel(1), paths)));
+  return cluster.mount(1).status().clerk.messages_sent - before;
+}
+
+TEST(LookAheadTest, FilesInRandomOrderTakeAFewMessagesForEachDirectory) {
+  for (const auto& [directories, files_each, most] : {std::tuple(60, 50, 400u), {1, 7000, 100u}}) {
+    Cluster cluster({.lease = 20s});
+    cluster.start();
+    EXPECT_LT(messages_to_stat(cluster, make_shuffled_tree(cluster, directories, files_each)),
+              most);
+  }
+}
+
+TEST(LookAheadTest, FilesWhoseNamesTheKernelStillHasAreFetchedAheadToo) {
+  Cluster cluster({.lease = 20s});
+  cluster.start();
+  const std::vector<std::string> paths = make_shuffled_tree(cluster, 1, 100);
+  messages_to_stat(cluster, paths);
+  for (const auto& path : paths) ASSERT_TRUE(cluster.run(0, cluster.kernel(0).chmod(path, 0600)));
+  EXPECT_LT(messages_to_stat(cluster, paths), 30u);
+}
+
+TEST(LookAheadTest, ALookAtTwoFilesLeavesMostLocksWithTheirWriter) {
+  Cluster cluster({.lease = 20s});
+  cluster.start();
+  make_shuffled_tree(cluster, 1, 300);
+  messages_to_stat(cluster, {"0/file1", "0/file2", "0/file1"});
+  cluster.simulation().run_for(1s);
+  EXPECT_LT(cluster.mount(0).status().clerk.downgrades, 30u);
+}
+
 // This is a million files in the default cache, to scale.
 TEST(LookAheadTest, FilesThatWereSeenOnceAreNotReadAgain) {
   constexpr std::uint64_t scale = 128, files = 1'000'000 / scale;

@@ -161,6 +161,11 @@ class ClerkCore {
   std::vector<stats::PendingLock> pending_locks() const;                // as in Clerk
   std::uint64_t held_shared() const { return held_shared_; }
   std::uint64_t held_exclusive() const { return held_exclusive_; }
+  // As in Clerk. The margin is there because evict() overshoots.
+  bool is_full() const {
+    return held_shared_ + held_exclusive_ - held_open_ >
+           options_.locks_max - options_.locks_max / 64;
+  }
   std::size_t entries() const { return entries_.size() + asleep_.size(); }
   // Aborts if an invariant is broken; walks everything.
   void check_invariants() const;

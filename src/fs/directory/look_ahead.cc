@@ -12,6 +12,7 @@ namespace {
 
 constexpr std::size_t walks_max = 16;
 constexpr Duration walk_idle_max = 10s;
+constexpr std::size_t sweep_passes_max = 1024;           // entries that one window passes over
 constexpr std::uint64_t nearby = 2048, neighbours = 16;  // inode numbers
 // A file or directory counts as in use for this long after a write, as a log does that is opened
 // for each line. Writes just after its creation do not count, or no new tree could be prefetched.
@@ -28,10 +29,10 @@ void LookAhead::listed(InodeNumber directory, InodeNumber parent,
   if (is_first) {
     end_idle_walks();
     std::erase_if(walks_, [directory](const WalkPointer& old) { return old->root() == directory; });
-    if (const WalkPointer above = find(&Walk::has_listed, parent)) {
+    if (const WalkPointer above = find(&Walk::is_in, parent)) {
       above->enter(now(), parent, directory);
     } else {
-      begin_walk(directory, /*is_listed=*/true);
+      begin_walk(directory);
     }
   }
   const WalkPointer walk = find(&Walk::is_in, directory);
@@ -42,21 +43,30 @@ void LookAhead::listed(InodeNumber directory, InodeNumber parent,
 
 void LookAhead::looked_up(InodeNumber directory, const FoundName& found, bool is_miss) {
   reaches(found.inode, Walk::Intent::stat);
-  if (!is_miss) return;
+  if (is_miss) missed(directory, found.inode, found.type == S_IFDIR >> 12);
+}
+
+void LookAhead::missed(InodeNumber directory, InodeNumber inode, bool is_directory) {
   end_idle_walks();
-  WalkPointer walk = find(&Walk::is_in, directory);
-  if (walk == nullptr) walk = begin_walk(directory, /*is_listed=*/false);
-  walk->lookup_missed(now(), directory, found.inode, found.type == S_IFDIR >> 12);
-  prefetch_if_due(walk);
+  if (const WalkPointer walk = find(&Walk::is_in, directory)) {
+    walk->lookup_missed(now(), directory, inode, is_directory);
+    return prefetch_if_due(walk);
+  }
+  const BlockRef block = inodes_.cached(directory);
+  if (!block || lease_.is_stopping()) return;
+  const Sweeps::Miss miss{directory, block->version(), inode, is_directory};
+  if (const auto window = sweeps_.missed(now(), miss, clerk_.is_full()))
+    tasks_.spawn(sweep(*window));
 }
 
 void LookAhead::will_stat(InodeNumber inode) {
-  if (walks_.empty()) return;
   reaches(inode, Walk::Intent::stat);
   if (held(inode) != Mode::none) return;
   if (const WalkPointer walk = find(&Walk::expects, inode)) {
     walk->stat_missed(now(), inode);
     prefetch_if_due(walk);
+  } else if (!files_[inode].is_open() && !upcalls_.is_directory(inode)) {
+    missed(upcalls_.directory_of(inode), inode, /*is_directory=*/false);
   }
 }
 
@@ -112,14 +122,14 @@ LookAhead::WalkPointer LookAhead::find(bool (Walk::*concerns)(InodeNumber) const
   return nullptr;
 }
 
-LookAhead::WalkPointer LookAhead::begin_walk(InodeNumber root, bool is_listed) {
+void LookAhead::begin_walk(InodeNumber root) {
   if (walks_.size() == walks_max) {
     const auto is_older = [](const WalkPointer& a, const WalkPointer& b) {
       return a->active_at() < b->active_at();
     };
     walks_.erase(std::min_element(walks_.begin(), walks_.end(), is_older));
   }
-  return walks_.emplace_back(std::make_shared<Walk>(now(), root, is_listed));
+  walks_.push_back(std::make_shared<Walk>(now(), root));
 }
 
 void LookAhead::end_idle_walks() {
@@ -148,6 +158,36 @@ Task<void> LookAhead::prefetch(WalkPointer walk) {
     co_await fetching;
   }
   walk->end_fetching();
+}
+
+// The window is fetched in batches, so that the program's own requests can come between them.
+Task<void> LookAhead::sweep(Sweeps::Window window) {
+  rarely<"fs: files that are used in any order are fetched ahead">();
+  std::vector<InodeNumber> wanted;
+  Walk::Scan where{.directory = window.directory, .after = window.after};
+  bool is_at_end = false;
+  for (std::size_t seen = 0;
+       !is_at_end && wanted.size() < window.inodes && seen < window.inodes + sweep_passes_max;
+       seen += Walk::scan_size) {
+    const std::vector<DirectoryEntry> entries = co_await scan(where);
+    auto entry = entries.begin();
+    for (; entry != entries.end() && wanted.size() < window.inodes; ++entry) {
+      where.after = entry->cookie;
+      if (S_ISDIR(entry->type) == window.of_directories && held(entry->inode) == Mode::none) {
+        wanted.push_back(entry->inode);
+      }
+    }
+    is_at_end = entry == entries.end() && entries.size() < Walk::scan_size;
+  }
+  std::ranges::sort(wanted);  // Adjacent inodes take one read.
+  for (std::size_t first = 0; first < wanted.size(); first += Walk::window_max) {
+    const std::size_t end = std::min(wanted.size(), first + Walk::window_max);
+    Walk::Batch batch{.intent = Walk::Intent::stat};
+    batch.wanted.assign(wanted.begin() + first, wanted.begin() + end);
+    Task<void> fetching = fetch(std::move(batch));
+    co_await fetching;
+  }
+  sweeps_.fetched(window, is_at_end ? std::nullopt : std::optional(where.after));
 }
 
 // Returns no entries if it would have to wait for the directory's lock.

@@ -4,7 +4,7 @@
 // A program that walks a tree of another mount would wait at each file, first for the lock and then
 // for the disk. A batch of files instead takes one message of lock requests, one write-back on the
 // other mount, and a few reads of adjacent blocks here. The operations report what programs do,
-// Walk and AscendingRuns decide, and this class fetches in the background.
+// Walk, Sweeps and AscendingRuns decide, and this class fetches in the background.
 //
 // Locks      A prefetch pins nothing while it waits for locks, so it needs no lock order.
 // Threads    The executor's.
@@ -20,6 +20,7 @@
 #include "fs/data/file/data_cache.h"
 #include "fs/directory/ascending_runs.h"
 #include "fs/directory/directory.h"
+#include "fs/directory/sweeps.h"
 #include "fs/directory/walk.h"
 
 namespace plumeria::fs {
@@ -28,6 +29,7 @@ struct LookAheadUses {
   World world_;
   cache::BlockCache& cache_;
   clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
   Lease& lease_;
   TaskScope& tasks_;
   const FileTable& files_;
@@ -73,18 +75,21 @@ class LookAhead : private LookAheadUses {
   Mode held(InodeNumber inode) const { return clerk_.held(inode_lock(inode)); }
   // The newest walk for which `concerns(inode)` is true, or null.
   WalkPointer find(bool (Walk::*concerns)(InodeNumber) const, InodeNumber inode) const;
-  WalkPointer begin_walk(InodeNumber root, bool is_listed);
+  void begin_walk(InodeNumber root);
   void end_idle_walks();
   void reaches(InodeNumber inode, Walk::Intent use);
   void changes(InodeNumber inode, bool is_miss);
+  void missed(InodeNumber directory, InodeNumber inode, bool is_directory);
 
   void prefetch_if_due(const WalkPointer& walk);
   Task<void> prefetch(WalkPointer walk);
+  Task<void> sweep(Sweeps::Window window);
   Task<std::vector<DirectoryEntry>> scan(Walk::Scan where);
   Task<void> fetch(Walk::Batch batch);
   Task<void> read_further_blocks(std::vector<BlockRef> inodes);
 
   std::vector<WalkPointer> walks_;  // the newest last
+  Sweeps sweeps_;
   AscendingRuns runs_;
   InodeNumber last_absent_{};
 };

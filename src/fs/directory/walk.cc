@@ -23,8 +23,8 @@ constexpr std::size_t files_listed_with_attributes = 32;
 
 }  // namespace
 
-Walk::Walk(TimePoint now, InodeNumber root, bool is_listed) : active_at_(now) {
-  path_.push_back({.directory = root, .is_listed = is_listed});
+Walk::Walk(TimePoint now, InodeNumber root) : active_at_(now) {
+  path_.push_back({.directory = root});
 }
 
 // ---- The path ----
@@ -41,11 +41,6 @@ std::optional<std::size_t> Walk::depth_of_file(InodeNumber file) const {
     if (path_[depth].files.contains(file)) return depth;
   }
   return std::nullopt;
-}
-
-bool Walk::has_listed(InodeNumber directory) const {
-  const std::optional<std::size_t> depth = depth_of(directory);
-  return depth && path_[*depth].is_listed;
 }
 
 // The highest directory, down to `depth`, of which the program has entered two subdirectories. One
@@ -70,7 +65,7 @@ void Walk::enter(TimePoint now, InodeNumber parent, InodeNumber directory) {
   }
   path_.resize(depth);
   if (!is_again) ++path_.back().entered;
-  path_.push_back({.directory = directory, .is_listed = true});
+  path_.push_back({.directory = directory});
   if (path_.size() > walk_depth_max) path_.erase(path_.begin());
   is_recursive_ = true;
 }
@@ -208,8 +203,7 @@ void Walk::open_window(std::size_t depth) {
     queued_.insert(directory);
     scans_.push_back({.directory = directory, .after = format::cookie_dotdot});
   }
-  const std::size_t growth = path_.front().is_listed ? 4 : 2;
-  inodes_left_ = window_ = std::clamp(growth * window_, window_min, window_max);
+  inodes_left_ = window_ = std::clamp(4 * window_, window_min, window_max);
   passes_left_ = walk_passes_max;
   marker_.reset();
   has_changed_ = false;

@@ -42,15 +42,14 @@ class Walk {
   // After a pause of this length, the window starts small again.
   static constexpr Duration pause_max = 1s;
 
-  // `is_listed`: the program begins to list `root`. Otherwise it has only looked a name up there.
-  Walk(TimePoint now, InodeNumber root, bool is_listed);
+  // The program begins to list `root`.
+  Walk(TimePoint now, InodeNumber root);
 
   InodeNumber root() const { return path_.front().directory; }
   TimePoint active_at() const { return active_at_; }
   Intent intent() const { return intent_; }
-  // Whether the program is in the directory or below it, and whether it has also listed it.
+  // Whether the program has listed the directory, and is in it or below it.
   bool is_in(InodeNumber directory) const { return depth_of(directory).has_value(); }
-  bool has_listed(InodeNumber directory) const;
   // Whether such a listing has shown the file, and the program has not changed it since.
   bool expects(InodeNumber file) const { return depth_of_file(file).has_value(); }
   // Whether it is the first regular file of the last window.
@@ -58,7 +57,7 @@ class Walk {
 
   // Events.
   //
-  // The program begins to list a subdirectory. Requires: has_listed(parent).
+  // The program begins to list a subdirectory. Requires: is_in(parent).
   void enter(TimePoint now, InodeNumber parent, InodeNumber directory);
   // `is_miss`: locks were requested for the entries' attributes. Requires: is_in(directory).
   void listed(TimePoint now, InodeNumber directory, std::span<const DirectoryEntry> entries,
@@ -100,7 +99,6 @@ class Walk {
  private:
   struct Level {
     InodeNumber directory{};
-    bool is_listed = false;
     std::size_t entered = 0;  // subdirectories that the program has listed
     NumberSet<InodeNumber> files;
     // Those of the first regular files of the listing that have not been changed yet, in order.

@@ -88,7 +88,7 @@ class WalkTest : public testing::Test {
   }
 
   TimePoint now_{1h};
-  Walk walk_{now_, InodeNumber{top}, /*is_listed=*/true};
+  Walk walk_{now_, InodeNumber{top}};
   std::map<std::uint64_t, std::vector<DirectoryEntry>> tree_;
   std::map<std::uint64_t, Mode> held_;
   std::size_t misses_ = 0, wanted_ = 0, tried_ = 0;

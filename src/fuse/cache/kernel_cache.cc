@@ -135,6 +135,10 @@ bool KernelCache::is_directory(fs::InodeNumber inode) const {
   return is_serving() && parts_->kernel.inodes.is_directory(inode);
 }
 
+fs::InodeNumber KernelCache::directory_of(fs::InodeNumber inode) const {
+  return is_serving() ? parts_->kernel.names.last_parent(inode) : no_inode;
+}
+
 void KernelCache::prune(fs::InodeNumber inode) {
   if (is_serving()) parts_->pruner.prune(inode);
 }

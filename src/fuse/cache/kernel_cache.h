@@ -80,6 +80,7 @@ class KernelCache final : public mount::KernelCache {
   bool may_hold(fs::InodeNumber inode) const override;
   std::vector<fs::InodeNumber> cached_inodes() const override;
   bool is_directory(fs::InodeNumber inode) const override;
+  fs::InodeNumber directory_of(fs::InodeNumber inode) const override;
   void prune(fs::InodeNumber inode) override;
   Task<void> follow_rename(fs::InodeNumber directory) override;
   bool caches_writes(fs::InodeNumber inode) const override;
