@@ -110,8 +110,9 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/names/foreign_tree_test.cc scenarios/names/hand_over_test.cc
     scenarios/names/order_test.cc scenarios/sharing/many_mounts_test.cc
     scenarios/sharing/paper_test.cc scenarios/sharing/ranges_test.cc
-    scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/transfer_test.cc
-    scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
+    scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/retained_data_test.cc
+    scenarios/sharing/transfer_test.cc scenarios/sharing/waits_test.cc
+    scenarios/space/refusal_test.cc world/tell_run.cc
   COST 100 SANITIZER_TIER full)
 add_unit_tests(sim_cluster NAME sim_fsync
   SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
@@ -211,6 +212,7 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
     no_fence release_before_flush trim_before_flush replay_without_version_check
     delta_without_image gainer_grants_early in_transition_ignored kernel_invalidation_left_out
     stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order
+    silent_holder_trusted
     clean_data_survive_revoke live_logs_replayed neighbour_expired_at_once snapshot_without_freeze
     fuse_dentries_not_checked discard_before_trim range_size_not_reloaded range_clean_data_survive
     range_times_not_logged transfer_base_not_checked transfer_not_adopted_at_read)

@@ -29,6 +29,7 @@ PLANTED = {
     "kernel_invalidation_left_out": (["--workload", "files", "--fault", "none"], 5, 3),
     "fuse_dentries_not_checked": (["--workload", "tree", "--fault", "none"], 5, 3),
     "stale_end_ignored": (["--workload", "files", "--fault", "none"], 5, 3),
+    "silent_holder_trusted": (["--workload", "files", "--fault", "none"], 8, 3),
     "clean_data_survive_revoke": (["--workload", "files", "--fault", "none"], 5, 3),
     "logged_data_overwritten": (["--workload", "files", "--fault", "power"], 24, 3),
     "renewal_counted_from_reply": (["--workload", "files", "--fault", "held_answer"], 12, 3),

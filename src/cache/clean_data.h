@@ -39,6 +39,7 @@ class CleanData {
   // Evicts the least recently used extents until bytes() is at most `bytes_max`, or none is left.
   void shrink_to(std::uint64_t bytes_max);
 
+  bool has_any(FileRange range) const { return first_overlap(range) != index_.end(); }
   // The parts of the range that are not here, in order.
   std::vector<FileRange> gaps(FileRange range) const;
   // Copies what is here of the range to its place in `to`, which has the size of the range. An

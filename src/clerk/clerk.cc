@@ -117,6 +117,8 @@ void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& head
     grant->range ? ranges.granted(*grant) : locks.granted(*grant);
   } else if (const auto* images = std::get_if<lock::GrantImages>(&item)) {
     if (servers.has(server, images->name, header.epoch)) locks.keep_for_grant(*images);
+  } else if (const auto* intact = std::get_if<lock::Intact>(&item)) {
+    if (servers.has(server, intact->name, header.epoch)) locks.intact(*intact);
   } else if (const auto* refused = std::get_if<lock::Refused>(&item)) {
     if (!servers.has(server, refused->name, header.epoch)) return;
     refused->range ? ranges.refused(*refused) : locks.refused(*refused);
@@ -291,6 +293,10 @@ void Clerk::used_unseen(LockName name) { state_->locks.used_unseen(name); }
 void Clerk::postpone_revoke(LockName name, Duration time) {
   state_->locks.postpone_revoke(name, time);
 }
+void Clerk::declare_unchanged(LockName name, bool retains) {
+  state_->locks.declare_unchanged(name, retains);
+}
+
 void Clerk::will_be_missed(LockName name) { state_->locks.will_be_missed(name); }
 
 // ---- Images ----

@@ -75,6 +75,9 @@ class Ranges;
 class RevokeHandler {
  public:
   virtual ~RevokeHandler() = default;
+  // The whole lock was granted, and no operation uses it yet. `is_intact`: the data that were
+  // retained at its last release are valid (Clerk::declare_unchanged()). Must not wait.
+  virtual void granted(LockName, bool /*is_intact*/) {}
   // Step 2 above; must not wait.
   virtual void revoke_begins(LockName name, Mode keep) = 0;
   // Step 4. `keep` is shared (a downgrade) or none. When it returns, everything dirty under the
@@ -251,6 +254,9 @@ class Clerk final : public PinOwner {
   // Called from the handler's prepare_release() if it is holding back a writer that will ask for
   // this lock at once. The lock will then linger at its next revoke.
   void will_be_missed(LockName name);
+  // Called at the very end of the handler's prepare_release() for an inode, if the file's data have
+  // not changed since the grant or the last downgrade. `retains`: some of them stay cached.
+  void declare_unchanged(LockName name, bool retains);
   // The kernel may go on using what this shared lock covers without any pin. If the grant was slow,
   // the lock then stays for its whole turn, however idle it looks (docs/design/locks.md, "Linger").
   void used_unseen(LockName name);
@@ -279,7 +285,7 @@ class Clerk final : public PinOwner {
   // Whether this exclusive lock is being revoked for a client that takes a delta.
   bool may_transfer(LockName name) const;
   // The fence number of the grant that is held. It is greater than that of every earlier grant of
-  // this lock to any client. 0 if nothing is held, or the lock of a mount has been asleep.
+  // this lock to any client. 0 if nothing is held.
   std::uint64_t fence(LockName name) const;
   // The mode that is held globally now, even if a revoke is about to lower it.
   Mode held(LockName name) const;

@@ -78,7 +78,7 @@ struct FileSystem::Parts {
       committer, free_space, options.write_back_interval}, options.transfers};
   RelatedLocks related_locks{{cache, clerk, lease, tasks, files, inodes, free_space}};
   BlockImages images{{cache, clerk, inodes, related_locks}};
-  HandOver hand_over{{world, log, cache, clerk, lease, tasks, budget, files, inodes, holds,
+  HandOver hand_over{{world, log, cache, clerk, upcalls, lease, tasks, budget, files, inodes, holds,
       data_cache, logged_data, allocator, held, ranged_files, change_gate, write_back, transfers,
       related_locks, images}};
 
@@ -222,6 +222,15 @@ Task<Result<std::optional<FoundName>>> FileSystem::find_entry(InodeNumber direct
 }
 
 void FileSystem::expect_release(InodeNumber inode) { parts_->held.prepare_to_protect(inode); }
+
+bool FileSystem::has_same_data(InodeNumber inode) const {
+  return parts_->files.has_same_data(inode);
+}
+
+void FileSystem::granted(InodeNumber inode, bool is_intact) {
+  parts_->data_cache.granted(inode, is_intact);
+  if (is_intact) parts_->ranged_files.found_intact(inode);
+}
 
 Task<Status> FileSystem::commit_everything() { return parts_->write_back.make_durable(); }
 

@@ -146,6 +146,10 @@ class FileSystem : public Operations {
   // To be called before the kernel's cache is invalidated, if all of the inode's lock is to be
   // released. Requests the locks that prepare_release() would have to wait for.
   void expect_release(InodeNumber inode);
+  // Whether this mount has left the file's data as they were at the last grant or downgrade.
+  bool has_same_data(InodeNumber inode) const;
+  // See clerk::RevokeHandler::granted().
+  void granted(InodeNumber inode, bool is_intact);
   // Like sync_everything(), but always syncs the log, and does not report earlier losses.
   Task<Status> commit_everything();
   // To be called when a revoke has begun or ended.

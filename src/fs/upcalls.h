@@ -45,7 +45,7 @@ class Upcalls {
   // Whether write(2) puts the file's data into the kernel's page cache. The file system then keeps
   // no copy of its own after write-back.
   virtual bool caches_writes(InodeNumber) const { return false; }
-  // Whether the kernel may have pages of the file, so that prefetching its data would be in vain.
+  // Whether the kernel may have valid pages of the file.
   virtual bool may_have_pages(InodeNumber) const { return false; }
 
   // The kernel has checked permissions against the file as it had cached it, but another mount may

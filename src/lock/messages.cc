@@ -94,6 +94,10 @@ std::string details(const Revoke& i) {
 std::string details(const Keep& i) {
   return StrCat(about(i), " round ", i.round, text_of(i.range));
 }
+std::string details(const Unchanged& i) {
+  return about(i) + text_of(i.held) + (i.retains ? " retains" : "");
+}
+std::string details(const Intact& i) { return " " + to_string(i.name); }
 std::string details(const Named& i) {
   return " " + to_string(i.name) + " " + i.called.table + "/" + i.called.name;
 }

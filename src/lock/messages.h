@@ -184,6 +184,21 @@ struct Keep {
   void fields(auto& wire) { wire(name, sequence, round, range); }
   friend bool operator==(const Keep&, const Keep&) = default;
 };
+// Precedes the release or downgrade of an inode's whole lock, if the sender has not changed the
+// file's data in this mode (docs/design/file-data.md, "Data that outlast a revoke").
+struct Unchanged {
+  static constexpr ItemType type{27, "unchanged"};
+  LockName name;
+  Sequence sequence{};
+  Mode held = Mode::none;
+  std::uint64_t fence = 0;  // of the grant
+  bool retains = false;     // The sender keeps cached data, and asks for Intact.
+  void fields(auto& wire) {
+    wire(name, sequence, held, fence, retains);
+    wire.require(name.lock_class == LockClass::inode && held != Mode::none);
+  }
+  friend bool operator==(const Unchanged&, const Unchanged&) = default;
+};
 struct Hold {
   LockName name;
   Sequence sequence{};
@@ -379,6 +394,14 @@ struct Grant {
 struct GrantImages : Images {
   static constexpr ItemType type{91, "grant images"};
 };
+// Precedes the grant with this fence number, if the data that its receiver has retained are valid.
+struct Intact {
+  static constexpr ItemType type{95, "intact"};
+  LockName name;
+  std::uint64_t fence = 0;
+  void fields(auto& wire) { wire(name, fence); }
+  friend bool operator==(const Intact&, const Intact&) = default;
+};
 struct Refused {
   static constexpr ItemType type{72, "refused"};
   LockName name;
@@ -509,7 +532,7 @@ using Item =
                  Ready, FileLockAnswer, Named, Ping, Unreachable, Serve, Evict, Pong,
                  MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
                  Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
-                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages>;
+                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

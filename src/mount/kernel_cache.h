@@ -37,6 +37,8 @@ struct Invalidation {
   bool names = false;
   // The revoked lock is held exclusively, so WRITEs and truncations may be answered under it too.
   bool is_exclusive = false;
+  // Despite `pages`, those of a file that is not open may stay until granted() decides about them.
+  bool may_retain = false;
 };
 
 class KernelCache : public fs::Upcalls {
@@ -44,6 +46,8 @@ class KernelCache : public fs::Upcalls {
   virtual void hold(fs::InodeNumber inode) = 0;
   virtual Task<void> drop(fs::InodeNumber inode, Invalidation what) = 0;
   virtual void release(fs::InodeNumber inode) = 0;
+  // The inode's lock is held again. Unless `is_intact`, no handle may find pages that have stayed.
+  virtual void granted(fs::InodeNumber, bool /*is_intact*/) {}
   // Between hold() and release(): whether a write(2) is among the held requests.
   virtual bool keeps_write(fs::InodeNumber) const { return false; }
   // Invalidates the dentries, attributes and pages of all inodes that no drop() is working on

@@ -125,6 +125,7 @@ struct Mount::State : clerk::RevokeHandler {
   bool is_needed(LockName name) const;
   Invalidation what_to_invalidate(fs::InodeNumber inode, Mode keep) const;
 
+  void granted(LockName name, bool is_intact) override;
   void revoke_begins(LockName name, Mode keep) override;
   Task<void> prepare_release(LockName name, Mode keep) override;
   void revoke_ended(LockName name, Mode keep) override;
@@ -224,11 +225,19 @@ Invalidation Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) 
     // the lock is exclusive.
     const bool has_pages = what.is_exclusive || !scope->file_system->may_be_mapped(inode);
     what.pages = (!block || !directory) && has_pages;
+    what.may_retain = what.pages && scope->file_system->has_same_data(inode);
   } else {
     // Under a shared lock pages may stay only if nobody here can store into them.
     what.pages = scope->file_system->may_be_mapped(inode);
   }
   return what;
+}
+
+void Mount::State::granted(LockName name, bool is_intact) {
+  if (name.lock_class != LockClass::inode) return;
+  const fs::InodeNumber inode{name.number};
+  kernel.granted(inode, is_intact);
+  if (knows_file_system()) scope->file_system->granted(inode, is_intact);
 }
 
 void Mount::State::revoke_begins(LockName name, Mode) {

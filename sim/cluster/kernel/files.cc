@@ -42,7 +42,7 @@ InodeNumber Kernel::inode_of(Descriptor descriptor) const { return files_.at(des
 
 bool Kernel::may_have_pages(InodeNumber number) const {
   const auto found = inodes_.find(number);
-  return found != inodes_.end() && !found->second->pages.empty();
+  return found != inodes_.end() && !found->second->pages.empty() && !retained_.is_stale(number);
 }
 
 std::string Kernel::what_is_cached(InodeNumber number) const {
@@ -50,6 +50,7 @@ std::string Kernel::what_is_cached(InodeNumber number) const {
   if (found == inodes_.end()) return "";
   const Inode& inode = *found->second;
   if (inode.attributes || inode.size_valid) return "attributes";
+  if (retained_.may_be_stale(number)) return "";
   // A write(2) puts its bytes into the cache before the mount orders it.
   if (!inode.pages.empty() && !inode.changing.is_locked()) return "pages";
   return "";
@@ -101,6 +102,10 @@ Task<Result<Descriptor>> Kernel::create(InodeNumber parent, std::string name, Op
   CO_TRY(const auto made, co_await operations_->create(parent, name, mode, host_flags, caller()));
   const Found found = flags.nameless ? take_inode(made.entry.value, made.entry.pins)
                                      : entry_made({parent, name}, made.entry);
+  handles_.opening(*found.inode);
+  // Without FOPEN_KEEP_CACHE the kernel drops the pages itself.
+  if (retained_.may_be_stale(*found.inode)) inode_at(*found.inode).erase_clean_pages(fuse::Range());
+  retained_.dropped(*found.inode);
   co_return add_file(*found.inode, made.handle, flags, host_flags);
 }
 
@@ -109,7 +114,6 @@ Descriptor Kernel::add_file(InodeNumber inode, fs::HandleId handle, OpenFlags fl
   if (!handles_.has_writer(inode)) {
     inode_at(inode).gate.policy().no_write_has_begun(/*drops_pages=*/options_.direct_may_map);
   }
-  handles_.opening(inode);
   handles_.opened(inode, handle, host_flags);
   const bool is_contended = contended_.contains(now(), inode);
   const bool is_direct = (handles_.reply_flags(host_flags, is_contended) & FOPEN_DIRECT_IO) != 0;
@@ -121,8 +125,18 @@ Descriptor Kernel::add_file(InodeNumber inode, fs::HandleId handle, OpenFlags fl
 Task<Result<Descriptor>> Kernel::open_found(InodeNumber inode, OpenFlags flags) {
   co_await request_time();
   const std::uint32_t host_flags = host_flags_of(flags);
-  CO_TRY(const fs::HandleId handle, co_await operations_->open(inode, host_flags));
-  const Descriptor descriptor = add_file(inode, handle, flags, host_flags);
+  handles_.opening(inode);
+  const Result<fs::HandleId> handle = co_await operations_->open(inode, host_flags);
+  if (!handle) handles_.open_failed(inode);
+  CO_TRY_STATUS(handle);
+  const Descriptor descriptor = add_file(inode, *handle, flags, host_flags);
+  if (retained_.may_be_stale(inode)) {
+    Gate& gate = inode_at(inode).gate;
+    while (gate.policy().holding()) co_await sleep_for(world_, 100us);
+    Task<void> discarding = discard(inode, std::make_shared<std::uint64_t>(1));
+    co_await discarding;
+    retained_.dropped(inode);
+  }
   if (!flags.truncate) co_return descriptor;
   auto emptied = co_await set_size(inode, 0);
   if (emptied) co_return descriptor;

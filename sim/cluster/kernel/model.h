@@ -42,6 +42,7 @@
 #include "fuse/cache/policy/known_inodes.h"
 #include "fuse/cache/policy/open_handles.h"
 #include "fuse/cache/policy/pending_writes.h"
+#include "fuse/cache/policy/retained_pages.h"
 #include "fuse/timeouts.h"
 #include "mount/kernel_cache.h"
 #include "sim/cluster/kernel/gate.h"
@@ -181,6 +182,7 @@ class Kernel final : public mount::KernelCache {
   void hold(InodeNumber inode) override;
   Task<void> drop(InodeNumber inode, mount::Invalidation what) override;
   void release(InodeNumber inode) override;
+  void granted(InodeNumber inode, bool is_intact) override;
   bool keeps_write(InodeNumber inode) const override;
   Task<bool> invalidate_all(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
@@ -376,6 +378,7 @@ class Kernel final : public mount::KernelCache {
   fuse::InodeNames names_;
   fuse::OpenHandles handles_;
   fuse::ContendedFiles contended_;
+  fuse::RetainedPages retained_;
   fuse::PendingWrites pending_writes_;
   HeldUp held_up_;
   KernelCount count_;

@@ -16,6 +16,11 @@ void Kernel::release(InodeNumber number) {
   inode_at(number).gate.release();
 }
 
+void Kernel::granted(InodeNumber number, bool is_intact) {
+  if (!retained_.granted(number, is_intact)) return;
+  contended_.revoked(now(), number, inode_at(number).gate.policy());
+}
+
 bool Kernel::keeps_write(InodeNumber number) const {
   const auto found = inodes_.find(number);
   return found != inodes_.end() && found->second->gate.policy().keeps_write();
@@ -34,6 +39,10 @@ Task<void> Kernel::drop(InodeNumber number, mount::Invalidation what) {
 Task<void> Kernel::drop_pages(InodeNumber number, mount::Invalidation what, bool is_revoke) {
   Gate& gate = inode_at(number).gate;
   fuse::PageGate& policy = gate.policy();
+  if (what.may_retain && policy.may_have_cached() && !handles_.is_open(number)) {
+    retained_.retain(number);
+    what.pages = false;
+  }
   // Under a shared lock a file that may be mapped has no pages, and no READ may bring one.
   const bool has_pages = what.pages && (what.is_exclusive || !handles_.may_be_mapped(number));
   gate.answer(is_revoke ? policy.begin_drop(has_pages, what.is_exclusive)

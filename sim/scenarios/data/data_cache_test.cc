@@ -165,6 +165,7 @@ TEST_F(DataCacheTest, DataStayWhenAnotherMountReadsAndGoWhenItWrites) {
   EXPECT_EQ(file.read_direct(0, step), filled(step, 'a'));
   EXPECT_EQ(reads(), before);
   File(cluster_, 1, O_WRONLY).write(0, filled(step, 'b'));
+  File(cluster_, 0, O_RDONLY).close();  // The grant tells of the change.
   EXPECT_EQ(cached(), 0u);
   EXPECT_EQ(file.read_direct(0, step), filled(step, 'b'));
 }
@@ -245,7 +246,7 @@ TEST_F(DataCacheTest, ASequentialReadOfPagesReadsEachByteOnceInLargeRequestsAndK
 
 // So asks a kernel whose own read-ahead has been enlarged.
 TEST_F(DataCacheTest, PageReadsThatGrowLargeTakeWhatWasReadAheadAndThenNeedNoMore) {
-  File file = cold_file(4 * mebibyte, O_RDONLY);
+  File file = cold_file(16 * mebibyte, O_RDONLY);
   const std::uint64_t before = cluster_.disk().bytes_read();
   std::uint32_t at = 0;
   for (; at < 4 * mebibyte; at += std::clamp(at, step, mebibyte)) {
@@ -380,6 +381,7 @@ TEST_F(PoolDataCacheTest, ReadAheadHoldsUpNoRevokeAndIsDiscardedAfterIt) {
   EXPECT_LT(now() - begun, Duration(1s));
   EXPECT_GT(cached(), 0u);
   pool.heal();
+  File(cluster_, 0, O_RDONLY).close();  // The grant tells of the change.
   wait(1s);
   EXPECT_EQ(cached(), 0u);
 }

@@ -79,7 +79,7 @@ TEST_F(ReaderAndWriterTest, NewHandlesHaveNoReadAheadOfTheKernelUntilTheSharingH
   }
   rewrite(file_size);
   EXPECT_TRUE(reads_directly());
-  cluster_.simulation().run_for(fuse::ContendedFiles::duration);
+  cluster_.simulation().run_for(fuse::ContendedFiles::duration + 100ms);  // Clocks drift.
   EXPECT_FALSE(reads_directly());
 }
 

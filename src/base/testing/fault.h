@@ -20,6 +20,7 @@ enum class Fault {
   in_transition_ignored,  // the lock server grants while a revoke is on its way
   kernel_invalidation_left_out,  // a lock is released without invalidating the kernel's cache
   stale_end_ignored,             // a file grows over what lies behind its end
+  silent_holder_trusted,         // retained data are valid although a writer has not said so
   clean_data_survive_revoke,     // cached file data stay when their lock is released
   // Data are overwritten in place while a replay would restore the old ones.
   logged_data_overwritten,

@@ -32,6 +32,7 @@ bool plant_named(std::string_view names) {
       {"in_transition_ignored", Fault::in_transition_ignored},
       {"kernel_invalidation_left_out", Fault::kernel_invalidation_left_out},
       {"stale_end_ignored", Fault::stale_end_ignored},
+      {"silent_holder_trusted", Fault::silent_holder_trusted},
       {"clean_data_survive_revoke", Fault::clean_data_survive_revoke},
       {"logged_data_overwritten", Fault::logged_data_overwritten},
       {"deferred_data_trimmed", Fault::deferred_data_trimmed},

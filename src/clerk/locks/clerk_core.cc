@@ -716,8 +716,9 @@ Mode ClerkCore::held(LockName name) const {
 }
 
 std::uint64_t ClerkCore::fence(LockName name) const {
-  const Entry* entry = lost_ ? nullptr : awake(name);
-  return entry == nullptr || entry->held == Mode::none ? 0 : entry->fence;
+  if (held(name) == Mode::none) return 0;
+  const Entry* entry = awake(name);
+  return entry != nullptr ? entry->fence : asleep_.find(name)->fence;
 }
 
 bool ClerkCore::revoking(LockName name) const {

@@ -9,7 +9,7 @@
 // Invariant   The pins of one lock do not conflict, and the held mode covers them. While a lock is
 //             being released, no pin conflicts with the mode that is kept. A lock has at most one
 //             outstanding request, and only while nothing of it is held.
-// Memory      About 30 bytes for a lock that is asleep, and 250 for any other.
+// Memory      About 40 bytes for a lock that is asleep, and 250 for any other.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -149,8 +149,10 @@ class ClerkCore {
   // Whether the lock is held or waited for.
   bool knows(LockName name) const { return entries_.contains(name) || asleep_.contains(name); }
   Mode held(LockName name) const;
-  // The fence number of the grant under which a program's lock is held, or 0.
+  // The fence number of the grant under which the lock is held, or 0.
   std::uint64_t fence(LockName name) const;
+  // The sequence number of that grant. Requires: revoking(name).
+  Sequence sequence(LockName name) const { return awake(name)->sequence; }
   bool revoking(LockName name) const;
   bool releasing(LockName name) const;     // the handler runs; no pin conflicts with what is kept
   bool is_wanted(LockName name) const;     // by a waiter, or by a revoke at any stage
@@ -221,6 +223,7 @@ class ClerkCore {
   struct Asleep {
     std::uint64_t number = 0;
     Sequence sequence{};
+    std::uint64_t fence = 0;
     lock::LockClass lock_class = lock::LockClass::none;
     Mode held = Mode::none;
     bool written_since_grant = false;

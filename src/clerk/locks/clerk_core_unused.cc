@@ -25,11 +25,12 @@ ClerkCore::Entry* ClerkCore::wake(LockName name) {
   entry.use.last = entry.listed_at;
   entry.held = lock.held;
   entry.sequence = lock.sequence;
+  entry.fence = lock.fence;
   entry.written_since_grant = lock.written_since_grant;
   return &entry;
 }
 
-// Locks of programs stay awake, because the compact form has no fence number.
+// Locks of programs stay awake.
 void ClerkCore::let_sleep() {
   for (int looks = 0; looks < evict_looks && entries_.size() > options_.awake_max; ++looks) {
     Entry& entry = *oldest_;
@@ -38,8 +39,8 @@ void ClerkCore::let_sleep() {
       append(entry.listed_at, entry);
       continue;
     }
-    asleep_.insert({entry.name.number, entry.sequence, entry.name.lock_class, entry.held,
-                    entry.written_since_grant,
+    asleep_.insert({entry.name.number, entry.sequence, entry.fence, entry.name.lock_class,
+                    entry.held, entry.written_since_grant,
                     std::chrono::floor<decltype(Asleep::last_used)>(entry.use.last - TimePoint{})});
     entries_.erase(entry.name);
   }

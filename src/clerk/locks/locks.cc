@@ -132,6 +132,14 @@ void Locks::downgrade(LockName name) {
   process();
 }
 
+// A shared holder can change nothing, so it speaks up only for its own cache.
+void Locks::declare_unchanged(LockName name, bool retains) {
+  const Mode held = core_.held(name);
+  if (held == Mode::none || (held == Mode::shared && !retains)) return;
+  servers_.send(name,
+                lock::Unchanged{name, core_.sequence(name), held, core_.fence(name), retains});
+}
+
 // ---- Messages ----
 
 void Locks::send_images(LockName name, std::vector<lock::BlockImage> blocks) {
@@ -145,6 +153,8 @@ void Locks::granted(const lock::Grant& grant) {
   core_.grant(now(), grant, effects_);
   const Mode after = core_.held(grant.name);
   if (observer_ != nullptr && after > before) observer_->granted(grant.name, after);
+  const bool is_intact = std::exchange(last_intact_, {}) == lock::Intact{grant.name, grant.fence};
+  if (after > before) handler_->granted(grant.name, is_intact);
   if (after > before) deltas_.granted(grant);  // before process() hands out the pins
   const lock::Images images = std::exchange(next_images_, {});
   const bool has_images = images.name == grant.name && images.fence == grant.fence;

@@ -72,6 +72,7 @@ class Locks {
   // Messages of the server that has the lock.
   void keep_for_grant(const lock::Images& images) { next_images_ = images; }
   void granted(const lock::Grant& grant);
+  void intact(const lock::Intact& item) { last_intact_ = item; }
   void refused(const lock::Refused& refused);
   void revoked(const lock::Revoke& revoke);
   // The servers have changed. Returns the held locks for the report.
@@ -88,6 +89,7 @@ class Locks {
   void lose(Error why, std::string_view reason);
 
   // See Clerk.
+  void declare_unchanged(LockName name, bool retains);
   Task<void> wait_for_handler();
   void abandon_calls();
 
@@ -123,6 +125,7 @@ class Locks {
   absl::flat_hash_map<WaiterId, Promise<Waited>> waiters_;
   absl::flat_hash_map<std::uint64_t, Cancellable> cancellable_;  // by the caller's number
   absl::flat_hash_map<PrefetchId, Promise<std::size_t>> prefetches_;
+  lock::Intact last_intact_;
   LockCounts counts_;
   Event handler_returned_;
   std::optional<TaskScope> calls_{std::in_place};  // of the handler

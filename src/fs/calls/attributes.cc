@@ -185,6 +185,7 @@ Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::u
   if (unprivileged != nullptr) by.emplace(*unprivileged);
   const Unprivileged* const writer = by ? &*by : nullptr;
   CO_TRY_STATUS(co_await kill_privileges(inode, block, writer));
+  files_.data_change(inode);
   if (size == 0 && files_.view(block.bytes()).size() > 0) {
     CO_TRY_STATUS(co_await extents_.make_empty(block));
   } else {

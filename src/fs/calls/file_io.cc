@@ -343,6 +343,7 @@ Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uin
   const std::uint64_t end = offset + length;
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
   CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by));
+  files_.data_change(inode);
   if ((mode & (punch | zero)) != 0) {
     CO_TRY_STATUS(co_await extents_.punch(editable, offset, end));
   }

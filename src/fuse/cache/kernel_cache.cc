@@ -37,7 +37,7 @@ void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
   if (!kernel.inodes.remove(inode, count) || inode == fs::root_inode) return;
   dentries.forget(inode);
   attributes.forget(inode);
-  lease.forget(inode);
+  kernel.retained.dropped(inode);
   sizes.forget(inode);
   gates.forget(inode);
   kernel.operations.forget(inode);
@@ -83,6 +83,10 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
   if (what.attributes) co_await parts_->attributes.revoke(inode, has_invalidated);
 }
 
+void KernelCache::granted(fs::InodeNumber inode, bool is_intact) {
+  if (is_serving()) parts_->pages.granted(inode, is_intact);
+}
+
 bool KernelCache::keeps_write(fs::InodeNumber inode) const {
   const PageGate* gate = is_serving() ? parts_->gates.find(inode) : nullptr;
   return gate != nullptr && gate->keeps_write();
@@ -120,7 +124,7 @@ bool KernelCache::caches_writes(fs::InodeNumber inode) const {
 
 bool KernelCache::may_have_pages(fs::InodeNumber inode) const {
   const PageGate* gate = is_serving() ? parts_->gates.find(inode) : nullptr;
-  return gate != nullptr && gate->may_have_cached();
+  return gate != nullptr && gate->may_have_cached() && !parts_->kernel.retained.is_stale(inode);
 }
 
 bool KernelCache::may_hold(fs::InodeNumber inode) const {

@@ -8,6 +8,7 @@
 //   PageGate                RequestGates, PageCache, LeaseInvalidation
 //   OpenHandles
 //   ContendedFiles
+//   RetainedPages
 //   SizeBelief              KernelSizes, Reloader
 //
 // Threads    The executor's.
@@ -69,6 +70,7 @@ class KernelCache final : public mount::KernelCache {
   void hold(fs::InodeNumber inode) override;
   Task<void> drop(fs::InodeNumber inode, mount::Invalidation what) override;
   void release(fs::InodeNumber inode) override;
+  void granted(fs::InodeNumber inode, bool is_intact) override;
   bool keeps_write(fs::InodeNumber inode) const override;
   Task<bool> invalidate_all(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }

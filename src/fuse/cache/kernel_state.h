@@ -15,6 +15,7 @@
 #include "fuse/cache/policy/open_handles.h"
 #include "fuse/cache/policy/recent_names.h"
 #include "fuse/cache/policy/replies_in_flight.h"
+#include "fuse/cache/policy/retained_pages.h"
 #include "fuse/connection/connection.h"
 
 namespace plumeria::fuse {
@@ -81,6 +82,7 @@ class KernelState {
   RecentNames recent_names;
   OpenHandles handles;
   ContendedFiles contended;
+  RetainedPages retained;
   RepliesInFlight in_flight{state_of};
   CacheStatistics statistics;
   // Grows with everything that can make the kernel ignore the attributes in a reply, of any inode.

@@ -65,7 +65,7 @@ Task<bool> LeaseInvalidation::run(TimePoint deadline, mount::KernelCache::HeldUp
       // take ten times as long as attributes, which is too long for a large tree. The target of a
       // symbolic link is a page too, but has no gate.
       batch.push_back({inode, gates_.contains(inode)});
-      if (batch.back().keeps_pages) with_old_pages_.insert(inode);
+      if (batch.back().keeps_pages) kernel_.retained.distrust(inode);
       sizes_.revoked(inode);
       if (batch.size() == unused_at_once) {
         add(unfinished, invalidate_unused(std::exchange(batch, {})));
@@ -110,11 +110,6 @@ void LeaseInvalidation::force(const std::vector<fs::InodeNumber>& in_use,
       tasks_.spawn(invalidate_beside_requests(inode, std::vector(1, range)));
     }
   }
-}
-
-Task<void> LeaseInvalidation::drop_old_pages(fs::InodeNumber inode) {
-  co_await pages_.discard_and_wait(inode);
-  with_old_pages_.erase(inode);
 }
 
 }  // namespace plumeria::fuse

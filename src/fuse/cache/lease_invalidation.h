@@ -9,7 +9,6 @@
 #include <memory>
 #include <vector>
 
-#include "base/containers/number_set.h"
 #include "fuse/cache/page_cache.h"
 #include "mount/kernel_cache.h"
 
@@ -22,12 +21,6 @@ class LeaseInvalidation {
 
   // See mount::KernelCache::invalidate_all() and on_held_up().
   Task<bool> run(TimePoint deadline, mount::KernelCache::HeldUp* held_up);
-
-  // Whether run() has left the pages of a file because it was not open. No handle may find them.
-  bool has_old_pages(fs::InodeNumber inode) const { return with_old_pages_.contains(inode); }
-  // Requires: a handle is being opened, and nothing is pinned.
-  Task<void> drop_old_pages(fs::InodeNumber inode);
-  void forget(fs::InodeNumber inode) { with_old_pages_.erase(inode); }
 
  private:
   // Counts the tasks of one run(), which go on when it returns.
@@ -47,7 +40,6 @@ class LeaseInvalidation {
   RequestGates& gates_;
   KernelSizes& sizes_;
   PageCache& pages_;
-  NumberSet<fs::InodeNumber> with_old_pages_;
   TaskScope tasks_;
 };
 

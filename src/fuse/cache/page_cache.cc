@@ -32,10 +32,19 @@ void PageCache::release(fs::InodeNumber inode) {
   if (discard_at_release_.erase(inode) > 0) discard_soon(inode);
 }
 
+void PageCache::granted(fs::InodeNumber inode, bool is_intact) {
+  if (kernel_.retained.granted(inode, is_intact)) note_contention(inode);
+}
+
 Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool is_revoke) {
   Connection& connection = kernel_.connection;
   connection.drain_waiting();
   PageGate& gate = gates_[inode];  // It is held, so it stays where it is.
+  if (what.may_retain && gate.may_have_cached() && kernel_.inodes.contains(inode) &&
+      !kernel_.handles.is_open(inode) && !is_discarding(inode)) {
+    kernel_.retained.retain(inode);
+    what.pages = false;
+  }
   // Under a shared lock a file that may be mapped has no pages, and no READ may bring one.
   const bool has_pages = what.pages && (what.is_exclusive || !kernel_.handles.may_be_mapped(inode));
   gates_.answer(
@@ -187,9 +196,10 @@ void PageCache::discard_soon(fs::InodeNumber inode) {
   }
 }
 
-Task<void> PageCache::discard_and_wait(fs::InodeNumber inode) {
+Task<void> PageCache::discard_retained(fs::InodeNumber inode) {
   want_discard(inode);
-  return wait_until_discarded(inode);
+  co_await wait_until_discarded(inode);
+  kernel_.retained.dropped(inode);
 }
 
 void PageCache::want_discard(fs::InodeNumber inode) {

@@ -30,13 +30,15 @@ class PageCache {
   void hold(fs::InodeNumber inode) { gates_[inode].hold(); }
   Task<bool> drop(fs::InodeNumber inode, mount::Invalidation what);
   void release(fs::InodeNumber inode);
+  void granted(fs::InodeNumber inode, bool is_intact);
 
   // Invalidates all pages and the attributes without a revoke, while others may be writing.
   Task<void> discard(fs::InodeNumber inode);
   // The same in the background, because the pages have bytes that the file has not.
   void discard_soon(fs::InodeNumber inode);
-  // The same, but it begins after a revoke that is under way, and is waited for.
-  Task<void> discard_and_wait(fs::InodeNumber inode);
+  // The same for retained pages. It begins after a revoke that is under way, and is waited for.
+  // Requires: a handle is being opened, and nothing is pinned.
+  Task<void> discard_retained(fs::InodeNumber inode);
   bool is_discarding(fs::InodeNumber inode) const { return to_discard_.contains(inode); }
   Task<void> wait_until_discarded(fs::InodeNumber inode);
   // Invalidates these pages, and answers no request for it. Dirty ones are written first.

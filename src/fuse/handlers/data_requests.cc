@@ -42,13 +42,13 @@ class Sender final : public fs::Unprivileged {
 Task<void> DataRequests::open(Request request, std::uint32_t flags) {
   const fs::InodeNumber inode = request.inode;
   kernel_.handles.opening(inode);
-  if (cache_.lease.has_old_pages(inode)) co_await cache_.lease.drop_old_pages(inode);
   const auto handle = co_await operations_.open(inode, flags);
   if (!handle) {
     kernel_.handles.open_failed(inode);
     co_return replies_.failed(request, handle.error());
   }
   cache_.pages.opened(inode, *handle, flags);
+  if (kernel_.retained.may_be_stale(inode)) co_await cache_.pages.discard_retained(inode);
   const bool is_contended = kernel_.contended.contains(kernel_.now(), inode);
   const fuse_open_out out{.fh = raw(*handle),
                           .open_flags = kernel_.handles.reply_flags(flags, is_contended)};

@@ -242,7 +242,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
                 {may_cache_name(request, name, made->entry), !must_open && covers(pins, inode)});
   out.open = {.fh = raw(made->handle), .open_flags = kernel_.handles.reply_flags(in.flags)};
   // This cannot wait for an invalidation, as it has pins. Without the flag the kernel makes one.
-  if (cache_.lease.has_old_pages(inode)) out.open.open_flags &= ~std::uint32_t{FOPEN_KEEP_CACHE};
+  if (kernel_.retained.may_be_stale(inode)) out.open.open_flags &= ~std::uint32_t{FOPEN_KEEP_CACHE};
   kernel_.handles.opening(inode);
   cache_.pages.opened(inode, made->handle, in.flags);
   if (replies_.with(request, out) == 0) {

@@ -191,6 +191,8 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     links_[from].wants_images = true;
   } else if (const auto* keep = std::get_if<lock::Keep>(&item)) {
     if (is_about_ours(epoch, keep->name)) locks_.keep(now, from, *keep, decisions);
+  } else if (const auto* unchanged = std::get_if<lock::Unchanged>(&item)) {
+    if (is_about_ours(epoch, unchanged->name)) locks_.unchanged(from, *unchanged);
   } else if (const auto* page = std::get_if<lock::Report>(&item)) {
     if (epoch == epoch_) report(from, *page);
   } else if (const auto* call = std::get_if<lock::FileLockCall>(&item)) {
@@ -361,6 +363,7 @@ void Groups::carry_out(const Decisions& decisions) {
       case Decision::Kind::grant:
         ++grants_;
         if (!decision.images.empty()) send_images(decision);
+        if (decision.is_intact) send(decision.lease, lock::Intact{decision.name, decision.fence});
         send(decision.lease, grant_of(decision));
         break;
       case Decision::Kind::refused:

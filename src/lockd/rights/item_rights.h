@@ -44,6 +44,9 @@ class ItemRights {
   bool operator()(const lock::ReleaseImages&) const { return may(Right::write); }
   bool operator()(const lock::ImagesWanted&) const { return may(Right::read); }
   bool operator()(const lock::Keep& keep) const { return may_hold(keep, shared); }
+  bool operator()(const lock::Unchanged& item) const {
+    return may(item.held == shared ? Right::read : Right::write);
+  }
   bool operator()(const lock::Report& report) const {
     const auto is_allowed = [this](const lock::Hold& hold) { return may_hold(hold, hold.mode); };
     const auto is_allowed_file_lock = [this](const lock::FileLock& one) { return may_set(one); };

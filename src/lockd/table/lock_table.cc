@@ -281,6 +281,15 @@ void LockTable::attach(LeaseNumber from, const lock::Images& images) {
   }
 }
 
+// The sequence number alone would also match a grant for a late duplicate of the request. A holder
+// that was reported has no fence number, and cannot be such a grant.
+void LockTable::unchanged(LeaseNumber from, const lock::Unchanged& item) {
+  Entry* entry = granting(item.name) ? entries_.find(item.name) : nullptr;
+  const Holder* holder = entry != nullptr ? find_holder(*entry, from) : nullptr;
+  if (holder == nullptr || holder->sequence != item.sequence || holder->mode != item.held) return;
+  if (holder->fence == item.fence || holder->fence == 0) retainers_.unchanged(from, item);
+}
+
 void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
   CHECK(!granting(hold.name) || planted(Fault::gainer_grants_early));
   if (knows_holders(hold.name)) return;  // The hold was granted here, and may have ended since.
@@ -338,6 +347,7 @@ void LockTable::start_granting(TimePoint now, Decisions& out, const lock::GroupS
 }
 
 void LockTable::forget(const lock::GroupSet& groups) {
+  if ((granting_ & groups).any()) retainers_.clear();
   granting_ &= ~groups;
   forget_proofs(groups);
   deltas_.forget(groups);
@@ -491,6 +501,7 @@ void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& 
   Decision decision{Decision::Kind::grant, to.lease, name, to.sequence, to.mode};
   decision.fence = ++last_fence_;
   std::vector<lock::BlockImage> images = images_.detach(name);
+  decision.is_intact = retainers_.granted(name, to.lease, to.mode) && !to.range;
   if (!proofs_.empty() && !granting(name)) rarely<"lock server: a proven lock is granted">();
   if (to.range) {
     decision.range = range_to_grant(entry, to);

@@ -31,6 +31,7 @@
 #include "lockd/table/attached_deltas.h"
 #include "lockd/table/attached_images.h"
 #include "lockd/table/range_holders.h"
+#include "lockd/table/retainers.h"
 
 namespace plumeria::lockd {
 
@@ -61,6 +62,7 @@ struct Decision {
   bool may_transfer = false;             // of a revoke
   AttachedDeltas::Cargo cargo;           // of a grant
   std::vector<lock::BlockImage> images;  // of a grant
+  bool is_intact = false;                // of a grant: send lock::Intact first
 };
 using Decisions = std::vector<Decision>;
 
@@ -80,6 +82,7 @@ class LockTable {
   void release(TimePoint now, LeaseNumber from, const lock::Release& release, Decisions& out);
   void keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, Decisions& out);
   void attach(LeaseNumber from, const lock::Images& images);
+  void unchanged(LeaseNumber from, const lock::Unchanged& item);
   // One lock of a rebuild's report. Requires: !granting(hold.name).
   void reported(LeaseNumber from, const lock::Hold& hold);
   void reported_delta(LeaseNumber from, const lock::KeptDelta& kept);
@@ -273,6 +276,7 @@ class LockTable {
   PackedMap<LockName, Entry, PackedEntry> entries_;
   AttachedDeltas deltas_;  // also of locks without an entry
   AttachedImages images_;  // also of locks without an entry
+  Retainers retainers_;
   absl::btree_set<std::uint64_t> of_programs_;
   absl::btree_set<LockName> contended_;
   absl::btree_set<std::pair<TimePoint, LockName>> timers_;

@@ -47,7 +47,7 @@ class ReadWriteHandles(harness.SharedCase):
 
 class ContendedFiles(harness.SharedCase):
     def test_a_new_read_only_handle_is_direct_since_6_6_and_can_be_mapped(self):
-        size = 256 << 10
+        size, start = 256 << 10, 1 << 30
 
         def clean_data():
             return self.mounts[1].status()["mount"]["cache"]["clean_data"]
@@ -55,14 +55,15 @@ class ContendedFiles(harness.SharedCase):
         writer = self.open(self.a / "f", os.O_WRONLY | os.O_CREAT)
         for version in range(HANDOVERS):
             content = bytes([version]) * size
-            os.pwrite(writer, content, 0)
-            self.assertTrue((self.b / "f").read_bytes() == content)
-        # The daemon keeps what a direct handle has read, and nothing that the kernel caches.
+            os.pwrite(writer, content, start)
+            with open(self.b / "f", "rb", buffering=0) as file:
+                self.assertTrue(os.pread(file.fileno(), size, start) == content)
+        # Of so large a file, the daemon keeps only what a direct handle has read.
         self.assertEqual(clean_data() >= size, harness.KERNEL >= (6, 6))
         reader = self.open(self.b / "f", os.O_RDONLY)
-        with mmap.mmap(reader, size, prot=mmap.PROT_READ) as mapped:
+        with mmap.mmap(reader, size, prot=mmap.PROT_READ, offset=start) as mapped:
             self.assertTrue(mapped[:] == content)
-            os.pwrite(writer, b"new", size - 3)
+            os.pwrite(writer, b"new", start + size - 3)
             self.assertEqual(mapped[-3:], b"new")
 
 

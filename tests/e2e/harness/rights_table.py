@@ -91,6 +91,8 @@ LOCK_ITEMS = [
     (5, "release that voids a delta", hold(INODE, 0) + b"\0\1" + bytes(9), "wa"),
     (5, "release with an inode", hold(INODE, 0) + bytes(9) + b"\1\1" + bytes(13), "wa"),
     (6, "keep", hold(INODE, 0) + bytes(8), "rwa"),
+    (27, "unchanged by a reader", hold(INODE, SHARED) + bytes(9), "rwa"),
+    (27, "unchanged by a writer", hold(INODE, EXCLUSIVE) + bytes(9), "wa"),
     (7, "empty report", report(b"", b"", b""), "urwa"),
     (7, "report of a shared lock", report(hold(INODE, SHARED) + b"\0", b"", b""), "rwa"),
     (7, "report of an exclusive lock", report(hold(INODE, EXCLUSIVE) + b"\0", b"", b""), "wa"),

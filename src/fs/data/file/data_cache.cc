@@ -42,8 +42,9 @@ Task<Result<Bytes>> DataCache::read(InodeNumber inode, std::uint64_t offset, std
   if (!missing.empty() || destination == Destination::page_cache) {
     if (const FileRef file = files_.find(inode)) file->note_read();
   }
+  const Destination kept_as = keeps_copy_of_pages(block) ? Destination::application : destination;
   if (missing.empty()) {
-    Bytes bytes = read_memory(block, range, destination);
+    Bytes bytes = read_memory(block, range, kept_as);
     read_ahead(block, range, /*is_miss=*/false, destination);  // Not before: it may evict them.
     co_return bytes;
   }
@@ -53,7 +54,7 @@ Task<Result<Bytes>> DataCache::read(InodeNumber inode, std::uint64_t offset, std
     rarely<"fs: a read waits for data that are on their way">();
     while (clean_.is_filling(fill)) co_await fill_ended_.next();
   }
-  co_return co_await read_memory_and_disk(block, within_file(block, offset, length), destination);
+  co_return co_await read_memory_and_disk(block, within_file(block, offset, length), kept_as);
 }
 
 std::optional<Bytes> DataCache::read_if_cached(InodeNumber inode, std::uint64_t offset,
@@ -84,6 +85,30 @@ void DataCache::invalidate(InodeNumber inode, std::uint64_t begin, std::uint64_t
 void DataCache::invalidate(InodeNumber inode) {
   invalidate(inode, 0, FileRange::no_end);
   streams_.forget(raw(inode));
+}
+
+bool DataCache::retain(InodeNumber inode) {
+  if (!clean_.has_any({raw(inode), 0, FileRange::no_end})) {
+    invalidate(inode);  // Some may be on their way.
+    return false;
+  }
+  retained_.insert(inode);
+  streams_.forget(raw(inode));
+  return true;
+}
+
+void DataCache::granted(InodeNumber inode, bool is_intact) {
+  if (!retained_.contains(inode)) return;
+  retained_.erase(inode);
+  if (!is_intact) return invalidate(inode, 0, FileRange::no_end);
+  rarely<"fs: cached data have outlasted a revoke">();
+}
+
+// The kernel loses the pages of an open file at each revoke, and those of any file with its name.
+// A file that would displace all others is not worth the copying.
+bool DataCache::keeps_copy_of_pages(const BlockRef& block) const {
+  return clerk_.held(presence_lock) != Mode::exclusive &&
+         files_.view(block.bytes()).size() <= capacity() / 2;
 }
 
 std::uint64_t DataCache::capacity() const {

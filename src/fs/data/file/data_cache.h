@@ -3,14 +3,15 @@
 //
 // The kernel caches nothing for a direct handle, so what is read through one is kept here. So is
 // what has been written back while such a handle could read it. What is read for the kernel's page
-// cache is here only from its read-ahead until the kernel has asked for it.
+// cache is here only from its read-ahead until the kernel has asked for it, unless another mount
+// could make the kernel lose the pages, and the file takes at most half of the cache.
 //
 // Invariant  A cached byte is the file's byte, unless the file's dirty data cover it. So a write
 //            need not look here, but whoever removes dirty data or changes the file in another way
 //            calls written_back() or invalidate().
 // Locks      Data are cached only while this mount holds the inode's lock, or that byte range of
-//            it. Read-ahead pins nothing, so no revoke waits for it: invalidate() makes it discard
-//            what it brings.
+//            it, or else between retain() and granted(), when nobody reads them. Read-ahead pins
+//            nothing, so no revoke waits for it: invalidate() makes it discard what it brings.
 // Memory     Clean data get what metadata and dirty data leave of the mount's cache size.
 // Threads    The executor's.
 // Errors     A read-ahead that fails is ignored. The read that wants its data asks the disk again.
@@ -71,7 +72,12 @@ class DataCache : private DataCacheUses {
   void invalidate(InodeNumber inode, std::uint64_t begin, std::uint64_t end);
   // Any of the file's bytes may have changed, or may change without notice from now on.
   void invalidate(InodeNumber inode);
-  // Another mount takes the file's lock, so read-ahead may back off. invalidate() must follow.
+  // The file's lock is released, but its data stay. Returns false if there are none.
+  bool retain(InodeNumber inode);
+  // The lock or a range of it is held again. Retained data are dropped unless they are intact.
+  void granted(InodeNumber inode, bool is_intact);
+  // Another mount takes the file's lock, so read-ahead may back off. invalidate() or retain() must
+  // follow.
   void revoked(cache::FileRange lost) { streams_.revoked(world_.clock.now(), lost); }
   void invalidate_all() { clean_.clear(); }
   // Evicts what no longer fits. To be called when dirty data have grown.
@@ -96,6 +102,7 @@ class DataCache : private DataCacheUses {
   };
 
   std::uint64_t capacity() const;
+  bool keeps_copy_of_pages(const BlockRef& block) const;
   const File& file_of(FileRange range) const { return files_[InodeNumber{range.file}]; }
   FileRange within_file(const BlockRef& block, std::uint64_t offset, std::uint64_t length) const;
   FileRange missing_of(const BlockRef& block, FileRange range) const;
@@ -115,6 +122,7 @@ class DataCache : private DataCacheUses {
   void end_fill(FillId fill, SharedBytes data);
 
   cache::CleanData clean_;
+  NumberSet<InodeNumber> retained_;
   cache::ReadAhead streams_;
   cache::TransferWindow window_;
   Event fill_ended_{world_.executor};

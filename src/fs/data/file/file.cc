@@ -20,6 +20,7 @@ class File::Transition {
     budget.bytes_ += file_.data().bytes() - bytes_;
     budget.runs_ += file_.data().runs().size() - runs_;
     if (file_.data().bytes() < bytes_) budget.wake_throttled();
+    if (was_dirty_ != file_.is_dirty()) file_.table_.data_change(file_.inode_);
     if (!was_dirty_ && file_.is_dirty()) {
       file_.enqueue();
       if (!file_.has_delta()) file_.changes_.first_change = file_.queued_at_;

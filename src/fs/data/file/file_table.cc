@@ -83,11 +83,13 @@ void FileTable::backdate_emptied(TimePoint time) {
 }
 
 void FileTable::created(InodeNumber inode) {
+  data_change(inode);
   never_shared_.insert(inode);
   clean_tails_.insert(inode);
 }
 
 void FileTable::freed(InodeNumber inode) {
+  data_change(inode);
   never_shared_.erase(inode);
   clean_tails_.erase(inode);
   clerk_.deltas().drop(inode_lock(inode));

@@ -92,6 +92,13 @@ class FileTable : private FileTableUses {
   bool has_clean_tail(InodeNumber inode) const { return clean_tails_.contains(inode); }
   void tail_cleared(InodeNumber inode) { clean_tails_.insert(inode); }
   void forget_tail(InodeNumber inode) { clean_tails_.erase(inode); }
+  // Whether the file's bytes and size are surely the same as when its lock was last granted or
+  // downgraded. Whoever may change them without making the File dirty calls data_change() first.
+  bool has_same_data(InodeNumber inode) const {
+    return !changed_.contains(inode) && !needs_commit(inode);
+  }
+  void data_change(InodeNumber inode) { changed_.insert(inode); }
+  void lock_lowered(InodeNumber inode) { changed_.erase(inode); }
 
   // Checks the files whose state, data or handles have changed since the last call. It checks all
   // files and the sums only so often that a call takes constant time on average.
@@ -110,7 +117,7 @@ class FileTable : private FileTableUses {
   std::deque<Queued> queue_;
   std::vector<InodeNumber> emptied_;
   std::set<InodeNumber> refused_;  // files that stayed refused after their turn in the queue
-  NumberSet<InodeNumber> never_shared_, clean_tails_;
+  NumberSet<InodeNumber> never_shared_, clean_tails_, changed_;
   std::optional<std::vector<InodeNumber>> unchecked_;  // kept from the first check on
   std::size_t checks_until_all_ = 0;
 };

@@ -43,6 +43,7 @@ Task<Result<RangedFiles::Hold>> RangedFiles::hold(Contended* contended, std::uin
     }
     if (!pin) co_return fail(std::move(pin).error());
     RangedFile::Turn turn = co_await file.take_turn(mode);
+    data_cache_.granted(file.number(), /*is_intact=*/false);
     if (!file.inode() || (use.with_end && !file.knows_size())) {
       CO_TRY_STATUS(co_await file.load(use.with_end));
     }
@@ -165,6 +166,10 @@ void RangedFiles::lock_released(InodeNumber inode) {
   std::shared_ptr<Contended>& contended = contended_[inode];
   if (!contended) contended = std::make_shared<Contended>(for_each_file_, inode);
   contended->choice.lock_revoked(world_.clock.now(), *granted_at);
+}
+
+void RangedFiles::found_intact(InodeNumber inode) {
+  if (const std::shared_ptr<Contended> contended = find(inode)) contended->choice = {};
 }
 
 void RangedFiles::closed(InodeNumber inode) {

@@ -77,6 +77,8 @@ class RangedFiles : private RangedFilesUses {
 
   // The whole lock is being released or downgraded, and no delta goes with it.
   void lock_released(InodeNumber inode);
+  // The lock is back, and nobody has written meanwhile. Ranges would not have spared that revoke.
+  void found_intact(InodeNumber inode);
   // The file's last handle was closed.
   void closed(InodeNumber inode);
 

@@ -84,13 +84,25 @@ void HandOver::release(InodeLock lock, Transfers::Settled settled) {
   const InodeNumber inode{lock.name.number};
   if (!files_.needs_commit(inode)) ranged_files_.lock_released(inode);
   if (!files_[inode].is_dirty()) images_.send(inode, lock.keep);  // A delta has its own image.
-  if (lock.keep != Mode::none) return;
+  if (lock.keep != Mode::none) return release_data(inode, lock.keep);
   transfers_.send(std::move(settled));
   files_.forget_tail(inode);
   release(lock, WrittenBack{});
-  if (planted(Fault::clean_data_survive_revoke)) return;
-  if (clerk_.is_revoked(lock.name)) data_cache_.revoked({raw(inode)});
-  data_cache_.invalidate(inode);
+  release_data(inode, lock.keep);
+}
+
+// See "Data that outlast a revoke" in docs/design/file-data.md.
+void HandOver::release_data(InodeNumber inode, Mode keep) {
+  const LockName name = inode_lock(inode);
+  const bool is_same = files_.has_same_data(inode);
+  files_.lock_lowered(inode);
+  bool retains = false;
+  if (keep == Mode::none && !planted(Fault::clean_data_survive_revoke)) {
+    if (clerk_.is_revoked(name)) data_cache_.revoked({raw(inode)});
+    if (!is_same) data_cache_.invalidate(inode);
+    retains = is_same && (data_cache_.retain(inode) || upcalls_.may_have_pages(inode));
+  }
+  if (is_same) clerk_.declare_unchanged(name, retains);
 }
 
 bool HandOver::has_logged_data(InodeNumber inode) const {

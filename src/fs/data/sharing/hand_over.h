@@ -23,6 +23,7 @@ struct HandOverUses {
   wal::Log& log_;
   cache::BlockCache& cache_;
   clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
   Lease& lease_;
   TaskScope& tasks_;
   DirtyBudget& budget_;
@@ -70,6 +71,7 @@ class HandOver : private HandOverUses {
   static Duration back_off(const Lock& lock, const Error& why);
   static Duration back_off(const Ranges&, const Error&) { return Refusals::retry_pause; }
 
+  void release_data(InodeNumber inode, Mode keep);
   bool has_logged_data(InodeNumber inode) const;
   Task<Status> prepare_for_snapshot();
 };
