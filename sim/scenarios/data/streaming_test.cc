@@ -83,12 +83,14 @@ class Stream {
 
  private:
   Task<void> read_on(std::uint32_t length) {
+    const std::uint64_t read_before = cluster.disk().bytes_read();
     while (requested_ < expected_.size()) {
       const std::uint64_t offset = std::exchange(requested_, requested_ + length);
       const Result<Bytes> bytes = co_await at(1).read(inode, offset, length, normal);
       EXPECT_TRUE(as_text(bytes.value()) == as_text(expected_).substr(offset, length)) << offset;
       checked_ += bytes->size();
-      most_ahead = std::max(most_ahead, cluster.mount(1).status().clean_data);
+      const std::uint64_t fetched = cluster.disk().bytes_read() - read_before;
+      most_ahead = std::max(most_ahead, fetched - std::min(fetched, requested_));
     }
   }
 
