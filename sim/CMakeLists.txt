@@ -214,6 +214,7 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
     stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order
     silent_holder_trusted
     clean_data_survive_revoke live_logs_replayed neighbour_expired_at_once snapshot_without_freeze
+    fuse_old_names_survive_revoke
     fuse_dentries_not_checked discard_before_trim range_size_not_reloaded range_clean_data_survive
     range_times_not_logged transfer_base_not_checked transfer_not_adopted_at_read)
   add_program_test(NAME planted.sim.${fault}

@@ -28,6 +28,8 @@ PLANTED = {
     "in_transition_ignored": (["--workload", "files", "--fault", "none"], 5, 3),
     "kernel_invalidation_left_out": (["--workload", "files", "--fault", "none"], 5, 3),
     "fuse_dentries_not_checked": (["--workload", "tree", "--fault", "none"], 5, 3),
+    # For fuse_old_names_survive_lease see sim/scenarios/data/kernel_cache_test.cc.
+    "fuse_old_names_survive_revoke": (["--workload", "tree", "--fault", "none"], 16, 2),
     "stale_end_ignored": (["--workload", "files", "--fault", "none"], 5, 3),
     "silent_holder_trusted": (["--workload", "files", "--fault", "none"], 8, 3),
     "clean_data_survive_revoke": (["--workload", "files", "--fault", "none"], 5, 3),

@@ -7,6 +7,7 @@
 #include <cstdio>
 #include <thread>
 
+#include "fuse/connection/self_calls.h"
 #include "fuse/handlers/dispatcher.h"
 #include "fuse/handlers/status_request.h"
 #include "fuse/timeouts.h"
@@ -25,6 +26,10 @@ bool invalidates_negative_dentries() {
   return ::uname(&kernel) == 0 &&
          std::sscanf(kernel.release, "%d.%d", &version.first, &version.second) == 2 &&
          (version < std::pair(6, 19) || version >= std::pair(7, 3));
+}
+
+bool can_expire_any_dentry(const fuse_init_out& init) {
+  return (init.flags2 & has_expire_only_2) != 0 && may_open_by_handle();
 }
 
 }  // namespace
@@ -87,7 +92,8 @@ void Session::initialize(Duration lease_margin) {
       .timeout = options_.is_alone ? for_ever : std::min(cache_timeout_max, lease_margin),
       .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,
       .caches_absence = invalidates_negative_dentries(),
-      .allows_idmap = (out.flags2 & allow_idmap_2) != 0};
+      .allows_idmap = (out.flags2 & allow_idmap_2) != 0,
+      .keeps_old_files = !options_.is_alone && can_expire_any_dentry(out)};
   dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out);
   if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);
   // With two READs in flight, the disk works on one while the other is copied. Only root may set

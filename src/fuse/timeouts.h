@@ -8,10 +8,16 @@ namespace plumeria::fuse {
 
 // The timeout of what the kernel caches if no other mount can change the files.
 constexpr Duration for_ever = Duration::max();
+// The timeout of an old file's name and attributes. Nothing waits for it.
+constexpr Duration long_timeout = 1h;
+// The longest that a thread is assumed to go without a CPU between a reply and acting on it.
+constexpr Duration stall_max = 60s;
+// A regular file is old if it has not changed for this long.
+constexpr Duration old_file_age = 5s;
 // How long a past request is remembered where its sequel may be slow to come: the second try of a
 // call, or the loss of a change that is not yet durable.
 constexpr Duration history_timeout = 5s;
-// The longest that the kernel uses a dentry or attributes of a shared store without asking again.
+// The longest that the kernel caches a dentry or attributes of a shared store, but for old files.
 constexpr Duration cache_timeout_max = 1s;
 // How often the watchdog looks whether the daemon is dying.
 constexpr Duration watchdog_interval = 500ms;

@@ -14,7 +14,7 @@ list(APPEND quick posix/root posix/space_back)
 list(APPEND quick commands/manners commands/manuals commands/subdir)
 list(APPEND quick commands/observe)
 list(APPEND quick commands/backup crash/dead_daemon)
-list(APPEND quick coherence/transfer coherence/former_names coherence/logs)
+list(APPEND quick coherence/transfer coherence/former_names coherence/logs coherence/old_files)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full applications/ccache applications/fio applications/postgresql applications/stress_ng
   coherence/claims coherence/moved_trees coherence/races coherence/serial coherence/share
@@ -55,9 +55,15 @@ foreach(name former_names logs serial)
   add_mount_test(NAME e2e.harsh.${name} SCRIPT coherence/${name}_test.py ALONE LABELS e2e
     ENVIRONMENT ${harsh} PLUMERIA_QUICK=1)
 endforeach()
-foreach(name claims data held model moved_trees names order)
+foreach(name claims data held model moved_trees names old_files order)
   add_mount_test(NAME e2e.harsh.${name} SCRIPT coherence/${name}_test.py ALONE TIER long LABELS e2e
     ENVIRONMENT ${harsh} PLUMERIA_QUICK=1 PLUMERIA_LONG=0)
+endforeach()
+# The same with every file cached as an old one.
+foreach(name claims data dentries former_names held model moved_trees names serial)
+  add_mount_test(NAME e2e.old.${name} SCRIPT coherence/${name}_test.py PROGRAM plumeria-planted
+    ALONE TIER long LABELS e2e
+    ENVIRONMENT ${harsh} PLUMERIA_FAULT=fuse_all_files_old PLUMERIA_QUICK=1 PLUMERIA_LONG=0)
 endforeach()
 # No unit test has a kernel, and with it the threads that invalidate its caches.
 add_mount_test(NAME e2e.coherence.data SCRIPT coherence/data_test.py ALONE VARIANTS asan tsan

@@ -39,8 +39,13 @@ Kernel::Found Kernel::take_inode(const Attributes& attributes, const Pins& pins)
 Kernel::Found Kernel::take_entry(fs::Dentry dentry, const std::optional<Attributes>& attributes,
                                  const Pins& pins, bool is_new) {
   const Found found = attributes ? take_inode(*attributes, pins) : Found();
-  const Duration timeout = dentries_.replied(now(), dentry, found.inode.value_or(fuse::no_inode),
-                                             covered(pins, dentry.parent), is_new);
+  Duration timeout = dentries_.replied(now(), dentry, found.inode.value_or(fuse::no_inode),
+                                       covered(pins, dentry.parent), is_new);
+  if (timeout > Duration() && !is_new && attributes && covered(pins, attributes->inode) &&
+      is_old(*attributes)) {
+    old_files_.name_cached(now(), dentry, attributes->inode);
+    timeout = fuse::long_timeout;
+  }
   put_entry(dentry, {found, valid_until(timeout)});
   return found;
 }
@@ -88,11 +93,14 @@ Kernel::Found Kernel::entry_made(fs::Dentry dentry, const fs::Covered<Attributes
 
 void Kernel::entry_removed(fs::Dentry dentry) {
   dentries_.removed(now(), dentry);
+  old_files_.removed(now(), dentry, old_files_.stamp());
   remove_entry(dentry);
   forget_attributes(dentry.parent);
 }
 
 bool Kernel::is_rename_source(fs::Dentry dentry, InodeNumber file) const {
+  const InodeNumber old = old_files_.uncovered_at(dentry);
+  if (old != fuse::no_inode && old != file) return false;
   return is_alone() || dentries_.cached_at(now(), dentry).value_or(file) == file;
 }
 
@@ -103,6 +111,7 @@ void Kernel::renamed(fs::Dentry from, fs::Dentry to, InodeNumber moved, InodeNum
   const std::optional<Entry> source = remove_entry(from), target = remove_entry(to);
   if (source) put_entry(to, *source);
   if (target && exchanged != fuse::no_inode) put_entry(from, *target);
+  old_files_.renamed(now(), from, to, exchanged != fuse::no_inode);
   for (const InodeNumber changed : {from.parent, to.parent, moved}) forget_attributes(changed);
   if (target && target->found.inode) forget_attributes(*target->found.inode);
 }
@@ -127,6 +136,19 @@ Task<Status> Kernel::check_entries(InodeNumber directory) {
     remove_entry({directory, name});
   }
   co_return Status{};
+}
+
+void Kernel::revoke_old_names(InodeNumber file, bool with_lease) {
+  for (const InodeNumber directory : old_files_.revoked(now(), file, with_lease)) {
+    forget_attributes(directory);
+  }
+}
+
+void Kernel::expire_old_names(InodeNumber directory) {
+  for (const fuse::Name& name : old_files_.due(now(), directory, SIZE_MAX)) {
+    expire_entry(name.dentry());
+    old_files_.expired(now(), name.dentry(), old_files_.stamp());
+  }
 }
 
 // --- Renames by other mounts ---------------------------------------------------------------------
@@ -191,6 +213,7 @@ Task<void> Kernel::evict(InodeNumber number) {
   trace("FORGET", number);
   ++count_.forgets;
   dentries_.forgotten(number);
+  old_files_.forgotten(number);
   names_.forget(number);
   operations_->forget(number);
 }

@@ -46,6 +46,15 @@ bool Kernel::may_have_pages(InodeNumber number) const {
 }
 
 std::string Kernel::what_is_cached(InodeNumber number) const {
+  for (const fuse::Name& name : is_alone() ? std::vector<fuse::Name>() : names_.names_of(number)) {
+    const Inode& parent = *inodes_.at(name.parent);
+    const auto entry = parent.entries.find(name.text);
+    const bool is_long =
+        entry != parent.entries.end() && entry->second.valid_until > now() + options_.cache_timeout;
+    const bool is_passable = (parent.attributes && now() < parent.attributes_valid_until) ||
+                             now() < old_files_.due_at(name.parent);
+    if (is_long && is_passable) return "name";
+  }
   const auto found = inodes_.find(number);
   if (found == inodes_.end()) return "";
   const Inode& inode = *found->second;

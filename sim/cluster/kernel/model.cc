@@ -19,6 +19,7 @@ Kernel::Kernel(Node& node, KernelOptions options, std::uint64_t seed, TaskScope&
       random_(seed),
       renaming_(world_.executor),
       dentries_({.timeout = options.cache_timeout}),
+      old_files_({options.cache_timeout, is_alone() ? std::nullopt : options.old_file_age}, names_),
       handles_({.is_alone = is_alone(), .direct_may_map = options.direct_may_map}),
       tasks_(tasks) {
   CHECK(options.direct_may_map || !is_alone());  // An append through the pages is not modelled.
@@ -35,6 +36,10 @@ Kernel::Inode& Kernel::inode_at(InodeNumber number) {
 
 TimePoint Kernel::valid_until(Duration timeout) const {
   return timeout == fuse::for_ever ? TimePoint::max() : now() + timeout;
+}
+
+bool Kernel::is_old(const Attributes& file) const {
+  return old_files_.is_old(world_.clock.wall(), file) && !handles_.has_writer(file.inode);
 }
 
 bool Kernel::covered(const Pins& pins, InodeNumber inode) {
@@ -78,7 +83,8 @@ void Kernel::take_attributes(const Attributes& attributes, bool is_covered) {
   if (!is_covered || !dentries_.is_checked(now(), inode.number, dentries_.stamp())) return;
   inode.size_valid = true;
   inode.attributes = attributes;
-  inode.attributes_valid_until = valid_until(options_.cache_timeout);
+  const Duration timeout = is_old(attributes) ? fuse::long_timeout : options_.cache_timeout;
+  inode.attributes_valid_until = valid_until(old_files_.limit(now(), inode.number, timeout));
 }
 
 void Kernel::forget_attributes(InodeNumber inode) { inode_at(inode).attributes.reset(); }
@@ -148,8 +154,10 @@ Task<Result<Attributes>> Kernel::attributes_of(InodeNumber number) {
   co_await request_time();
   trace("sends GETATTR", number);
   CO_TRY_STATUS(co_await check_entries(number));
+  expire_old_names(number);
   auto reply = co_await operations_->getattr(number);
   if (!reply) co_return fail(std::move(reply).error());
+  if (old_files_.is_overdue(number)) expire_old_names(number);
   take_attributes(reply->value, covered(reply->pins, number));
   co_return reply->value;
 }

@@ -40,6 +40,7 @@
 #include "fuse/cache/policy/dentry_table.h"
 #include "fuse/cache/policy/inode_names.h"
 #include "fuse/cache/policy/known_inodes.h"
+#include "fuse/cache/policy/old_files.h"
 #include "fuse/cache/policy/open_handles.h"
 #include "fuse/cache/policy/pending_writes.h"
 #include "fuse/cache/policy/retained_pages.h"
@@ -81,6 +82,8 @@ struct KernelOptions {
   // Of dentries and attributes. It is fuse::for_ever if no other mount can change the files, which
   // requires `direct_may_map`. A Cluster sets it as the daemon does.
   Duration cache_timeout = fuse::cache_timeout_max;
+  // See fuse::OldFiles::Options. With zero, every regular file is old.
+  std::optional<Duration> old_file_age = fuse::old_file_age;
 };
 
 struct KernelCount {
@@ -174,8 +177,8 @@ class Kernel final : public mount::KernelCache {
   InodeNumber inode_of(Descriptor descriptor) const;
   // As getcwd(2), which sends no request. The path begins with a slash.
   std::string path_of(InodeNumber directory) const { return names_.path_of(directory); }
-  // For checkers: "attributes" or "pages", if they would be served without asking the mount, and
-  // otherwise nothing. No dentry is served without the attributes of its directory.
+  // For checkers: "attributes", "pages" or the "name" of an old file, if they would be served
+  // without its lock, and otherwise nothing. Other names depend on their directory's attributes.
   std::string what_is_cached(InodeNumber inode) const;
 
   // mount::KernelCache.
@@ -287,6 +290,7 @@ class Kernel final : public mount::KernelCache {
   TimePoint now() const { return world_.clock.now(); }
   bool is_alone() const { return options_.cache_timeout == fuse::for_ever; }
   TimePoint valid_until(Duration timeout) const;
+  bool is_old(const Attributes& file) const;
   Inode& inode_at(InodeNumber number);
   static bool covered(const Pins& pins, InodeNumber inode);
   Task<void> request_time();
@@ -309,6 +313,8 @@ class Kernel final : public mount::KernelCache {
   Found entry_made(fs::Dentry dentry, const fs::Covered<Attributes>& made);
   void entry_removed(fs::Dentry dentry);
   Task<Status> check_entries(InodeNumber directory);
+  void revoke_old_names(InodeNumber file, bool with_lease);
+  void expire_old_names(InodeNumber directory);
   Use use_of(InodeNumber inode);
   Task<void> evict(InodeNumber inode);
   Task<void> prune_soon(InodeNumber inode);
@@ -376,6 +382,7 @@ class Kernel final : public mount::KernelCache {
   fuse::DentryTable dentries_;
   fuse::KnownInodes known_;
   fuse::InodeNames names_;
+  fuse::OldFiles old_files_;
   fuse::OpenHandles handles_;
   fuse::ContendedFiles contended_;
   fuse::RetainedPages retained_;

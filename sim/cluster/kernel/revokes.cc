@@ -31,7 +31,10 @@ Task<void> Kernel::drop(InodeNumber number, mount::Invalidation what) {
   ++count_.drops;
   co_await drop_pages(number, what, /*is_revoke=*/true);
   if (what.names) dentries_.revoked(now(), number);
-  if (what.attributes) inode_at(number).invalidate_attributes();
+  if (what.attributes) {
+    revoke_old_names(number, /*with_lease=*/false);
+    inode_at(number).invalidate_attributes();
+  }
   trace("dropped", number);
   co_await sleep_for(world_, random_.between(Duration{0}, options_.request_time_max));
 }
@@ -141,6 +144,7 @@ Task<bool> Kernel::invalidate_all(TimePoint deadline) {
   dentries_.revoke_all();
   const auto left = std::make_shared<std::uint64_t>(0);
   for (auto& [number, inode] : inodes_) {
+    revoke_old_names(number, /*with_lease=*/true);
     inode->invalidate_attributes();
     const bool is_dropping = inode->gate.policy().dropping();
     if (!is_dropping) {

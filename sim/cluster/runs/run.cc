@@ -48,6 +48,8 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.pool.map_delay_max = 10s;
   cluster.pool.reports_holes = random.with_probability(3, 4);
   cluster.kernel.direct_may_map = options.embedded || random.with_probability(2, 3);
+  if (options.seed % 2 == 0)
+    cluster.kernel.old_file_age = Duration();  // Few files get old in a run.
   if (random.with_probability(1, 4)) cluster.mounts_without_transfer = 1;
   if (options.workload == "parts") cluster.kernel.direct_may_map = true;  // Ranges need that.
   // It checks the order of time stamps, which holds only between coordinators with similar clocks.

@@ -1,6 +1,7 @@
 // What two mounts' kernels keep cached of each other's files, and what they ask for again.
 #include <gtest/gtest.h>
 
+#include "base/testing/fault.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
 
@@ -34,7 +35,7 @@ class KernelCacheTest : public testing::Test {
     return cluster.mount(1).status().clerk.revokes - before;
   }
 
-  Cluster cluster{{.mounts = 2, .lease = 30s}};
+  Cluster cluster{{.mounts = 2, .lease = 30s, .simulation = {.wall_offset_max = 1ms}}};
 };
 
 TEST_F(KernelCacheTest, APathCostsNoRequestUntilItTimesOut) {
@@ -57,6 +58,32 @@ TEST_F(KernelCacheTest, ANegativeDentryIsInvalidatedToo) {
   ASSERT_TRUE(cluster.run(1, there().mkdir("c", 0755)));
   EXPECT_TRUE(cluster.run(0, here().stat("c")));
   EXPECT_EQ(here().count().invalidated_names, 1u);
+}
+
+TEST_F(KernelCacheTest, AnOldFileCostsNoRequestUntilItsLockIsRevoked) {
+  cluster.simulation().run_for(6s);
+  for (const char* name : {"a", "b"}) requests_of_stat(name);
+  cluster.simulation().run_for(10s);
+  EXPECT_EQ(requests_of_stat("a"), 1u);  // for the directory
+  EXPECT_EQ(requests_of_stat("b"), 0u);
+  ASSERT_TRUE(cluster.run(1, there().rename("b", "c", 0)));
+  EXPECT_FALSE(cluster.run(0, here().stat("b")));
+  EXPECT_EQ(requests_of_stat("a"), 0u);
+}
+
+TEST(OldFileTest, ItsNameEndsWithTheLease) {
+  for (const Fault fault : {Fault::fuse_old_names_survive_lease, Fault::none}) {
+    plant(fault);
+    Cluster cluster{{.checks_locks = false, .kernel = {.old_file_age = Duration()}}};
+    cluster.start();
+    ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "a", Bytes(1))));
+    ASSERT_TRUE(cluster.run(0, cluster.kernel(0).stat("a")));
+    cluster.simulation().run_for(3s);
+    cluster.network().cut_both("mount0", "server");
+    ASSERT_TRUE(cluster.run(1, cluster.kernel(1).rename("a", "b", 0)));
+    cluster.network().heal();
+    EXPECT_EQ(cluster.run(0, cluster.kernel(0).stat("a")).has_value(), fault != Fault::none);
+  }
 }
 
 TEST_F(KernelCacheTest, ADirectReadSharesTheLock) {

@@ -97,6 +97,9 @@ enum class Fault {
   fuse_append_not_invalidated,        // a relocated append leaves its bytes at the stale offset
   fuse_write_range_not_invalidated,   // a WRITE that met an invalidation leaves its pages cached
   fuse_size_told_once,                // sizes are sent in replies only, which may be ignored
+  fuse_old_names_survive_revoke,      // the name of an old file keeps its long timeout
+  fuse_old_names_survive_lease,       // the same at a suspension
+  fuse_all_files_old,                 // breaks no rule: tests need not wait for files to age
   // Breaks no rule: O_RDWR handles are cached as before Linux 6.6, which some of these need.
   fuse_writers_cached,
 };

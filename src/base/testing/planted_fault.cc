@@ -80,6 +80,9 @@ bool plant_named(std::string_view names) {
       {"fuse_append_not_invalidated", Fault::fuse_append_not_invalidated},
       {"fuse_write_range_not_invalidated", Fault::fuse_write_range_not_invalidated},
       {"fuse_size_told_once", Fault::fuse_size_told_once},
+      {"fuse_old_names_survive_revoke", Fault::fuse_old_names_survive_revoke},
+      {"fuse_old_names_survive_lease", Fault::fuse_old_names_survive_lease},
+      {"fuse_all_files_old", Fault::fuse_all_files_old},
       {"fuse_writers_cached", Fault::fuse_writers_cached},
   };
   current.reset();

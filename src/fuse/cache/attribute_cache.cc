@@ -12,6 +12,8 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
   const fs::InodeNumber inode = attributes.inode;
   if (!may_cache && !planted(Fault::fuse_attributes_uncovered)) return {};
   if (!attributes.is_lasting || kernel_.inodes.is_reused(inode)) return {};
+  const Duration timeout = kernel_.old_files.limit(kernel_.now(), inode, kernel_.options.timeout);
+  if (timeout == Duration()) return {};
   cached_.insert(inode);
   kernel_.in_flight.sent(kernel_.now(), request.thread, effect, inode);
   // The kernel makes the root without any permission. If a revoke made it ignore the first reply,
@@ -19,11 +21,22 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
   if (inode == kernel_.connection.root() && !std::exchange(has_told_root_, true)) {
     kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::creates, inode);
   }
-  return kernel_.options.timeout;
+  if (effect == Effect::creates || !kernel_.is_old(attributes)) return timeout;
+  old_.insert(inode);
+  kernel_.once_old.insert(inode);
+  return long_timeout;
 }
 
 void AttributeCache::changed(fs::InodeNumber inode) {
-  if (kernel_.is_in_flight(Effect::caches_attributes, inode)) kernel_.invalidate_attributes(inode);
+  if (old_.contains(inode) || kernel_.is_in_flight(Effect::caches_attributes, inode)) {
+    kernel_.invalidate_attributes(inode);
+  }
+}
+
+void AttributeCache::opened(fs::InodeNumber inode) {
+  if (!old_.contains(inode) || !kernel_.handles.has_writer(inode)) return;
+  old_.erase(inode);
+  kernel_.invalidate_attributes(inode);
 }
 
 void AttributeCache::removal_replied(const Request& request) {
@@ -56,6 +69,21 @@ Task<void> AttributeCache::revoke(fs::InodeNumber inode, bool is_done) {
   if (is_done) co_return;
   kernel_.report_expired_wait(inode, "the kernel to take the inode");
   tasks_.spawn(invalidate_late(inode));
+}
+
+void AttributeCache::revoke_names(fs::InodeNumber file, bool with_lease) {
+  for (const fs::InodeNumber directory :
+       kernel_.old_files.revoked(kernel_.now(), file, with_lease)) {
+    if (cached_.contains(directory) && kernel_.invalidate_attributes(directory)) {
+      cached_.erase(directory);
+    }
+  }
+}
+
+void AttributeCache::forget(fs::InodeNumber inode) {
+  cached_.erase(inode);
+  old_.erase(inode);
+  kernel_.once_old.erase(inode);
 }
 
 Task<void> AttributeCache::invalidate_late(fs::InodeNumber inode) {

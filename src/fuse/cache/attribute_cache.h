@@ -3,7 +3,7 @@
 //
 // Threads    The executor's.
 // Ownership  Borrows the KernelState.
-// Errors     A failed invalidation is reported and not repeated: the timeout ends what is stale.
+// Errors     An invalidation that finds no inode is repeated. Any other failure is reported.
 #pragma once
 
 #include <vector>
@@ -27,6 +27,8 @@ class AttributeCache {
   // Before the reply to a request of this mount that has changed the attributes. The kernel then
   // expires its copy, but would still take an older reply that is in flight.
   void changed(fs::InodeNumber inode);
+  // Before the reply to an OPEN. Writers change attributes in too many ways for a long timeout.
+  void opened(fs::InodeNumber inode);
   // A removal has left the file with other links. removal_replied() follows.
   void lost_link(fs::InodeNumber inode) { lost_links_.push_back(inode); }
   void removal_replied(const Request& request);
@@ -38,7 +40,10 @@ class AttributeCache {
   Task<void> wait_for_creation(fs::InodeNumber inode);
   // `is_done`: an invalidation of pages has invalidated the attributes already.
   Task<void> revoke(fs::InodeNumber inode, bool is_done);
-  void forget(fs::InodeNumber inode) { cached_.erase(inode); }
+  // Makes every path to a name of the file that has a long timeout begin with a GETATTR of its
+  // directory. See OldFiles::revoked().
+  void revoke_names(fs::InodeNumber file, bool with_lease);
+  void forget(fs::InodeNumber inode);
 
  private:
   bool try_to_invalidate(fs::InodeNumber inode);
@@ -46,6 +51,7 @@ class AttributeCache {
 
   KernelState& kernel_;
   NumberSet<fs::InodeNumber> cached_;
+  NumberSet<fs::InodeNumber> old_;  // given long_timeout since a writer last opened them
   std::vector<fs::InodeNumber> lost_links_;
   bool has_told_root_ = false;
   TaskScope tasks_;

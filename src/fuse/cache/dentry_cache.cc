@@ -75,7 +75,7 @@ Task<Status> DentryCache::wait_until_passable(const Request& request) {
     tasks_.spawn(pass_barrier(inode));
   }
   if (moves_.concerns(inode)) return make_way_and_check(request);
-  if (table_.is_checked(kernel_.now(), inode, table_.stamp())) return Task<Status>::ready();
+  if (checks_.is_checked(inode, table_.stamp(), kernel_.now())) return Task<Status>::ready();
   return checks_.wait(inode);
 }
 
@@ -112,6 +112,7 @@ Task<void> DentryCache::pass_barrier(fs::InodeNumber directory) {
 bool DentryCache::holds_back(const Request& request, const fs::Attributes& attributes,
                              bool is_repeated) {
   if (!S_ISDIR(attributes.mode) || is_own(request)) return false;
+  if (kernel_.old_files.is_overdue(request.inode)) return true;
   moves_.passes(request);
   if (!moves_.is_misplaced(attributes)) return !is_repeated && barriers_.contains(request.inode);
   moves_.start(attributes.inode, {attributes.parent, {}});
@@ -120,6 +121,7 @@ bool DentryCache::holds_back(const Request& request, const fs::Attributes& attri
 
 Task<Status> DentryCache::wait_until_placed(Request request) {
   const fs::InodeNumber inode = request.inode;
+  if (kernel_.old_files.is_overdue(inode)) co_return co_await checks_.wait(inode);
   if (barriers_.contains(inode)) {
     while (barriers_.contains(inode)) co_await settled_.next();
     co_return Status();
@@ -232,7 +234,7 @@ void DentryCache::place(fs::InodeNumber inode, fs::Dentry dentry, bool is_cached
 }
 
 Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const fs::Attributes* file,
-                              bool is_covered) {
+                              bool is_covered, bool is_old) {
   if (is_dot(dentry.name) || dentry.name.empty()) return {};
   const TimePoint now = kernel_.now();
   const fs::InodeNumber inode = file == nullptr ? no_inode : file->inode;
@@ -258,8 +260,16 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
   if (is_lookup && is_cached && file != nullptr && kernel_.names.inode_at(dentry) == inode) {
     kernel_.in_flight.sent(now, request.thread, Effect::renews_name, inode);
   }
+  if (is_cached) will_cache_name(request, dentry.parent);
   place(is_move ? no_inode : inode, dentry, is_cached);
-  return timeout;
+  if (!is_cached || !is_old) return timeout;
+  kernel_.old_files.name_cached(now, dentry, inode);
+  return long_timeout;
+}
+
+void DentryCache::will_cache_name(const Request& request, fs::InodeNumber directory) {
+  if (kernel_.is_alone()) return;
+  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::caches_name, directory);
 }
 
 // The kernel adjusts the links and times of the inode that it has, which may be a placeholder.
@@ -274,9 +284,12 @@ void DentryCache::changes(fs::Dentry dentry, fs::InodeNumber inode) {
 void DentryCache::removed(fs::Dentry dentry) {
   table_.removed(kernel_.now(), dentry);
   kernel_.names.remove(TimePoint::max(), kernel_.names.inode_at(dentry), dentry);
+  kernel_.old_files.removed(kernel_.now(), dentry, kernel_.old_files.stamp());
 }
 
 bool DentryCache::may_rename(fs::Dentry dentry, fs::InodeNumber file) const {
+  const fs::InodeNumber old = kernel_.old_files.uncovered_at(dentry);
+  if (old != no_inode && old != file) return false;
   return kernel_.is_alone() || table_.cached_at(kernel_.now(), dentry).value_or(file) == file;
 }
 
@@ -302,6 +315,9 @@ void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
   kernel_.names.remove(TimePoint::max(), replaced, to);
   place(target, from, table_.cached_at(now, from).has_value());
   place(source, to, table_.cached_at(now, to).has_value());
+  if (kernel_.old_files.renamed(now, from, to, exchanged != no_inode)) {
+    for (const fs::Dentry dentry : {from, to}) kernel_.invalidate_attributes(dentry.parent);
+  }
   kernel_.recent_names.add(moved, to, kernel_.handles);
   if (exchanged != no_inode) kernel_.recent_names.add(exchanged, from, kernel_.handles);
   if (kernel_.is_alone() || (source == moved && target == exchanged)) return;
@@ -333,6 +349,7 @@ Task<void> DentryCache::follow_rename(fs::InodeNumber directory) {
 
 void DentryCache::forget(fs::InodeNumber inode) {
   table_.forgotten(inode);
+  kernel_.old_files.forgotten(inode);
   former_names_.doubt(inode);
   if (const std::optional<Name> name = kernel_.names.last_name(inode)) {
     kernel_.recent_names.add(inode, name->dentry(), kernel_.handles);

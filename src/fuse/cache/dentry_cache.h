@@ -58,9 +58,11 @@ class DentryCache {
   Task<void> prepare_restart(Request request, Name name, fs::InodeNumber inode,
                              fs::InodeNumber former_parent);
   // A reply is about to tell the kernel what a name leads to (null: nothing). Returns the name's
-  // timeout. `is_covered`: the directory's lock is pinned.
+  // timeout. `is_covered`: the directory's lock is pinned. `is_old`: so is that of an old file.
   Duration replied(const Request& request, fs::Dentry dentry, const fs::Attributes* file,
-                   bool is_covered);
+                   bool is_covered, bool is_old = false);
+  // Its caller may put a dentry with a timeout into the directory, as after a RENAME.
+  void will_cache_name(const Request& request, fs::InodeNumber directory);
 
   // Changes by this mount, before their replies.
   //

@@ -315,7 +315,9 @@ Task<Result<std::vector<PathStep>>> DirectoryMoves::path_to(fs::InodeNumber dire
     const fs::InodeNumber parent = found->value.parent;
     found->pins.clear();
     CO_TRY(std::string name, co_await name_in_parent(inode, parent, std::exchange(hint, {})));
-    const bool is_stale = table_.cached_at(kernel_.now(), {parent, name}).value_or(inode) != inode;
+    const bool is_stale =
+        table_.cached_at(kernel_.now(), {parent, name}).value_or(inode) != inode ||
+        kernel_.old_files.uncovered_at({parent, name}) != no_inode;
     path.push_back({raw(parent), raw(inode), std::move(name), is_stale});
     inode = parent;
   }

@@ -34,7 +34,9 @@ bool CacheParts::must_be_ignored_in_entry(const fs::Attributes& file) {
 
 // The root is counted when it is found as a parent, but the kernel keeps it regardless.
 void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
-  if (!kernel.inodes.remove(inode, count) || inode == fs::root_inode) return;
+  // Lookups that remain are in flight, and the evicted inode has taken its invalidations with it.
+  if (!kernel.inodes.remove(inode, count)) return kernel.invalidate_when_made(inode);
+  if (inode == fs::root_inode) return;
   dentries.forget(inode);
   attributes.forget(inode);
   kernel.retained.dropped(inode);
@@ -80,7 +82,9 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
   co_await parts_->attributes.wait_for_creation(inode);
   const bool has_invalidated = co_await parts_->pages.drop(inode, what);
   if (what.attributes || what.names) parts_->dentries.revoked(inode);
-  if (what.attributes) co_await parts_->attributes.revoke(inode, has_invalidated);
+  if (!what.attributes) co_return;
+  parts_->attributes.revoke_names(inode, /*with_lease=*/false);
+  co_await parts_->attributes.revoke(inode, has_invalidated);
 }
 
 void KernelCache::granted(fs::InodeNumber inode, bool is_intact) {
@@ -93,9 +97,17 @@ bool KernelCache::keeps_write(fs::InodeNumber inode) const {
 }
 
 Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
-  if (!is_serving()) return Task<bool>::ready(true);
+  if (!is_serving()) co_return true;
   parts_->dentries.revoke_all();
-  return parts_->lease.run(deadline, &held_up_);
+  const bool is_in_time = co_await parts_->lease.run(deadline, &held_up_);
+  // This needs no deadline, because no path passes a directory until there is a lease again.
+  constexpr std::size_t inodes_at_once = 4096;
+  std::size_t count = 0;
+  for (const fs::InodeNumber inode : parts_->kernel.inodes.all()) {
+    parts_->attributes.revoke_names(inode, /*with_lease=*/true);
+    if (++count % inodes_at_once == 0) co_await yield_to(parts_->kernel.connection.executor());
+  }
+  co_return is_in_time;
 }
 
 void KernelCache::attributes_changed(fs::InodeNumber inode) {

@@ -3,6 +3,7 @@
 //
 //   decide (policy/)        act
 //   DentryTable             DentryCache, DirectoryChecks
+//   OldFiles
 //   InodeNames              FormerNames, DirectoryMoves
 //   RepliesInFlight         AttributeCache
 //   PageGate                RequestGates, PageCache, LeaseInvalidation

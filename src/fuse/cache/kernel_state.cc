@@ -16,40 +16,82 @@ KernelState::KernelState(Connection& its_connection, fs::Operations& its_operati
     : connection(its_connection),
       operations(its_operations),
       options(its_options),
+      old_files(
+          {options.timeout, options.keeps_old_files ? std::optional(old_file_age) : std::nullopt},
+          names),
       handles({.is_alone = is_alone(), .direct_may_map = options.direct_may_map}) {}
 
 bool KernelState::is_alone() const { return options.timeout == for_ever; }
+
+bool KernelState::is_old(const fs::Attributes& file) const {
+  return old_files.is_old(connection.executor().wall(), file) && !handles.has_writer(file.inode) &&
+         !inodes.is_reused(file.inode);
+}
 
 bool KernelState::invalidate_attributes(fs::InodeNumber inode) {
   if (connection.has_ended()) return true;
   ++attribute_version;
   const int error = connection.device().invalidate_attributes(raw(inode));
   if (error != 0 && error != ENOENT) report_failure(inode, "invalidate the attributes", error);
+  if (error == ENOENT) invalidate_when_made(inode);
   return error != ENOENT;
 }
 
-std::shared_ptr<BlockingCall> KernelState::invalidate_dentries(std::vector<Name> dentries) {
-  auto call = connection.threads().start([&device = connection.device(), dentries] {
+void KernelState::invalidate_when_made(fs::InodeNumber inode) {
+  if (!once_old.contains(inode)) return;
+  unmade_.push_back(inode);
+  if (unmade_.size() == 1) tasks_.spawn(invalidate_unmade());
+}
+
+// It takes a thread, because nothing keeps the kernel from evicting these inodes meanwhile.
+Task<void> KernelState::invalidate_unmade() {
+  for (const TimePoint began = now(); !unmade_.empty() && !connection.has_ended();) {
+    co_await connection.pause(began);
+    const auto missing = std::make_shared<std::vector<fs::InodeNumber>>(unmade_);
+    const auto tried = std::ssize(unmade_);
+    ++attribute_version;
+    const auto call = connection.threads().start([&device = connection.device(), missing] {
+      std::erase_if(*missing,
+                    [&](auto inode) { return device.invalidate_attributes(raw(inode)) == 0; });
+      return 0;
+    });
+    (void)co_await ThreadPool::finish(call);
+    unmade_.erase(unmade_.begin(), unmade_.begin() + tried);
+    for (const fs::InodeNumber inode : *missing) {
+      if (once_old.contains(inode) && !inodes.is_reused(inode)) unmade_.push_back(inode);
+    }
+  }
+}
+
+std::shared_ptr<BlockingCall> KernelState::invalidate_dentries(std::vector<Name> dentries,
+                                                               std::uint32_t flags) {
+  auto call = connection.threads().start([&device = connection.device(), dentries, flags] {
     int first_error = 0;
     for (const Name& name : dentries) {
       // No dentry has a slash in its name.
       const int error =
-          device.invalidate_dentry(raw(name.parent), name.text.empty() ? "/" : name.text);
+          device.invalidate_dentry(raw(name.parent), name.text.empty() ? "/" : name.text, flags);
       if (first_error == 0 && error != ENOENT && error != ENOTDIR) first_error = error;
     }
     return first_error;
   });
-  tasks_.spawn(record_invalidation(call, std::move(dentries)));
+  tasks_.spawn(record_invalidation(call, std::move(dentries), flags));
   return call;
 }
 
 Task<void> KernelState::record_invalidation(std::shared_ptr<BlockingCall> call,
-                                            std::vector<Name> dentries) {
+                                            std::vector<Name> dentries, std::uint32_t flags) {
   const TimePoint began = now();
+  const OldFiles::Stamp stamp = old_files.stamp();
   const int error = co_await ThreadPool::finish(call);
   if (error != 0) co_return report_failure(dentries.front().parent, "invalidate dentries", error);
   for (const Name& name : dentries) {
-    names.remove(began, names.inode_at(name.dentry()), name.dentry());
+    if (flags == FUSE_EXPIRE_ONLY) {
+      old_files.expired(began, name.dentry(), stamp);
+    } else {
+      old_files.removed(began, name.dentry(), stamp);
+      names.remove(began, names.inode_at(name.dentry()), name.dentry());
+    }
     names.passed_barrier(began, name.parent);
   }
 }

@@ -12,6 +12,7 @@
 #include "fuse/cache/policy/contended_files.h"
 #include "fuse/cache/policy/inode_names.h"
 #include "fuse/cache/policy/known_inodes.h"
+#include "fuse/cache/policy/old_files.h"
 #include "fuse/cache/policy/open_handles.h"
 #include "fuse/cache/policy/recent_names.h"
 #include "fuse/cache/policy/replies_in_flight.h"
@@ -23,9 +24,10 @@ namespace plumeria::fuse {
 struct CacheOptions {
   // Of dentries and attributes. It is for_ever if no other mount can change the files.
   Duration timeout{};
-  bool direct_may_map = false;  // The kernel is Linux 6.6 or later.
-  bool caches_absence = true;   // It can invalidate negative dentries.
-  bool allows_idmap = false;    // The ids in requests are unknown, or are those of a mapping.
+  bool direct_may_map = false;   // The kernel is Linux 6.6 or later.
+  bool caches_absence = true;    // It can invalidate negative dentries.
+  bool allows_idmap = false;     // The ids in requests are unknown, or are those of a mapping.
+  bool keeps_old_files = false;  // They get long_timeout.
 };
 
 struct CacheStatistics {
@@ -50,15 +52,22 @@ class KernelState {
 
   bool is_alone() const;
   TimePoint now() const { return connection.now(); }
+  // Whether a reply whose pins cover the file may give it long_timeout.
+  bool is_old(const fs::Attributes& file) const;
 
   // Invalidates the attributes at once. A reply to GETATTR or LOOKUP that the kernel has not taken
   // yet is then passed on to its caller, but not cached. Returns false if the kernel does not have
   // the inode. It would wait for an inode that is evicted with dirty pages, so the file must be
   // open, be held by an unanswered request, or have no pages.
   bool invalidate_attributes(fs::InodeNumber inode);
+  // A reply in flight may be about to make the inode, with old attributes. If those can have a long
+  // timeout, they are invalidated as soon as the kernel has it.
+  void invalidate_when_made(fs::InodeNumber inode);
   // Invalidates these dentries on a thread, and removes them from `names` afterwards. The kernel
   // locks each parent for that, so the call is also a barrier; with an empty text it is only that.
-  std::shared_ptr<BlockingCall> invalidate_dentries(std::vector<Name> dentries);
+  // With FUSE_EXPIRE_ONLY in `flags` the dentries stay, and only lose their timeouts.
+  std::shared_ptr<BlockingCall> invalidate_dentries(std::vector<Name> dentries,
+                                                    std::uint32_t flags = 0);
   // Whether there is such a reply in flight.
   bool is_in_flight(Effect effect, fs::InodeNumber inode, Range pages = Range()) {
     return in_flight.any(now(), effect, inode, pages);
@@ -79,6 +88,9 @@ class KernelState {
   const CacheOptions options;
   KnownInodes inodes;
   InodeNames names;  // of directories only, if the mount is alone
+  OldFiles old_files;
+  // The files whose attributes have had long_timeout since the kernel got them.
+  NumberSet<fs::InodeNumber> once_old;
   RecentNames recent_names;
   OpenHandles handles;
   ContendedFiles contended;
@@ -90,8 +102,11 @@ class KernelState {
 
  private:
   void warn(fs::InodeNumber inode, const std::string& text);
-  Task<void> record_invalidation(std::shared_ptr<BlockingCall> call, std::vector<Name> dentries);
+  Task<void> record_invalidation(std::shared_ptr<BlockingCall> call, std::vector<Name> dentries,
+                                 std::uint32_t flags);
+  Task<void> invalidate_unmade();
 
+  std::vector<fs::InodeNumber> unmade_;  // invalidate_unmade() runs while there are any.
   ThrottledLog log_;
   TaskScope tasks_;
 };

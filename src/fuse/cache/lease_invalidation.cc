@@ -30,18 +30,21 @@ bool LeaseInvalidation::is_in_use(fs::InodeNumber inode) {
 
 Task<void> LeaseInvalidation::invalidate_unused(std::vector<Unused> batch) {
   const fs::InodeNumber first = batch.front().inode;
+  const auto missing = std::make_shared<std::vector<fs::InodeNumber>>();
   const auto call = kernel_.connection.threads().start(
-      [&device = kernel_.connection.device(), all = std::move(batch)] {
+      [&device = kernel_.connection.device(), all = std::move(batch), missing] {
         int first_error = 0;
         for (const auto [inode, keeps_pages] : all) {
           const int error = keeps_pages ? device.invalidate_attributes(raw(inode))
                                         : device.invalidate_pages(raw(inode), 0, Range::no_end);
+          if (error == ENOENT) missing->push_back(inode);
           if (first_error == 0 && error != ENOENT) first_error = error;
         }
         return first_error;
       });
   const int error = co_await ThreadPool::finish(call);
   if (error != 0) kernel_.report_failure(first, "invalidate the attributes", error);
+  for (const fs::InodeNumber inode : *missing) kernel_.invalidate_when_made(inode);
 }
 
 Task<void> LeaseInvalidation::invalidate_beside_requests(fs::InodeNumber inode,
@@ -73,6 +76,7 @@ Task<bool> LeaseInvalidation::run(TimePoint deadline, mount::KernelCache::HeldUp
       continue;
     }
     in_use.push_back(inode);
+    kernel_.invalidate_when_made(inode);  // Its pages may be held up, and its attributes must not.
     PageGate& gate = gates_[inode];
     // A revoke that is dropping the pages does it, unless it waits for a request as well.
     const bool is_revoked = gate.dropping();

@@ -66,7 +66,9 @@ class Device {
   // has dirty ones written first.
   int invalidate_pages(std::uint64_t inode, std::uint64_t begin, std::uint64_t end) const;
   // Removes a dentry, positive or negative, for which it locks the directory.
-  int invalidate_dentry(std::uint64_t directory, std::string_view name) const;
+  // With FUSE_EXPIRE_ONLY in `flags` it only ends the dentry's timeout.
+  int invalidate_dentry(std::uint64_t directory, std::string_view name,
+                        std::uint32_t flags = 0) const;
   // Raises the size that the kernel has for a file to `size`, which is not 0. No page changes.
   int extend(std::uint64_t inode, std::uint64_t size) const;
   // Puts the buffers, at most 1023, into the pages of a file, from its start on.

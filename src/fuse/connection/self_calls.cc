@@ -2,11 +2,14 @@
 
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
+#include <sys/eventfd.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <array>
 #include <cerrno>
+#include <cstring>
 
 namespace plumeria::fuse {
 namespace {
@@ -68,7 +71,34 @@ int walk(const Device& device, const std::vector<PathStep>& path, bool enters_la
   return directory ? walk_from(device, path, enters_last, directory) : error;
 }
 
+// The handles of FUSE have Linux's type FILEID_INO64_GEN.
+os::FileDescriptor open_by_handle(const os::FileDescriptor& mount, const Route& route) {
+  const std::array words{static_cast<std::uint32_t>(route.inode >> 32),
+                         static_cast<std::uint32_t>(route.inode),
+                         static_cast<std::uint32_t>(route.generation)};
+  alignas(file_handle) std::array<std::byte, sizeof(file_handle) + sizeof words> bytes{};
+  auto* handle = new (bytes.data()) file_handle{.handle_bytes = sizeof words, .handle_type = 0x81};
+  std::memcpy(bytes.data() + sizeof(file_handle), words.data(), sizeof words);
+  return os::FileDescriptor(::open_by_handle_at(mount.get(), handle, O_PATH | O_CLOEXEC));
+}
+
+int reach(const Device& device, const Route& route, os::FileDescriptor& directory) {
+  if (route.inode != device.root() && may_open_by_handle()) {
+    // A descriptor with O_PATH cannot name the mount.
+    const os::FileDescriptor mount(::openat(device.open_root().get(), ".", O_RDONLY | O_CLOEXEC));
+    directory = open_by_handle(mount, route);
+    if (directory) return 0;
+  }
+  return route.path ? walk(device, *route.path, /*enters_last=*/true, directory) : ESTALE;
+}
+
 }  // namespace
+
+// The file system of an eventfd has no handles, but only a permitted caller is told so.
+bool may_open_by_handle() {
+  const os::FileDescriptor any(::eventfd(0, EFD_CLOEXEC));
+  return !open_by_handle(any, Route()) && errno == ESTALE;
+}
 
 int reload_attributes(const Device& device, const std::string& directory, ReloadBy by,
                       std::atomic<std::int64_t>& size) {
@@ -85,13 +115,14 @@ int walk_path(const Device& device, const std::vector<PathStep>& path) {
   return walk(device, path, /*enters_last=*/false, directory);
 }
 
-int revalidate(const Device& device, const std::vector<PathStep>& path,
-               const std::vector<std::string>& names, std::atomic<Revalidation>& progress) {
+int revalidate(const Device& device, const Route& route, const std::vector<std::string>& names,
+               std::atomic<Revalidation>& progress, std::atomic<std::size_t>& begun) {
   os::FileDescriptor directory;
-  if (const int error = walk(device, path, /*enters_last=*/true, directory)) return error;
+  if (const int error = reach(device, route, directory)) return error;
   for (const std::string& name : names) {
+    ++begun;
     // This waits for a caller that has yet to take the reply which makes the dentry.
-    open_path(directory, name);
+    const os::FileDescriptor held = open_path(directory, name);
     progress = Revalidation::wants_estale;
     if (!open_path(directory, name) && errno != ENOENT) return errno;
     if (progress.exchange(Revalidation::none) != Revalidation::looks_up) return EAGAIN;

@@ -8,6 +8,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -37,14 +38,26 @@ struct PathStep {
 // cannot move it at present, or the path has changed.
 int walk_path(const Device& device, const std::vector<PathStep>& path);
 
+// Whether this process may use open_by_handle_at(2), which takes CAP_DAC_READ_SEARCH in the initial
+// user namespace. It then reaches every directory of its mount, also one that has lost its path.
+// This call sends no request.
+bool may_open_by_handle();
+
+// The ways to a directory that the kernel has: by its file handle if possible, else by its path.
+struct Route {
+  std::uint64_t inode = 0, generation = 0;
+  std::optional<std::vector<PathStep>> path;
+};
+
 // How far revalidate() is with a name. The daemon makes each step but the first.
 enum class Revalidation : std::uint8_t { none, wants_estale, restarted, looks_up };
 
-// Looks these names up in the directory at `path`, whose attributes must not be cached. The daemon
+// Looks these names up in a directory, whose attributes must not be cached. The daemon
 // refuses the GETATTR that begins each lookup with ESTALE, so the kernel starts over without
 // trusting its dentry (LOOKUP_REVAL in Documentation/filesystems/path-lookup.rst of Linux). That
 // takes no lock of the directory for a positive dentry, and drops a negative one before it does.
-int revalidate(const Device& device, const std::vector<PathStep>& path,
-               const std::vector<std::string>& names, std::atomic<Revalidation>& progress);
+// `begun` counts the names that it has turned to.
+int revalidate(const Device& device, const Route& route, const std::vector<std::string>& names,
+               std::atomic<Revalidation>& progress, std::atomic<std::size_t>& begun);
 
 }  // namespace plumeria::fuse

@@ -48,6 +48,7 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
     co_return replies_.failed(request, handle.error());
   }
   cache_.pages.opened(inode, *handle, flags);
+  cache_.attributes.opened(inode);
   if (kernel_.retained.may_be_stale(inode)) co_await cache_.pages.discard_retained(inode);
   const bool is_contended = kernel_.contended.contains(kernel_.now(), inode);
   const fuse_open_out out{.fh = raw(*handle),

@@ -40,9 +40,10 @@ fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view 
     cache_.dentries.forget(attributes.inode);
   cache_.sizes.entry_replied(attributes, is_new);
   if (covered.attributes) kernel_.inodes.set_owner(attributes);
+  const bool is_old = is_found && covered.attributes && kernel_.is_old(attributes);
   Timeouts timeouts;
   timeouts.name =
-      cache_.dentries.replied(request, {request.inode, name}, &attributes, covered.name);
+      cache_.dentries.replied(request, {request.inode, name}, &attributes, covered.name, is_old);
   timeouts.attributes = cache_.attributes.grant(
       request, attributes, covered.attributes && cache_.dentries.lets_paths_pass(attributes),
       is_found ? Effect::caches_attributes : Effect::creates);
@@ -82,9 +83,27 @@ void NameRequests::reply_found(const Request& request, std::string_view name,
   reply_entry(request, name, attributes, covered);
 }
 
+// The file's lock is not taken back from a mount that is using it, or is dead. The kernel is made
+// to ignore the attributes instead.
+void NameRequests::repeat_old_file(const Request& request, std::string_view name,
+                                   fs::InodeNumber inode) {
+  if (!kernel_.invalidate_attributes(inode)) return replies_.failed(request, ENOENT);
+  const fs::Attributes file{.inode = inode,
+                            .generation = kernel_.inodes.generation(inode),
+                            .mode = S_IFREG,
+                            .links = 1,
+                            .uid = kernel_.inodes.owner(inode)};
+  cache_.dentries.replied(request, {request.inode, name}, &file, /*is_covered=*/false);
+  if (replies_.with(request, encode_entry(file, {})) == 0) kernel_.inodes.add(file);
+}
+
 Task<void> NameRequests::repeat_what_is_held(Request request, std::string name) {
   const fs::Dentry dentry{request.inode, name};
   for (fs::InodeNumber held; (held = kernel_.names.inode_at(dentry)) != no_inode;) {
+    if (kernel_.old_files.expiring_at(dentry) == held && kernel_.once_old.contains(held) &&
+        !kernel_.inodes.is_reused(held)) {
+      co_return repeat_old_file(request, name, held);
+    }
     const Made found = co_await operations_.getattr(held);
     if (!found) break;
     if (kernel_.names.inode_at(dentry) == held)
@@ -278,6 +297,9 @@ Task<void> NameRequests::rename(Request request, std::string name, std::string n
   if (done) {
     cache_.attributes.changed(request.inode);
     if (request.new_parent != request.inode) cache_.attributes.changed(request.new_parent);
+    for (const fs::InodeNumber directory : {request.inode, request.new_parent}) {
+      cache_.dentries.will_cache_name(request, directory);
+    }
   } else if (done.error().code == Errc::stale) {
     cache_.dentries.rename_refused(request, {request.new_parent, new_name});
   }

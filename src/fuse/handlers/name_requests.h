@@ -44,6 +44,7 @@ class NameRequests : public Handler {
                    Covered covered);
   bool may_cache_name(const Request& request, std::string_view name,
                       const fs::Covered<fs::Attributes>& made);
+  void repeat_old_file(const Request& request, std::string_view name, fs::InodeNumber inode);
   Task<void> repeat_what_is_held(Request request, std::string name);
   void reply_made(const Request& request, std::string_view name, const Made& made);
   bool is_beyond_root(std::string_view name, fs::InodeNumber inode) const;

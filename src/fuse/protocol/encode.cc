@@ -80,7 +80,7 @@ fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks, bool 
   out.max_readahead = in.max_readahead;
   out.flags = in.flags & wanted_flags;
   if (kernel_keeps_locks) out.flags &= ~(FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS);
-  const std::uint32_t wanted_flags2 = direct_io_allow_mmap_2 |
+  const std::uint32_t wanted_flags2 = direct_io_allow_mmap_2 | has_expire_only_2 |
                                       (asks_for_syncfs ? has_syncfs_2 : 0) |
                                       (asks_for_idmap ? allow_idmap_2 : 0);
   if ((in.flags & FUSE_INIT_EXT) != 0) out.flags2 = in.flags2 & wanted_flags2;

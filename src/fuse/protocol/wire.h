@@ -21,6 +21,9 @@ static_assert(FUSE_KERNEL_VERSION == 7);
 constexpr std::uint32_t minor_we_speak = 38;  // Structures are those of protocol 7.38.
 constexpr std::uint32_t minor_least = 31;     // Linux 5.4
 
+// FUSE_HAS_EXPIRE_ONLY, bit 35 of INIT's flags since 7.38.
+constexpr std::uint32_t has_expire_only_2 = FUSE_HAS_EXPIRE_ONLY >> 32;
+
 // Bit 36 of INIT's flags, since 7.39: mappings of files that are read and written directly.
 constexpr std::uint32_t direct_io_allow_mmap_2 = 1u << (36 - 32);
 

@@ -52,11 +52,23 @@ void InodeNames::add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs
   latest = std::max(latest, record.usable_until);
 }
 
+void InodeNames::keep_active(fs::InodeNumber inode, fs::Dentry dentry) {
+  const auto found = by_inode_.find({inode, hash_of(dentry)});
+  if (found != by_inode_.end()) found->second.is_kept_active = true;
+}
+
+void InodeNames::timed_out(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry) {
+  const auto found = by_inode_.find({inode, hash_of(dentry)});
+  if (found == by_inode_.end() || !std::exchange(found->second.is_kept_active, false)) return;
+  found->second.usable_until = std::max(found->second.usable_until, when);
+}
+
 void InodeNames::remove(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry) {
   const auto found = by_inode_.find({inode, hash_of(dentry)});
   if (found == by_inode_.end() || found->second.given > when) return;
   if (inode_at(dentry) == inode) contradict(dentry);
   found->second.usable_until = {};
+  found->second.is_kept_active = false;
   const auto is_later = [&](const auto& other) { return other.second.given > found->second.given; };
   if (std::ranges::any_of(records_of(inode), is_later)) by_inode_.erase(found);  // for last_name()
 }

@@ -49,6 +49,9 @@ class InodeNames {
            bool is_cached);
   // A reply says that the name no longer leads to its inode. It stays active.
   void contradict(fs::Dentry dentry) { by_name_.erase(hash_of(dentry)); }
+  // The name has a long timeout, so no barrier counts for it until timed_out() or remove().
+  void keep_active(fs::InodeNumber inode, fs::Dentry dentry);
+  void timed_out(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
   // The kernel has dropped or moved the dentry under its directory's lock, at `when` or later. Does
   // nothing if a reply has given it since.
   void remove(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
@@ -84,6 +87,7 @@ class InodeNames {
   struct Record {
     Name name;
     TimePoint given{}, usable_until{};
+    bool is_kept_active = false;
   };
   struct Directory {
     TimePoint barrier{}, usable_until{};  // the latest of each
@@ -98,7 +102,7 @@ class InodeNames {
   }
   TimePoint barrier_of(fs::InodeNumber directory) const;
   bool is_active(const Record& record) const {
-    return record.usable_until > barrier_of(record.name.parent);
+    return record.is_kept_active || record.usable_until > barrier_of(record.name.parent);
   }
 
   absl::btree_map<Key, Record> by_inode_;

@@ -25,6 +25,7 @@ enum class Effect : std::uint8_t {
   caches_attributes,  // unless they were invalidated since the request
   creates,            // It caches the attributes of a new inode, even if they were invalidated.
   renews_name,        // It gives a dentry of the inode a new timeout.
+  caches_name,        // It may put a dentry with a timeout into this directory.
   drops_link,         // It takes one off the number of links that it has.
   sets_size,          // It sets or raises the size, and may cut pages off.
   raises_size,        // It would raise a size that has been made smaller meanwhile.
