@@ -41,6 +41,8 @@ constexpr std::size_t message_size_max = (4u << 20) + 4096;
 // Protocol version and feature bits travel in the transport's handshake; peers of another version
 // are refused there with a message that names both versions.
 constexpr std::uint32_t protocol_version = 12;
+// The feature bits of this program (docs/reference/wire.md, "Connections").
+constexpr std::uint64_t features = 1;
 
 class Transport {
  public:

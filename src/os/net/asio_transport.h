@@ -31,8 +31,8 @@ namespace plumeria::os {
 class AsioTransport final : public net::Transport {
  public:
   struct Options {
-    std::uint64_t features = 0;         // feature bits of this program
-    std::uint64_t features_needed = 0;  // a peer that lacks one of these is refused
+    std::uint64_t features = net::features;
+    std::uint64_t features_needed = 0;  // a server that lacks one of these is refused
     // The identity of the store that is served; 0: none. A client remembers the first identity that
     // it meets at an address, and treats a server of another store there as if it were down.
     std::uint64_t identity = 0;

@@ -223,15 +223,15 @@ TEST_P(AsioTransportTest, AServerOfAnotherStoreIsWaitedOut) {
   EXPECT_EQ(client.seen.back(), "+");
 }
 
-TEST_P(AsioTransportTest, APeerThatLacksANeededFeatureIsRefused) {
-  Node server(executor, {.features = 3, .features_needed = 2});
-  Node old(executor, {.features = 1, .retry_min = 1ms, .retry_max = 5ms});
-  Node good(executor, {.features = 2, .retry_min = 1ms, .retry_max = 5ms});
+TEST_P(AsioTransportTest, FeaturesAreNeededOfServersOnly) {
+  Node server(executor, {.features = 3, .features_needed = 3});
+  Node later(executor, {.features = 7, .features_needed = 7, .retry_min = 1ms, .retry_max = 5ms});
+  Node earlier(executor, {.features = 1, .features_needed = 1, .retry_min = 1ms, .retry_max = 5ms});
   const std::string address = *server.transport->listen(wanted_address());
-  const PeerId peer = old.transport->connect(address);
-  good.transport->connect(address);
-  until([&] { return good.seen.size() == 1 && !old.transport->last_error(peer).empty(); });
-  EXPECT_TRUE(old.seen.empty());
+  const PeerId peer = later.transport->connect(address);
+  earlier.transport->connect(address);
+  until([&] { return earlier.seen.size() == 1 && !later.transport->last_error(peer).empty(); });
+  EXPECT_TRUE(later.seen.empty());
 }
 
 TEST_P(AsioTransportTest, APeerMayBeGoneBeforeTheHandshake) {

@@ -60,12 +60,13 @@ Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& 
   if (its_checksum != checksum(bytes.first(handshake_checksum_at))) {
     return fail(Errc::corrupt, "sent a damaged handshake");
   }
-  if ((ours.features_needed & ~theirs.features) != 0 ||
-      (theirs.features_needed & ~ours.features) != 0) {
-    return fail(Errc::version, absl::StrCat("has features ", absl::Hex(theirs.features),
-                                            " and needs ", absl::Hex(theirs.features_needed),
-                                            ", this program has ", absl::Hex(ours.features),
-                                            " and needs ", absl::Hex(ours.features_needed)));
+  if (const std::uint64_t lacking = ours.features_needed & ~theirs.features; lacking != 0) {
+    return fail(Errc::version, absl::StrCat("is an earlier version, without protocol features ",
+                                            absl::Hex(lacking), "; upgrade it"));
+  }
+  if (const std::uint64_t lacking = theirs.features_needed & ~ours.features; lacking != 0) {
+    return fail(Errc::version, absl::StrCat("is a later version, which needs protocol features ",
+                                            absl::Hex(lacking), "; upgrade this program"));
   }
   return theirs;
 }

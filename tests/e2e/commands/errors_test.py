@@ -21,9 +21,9 @@ fork = multiprocessing.get_context("fork")
 VERSION = wire.PROTOCOL_VERSION
 
 
-def greeting(version=VERSION):
+def greeting(version=VERSION, features=wire.FEATURES):
     """The handshake of docs/reference/wire.md, "Connections"."""
-    said = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, 0, 0, 0)
+    said = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, features, features, 0)
     if version == VERSION:
         return said + struct.pack("<Q", wire.checksum(said))
     return said + bytes(8)
@@ -320,6 +320,7 @@ class Errors(harness.Case):
                 (b"SSH-2.0-OpenSSH_9.2\r\n", "does not speak|at this port", True),
                 (newer, f"version {VERSION + 1}|version {VERSION}", True),
                 (b"", "sent no handshake|at this port", False),
+                (greeting(features=0), "earlier version|upgrade it", True),
                 (greeting() + b"\xff" * 1000, "not a message", False)):
             with socket.socket() as ear:
                 ear.bind(("127.0.0.1", 0))
