@@ -58,6 +58,7 @@ class Results(typing.NamedTuple):
         if not rounds:
             return None
         return rounds[0]._replace(value=statistics.median(one.value for one in rounds),
+                                  cpu_ms=statistics.median(one.cpu_ms for one in rounds),
                                   wrong=sum(one.wrong for one in rounds))
 
     def save(self, directory, suite):

@@ -21,7 +21,7 @@ packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 # The switch of tests/partitions.
 packages_full+=" nftables"
 # For bench/run: its workloads and virtual machine, and the file systems that it compares with.
-packages_bench="cpio e2fsprogs git iproute2 make postgresql-15 qemu-system-x86"
+packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql-15 qemu-system-x86"
 packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
 packages_package="dpkg-dev file"
 

@@ -14,6 +14,11 @@ from workloads.trial import get, put, run
 
 GIT = ("git", "-c", "gc.auto=0")
 IMPORTS = "import argparse, asyncio, decimal, http.server, json, logging.handlers, pydoc, unittest"
+SQLITE_MODES = {  # The last is what docs/guide/tuning.md advises.
+    "journal": ("journal_mode = delete",),
+    "WAL": ("journal_mode = wal",),
+    "tuned": ("locking_mode = exclusive", "journal_mode = wal", "mmap_size = 1073741824"),
+}
 
 
 def source_names(files):
@@ -58,14 +63,20 @@ def git(trial):
 def make(trial):
     files = trial.count(25_000)
     run("tar", "xf", trial.input(source_archive, files), "-C", trial.a)
-    put(trial.a / "Makefile", f"out: {' '.join(source_names(files))}\n\tfalse\n".encode())
-    put(trial.a / "out")
+    sources = " ".join(source_names(files))
+    put(trial.a / "Makefile", f"out: {sources}\n\tfalse\n".encode())
+    put(trial.a / "build.ninja",
+        f"rule r\n  command = touch out\nbuild out: r {sources}\n".encode())
     trial.sync()
     trial.pause()
-    run("make", "-r", "-C", trial.a)
+    trial.pause()
+    run("ninja", "-C", trial.a)
     trial.pause()
     with trial.timed("make, nothing to do"):
         run("make", "-r", "-C", trial.a)
+    trial.pause()
+    with trial.timed("ninja, nothing to do"):
+        assert b"no work" in run("ninja", "-C", trial.a)
 
 
 def python_library(path):
@@ -104,11 +115,13 @@ def sqlite(trial):
     def insert(_):
         database.execute("insert into t(v) values(zeroblob(200))")
 
-    for mode, name in (("delete", "journal"), ("wal", "WAL")):
-        path = shutil.copyfile(trial.input(sqlite_database, rows), trial.a / mode)
+    for name, pragmas in SQLITE_MODES.items():
+        path = shutil.copyfile(trial.input(sqlite_database, rows), trial.a / name)
         put(path, is_durable=True)
         with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as database:
-            database.executescript(f"pragma journal_mode = {mode}; select sum(length(v)) from t;")
+            for pragma in pragmas:
+                database.execute(f"pragma {pragma}").fetchall()
+            database.execute("select sum(length(v)) from t").fetchall()
             trial.rate(f"SQLite lookups, {name}", look_up, trial.steps(50_000))
             trial.rate(f"SQLite commits, {name}", insert, trial.steps(5000))
 
@@ -178,7 +191,7 @@ def tree(trial):
     with trial.timed("tar x and sync"):
         run("tar", "xf", archive, "-C", trial.a)
         trial.sync()
-    for command, mark in (("ls -lR", b".c\n"), ("tar c", b".c\0")):
+    for command, mark in (("find", b".c\n"), ("ls -lR", b".c\n"), ("tar c", b".c\0")):
         trial.empty_caches()
         with trial.timed(f"{command}, cold"):
             output = run(*command.split(), ".", cwd=trial.b)
