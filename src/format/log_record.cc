@@ -238,6 +238,7 @@ Result<std::vector<Change>> decode_record(ByteView record) {
 }
 
 std::vector<DeltaRange> delta_ranges(const Change& change) {
+  if (change.kind == ChangeKind::data_range) return {data_range_of(change)};
   CHECK(change.kind == ChangeKind::delta);
   std::vector<DeltaRange> ranges;
   Reader reader(change.payload);

@@ -99,7 +99,7 @@ class RecordBuilder {
 Result<std::vector<Change>> decode_record(ByteView record);
 
 // The ranges that a delta replaces, in ascending order. They borrow from the change. Requires: a
-// delta of decode_record().
+// delta of decode_record(), or a data range.
 struct DeltaRange {
   std::size_t offset = 0;  // in the block
   ByteView bytes;

@@ -182,11 +182,18 @@ class Replayer {
   }
 
   void note_doubtful_data(std::ptrdiff_t first) {
+    DoubtfulData& doubtful = report_.doubtful_data.emplace_back();
     for (auto at = changes_.begin() + first; at != changes_.end(); ++at) {
-      if (!is_file_data(at->change.kind)) continue;
-      const BlockId id = at->change.block;
-      report_.doubtful_data.insert(format::is_data_segment(id.segment) ? BlockId{id.segment, 0}
-                                                                       : id);
+      const Change& change = at->change;
+      if (change.block.segment == format::inode_segment) {
+        doubtful.inode_versions[change.block.number] = change.version;
+      } else if (change.kind == ChangeKind::data_range) {
+        const format::DeltaRange range = format::delta_ranges(change).front();
+        doubtful.writes.push_back({change.block, range.offset, to_bytes(range.bytes)});
+      } else if (is_file_data(change.kind)) {
+        doubtful.writes.push_back({change.block, 0, Bytes(format::block_size)});
+        format::apply_change(change, doubtful.writes.back().bytes);
+      }
     }
   }
 

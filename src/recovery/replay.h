@@ -36,6 +36,18 @@
 
 namespace plumeria::recovery {
 
+// File data from the intact part of a damaged log. They are not replayed, because its lost end may
+// have given their blocks to other files.
+struct DoubtfulData {
+  struct Write {
+    format::BlockId block;
+    std::uint64_t offset = 0;  // in the block
+    Bytes bytes;
+  };
+  std::vector<Write> writes;                              // in the order of their records
+  std::map<std::uint64_t, std::uint64_t> inode_versions;  // the last in that part, by inode
+};
+
 struct ReplayReport {
   std::uint64_t logs = 0, records = 0, changes = 0, blocks_written = 0, bytes_read = 0;
   Duration took{};
@@ -45,9 +57,7 @@ struct ReplayReport {
   std::vector<format::BlockId> damaged_blocks;
   // Damaged blocks that claimed to be newer than the image that has replaced them.
   std::set<format::BlockId> set_back;
-  // Small blocks, and data segments (as their block 0), for which a damaged log had data. They may
-  // lack those, and a small block may still hold a former file's bytes.
-  std::set<format::BlockId> doubtful_data;
+  std::vector<DoubtfulData> doubtful_data;  // one for each damaged log
 };
 
 struct ReplayOptions {

@@ -41,6 +41,11 @@ Task<Status> BlockWriter::replace(format::BlockId id, Bytes block) {
   co_return co_await write(id, std::move(block));
 }
 
+Task<Status> BlockWriter::write_data(disk::Address to, Bytes bytes) {
+  unflushed_ = true;
+  return disk_.write(to, SharedBytes(std::move(bytes)), lease_, disk::Durability::logged);
+}
+
 Task<Status> BlockWriter::discard(std::uint64_t segment) {
   CO_TRY_STATUS(go_on());
   const disk::Address whole{disk::Segment{segment}, 0};

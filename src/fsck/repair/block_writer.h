@@ -35,6 +35,8 @@ class BlockWriter {
   // Overwrites a damaged or unused block directly. The caller gives it a version above any that the
   // block is known to have had.
   Task<Status> replace(format::BlockId id, Bytes block);
+  // Overwrites bytes of a file.
+  Task<Status> write_data(disk::Address to, Bytes bytes);
   // Frees the space of a whole segment.
   Task<Status> discard(std::uint64_t segment);
   // Makes everything written so far durable in place.

@@ -12,7 +12,6 @@
 
 #include <cstdint>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -24,6 +23,7 @@
 #include "fsck/repair/repair_report.h"
 #include "fsck/repair/store_claim.h"
 #include "lock/view.h"
+#include "recovery/replay.h"
 #include "wal/log.h"
 
 namespace plumeria::fsck {
@@ -50,8 +50,7 @@ class ExclusiveAccess {
   lock::LeaseNumber lease() const { return lease_; }
   wal::Log& log() { return *log_; }  // Requires: take_over_logs().
   std::uint64_t replayed_blocks() const { return replayed_blocks_; }
-  // Small blocks whose data may have been lost with a damaged log.
-  const std::set<format::BlockId>& doubtful_data() const { return doubtful_data_; }
+  const std::vector<recovery::DoubtfulData>& doubtful_data() const { return doubtful_data_; }
   // Corrects the block in place if exactly one bit of it is wrong. Returns whether it did.
   Task<Result<bool>> put_flipped_bit_right(format::BlockId id);
 
@@ -81,7 +80,7 @@ class ExclusiveAccess {
   lock::LeaseNumber lease_{};
   std::optional<wal::Log> log_;
   std::vector<std::uint32_t> damaged_logs_;
-  std::set<format::BlockId> doubtful_data_;
+  std::vector<recovery::DoubtfulData> doubtful_data_;
   std::uint64_t replayed_blocks_ = 0;
 };
 

@@ -71,15 +71,36 @@ TEST_F(RepairTest, ADamagedFreeDirectoryBlockIsNamed) {
   EXPECT_THAT(lines, Contains("repaired: directory block 9 was damaged, and is free"));
 }
 
-TEST_F(LoggedRepairTest, FilesWhoseDataGoWithADamagedLogAreNamed) {
-  record.add_data(10, Bytes(block_size, std::byte{1}));
-  leave_log();
-  const BlockId id = format::log_header_block(slot, 1);
-  format::LogHeader header = format::decode_log_header(peek(id), id).value();
-  header.durable = header.start + 100'000;  // more than there is
-  put(id, format::encode_log_header(header));
-  repair_all();
+// The log has data for the first page of inode 6, and its end is lost.
+class DamagedDataLogTest : public LoggedRepairTest {
+ protected:
+  void damage_and_repair() {
+    record.add_data(page.number, logged);
+    leave_log();
+    const BlockId id = format::log_header_block(slot, 1);
+    format::LogHeader header = format::decode_log_header(peek(id), id).value();
+    header.durable = header.start + 100'000;  // more than there is
+    put(id, format::encode_log_header(header));
+    repair_all();
+  }
+
+  static constexpr BlockId page{format::small_segment, 10}, owner = format::inode_block(6);
+  const Bytes logged = Bytes(block_size, std::byte{0x5a});
+};
+
+TEST_F(DamagedDataLogTest, AFileThatMayHaveChangedSinceIsOnlyNamed) {
+  damage_and_repair();
+  EXPECT_NE(peek(page), logged);
   EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 6: its page at byte 0 was in a damaged log")));
+}
+
+TEST_F(DamagedDataLogTest, AFileThatIsAsTheLogLeftItGetsItsData) {
+  Bytes inode = peek(owner);
+  format::set_version(inode, format::version_of(inode) + 1);
+  record.add_image(owner, inode);
+  damage_and_repair();
+  EXPECT_EQ(peek(page), logged);
+  EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 6: its last writes were in a damaged log")));
 }
 
 class DiskWithABadSector final : public disk::ForwardingDisk {

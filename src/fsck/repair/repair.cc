@@ -45,8 +45,8 @@ class TreeRepair {
 
   Task<Status> run(const ExclusiveAccess& owner, bool had_small_blocks) {
     CO_TRY_STATUS(co_await parts_.salvage_table.scan(had_small_blocks));
-    for (const format::BlockId block : owner.doubtful_data())
-      parts_.salvage_table.tell_of_doubt(block);
+    for (const recovery::DoubtfulData& data : owner.doubtful_data())
+      CO_TRY_STATUS(co_await parts_.salvage_table.restore(data, parts_.writer));
     CO_TRY_STATUS(co_await parts_.salvage_table.write_back(parts_.writer));
     CO_TRY_STATUS(co_await make_sure_of_root());
     CO_TRY_STATUS(co_await directories_.plan());

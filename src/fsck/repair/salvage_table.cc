@@ -212,18 +212,32 @@ void SalvageTable::look_at_data(const InodeView& inode) {
   all.inline_is_cut |= change.inline_is_cut;
 }
 
-void SalvageTable::tell_of_doubt(format::BlockId block) {
-  if (const auto large = segments_.find(block.segment); large != segments_.end()) {
-    reporter_.lost(absl::StrCat("inode ", large->second.inode,
-                                ": its last writes were in a damaged log, and may be missing"));
+Task<Status> SalvageTable::restore(const recovery::DoubtfulData& data, BlockWriter& writer) {
+  std::set<std::string> doubts;
+  for (const auto& [block, offset, bytes] : data.writes) {
+    const bool is_small = block.segment == format::small_segment;
+    const Places& places = is_small ? small_blocks_ : segments_;
+    const auto place = places.find(is_small ? block.number : block.segment);
+    if (place == places.end()) continue;
+    const User user = place->second;
+    std::vector<BlockId> ids{format::inode_block(user.inode)};
+    CO_TRY(const std::vector<Bytes> inodes, co_await reader_.blocks(std::move(ids)));
+    const auto logged = data.inode_versions.find(user.inode);
+    const bool is_as_logged =
+        logged != data.inode_versions.end() && logged->second == claimed_version(inodes.front());
+    const disk::Address to{disk::Segment{block.segment}, block.offset() + offset};
+    if (is_as_logged) CO_TRY_STATUS(co_await writer.write_data(to, bytes));
+    if (is_as_logged || !is_small) {
+      doubts.insert(absl::StrCat("inode ", user.inode,
+                                 ": its last writes were in a damaged log, and may be missing"));
+    } else {
+      doubts.insert(absl::StrCat("inode ", user.inode, ": its page at byte ",
+                                 user.page * format::block_size,
+                                 " was in a damaged log, and may show bytes of a former file"));
+    }
   }
-  if (block.segment != format::small_segment) return;
-  const auto place = small_blocks_.find(block.number);
-  if (place == small_blocks_.end()) return;
-  const User& user = place->second;
-  reporter_.lost(absl::StrCat("inode ", user.inode, ": its page at byte ",
-                              user.page * format::block_size,
-                              " was in a damaged log, and may show bytes of a former file"));
+  for (const std::string& doubt : doubts) reporter_.lost(doubt);
+  co_return Status();
 }
 
 // Finds inodes that their allocation group marks as used, but whose block is empty.

@@ -30,6 +30,7 @@
 #include "fsck/repair/repair_report.h"
 #include "fsck/scan/observer.h"
 #include "fsck/scan/store_reader.h"
+#include "recovery/replay.h"
 
 namespace plumeria::fsck {
 
@@ -66,8 +67,9 @@ class SalvageTable {
 
   // `had_small_blocks`: whether the region of small blocks existed before the logs were replayed.
   Task<Status> scan(bool had_small_blocks);
-  // Reports the file, if any, whose data may never have reached this small block or segment.
-  void tell_of_doubt(format::BlockId block);
+  // Writes the data of those files that are still as the damaged log left them, and reports all
+  // files that had data in it.
+  Task<Status> restore(const recovery::DoubtfulData& data, BlockWriter& writer);
   // Writes the blocks whose flipped bit was corrected, and the inodes that must drop references to
   // data that are unreadable or belong to another inode.
   Task<Status> write_back(BlockWriter& writer);
