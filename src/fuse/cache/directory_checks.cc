@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/number.h"
+#include "fuse/connection/thread_state.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
@@ -140,6 +141,7 @@ Task<Status> DirectoryChecks::expire_old_names(fs::InodeNumber directory) {
        kernel_.old_files.due_at(directory) <= began && !connection.has_ended();) {
     bool has_advanced = false;
     const bool is_free = co_await wait_until_free(directory);
+    if (kernel_.old_files.due_at(directory) > began) break;
     if (is_free && (call == nullptr || call->is_done())) {
       call = kernel_.invalidate_dentries(due(), FUSE_EXPIRE_ONLY);
       (void)co_await connection.poll(for_ever, is_over, &call->ended());
@@ -240,6 +242,8 @@ std::optional<std::size_t> DirectoryChecks::names_done(Revalidator& one) {
     return begun;
   }
   if (blocked < reader_timeout) return {};
+  // It may also sleep for memory.
+  if (blocked < reply_timeout && !waits_in_lookup(one.call->thread())) return {};
   if (one.follows_replies) return begun;
   return may_get_dentry(one.directory) ? std::nullopt : std::optional(begun - 1);
 }

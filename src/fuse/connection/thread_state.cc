@@ -1,5 +1,6 @@
 #include "fuse/connection/thread_state.h"
 
+#include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
 #include <linux/capability.h>
@@ -85,6 +86,14 @@ std::optional<ThreadState> state_of(std::uint32_t thread) {
   const long long used = std::atoll(read_proc(thread, "schedstat").c_str());
   if (used > 0) state.cpu_time = std::chrono::nanoseconds(used);
   return state;
+}
+
+bool waits_in_lookup(std::uint32_t thread) {
+  const std::string function = read_proc(thread, "wchan");
+  for (const char* known : {"lookup_slow", "walk_component", "d_alloc_parallel"}) {
+    if (absl::StartsWith(function, known)) return true;
+  }
+  return false;
 }
 
 bool is_being_killed(std::uint32_t thread) {

@@ -30,6 +30,10 @@ struct ThreadState {
 // Nothing if the thread exists but is hidden.
 std::optional<ThreadState> state_of(std::uint32_t thread);
 
+// Whether its wait channel shows that it sleeps for a directory's lock, or for another thread's
+// lookup of a name. False also if the kernel hides that, or has other names for those functions.
+bool waits_in_lookup(std::uint32_t thread);
+
 // Whether SIGKILL is pending for it. The kernel turns every signal that ends a process without a
 // core dump into that one. False if the thread cannot be seen.
 bool is_being_killed(std::uint32_t thread);

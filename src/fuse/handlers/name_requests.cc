@@ -264,6 +264,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   if (kernel_.retained.may_be_stale(inode)) out.open.open_flags &= ~std::uint32_t{FOPEN_KEEP_CACHE};
   kernel_.handles.opening(inode);
   cache_.pages.opened(inode, made->handle, in.flags);
+  cache_.attributes.opened(inode);
   if (replies_.with(request, out) == 0) {
     const bool only_fills = !must_open && (in.flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY;
     if (only_fills) cache_.pages.new_files().made(inode);

@@ -66,6 +66,10 @@ class InodeNames {
   std::vector<Name> names_of(fs::InodeNumber inode) const;
   // The active names of the inode other than `but`.
   std::vector<Name> active_names(fs::InodeNumber inode, fs::Dentry but) const;
+  // When a reply last gave this name. Requires: it is among names_of().
+  TimePoint given_at(fs::InodeNumber inode, fs::Dentry dentry) const {
+    return by_inode_.at({inode, hash_of(dentry)}).given;
+  }
   // Whether the inode was given under another name than `but` after `when`.
   bool is_given_since(TimePoint when, fs::InodeNumber inode, fs::Dentry but) const;
   // Whether a reply that gave this name may not have been taken by a caller that locks its parent.

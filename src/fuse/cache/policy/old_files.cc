@@ -55,8 +55,12 @@ std::vector<fs::InodeNumber> OldFiles::revoked(TimePoint now, fs::InodeNumber fi
   covered_.erase(file);
   for (const Name& name : names_.names_of(file)) {
     TimePoint due = with_lease ? TimePoint::min() : now;
-    if (const auto earlier = take(now, name.dentry(), stamp_)) due = std::min(due, earlier->due);
-    put(name.dentry(), {file, now, due, ++stamp_});
+    TimePoint since = names_.given_at(file, name.dentry());
+    if (const auto earlier = take(now, name.dentry(), stamp_)) {
+      due = std::min(due, earlier->due);
+      since = std::max(since, earlier->since);
+    }
+    put(name.dentry(), {file, since, due, ++stamp_});
     directories.push_back(name.parent);
   }
   return directories;

@@ -75,7 +75,8 @@ class OldFiles {
  private:
   struct Entry {
     fs::InodeNumber file{};
-    TimePoint since{}, due{};
+    TimePoint since{};  // the last reply that may be in flight
+    TimePoint due{};
     Stamp stamp = 0;
     bool is_uncovered = true;
   };

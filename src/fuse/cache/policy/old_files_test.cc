@@ -37,6 +37,7 @@ TEST_F(OldFilesTest, OnlyARegularFileGetsOld) {
 }
 
 TEST_F(OldFilesTest, DirectoryIsCachedOnlyUntilANameIsDue) {
+  cache();
   EXPECT_EQ(files_.limit(now_, parent, 1s), 1s);
   EXPECT_EQ(revoke(), std::vector{parent});
   EXPECT_EQ(files_.limit(now_, parent, 1s), 0s);
@@ -44,15 +45,22 @@ TEST_F(OldFilesTest, DirectoryIsCachedOnlyUntilANameIsDue) {
   EXPECT_EQ(files_.limit(now_ + 300ms, parent, 1s), 700ms);
 }
 
-TEST_F(OldFilesTest, ExpiryIsRepeatedForAMinute) {
-  const TimePoint revoked = now_;
-  revoke();
-  std::vector<std::int64_t> seconds;
-  while ((now_ = files_.due_at(parent)) != TimePoint::max()) {
-    seconds.push_back((now_ - revoked) / 1s);
-    files_.expired(now_, here, files_.stamp());
-  }
-  EXPECT_EQ(seconds, (std::vector<std::int64_t>{0, 1, 2, 4, 8, 16, 32, 64}));
+TEST_F(OldFilesTest, ExpiryIsRepeatedForAMinuteAfterTheLastReply) {
+  const auto seconds_of_expiries = [this](Duration idle) {
+    cache();
+    const TimePoint revoked = now_ += idle;
+    revoke();
+    std::vector<std::int64_t> seconds;
+    while (files_.due_at(parent) != TimePoint::max()) {
+      now_ = files_.due_at(parent);
+      seconds.push_back((now_ - revoked) / 1s);
+      files_.expired(now_, here, files_.stamp());
+    }
+    return seconds;
+  };
+  EXPECT_EQ(seconds_of_expiries(1ms), (std::vector<std::int64_t>{0, 1, 2, 4, 8, 16, 32, 64}));
+  EXPECT_EQ(seconds_of_expiries(10s), (std::vector<std::int64_t>{0, 8, 24, 56}));
+  EXPECT_EQ(seconds_of_expiries(61s), std::vector<std::int64_t>{0});
 }
 
 TEST_F(OldFilesTest, ExpiryDoesNotCountForALaterRevoke) {
