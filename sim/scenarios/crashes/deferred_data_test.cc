@@ -164,6 +164,21 @@ TEST(DeferredDataTest, ANewSegmentShowsNothingOfADeadMount) {
   EXPECT_EQ(DeferredDataStory(Fault::segment_assumed_empty).reuse_a_segment(), "a1,x69999,b1");
 }
 
+TEST(DeferredDataTest, MostSpaceOfASparseFileIsCountedAfterACrash) {
+  constexpr std::uint64_t step = 128u << 10, filled = 80 * step;
+  Cluster cluster({.store = StoreKind::pool, .lock_servers = 1, .write_back_interval = 100s});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  const Descriptor file =
+      cluster.run(0, kernel.open("f", {.writable = true, .create = true}, 0644)).value();
+  for (std::uint64_t at = 2 * filled; at > filled; at -= step) {
+    ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, at, losing::filled(step, 'a'))));
+    ASSERT_TRUE(cluster.run(0, kernel.fsync(file, /*data_only=*/true)));
+  }
+  cluster.crash_mount(0);
+  EXPECT_GE(cluster.run(1, cluster.kernel(1).stat("f")).value().blocks * 512, filled / 2);
+}
+
 TEST(DeferredDataTest, AFullPoolGetsWhatWasSyncedAndThenRefusesMore) {
   Cluster cluster({.store = StoreKind::pool});
   SimPool& pool = cluster.pool_backend().pool();

@@ -93,6 +93,13 @@ std::uint64_t space_without_holes(const InodeView& view, std::uint64_t size) {
   return space;
 }
 
+// A file with holes that is synced all the time never gets old enough for the flusher to measure its
+// space. To measure costs a request for each object, so fsync does it when that may have doubled.
+bool is_space_overdue(const InodeView& view, const File& file) {
+  constexpr std::uint64_t unmeasured_bytes_min = 8u << 20;
+  return file.changes().early_bytes > std::max(unmeasured_bytes_min, view.segment_bytes());
+}
+
 // What every record of a commit does to the inode, wherever the data are.
 void show_changes(MutableByteView inode, const File& file) {
   InodeEditor editor(inode);
@@ -364,7 +371,8 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
     if (!plan.space) plan.space = co_await space_of_segment(file, block, map.size());
   } else if (!plan.space) {
     plan.space = co_await least_space(file, block, plan);
-    unmeasured = file.changes().early_bytes + file.data().bytes();
+    unmeasured = file.data().bytes();
+    if (!is_space_overdue(view, file)) unmeasured += file.changes().early_bytes;
   }
 
   const LogPosition end = log_.end();
@@ -456,7 +464,8 @@ Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
 Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, const Plan& plan) {
   const DeferredChanges& changes = file.changes();
   std::uint64_t before = changes.space.value_or(InodeView(block.bytes()).segment_bytes());
-  if (!changes.space && (changes.space_changed || changes.data_written)) {
+  if ((!changes.space && (changes.space_changed || changes.data_written)) ||
+      is_space_overdue(InodeView(block.bytes()), file)) {
     const std::uint64_t size = FileView(block.bytes(), file).size();
     before = co_await space_of_segment(file, block, size);
   }
