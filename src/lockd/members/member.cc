@@ -134,7 +134,11 @@ void Member::State::receive_from_clerk(PeerId from, const lock::Message& message
   }
   if (!groups.reports().live(header.lease)) return;
   groups.reached_at(header.lease, from);
-  for (const lock::Item& item : message.items) groups.receive(header.lease, header.epoch, item);
+  for (const lock::Item& item : message.items) {
+    // This server cannot tell their receiver the store's position, so it might miss a rollback.
+    if (std::holds_alternative<lock::ReleaseImages>(item) && seen.get().id != 0) continue;
+    groups.receive(header.lease, header.epoch, item);
+  }
 }
 
 // ---- Messages from the coordinator ----
