@@ -199,6 +199,18 @@ class Leases(harness.Case):
         self.assertIsNone(looker.result())
         self.assertEqual(os.fstat(file).st_size, 7)
 
+    @harness.slow
+    def test_a_reader_notices_that_the_daemon_has_died(self):
+        _, a, b = self.world.served_pair()
+        os.mknod(b / "log")
+        time.sleep(AGE)
+        file = self.open(a / "log", os.O_RDONLY)
+        time.sleep(TIMEOUT)
+        os.fstat(file)
+        a.kill()
+        time.sleep(TIMEOUT)
+        self.assertErrno(errno.ENOTCONN, os.read, file, 1)
+
 
 if __name__ == "__main__":
     harness.main()

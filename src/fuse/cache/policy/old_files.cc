@@ -120,9 +120,9 @@ fs::InodeNumber OldFiles::uncovered_at(fs::Dentry dentry) const {
 // The pauses double, so a stalled thread leaves a name stale for no longer than it was stalled.
 void OldFiles::expired(TimePoint when, fs::Dentry dentry, Stamp stamp) {
   const std::optional<Entry> entry = take(when, dentry, stamp);
-  if (!entry || when - entry->since >= stall_max) return;
+  if (!entry || (!entry->is_uncovered && when - entry->since >= stall_max)) return;
   Duration pause = options_.timeout;
-  while (2 * pause <= when - entry->since) pause *= 2;
+  while (!entry->is_uncovered && 2 * pause <= when - entry->since) pause *= 2;
   put(dentry, {entry->file, entry->since, when + pause, ++stamp_, /*is_uncovered=*/false});
 }
 

@@ -37,7 +37,6 @@ TEST_F(OldFilesTest, OnlyARegularFileGetsOld) {
 }
 
 TEST_F(OldFilesTest, DirectoryIsCachedOnlyUntilANameIsDue) {
-  cache();
   EXPECT_EQ(files_.limit(now_, parent, 1s), 1s);
   EXPECT_EQ(revoke(), std::vector{parent});
   EXPECT_EQ(files_.limit(now_, parent, 1s), 0s);
@@ -59,8 +58,8 @@ TEST_F(OldFilesTest, ExpiryIsRepeatedForAMinuteAfterTheLastReply) {
     return seconds;
   };
   EXPECT_EQ(seconds_of_expiries(1ms), (std::vector<std::int64_t>{0, 1, 2, 4, 8, 16, 32, 64}));
-  EXPECT_EQ(seconds_of_expiries(10s), (std::vector<std::int64_t>{0, 8, 24, 56}));
-  EXPECT_EQ(seconds_of_expiries(61s), std::vector<std::int64_t>{0});
+  EXPECT_EQ(seconds_of_expiries(10s), (std::vector<std::int64_t>{0, 1, 9, 25, 57}));
+  EXPECT_EQ(seconds_of_expiries(61s), (std::vector<std::int64_t>{0, 1}));
 }
 
 TEST_F(OldFilesTest, ExpiryDoesNotCountForALaterRevoke) {
