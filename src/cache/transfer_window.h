@@ -58,7 +58,9 @@ class TransferWindow {
   const std::uint64_t bytes_min_, bytes_max_;
   std::uint64_t bytes_, in_flight_ = 0;
   TimePoint last_end_{};
-  Duration delay_alone_{};  // the least since a request was last the first to begin and to end
+  // The least since a request was last the first to begin and to end. None may ever be, if a reader
+  // always has two in flight.
+  Duration delay_alone_ = 1h;
 };
 
 }  // namespace plumeria::cache

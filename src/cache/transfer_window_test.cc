@@ -28,5 +28,14 @@ TEST(TransferWindow, FollowsALinkThatChanges) {
   EXPECT_EQ(window.bytes(), 2u);
 }
 
+TEST(TransferWindow, GrowsAlthoughNoRequestIsEverAlone) {
+  TransferWindow window(2, 16);
+  const TimePoint began{};
+  const auto first = window.begin(began, 1), second = window.begin(began, 1);
+  window.end(began + 20ms, second, /*has_succeeded=*/true);
+  window.end(began + 20ms, first, /*has_succeeded=*/true);
+  EXPECT_TRUE(window.has_grown());
+}
+
 }  // namespace
 }  // namespace plumeria::cache
