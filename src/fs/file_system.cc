@@ -72,8 +72,8 @@ struct FileSystem::Parts {
   Flusher flusher{{world, log, cache, lease, tasks, budget, files, allocator, inode_count,
       discarder, writer, change_gate, write_back, options.write_back_interval}};
   SpaceSearch space_search{{world, disk, clerk, lease, tasks, discarder, orphans}};
-  FreeSpace free_space{{world, disk, cache, superblock, lease, budget, inode_count, write_back,
-      space_search}};
+  FreeSpace free_space{{world, disk, cache, superblock, lease, tasks, budget, inode_count,
+      write_back, space_search}};
   Transfers transfers{{world, log, cache, clerk, lease, tasks, files, inodes, adoption, refusals,
       committer, free_space, options.write_back_interval}, options.transfers};
   RelatedLocks related_locks{{cache, clerk, lease, tasks, files, inodes, free_space}};

@@ -115,6 +115,14 @@ TEST_P(FsyncTripsTest, TheMarkerOfTheLogDelaysNothing) {
   }
 }
 
+TEST_P(FsyncTripsTest, NorDoesTheQuestionForFreeSpace) {
+  const Descriptor file = open("log");
+  for (std::uint64_t i = 0; i < 30; ++i) {
+    cluster_.simulation().run_for(100ms);
+    EXPECT_LE(trips(file, {i * 5000}, 5000), most_) << i;
+  }
+}
+
 // At each checkpoint, one call meets the round that moves the start of the log.
 TEST_P(FsyncTripsTest, TheLogWrapsAndTheFileCrossesIntoNewObjects) {
   constexpr std::int64_t appends = 100, checkpoints = 6;

@@ -12,6 +12,9 @@ namespace {
 // All mounts see the same free space. So each uses only one such share of it before it asks again.
 constexpr std::uint64_t space_shares = 16;
 
+// How long the disk's figure is used, and its age from which on a busy mount asks for the next.
+constexpr Duration space_lasts = 1s, space_ages = 700ms;
+
 // How long a caller repeats the write-back while others make the disk's figure uncertain again.
 constexpr Duration write_back_timeout = 4s;
 
@@ -20,16 +23,31 @@ std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std:
 }  // namespace
 
 bool FreeSpace::fits_without_asking(std::uint64_t bytes) {
-  if (bytes > space_ || world_.clock.now() - space_asked_ > 1s) return false;
+  const Duration age = world_.clock.now() - space_asked_;
+  if (bytes > space_ || age > space_lasts) return false;
   space_ -= bytes;
+  if (age > space_ages && !lease_.is_stopping() && !std::exchange(is_asking_ahead_, true)) {
+    tasks_.spawn(ask_ahead());
+  }
   return true;
+}
+
+Task<void> FreeSpace::ask_ahead() {
+  co_await yield_to(world_.executor);  // The caller counts its bytes first.
+  const Result<Fit> fits = co_await ask(0, Reserve::kept);
+  if (!fits) expire_estimate();
+  is_asking_ahead_ = false;
 }
 
 // Asks the disk for its free space at least once a second, and counts what is promised in between.
 Task<Result<FreeSpace::Fit>> FreeSpace::fit(std::uint64_t bytes, Reserve reserve) {
   if (fits_without_asking(bytes)) co_return Fit::surely;
+  co_return co_await ask(bytes, reserve);
+}
+
+Task<Result<FreeSpace::Fit>> FreeSpace::ask(std::uint64_t bytes, Reserve reserve) {
   const TimePoint now = world_.clock.now();
-  if (now - space_asked_ > 1s) space_ = 0;  // also for callers that come before the answer
+  if (now - space_asked_ > space_lasts) space_ = 0;  // also for callers that come before the answer
   space_asked_ = now;
   CO_TRY(const disk::Usage usage, co_await disk_.usage());
   segment_max_ = usage.segment_max;

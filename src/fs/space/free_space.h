@@ -24,6 +24,7 @@ struct FreeSpaceUses {
   cache::BlockCache& cache_;
   const format::Superblock& superblock_;
   Lease& lease_;
+  TaskScope& tasks_;
   DirtyBudget& budget_;
   InodeCount& inode_count_;
   WriteBack& write_back_;
@@ -66,7 +67,9 @@ class FreeSpace : private FreeSpaceUses {
   enum class Fit : std::uint8_t { surely, perhaps, not_at_all };
   // Whether the disk has space for `bytes` more. If so, they count as promised.
   Task<Result<Fit>> fit(std::uint64_t bytes, Reserve reserve);
+  Task<Result<Fit>> ask(std::uint64_t bytes, Reserve reserve);
   bool fits_without_asking(std::uint64_t bytes);
+  Task<void> ask_ahead();
   Task<Status> ask_until_sure(std::uint64_t bytes, Reserve reserve);
   Task<Status> ask_and_search(std::uint64_t bytes);
   // Writes all that is dirty, so that the disk's figure becomes exact. Requires: not
@@ -79,7 +82,7 @@ class FreeSpace : private FreeSpaceUses {
   std::uint64_t segment_max_ = disk::segment_limit;
   std::uint64_t capacity_ = 0;     // bytes, as of the last query
   std::uint64_t write_backs_ = 0;  // calls of write_back() that have ended
-  bool is_writing_back_ = false;
+  bool is_writing_back_ = false, is_asking_ahead_ = false;
   Event write_back_ended_{world_.executor};
 };
 
