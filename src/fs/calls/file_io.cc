@@ -274,7 +274,8 @@ Task<void> FileIo::write_behind(InodeNumber inode, Pin exclusive, bool may_be_jo
 // To queue for the lock instead would drain the window.
 bool FileIo::may_join_write_behind(const Write& call) {
   const InodeNumber inode = call.inode;
-  if (!writing_behind_.contains(inode) || !clerk_.is_undisputed(inode_lock(inode))) {
+  if (!writing_behind_.contains(inode) || !clerk_.is_undisputed(inode_lock(inode)) ||
+      budget_.awaits_snapshot()) {
     return false;
   }
   const BlockRef block = inodes_.find(inode);

@@ -469,11 +469,16 @@ Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, co
     const std::uint64_t size = FileView(block.bytes(), file).size();
     before = co_await space_of_segment(file, block, size);
   }
-  std::uint64_t deferred = 0;
-  for (const disk::Write& one : plan.deferred) {
-    if (format::is_data_segment(raw(one.to.segment))) deferred += one.data.size();
+  const std::uint64_t old_end = page_up(InodeView(block.bytes()).size());
+  std::uint64_t deferred = 0, appended = 0;
+  for (const auto& [to, data] : plan.deferred) {
+    if (!format::is_data_segment(raw(to.segment))) continue;
+    deferred += data.size();
+    appended +=
+        std::max(page_up(to.offset + data.size()), old_end) - std::max(page_up(to.offset), old_end);
   }
-  co_return std::max(before, page_up(deferred));
+  if (changes.space_changed || changes.data_written) appended = 0;  // `before` may include them.
+  co_return std::max(before + appended, page_up(deferred));
 }
 
 Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& block,

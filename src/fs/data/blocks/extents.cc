@@ -238,7 +238,7 @@ Task<void> Extents::measure_space(InodeNumber inode) {
   if (!block) co_return;
   const FileRef file = files_.get(inode);
   Status done = co_await writer_.give_back_tail(*file, *block);
-  if (done) done = co_await writer_.write_early(inode);
+  if (done && !file->changes().is_only_space) done = co_await writer_.write_early(inode);
   if (done) co_await ask_for_space(*file, FileView(block->bytes(), *file).segment());
 }
 
