@@ -237,6 +237,7 @@ TEST(LoggedDataTest, ASynchronousWriteUnderARevokeIsNotReplayedOverTheNextOwners
   ASSERT_TRUE(cluster.run(0, carry_out(&first, {"neighbour", 'n', 0, 1})));
   ASSERT_TRUE(cluster.run(0, carry_out(&first, {"file", 'a'})));
   const InodeNumber inode = cluster.run(0, first.stat("file")).value().inode;
+  ASSERT_TRUE(cluster.run(0, first.mkdir("downgraded with the root", 0755)));
   ASSERT_TRUE(cluster.run(1, second.stat("")));
 
   cluster.spawn(1, take_exclusively(&cluster.mount(1).operations(), inode));

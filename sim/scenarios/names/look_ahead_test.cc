@@ -102,8 +102,9 @@ TEST(LookAheadTest, FilesInRandomOrderTakeAFewMessagesForEachDirectory) {
   for (const auto& [directories, files_each, most] : {std::tuple(60, 50, 400u), {1, 7000, 100u}}) {
     Cluster cluster({.lease = 20s});
     cluster.start();
-    EXPECT_LT(messages_to_stat(cluster, make_shuffled_tree(cluster, directories, files_each)),
-              most);
+    const auto paths = make_shuffled_tree(cluster, directories, files_each);
+    cluster.simulation().run_for(3s);  // For a new file a further message asks for its open lock.
+    EXPECT_LT(messages_to_stat(cluster, paths), most);
   }
 }
 

@@ -48,9 +48,10 @@ class WaitsTest : public testing::Test {
 class BusyReadersTest : public WaitsTest {
  protected:
   static constexpr int readers = 16;
+  static constexpr std::uint64_t size = 2'500'000;  // too large to be cached, so each read waits
 
   BusyReadersTest() {
-    make_files(1, 100'000);
+    make_files(1, size);
     inode_ = run(kernel().stat("0")).value().inode;
     CHECK(run(operations().open(inode_, O_RDWR)));
     for (int i = 0; i < readers; ++i) cluster_.spawn(0, read_on());
@@ -81,11 +82,11 @@ TEST_F(BusyReadersTest, KeepNeitherAWriterNorAnotherMountOut) {
 
 TEST_F(BusyReadersTest, DoNotKeepWhatIsWrittenFromBecomingDurable) {
   const Bytes written(10, std::byte{7});
-  ASSERT_TRUE(run(write_file(&kernel(), "0", written, 100'000)));
+  ASSERT_TRUE(run(write_file(&kernel(), "0", written, size)));
   cluster_.simulation().run_for(2200ms);
   cluster_.crash_mount(0);
   const Descriptor file = cluster_.run(1, cluster_.kernel(1).open("0", {}, 0)).value();
-  EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).pread(file, 100'000, 10)).value(), written);
+  EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).pread(file, size, 10)).value(), written);
 }
 
 TEST_F(BusyReadersTest, WhatTheDiskRefusesBetweenThemStaysDirtyAndIsWrittenLater) {

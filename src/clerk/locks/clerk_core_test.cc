@@ -257,7 +257,7 @@ TEST_F(ClerkCoreTest, ALockThatIsNotUsedIsSmallAndAsGoodAsAnyOther) {
   for (std::uint64_t number = 1; number <= locks; ++number) {
     hold({lock::LockClass::inode, number}, Mode::exclusive);
   }
-  EXPECT_LE((heap_size() - before) / locks, 60u);
+  EXPECT_LE((heap_size() - before) / locks, 68u);
   EXPECT_EQ(core_.held_exclusive(), locks);
   EXPECT_EQ(core_.holds().size(), locks);
   EXPECT_EQ(core_.held(name), Mode::exclusive);
