@@ -51,7 +51,7 @@ def git(trial):
     with trial.timed("git clone"):
         run(*GIT, "clone", "-q", "--no-hardlinks", "--template=", source, trial.a)
     trial.sync()
-    trial.pause()
+    trial.let_files_age()
     run(*GIT, "-C", trial.a, "status")  # The first one reads the files as young as the index.
     trial.pause()
     with trial.timed("git status"):
@@ -68,8 +68,7 @@ def make(trial):
     put(trial.a / "build.ninja",
         f"rule r\n  command = touch out\nbuild out: r {sources}\n".encode())
     trial.sync()
-    trial.pause()
-    trial.pause()
+    trial.let_files_age()
     run("ninja", "-C", trial.a)
     trial.pause()
     with trial.timed("make, nothing to do"):

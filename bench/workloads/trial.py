@@ -19,6 +19,7 @@ from results import Figure
 KIB, MIB = 1 << 10, 1 << 20
 NOBODY = 65534
 STEPS_MIN = 5
+OLD_SECONDS = 5.1
 
 
 class Size(typing.NamedTuple):
@@ -154,6 +155,10 @@ class Trial:
 
     def pause(self):
         time.sleep(self.size.pause)
+
+    def let_files_age(self):
+        """Most files of a real tree are old, and NFS and Plumeria cache those for longer."""
+        time.sleep(OLD_SECONDS if self.size.pause else 0)
 
     def sync(self):
         with as_root():

@@ -93,7 +93,7 @@ std::uint64_t space_without_holes(const InodeView& view, std::uint64_t size) {
   return space;
 }
 
-// A file with holes that is synced all the time never gets old enough for the flusher to measure its
+// A file with holes that is synced all the time is never old enough for the flusher to measure its
 // space. To measure costs a request for each object, so fsync does it when that may have doubled.
 bool is_space_overdue(const InodeView& view, const File& file) {
   constexpr std::uint64_t unmeasured_bytes_min = 8u << 20;
