@@ -145,6 +145,7 @@ Task<bool> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> range
     const std::shared_ptr<BlockingCall> call = start_invalidation(inode, ranges);
     if (unblocks) co_await unblock(inode, call);
     const int error = co_await ThreadPool::finish(call);
+    for (const Range range : ranges) co_await wait_for_readers(inode, range);
     if (error == 0 || error == ENOENT) co_return error == 0;
     kernel_.report_failure(inode, "invalidate pages", error);
     co_await kernel_.connection.pause(began);
@@ -154,6 +155,17 @@ Task<bool> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> range
 
 Task<void> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> ranges) {
   (void)co_await invalidate(inode, std::move(ranges), /*unblocks=*/false);
+}
+
+// A reader keeps the page that it has asked for through an invalidation. If the size rose before it
+// has looked at that, it would take the zeros beyond the former end for data. Only threads that can
+// run are waited for, so this cannot deadlock.
+Task<void> PageCache::wait_for_readers(fs::InodeNumber inode, Range pages) {
+  const auto have_read = [this, inode, pages, began = kernel_.now()] {
+    return !kernel_.in_flight.any(kernel_.now(), Effect::pads_page, inode, pages,
+                                  unseen_caller_timeout, began);
+  };
+  (void)co_await kernel_.connection.poll(for_ever, have_read);
 }
 
 // Answers kept requests only when the invalidation cannot go on without them, because each answer
@@ -303,6 +315,7 @@ Task<void> PageCache::invalidate_own(fs::InodeNumber inode,
       if (!kernel_.is_in_flight(Effect::fills_pages, inode, range)) break;
     }
     if (call->is_done() && call->error() != 0 && call->error() != ENOENT) discard_soon(inode);
+    co_await wait_for_readers(inode, range);
   }
   settling_.erase(settling_.find(inode));
   changed_.notify_all();
@@ -334,8 +347,10 @@ void PageCache::page_written_back(fs::InodeNumber inode) {
 void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags) {
   PageGate* gate = gates_.find(inode);
   // The flag for mappings and the invalidation before a direct write both came with Linux 6.6.
+  // That invalidation waits for no reader.
   if (gate != nullptr && !kernel_.handles.has_writer(inode)) {
-    gate->no_write_has_begun(/*drops_pages=*/kernel_.options.direct_may_map);
+    gate->no_write_has_begun(/*drops_pages=*/kernel_.options.direct_may_map &&
+                             !kernel_.is_in_flight(Effect::pads_page, inode));
   }
   kernel_.handles.opened(inode, handle, flags);
   if (gate != nullptr && gate->may_have_pages()) kernel_.handles.has_pages(inode);

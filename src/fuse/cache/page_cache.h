@@ -79,6 +79,7 @@ class PageCache {
   Task<bool> invalidate_in_rounds(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoke);
   // Returns false if the kernel does not have the inode. `unblocks`: answers what blocks it.
   Task<bool> invalidate(fs::InodeNumber inode, std::vector<Range> ranges, bool unblocks);
+  Task<void> wait_for_readers(fs::InodeNumber inode, Range pages);
   Task<void> unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCall> call);
   std::shared_ptr<BlockingCall> start_invalidation(fs::InodeNumber inode,
                                                    std::vector<Range> ranges);

@@ -133,6 +133,10 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       if (is_too_long) sizes.size_replied(inode, end);
       kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::fills_pages, inode,
                              pages_touched(range));
+      // Several pages are read-ahead, after which a reader looks its page up again.
+      if (bytes->size() < in.size && in.size <= page_size) {
+        kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::pads_page, inode, range);
+      }
       replies_.send(request, bytes->data(), bytes->size());
       recycle(*std::move(bytes));
       co_return;

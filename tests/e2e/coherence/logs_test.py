@@ -45,6 +45,35 @@ class Logs(harness.SharedCase):
             (0.0005, lambda: os.sendfile(sink, file, 0, 1 << 18)),
             (0.005, lambda: os.listdir(self.b)))
 
+    @harness.slow
+    def test_followers_that_wait_for_a_cpu_get_no_zeros(self):
+        log = self.open(self.b / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+        cpus, end = sorted(os.sched_getaffinity(0)), time.monotonic() + SECONDS
+
+        def append():
+            os.sched_setaffinity(0, cpus[-1:])
+            while time.monotonic() < end:
+                os.write(log, b"line\n")
+                # Beside a busy writer the daemon raises the size, which leaves an empty page.
+                busy_until = time.monotonic() + random.random() * 0.0003
+                while time.monotonic() < busy_until:
+                    pass
+                os.write(log, b"line\n")
+                time.sleep(0.0001)
+
+        def follow():
+            file = os.open(self.b / "log", os.O_RDONLY)
+            os.sched_setaffinity(0, cpus[:1])
+            os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+            while time.monotonic() < end:
+                self.assertEqual(os.read(file, 8192).count(0), 0)
+                time.sleep(0.00001)
+
+        daemon = self.mounts[1].popen.pid
+        os.sched_setaffinity(daemon, cpus[:1])
+        self.addCleanup(os.sched_setaffinity, daemon, cpus)
+        harness.together(lambda who: follow() if who else append(), count=7, seconds=self.seconds)
+
     def in_turns_under_locks(self, flags):
         """Yields a descriptor, on alternating mounts, while it has the lock."""
         files = [self.open(side / "file", os.O_CREAT | flags) for side in self.sides]

@@ -9,7 +9,9 @@ void RepliesInFlight::sent(TimePoint now, std::uint32_t thread, Effect effect,
   if (now >= next_sweep_) {  // Nothing tells that a thread has ended.
     next_sweep_ = now + reply_timeout;
     const TimePoint old = now - cache_timeout_max;
-    absl::erase_if(callers_, [old](const auto& entry) { return entry.second.answered <= old; });
+    absl::erase_if(callers_, [now](const auto& entry) {
+      return now - entry.second.answered >= entry.second.kept_for;
+    });
     absl::erase_if(unseen_, [old](const auto& entry) { return entry.second.first <= old; });
   }
   if (thread == 0) {
@@ -21,6 +23,7 @@ void RepliesInFlight::sent(TimePoint now, std::uint32_t thread, Effect effect,
   Caller& caller = callers_[thread];
   caller.replies.push_back({effect, inode, pages});
   caller.answered = now;
+  if (effect == Effect::pads_page) caller.kept_for = stall_max;  // No timeout would heal this.
   caller.cpu_time.reset();
 }
 
@@ -29,7 +32,7 @@ void RepliesInFlight::heard_from(std::uint32_t thread) { callers_.erase(thread);
 RepliesInFlight::Progress RepliesInFlight::progress_of(TimePoint now, std::uint32_t thread,
                                                        Caller& caller,
                                                        Duration unseen_timeout) const {
-  if (now - caller.answered >= cache_timeout_max) return Progress::taken;
+  if (now - caller.answered >= caller.kept_for) return Progress::taken;
   // A reply wakes its caller at once, so one that sleeps has run since.
   const std::optional<ThreadState> state = look_(thread);
   if (state && state->activity == ThreadState::Activity::idle) return Progress::taken;
@@ -44,10 +47,10 @@ RepliesInFlight::Progress RepliesInFlight::progress_of(TimePoint now, std::uint3
 // A blocked thread may be waiting for a page in the middle of taking its reply, but just as well
 // for anything else. Nobody waits for it, but it is looked at again next time.
 bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages,
-                          Duration unseen_timeout) {
+                          Duration unseen_timeout, TimePoint sent_by) {
   const auto unseen = unseen_.find({inode, effect});
   if (unseen != unseen_.end() && now - unseen->second.first < unseen_timeout &&
-      unseen->second.second.overlaps(pages)) {
+      unseen->second.first <= sent_by && unseen->second.second.overlaps(pages)) {
     return true;
   }
   const auto is_meant = [&](const Reply& reply) {
@@ -56,6 +59,7 @@ bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, R
   bool is_found = false;
   for (auto at = callers_.begin(); at != callers_.end();) {
     const auto entry = at++;
+    if (entry->second.answered > sent_by) continue;
     if (std::ranges::none_of(entry->second.replies, is_meant)) continue;
     const Progress progress = progress_of(now, entry->first, entry->second, unseen_timeout);
     if (progress == Progress::taken) callers_.erase(entry);

@@ -30,6 +30,7 @@ enum class Effect : std::uint8_t {
   sets_size,          // It sets or raises the size, and may cut pages off.
   raises_size,        // It would raise a size that has been made smaller meanwhile.
   fills_pages,        // It unlocks pages that have been read.
+  pads_page,          // It fills the last page up with zeros, and only then looks at the size.
 };
 
 class RepliesInFlight {
@@ -44,9 +45,10 @@ class RepliesInFlight {
   // Such replies to thread 0 are proven to be taken.
   void taken(Effect effect, fs::InodeNumber inode) { unseen_.erase({inode, effect}); }
   // Whether there may be such a reply. Looks at the threads concerned. `unseen_timeout`, which is
-  // at most cache_timeout_max, is how long a thread may take that cannot be seen.
+  // at most cache_timeout_max, is how long a thread may take that cannot be seen. Threads that have
+  // been answered after `sent_by` do not count.
   bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range(),
-           Duration unseen_timeout = unseen_caller_timeout);
+           Duration unseen_timeout = unseen_caller_timeout, TimePoint sent_by = TimePoint::max());
 
  private:
   struct Reply {
@@ -57,6 +59,7 @@ class RepliesInFlight {
   struct Caller {
     absl::InlinedVector<Reply, 2> replies;
     TimePoint answered{};
+    Duration kept_for = cache_timeout_max;
     std::optional<Duration> cpu_time;  // at the first look
   };
   enum class Progress { none, blocked, taken };
