@@ -23,9 +23,11 @@ SIZE_NAMES = {"full": "at full size", "quick": "with `--quick`",
               "smoke": "with `--smoke`, whose figures mean nothing"}
 CHARTS = {  # For each suite that is plotted: a column's heading, and its metrics.
     "programs": ("Beside a local ext4", (
-        "git clone", "git status", "SQLite lookups, WAL", "pgbench, TPC-B")),
+        "git clone", "git status", "make, nothing to do", "SQLite lookups, WAL",
+        "pgbench, TPC-B")),
     "kernel": ("Beside the kernel's clients (emulated, {:g} ms round trips)", (
-        "git clone", "dataset, first epoch", "append 4 KiB, fsync", "create → stat")),
+        "git clone", "dataset, first epoch", "SQLite commits, WAL", "append 4 KiB, fsync",
+        "close → open")),
 }
 
 
