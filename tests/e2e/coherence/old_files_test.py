@@ -204,12 +204,13 @@ class Leases(harness.Case):
         _, a, b = self.world.served_pair()
         os.mknod(b / "log")
         time.sleep(AGE)
-        file = self.open(a / "log", os.O_RDONLY)
+        file = os.open(a / "log", os.O_RDONLY)
         time.sleep(TIMEOUT)
         os.fstat(file)
         a.kill()
         time.sleep(TIMEOUT)
         self.assertErrno(errno.ENOTCONN, os.read, file, 1)
+        self.assertErrno(errno.ENOTCONN, os.close, file)
 
 
 if __name__ == "__main__":
