@@ -173,7 +173,7 @@ foreach(store disk pool)
 endforeach()
 # A disk that fails for a while. Histories of files take the judge long.
 add_program_test(NAME sim.disk_errors_names
-  COMMAND plumeria-sim --quiet --fault disk --workload names --seeds 1-5
+  COMMAND plumeria-sim --quiet --fault disk --workload names --seeds 2-7
   TIER full LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
 add_program_test(NAME sim.disk_errors_files
   COMMAND plumeria-sim --quiet --fault disk --workload files --seeds 1-4
