@@ -120,8 +120,9 @@ class Space(OutageCase):
         self.a.is_working = self.b.is_working = False  # Their loads run until they get ENOSPC.
         files = self.fill(a / "filler", content)
         self.assertGreater(len(files), 8)
-        # The mounts stop short of the quota when they can. Ceph itself must refuse, too.
-        self.set_quota(quota - 64 * MIB)
+        # The mounts stop short of the quota when they can. Ceph itself must refuse, too. The new
+        # quota leaves room for what stays without the filler: the loads' files, and the logs.
+        self.set_quota(self.stored() - 16 * MIB)
         self.eventually(self.is_full, 60, "Ceph marks the pool as full")
         time.sleep(1.5 * LEASE)
         self.assertFalse(self.has_space(b / "more"))
