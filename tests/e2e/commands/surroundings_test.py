@@ -164,7 +164,9 @@ class Surroundings(harness.Case):
         a = self.world.mount(server, "a", "-o", "nosyncfs,plainroot")
         b = self.world.mount(server, "b")
         (b / "f").write_bytes(b"old")
-        self.assertEqual((a / "f").read_bytes(), b"old")  # Only pages need a thread to go.
+        reader = os.open(a / "f", os.O_RDONLY)  # Only the pages of open files need a thread to go.
+        self.addCleanup(os.close, reader)
+        self.assertEqual(os.pread(reader, 9, 0), b"old")
         with open(f"/proc/{a.popen.pid}/statm", encoding="ascii") as file:
             size = int(file.read().split()[0]) * PAGE
         # No room for the stack of a thread.
@@ -175,7 +177,7 @@ class Surroundings(harness.Case):
         self.eventually(lambda: "cannot make a thread" in a.messages(), 10, "it says so")
         resource.prlimit(a.popen.pid, resource.RLIMIT_AS, before)
         writer.result()
-        self.assertEqual((a / "f").read_bytes(), b"new")
+        self.assertEqual(os.pread(reader, 9, 0), b"new")
 
     def test_a_readdir_whose_buffer_does_not_come_holds_nobody_up(self):
         _, a, b = self.world.served_pair()
