@@ -30,18 +30,17 @@ void write_message(int device, fuse_out_header header, iovec body = {}) {
   std::ignore = ::writev(device, parts, 2);
 }
 
-bool attach_at(const os::FileDescriptor& mount, const char* directory) {
-  return ::move_mount(mount.get(), "", AT_FDCWD, directory, MOVE_MOUNT_F_EMPTY_PATH) == 0;
+bool attach_at(int mount, const char* directory) {
+  return ::move_mount(mount, "", AT_FDCWD, directory, MOVE_MOUNT_F_EMPTY_PATH) == 0;
 }
 
-// A bind mount of the inner root that is attached nowhere.
-os::FileDescriptor bind_inner_root(const os::FileDescriptor& outer_root) {
-  const auto bind = [&outer_root] {
-    constexpr unsigned flags = OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC;
-    return os::FileDescriptor(::open_tree(outer_root.get(), inner_root_name, flags));
+// Returns the descriptor of a bind mount of the inner root that is attached nowhere, or -1.
+int bind_inner_root(int outer_root) {
+  const auto bind = [outer_root] {
+    return ::open_tree(outer_root, inner_root_name, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
   };
-  os::FileDescriptor bound = bind();
-  if (bound) return bound;
+  int bound = bind();
+  if (bound >= 0) return bound;
   // Before Linux 6.15 the source of a bind mount must be in the caller's namespace. This one ends
   // with its thread, and the mount is not propagated out of it.
   auto thread = os::try_thread([&] {
@@ -77,7 +76,10 @@ std::optional<Bytes> attach_inner_root(int device, os::FileDescriptor& outer_roo
     // The thread takes a copy of all descriptors but the device. If the process is killed, the
     // connection then ends, and with it the thread's wait for a reply.
     if (::close_range(device, device, CLOSE_RANGE_UNSHARE) == 0) {
-      is_attached = attach_at(bind_inner_root(os::FileDescriptor(outer)), directory.c_str());
+      const int inner = bind_inner_root(outer);
+      is_attached = attach_at(inner, directory.c_str());
+      // ThreadSanitizer would mistake a close() for one of the same number in the other table.
+      for (const int fd : {inner, outer}) ::close_range(fd, fd, 0);
     }
     ::eventfd_write(done.get(), 1);
   });
