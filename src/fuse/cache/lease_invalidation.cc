@@ -91,7 +91,13 @@ Task<bool> LeaseInvalidation::run(TimePoint deadline, mount::KernelCache::HeldUp
   const bool is_early = co_await connection.poll(half_time - kernel_.now(), is_done);
   if (connection.has_ended() || (is_early && !is_any_revoked)) co_return true;
   force(in_use, *held_up);
-  co_return co_await connection.poll(deadline - kernel_.now(), is_done);
+  const bool is_in_time = co_await connection.poll(deadline - kernel_.now(), is_done);
+  // For the pages of READs that were running at half time. No further ones get past the deadline.
+  if (!is_in_time && !connection.has_ended()) force(in_use, *held_up);
+  for (const fs::InodeNumber inode : in_use) {
+    if (PageGate* gate = gates_.find(inode)) gate->set_late(false);
+  }
+  co_return is_in_time;
 }
 
 // For the files whose drop is held up by a request that has come since.
@@ -103,6 +109,7 @@ void LeaseInvalidation::force(const std::vector<fs::InodeNumber>& in_use,
     if (gate != nullptr && gate->dropping()) late.push_back(inode);
   }
   for (const fs::InodeNumber inode : late) {
+    gates_[inode].set_late(true);
     if (held_up) held_up(inode);
     // The drop answers one thing after the other, and dirty pages wait for a truncation.
     if (gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked_truncations());

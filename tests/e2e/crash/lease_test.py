@@ -569,6 +569,7 @@ class Lease(harness.Case):
         reader.do(os.pread, fds[reader], PAGE, 40 * PAGE)
         server.signal(signal.SIGSTOP)
         try:
+            time.sleep(0.1)  # until all its threads have stopped
             waiter.begin(os.pread, fds[waiter], PAGE, 20 * PAGE)
 
             def waits():

@@ -143,7 +143,8 @@ std::vector<std::uint64_t> PageGate::blocked() {
 }
 
 std::vector<std::uint64_t> PageGate::blocked_reads() {
-  if (!may_read()) return {};
+  const auto kept_reads = std::ranges::count(kept_, DataKind::read, &DataRequest::kind);
+  if (!may_read() || (is_late_ && kept_reads < std::ssize(reads_))) return {};
   return take(DataKind::read);
 }
 
@@ -173,7 +174,7 @@ void PageGate::end_drop() {
 void PageGate::end_forgetting() {
   CHECK(drops_ > 0);
   for (DataRequest& request : kept_) request.is_due = false;
-  --drops_;
+  if (--drops_ == 0) is_late_ = false;
   if (dropping_everything_) {
     disturbed_ = true;
     cached_ = touched_;

@@ -97,6 +97,9 @@ class PageGate {
   std::vector<Range> invalidate_around_requests();
   // Those of the rest that may be cached all the same. A WRITE locks its last page at most.
   std::vector<Range> cached_under_requests() const;
+  // While a drop is late, no kept READ is answered beside one that is running. The drop may wait for
+  // that one beyond the lease, and would not come back to the new pages. It ends with the drop.
+  void set_late(bool is_late) { is_late_ = is_late; }
 
   // A WRITE's own pages.
   //
@@ -161,6 +164,7 @@ class PageGate {
   // Requests that have arrived and not left, and those of them that go through the page cache.
   std::uint32_t under_way_ = 0, paged_under_way_ = 0;
   bool dropping_everything_ = false, dropping_for_revoke_ = false;
+  bool is_late_ = false;
   bool may_read_ = true, may_change_ = true;  // false only from a revoke's drop to its release
   bool read_late_ = false;
   bool disturbed_ = false;  // a page invalidation began or ended since the last WRITE's reply

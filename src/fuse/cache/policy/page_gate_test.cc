@@ -31,6 +31,19 @@ TEST(PageGateTest, PagesThatRequestsHaveLockedCanBeLeftOut) {
   EXPECT_FALSE(gate.reading());
 }
 
+TEST(PageGateTest, ALateDropFillsNoPagesWhileAReadHoldsItUp) {
+  PageGate gate;
+  const DataRequest running = request(1, DataKind::read, 0, 4096);
+  gate.arrives(running);
+  gate.hold();
+  gate.begin_forgetting();
+  gate.set_late(true);
+  EXPECT_EQ(gate.arrives(request(2, DataKind::read, 4096, 8192)), Verdict::keep);
+  EXPECT_THAT(gate.blocked(), IsEmpty());
+  gate.replying(running);
+  EXPECT_THAT(gate.blocked(), ElementsAre(2));
+}
+
 TEST(PageGateTest, ForgettingAnswersReadsAgainWhenARevokeBesideItIsOver) {
   PageGate gate;
   gate.hold();
