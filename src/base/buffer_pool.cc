@@ -7,9 +7,17 @@
 namespace plumeria {
 namespace {
 
+// Beyond so many spare bytes, a new buffer takes the place of old ones.
+constexpr std::size_t unfit_bytes_max = 4u << 20;
+
 struct SpareBuffers {
   SpareBuffers() { of_this_thread = this; }
   ~SpareBuffers() { of_this_thread = nullptr; }
+
+  void free_oldest() {
+    bytes -= buffers.front().capacity();
+    buffers.pop_front();
+  }
 
   // Null on a thread that takes no buffers, or is ending.
   static inline thread_local SpareBuffers* of_this_thread = nullptr;
@@ -27,7 +35,12 @@ Bytes uncleared_buffer(std::size_t size) {
     return one.capacity() >= size && one.capacity() <= size + size / 8;
   };
   const auto found = std::find_if(spare.buffers.rbegin(), spare.buffers.rend(), fits);
-  if (found == spare.buffers.rend()) return Bytes(size);
+  if (found == spare.buffers.rend()) {
+    // Otherwise the pool would fill up with sizes that were needed once.
+    const std::size_t keep = std::max(spare.bytes, size + unfit_bytes_max) - size;
+    while (spare.bytes > keep) spare.free_oldest();
+    return Bytes(size);
+  }
   Bytes buffer = std::move(*found);
   spare.buffers.erase(std::next(found).base());
   spare.bytes -= buffer.capacity();
@@ -43,9 +56,7 @@ void recycle(Bytes buffer) {
   SpareBuffers& spare = *SpareBuffers::of_this_thread;
   spare.bytes += buffer.capacity();
   spare.buffers.push_back(std::move(buffer));
-  for (; spare.bytes > pooled_bytes_max; spare.buffers.pop_front()) {
-    spare.bytes -= spare.buffers.front().capacity();
-  }
+  while (spare.bytes > pooled_bytes_max) spare.free_oldest();
 }
 
 SharedBytes share_and_recycle(Bytes buffer) {

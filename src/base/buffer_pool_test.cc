@@ -25,8 +25,14 @@ TEST(BufferPool, ABufferIsReusedAfterItsLastOwnerAndOnlyForASimilarSize) {
 TEST(BufferPool, TheOldestBufferIsFreedAtTheLimit) {
   recycle(marked_buffer(200'000));
   recycle(marked_buffer(pooled_bytes_max));
-  EXPECT_FALSE(gets_marked_buffer(200'000));
   EXPECT_TRUE(gets_marked_buffer(pooled_bytes_max));
+  EXPECT_FALSE(gets_marked_buffer(200'000));
+}
+
+TEST(BufferPool, ANewBufferTakesThePlaceOfLargeOnesThatDoNotFit) {
+  recycle(marked_buffer(8u << 20));
+  EXPECT_FALSE(gets_marked_buffer(200'000));
+  EXPECT_FALSE(gets_marked_buffer(8u << 20));
 }
 
 TEST(BufferPool, OnlyTheSoleOwnerTakesABufferWithoutACopy) {
