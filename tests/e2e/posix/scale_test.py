@@ -155,6 +155,7 @@ class Scale(harness.Case):
         for first in range(0, files, 500):
             for i in range(first, first + 500):
                 (mount / f"file-{i}").write_bytes(b"x" * 5000)
+                os.setxattr(mount / f"file-{i}", "user.a", b"x" * 3000)  # Inodes alone would fit.
             most["used"] = max(most["used"], mount.status()["mount"]["cache"]["used"] >> 20)
             most["resident"] = max(most["resident"], resident(mount))
         print(f"{files} files through a cache of {size} MiB: at most {most['used']} MiB in it, "
