@@ -8,9 +8,8 @@ import harness
 
 REPLAY_MAX = 5.0  # seconds; far more than it takes, so that only what is wrong takes longer
 MEBIBYTE = 1 << 20
-# A log is trimmed when nearly half of it is used. This one holds what fills a log of the default
-# size, and what the writers add before they have stopped.
-LOG = 160 * MEBIBYTE
+# A log is trimmed when half of it is used; so this is twice the default, to hold what fills that.
+LOG = 128 * MEBIBYTE
 
 
 class Replay(harness.Case):
@@ -53,7 +52,7 @@ class Replay(harness.Case):
         store = self.world.mkfs("store", "--log-size", f"{LOG // MEBIBYTE}M")
         # With a usual cache its dirty blocks would be written back first.
         server = self.world.serve(store) if served else None
-        mount = self.world.mount(server or store, "m", "--cache-size", "2G")
+        mount = self.world.mount(server or store, "m", "--cache-size", "4G")
         made, used = self.fill(mount, int(LOG * share), make)
         if server:
             server.kill()
@@ -80,10 +79,10 @@ class Replay(harness.Case):
         self.world.fsck(store)
 
     def test_replay_of_a_log_full_of_names(self):
-        self.replay_after(os.mknod, b"", 0.37)  # a regular file, with one request
+        self.replay_after(os.mknod, b"", 0.46)  # a regular file, with one request
 
     def test_replay_by_a_server_that_died_with_the_mount(self):
-        self.replay_after(os.mknod, b"", 0.37, served=True)
+        self.replay_after(os.mknod, b"", 0.46, served=True)
 
     def test_replay_of_a_log_full_of_data(self):
         content = os.urandom(16 << 10)
@@ -93,7 +92,7 @@ class Replay(harness.Case):
                 file.write(content)
                 os.fsync(file.fileno())
 
-        self.replay_after(make, content, 0.29)  # it fills fast
+        self.replay_after(make, content, 0.36)  # it fills fast
 
 
 if __name__ == "__main__":
