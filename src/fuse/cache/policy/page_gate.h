@@ -97,8 +97,8 @@ class PageGate {
   std::vector<Range> invalidate_around_requests();
   // Those of the rest that may be cached all the same. A WRITE locks its last page at most.
   std::vector<Range> cached_under_requests() const;
-  // While a drop is late, no kept READ is answered beside one that is running. The drop may wait for
-  // that one beyond the lease, and would not come back to the new pages. It ends with the drop.
+  // While a drop is late, no kept READ is answered beside one that is running. The drop may wait
+  // for that one beyond the lease, and would not come back to the new pages. It ends with the drop.
   void set_late(bool is_late) { is_late_ = is_late; }
 
   // A WRITE's own pages.
