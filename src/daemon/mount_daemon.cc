@@ -40,8 +40,8 @@ Task<Status> MountDaemon::run() {
   while (phase_ < Phase::unmounted) co_await changed_.next();
   log_info("unmounted; writing everything back");
   const Status written = co_await write_back();
-  co_await admin_.ended(written);
   if (written) log_info("all is written");
+  co_await admin_.ended(written);
   co_return written;
 }
 
@@ -54,6 +54,7 @@ Task<Status> MountDaemon::start() {
   link_.on_store_gone([this](const Error& error) { mount_->store_is_gone(error.what); });
   const Duration lease = mount_->status().clerk.join_result.lease_duration;
   if (link_.traits().is_shared) host_.arm_watchdog(lease);
+  host_.listen();  // before the first reply, so that whoever can use the mount finds its socket
   host_.start(mount_->operations(), lock::lease_margin({.duration = lease}), [this] {
     begins_to_end();
     phase_ = Phase::unmounted;
@@ -61,7 +62,6 @@ Task<Status> MountDaemon::start() {
   });
   observer_.start(*mount_, admin_);
   answer_questions();
-  host_.listen();
   co_return Status();
 }
 
