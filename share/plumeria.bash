@@ -11,7 +11,7 @@ _plumeria_options() {
     discover) echo "--json --timeout" ;;
     upgrade) echo "$ceph" ;;
     destroy) echo "--yes -y $ceph" ;;
-    mount) echo "--tls -o --cache-size --no-transfer --coordinator-listen --metrics $ceph $daemon" ;;
+    mount) echo "--tls -o --fake --cache-size --no-transfer --coordinator-listen --metrics $ceph $daemon" ;;
     dashboard) echo "--tls --listen --json $ceph $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --no-announce --listen --lease --revoke-deadline --metrics" \
@@ -29,7 +29,7 @@ _plumeria_options() {
     "snapshot send") echo "--tls --since --force $ceph" ;;
     "snapshot list" | "snapshot receive" | "snapshot rollback") echo "--tls --json $ceph" ;;
     "snapshot delete") echo "--tls $ceph" ;;
-    "snapshot mount") echo "--tls -o --cache-size $ceph $daemon" ;;
+    "snapshot mount") echo "--tls -o --fake --cache-size $ceph $daemon" ;;
     status) echo "--tls --json $ceph" ;;
     lock) echo "--tls --store --table --range --try $ceph" ;;
     locks) echo "--tls --store --table --json $ceph" ;;
@@ -54,7 +54,8 @@ _plumeria_value() {
       mapfile -t COMPREPLY < <(compgen -P "$before" \
         -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot= dirsync
           nosnapdir idmap allow_other plainroot subdir= ceph_conf= ceph_user=
-          ceph_keyring=" -- "${current##*,}")
+          ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
+          coordinator-listen= no-transfer" -- "${current##*,}")
       ;;
     --log)
       compopt -o filenames

@@ -116,6 +116,23 @@ bool Command::has_option(const char* name) const {
   return app_->get_option_no_throw(name) != nullptr;
 }
 
+std::string Command::set_option(const std::string& name, const std::optional<std::string>& value) {
+  CLI::Option& option = *app_->get_option(name);
+  const bool is_flag = option.get_expected_max() == 0;
+  if (is_flag && value) return name + " takes no value";
+  if (!is_flag && value.value_or("").empty()) return name + " needs a value";
+  for (const CLI::Option* other : option.get_excludes()) {
+    if (!other->empty()) return name + " excludes " + other->get_name();
+  }
+  try {
+    option.clear();
+    option.add_result(value.value_or("true"))->run_callback();
+    return {};
+  } catch (const CLI::ParseError& wrong) {
+    return wrong.what();
+  }
+}
+
 Parser::Parser(const char* summary, const std::string& version, Invocation& invocation)
     : app_(std::make_unique<CLI::App>(summary, "plumeria")), invocation_(invocation) {
   app_->set_version_flag("--version", version, "Print the versions and exit");

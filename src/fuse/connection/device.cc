@@ -60,6 +60,7 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where, bool kerne
   TRY(MountedDevice mounted, mount_device(where, resolved, kernel_keeps_locks));
   std::unique_ptr<Device> device(new Device(std::move(mounted), std::move(parent), resolved));
   device->mount_namespace_ = std::move(mount_namespace);
+  device->selinux_options_ = where.selinux_options;
   return device;
 }
 
@@ -213,8 +214,9 @@ os::FileDescriptor Device::open_root() const {
   }
   if (root || !is_connected()) return root;
   root = syncfs_route_ == SyncfsRoute::block_device
-             ? mount_again_on_loop_device(makedev(connection_ >> 20, connection_ & 0xfffff))
-             : mount_again(fd());
+             ? mount_again_on_loop_device(makedev(connection_ >> 20, connection_ & 0xfffff),
+                                          selinux_options_)
+             : mount_again(fd(), selinux_options_);
   // Once the file system has ended, its loop device may belong to another.
   if (!is_connected()) return {};
   return root_node_ == FUSE_ROOT_ID ? std::move(root) : open_inner_root(root);

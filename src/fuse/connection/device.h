@@ -108,6 +108,7 @@ class Device {
   const ControlFiles control_;
   std::uint64_t root_;
   std::string root_path_;
+  std::string selinux_options_;
   const std::uint64_t root_node_;
   const fuse_init_out init_;
   const SyncfsRoute syncfs_route_;

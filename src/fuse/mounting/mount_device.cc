@@ -20,8 +20,8 @@
 namespace plumeria::fuse {
 namespace {
 
-std::string options_of_every_mount() {
-  return absl::StrCat("default_permissions,max_read=", fs::io_size_max);
+std::string options_of_every_mount(const MountPoint& where) {
+  return absl::StrCat("default_permissions,max_read=", fs::io_size_max, where.selinux_options);
 }
 
 // One attempt to mount. A device can be mounted only once, so each attempt opens its own.
@@ -71,7 +71,7 @@ class MountAttempt {
   bool mount_with_best_type(Mount mount) {
     const std::string options =
         absl::StrCat("fd=", device_.fd.get(), ",rootmode=40000,user_id=", ::getuid(),
-                     ",group_id=", ::getgid(), ",allow_other,", options_of_every_mount());
+                     ",group_id=", ::getgid(), ",allow_other,", options_of_every_mount(where_));
     if (device_.syncfs_route == SyncfsRoute::block_device) {
       // The default of 512 bytes would differ from the plain type's block size.
       const auto mount_fuseblk = [&](const char* target) {
@@ -97,7 +97,7 @@ class MountAttempt {
     }
     device_.syncfs_route = SyncfsRoute::none;
     const std::string options =
-        absl::StrCat(fusermount_options(where_.flags), options_of_every_mount(),
+        absl::StrCat(fusermount_options(where_.flags), options_of_every_mount(where_),
                      where_.allows_others ? ",allow_other" : "");
     TRY(device_.fd, mount_as_user(where_.source, directory_, options));
     return {};

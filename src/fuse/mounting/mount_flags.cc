@@ -1,8 +1,8 @@
 #include "fuse/mounting/mount_flags.h"
 
 #include <absl/strings/str_cat.h>
-#include <absl/strings/str_split.h>
 #include <sys/mount.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
@@ -43,6 +43,35 @@ constexpr Flag flags_by_name[] = {
 
 }  // namespace
 
+std::vector<MountOption> split_options(std::string_view list) {
+  const auto take_until = [&list](const char* ends) {
+    const std::string taken(list.substr(0, list.find_first_of(ends)));
+    list.remove_prefix(taken.size());
+    return taken;
+  };
+  std::vector<MountOption> options;
+  while (!list.empty()) {
+    MountOption option{.name = take_until("=,")};
+    if (list.starts_with('=')) {
+      const bool is_quoted = list.starts_with("=\"") && list.find('"', 2) != list.npos;
+      list.remove_prefix(is_quoted ? 2 : 1);
+      option.value = take_until(is_quoted ? "\"" : ",");
+    }
+    if (!list.empty()) list.remove_prefix(1);
+    if (!option.name.empty() || option.value) options.push_back(std::move(option));
+  }
+  return options;
+}
+
+bool is_selinux_option(std::string_view name) {
+  return name == "context" || name == "fscontext" || name == "defcontext" || name == "rootcontext";
+}
+
+void add_selinux_option(const std::string& name, const std::string& context, std::string& list) {
+  if (::access("/sys/fs/selinux/enforce", F_OK) != 0) return;
+  absl::StrAppend(&list, ",", name, "=\"", context, "\"");
+}
+
 bool apply_flag(std::string_view option, unsigned long& flags) {
   for (const Flag& flag : flags_by_name) {
     if (flag.name != option) continue;
@@ -50,6 +79,10 @@ bool apply_flag(std::string_view option, unsigned long& flags) {
     return true;
   }
   return false;
+}
+
+void apply_flags(std::string_view list, unsigned long& flags) {
+  for (const MountOption& option : split_options(list)) apply_flag(option.name, flags);
 }
 
 bool is_read_only(unsigned long flags) { return (flags & MS_RDONLY) != 0; }
@@ -78,10 +111,8 @@ Status remount(const std::string& directory, std::string_view options, bool is_u
                         absl::StrCat(directory, ": no Plumeria file system is mounted here"));
   }
   unsigned long flags = 0;
-  const std::string all = present->options + "," + std::string(options);
-  for (const std::string& option : std::vector<std::string>(absl::StrSplit(all, ','))) {
-    apply_flag(option, flags);
-  }
+  apply_flags(present->options, flags);
+  apply_flags(options, flags);
   if (!is_read_only(flags) && is_unchangeable) {
     return fail_because(Errc::read_only,
                         absl::StrCat(directory,

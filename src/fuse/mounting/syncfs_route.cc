@@ -1,7 +1,6 @@
 #include "fuse/mounting/syncfs_route.h"
 
 #include <absl/strings/str_cat.h>
-#include <absl/strings/str_split.h>
 #include <fcntl.h>
 #include <linux/loop.h>
 #include <sched.h>
@@ -28,12 +27,9 @@ bool set_parameter(const os::FileDescriptor& context, const char* key, const std
   return ::fsconfig(context.get(), FSCONFIG_SET_STRING, key, value.c_str(), 0) == 0;
 }
 
-// `option` is "key" or "key=value".
-bool set_option(const os::FileDescriptor& context, const std::string& option) {
-  const std::size_t equals = option.find('=');
-  return equals == std::string::npos
-             ? ::fsconfig(context.get(), FSCONFIG_SET_FLAG, option.c_str(), nullptr, 0) == 0
-             : set_parameter(context, option.substr(0, equals).c_str(), option.substr(equals + 1));
+bool set_option(const os::FileDescriptor& context, const MountOption& option) {
+  if (option.value) return set_parameter(context, option.name.c_str(), *option.value);
+  return ::fsconfig(context.get(), FSCONFIG_SET_FLAG, option.name.c_str(), nullptr, 0) == 0;
 }
 
 bool create_superblock(const os::FileDescriptor& context) {
@@ -131,10 +127,10 @@ os::FileDescriptor mount_nowhere(const std::string& source, const char* type, un
                                  const std::string& options) {
   const os::FileDescriptor context(::fsopen(type, FSOPEN_CLOEXEC));
   if (!context || !set_parameter(context, "source", source)) return {};
-  std::vector<std::string> all = absl::StrSplit(options, ',', absl::SkipEmpty());
-  if (is_read_only(flags)) all.emplace_back("ro");
-  if ((flags & MS_SYNCHRONOUS) != 0) all.emplace_back("sync");
-  for (const std::string& option : all) {
+  std::vector<MountOption> all = split_options(options);
+  if (is_read_only(flags)) all.push_back({"ro"});
+  if ((flags & MS_SYNCHRONOUS) != 0) all.push_back({"sync"});
+  for (const MountOption& option : all) {
     if (!set_option(context, option)) return {};
   }
   if (!create_superblock(context)) return {};
@@ -142,16 +138,17 @@ os::FileDescriptor mount_nowhere(const std::string& source, const char* type, un
 }
 
 // Since Linux 5.15 a device that is in use names its file system (fuse_get_tree()).
-os::FileDescriptor mount_again(int fuse_device) {
-  return mount_nowhere("none", "fuse", 0, absl::StrCat("fd=", fuse_device));
+os::FileDescriptor mount_again(int fuse_device, const std::string& selinux_options) {
+  return mount_nowhere("none", "fuse", 0, absl::StrCat("fd=", fuse_device, selinux_options));
 }
 
 // The kernel finds the file system by its block device, but only with the same read-only flag.
-os::FileDescriptor mount_again_on_loop_device(dev_t loop_device) {
+os::FileDescriptor mount_again_on_loop_device(dev_t loop_device,
+                                              const std::string& selinux_options) {
   const os::FileDescriptor tree = make_tree_with_node("loop", loop_device);
   const std::string source = absl::StrCat("/proc/self/fd/", tree.get(), "/loop");
-  os::FileDescriptor root = mount_nowhere(source, "fuseblk", 0, "rw");
-  return root ? std::move(root) : mount_nowhere(source, "fuseblk", 0, "ro");
+  os::FileDescriptor root = mount_nowhere(source, "fuseblk", 0, "rw" + selinux_options);
+  return root ? std::move(root) : mount_nowhere(source, "fuseblk", 0, "ro" + selinux_options);
 }
 
 }  // namespace plumeria::fuse

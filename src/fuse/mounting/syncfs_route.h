@@ -40,8 +40,10 @@ os::FileDescriptor mount_nowhere(const std::string& source, const char* type, un
                                  const std::string& options);
 
 // The root of a further mount of a file system that is mounted already. The new mount is attached
-// nowhere, and ends with its last descriptor. Invalid without CAP_SYS_ADMIN.
-os::FileDescriptor mount_again(int fuse_device);
-os::FileDescriptor mount_again_on_loop_device(dev_t loop_device);
+// nowhere, and ends with its last descriptor. Invalid without CAP_SYS_ADMIN. SELinux demands the
+// same MountPoint::selinux_options as the first mount had.
+os::FileDescriptor mount_again(int fuse_device, const std::string& selinux_options);
+os::FileDescriptor mount_again_on_loop_device(dev_t loop_device,
+                                              const std::string& selinux_options);
 
 }  // namespace plumeria::fuse

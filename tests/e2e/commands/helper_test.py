@@ -110,6 +110,39 @@ class Helper(harness.Case):
         self.assertIn(f"mount -o ro {self.store} {self.point}", done.stdout)
         self.assertIsNone(self.options())
 
+    def test_files_in_the_mount_point_are_hidden_with_a_warning(self):
+        (self.point / "stray").touch()
+        self.assertIn("hides", self.helper(self.store, self.point, "-o", f"log={self.log}").stderr)
+        self.assertEqual(os.listdir(self.point), [])
+        self.assertIn("noatime", self.options())
+
+    def test_every_long_option_works_after_o(self):
+        names = set(re.findall(r"(?m)^ +(?:-\w, *)?--([a-z-]+)",
+                               run(PLUMERIA, "mount", "--help").stdout))
+        self.assertLess({"foreground", "metrics"}, names)
+        for name in names - {"help"}:
+            done = run(PLUMERIA, "mount", "--fake", self.store, self.point, "-o", name, check=False)
+            self.assertRegex(done.stderr, f"^$|--{name} needs a value")
+        for options, message in (("nice=99", "not in range"), ("no-transfer=1", "takes no value"),
+                                 ("log=x,foreground", "excludes"), ("help", "unknown"),
+                                 ("ro=1", "unknown"), ('context="a,ro', "security context")):
+            self.assertIn(message,
+                          self.helper(self.store, self.point, "-f", "-o", options, code=1).stderr)
+        self.assertIn("/none", self.helper(self.store, self.point, "-s", "-otls=/none",
+                                           code=1).stderr)
+
+    def test_a_context_goes_to_the_kernel_only_with_selinux(self):
+        context = "system_u:object_r:container_file_t:s0:c1,c2"
+        mounting = (self.store, self.point, "-o", f'context="{context}",noexec,log={self.log}')
+        pretend = 'mount -t tmpfs none /sys/fs && mkdir -p /sys/fs/selinux/enforce && exec "$@"'
+        calls = run("unshare", "-m", "sh", "-c", pretend, "sh", "strace", "-f", "-s999",
+                    "-etrace=fsconfig,fsmount,mount", "-einject=fsmount,mount:error=EINVAL",
+                    PLUMERIA, "mount", *mounting, check=False).stderr
+        self.assertIn(f'FSCONFIG_SET_STRING, "context", "{context}"', calls)
+        self.assertIn(f',context=\\"{context}\\"', calls)
+        self.helper(*mounting)
+        self.assertIn("noexec", self.options())
+
     def test_mount_8_and_umount_8(self):
         run("mount", "-t", "fuse.plumeria", self.store, self.point, "-o", f"noexec,log={self.log}")
         self.assertIn("noexec", self.options())

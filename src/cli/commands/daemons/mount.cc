@@ -1,10 +1,11 @@
 // plumeria mount TARGET DIR, and plumeria snapshot mount TARGET NAME DIR
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
-#include <absl/strings/str_split.h>
+#include <absl/strings/str_replace.h>
+
+#include <algorithm>
 
 #include "access/local/mounts.h"
-#include "access/pool/ceph_access.h"
 #include "access/served/discovery.h"
 #include "cli/command.h"
 #include "cli/commands/commands.h"
@@ -16,7 +17,22 @@ namespace {
 
 constexpr std::uint64_t cache_size_max = 1ull << 50;
 
+// Options that are accepted and have no effect, as are those that begin with "x-".
+constexpr std::string_view ignored_options[] = {
+    // They are for mount(8) or systemd.
+    "defaults", "_netdev", "auto", "noauto", "nofail", "user", "nouser", "users", "nousers",
+    "owner", "noowner", "group", "nogroup", "comment", "uhelper",
+    // They are always in effect, or are mere optimizations elsewhere.
+    "lazytime", "nolazytime", "iversion", "noiversion", "nomand", "silent", "loud", "acl",
+    "user_xattr", "default_permissions",
+    // The kernel lists them for a mount, and mount(8) repeats them in a remount.
+    "user_id", "group_id", "max_read", "blksize", "seclabel",
+    // Earlier versions had it, so it may still be in /etc/fstab.
+    "name-cache"};
+
 struct MountArguments {
+  std::optional<Command> command;
+  bool is_fake = false;
   std::string target;
   std::vector<std::string> options;  // of -o
   bool is_remount = false, no_transfer = false;
@@ -48,16 +64,29 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
     *setting = value;
     return true;
   }
-  return fuse::apply_flag(option, settings.point.flags) || option == "defaults" ||
-         option == "_netdev" || option == "nofail" || option.empty();
+  return fuse::apply_flag(option, settings.point.flags);
 }
 
-Status apply_option(const std::string& option, MountArguments& arguments,
-                    access::Context& context) {
-  if (apply_switch(option, arguments)) return {};
-  const std::size_t equals = option.find('=');
-  const std::string name = equals == option.npos ? "" : option.substr(0, equals);
-  const std::string value = option.substr(equals + 1);
+bool is_ignored(std::string_view name) {
+  return name.starts_with("x-") || name.starts_with("X-") ||
+         std::ranges::count(ignored_options, name) > 0;
+}
+
+// NAME=VALUE stands for --NAME VALUE, and NAME for --NAME.
+Status apply_long_option(const fuse::MountOption& option, Command command) {
+  const std::string name = "--" + absl::StrReplaceAll(option.name, {{"_", "-"}});
+  if (name == "--help" || !command.has_option(name.c_str())) {
+    return wrong_option(absl::StrCat("unknown mount option \"", option.name,
+                                     option.value ? "=" : "", option.value.value_or(""),
+                                     "\" (see plumeria-mount(1))"));
+  }
+  const std::string wrong = command.set_option(name, option.value);
+  return wrong.empty() ? Status() : wrong_option(wrong);
+}
+
+Status apply_option(const fuse::MountOption& option, MountArguments& arguments) {
+  const std::string &name = option.name, value = option.value.value_or("");
+  if (is_ignored(name) || (!option.value && apply_switch(name, arguments))) return {};
   if (name == "snapshot") {
     if (value.empty()) return wrong_option("snapshot= needs the name of a snapshot");
     arguments.settings.snapshot = value;
@@ -66,16 +95,20 @@ Status apply_option(const std::string& option, MountArguments& arguments,
     const Result<std::string> normal = mount::normal_subdirectory(value);
     if (!normal) return wrong_option(normal.error().message());
     arguments.settings.subdirectory = *normal;
-  } else if (!name.starts_with("ceph_") ||
-             !access::set_ceph_option(name.substr(name.find('_') + 1), value, context.ceph)) {
-    return wrong_option(absl::StrCat("unknown mount option \"", option, "\""));
+  } else if (fuse::is_selinux_option(name)) {
+    if (value.empty() || value.find('"') != value.npos) {
+      return wrong_option(name + "= needs a security context of SELinux");
+    }
+    fuse::add_selinux_option(name, value, arguments.settings.point.selinux_options);
+  } else {
+    return apply_long_option(option, *arguments.command);
   }
   return {};
 }
 
-Status apply_options(const std::string& list, MountArguments& arguments, access::Context& context) {
-  for (const std::string& option : std::vector<std::string>(absl::StrSplit(list, ','))) {
-    TRY_STATUS(apply_option(option, arguments, context));
+Status apply_options(const std::string& list, MountArguments& arguments) {
+  for (const fuse::MountOption& option : fuse::split_options(list)) {
+    TRY_STATUS(apply_option(option, arguments));
   }
   return {};
 }
@@ -84,14 +117,15 @@ Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
   access::Context& context = invocation.context;
   daemon::MountSettings& settings = arguments.settings;
   const std::string options = absl::StrJoin(arguments.options, ",");
-  TRY_STATUS(apply_options(options, arguments, context));
+  TRY_STATUS(apply_options("noatime," + options, arguments));  // No read changes an access time.
+  if (arguments.is_fake) return Exit::ok;
   if (arguments.is_remount) {
     TRY_STATUS(access::remount_at(settings.point.directory, options, settings.snapshot));
     return Exit::ok;
   }
   if (!settings.snapshot.empty()) {
     // A snapshot may hold set-id programs that have since been replaced for security reasons.
-    TRY_STATUS(apply_options(absl::StrCat("nosuid,nodev,", options, ",ro"), arguments, context));
+    fuse::apply_flags(absl::StrCat("nosuid,nodev,", options, ",ro"), settings.point.flags);
   }
   if (arguments.timeout) context.set_timeout(*arguments.timeout);
   settings.mount.join_timeout = context.server_timeout;
@@ -105,10 +139,12 @@ Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
 
 // Adds the arguments that `mount` and `snapshot mount` take after the thing to mount.
 void add_arguments(Command command, MountArguments& arguments) {
+  arguments.command = command;
   command.argument("DIR", arguments.settings.point.directory,
                    "the mount point, an existing directory");
   command.option("-o", "OPTIONS", arguments.options, "mount options, separated by commas")
       .one_at_a_time();
+  command.flag("--fake", arguments.is_fake, "only check the options, and mount nothing");
   command
       .option("--cache-size", "SIZE", arguments.settings.mount.cache_size,
               "memory for cached metadata and file data, at least 8M, e.g. 512M")
@@ -130,13 +166,14 @@ void add_mount(Command parent) {
       "mount", "Mount a store of this machine or on a pool, or what a server shares",
       "Returns when the mount can be used; the daemon stays until it is unmounted. Options of -o:\n"
       "ro, rw, suid, nosuid, dev, nodev, exec, noexec and others that mount(8) has for all file\n"
-      "systems (default: rw,suid,dev,exec); remount to change them while it is mounted,\n"
+      "systems (default: rw,suid,dev,exec,noatime); remount to change them while it is mounted,\n"
       "nonempty to mount over a directory that is not empty, nosyncfs to keep sync(2) from\n"
       "reaching the daemon and waiting for it, idmap to allow idmapped mounts of it, allow_other\n"
       "to open a user's mount to other users, and snapshot=NAME to mount a snapshot, read-only.\n"
       "subdir=PATH mounts only that directory of the store. With dirsync, a change of a directory\n"
       "is durable when its call returns. plainroot keeps the NFS handles of earlier versions.\n"
       "Snapshots appear in the hidden directory DIR/.snapshots, unless nosnapdir is given.\n"
+      "context=LABEL is for SELinux. Every --NAME VALUE above can be given as -o NAME=VALUE.\n"
       "  plumeria mount /srv/store /mnt\n"
       "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"
       "  plumeria mount rados://plumeria/home /home\n");

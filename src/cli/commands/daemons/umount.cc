@@ -20,7 +20,8 @@ Result<Exit> run_umount(UmountArguments& arguments, Invocation& invocation) {
 void add_umount(Command parent) {
   Command command = parent.add(
       "umount", "Unmount, and wait until everything is written to the store",
-      "umount(8) does as well, but returns before the daemon has written everything back.\n"
+      "umount(8) waits too, through the mount helper, if mount(8) or /etc/fstab made the mount.\n"
+      "Otherwise it may return before the daemon has written everything back.\n"
       "A mount whose daemon has died is unmounted at once.\n"
       "  plumeria umount /mnt\n");
   auto& arguments = command.runs(run_umount);
