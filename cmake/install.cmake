@@ -16,9 +16,16 @@ install(FILES ${manual_pages} DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
 install(FILES share/plumeria-alerts.yml DESTINATION ${CMAKE_INSTALL_DATADIR}/plumeria)
 install(FILES share/plumeria.bash RENAME plumeria
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
-install(FILES share/plumeria-lockd@.service share/plumeria-serve@.service
-  share/plumeria-snapshot@.service share/plumeria-snapshot@.timer
-  DESTINATION lib/systemd/system)
+file(GLOB units CONFIGURE_DEPENDS share/*.service share/*.timer)
+install(FILES ${units} DESTINATION lib/systemd/system)
+install(PROGRAMS share/plumeria-supervise DESTINATION ${CMAKE_INSTALL_SBINDIR})
+# The units and logrotate look only in /etc, which an installation with a private prefix leaves be.
+install(CODE "
+  if(CMAKE_INSTALL_PREFIX MATCHES [[^/usr(/local)?$]])
+    file(INSTALL [[${CMAKE_SOURCE_DIR}/share/example.conf]] DESTINATION /etc/plumeria)
+    file(INSTALL DESTINATION /etc/logrotate.d RENAME plumeria
+      FILES [[${CMAKE_SOURCE_DIR}/share/logrotate.conf]])
+  endif()")
 # One script with four names: what mount(8) and umount(8) look for, if it is in /sbin. For a mount
 # that exists they go by the type that the kernel shows.
 foreach(helper mount.fuse.plumeria umount.fuse.plumeria
@@ -29,6 +36,8 @@ endforeach()
 install(FILES README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md LICENSE share/example.conf
   DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(DIRECTORY bench/results bench/workloads DESTINATION ${CMAKE_INSTALL_DOCDIR}/bench
+  PATTERN __pycache__ EXCLUDE)
 install(FILES share/ganesha.conf DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(FILES LICENSE RENAME copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 
@@ -51,9 +60,10 @@ set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SECTION admin)
 set(CPACK_DEBIAN_PACKAGE_PRIORITY optional)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
-set(CPACK_DEBIAN_PACKAGE_DEPENDS "mount")
+set(CPACK_DEBIAN_PACKAGE_DEPENDS "fuse3, mount")
+set(CPACK_DEBIAN_PACKAGE_RECOMMENDS logrotate)
 # CPack adds a postrm (ldconfig), so only `dpkg -P` leaves nothing at all.
-set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${CMAKE_SOURCE_DIR}/share/debian/postinst)
+file(GLOB CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA CONFIGURE_DEPENDS share/debian/*)
 set(CPACK_DEBIAN_PACKAGE_SUGGESTS "avahi-daemon, bash-completion, nfs-ganesha-vfs")
 set(CMAKE_SKIP_PACKAGE_ALL_DEPENDENCY ON)
 include(CPack)

@@ -24,6 +24,8 @@ packages_full+=" nftables"
 packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql-15 qemu-system-x86"
 packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
 packages_package="dpkg-dev file"
+# The container in which the units are tested.
+packages_long+=" systemd-container"
 
 # So that ccache knows a file again in another clone.
 export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1

@@ -6,3 +6,11 @@ add_program_test(NAME install.package TIER full LABELS install TIMEOUT 600
   BUILDS plumeria plumeria-lock
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py ${CMAKE_BINARY_DIR})
+if(PLUMERIA_HAS_RADOS)
+  foreach(suite bookworm trixie)
+    add_program_test(NAME install.systemd.${suite} TIER long WAITS LABELS install e2e TIMEOUT 3600
+      BUILDS plumeria plumeria-lock
+      COMMAND env PLUMERIA=$<TARGET_FILE:plumeria> ${CMAKE_SOURCE_DIR}/tests/e2e/run
+        ${CMAKE_CURRENT_SOURCE_DIR}/systemd_test.py ${suite})
+  endforeach()
+endif()

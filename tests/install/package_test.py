@@ -75,10 +75,8 @@ mount.fuse.plumeria /srv/store /mnt -fv -o ro
 mkdir /tmp/store-parent
 plumeria mkfs /tmp/store-parent/store
 step unit
-mkdir -p /etc/plumeria
-cp /usr/share/doc/plumeria/example.conf /etc/plumeria/demo.conf
-systemd-analyze verify plumeria-serve@demo.service plumeria-lockd@demo.service
-systemd-analyze verify plumeria-snapshot@demo.service plumeria-snapshot@demo.timer
+cp /etc/plumeria/example.conf /etc/plumeria/demo.conf
+systemd-analyze verify $(dpkg -L plumeria | sed -n 's|.*/system/\(.*@\)|\1demo|p')
 sed -n '/^    \[Unit\]/,/^$/s/^    //p' /usr/share/doc/plumeria/docs/guide/setup.md \
   >/tmp/mnt-b.mount
 grep -q '^Type=fuse.plumeria' /tmp/mnt-b.mount
@@ -86,8 +84,10 @@ systemd-analyze verify /tmp/mnt-b.mount
 step completion
 bash -c 'source /usr/share/bash-completion/completions/plumeria && complete -p plumeria'
 step again
+echo '# edited' >>/etc/logrotate.d/plumeria
 dpkg -i /tmp/deb/*.deb
-rm -r /etc/plumeria
+grep -q edited /etc/logrotate.d/plumeria
+rm /etc/plumeria/demo.conf
 step remove
 dpkg -P plumeria
 if dpkg -s plumeria 2>/dev/null; then exit 1; fi
@@ -125,7 +125,7 @@ class Package(unittest.TestCase):
         fields = run("dpkg-deb", "-f", self.debs[0]).stdout
         for line in ("Package: plumeria", f"Version: {version}", "Section: admin",
                      "Maintainer: .+ <.+@.+>", "Description: POSIX file system .+",
-                     r"Depends: .*libc6 \(>= .*libstdc\+\+6"):
+                     "Depends: .*fuse3", r"Depends: .*libc6 \(>= .*libstdc\+\+6"):
             self.assertRegex(fields, f"(?m)^{line}")
 
     def test_it_has_everything(self):
@@ -139,6 +139,9 @@ class Package(unittest.TestCase):
                   "/usr/lib/systemd/system/plumeria-lockd@.service": "-rw-r--r--",
                   "/usr/lib/systemd/system/plumeria-snapshot@.service": "-rw-r--r--",
                   "/usr/lib/systemd/system/plumeria-snapshot@.timer": "-rw-r--r--",
+                  "/usr/lib/systemd/system/plumeria-dashboard@.service": "-rw-r--r--",
+                  "/etc/plumeria/example.conf": "-rw-r--r--",
+                  "/etc/logrotate.d/plumeria": "-rw-r--r--",
                   "/usr/share/bash-completion/completions/plumeria": "-rw-r--r--",
                   "/usr/share/doc/plumeria/examples/ganesha.conf": "-rw-r--r--",
                   "/usr/share/plumeria/plumeria-alerts.yml": "-rw-r--r--",
@@ -155,6 +158,15 @@ class Package(unittest.TestCase):
         for path, mode in wanted.items():
             self.assertIn(path, files)
             self.assertEqual((files[path][0], files[path][1]), (mode, "root/root"), path)
+
+    def test_its_links_lead_to_its_own_files(self):
+        root = pathlib.Path(self.directory.name) / "unpacked"
+        run("dpkg-deb", "-x", self.debs[0], root)
+        targets = list(root.rglob("*"))  # Some are symbolic links.
+        for document in root.rglob("*.md"):
+            links = re.findall(r"\]\((?!\w+:)([^)#]+)", document.read_text())
+            targets += [document.parent / link for link in links]
+        self.assertEqual([target for target in targets if not target.exists()], [])
 
     def test_it_installs_works_and_goes(self):
         layer = pathlib.Path(self.directory.name) / "layer"

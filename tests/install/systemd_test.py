@@ -1,0 +1,216 @@
+#!/usr/bin/env python3
+"""Mounts and the shipped units under the real systemd and util-linux of a Debian release.
+
+    tests/e2e/run tests/install/systemd_test.py bookworm|trixie [CLASS[.TEST]...]
+"""
+import json
+import pathlib
+import signal
+import sys
+import tempfile
+import time
+
+import container
+import harness
+from container import LOG, OUTSIDE
+from harness import PLUMERIA, TREE, run
+
+POINT = "/mnt/my-files"  # The hyphen is escaped in the names of units.
+UNIT, WATCH = r"mnt-my\x2dfiles.mount", r"'plumeria-watch@mnt-my\x2dfiles'"
+# It writes at the last moment.
+WRITER = f"""
+[Unit]
+BindsTo={UNIT}
+After={UNIT}
+[Service]
+ExecStart=sleep infinity
+ExecStop=-sh -c 'seq 1000000 >{POINT}/last'
+"""
+
+
+class Case(harness.Case):
+    seconds = 400
+
+    def setUp(self):
+        super().setUp()
+        self.machine = container.Container(ROOT, self.world.directory / "machine")
+        self.addCleanup(self.machine.close)
+        self.addCleanup(lambda: harness.has_failed(self) and print(self.machine.messages()))
+        self.sh, self.wait_for = self.machine.sh, self.machine.wait_for
+
+    def boot(self, source, options):
+        self.machine.write("/etc/fstab", f"{source} {POINT} fuse.plumeria {options} 0 0\n")
+        self.machine.boot()
+
+    def wait_until_mounted(self):
+        self.wait_for(f"systemctl is-active {WATCH} && systemctl is-active {POINT}")
+
+    def daemon(self):
+        return json.loads(self.sh(f"plumeria status --json {POINT}"))["pid"]
+
+    def check_recovery_from_a_kill(self):
+        self.wait_until_mounted()
+        self.sh(f"echo kept >{POINT}/file; plumeria sync {POINT}; kill -9 {self.daemon()}")
+        self.wait_for(f"systemctl is-failed {WATCH}")
+        self.wait_until_mounted()
+        self.assertEqual(self.sh(f"cat {POINT}/file"), "kept")
+
+    def check_that_nothing_is_left(self):
+        self.wait_for("! pgrep plumeria && ! systemctl --state=active | grep '^ *plumeria-'")
+        self.sh(f"! findmnt -t fuse.plumeria {POINT}")
+        self.assertNotRegex(self.sh("journalctl"), "remains running|left-over|ordering cycle")
+
+    def check_services(self, daemon):
+        """They need nothing but home.conf, and work in their sandboxes."""
+        units = [f"plumeria-{name}@home" for name in (daemon, "dashboard", "snapshot")]
+        for unit in units:
+            self.sh(f"systemctl start {unit}; systemd-analyze security --threshold=50 {unit}")
+        self.wait_for(f"ls {POINT}/.snapshots | grep hourly")
+        self.assertIn("200 OK", self.sh(r"""exec <>/dev/tcp/127.0.0.1/7480
+            printf 'GET / HTTP/1.0\r\nHost: localhost\r\n\r\n' >&0; head -n 1"""))
+        self.sh(f"systemctl stop {POINT}; systemctl stop {' '.join(units)}")
+        self.assertNotIn("plumeria", self.sh("systemctl --failed"))
+        self.check_that_nothing_is_left()
+
+
+class Remote:
+    """For a store outside of the container: `source`, which this side reaches with `access`."""
+
+    def test_a_killed_daemon_fails_and_is_replaced(self):
+        self.boot(self.source, "_netdev")
+        self.check_recovery_from_a_kill()
+        self.sh(f"umount {POINT}; mount {POINT}")
+        self.check_recovery_from_a_kill()
+        self.sh(f"systemctl stop {POINT}")
+        self.check_that_nothing_is_left()
+
+    def test_an_absent_store_is_tried_until_it_is_there(self):
+        self.machine.write(f"{POINT}/stray", "")
+        self.machine.add_service("writer", WRITER, wanted_by=UNIT)
+        self.signal_store(signal.SIGSTOP)
+        self.boot(self.source, "_netdev,nofail,timeout=3")
+        self.wait_for(f"[ $(journalctl -u '{UNIT}' | grep -c 'Failed to mount') -ge 2 ]")
+        self.signal_store(signal.SIGCONT)
+        self.wait_until_mounted()
+        self.wait_for("systemctl is-active writer")
+
+    def test_shutdown_writes_back_before_the_network_goes(self):
+        self.check_shutdown("true")
+
+    def test_so_does_a_mount_that_is_still_in_use(self):
+        self.check_shutdown("systemd-run -p DefaultDependencies=no -p Type=exec "
+                            f"sh -c 'cd {POINT}; exec sleep infinity'")
+        self.assertIn("detached", self.machine.path(LOG).read_text())
+
+    def check_shutdown(self, preparation, options="_netdev"):
+        self.machine.add_service("writer", WRITER, wanted_by=UNIT)
+        self.boot(self.source, options)
+        self.wait_for("systemctl is-active writer")
+        self.sh(f"{preparation}; echo first >{POINT}/last")
+        self.signal_store(signal.SIGSTOP)  # A slow store gives the network time to go first.
+        self.machine.begin_shutdown()
+        time.sleep(2)
+        self.signal_store(signal.SIGCONT)
+        self.machine.nspawn.wait(60)
+        self.assertRegex(self.machine.path(LOG).read_text(),
+                         "(?s)all is written.*the network is down\n$")
+        mount = self.world.mount(self.source, "outside", *self.access)
+        self.assertEqual(len((mount / "last").read_text().split()), 1000000)
+        mount.umount()
+
+
+class Served(Remote, Case):
+    def setUp(self):
+        super().setUp()
+        authority, tls = self.world.directory / "ca", self.machine.path("/etc/plumeria/tls")
+        run(PLUMERIA, "cert", "init", authority)
+        run(PLUMERIA, "cert", "issue", authority, tls, OUTSIDE)
+        self.source, self.access = f"{OUTSIDE}:7411", ("--tls", tls)
+        self.signal_store = harness.Process(
+            self.world, "serve", "serve", self.world.mkfs(), "--foreground", "--listen",
+            self.source, *self.access).signal
+        self.machine.write("/etc/plumeria/home.conf",
+                           f"STORE={self.source}\nPLUMERIA_TLS=/etc/plumeria/tls\n")
+
+    def test_so_does_a_line_without_netdev(self):
+        self.check_shutdown("true", options="nofail")
+
+    def test_retries_outlast_the_timeout_of_the_unit_but_not_its_stop(self):
+        self.signal_store(signal.SIGSTOP)
+        self.boot(self.source, "_netdev,nofail,timeout=1h,x-systemd.mount-timeout=3")
+        self.wait_for(f"[ $(journalctl -u '{UNIT}' | grep -c 'timed out') -ge 2 ]")
+        self.sh(f"systemctl stop {POINT}")
+        self.check_that_nothing_is_left()
+
+    def test_a_dead_mount_that_is_unmounted_stays_so(self):
+        self.boot(self.source, "_netdev")
+        self.sh(f"kill -9 {self.daemon()}")
+        self.wait_for(f"systemctl is-failed {WATCH} && umount {POINT}")
+        self.check_that_nothing_is_left()
+
+    def test_a_successor_is_looked_after_too(self):
+        self.boot(self.source, "_netdev")
+        for command in ("mount -o take-over", "plumeria mount --take-over"):
+            before = self.daemon()
+            self.sh(f"{command} {POINT}")
+            self.assertNotEqual(self.daemon(), before)
+            self.assertIn("/plumeria-mount-", self.sh(f"cat /proc/{self.daemon()}/cgroup"))
+        self.assertNotIn("has died", self.sh("sleep 2; journalctl"))
+        self.check_recovery_from_a_kill()
+
+
+class Pool(Remote, Case):
+    @classmethod
+    def setUpClass(cls):
+        cls.ceph = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory())) / "ceph"
+        run(TREE / "tests/ceph/start", cls.ceph, "--address", OUTSIDE, "--no-manager", timeout=200)
+        cls.addClassCleanup(run, TREE / "tests/ceph/stop", cls.ceph)
+
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(self.signal_store, signal.SIGCONT)
+        self.source = f"rados://plumeria/{self._testMethodName}"
+        self.access = ("--ceph-conf", self.ceph / "ceph.conf")
+        run(PLUMERIA, "mkfs", self.source, *self.access)
+        ceph = ("ceph", "-c", self.ceph / "ceph.conf")
+        self.machine.write("/etc/cluster", run(*ceph, "config", "generate-minimal-conf").stdout)
+        self.machine.write("/etc/key", run(*ceph, "auth", "get-or-create", "client.home",
+                                           "mon", "allow *", "osd", "allow rw").stdout)
+        self.machine.write("/etc/plumeria/home.conf",
+                           f"STORE={self.source}\nCEPH_CONF=/etc/cluster\n"
+                           'CEPH_ARGS="--id home --keyring /etc/key"\n')
+
+    def signal_store(self, number):
+        run("kill", f"-{number.name}", int((self.ceph / "osd.0.pid").read_text()))
+
+    def test_services(self):
+        self.boot(self.source, "_netdev")
+        self.check_services("lockd")
+
+
+class Local(Case):
+    def setUp(self):
+        super().setUp()
+        run(PLUMERIA, "mkfs", self.machine.path("/srv/store"))
+
+    def test_services(self):
+        self.machine.write("/etc/plumeria/home.conf", "STORE=/srv/store\n")
+        self.boot("127.0.0.1:7411", "_netdev,x-systemd.requires=plumeria-serve@home.service")
+        self.check_services("serve")
+
+    def test_an_embedded_mount_and_its_log(self):
+        self.boot("/srv/store", "defaults")
+        self.check_recovery_from_a_kill()
+        self.sh(f"logrotate --force /etc/logrotate.d/plumeria; systemctl stop {POINT}")
+        self.sh(f"zgrep 'mounted /srv/store' {LOG}.1.gz; plumeria fsck /srv/store")
+        self.check_that_nothing_is_left()
+        self.assertRegex(self.sh(f"cat {LOG}"), r"^\d.* unmounted; ")
+
+
+def setUpModule():
+    container.make_network()
+
+
+if __name__ == "__main__":
+    ROOT = container.make_root(sys.argv.pop(1))
+    harness.main()
