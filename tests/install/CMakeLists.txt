@@ -7,7 +7,13 @@ add_program_test(NAME install.package TIER full LABELS install TIMEOUT 600
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py ${CMAKE_BINARY_DIR})
 if(PLUMERIA_HAS_RADOS)
-  foreach(suite bookworm trixie)
+  # The program runs on the release that it was built on, and on later ones.
+  cmake_host_system_information(RESULT release QUERY DISTRIB_VERSION_CODENAME)
+  set(suites trixie)
+  if(release STREQUAL bookworm)
+    list(APPEND suites bookworm)
+  endif()
+  foreach(suite ${suites})
     add_program_test(NAME install.systemd.${suite} TIER long WAITS LABELS install e2e TIMEOUT 3600
       BUILDS plumeria plumeria-lock
       COMMAND env PLUMERIA=$<TARGET_FILE:plumeria> ${CMAKE_SOURCE_DIR}/tests/e2e/run

@@ -105,7 +105,7 @@ class Container:
                    timeout=120).stdout.strip()
 
     def wait_for(self, condition):
-        self.sh(f"until {condition}; do [ $SECONDS -lt 90 ]; sleep 0.3; done")
+        self.sh(f"until {{ {condition}; }} >/dev/null; do [ $SECONDS -lt 90 ]; sleep 0.3; done")
 
     def begin_shutdown(self):
         os.kill(self.init, signal.SIGRTMIN + 4)

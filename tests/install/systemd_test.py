@@ -97,7 +97,7 @@ class Remote:
     def test_shutdown_writes_back_before_the_network_goes(self):
         self.check_shutdown("true")
 
-    def test_so_does_a_mount_that_is_still_in_use(self):
+    def test_shutdown_writes_back_a_mount_that_is_still_in_use(self):
         self.check_shutdown("systemd-run -p DefaultDependencies=no -p Type=exec "
                             f"sh -c 'cd {POINT}; exec sleep infinity'")
         self.assertIn("detached", self.machine.path(LOG).read_text())
@@ -132,7 +132,7 @@ class Served(Remote, Case):
         self.machine.write("/etc/plumeria/home.conf",
                            f"STORE={self.source}\nPLUMERIA_TLS=/etc/plumeria/tls\n")
 
-    def test_so_does_a_line_without_netdev(self):
+    def test_shutdown_writes_back_a_mount_without_netdev(self):
         self.check_shutdown("true", options="nofail")
 
     def test_retries_outlast_the_timeout_of_the_unit_but_not_its_stop(self):
@@ -141,6 +141,15 @@ class Served(Remote, Case):
         self.wait_for(f"[ $(journalctl -u '{UNIT}' | grep -c 'timed out') -ge 2 ]")
         self.sh(f"systemctl stop {POINT}")
         self.check_that_nothing_is_left()
+
+    def test_a_retry_and_a_mount_by_hand_make_one_mount(self):
+        self.signal_store(signal.SIGSTOP)
+        self.boot(self.source, "_netdev,noauto")
+        self.sh(f"systemctl start --no-block {POINT}; mount {POINT} &>/dev/null & sleep 5")
+        self.signal_store(signal.SIGCONT)
+        self.wait_for("! pgrep -x mount")
+        self.wait_until_mounted()
+        self.assertEqual(self.sh(f"grep -c {POINT} /proc/mounts"), "1")
 
     def test_a_dead_mount_that_is_unmounted_stays_so(self):
         self.boot(self.source, "_netdev")
