@@ -1,5 +1,6 @@
 #include "store/rados/ceph_arguments.h"
 
+#include <absl/strings/escaping.h>
 #include <absl/strings/str_join.h>
 #include <absl/strings/str_split.h>
 
@@ -92,6 +93,18 @@ std::string key_in_keyring(const std::string& text, const std::string& user) {
   }
   // What is left of a key that is continued on the next line could be guessed.
   return key.ends_with('\\') ? "" : key;
+}
+
+// A key has two bytes for its type, eight for its time, two for the secret's size, and the secret.
+std::optional<KeyType> type_of_key(const std::string& key) {
+  constexpr std::size_t size_offset = 10, header_size = 12;
+  std::string bytes;
+  if (!absl::Base64Unescape(key, &bytes) || bytes.size() <= header_size) return std::nullopt;
+  const auto number_at = [&](std::size_t offset) -> std::uint16_t {
+    return std::uint8_t(bytes[offset]) | std::uint8_t(bytes[offset + 1]) << 8;
+  };
+  if (bytes.size() != header_size + number_at(size_offset)) return std::nullopt;
+  return KeyType{number_at(0)};
 }
 
 }  // namespace plumeria::stores

@@ -2,6 +2,8 @@
 // the user is, and where the configuration is. librados reads all others, such as --keyring.
 #pragma once
 
+#include <cstdint>
+#include <optional>
 #include <string>
 
 namespace plumeria::stores {
@@ -19,5 +21,10 @@ std::string with_absolute_paths(const std::string& text);
 
 // The key of `user`, such as "client.admin", in the text of a keyring; empty if it has none.
 std::string key_in_keyring(const std::string& text, const std::string& user);
+
+// The cipher of a key, by Ceph's numbers. Later releases may add others.
+enum class KeyType : std::uint16_t { aes = 1, aes256k = 2 };
+// `key` is written as in a keyring. Returns nothing if it is damaged.
+std::optional<KeyType> type_of_key(const std::string& key);
 
 }  // namespace plumeria::stores

@@ -37,5 +37,12 @@ TEST(CephKeyring, TheKeyIsThatOfTheUsersSection) {
   EXPECT_EQ(key_in_keyring(text, "client.b"), "");
 }
 
+TEST(CephKeyring, OnlyAWholeKeyHasAType) {
+  EXPECT_EQ(type_of_key("AQAAAAAAAAAAABAAAAAAAAAAAAAAAAAAAAAAAA=="), KeyType::aes);
+  const std::string key = "AgAAAAAAAAAAACAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
+  EXPECT_EQ(type_of_key(key), KeyType::aes256k);
+  for (const std::size_t size : {0, 4, 16, 17, 56}) EXPECT_FALSE(type_of_key(key.substr(0, size)));
+}
+
 }  // namespace
 }  // namespace plumeria::stores

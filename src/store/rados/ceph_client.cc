@@ -65,6 +65,21 @@ std::string reason(int code) { return std::generic_category().message(-code); }
 
 bool is_refusal(int code) { return code == -EPERM || code == -EACCES; }
 
+// librados tells neither its release nor its ciphers, and has the same codes for a bad key and for
+// bad addresses. So an instance tries the key with a valid address at which no monitor is. Blocks
+// for a second if it can read the key.
+bool librados_reads(const std::string& key) {
+  librados::Rados trial;
+  if (trial.init(nullptr) < 0) return true;
+  (void)trial.conf_read_file("/dev/null");
+  (void)trial.conf_set("key", key.c_str());
+  (void)trial.conf_set("auth_client_required", "cephx");
+  (void)trial.conf_set("mon_host", "v2:127.0.0.1:1");
+  (void)trial.conf_set("client_mount_timeout", "1");
+  const int code = trial.connect();
+  return code != -EINVAL && code != -ENOENT;
+}
+
 }  // namespace
 
 SharedClient CephClient::make(RadosUrl url, CephOptions options) {
@@ -124,8 +139,13 @@ Result<SharedClient> CephClient::connect_with_either_key(const RadosUrl& url,
   Status connected = knows_key && in_files.empty() ? fail(Errc::access, "") : connect_soon(*client);
   if (!connected && connected.error().code == Errc::access && knows_key &&
       in_files != known.at("key")) {
+    const std::string unreadable = client->unreadable_key_;
     TRY(client, configure(url, options, known));
     connected = connect_soon(*client);
+    if (!connected && connected.error().code == Errc::access && !unreadable.empty()) {
+      return fail_because(Errc::access, unreadable);
+    }
+    client->unreadable_key_ = unreadable;
   }
   TRY_STATUS(connected);
   std::string id;
@@ -226,6 +246,7 @@ void CephClient::apply(const CephOptions& options) {
   // Without a key nothing can be encrypted, and librados would keep trying instead of saying so. A
   // cluster that then lets the client in has no secrets from anybody.
   if (options.encrypts && has_key()) {
+    set("auth_client_required", "cephx");  // librados 20 would go on without a key it cannot read.
     set("ms_client_mode", "secure");
     set("ms_mon_client_mode", "secure");
   } else if (options.encrypts) {
@@ -267,6 +288,25 @@ std::optional<std::string> CephClient::read_secret() {
   return secret;
 }
 
+std::string CephClient::key_source() {
+  if (!configured_key_.empty()) return "ceph.conf or CEPH_ARGS";
+  if (!setting("keyfile").empty()) return setting("keyfile");
+  return readable_keyring().empty() ? setting("keyring") : readable_keyring();
+}
+
+std::string CephClient::explain_unreadable_key() {
+  const std::optional<KeyType> type = type_of_key(secret_.value_or(""));
+  if (!type || type == KeyType::aes || librados_reads(*secret_)) return "";
+  const bool is_aes256k = type == KeyType::aes256k;
+  return absl::StrCat(
+      url_.text(), ": the key of ", user_, " from ", key_source(), " has the type ",
+      is_aes256k ? "aes256k" : absl::StrCat(static_cast<int>(*type)),
+      ", which this librados cannot read, because it is too old (install ",
+      is_aes256k ? "librados 20.2.4 or newer, or use Plumeria's container image" : "a newer one",
+      "; or allow the weaker type aes with `ceph mon set auth_allowed_ciphers aes,aes256k`, and ",
+      "make a new user with `ceph auth get-or-create client.NAME CAPABILITIES --key-type aes`)");
+}
+
 void CephClient::set(const char* name, const std::string& value) {
   CHECK(cluster_.conf_set(name, value.c_str()) == 0);
 }
@@ -285,7 +325,9 @@ Status CephClient::connect() {
                 absl::StrCat(url_.text(), ": ", monitors_, " do not answer (check mon_host in ",
                              "ceph.conf, the network, and that `ceph status` works here)"));
   }
-  const std::string keyring = setting("keyring");
+  unreadable_key_ = explain_unreadable_key();
+  if (!unreadable_key_.empty()) return fail_because(Errc::access, unreadable_key_);
+  const std::string keyring = key_source();
   const std::string advice =
       absl::StrCat(" (`ceph auth get ", user_, "` prints the right keyring; name it with ",
                    "--ceph-keyring, and the user with --ceph-user)");
@@ -299,9 +341,13 @@ Status CephClient::connect() {
                                                    " can be read from ", keyring, advice));
   }
   if (is_refusal(code)) {
+    const char* const or_its_type =
+        type_of_key(secret_.value_or("")) == KeyType::aes
+            ? "; if `ceph mon dump` shows auth_allowed_ciphers, they must include its type, aes"
+            : "";
     return fail_because(Errc::access,
                         absl::StrCat(url_.text(), ": ", monitors_, " refuse the key of ", user_,
-                                     " from ", keyring, advice));
+                                     " from ", keyring, advice, or_its_type));
   }
   // librados has the same codes for a damaged keyring and for bad addresses.
   return fail_because(Errc::access, absl::StrCat(url_.text(), ": either ", monitors_,

@@ -63,6 +63,9 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   std::string ip_address() const;
 
   CephKey key() const { return {user_, secret_}; }
+  // The message for a key that librados could not read; empty if there was none. An instance of
+  // reconnect() that has one uses the known key instead.
+  const std::string& unreadable_key() const { return unreadable_key_; }
   // Tells where the client's current OSD map puts a name.
   Place placement();
 
@@ -95,13 +98,16 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   // The first keyring of the configuration that can be read; empty if there is none.
   std::string readable_keyring();
   std::optional<std::string> read_secret();
+  std::string key_source();  // for messages
+  // Empty unless the key is intact, but of a type that librados does not know. Blocks.
+  std::string explain_unreadable_key();
   void set(const char* name, const std::string& value);
   std::string setting(const char* name);
   Error lacks_capability(const std::string& action) const;
 
   const RadosUrl url_;
   const CephOptions options_;
-  std::string user_, monitors_, address_;
+  std::string user_, monitors_, address_, unreadable_key_;
   std::string configured_key_;  // the option `key`, as the user has set it
   std::optional<std::string> secret_;
   // For why_outdated().

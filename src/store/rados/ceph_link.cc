@@ -19,6 +19,15 @@ constexpr Duration question_interval = 5s;
 constexpr Duration trial_interval = 10s;
 constexpr Duration trial_interval_if_refused = 3s;
 
+std::string why_former_key_stays(const CephClient& fresh) {
+  if (!fresh.unreadable_key().empty()) {
+    return fresh.unreadable_key() + "; the former key stays in use";
+  }
+  return absl::StrCat(fresh.url().text(), ": the monitors refuse the new key of ", fresh.user(),
+                      ", so the former one stays in use (`ceph auth get ", fresh.user(),
+                      "` prints the right keyring)");
+}
+
 }  // namespace
 
 CephLink::CephLink(os::RealExecutor& executor, SharedClient client, const CephLink* parent,
@@ -145,9 +154,7 @@ void CephLink::consider(const Result<SharedClient>& fresh, std::string reason) {
   } else if (findings_.is_overtaken) {
     reason = "the monitors no longer answer the former connection";
   } else if (reason == CephClient::key_has_changed) {
-    complain(absl::StrCat(client_->url().text(), ": the monitors refuse the new key of ",
-                          client_->user(), ", so the former one stays in use (`ceph auth get ",
-                          client_->user(), "` prints the right keyring)"));
+    complain(why_former_key_stays(**fresh));
     reason.clear();
   }
   if (reason.empty()) {

@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
 """Bad input for a store on a pool: a non-zero exit within the timeout, a message that says what to
 do, and nothing written."""
+import base64
+import os
 import re
+import struct
 import time
 
 import harness
@@ -11,6 +14,9 @@ from pool.case import PoolCase
 
 TIMEOUT = 20  # seconds; given to commands that are answered
 BLOCKLIST = 'allow r, allow command "osd blocklist" with blocklistop=add'
+# No release of Ceph knows this type. tests/ceph/keys_test.py has real keys of the type aes256k.
+FUTURE_KEY = base64.b64encode(struct.pack("<H8xH32x", 99, 32)).decode()
+UNREADABLE = "has the type 99, which this librados cannot read.*--key-type aes"
 
 
 class Errors(PoolCase):
@@ -74,6 +80,34 @@ class Errors(PoolCase):
         run("ceph-authtool", "--create-keyring", keyring, "--gen-key", "--name", "client.admin")
         self.refused(self.commands(self.world.new_url()), "client.admin.*key|key.*client.admin",
                      "--ceph-keyring", keyring)
+
+    def test_a_key_of_an_unknown_type(self):
+        store, keyring = self.world.new_url(), self.world.directory / "keyring"
+        keyring.write_text(f"[client.admin]\nkey = {FUTURE_KEY}\n")
+        more = (["upgrade", store], ["dashboard", store], ["coordinator", "move", store],
+                ["snapshot", "send", store, "s"], ["snapshot", "rollback", store, "s"],
+                ["snapshot", "delete", store, "s"], ["cert", "revoke", store, "client.other"])
+        self.refused(self.commands(store) + (() if harness.QUICK else more),
+                     f"{keyring} {UNREADABLE}", "--ceph-keyring", keyring)
+
+    @harness.slow
+    def test_each_way_to_give_a_key_of_an_unknown_type(self):
+        keyring, keyfile, conf = (self.world.directory / name for name in ("ring", "key", "conf"))
+        keyring.write_text(f"[client.admin]\nkey = {FUTURE_KEY}\n")
+        keyfile.write_text(f"{FUTURE_KEY}\n")
+        monitors = re.search("mon_host = (.*)", self.cluster.conf.read_text())[1]
+
+        def check(**variables):
+            others = {name: value for name, value in os.environ.items() if name != "CEPH_CONF"}
+            said = run(PLUMERIA, "mkfs", self.world.new_url(), env=others | variables,
+                       check=False).stderr
+            self.assertRegex(said, UNREADABLE, variables)
+            self.assertNotIn(FUTURE_KEY, said, variables)
+        check(CEPH_CONF=self.cluster.conf, CEPH_KEYRING=keyring)
+        for option, value in ("keyring", keyring), ("keyfile", keyfile), ("key", FUTURE_KEY):
+            conf.write_text(f"[global]\nmon_host = {monitors}\n{option} = {value}\n")
+            check(CEPH_CONF=conf)
+            check(CEPH_ARGS=f"--mon-host {monitors} --{option} {value}")
 
     def test_no_such_pool(self):
         self.refused(self.commands("rados://missing/store"), "ceph osd pool create")
