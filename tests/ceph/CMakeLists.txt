@@ -17,3 +17,11 @@ endfunction()
 add_ceph_test(memstore quick -Fence.* --memstore)
 add_ceph_test(bluestore long -Fence.* --bluestore)
 add_ceph_test(fence full Fence.* --osds 3 --no-manager)
+
+# The table "Releases of Ceph" in docs/guide/pool.md. Each entry is CLUSTER.LIBRADOS.
+foreach(pair bookworm.host trixie.host sid.host trixie.trixie sid.trixie sid.sid)
+  string(REPLACE . ";" suites ${pair})
+  add_program_test(NAME ceph.release.${pair} TIER long ALONE LABELS ceph TIMEOUT 3600
+    BUILDS plumeria ceph_test COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/release ${suites}
+      $<TARGET_FILE:plumeria> $<TARGET_FILE:ceph_test>)
+endforeach()

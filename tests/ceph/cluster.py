@@ -3,12 +3,11 @@
     ceph.conf, keyring               all that a client needs; the user is client.admin
     mon.pid, mgr.pid, osd.N.pid      the daemons; further monitors are mon.b and mon.c
     log/                             what they say
-    data/                            what they store
+    data/                            what they store, and their keys
 
 The cluster uses nothing of the machine's own Ceph: no file in /etc/ceph or /var, and no service.
 Commands go to the monitor over one connection, because each call of `ceph` costs half a second.
 """
-import base64
 import configparser
 import json
 import os
@@ -18,7 +17,6 @@ import re
 import shutil
 import signal
 import socket
-import struct
 import subprocess
 import sys
 import time
@@ -89,6 +87,7 @@ bluestore_fsck_on_mkfs = false
 # others learn of its death at once. Debugging output costs CPU even if it is only kept in memory.
 DAEMON = """\
 public_addr = {address}
+keyring = {root}/data/keyring
 ms_bind_port_min = {first_port}
 ms_bind_port_max = {last_port}
 log_file = {root}/log/$name.log
@@ -113,10 +112,26 @@ def run(main):
         sys.exit(f"{sys.argv[0]}: {failure}")
 
 
-def new_key():
-    """As ceph-authtool makes one: the type (AES), the time, the length and the secret."""
-    header = struct.pack("<HIIH", 1, int(time.time()), 0, 16)
-    return base64.b64encode(header + os.urandom(16)).decode()
+def enter_chosen_root(directory, *more_arguments):
+    """If PLUMERIA_CEPH_ROOT is set, the script starts over in that system."""
+    if root := os.environ.pop("PLUMERIA_CEPH_ROOT", None):
+        script, directory = pathlib.Path(sys.argv[0]).resolve(), pathlib.Path(directory)
+        if directory != directory.resolve():
+            raise Failure(f"with PLUMERIA_CEPH_ROOT, write {directory} as {directory.resolve()}")
+        directory.mkdir(parents=True, exist_ok=True)
+        in_root = script.parents[2] / "tools/in_root"
+        os.execl(in_root, in_root, "--share-pids", "--bind", directory, root, script, *sys.argv[1:],
+                 *more_arguments)
+
+
+def new_key(*options):
+    """By default it has the type that a new cluster of this release demands."""
+    return subprocess.check_output(["ceph-authtool", "--gen-print-key", *options],
+                                   text=True).strip()
+
+
+def knows_only_aes():
+    return new_key().startswith("AQ")  # type 1, in Base64
 
 
 def keyring_entry(name, key, **capabilities):
@@ -222,15 +237,22 @@ class Cluster:
             daemon=DAEMON.format(root=self.root, address=options.address,
                                  first_port=port + len(monitors), last_port=port + PORTS - 1)))
         everything = dict.fromkeys(("mon", "osd", "mgr", "mds"), "allow *")
-        keyring = self.root / "keyring"
-        keyring.touch(mode=0o600)
-        keyring.write_text(keyring_entry("mon.", new_key(), mon="allow *")
-                           + keyring_entry("mgr.x", new_key(), **everything)
-                           + keyring_entry("client.admin", new_key(), **everything))
+        key_type = ciphers = ()
+        if options.aes_clients and not knows_only_aes():
+            key_type = "--key-type", "aes"
+            ciphers = "--auth-allowed-ciphers", "aes,aes256k", "--auth-preferred-cipher", "aes"
+        admin = keyring_entry("client.admin", new_key(*key_type), **everything)
+        daemons = (keyring_entry("mon.", new_key(), mon="allow *")
+                   + keyring_entry("mgr.x", new_key(), **everything))
+        # Ceph's tools reject a whole keyring for one key of a type that they do not know.
+        keyring = self.data / "keyring"
+        for path, entries in (self.root / "keyring", admin), (keyring, admin + daemons):
+            path.touch(mode=0o600)
+            path.write_text(entries)
         monmap = self.data / "monmap"
         members = dict(zip(MONITORS, monitors))
         additions = [word for name in members for word in ("--addv", name, f"[{members[name]}]")]
-        self._call("monmaptool", "--create", "--fsid", fsid, *additions, monmap)
+        self._call("monmaptool", "--create", "--fsid", fsid, *ciphers, *additions, monmap)
         for name in members:
             self._call(*self._monitor(name), "--mkfs", "--monmap", monmap, "--keyring", keyring)
 
@@ -263,7 +285,7 @@ class Cluster:
     def _make_osd(self, number):
         key, identity = new_key(), str(uuid.uuid4())
         self._command("osd new", json.dumps({"cephx_secret": key}), uuid=identity, id=number)
-        with open(self.root / "keyring", "a") as keyring:
+        with open(self.data / "keyring", "a") as keyring:
             keyring.write(keyring_entry(f"osd.{number}", key))
         (self.data / f"osd.{number}").mkdir()
         self._call("ceph-osd", "-i", number, "--mkfs", "--osd-uuid", identity, "--no-mon-config")
