@@ -1,27 +1,28 @@
 # Sourced by ./run, ./test, bench/run and tools/deb: the Debian packages that the project needs, and
-# how to get them.
+# how to get them. Every name must exist in both Debian 12 and 13.
 
 packages_build="g++ ccache cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
   libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libradospp-dev
-  libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3"
+  libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3 procps"
 packages_build+=" libavahi-client-dev libmicrohttpd-dev prometheus-cpp-dev"
-packages_test="clang-14 clang-format-14 clang-tidy-16 dpkg-dev e2fsprogs file fio gcc gcc-multilib
-  iproute2 libclang-rt-14-dev libeatmydata1 libsqlite3-dev make man-db mount openssl
-  perl-modules-5.36 procps psmisc python3 spin sqlite3 strace stress-ng systemd tar util-linux
-  xz-utils"
+packages_test="clang-format-19 dpkg-dev e2fsprogs file fio gcc gcc-multilib iproute2 libeatmydata1
+  libsqlite3-dev make man-db mount openssl psmisc python3 spin sqlite3 strace stress-ng systemd tar
+  util-linux xz-utils"
 
 # For the cluster of tests/ceph/start.
 packages_ceph="ceph-common ceph-mgr ceph-mon ceph-osd procps python3-rados"
 # For the slower tiers: the old kernels of tests/vm, and a database that fails over.
-packages_full="cpio postgresql-15 qemu-system-x86"
+packages_full="cpio postgresql qemu-system-x86"
+# The fuzzers, and the slower lint.
+packages_full+=" clang-19 clang-tidy-19 libclang-rt-19-dev"
 # Stores that are found by name, and exported by NFS.
-packages_full+=" avahi-daemon dbus-daemon libnfs13 nfs-ganesha nfs-ganesha-vfs"
+packages_full+=" avahi-daemon dbus-daemon libnfs-dev nfs-ganesha nfs-ganesha-vfs"
 # What looks at the metrics and at the dashboard.
 packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 # The switch of tests/partitions.
 packages_full+=" nftables"
 # For bench/run: its workloads and virtual machine, and the file systems that it compares with.
-packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql-15 qemu-system-x86"
+packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql qemu-system-x86"
 packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
 packages_package="dpkg-dev file"
 # The container in which the units are tested.

@@ -3,10 +3,8 @@
 if(PLUMERIA_VARIANT)
   return()
 endif()
-set(FUZZ_COMPILER clang++-14)  # ./run does without it, and installs none
-# Clang 14 has no coroutines as the standard has them; headers that declare some are enough here.
-set(fuzz_command ${CMAKE_CXX_COMPILER_LAUNCHER} ${FUZZ_COMPILER} -std=c++20
-  -D__cpp_impl_coroutine=201902L -O1 -g1
+set(FUZZ_COMPILER clang++-19)  # ./run does without it, and installs none
+set(fuzz_command ${CMAKE_CXX_COMPILER_LAUNCHER} ${FUZZ_COMPILER} -std=c++20 -O1 -g1
   -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all
   -I${CMAKE_SOURCE_DIR}/src -I${CMAKE_CURRENT_SOURCE_DIR})
 

@@ -309,7 +309,7 @@ def check_width(root, files):
 
 def check_layout(root, files):
     sources = [str(p) for p in files if p.suffix in SOURCE]
-    run = subprocess.run(["clang-format-14", "--dry-run", "--ferror-limit=1", *sources],
+    run = subprocess.run(["clang-format-19", "--dry-run", "--ferror-limit=1", *sources],
                          capture_output=True, text=True, check=False)
     for line in run.stderr.splitlines():
         if "-Wclang-format-violations" in line:

@@ -165,7 +165,7 @@ class Lint(unittest.TestCase):
 
     def test_the_formatter_leaves_the_table_of_a_contract_alone(self):
         table = f"// Threads   {'word ' * 20}end\n// Errors    None.\n"
-        formatted = subprocess.run(["clang-format-14", f"--assume-filename={TREE}/a.h"],
+        formatted = subprocess.run(["clang-format-19", f"--assume-filename={TREE}/a.h"],
                                    input=table, capture_output=True, text=True, check=True).stdout
         self.assertEqual(formatted, table)
 

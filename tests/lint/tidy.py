@@ -13,7 +13,7 @@ import sys
 import tempfile
 
 TREE = pathlib.Path(__file__).resolve().parents[2]
-TIDY = "clang-tidy-16"  # Earlier versions do not know the coroutines of libstdc++.
+TIDY = "clang-tidy-19"
 GCC_ONLY = re.compile(r" -(fcoroutines|W\S+)")
 
 

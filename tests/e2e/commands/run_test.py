@@ -135,8 +135,8 @@ END
             self.assertEqual(self.machine.sh(f"ls {DEMO}/ && rm -d {DEMO}"), "")
 
     def test_it_needs_nothing_that_only_tests_do(self):
-        self.machine.sh("rm -f $(which -a clang++-14 python3)")
-        self.machine.sh("! which clang++-14 python3")
+        self.machine.sh("rm -f $(which -a clang++-19 python3)")
+        self.machine.sh("! which clang++-19 python3")
         self.machine.sh(f"cd {TREE} && cmake --preset release -B /var/tmp/fresh && "
                         "ninja -C /var/tmp/fresh -n plumeria", timeout=400)
 

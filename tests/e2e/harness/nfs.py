@@ -57,7 +57,7 @@ class Client:
     count = 0
 
     def __init__(self, gateway, user):
-        self.library = ctypes.CDLL("libnfs.so.13")
+        self.library = ctypes.CDLL("libnfs.so")
         self.library.nfs_init_context.restype = ctypes.c_void_p
         self.library.nfs_get_error.restype = ctypes.c_char_p
         self.library.nfs_readdir.restype = ctypes.POINTER(Entry)
