@@ -28,8 +28,12 @@ find_package(GTest REQUIRED)
 find_package(OpenSSL 3 REQUIRED)
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
+find_path(ASIO_INCLUDE_DIR asio.hpp REQUIRED)
+find_path(TL_EXPECTED_INCLUDE_DIR tl/expected.hpp REQUIRED)
 
 add_library(plumeria_options INTERFACE)
+target_include_directories(plumeria_options SYSTEM INTERFACE ${ASIO_INCLUDE_DIR}
+  ${TL_EXPECTED_INCLUDE_DIR})
 target_compile_options(plumeria_options INTERFACE -Wall -Wextra -Wshadow -Wnon-virtual-dtor
   -Woverloaded-virtual -Wno-missing-field-initializers -fcoroutines -fno-omit-frame-pointer)
 # A newer compiler has new warnings, which must not stop a user's build. ./test turns this on.

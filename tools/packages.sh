@@ -44,8 +44,12 @@ as_root() {
   fi
 }
 
-# install_packages [build] [test] [ceph] [full] [bench] [peers] [package]: installs what is missing.
-install_packages() {
+# The id of this system, followed by those of the systems from which it is derived.
+system_ids() { (. /etc/os-release && echo "${ID:-} ${ID_LIKE:-}") 2>/dev/null; }
+has_apt() { [[ $(system_ids) =~ debian|ubuntu ]] && hash apt-get dpkg-query 2>/dev/null; }
+
+# install_with_apt LIST...: installs what is missing of those lists.
+install_with_apt() {
   local list names package missing is_updated=""
   for list; do
     names=packages_$list missing=()
@@ -56,13 +60,48 @@ install_packages() {
     done
     [ "${#missing[@]}" != 0 ] || continue
     echo "== install ${missing[*]}"
-    [ -n "$is_updated" ] || as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq
+    [ -n "$is_updated" ] || as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq || return
     is_updated=yes
-    if [[ $list =~ ^(ceph|full|bench|peers)$ ]]; then
-      as_root tools/install_without_services "${missing[@]}"
-    else
+    if [[ $list =~ ^(build|test|package)$ ]]; then
       as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-        "${missing[@]}"
+        "${missing[@]}" || return
+    else
+      as_root tools/install_without_services "${missing[@]}" || return
     fi
   done
+}
+
+# describe_packages LIST...: tells the user of another distribution what to install.
+describe_packages() {
+  local list names
+  echo "== this is not Debian: install what is missing of the following yourself"
+  for list; do
+    names=packages_$list
+    [ "$list" != build ] || cat <<END
+Programs: GCC 12, CMake 3.25 (or later ones), Ninja, pkg-config, ps, fusermount3.
+Libraries, with their headers: Abseil, Asio (standalone), Avahi's client, CLI11, GoogleTest with
+  GoogleMock, Google Benchmark, libmicrohttpd, nlohmann-json, OpenSSL 3, prometheus-cpp, spdlog,
+  tl-expected, xxHash and, for stores on Ceph, librados with its C++ API.
+END
+    echo "Debian's names ($list):" ${!names} | fmt -t -w 100
+  done
+}
+
+# install_packages LIST...: installs what is missing of each packages_LIST. Where that cannot be
+# done on another distribution, it says what is needed and succeeds: all of it may be there.
+install_packages() {
+  if has_apt; then
+    install_with_apt "$@" && return
+    [[ $(system_ids) != debian* ]] || return 1
+  fi
+  describe_packages "$@"
+}
+
+# configure PRESET [OPTION...]: configures build/PRESET, and prints nothing unless that fails.
+configure() {
+  mkdir -p build
+  cmake --preset "$@" >"build/$1.log" 2>&1 && return
+  cat "build/$1.log" >&2
+  echo "${0##*/}: cannot configure the build; install what is missing above, and try again" >&2
+  return 1
 }

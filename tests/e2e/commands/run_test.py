@@ -140,6 +140,15 @@ END
         self.machine.sh(f"cd {TREE} && cmake --preset release -B /var/tmp/fresh && "
                         "ninja -C /var/tmp/fresh -n plumeria", timeout=400)
 
+    def test_on_another_distribution_it_says_what_to_install(self):
+        self.machine.sh("echo ID=fedora >/etc/os-release; rm -f $(which -a apt-get dpkg-query)")
+        self.assertIn("tl-expected", self.run_it())
+        self.assertEqual(self.mounts(), ["a", "b"])
+        self.run_it("--clean")
+        said = self.machine.sh(f"cd {TREE}; rm /usr/include/asio.hpp build/release/CMakeCache.txt\n"
+                               "! ./run")
+        self.assertRegex(said, r"(?s)Asio \(standalone\).*asio\.hpp.*install what is missing")
+
     def run_another(self):
         """Beside it, where its help says."""
         self.assertIn("PLUMERIA_DEMO", self.run_it("--help"))
