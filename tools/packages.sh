@@ -21,6 +21,8 @@ packages_full+=" avahi-daemon dbus-daemon libnfs-dev nfs-ganesha nfs-ganesha-vfs
 packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 # The switch of tests/partitions.
 packages_full+=" nftables"
+# For the slowest tier: what unpacks the image.
+packages_long="umoci"
 # For bench/run: its workloads and virtual machine, and the file systems that it compares with.
 packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql qemu-system-x86"
 packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"

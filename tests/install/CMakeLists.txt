@@ -2,6 +2,9 @@
 add_program_test(NAME install.completion LABELS install BUILDS plumeria
   COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/completion_test.py)
+add_program_test(NAME install.image TIER long LABELS install TIMEOUT 1800
+  BUILDS plumeria plumeria-lock
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/image_test.py ${CMAKE_BINARY_DIR})
 add_program_test(NAME install.package TIER full LABELS install TIMEOUT 600
   BUILDS plumeria plumeria-lock
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
