@@ -40,6 +40,7 @@ import tempfile
 import threading
 import time
 import unittest
+import warnings
 
 TREE = pathlib.Path(__file__).resolve().parents[3]
 PLUMERIA = os.environ.get("PLUMERIA", str(TREE / "build/release/plumeria"))
@@ -751,6 +752,8 @@ class Result(unittest.TextTestResult):
     """Tells how long each test took."""
 
     def startTest(self, test):
+        # Python 3.12 and later would warn at every fork, because a test's watchdog is a thread.
+        warnings.filterwarnings("ignore", "This process .* is multi-threaded")
         self.began = time.monotonic()
         super().startTest(test)
 

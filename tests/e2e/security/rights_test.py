@@ -102,7 +102,8 @@ class Rights(Certified):
         done = run(PLUMERIA, "mount", self.server.address, reader.path, "-o", "remount,rw",
                    check=False)
         self.assertRefused(done, "read-only certificate")
-        run("mount", "-i", "-o", "remount,rw", reader.path)
+        # Newer versions of mount(8) would use fsconfig(2), through which FUSE refuses a remount.
+        run("env", "LIBMOUNT_FORCE_MOUNT2=always", "mount", "-i", "-o", "remount,rw", reader.path)
         self.assertErrno(errno.EROFS, os.mkdir, reader / "d")
         self.assertErrno(errno.EROFS, (reader / "f").touch)
         reader.umount()
