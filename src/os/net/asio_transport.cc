@@ -42,8 +42,7 @@ std::string describe_endpoint(const Endpoint& endpoint) {
   if (endpoint.protocol().family() == AF_UNIX) return std::string(local_peer);
   asio::ip::tcp::endpoint tcp;
   if (endpoint.size() > tcp.capacity()) return "?";
-  std::copy_n(static_cast<const std::byte*>(static_cast<const void*>(endpoint.data())),
-              endpoint.size(), static_cast<std::byte*>(static_cast<void*>(tcp.data())));
+  std::memcpy(tcp.data(), endpoint.data(), endpoint.size());
   tcp.resize(endpoint.size());
   const std::string host = tcp.address().to_string();
   return absl::StrCat(tcp.address().is_v6() ? "[" + host + "]" : host, ":", tcp.port());
