@@ -11,16 +11,13 @@
 #include <utility>
 
 #include "base/check.h"
+#include "os/loop/blocked_signals.h"
 
 namespace plumeria::os {
 
 std::thread thread_without_signals(std::function<void()> run) {
-  sigset_t all, before;
-  sigfillset(&all);
-  CHECK(pthread_sigmask(SIG_SETMASK, &all, &before) == 0);
-  std::thread thread(std::move(run));
-  CHECK(pthread_sigmask(SIG_SETMASK, &before, nullptr) == 0);
-  return thread;
+  const BlockedSignals blocked;
+  return std::thread(std::move(run));
 }
 
 CallbackThread::CallbackThread() = default;

@@ -19,6 +19,7 @@
 
 #include "base/check.h"
 #include "base/number.h"
+#include "os/loop/blocked_signals.h"
 
 namespace plumeria::os {
 
@@ -361,11 +362,8 @@ std::uint64_t RealRandom::next() {
 ThreadPool::ThreadPool(RealExecutor& executor, std::size_t threads) : executor_(executor) {
   CHECK(threads > 0);
   // Only the main thread handles signals.
-  sigset_t all, before;
-  sigfillset(&all);
-  CHECK(pthread_sigmask(SIG_SETMASK, &all, &before) == 0);
+  const BlockedSignals blocked;
   for (std::size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { serve(); });
-  CHECK(pthread_sigmask(SIG_SETMASK, &before, nullptr) == 0);
 }
 
 ThreadPool::~ThreadPool() {

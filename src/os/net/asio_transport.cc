@@ -22,6 +22,7 @@
 #include "base/log/limited_log.h"
 #include "base/log/log.h"
 #include "base/number.h"
+#include "os/loop/blocked_signals.h"
 #include "os/net/connection.h"
 #include "os/net/peer_user.h"
 #include "os/net/pending_connections.h"
@@ -356,6 +357,7 @@ void AsioTransport::State::begin_attempt(PeerId id) {
     endpoints->emplace_back(asio::local::stream_protocol::endpoint(place->unix_path));
     return try_endpoints(id, attempt, endpoints, 0);
   }
+  const BlockedSignals blocked;  // The first call starts the thread of the resolver.
   resolver.async_resolve(
       place->host, place->port,
       [weak = weak_from_this(), id, attempt, endpoints, host = place->host](
