@@ -9,6 +9,7 @@
 
 #include <algorithm>
 
+#include "base/buffer_pool.h"
 #include "base/check.h"
 #include "disk/space.h"
 #include "store/directory/directory_store_state.h"
@@ -365,10 +366,10 @@ Task<Result<Bytes>> DirectoryStore::read_snapshot(disk::SnapshotId id, Address f
     CO_TRY(std::vector<State::Part> parts, state_->parts_of(id, from, length));
     if (parts.empty()) co_return Bytes(length);
     const std::vector<State::Part> before = parts;
-    Task<Result<Bytes>> reading = state_->pool.run([segment = from.segment, length,
-                                                    parts = std::move(parts)]() -> Result<Bytes> {
+    Bytes buffer = parts.front().length == length ? uncleared_buffer(length) : Bytes(length);
+    auto read_parts = [segment = from.segment, bytes = std::move(buffer),
+                       parts = std::move(parts)]() mutable -> Result<Bytes> {
       using Kind = SnapshotFiles::Source::Kind;
-      Bytes bytes(length);
       for (const State::Part& part : parts) {
         const MutableByteView into = MutableByteView(bytes).subspan(part.at, part.length);
         const SnapshotFiles::Source& source = part.source;
@@ -381,8 +382,9 @@ Task<Result<Bytes>> DirectoryStore::read_snapshot(disk::SnapshotId id, Address f
           TRY_STATUS(os::read_at(file.get(), path, source.place, into));
         }
       }
-      return bytes;
-    });
+      return std::move(bytes);
+    };
+    Task<Result<Bytes>> reading = state_->pool.run(std::move(read_parts));
     Result<Bytes> bytes = co_await reading;
     // Live data may have been copied and overwritten during the read. If so, read again.
     CO_TRY(const std::vector<State::Part> after, state_->parts_of(id, from, length));
@@ -451,7 +453,12 @@ Task<Result<std::vector<Segment>>> DirectoryStore::list_snapshot_segments(disk::
     const std::vector<Segment> next =
         overflow.visible({with_files.begin(), with_files.end()}, first, step);
     for (auto it = next.begin(); it != next.end() && found.size() < limit; ++it) {
-      CO_TRY(const std::optional<Extent> extent, co_await next_snapshot_extent(id, *it, 0));
+      const Result<std::optional<Extent>> sought = co_await next_snapshot_extent(id, *it, 0);
+      if (!sought && sought.error().code == Errc::io) {
+        found.push_back(*it);  // Its reader gets the error, and the other segments can be found.
+        continue;
+      }
+      CO_TRY(const std::optional<Extent> extent, sought);
       // A file with only preallocated space counts too, or fsck would take it for missing.
       const SnapshotFiles::Source start = state.snapshots.where(id, *it, 0);
       bool had_file = start.kind != SnapshotFiles::Source::Kind::zeros || start.end != no_end;
