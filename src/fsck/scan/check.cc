@@ -14,10 +14,12 @@
 #include "format/directory.h"
 #include "format/layout.h"
 #include "format/xattrs.h"
+#include "fsck/scan/data_scan.h"
 #include "fsck/scan/entry_checker.h"
 #include "fsck/scan/findings.h"
 #include "fsck/scan/inode_scan.h"
 #include "fsck/scan/missing_data.h"
+#include "fsck/scan/scrub_disk.h"
 #include "fsck/scan/store_reader.h"
 #include "fsck/scan/superblocks.h"
 #include "fsck/scan/version_check.h"
@@ -36,8 +38,11 @@ class Checker {
       : world_(world),
         store_(disk),
         snapshot_(options.snapshot),
-        snapshot_view_(disk, snapshot_),
-        disk_(snapshot_ == disk::SnapshotId::none ? disk : snapshot_view_),
+        scrub_(options.scrub),
+        scrub_disk_(world, disk, scrub_ ? scrub_->rate : 0),
+        source_(scrub_ ? scrub_disk_ : disk),
+        snapshot_view_(source_, snapshot_),
+        disk_(snapshot_ == disk::SnapshotId::none ? source_ : snapshot_view_),
         observer_(options.observer),
         findings_(report_, options.findings_max),
         inode_scan_(findings_) {}
@@ -50,9 +55,13 @@ class Checker {
     CO_TRY_STATUS(co_await read_logs());
     CO_TRY_STATUS(co_await count_blocks());
     CO_TRY_STATUS(co_await read_orphans());
-    for (const auto& [id, what] : versions_.lost_writes()) findings_.problem(what);
+    for (const auto& [id, what] : versions_.lost_writes()) {
+      findings_.problem(what);
+      if (id.segment == format::inode_segment) inode_scan_.see_damage(id.number);
+    }
     CO_TRY_STATUS(co_await read_xattrs());
     CO_TRY_STATUS(co_await check_data_and_directories());
+    if (scrub_) name_unreadable();
     CO_TRY_STATUS(co_await list_data_segments());
     inode_scan_.conclude();
     CO_TRY(const bool has_small_blocks, co_await reader_->has_small_blocks());
@@ -105,6 +114,7 @@ class Checker {
     options.log_size = superblock_.log_size;
     options.geometry = superblock_.geometry;
     options.all_logs = true;
+    options.searches_whole_logs = !scrub_ || snapshot_ == disk::SnapshotId::none;
     CO_TRY(auto replayed, co_await recovery::preview(world_, disk_, slots, options));
     report_.replayed_blocks = replayed.size();
     reader_.emplace(world_, disk_, superblock_.geometry, std::move(replayed));
@@ -147,6 +157,7 @@ class Checker {
       show_progress("inodes", id.number);
       versions_.see(id, block);
       missing_->see(id, block);
+      if (scrub_) data_scan_.see(id, block);
       inode_scan_.add_inode(id, block, superblock_.geometry);
     };
     CO_TRY_STATUS(co_await reader_->each_block(format::inode_segment, std::move(add_inode)));
@@ -216,6 +227,7 @@ class Checker {
     }
     if (!read.xattrs) {
       findings_.problem(read.xattrs.error().message());
+      inode_scan_.see_damage(inode.number);
     } else if (format::target_end_of(*read.xattrs).size() != inode.target_end) {
       findings_.problem(without_target_end(inode.number));
     }
@@ -233,6 +245,7 @@ class Checker {
       doubts.erase(inode);
     }
     for (const auto& [inode, what] : doubts) inode_scan_.want_path(inode);
+    if (scrub_) CO_TRY_STATUS(co_await scrub_data());
     CO_TRY_STATUS(co_await walk_directories());
     for (const disk::Segment segment : unindexed) {
       const auto owner = owners.find(segment);
@@ -243,6 +256,28 @@ class Checker {
     for (const auto& [inode, what] : doubts)
       findings_.doubt(inode_scan_.describe(inode) + ": " + what);
     co_return Status{};
+  }
+
+  Task<Status> scrub_data() {
+    if (scrub_->reads_data) {
+      CO_TRY(report_.data_bytes, co_await data_scan_.read_all());
+    }
+    report_.unreadable = data_scan_.files_of(scrub_disk_.failures());
+    for (const auto& [inode, file] : report_.unreadable) inode_scan_.want_path(inode);
+    inode_scan_.want_path(root_inode);  // Any directory may yet turn out to be damaged.
+    co_return Status{};
+  }
+
+  void name_unreadable() {
+    for (const auto& [range, why] : scrub_disk_.failures()) {
+      if (format::holds_file_data(raw(range.segment))) continue;
+      findings_.problem(absl::StrCat(range.length(), " bytes of metadata at ",
+                                     to_string(range.start()), " cannot be read: ", why));
+    }
+    for (const std::uint64_t inode : inode_scan_.named_with_damage()) {
+      report_.unreadable.emplace(inode, UnreadableFile{.reason = "its metadata are damaged"});
+    }
+    for (auto& [inode, file] : report_.unreadable) file.path = inode_scan_.path_of(inode);
   }
 
   Task<Status> walk_directories() {
@@ -267,12 +302,16 @@ class Checker {
   World world_;
   disk::VirtualDisk& store_;
   const disk::SnapshotId snapshot_;
+  const std::optional<ScrubOptions> scrub_;
+  ScrubDisk scrub_disk_;
+  disk::VirtualDisk& source_;  // through which the store is read
   disk::SnapshotView snapshot_view_;
   disk::VirtualDisk& disk_;  // what is checked: the store or its snapshot
   Observer* const observer_;
   Report report_;
   Findings findings_;
   InodeScan inode_scan_;
+  DataScan data_scan_{world_.executor, disk_, store_.traits(), observer_};
   VersionCheck versions_;
   format::Superblock superblock_;
   std::optional<lock::View> view_;

@@ -14,11 +14,15 @@
 //   - that no block has lost a write, and that a pool's index leads to all objects;
 //   - whether data of files are missing (missing_data.h).
 //
+// A scrub also reads those data, goes on where the disk fails, and names the files concerned.
+//
 // Memory      About 200 bytes for each inode, and the metadata of one directory path.
 // Threads     Runs on the executor's thread.
 #pragma once
 
 #include <cstdint>
+#include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -30,10 +34,23 @@
 
 namespace plumeria::fsck {
 
+struct ScrubOptions {
+  bool reads_data = true;
+  std::uint64_t rate = 0;  // bytes a second that it reads at most; 0: no limit
+};
+
 struct Options {
   std::size_t findings_max = 200;  // that are kept; the others are only counted
   Observer* observer = nullptr;    // sees the progress
   disk::SnapshotId snapshot{};     // to be checked instead of the live disk
+  std::optional<ScrubOptions> scrub;
+};
+
+// A file or directory on which some calls fail with EIO.
+struct UnreadableFile {
+  std::string path;  // one of its paths; it begins with "..." where a directory is damaged
+  std::vector<disk::Extent> ranges;  // of its data, ascending; none if only its metadata are hit
+  std::string reason;
 };
 
 struct Report {
@@ -52,7 +69,11 @@ struct Report {
   std::uint64_t alloc_groups = 0, orphans = 0;
   std::uint64_t logs = 0, replayed_blocks = 0;  // logs in use; blocks that a replay would change
 
-  bool is_clean() const { return problem_count == 0; }
+  // Only of a scrub:
+  std::map<std::uint64_t, UnreadableFile> unreadable;  // all of them, by inode
+  std::uint64_t data_bytes = 0;                        // that were read
+
+  bool is_clean() const { return problem_count == 0 && unreadable.empty(); }
 };
 
 // Returns an Error only if the check is impossible: there is no store, it has another version, it

@@ -31,7 +31,10 @@ class EntryChecker final : public DirectoryVisitor {
   bool use_block(std::uint64_t block) override {
     return inode_scan_.use_directory_block(block, directory_);
   }
-  void fault(std::string what) override { findings_.problem(std::move(what)); }
+  void fault(std::string what) override {
+    findings_.problem(std::move(what));
+    inode_scan_.see_damage(directory_);
+  }
   void list(ListPlace place, ByteView area) override;
 
  private:

@@ -62,6 +62,7 @@ void InodeScan::add_inode(BlockId id, ByteView block, format::Geometry geometry)
   if (status) status = format::check_inode_strictly(block, id.number);
   if (!status) {
     damaged_inodes_.insert(id.number);
+    see_damage(id.number);
     findings_.problem(status.error().message());
     return;
   }
@@ -198,15 +199,16 @@ void InodeScan::use_entry(std::uint64_t directory, const format::EntryView& entr
     return absl::StrCat("directory ", directory, ", entry \"", absl::CEscape(name), "\"");
   };
   InodeInfo* inode = find(entry.inode);
+  const bool is_directory = inode != nullptr && inode->is_directory();
+  if (!names_.empty() && (is_directory || names_.contains(entry.inode))) {
+    names_[entry.inode] = {directory, std::string(entry.name)};
+  }
   if (inode == nullptr && damaged_inodes_.contains(entry.inode)) return;
   if (inode == nullptr) {
     findings_.problem(absl::StrCat(where(), " names inode ", entry.inode, ", which is free"));
     return;
   }
   ++inode->references;
-  if (!names_.empty() && (inode->is_directory() || names_.contains(entry.inode))) {
-    names_[entry.inode] = {directory, std::string(entry.name)};
-  }
   if (entry.type != inode->mode >> 12) {
     findings_.problem(absl::StrCat(where(), " gives inode ", entry.inode, " type ", entry.type,
                                    ", the inode has ", inode->mode >> 12));
@@ -236,15 +238,33 @@ void InodeScan::see_segment(std::uint64_t segment) { segments_seen_.push_back(se
 
 // ---- Conclusions ----
 
-std::string InodeScan::describe(std::uint64_t inode) const {
+void InodeScan::see_damage(std::uint64_t inode) {
+  with_damage_.insert(inode);
+  want_path(inode);
+}
+
+std::vector<std::uint64_t> InodeScan::named_with_damage() const {
+  std::vector<std::uint64_t> named;
+  for (const std::uint64_t inode : with_damage_) {
+    if (inode == root_inode || names_.at(inode).first != 0) named.push_back(inode);
+  }
+  return named;
+}
+
+std::string InodeScan::path_of(std::uint64_t inode) const {
   constexpr std::size_t path_max = 4096;  // Damaged directories may form a cycle.
   std::string path;
   std::uint64_t at = inode;
   for (; at != root_inode && names_.contains(at) && path.size() < path_max;
        at = names_.at(at).first) {
-    path = absl::StrCat("/", absl::Utf8SafeCEscape(names_.at(at).second), path);
+    path = absl::StrCat("/", names_.at(at).second, path);
   }
-  return absl::StrCat("inode ", inode, at == root_inode ? " (" : " (...", path, ")");
+  if (at != root_inode) return "..." + path;
+  return path.empty() ? "/" : path;
+}
+
+std::string InodeScan::describe(std::uint64_t inode) const {
+  return absl::StrCat("inode ", inode, " (", absl::Utf8SafeCEscape(path_of(inode)), ")");
 }
 
 void InodeScan::check_double_use(Unit unit, const std::vector<Use>& uses) {

@@ -62,8 +62,13 @@ class InodeScan {
   const std::vector<std::pair<std::uint64_t, std::uint64_t>>& segments() const { return segments_; }
   // Has use_entry() remember what describe() needs for this file.
   void want_path(std::uint64_t inode) { names_.try_emplace(inode); }
-  // The inode's number, and its path as far as that is known.
+  // The path as far as that is known. describe() escapes it, and adds the inode's number.
+  std::string path_of(std::uint64_t inode) const;
   std::string describe(std::uint64_t inode) const;
+  // Notes that a metadata block of this inode is damaged.
+  void see_damage(std::uint64_t inode);
+  // Those inodes, without the ones that no entry names, such as free ones.
+  std::vector<std::uint64_t> named_with_damage() const;
 
  private:
   using Use = std::pair<std::uint64_t, std::uint64_t>;  // what, by which inode
@@ -82,6 +87,7 @@ class InodeScan {
   std::map<std::uint64_t, Bytes> alloc_groups_;
   // These are reported once. Problems that follow from them are not reported.
   absl::flat_hash_set<std::uint64_t> damaged_alloc_groups_, damaged_inodes_;
+  std::set<std::uint64_t> with_damage_;
   std::vector<InodeInfo> inodes_;  // in use, ascending
   std::vector<Use> small_blocks_, segments_, directory_blocks_;
   absl::flat_hash_map<std::uint64_t, std::uint64_t> owner_of_directory_block_;

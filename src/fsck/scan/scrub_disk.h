@@ -1,0 +1,59 @@
+// The disk as a scrub reads it: at a limited rate, and past what cannot be read.
+//
+// A read that fails with Errc::io is repeated page by page. The pages that fail again are noted,
+// and filled with bytes that pass no checksum, so that the check treats them as damaged and goes
+// on. If the extents of a file cannot be found, the rest of its segment is noted.
+//
+// Ownership  Borrows the disk below.
+// Threads    The executor's.
+// Errors     The other errors of the disk below.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "base/world.h"
+#include "disk/forwarding_disk.h"
+
+namespace plumeria::fsck {
+
+// What could not be read, and why. The ranges may touch or overlap.
+using ReadFailures = std::map<disk::SegmentRange, std::string>;
+
+class ScrubDisk final : public disk::ForwardingDisk {
+ public:
+  // `rate` is in bytes a second; 0 is no limit.
+  ScrubDisk(World world, disk::VirtualDisk& disk, std::uint64_t rate)
+      : ForwardingDisk(disk), world_(world), rate_(rate), paid_until_(world.clock.now()) {}
+
+  const ReadFailures& failures() const { return failures_; }
+
+  Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
+    return read_snapshot(live, from, length);
+  }
+  Task<Result<std::optional<disk::Extent>>> next_extent(disk::Segment segment,
+                                                        std::uint64_t from) override {
+    return next_snapshot_extent(live, segment, from);
+  }
+  Task<Result<Bytes>> read_snapshot(disk::SnapshotId id, disk::Address from,
+                                    std::uint64_t length) override;
+  Task<Result<std::optional<disk::Extent>>> next_snapshot_extent(disk::SnapshotId id,
+                                                                 disk::Segment segment,
+                                                                 std::uint64_t from) override;
+
+ private:
+  static constexpr disk::SnapshotId live = disk::SnapshotId::none;
+
+  Task<void> pace(std::uint64_t bytes);
+  Task<Result<Bytes>> read_below(disk::SnapshotId id, disk::Address from, std::uint64_t length);
+  void note(disk::SegmentRange range, const Error& error);
+
+  const World world_;
+  const std::uint64_t rate_;
+  TimePoint paid_until_;  // when the reads so far are within the rate
+  ReadFailures failures_;
+};
+
+}  // namespace plumeria::fsck
