@@ -128,3 +128,18 @@ groups:
           severity: warning
         annotations:
           summary: One call in a hundred takes over a second at {{ $labels.instance }}.
+
+      - alert: PlumeriaScrubFoundDamage
+        expr: sum without (kind) (plumeria_last_scrub_findings) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The store of {{ $labels.instance }} is damaged; the scrub's output says where.
+
+      # A store that was never scrubbed is left out.
+      - alert: PlumeriaScrubOverdue
+        expr: time() - (plumeria_last_scrub_timestamp_seconds != 0) > 35 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: No scrub of the store of {{ $labels.instance }} has finished for five weeks.

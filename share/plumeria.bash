@@ -6,7 +6,8 @@ _plumeria_options() {
   local ceph="--ceph-conf --ceph-user --ceph-keyring --timeout"
   case $1 in
     "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
-      "top dashboard evict coordinator fsck logdump bench discover upgrade version help --version" ;;
+      "top dashboard evict coordinator fsck logdump bench scrub discover upgrade version help" \
+      "--version" ;;
     mkfs) echo "--label --log-size --inode-size --lease $ceph" ;;
     discover) echo "--json --timeout" ;;
     upgrade) echo "$ceph" ;;
@@ -37,6 +38,7 @@ _plumeria_options() {
     top) echo "--tls --json --interval --count -n $ceph" ;;
     evict) echo "--tls --store --now --json $ceph" ;;
     fsck) echo "--tls --findings --repair --snapshot $ceph" ;;
+    scrub) echo "--tls --rate --data --json $ceph" ;;
     logdump) echo "--slot --block --verbose -v --json $ceph" ;;
     bench) echo "--files --size --threads --quick --json" ;;
     "bench lock") echo "--tls --count --json" ;;
@@ -69,7 +71,7 @@ _plumeria_value() {
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -W "inode: alloc-group: directory: orphans:" -- "$current")
       ;;
-    --keep | --metrics | --since | --to) ;;
+    --keep | --metrics | --rate | --since | --to) ;;
     --rights)
       mapfile -t COMPREPLY < <(compgen -W "read-only read-write administrator" -- "$current")
       ;;

@@ -19,6 +19,8 @@ packages_full+=" clang-19 clang-tidy-19 libclang-rt-19-dev"
 packages_full+=" avahi-daemon dbus-daemon libnfs-dev nfs-ganesha nfs-ganesha-vfs"
 # What looks at the metrics and at the dashboard.
 packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
+# A host with checksums below a scrub, and the guide's encrypted backup.
+packages_full+=" age btrfs-progs"
 # The switch of tests/partitions.
 packages_full+=" nftables"
 # For the slowest tier: what unpacks the image.

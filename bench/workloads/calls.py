@@ -91,6 +91,11 @@ def large_file(trial):
         if cpu_metric and spent:
             trial.report(cpu_metric, max(spent) * 1000 / megabytes, "s")
 
+    def scrub(mount, *_):
+        with as_root():
+            said = run(trial.peer.program, "scrub", mount, "--data", "--json")
+        return json.loads(said)["bytes"] / 1e6
+
     def offsets(full):
         return (choices.randrange(0, blocks * MIB, len(PAGE)) for _ in trial.steps(full))
 
@@ -107,6 +112,11 @@ def large_file(trial):
     stream("read, cold", read_large, path, f"{busiest} read")
     stream("read, again", read_large, path)
     trial.empty_caches()
+    with as_root():
+        can_scrub = trial.peer.system.is_plumeria and b"scrub" in run(trial.peer.program, "help")
+    if can_scrub:
+        stream("scrub, cold", scrub, trial.peer.mounts[0])
+        trial.empty_caches()
     with opened(path, os.O_RDONLY) as fd:
         trial.rate("random reads of 4 KiB, cold", read, offsets(50_000))
     with opened(path, os.O_WRONLY) as fd:

@@ -67,6 +67,8 @@ class Link {
   virtual void share_snapshots(net::Transport&) {}
   // Deletes a snapshot. This works even if the store is so full that the mount cannot write.
   virtual Task<Status> delete_snapshot(std::string) { co_return fail(Errc::not_supported); }
+  // The lease of its lock server, which may write whatever becomes of the mount's.
+  virtual lock::LeaseNumber server_lease() { return {}; }
 };
 
 class Seat {

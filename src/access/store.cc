@@ -205,6 +205,13 @@ Status Store::delete_snapshot(const std::string& snapshot) {
       });
 }
 
+Status Store::record_scrub(const admin::ScrubResult& result) {
+  return act_under_lease(
+      *this, [&](Runtime& runtime, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
+        return runtime.run(admin::write_scrub_result(disk, result, clerk.join_result().lease));
+      });
+}
+
 Result<os::Credentials> Store::issue(const CertificateRequest&) {
   return fail(Errc::invalid, name() + " is no authority; `plumeria cert init` makes one");
 }

@@ -73,6 +73,7 @@ class Store {
     bool elects_coordinator = false;
     bool measures_snapshots = true;  // disk::Snapshot::bytes is known
     bool is_read_only = false;       // for this machine's certificate
+    bool scrubs_its_data = false;    // The storage below reads all of them regularly.
   };
   // Asks the user whether to remove `what`, and fails if not.
   using Confirm = std::function<Status(const std::string& what)>;
@@ -115,6 +116,7 @@ class Store {
   Result<std::vector<disk::Snapshot>> list_snapshots();
   virtual Result<admin::NewSnapshot> create_snapshot(const std::string& snapshot);
   virtual Status delete_snapshot(const std::string& snapshot);
+  virtual Status record_scrub(const admin::ScrubResult& result);
 
   virtual Result<os::Credentials> issue(const CertificateRequest& request);
   // Returns when the revocation is durable. `whom` is as for find_certificate(), or a Ceph user.

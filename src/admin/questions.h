@@ -236,4 +236,11 @@ struct AskDeleteSnapshot : AboutSnapshot {
   using Answer = Nothing;
 };
 
+// Of `plumeria serve` too. Answered when the result is durable.
+struct AskRecordScrub : ScrubResult {
+  static constexpr QuestionKind kind{"scrub result", Right::administer, AnswerForm::coded};
+  using Answer = Nothing;
+  std::string arguments() const { return verdict(); }
+};
+
 }  // namespace plumeria::admin

@@ -248,6 +248,7 @@ void StatusReport::json_fields(json::Coder coder) {
   coder.sparse("member", member);
   coder.sparse("coordinator", coordinator);
   coder.sparse("leases", leases);
+  coder.sparse("scrub", scrub);
 }
 
 const char* lease_state(const mount::MountStatus& status) {

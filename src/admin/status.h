@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "admin/scrub_result.h"
 #include "base/rights.h"
 #include "disk/disk.h"
 #include "disk/remote_disk.h"
@@ -103,6 +104,8 @@ struct StatusReport {
   // Present if the coordinator is elected. Its value is empty while the office is vacant.
   std::optional<std::optional<CoordinatorReport>> coordinator;
   std::optional<std::vector<RecordedLease>> leases;
+
+  std::optional<ScrubResult> scrub;  // the last one
 
   void json_fields(json::Coder coder);
 };

@@ -25,6 +25,7 @@ const char* role_name(Role role) {
 Task<Status> CandidateDaemon::run() {
   // A provisional candidate leaves this to the mounts.
   if (!is_provisional()) space_watch_.emplace(world_, seat_.disk(), options_.store);
+  if (!is_provisional()) scrub_watch_.start(seat_.disk());
   admin_.answer<admin::AskStatus>([this](auto) { return status(); });
   admin_.answer<admin::AskHandOver>([this](const auto& asked) { return hand_over(asked.to); });
   observe::answer_about_cluster(admin_, world_, [this] { return lock_server_role(); });
@@ -35,6 +36,7 @@ Task<Status> CandidateDaemon::run() {
   const Status ended = co_await candidate_.run();
   is_ending_ = true;
   if (space_watch_) space_watch_->stop();
+  scrub_watch_.stop();
   process_.stop_metrics();
   if (ended) log_info("ending");
   (void)co_await seat_.close();
@@ -135,12 +137,14 @@ admin::StatusReport CandidateDaemon::status() {
                              .role = role_name(candidate_.role())};
   observe::report_role(lock_server_role(), report);
   if (space_watch_) report.space = space_watch_->space();
+  report.scrub = scrub_watch_.last();
   return report;
 }
 
 observe::DaemonSample CandidateDaemon::metrics_sample() {
   observe::DaemonSample sample = observe::sample_of(lock_server_role());
   if (space_watch_) sample.space = space_watch_->space();
+  sample.scrub = scrub_watch_.last();
   return sample;
 }
 

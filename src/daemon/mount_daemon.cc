@@ -51,6 +51,7 @@ Task<Status> MountDaemon::start() {
   CO_TRY_STATUS(co_await mount_->start());
   if (!options_.subdirectory.empty()) CO_TRY_STATUS(co_await enter_subdirectory());
   space_watch_.emplace(world_, link_.disk(), options_.store);
+  scrub_watch_.start(link_.disk());
   link_.on_store_gone([this](const Error& error) { mount_->store_is_gone(error.what); });
   const Duration lease = mount_->status().clerk.join_result.lease_duration;
   if (link_.traits().is_shared) host_.arm_watchdog(lease);
@@ -89,6 +90,8 @@ void MountDaemon::answer_questions() {
       [this](const auto& asked) { return create_snapshot(asked.name); });
   admin_.answer_later<admin::AskDeleteSnapshot>(
       [this](const auto& asked) { return as_answer(link_.delete_snapshot(asked.name)); });
+  admin_.answer_later<admin::AskRecordScrub>(
+      [this](const auto& result) { return scrub_watch_.record(result, link_.server_lease()); });
   link_.share_snapshots(host_.admin_transport());
 }
 
@@ -115,6 +118,7 @@ admin::StatusReport MountDaemon::status() {
                              .mount = mount_->status()};
   host_.report_to(report);
   link_.report_to(report);
+  report.scrub = scrub_watch_.last();
   return report;
 }
 
@@ -125,7 +129,8 @@ observe::DaemonSample MountDaemon::metrics_sample() const {
                                         .waiting_calls = figures.waiting_count,
                                         .slow_calls = figures.state.slow_calls,
                                         .outage = observer_.outage()},
-          .space = space_watch_->space()};
+          .space = space_watch_->space(),
+          .scrub = scrub_watch_.last()};
 }
 
 std::string MountDaemon::what() const {
@@ -201,6 +206,7 @@ Task<void> MountDaemon::exit_if_server_is_away() {
 Task<Status> MountDaemon::write_back() {
   link_.ending();
   space_watch_->stop();
+  scrub_watch_.stop();
   process_.stop_metrics();
   while (host_.running() > 0) co_await sleep_for(world_, 1ms);
   if (is_stop_asked_ && link_.traits().is_shared) {

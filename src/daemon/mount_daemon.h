@@ -19,6 +19,7 @@
 #include "observe/metrics/daemon_metrics.h"
 #include "observe/mount/call_source.h"
 #include "observe/mount/mount_observer.h"
+#include "observe/scrub_watch.h"
 #include "observe/space_watch.h"
 
 namespace plumeria::daemon {
@@ -86,6 +87,7 @@ class MountDaemon {
   access::Link& link_;
   const MountDaemonOptions options_;
   std::optional<mount::Mount> mount_;
+  observe::ScrubWatch scrub_watch_{world_};
   std::optional<observe::SpaceWatch> space_watch_;
   observe::MountObserver observer_{world_, host_, link_};
   admin::Server admin_{world_, host_.admin_transport()};

@@ -18,9 +18,13 @@ Task<Status> ServerDaemon::run() {
   }
   address_ = *address;
   space_watch_.emplace(world_, host_.disk(), store_);
+  scrub_watch_.start(host_.disk());
   admin_.answer<admin::AskStatus>([this](auto) { return status(); });
   admin_.answer_later<admin::AskRevoke>(
       [this](const auto& asked) { return revoke(asked.certificate); });
+  admin_.answer_later<admin::AskRecordScrub>([this](const auto& result) {
+    return scrub_watch_.record(result, server_.locks().own_lease());
+  });
   observe::answer_about_cluster(admin_, world_, [this] { return role(); });
   process_.offer_metrics([this] { return metrics_sample(); });
   process_.ready(absl::StrCat("serving ", store_, " at ", address_));
@@ -32,6 +36,7 @@ Task<Status> ServerDaemon::run() {
   host_.set_discoverable(false);
   log_info("stopping");
   space_watch_->stop();
+  scrub_watch_.stop();
   process_.stop_metrics();
   (void)co_await host_.announce_end();
   const Status stopped = co_await stop_cleanly();
@@ -59,6 +64,7 @@ admin::StatusReport ServerDaemon::status() {
                              .address = address_,
                              .store = host_.store_report()};
   observe::report_role(role(), report);
+  report.scrub = scrub_watch_.last();
   return report;
 }
 
@@ -66,6 +72,7 @@ observe::DaemonSample ServerDaemon::metrics_sample() {
   observe::DaemonSample sample = observe::sample_of(role());
   sample.coordinator->serves_disk = true;
   sample.space = space_watch_->space();
+  sample.scrub = scrub_watch_.last();
   return sample;
 }
 

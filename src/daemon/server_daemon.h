@@ -15,6 +15,7 @@
 #include "net/transport.h"
 #include "observe/lock_server_answers.h"
 #include "observe/metrics/daemon_metrics.h"
+#include "observe/scrub_watch.h"
 #include "observe/space_watch.h"
 #include "serve/server.h"
 
@@ -62,6 +63,7 @@ class ServerDaemon {
   std::string address_;
   serve::Server server_;
   admin::Server admin_{world_, host_.transport()};
+  observe::ScrubWatch scrub_watch_{world_};
   std::optional<observe::SpaceWatch> space_watch_;  // while it serves
   Promise<bool> stop_{world_.executor};
 };

@@ -15,9 +15,10 @@ using lock::Mode;
 
 namespace {
 
-clerk::ClerkOptions options_of(std::string label) {
+clerk::ClerkOptions options_of(std::string label, bool has_log) {
   clerk::ClerkOptions options;
   options.label = std::move(label);
+  options.has_log = has_log;
   return options;
 }
 
@@ -69,8 +70,8 @@ Task<Status> remove_snapshot(disk::VirtualDisk& disk, std::string name, lock::Le
 }
 
 Visit::Visit(World world, disk::VirtualDisk& disk, net::Transport& transport, net::PeerId server,
-             std::string label)
-    : disk_(disk), clerk_(world, transport, server, options_of(std::move(label))) {
+             std::string label, bool has_log)
+    : disk_(disk), clerk_(world, transport, server, options_of(std::move(label), has_log)) {
   clerk_.set_handler(this);
 }
 

@@ -37,12 +37,12 @@ Task<Status> remove_snapshot(disk::VirtualDisk& disk, std::string name, lock::Le
 // Errc::no_entry: there is no snapshot of that name.
 Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string name);
 
-// A short-lived lease for a command that is not a mount and does one thing.
+// A lease for a command that is not a mount and does one thing.
 class Visit final : clerk::RevokeHandler {
  public:
-  // `server` is a peer of `transport`, which has no other clerk.
+  // `server` is a peer of `transport`, which has no other clerk. `has_log` is as for that clerk.
   Visit(World world, disk::VirtualDisk& disk, net::Transport& transport, net::PeerId server,
-        std::string label);
+        std::string label, bool has_log = true);
 
   Task<Status> begin(Duration timeout);
   Task<Status> end();  // Requires: begin() has succeeded.

@@ -1,5 +1,6 @@
 add_layer(os
-  SOURCES file/host_file.cc file/host_path.cc loop/library_threads.cc loop/monitor.cc
+  SOURCES file/host_directory.cc
+    file/host_file.cc file/host_path.cc loop/library_threads.cc loop/monitor.cc
     loop/nested_executor.cc loop/real_world.cc loop/try_thread.cc net/address.cc
     net/asio_transport.cc net/certificates.cc net/connection.cc net/frame.cc net/local_sockets.cc
     net/peer_user.cc net/pending_connections.cc net/tls.cc net/transfer_meter.cc

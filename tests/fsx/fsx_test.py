@@ -5,6 +5,7 @@ one, on two mounts of one store that take turns, and on two and three that lock 
 Environment, besides that of tests/e2e/harness: PLUMERIA_FSX (the program),
 PLUMERIA_FSX_SECONDS, PLUMERIA_SEED.
 """
+import concurrent.futures
 import os
 import pathlib
 import subprocess
@@ -61,6 +62,15 @@ class Fsx(harness.Case):
         self.exercise(a, b, parts=True)
         server.stop()
         self.world.fsck(server.store)
+
+    @harness.slow
+    def test_scrubs_beside_it_find_nothing(self):
+        server, a, b = self.world.served_pair()
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            exercising = threads.submit(self.exercise, a, b)
+            while not concurrent.futures.wait([exercising], 0.2).done:
+                harness.run(harness.PLUMERIA, "scrub", server.address, "--data")
+            exercising.result()
 
     @harness.slow
     def test_three_mounts_with_ranges(self):

@@ -106,7 +106,7 @@ GENERATORS = (r"#\s*include\s*<random>|\bstd::mt19937\w*|\babsl::(Insecure)?BitG
 
 WORDS = [
     (r"\btokens?\b", "say lock"),
-    (r"\bvolumes?\b", "say virtual disk"),
+    (r"(?<!ceph-)\bvolumes?\b", "say virtual disk"),
     (r"\b" + "TO" + r"DO\b|\bFIX" + r"ME\b|\bXX" + r"X\b|\bHA" + r"CK\b", "finish it"),
     (r"\bDISABLED" + r"_|\bGTEST" + r"_SKIP\b", "no disabled tests"),
     (r"\b(RULES|DESIGN)\s*(§|\d)", "cite a section of docs/ by its title"),

@@ -60,6 +60,7 @@ class EmbeddedLink final : public Link {
   Task<Status> delete_snapshot(std::string name) override {
     return mount::remove_snapshot(disk_, std::move(name), server_.locks().own_lease());
   }
+  lock::LeaseNumber server_lease() override { return server_.locks().own_lease(); }
   void ending() override {
     is_ending_ = true;
     disk_.ending();

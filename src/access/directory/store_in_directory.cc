@@ -71,6 +71,12 @@ class StoreInDirectory final : public Store {
     return false;
   }
 
+  Status record_scrub(const admin::ScrubResult& result) override {
+    return amend([&](Runtime& runtime, lockd::LockServer& locks, disk::VirtualDisk& disk) {
+      return runtime.run(admin::write_scrub_result(disk, result, locks.own_lease()));
+    });
+  }
+
   Status delete_snapshot(const std::string& snapshot) override {
     return amend([&](Runtime& runtime, lockd::LockServer& locks, disk::VirtualDisk& disk) {
       return runtime.run(mount::remove_snapshot(disk, snapshot, locks.own_lease()));
@@ -107,9 +113,11 @@ class StoreInDirectory final : public Store {
     OpenDirectory store(runtime, name(), Purpose::inspect);
     TRY_STATUS(store.open());
     TRY(const disk::Usage usage, runtime.run(store.disk().usage()));
+    TRY(const auto scrub, runtime.run(admin::read_scrub_result(store.disk())));
     return admin::StatusReport{.what = absl::StrCat("store ", name(), ", not in use"),
                                .space = disk::space_of(usage),
-                               .store = store.report()};
+                               .store = store.report(),
+                               .scrub = scrub};
   }
 
   // Replays no log. There may be no space for that until a snapshot is gone, and the store's next

@@ -77,6 +77,8 @@ Result<PoolLook> look_within(Duration timeout, const std::string& url, Context c
   const lock::View& view = look.approach.whereabouts.view;
   look.status.coordinator.emplace(has_coordinator ? admin::coordinator_in(view) : std::nullopt);
   look.status.leases = admin::leases_in(view);
+  look.status.scrub =
+      store.run_in_time(admin::read_scrub_result(store.disk())).value_or(std::nullopt);
   TRY_STATUS(runtime.run(store.close(/*has_failed=*/false)));
   return look;
 }

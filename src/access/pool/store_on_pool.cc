@@ -49,7 +49,7 @@ class StoreOnPool final : public Store {
 
   // Ceph does not tell what a snapshot keeps.
   Traits traits() const override {
-    return {.elects_coordinator = true, .measures_snapshots = false};
+    return {.elects_coordinator = true, .measures_snapshots = false, .scrubs_its_data = true};
   }
 
   Result<std::unique_ptr<Link>> join(Runtime& runtime, const JoinOptions& options) override {

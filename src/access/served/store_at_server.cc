@@ -119,6 +119,11 @@ class StoreAtServer : public Store {
     return make_inquiry(name(), [approach] { return approach; }, {});
   }
 
+  Status record_scrub(const admin::ScrubResult& result) override {
+    TRY_STATUS(ask_holder(admin::AskRecordScrub{result}, context_.server_timeout));
+    return {};
+  }
+
   Result<admin::StatusReport> status() override {
     auto answer = ask_holder(admin::AskStatus(), status_timeout);
     if (!answer) return fail(with_hint(answer.error(), location_));

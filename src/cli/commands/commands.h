@@ -10,6 +10,7 @@ void add_mkfs(Command parent);
 void add_destroy(Command parent);
 void add_upgrade(Command parent);
 void add_fsck(Command parent);
+void add_scrub(Command parent);
 void add_logdump(Command parent);
 void add_cert(Command parent);
 

@@ -3,6 +3,7 @@
 #include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
+#include <absl/time/time.h>
 
 #include <algorithm>
 #include <chrono>
@@ -43,6 +44,7 @@ class StatusText {
       line("space", size(space->available), " of ", size(space->total), " available",
            space->is_nearly_full() ? "; nearly full" : "");
     }
+    if (report.scrub) add(*report.scrub);
     if (report.member) add(*report.member);
     if (report.coordinator) add(*report.coordinator);
     if (report.server) {
@@ -143,6 +145,12 @@ class StatusText {
            locks_text(one.locks), ", ", seconds(one.left), " left");
     }
     for (const CertificateId id : locks.revoked) line("revoked", "certificate ", to_string(id));
+  }
+
+  void add(const admin::ScrubResult& scrub) {
+    const absl::Time finished = absl::FromUnixNanos(raw(scrub.finished));
+    line("scrub", absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", finished, absl::UTCTimeZone()),
+         scrub.bytes ? ": " : ", of metadata: ", scrub.verdict());
   }
 
   void add(const lockd::MemberStatus& member) {

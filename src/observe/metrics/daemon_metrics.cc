@@ -179,6 +179,16 @@ void add_coordinator(MetricFamilies& to, const CoordinatorSample& coordinator) {
              status.disk.bytes_written);
 }
 
+void add_scrub(MetricFamilies& to, const admin::ScrubResult& last) {
+  to.gauge("last_scrub_timestamp_seconds", "When the store's last scrub ended; 0 if it had none.",
+           Duration(raw(last.finished)));
+  to.gauge("last_scrub_duration_seconds", "Time that the last scrub took.", last.duration);
+  const char* const help = "What the last scrub has found unreadable, damaged or doubtful.";
+  to.gauge("last_scrub_findings", help, last.unreadable, {{"kind", "unreadable"}});
+  to.gauge("last_scrub_findings", help, last.damaged, {{"kind", "damaged"}});
+  to.gauge("last_scrub_findings", help, last.doubtful, {{"kind", "doubtful"}});
+}
+
 }  // namespace
 
 std::string to_metrics_text(const DaemonSample& sample) {
@@ -196,6 +206,7 @@ std::string to_metrics_text(const DaemonSample& sample) {
               sample.space->total);
     all.gauge("space_available_bytes", "Space that files can still take, as df shows it.",
               sample.space->available);
+    add_scrub(all, sample.scrub.value_or(admin::ScrubResult()));
   }
   return all.text();
 }

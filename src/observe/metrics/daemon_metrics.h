@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "admin/scrub_result.h"
 #include "disk/space.h"
 #include "lockd/members/member.h"
 #include "mount/mount.h"
@@ -36,6 +37,7 @@ struct DaemonSample {
   std::optional<CoordinatorSample> coordinator;
   std::optional<lockd::MemberStatus> member;
   std::optional<disk::Space> space;
+  std::optional<admin::ScrubResult> scrub;
 };
 
 // In Prometheus's text format.

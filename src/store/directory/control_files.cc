@@ -18,6 +18,7 @@
 #include "base/checksum.h"
 #include "base/log/log.h"
 #include "base/number.h"
+#include "disk/scrub_register.h"
 #include "os/loop/real_world.h"
 #include "store/directory/overflow_files.h"
 
@@ -389,15 +390,20 @@ Status ControlFiles::read_leases(bool read_only) {
 
 Status ControlFiles::read_registers(bool read_only) {
   const std::string directory = path_ + "/registers";
-  TRY(const std::vector<std::string> names, os::names_in(directory));
-  for (const std::string& name : names) {
-    if (name.ends_with(".new")) continue;  // An interrupted creation or growth.
+  const auto read_one = [&](const std::string& name) -> Status {
     TRY(SlotFile file, SlotFile::open(directory, name, read_only));
     Bytes value = file.take_value();
     TRY_STATUS(check_slots(file, value, read_only));
     const std::uint64_t version = file.sequence();
     registers.emplace(register_name(name),
                       StoredRegister{std::move(file), disk::Register{version, std::move(value)}});
+    return {};
+  };
+  TRY(const std::vector<std::string> names, os::names_in(directory));
+  for (const std::string& name : names) {
+    if (name.ends_with(".new")) continue;  // An interrupted creation or growth.
+    Status done = read_one(name);
+    if (!done && name != disk::scrub_register) return done;  // The next scrub replaces that one.
   }
   return {};
 }

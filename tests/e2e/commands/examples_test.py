@@ -41,6 +41,7 @@ BEFORE = {
     "discover": [AVAHI],
     "lockd": [SERVED],
     "fsck": [STORE],
+    "scrub": [MOUNTED],
     "status": [SERVED + "plumeria mount 192.0.2.1:7411 /mnt"],
     "lock": [SERVED + "ln -s /bin/ls /usr/local/bin/backup"],
     "locks": [SERVED],

@@ -27,6 +27,7 @@ WAITING = {
     "lockd": "{server} --foreground",
     "locks": "{server}",
     "mount": "{server} {point} --log {point}.log",
+    "scrub": "{server}",
     "snapshot create": "{mount} tuesday",
     "snapshot delete": "{server} monday",
     "snapshot list": "{mount}",

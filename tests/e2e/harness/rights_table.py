@@ -26,6 +26,7 @@ COMMANDS = [
     ("bench lock", "{at} --count 10", "uwa", None),
     ("mount", "{at} {new} " + DAEMON, "rwa", "a"),
     ("fsck", "{at} --snapshot s", "rwa", "ra"),
+    ("scrub", "{at}", "a", "a"),
     ("snapshot list", "{at}", "rwa", "ra"),
     ("snapshot send", "{at} s", "rwa", "ra"),
     ("snapshot mount", "{at} s {new} " + DAEMON, "rwa", "ra"),
@@ -41,6 +42,7 @@ COMMANDS = [
 # and no certificate counts. {at} is unused and has the snapshot "s", whose stream is their input.
 DIRECT_COMMANDS = [
     ("cert issue", "{authority} {new}/tls", "a", "a"),
+    ("scrub", "{at} --data", "a", "a"),
     ("logdump", "{at}", "a", "ra"),
     ("fsck", "{at}", "a", "ra"),
     ("fsck", "{at} --repair", "a", "a"),
@@ -128,7 +130,8 @@ DISK_OPERATIONS = [
 # What lock servers answer. Any other question is only for administrators.
 QUESTIONS = {"status": "urwa", "locks": "urwa", "cluster": "rwa", "parties": "rwa", "evict": "a",
              "end": "a"}
-OTHER_QUESTIONS = ("cert revoke", "ceph", "hand over", "snapshot delete", "one of a later version")
+OTHER_QUESTIONS = ("cert revoke", "ceph", "hand over", "scrub result", "snapshot delete",
+                   "one of a later version")
 NO_SUCH_LEASE = 1 << 40  # Rights are checked first, so what is allowed has no effect.
 
 

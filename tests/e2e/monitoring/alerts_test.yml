@@ -239,3 +239,32 @@ tests:
           - exp_labels: {instance: bad, severity: warning}
             exp_annotations:
               summary: One call in a hundred takes over a second at bad.
+
+  - interval: 1m
+    input_series:
+      - series: 'plumeria_last_scrub_findings{kind="unreadable", instance="bad"}'
+        values: 0x15 3x5
+      - series: 'plumeria_last_scrub_findings{kind="unreadable", instance="good"}'
+        values: 3x15 0x5
+    alert_rule_test:
+      - alertname: PlumeriaScrubFoundDamage
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: critical}
+            exp_annotations:
+              summary: The store of bad is damaged; the scrub's output says where.
+
+  # The clock of a test begins at 0, so five weeks before it are negative.
+  - interval: 1m
+    input_series:
+      - series: 'plumeria_last_scrub_timestamp_seconds{instance="bad"}'
+        values: -3024000x20
+      - series: 'plumeria_last_scrub_timestamp_seconds{instance="good"}'
+        values: -3000000x20
+    alert_rule_test:
+      - alertname: PlumeriaScrubOverdue
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: warning}
+            exp_annotations:
+              summary: No scrub of the store of bad has finished for five weeks.

@@ -29,7 +29,7 @@ class Errors(PoolCase):
                  ["logdump", store], ["destroy", "--yes", store], ["snapshot", "list", store],
                  ["snapshot", "create", store, "s"], ["lockd", store, "--foreground"],
                  ["locks", store], ["who", "n", "--store", store], ["top", store],
-                 ["evict", "7", "--store", store],
+                 ["evict", "7", "--store", store], ["scrub", store],
                  ["lock", "shared", "n", "--store", store, "--", "true"])
         return every[:3] if harness.QUICK else every
 

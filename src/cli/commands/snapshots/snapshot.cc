@@ -3,6 +3,7 @@
 #include <absl/strings/str_format.h>
 #include <absl/time/time.h>
 
+#include "access/scrub.h"
 #include "access/snapshot_series.h"
 #include "cli/commands/commands.h"
 #include "cli/output/byte_meter.h"
@@ -27,6 +28,9 @@ std::string made_text(const admin::NewSnapshot& made) {
 
 // Nothing is deleted unless the new snapshot has been made.
 Result<Exit> create_and_prune(const SnapshotArguments& arguments, Invocation& invocation) {
+  if (arguments.name == access::scrub_series) {
+    return fail(Errc::invalid, "`plumeria scrub` deletes snapshots of that name; choose another");
+  }
   TRY(const auto series,
       access::SnapshotSeries::of(arguments.name.empty() ? "auto" : arguments.name));
   TRY(const auto store, arguments.store(invocation));

@@ -7,9 +7,9 @@
 #include "base/number.h"
 #include "cli/command.h"
 #include "cli/commands/commands.h"
+#include "cli/output/check_report.h"
 #include "fsck/repair/repair.h"
 #include "fsck/scan/check.h"
-#include "fsck/scan/observer.h"
 #include "mount/snapshot.h"
 #include "os/process/this_process.h"
 
@@ -21,44 +21,6 @@ struct FsckArguments {
   std::size_t findings_max = 200;
   bool repair = false;
 };
-
-constexpr Duration progress_interval = 250ms;
-
-// Shows progress on a terminal, in one line that is overwritten and erased before other output.
-class Progress final : public fsck::Observer {
- public:
-  explicit Progress(const Clock& clock) : clock_(clock), is_shown_(os::is_terminal(stderr)) {}
-  ~Progress() override { clear(); }
-
-  void progress(std::string_view phase, std::uint64_t done) override {
-    if (!is_shown_ || clock_.now() < next_) return;
-    next_ = clock_.now() + progress_interval;
-    std::fprintf(stderr, "\r%.*s: %llu\033[K", static_cast<int>(phase.size()), phase.data(),
-                 static_cast<unsigned long long>(done));
-    is_on_screen_ = true;
-  }
-  bool wants_end() override { return wants_end_; }
-  void end() { wants_end_ = true; }
-  void clear() {
-    if (is_on_screen_) std::fputs("\r\033[K", stderr);
-    is_on_screen_ = false;
-  }
-
- private:
-  const Clock& clock_;
-  const bool is_shown_;
-  TimePoint next_{};
-  bool is_on_screen_ = false, wants_end_ = false;
-};
-
-void print_findings(const char* kind, const std::vector<std::string>& findings,
-                    std::uint64_t count) {
-  for (const std::string& finding : findings) std::printf("%s: %s\n", kind, finding.c_str());
-  if (count > findings.size()) {
-    std::printf("%s: … and %llu more\n", kind,
-                static_cast<unsigned long long>(count - findings.size()));
-  }
-}
 
 std::string summary(const fsck::Report& report) {
   return absl::StrCat(report.files, " files, ", report.directories, " directories, ",
@@ -149,9 +111,9 @@ class Fsck {
       std::printf("torn or damaged: %s: one of its two values; the other one serves\n",
                   half_damaged.c_str());
     }
-    print_findings("damaged", report->problems, report->problem_count);
-    print_findings("doubtful", report->doubts, report->doubt_count);
-    print_findings("unused", report->leaks, report->leak_count);
+    print(findings_text("damaged", report->problems, report->problem_count));
+    print(findings_text("doubtful", report->doubts, report->doubt_count));
+    print(findings_text("unused", report->leaks, report->leak_count));
     std::printf("%s\n", summary(*report).c_str());
     return report;
   }
@@ -213,7 +175,7 @@ class Fsck {
   const FsckArguments& arguments_;
   access::Store& store_;
   access::Runtime runtime_;
-  Progress progress_{runtime_.executor};
+  CheckProgress progress_{runtime_.executor};
   std::unique_ptr<access::OpenStore> open_;
 };
 
@@ -224,9 +186,10 @@ Result<Exit> run_fsck(FsckArguments& arguments, Invocation& invocation) {
   }
   TRY(const auto store, invocation.store(arguments.store, access::Naming::store));
   if (access::is_mount_for_store(store->name())) {
-    return fail(Errc::invalid, store->name() +
-                                   " is a mount, not the directory of a store: name that, after "
-                                   "unmounting, or check it as it is used with --snapshot");
+    return fail(Errc::invalid,
+                store->name() +
+                    " is a mount, not the directory of a store: name that, after "
+                    "unmounting, or check it as it is used with --snapshot or `plumeria scrub`");
   }
   Fsck command(arguments, *store);
   return arguments.repair ? command.repair() : command.check();

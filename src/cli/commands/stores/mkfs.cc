@@ -7,6 +7,7 @@
 #include "format/layout.h"
 #include "format/superblock.h"
 #include "mount/mount.h"
+#include "os/file/host_directory.h"
 #include "wal/log.h"
 
 namespace plumeria::cli {
@@ -22,8 +23,12 @@ Result<Exit> run_mkfs(MkfsArguments& arguments, Invocation& invocation) {
   arguments.format.geometry.inode_size = static_cast<std::uint32_t>(arguments.inode_size);
   TRY(const auto store, invocation.store(arguments.store, access::Naming::unchecked));
   TRY_STATUS(store->create(arguments.format));
-  return print(absl::StrCat(arguments.store, " is a store now; mount it: plumeria mount ",
-                            arguments.store, " DIR\n"));
+  print(absl::StrCat(arguments.store, " is a store now; mount it: plumeria mount ", arguments.store,
+                     " DIR\n"));
+  if (!store->traits().scrubs_its_data && !os::has_data_checksums(store->name())) {
+    print("note: the host's file system keeps no checksums of file data; see plumeria-scrub(1)\n");
+  }
+  return Exit::ok;
 }
 
 }  // namespace
