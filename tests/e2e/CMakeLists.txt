@@ -43,6 +43,9 @@ foreach(name IN LISTS quick full alone)
   string(REPLACE / . test e2e/${name})
   add_mount_test(NAME ${test} SCRIPT ${name}_test.py ${options} LABELS e2e BUILDS plumeria-lock)
 endforeach()
+# It builds the program of an earlier commit.
+add_mount_test(NAME e2e.commands.earlier_version SCRIPT commands/earlier_version_test.py TIER long
+  ALONE LABELS e2e)
 # Daemons in PID namespaces of their own, beside processes that spin. Those would disturb others.
 set(harsh PLUMERIA_CONTAINED=1 PLUMERIA_BUSY=16)
 add_mount_test(NAME e2e.harsh.sample SCRIPT coherence/claims_test.py ENVIRONMENT ${harsh} LABELS e2e
@@ -78,7 +81,7 @@ endif()
 # A program that is in none of the lists would never run.
 file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */*_test.py)
 list(TRANSFORM programs REPLACE "_test.py$" "")
-list(REMOVE_ITEM programs commands/run ${quick} ${full} ${alone})
+list(REMOVE_ITEM programs commands/earlier_version commands/run ${quick} ${full} ${alone})
 list(FILTER programs EXCLUDE REGEX ^pool/)
 if(programs)
   message(FATAL_ERROR "tests/e2e/CMakeLists.txt gives no tier to: ${programs}")

@@ -47,6 +47,6 @@ foreach(program coherence/claims coherence/data coherence/locks coherence/model
     posix/xattrs)
   add_on_a_pool(bluestore ${program} TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
 endforeach()
-foreach(program commands/scrub pool/faults pool/outages pool/snapshot)
+foreach(program commands/earlier_version commands/scrub pool/faults pool/outages pool/snapshot)
   add_on_a_pool(bluestore ${program} TIER long ALONE)
 endforeach()
