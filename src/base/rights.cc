@@ -32,6 +32,7 @@ Identity Identity::of(PeerRole role, std::string_view name, CertificateId certif
                       std::string_view address) {
   Identity identity;
   identity.role = role;
+  identity.name = name;
   identity.principal = Principal{checksum(as_bytes(name), raw(role)) | 1};
   identity.certificate = certificate;
   identity.description = absl::StrCat(std::string(name), " (", role_name(role));
@@ -43,7 +44,8 @@ Identity Identity::of(PeerRole role, std::string_view name, CertificateId certif
 }
 
 const Identity& Identity::trusted() {
-  static const Identity identity{.role = PeerRole::administrator, .description = "this process"};
+  static const Identity identity{
+      .role = PeerRole::administrator, .description = "this process", .version = program_version()};
   return identity;
 }
 

@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "base/result.h"
+#include "base/version.h"
 
 namespace plumeria {
 
@@ -80,6 +81,8 @@ struct Identity {
   Principal principal{};
   CertificateId certificate{};  // none: it has shown none
   std::string description;      // for the log: "node7 (read-only, certificate 5f…) at HOST:PORT"
+  std::string name;
+  ProgramVersion version{};  // as its handshake claims
 };
 
 // Writes the line "audit: <act> by <who>: <outcome>" to the log. It is never left out.

@@ -333,6 +333,9 @@ const lock::Layout& LockServer::layout() const { return state_->groups.layout();
 
 LockServerStatus LockServer::status() const {
   const State& s = *state_;
+  const auto version_of = [](const Identity& peer) {
+    return peer.role == PeerRole::none ? "" : to_string(peer.version);
+  };
   LockServerStatus status;
   status.epoch = raw(s.term.view().epoch);
   status.rebuilding = s.serving() && !s.groups.granting();
@@ -348,7 +351,10 @@ LockServerStatus LockServer::status() const {
     lease.left = s.leases.left(record.lease);
     lease.locks = s.groups.locks().held_by(record.lease);
     lease.is_read_only = record.is_read_only;
-    lease.certificate = s.transport.identity(s.groups.peer_of(record.lease)).certificate;
+    const Identity& holder = s.transport.identity(s.groups.peer_of(record.lease));
+    lease.certificate = holder.certificate;
+    if (holder.certificate != CertificateId::none) lease.machine = holder.name;
+    lease.version = version_of(holder);
     lease.is_evicted = s.leases.is_evicted(record.lease);
     lease.is_overdue = s.leases.live(record.lease) && lease.left < s.options.lease_duration / 2;
     lease.store_silence = s.leases.store_silence(record.lease);
@@ -365,8 +371,11 @@ LockServerStatus LockServer::status() const {
     server.address = layout.servers[i].address;
     server.groups = layout.of_server(i).count();
     server.locks = status.locks;
+    if (i == 0) server.version = to_string(program_version());
     const auto member = members.find(layout.servers[i].instance);
-    if (member != members.end()) server.locks = member->second.said.locks;
+    if (member == members.end()) continue;
+    server.locks = member->second.said.locks;
+    server.version = version_of(s.transport.identity(member->second.peer));
   }
   status.store_silence = s.leases.store_silence();
   status.revoked = s.revocations.all();

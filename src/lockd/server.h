@@ -80,6 +80,9 @@ struct LeaseStatus {
   bool is_evicted = false;      // It is live, but no longer renewed.
   bool is_overdue = false;      // It is live, but has not been renewed for half of its time.
   Duration store_silence{};     // as its mount has told with its last renewal
+  // These two are empty while its clerk is not connected.
+  std::string version;
+  std::string machine;  // the name in `certificate`
 };
 // The last lock::Figures of a mount.
 struct ReportedFigures {
@@ -90,6 +93,7 @@ struct ReportedFigures {
 struct ServerStatus {
   std::string address;  // empty: the coordinator's
   std::uint64_t groups = 0, locks = 0;
+  std::string version;  // empty while it is not connected
 };
 struct LockServerStatus {
   std::uint64_t epoch = 0;

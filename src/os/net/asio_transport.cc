@@ -110,6 +110,7 @@ struct AsioTransport::State final : public ConnectionOwner,
     own_fields.protocol_version = o.protocol_version;
     own_fields.features = o.features;
     own_fields.identity = o.identity;
+    own_fields.version = program_version();
   }
 
   Status accepts(Connection& connection) override;
@@ -438,6 +439,7 @@ void AsioTransport::State::retry_later(PeerId id) {
 Status AsioTransport::State::accepts(Connection& connection) {
   Peer& peer = peers.at(connection.peer());
   TRY(peer.who, authenticate(peer, connection));
+  peer.who.version = connection.theirs().version;
   if (peer.address.empty() && !peer.who.may(Right::write)) {
     const auto open = established_by.find(peer.who.principal);
     if (open != established_by.end() &&
@@ -445,8 +447,8 @@ Status AsioTransport::State::accepts(Connection& connection) {
       return fail(Errc::unavailable, absl::StrCat("it has ", open->second, " connections already"));
     }
   }
-  if (peer.identity == 0) peer.identity = connection.identity();
-  if (peer.identity == connection.identity()) return {};
+  if (peer.identity == 0) peer.identity = connection.theirs().identity;
+  if (peer.identity == connection.theirs().identity) return {};
   return fail(Errc::corrupt, "serves another store than before");
 }
 

@@ -227,7 +227,7 @@ bool Connection::take_handshake() {
     end(theirs.error());
     return false;
   }
-  identity_ = theirs->identity;
+  theirs_ = *theirs;
   if (const Status accepted = owner_->accepts(*this); !accepted) {
     end(accepted.error());
     return false;

@@ -58,7 +58,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   net::PeerId peer() const { return peer_; }
   Socket& socket() { return socket_; }
   std::size_t queued() const { return queued_; }
-  std::uint64_t identity() const { return identity_; }  // of what the peer serves
+  const HandshakeFields& theirs() const { return theirs_; }  // all zero until it has arrived
   // The certificate that the peer has shown, if any. Requires: its handshake has arrived.
   std::optional<CertificateFacts> certificate() const;
   // Closes the connection if the peer has exceeded one of the timeouts in `options`.
@@ -123,7 +123,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   const HandshakeFields own_fields_;
   bool established_ = false;
   Ending ending_ = Ending::other;
-  std::uint64_t identity_ = 0;
+  HandshakeFields theirs_;
   TimerId handshake_timer_{};
 
   const bool is_client_;

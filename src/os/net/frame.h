@@ -1,9 +1,9 @@
 // The wire format of a connection (docs/reference/wire.md, "Connections"): one handshake each way,
 // then frames. This file only encodes and checks. Integers are little-endian.
 //
-//   handshake  magic "PLUMERIA", u32 protocol version, u32 zero, u64 features, u64 features needed,
-//              u64 identity of what is served (0: nothing), u64 checksum of all before. Magic and
-//              version keep their place for ever.
+//   handshake  magic "PLUMERIA", u32 protocol version, u32 program version, u64 features, u64
+//              features needed, u64 identity of what is served (0: nothing), u64 checksum of all
+//              before. Magic and protocol version keep their place for ever.
 //   frame      u32 length of the body, u32 length of its head, u8 channel, 7 zero bytes,
 //              u32 checksum of these 16 bytes, u32 checksum of the head; then the body.
 //
@@ -15,6 +15,7 @@
 
 #include "base/bytes.h"
 #include "base/result.h"
+#include "base/version.h"
 #include "net/transport.h"
 
 namespace plumeria::os {
@@ -36,11 +37,8 @@ struct HandshakeFields {
   std::uint64_t features = 0;
   std::uint64_t features_needed = 0;
   std::uint64_t identity = 0;
-  void fields(auto& wire) {
-    wire(protocol_version);
-    wire.padding(4);
-    wire(features, features_needed, identity);
-  }
+  ProgramVersion version{};
+  void fields(auto& wire) { wire(protocol_version, version, features, features_needed, identity); }
 };
 
 Handshake encode_handshake(const HandshakeFields& ours);

@@ -1,0 +1,16 @@
+// The release of a program, which is shown to people. What a peer understands is decided by its
+// feature bits, and never by this.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+namespace plumeria {
+
+// major << 24 | minor << 16 | patch. Programs before 1.0 do not tell theirs.
+enum class ProgramVersion : std::uint32_t { unknown = 0 };
+
+ProgramVersion program_version();
+std::string to_string(ProgramVersion version);  // "1.0.0", or "unknown"
+
+}  // namespace plumeria
