@@ -180,7 +180,13 @@ void code(Coder coder, stats::ClientView& value) {
   if (value.figures) figures.put(encode(*value.figures));
   if (coder.is_reading() || !value.encoded_figures.empty()) figures.value(value.encoded_figures);
   coder.field("figures_age_ms", value.figures_age);
+  coder.sparse("version", value.version);
   coder.field("store_silence_ms", value.store_silence);
+}
+
+void code(Coder coder, stats::LockServerView& value) {
+  coder.field("address", value.address);
+  coder.field("version", value.version);
 }
 
 void code(Coder coder, stats::Death& value) {
@@ -199,6 +205,7 @@ void code(Coder coder, stats::ClusterView& value) {
   coder.field("rebuilding", value.is_rebuilding);
   coder.field("replay_error", value.replay_error);
   coder.field("clients", value.clients);
+  coder.field("lock_servers", value.lock_servers);
   coder.field("deaths", value.deaths);
   coder.field("own_lease", value.own_lease);
   coder.field("outage", value.outage);

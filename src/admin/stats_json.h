@@ -34,6 +34,7 @@ void code(Coder coder, stats::WaitingCall& value);
 void code(Coder coder, stats::ContendedPath& value);
 void code(Coder coder, stats::MountState& value);
 void code(Coder coder, stats::MountFigures& value);
+void code(Coder coder, stats::LockServerView& value);
 void code(Coder coder, stats::Death& value);
 void code(Coder coder, stats::ClusterView& value);
 void code(Coder coder, stats::Party& value);

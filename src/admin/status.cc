@@ -112,12 +112,15 @@ void code(Coder coder, lockd::LeaseStatus& value) {
   coder.sparse("slot", value.slot, lock::no_slot);  // Programs have no log.
   coder.sparse("read_only", value.is_read_only);
   coder.sparse("certificate", value.certificate);
+  coder.sparse("machine", value.machine);
+  coder.sparse("version", value.version);
 }
 
 void code(Coder coder, lockd::ServerStatus& value) {
   coder.field("address", value.address);
   coder.field("groups", value.groups);
   coder.field("locks", value.locks);
+  coder.sparse("version", value.version);
 }
 
 void code(Coder coder, diskd::DiskServerStatus& value) {
@@ -221,6 +224,8 @@ void StatusReport::Snapshot::json_fields(json::Coder coder) {
 void StatusReport::json_fields(json::Coder coder) {
   coder.field("what", what);
   coder.sparse("pid", pid);
+  if (coder.is_reading()) version = to_string(ProgramVersion::unknown);
+  if (pid) coder.field("version", version);
   coder.sparse("space", space);
   coder.sparse("outage", outage);
   coder.sparse("warnings", warnings);

@@ -9,6 +9,7 @@
 
 #include "admin/scrub_result.h"
 #include "base/rights.h"
+#include "base/version.h"
 #include "disk/disk.h"
 #include "disk/remote_disk.h"
 #include "disk/space.h"
@@ -79,6 +80,7 @@ struct StatusReport {
 
   std::string what;
   std::optional<int> pid;
+  std::string version = to_string(program_version());  // of the daemon, so only with a `pid`
   std::optional<disk::Space> space;
   std::optional<stats::Outage> outage;
   std::vector<std::string> warnings;

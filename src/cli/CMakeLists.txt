@@ -14,7 +14,6 @@ add_layer(cli
     output/lock_report.cc output/log_report.cc output/status_report.cc output/top_report.cc
   LINKS access admin backup base bench fsck json observe os shell wal absl::str_format absl::strings
     absl::time CLI11::CLI11)
-target_compile_definitions(cli PRIVATE PLUMERIA_VERSION="${PROJECT_VERSION}")
 # It alone compiles CLI11 and catches exceptions. tests/lint/symbols.py knows it by its name.
 set_source_files_properties(parser.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 add_unit_tests(cli

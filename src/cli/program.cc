@@ -6,6 +6,7 @@
 #include <cstdio>
 
 #include "base/number.h"
+#include "base/version.h"
 #include "cli/command.h"
 #include "cli/commands/commands.h"
 #include "format/superblock.h"
@@ -45,8 +46,8 @@ std::vector<std::string> take_command_to_run(int& argc, char** argv) {
 }
 
 std::string version() {
-  return absl::StrCat("plumeria ", PLUMERIA_VERSION, ", store format ", format::format_version,
-                      ", protocol ", net::protocol_version);
+  return absl::StrCat("plumeria ", to_string(program_version()), ", store format ",
+                      format::format_version, ", protocol ", net::protocol_version);
 }
 
 void add_version(Command parent) {

@@ -37,7 +37,11 @@ stats::ClusterView view_without_figures(const lockd::LockServer& coordinator,
                                      : is_silent      ? "silent"
                                                       : lease.state,
                             .lease_left = lease.left,
-                            .store_silence = lease.store_silence});
+                            .store_silence = lease.store_silence,
+                            .version = lease.version});
+  }
+  for (const lockd::ServerStatus& one : status.servers) {
+    view.lock_servers.push_back({one.address, one.version});
   }
   return view;
 }

@@ -35,6 +35,12 @@ struct ClientView {
   Duration figures_age{};               // An idle mount rarely reports, so this may be large.
   Duration store_silence{};             // as it has told with a recent renewal
   std::string encoded_figures;          // `figures` in transit, since daemons pass them on unparsed
+  std::string version;                  // empty while it is not connected
+};
+
+struct LockServerView {
+  std::string address;  // empty: the coordinator
+  std::string version;
 };
 
 struct ClusterView {
@@ -52,6 +58,7 @@ struct ClusterView {
   std::optional<Outage> outage;  // of that mount
   bool is_on_pool = false;
   Duration store_silence{};  // the age of the coordinator's oldest unanswered request to the store
+  std::vector<LockServerView> lock_servers;
 
   const ClientView* find(lock::LeaseNumber lease) const;
 };

@@ -31,6 +31,7 @@ class StatusText {
     for (const std::string& one : report.warnings) line("WARNING", one);
     if (!report.subdirectory.empty()) line("subdir", report.subdirectory);
     if (report.pid) line("process", *report.pid);
+    if (report.pid) line("version", report.version);
     if (report.mount) add(*report.mount);
     add_kernel(report);
     if (!report.connection.empty()) line("connection", report.connection);
@@ -75,6 +76,9 @@ class StatusText {
   static std::string lease_text(const auto& lease) {
     return absl::StrCat(lease.label, ": lease ", raw(lease.lease), " ", lease.state,
                         lease.slot == lock::no_slot ? "" : absl::StrCat(", slot ", lease.slot));
+  }
+  static std::string version_text(const std::string& version) {
+    return version.empty() ? "" : ", version " + version;
   }
   static std::string epoch_text(const auto& server) {
     return absl::StrCat(server.epoch, server.rebuilding ? ", waiting for reports of mounts" : "");
@@ -135,14 +139,15 @@ class StatusText {
       const char* const first = is_elected ? "the coordinator" : "this server";
       line(one.address.empty() && !is_elected ? "coordinator" : "lock server",
            one.address.empty() ? first : one.address, ": ", one.groups, " of ", lock::group_count,
-           " groups, ", locks_text(one.locks));
+           " groups, ", locks_text(one.locks), version_text(one.version));
     }
     for (const lockd::LeaseStatus& one : locks.leases) {
       const bool has_certificate = one.certificate != CertificateId::none;
       // The lease of a read-only certificate has no slot, whether it is a mount's or a program's.
       line(one.is_read_only ? "reader" : kind_of(one), lease_text(one),
-           has_certificate ? ", certificate " + to_string(one.certificate) : "", ", ",
-           locks_text(one.locks), ", ", seconds(one.left), " left");
+           has_certificate ? ", certificate " + to_string(one.certificate) : "",
+           one.machine.empty() ? "" : " of " + one.machine, ", ", locks_text(one.locks), ", ",
+           seconds(one.left), " left", version_text(one.version));
     }
     for (const CertificateId id : locks.revoked) line("revoked", "certificate ", to_string(id));
   }

@@ -7,6 +7,7 @@
 #include <chrono>
 #include <span>
 
+#include "admin/stats_json.h"
 #include "base/number.h"
 #include "json/json.h"
 #include "stats/activity.h"
@@ -55,6 +56,7 @@ void put_mount(Coder to, const stats::ClientView& client) {
   to.put("label", client.label);
   to.put("lease", client.lease);
   to.put("state", client.state);
+  to.put("version", client.version);
   to.put("left_ms", whole_milliseconds(client.lease_left));
   if (!client.figures) return;
   const stats::MountState& state = client.figures->state;
@@ -105,6 +107,7 @@ void put_view(Coder to, stats::ClusterView view) {
   std::erase_if(view.deaths, is_program);
   std::ranges::reverse(view.deaths);
   to.put("coordinator", view.coordinator);
+  to.put("lock_servers", view.lock_servers);
   put_activity(to.member("activity"), summary);
   to.member("mounts").put_each(view.clients, put_mount);
   to.member("contended").put_each(first_rows(summary.contended), put_contended);

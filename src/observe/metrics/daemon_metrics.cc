@@ -4,6 +4,7 @@
 #include <map>
 
 #include "base/number.h"
+#include "base/version.h"
 #include "clerk/clerk.h"
 #include "observe/metrics/metric_families.h"
 
@@ -142,6 +143,11 @@ void add_reports_of_mounts(MetricFamilies& to, const std::vector<stats::ClientVi
     MetricFamilies::Labels labels = {{"mount", label}};
     // Containers can have the same host name and mount point.
     if (by_label.count(label) > 1) labels.push_back({"lease", std::to_string(raw(client->lease))});
+    if (!client->version.empty()) {
+      MetricFamilies::Labels with_version = labels;
+      with_version.push_back({"version", client->version});
+      to.gauge("cluster_mount_info", "The version of a mount's daemon.", 1, with_version);
+    }
     const stats::Activity* activity = &client->figures->total;
     const stats::Histogram latencies = activity->of_all().latency;
     to.counter("cluster_operations_total", "Calls that a mount has reported.", latencies.count(),
@@ -165,6 +171,12 @@ void add_coordinator(MetricFamilies& to, const CoordinatorSample& coordinator) {
   add_store_silence(to, status.locks.store_silence);
   to.gauge("lock_servers", "Lock servers of the store, including the coordinator.",
            status.locks.servers.size());
+  for (const lockd::ServerStatus& one : status.locks.servers) {
+    if (one.version.empty()) continue;
+    to.gauge(
+        "cluster_lock_server_info", "The version of a lock server.", 1,
+        {{"server", one.address.empty() ? "coordinator" : one.address}, {"version", one.version}});
+  }
   add_leases(to, coordinator.clients);
   to.counter("leases_expired_total", "Leases that ended without their holder having left.",
              status.locks.expired);
@@ -193,6 +205,8 @@ void add_scrub(MetricFamilies& to, const admin::ScrubResult& last) {
 
 std::string to_metrics_text(const DaemonSample& sample) {
   MetricFamilies all;
+  all.gauge("build_info", "The version of this daemon.", 1,
+            {{"version", to_string(program_version())}});
   if (sample.mount) {
     add_mount(all, *sample.mount);
   } else {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/version.h"
 #include "clerk/clerk.h"
 #include "lock/messages.h"
 #include "observe/chain_inquiry.h"
@@ -128,7 +129,8 @@ stats::ClusterView MountObserver::own_view() const {
                                    : clerk.suspended ? "silent"
                                                      : "live",
                           .lease_left = clerk.lease_left,
-                          .figures = figures()});
+                          .figures = figures(),
+                          .version = to_string(program_version())});
   return view;
 }
 

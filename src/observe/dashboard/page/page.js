@@ -183,7 +183,12 @@ function showHeader(state) {
   setText("#label", state.label);
   setText("#store", state.store);
   setText("#updated", `updated ${timeOfDay(state.now)}`);
-  setText("#coordinator", state.coordinator && `coordinator ${state.coordinator}`);
+  const coordinator = state.coordinator && `coordinator ${state.coordinator}`;
+  const servers = state.lock_servers.map(({address, version}) => {
+    const name = address ? `lock server ${address}` : coordinator || "coordinator";
+    return `${name}, version ${version || UNKNOWN}`;
+  });
+  setText("#coordinator", servers.join("; ") || coordinator);
 }
 
 function showActivity(state) {
@@ -218,6 +223,7 @@ function showMounts({mounts}) {
   setTable("mounts", [
     ["Mount", "path", (mount) => mount.label],
     ["State", "", (mount) => badge(levels[mount.state] ?? "critical", mount.state)],
+    ["Version", "", (mount) => mount.version || UNKNOWN],
     ["Lease", "number", (mount) => String(mount.lease)],
     ["Time left", "number",
      (mount) => (mount.left_ms > 0 ? `${(mount.left_ms / 1000).toFixed(1)} s` : UNKNOWN)],
