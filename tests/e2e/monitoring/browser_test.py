@@ -66,6 +66,12 @@ class Page(harness.Case):
         self.assertEqual(len(self.browser.texts("#mounts tbody tr")), 2, "at once")
         self.assertEqual(self.browser.texts("h1"), ["Plumeria builds"])
         self.wait_for("#space", " % of ")
+        space, version = self.dashboard.state()["space"], self.a.status()["version"]
+        width = self.browser.evaluate("return document.querySelector('.bar div').style.width")
+        self.assertAlmostEqual(float(width[:-1]), 100 - 100 * space["available"] / space["size"],
+                               delta=5)
+        self.wait_for("#mounts tbody tr", version)
+        self.wait_for("#coordinator", f"version {version}")
         self.wait_for("#deaths", "No mount has died.")
 
         _, doomed = self.contend_for([b"logs/shared.log"])

@@ -209,12 +209,13 @@ function showActivity(state) {
 }
 
 function showSpace({space, space_error}) {
-  const percent = space?.size ? 100 * space.available / space.size : 0;
+  const percent = space?.size ? 100 * (1 - space.available / space.size) : 0;
   const bar = document.querySelector("#space .bar div");
   bar.style.width = `${percent}%`;
   bar.className = space?.nearly_full ? "warning" : "";
   if (!space) return setTile("space", UNKNOWN, space_error);
-  setTile("space", size(space.available), `${count(percent)} % of ${size(space.size)}`);
+  setTile("space", size(space.size - space.available),
+          `${count(percent)} % of ${size(space.size)}, ${size(space.available)} available`);
 }
 
 function showMounts({mounts}) {
