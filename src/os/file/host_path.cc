@@ -9,11 +9,22 @@
 #include <filesystem>
 
 namespace plumeria::os {
+namespace {
 
-std::string absolute_path(const std::string& path) { return std::filesystem::absolute(path); }
+constexpr std::string_view no_working_directory = "/proc/deleted-working-directory/";
+
+}  // namespace
+
+std::string absolute_path(const std::string& path) {
+  std::error_code error;
+  std::string whole = std::filesystem::absolute(path, error);
+  return error ? std::string(no_working_directory) + path : whole;
+}
 
 std::string normal_path(const std::string& path) {
-  std::string named = std::filesystem::absolute(path).lexically_normal();
+  std::string named = absolute_path(path);
+  if (named.starts_with(no_working_directory)) return named;  // ".." must not lead out of it.
+  named = std::filesystem::path(named).lexically_normal();
   if (named.size() > 1 && named.back() == '/') named.pop_back();
   return named;
 }
@@ -43,7 +54,7 @@ std::optional<std::string> link_target(const std::string& path) {
 
 PathToReopen::PathToReopen(const std::string& path) {
   std::error_code ignored;
-  name_ = std::filesystem::absolute(path, ignored);
+  name_ = absolute_path(path);
   // After a restart of the daemon a mount may already cover the path. Then it is not resolved.
   real_at_first_ = name_;
   if (check()) real_at_first_ = std::filesystem::weakly_canonical(name_, ignored);

@@ -10,7 +10,8 @@
 
 namespace plumeria::os {
 
-// absolute_path() and normal_path() do not access the file, so they cannot hang on it.
+// absolute_path() and normal_path() do not access the file, so they cannot hang on it. If the
+// working directory has been deleted, a relative path becomes one at which nothing can exist.
 std::string absolute_path(const std::string& path);
 // Returns an absolute path without ".", ".." or a trailing slash.
 std::string normal_path(const std::string& path);

@@ -28,6 +28,7 @@
 
 #include "base/log/log.h"
 #include "os/file/host_file.h"
+#include "os/file/host_path.h"
 
 namespace plumeria::os {
 namespace {
@@ -224,11 +225,13 @@ void remove_pid_file(const std::string& path) {
 }
 
 std::string absolute(const std::string& path) {
-  if (path.empty() || path[0] == '/' || path == "syslog") return path;
-  char* here = ::getcwd(nullptr, 0);
-  std::string whole = absl::StrCat(here == nullptr ? "" : here, "/", path);
-  std::free(here);
-  return whole;
+  return path.empty() || path == "syslog" ? path : absolute_path(path);
+}
+
+std::string working_directory_or_root() {
+  std::error_code error;
+  const std::string here = std::filesystem::current_path(error);
+  return error ? "/" : here;
 }
 
 // Returns nothing unless standard error is a regular file that still has a name.
@@ -268,7 +271,9 @@ std::vector<std::string> arguments_of_this_process() {
 }  // namespace
 
 Daemon::Daemon(DaemonOptions options, Complain complain)
-    : options_(std::move(options)), started_in_(absolute(".")), attempts_(count_attempts()) {
+    : options_(std::move(options)),
+      started_in_(working_directory_or_root()),
+      attempts_(count_attempts()) {
   if (options_.log.empty() && !options_.foreground) options_.log = default_log();
   options_.log = absolute(options_.log);
   options_.pid_file = absolute(options_.pid_file);

@@ -53,6 +53,14 @@ class Words(harness.Case):
             self.assertEqual((done.returncode, done.stdout), (2, ""))
             self.assertIn("unknown command nonsense", done.stderr)
 
+    @harness.not_on_a_pool("an address")
+    def test_commands_work_in_a_deleted_directory(self):
+        at, gone = self.world.serve(self.world.mkfs()).address, self.world.directory / "gone"
+        gone.mkdir()
+        done = run("sh", "-ec", 'rmdir "$PWD"; "$0" status $1; "$0" snapshot list $1; "$0" top $1;'
+                   '"$0" who name --store $1; ! "$0" lockd $1 --log log', PLUMERIA, at, cwd=gone)
+        self.assertIn("deleted-working-directory/log", done.stderr)
+
     def test_every_duration_takes_units(self):
         options = 0
         for command in commands():
