@@ -49,6 +49,12 @@ Status OpenDirectory::attach_for_restore() {
 }
 
 Status OpenDirectory::create() {
+  if (looks_like_address(name_) && !directory_path(name_)) {
+    return fail(
+        Errc::invalid,
+        absl::StrCat(name_, " is an address; make the store in a directory on that machine, ",
+                     "or write ./", name_, " for a directory of this name"));
+  }
   TRY(disk_, stores::DirectoryStore::create(runtime_.executor, runtime_.pool, name_, {}));
   is_new_ = true;
   return {};

@@ -61,6 +61,12 @@ class Words(harness.Case):
                    '"$0" who name --store $1; ! "$0" lockd $1 --log log', PLUMERIA, at, cwd=gone)
         self.assertIn("deleted-working-directory/log", done.stderr)
 
+    def test_an_address_does_not_become_a_directory(self):
+        done = run(PLUMERIA, "mkfs", "disk1:7411", cwd=self.world.directory, check=False)
+        self.assertEqual(done.returncode, 2)
+        self.assertIn("./disk1:7411", done.stderr)
+        self.assertFalse((self.world.directory / "disk1:7411").exists())
+
     def test_every_duration_takes_units(self):
         options = 0
         for command in commands():
