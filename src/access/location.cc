@@ -35,7 +35,10 @@ Result<Location> parse(const std::string& text, Naming naming) {
   const Result<std::string> path = directory_path(text);
   if (path) return Location{Kind::directory, *path};
   if (naming == Naming::store) return fail(path.error());
-  const bool is_file = path.error().code != Errc::no_entry;
+  const bool is_file = path.error().code == Errc::not_directory;
+  if (is_file && naming >= Naming::mount && fuse::mount_containing(text)) {
+    return Location{Kind::directory, text};  // for follow_path()
+  }
   const bool is_path = absl::StrContains(text, "/") && !is_socket_address(text);
   if (is_file || is_path) {
     return fail(path.error().code,
@@ -74,15 +77,17 @@ Result<Location> store_of_mount(const fuse::MountEntry& mount, Context& context)
   return Location{Kind::served, source, source};
 }
 
-Result<Location> follow_directory(const std::string& path, Context& context) {
+Result<Location> follow_path(const std::string& path, Context& context) {
   if (const auto mount = fuse::find_mount(path)) return store_of_mount(*mount, context);
   const std::string holder = admin_address(path);
   const auto status = ask_daemon(holder, admin::AskStatus(), holder_answer_timeout);
   if (status) return Location{status->mount ? Kind::mounted : Kind::served, path, holder};
   if (status.error().code != Errc::unavailable) return fail(status.error());
-  const std::string above = fuse::mount_point_above(path);
-  if (above.empty()) return Location{Kind::directory, path};
-  return fail(Errc::invalid, absl::StrCat(path, " is a part of what is mounted at ", above));
+  // A store that is kept in a mount stands for itself, and not for the store around it.
+  const bool is_store = os::length_of(path + "/store") && os::length_of(path + "/registers");
+  const auto around = fuse::mount_containing(path);
+  if (around && !is_store) return store_of_mount(*around, context);
+  return Location{Kind::directory, path};
 }
 
 }  // namespace
@@ -97,7 +102,7 @@ Result<Location> locate(const std::string& text, Naming naming, Context& context
   }
   TRY(const Location named, parse(text, naming));
   if (named.kind != Kind::directory || naming < Naming::mount) return named;
-  TRY(const Location found, follow_directory(named.name, context));
+  TRY(const Location found, follow_path(named.name, context));
   if (naming == Naming::mount || found.kind == Kind::pool) return found;
   if (found.kind == Kind::served) return Location{Kind::served, found.address, found.address};
   return fail(Errc::invalid, named.name +

@@ -31,8 +31,8 @@ enum class Naming {
   unchecked,  // a pool, or any path as it is given
   store,      // a pool, or a directory that exists
   server,     // also an address
-  // Also a mount point, which stands for its store. A directory that a daemon of this user holds is
-  // reached through that daemon.
+  // Also any path in a mount, which stands for its store. A directory that a daemon of this user
+  // holds is reached through that daemon.
   mount,
   // Like `mount`, but only if others can take locks there. An empty text means PLUMERIA_STORE.
   lock_service,

@@ -142,7 +142,7 @@ void add_lock_options(Command command, std::string& store, std::string& table) {
 
 void add_any_store(Command command, const char* name, std::string& store) {
   command.argument(name, store,
-                   "a store, the mount point of one, or HOST[:PORT] of `plumeria serve`");
+                   "a store, any path in a mount of one, or HOST[:PORT] of `plumeria serve`");
 }
 
 // ---- Values ----

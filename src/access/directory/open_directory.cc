@@ -4,7 +4,9 @@
 
 #include "access/location.h"
 #include "base/coro/async.h"
+#include "fuse/mounting/mount_table.h"
 #include "lock/server_end.h"
+#include "os/file/host_file.h"
 #include "store/directory/control_files.h"
 
 namespace plumeria::access {
@@ -33,6 +35,10 @@ Status OpenDirectory::attach_for_restore() {
   const Result<std::string> found = directory_path(name_);
   if (found && is_mount_for_store(*found)) {
     return fail_because(Errc::in_use, absl::StrCat(name_, " is a mount point; ", advice));
+  }
+  if (purpose_ == Purpose::rewrite && fuse::mount_containing(name_) &&
+      !os::length_of(name_ + "/store")) {
+    return fail_because(Errc::in_use, absl::StrCat(name_, " is in a mount; ", advice));
   }
   if (!found && looks_like_address(name_)) {
     return fail_because(Errc::invalid, absl::StrCat(name_, " is an address; ", advice));

@@ -5,6 +5,7 @@
 #include "access/asker.h"
 #include "access/location.h"
 #include "admin/questions.h"
+#include "fuse/mounting/mount_table.h"
 #include "os/process/this_process.h"
 
 namespace plumeria::access {
@@ -77,6 +78,7 @@ Result<std::string> resolve_label(const std::string& text, Duration timeout, Con
   const Result<Location> known = locate(text, Naming::server, context);
   if (known) return text;
   const Error& unknown = known.error();
+  if (unknown.code == Errc::not_directory && fuse::mount_containing(text)) return text;
   if (!may_be_label(text)) return fail(unknown);
   const auto found = stores_labelled(text, timeout);
   if (!found || found->empty()) {

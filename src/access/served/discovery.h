@@ -27,9 +27,9 @@ std::unique_ptr<os::Announcement> announce_store(const std::string& label, const
 // Errc::unavailable: Avahi does not run.
 Result<std::vector<AnnouncedStore>> discover_stores(Duration timeout);
 
-// Returns `text` if it names a directory, a pool or a server (see locate()). Otherwise it is taken
-// for a label, which is looked for until `timeout`, and the result is the address at which the one
-// store of that label has answered.
+// Returns `text` if it names a directory, a file in a mount, a pool or a server (see locate()).
+// Otherwise it is taken for a label, which is looked for until `timeout`, and the result is the
+// address at which the one store of that label has answered.
 Result<std::string> resolve_label(const std::string& text, Duration timeout, Context context);
 
 }  // namespace plumeria::access

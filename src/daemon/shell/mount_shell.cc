@@ -207,11 +207,10 @@ class MountShell final : public MountHost {
 Status check_place(const std::string& target, access::Store& store, MountSettings& settings) {
   fuse::MountPoint& point = settings.point;
   TRY_STATUS(fuse::check_proc());
-  TRY(const access::Location named,
-      access::locate(target, access::Naming::server, store.context()));
+  const std::string named = access::directory_path(target).value_or(store.name());
   TRY_STATUS(access::check_coordinator_address(settings.coordinator_listen));
   TRY(point.directory, access::directory_path(point.directory));
-  const std::string one = point.directory + "/", other = named.name + "/";
+  const std::string one = point.directory + "/", other = named + "/";
   if (one.starts_with(other) || other.starts_with(one)) {
     return fail(Errc::invalid, "store and mount point are inside one another");
   }

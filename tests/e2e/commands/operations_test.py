@@ -202,12 +202,6 @@ class Unmounting(harness.Case):
 
     @harness.timed
     def test_what_is_no_mount_and_no_store(self):
-        store = self.world.mkfs()
-        mount = self.world.mount(store, "m")
-        (mount / "d").mkdir()
-        asked = run(PLUMERIA, "snapshot", "list", mount / "d", check=False)
-        self.assertEqual(asked.returncode, 2)
-        self.assertIn(f"is a part of what is mounted at {mount.path}", asked.stderr)
         begun = time.monotonic()
         refused = run(PLUMERIA, "mount", "nostore.invalid", self.world.directory, check=False)
         self.assertIn("there is no directory of this name", refused.stderr)
@@ -216,7 +210,6 @@ class Unmounting(harness.Case):
         self.assertEqual(unknown.returncode, 2)
         self.assertIn("unknown command foo", unknown.stderr)
         self.assertIn("store format", run(PLUMERIA, "--version").stdout)
-        mount.umount()
 
 
 class Setup(harness.Case):

@@ -230,6 +230,19 @@ class Snapshots(harness.Case):
         mount.umount()
         self.world.fsck(store)
 
+    def test_any_path_in_a_mount_names_its_store(self):
+        mount = self.world.mount(self.world.mkfs(), "m")
+        (mount / "d").mkdir()
+        (mount / "d/store").touch()
+        run(PLUMERIA, "snapshot", "create", ".", "one", cwd=mount / "d")
+        for path in ("d", "d/store", ".snapshots/one/d"):
+            self.assertEqual(names(mount / path), ["one"])
+        self.assertEqual(self.look(mount / "d/store", "one"), self.look(mount.path, "one"))
+        run(PLUMERIA, "mkfs", mount / "inner", "--log-size", "1M")
+        self.assertEqual(names(mount / "inner"), [])
+        self.fails(1, "missing", "delete", mount / "missing", "one")
+        snapshot("delete", mount / "d/store", "one")
+
     def test_what_it_refuses(self):
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
@@ -238,7 +251,7 @@ class Snapshots(harness.Case):
         self.fails(2, "snapshot name", "create", mount.path, "../one")
         self.fails(1, "snapshot two", "delete", mount.path, "two")
         (mount / "d").mkdir()
-        self.fails(2, "is a part of what is mounted", "list", mount / "d")
+        self.fails(3, "is in a mount", "rollback", mount / "d", "one")
         done = run(PLUMERIA, "mount", store, self.world.directory / "m", "-o", "snapshot=two",
                    check=False)
         self.assertNotEqual(done.returncode, 0)
