@@ -40,6 +40,7 @@ Result<Location> parse(const std::string& text, Naming naming) {
     return Location{Kind::directory, text};  // for follow_path()
   }
   const bool is_path = absl::StrContains(text, "/") && !is_socket_address(text);
+  if (is_path && !is_file && path.error().code != Errc::no_entry) return fail(path.error());
   if (is_file || is_path) {
     return fail(path.error().code,
                 absl::StrCat(text, " (neither a store nor HOST:PORT; mkfs makes a store)"));
@@ -83,6 +84,7 @@ Result<Location> follow_path(const std::string& path, Context& context) {
   const auto status = ask_daemon(holder, admin::AskStatus(), holder_answer_timeout);
   if (status) return Location{status->mount ? Kind::mounted : Kind::served, path, holder};
   if (status.error().code != Errc::unavailable) return fail(status.error());
+  TRY_STATUS(check_may_use(path));
   // A store that is kept in a mount stands for itself, and not for the store around it.
   const bool is_store = os::length_of(path + "/store") && os::length_of(path + "/registers");
   const auto around = fuse::mount_containing(path);
@@ -124,6 +126,14 @@ Result<std::string> directory_path(const std::string& path) {
   const std::string named = os::normal_path(path);
   if (fuse::is_mounted(named)) return named;
   return os::real_directory(path);
+}
+
+Status check_may_use(const std::string& directory) {
+  const auto registers = os::names_in(directory + "/registers");
+  if (registers || registers.error().code != Errc::access) return {};
+  return fail_because(Errc::access, directory +
+                                        ": permission denied; run the command as the store's "
+                                        "owner, or give the HOST:PORT of its server");
 }
 
 Error with_hint(Error error, const Location& location) {

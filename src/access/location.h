@@ -48,8 +48,10 @@ bool may_be_label(const std::string& text);
 bool looks_like_address(const std::string& text);
 
 // The absolute path of a directory, without symbolic links. Does not touch a Plumeria mount point,
-// whose daemon may not answer. Errors: Errc::no_entry, Errc::not_directory.
+// whose daemon may not answer. Errors: those of os::real_directory().
 Result<std::string> directory_path(const std::string& path);
+// Errc::access if this user may not read the store in this directory, and so cannot ask its daemon.
+Status check_may_use(const std::string& directory);
 // Adds "there is no directory of this name" to the error about an unreachable address without a
 // port, because the user may have meant a directory.
 Error with_hint(Error error, const Location& location);

@@ -161,7 +161,8 @@ Result<std::unique_ptr<Seat>> Store::stand(Runtime&, const SeatOptions&) {
 std::unique_ptr<admin::Inquiry> Store::ask(PeerRole) {
   return make_inquiry(
       name(),
-      [path = name()] {
+      [path = name()]() -> Result<Approach> {
+        TRY_STATUS(check_may_use(path));
         return Approach{{admin_address(path), /*is_local=*/true}};
       },
       [path = name()](const Error& error) {

@@ -71,6 +71,8 @@ Result<admin::StatusReport> status_of_mount(const fuse::MountEntry& mount) {
     if (status || status.error().code != Errc::unavailable) return status;
   } else if (const auto text = fuse::status_through_mount(mount.directory, status_timeout)) {
     if (const auto status = json::decode<admin::StatusReport>(*text)) return *status;
+  } else {
+    return fail(Errc::unavailable, mount.directory + ": its daemon does not answer");
   }
   return fail(no_answer_of_mount(mount.directory));
 }
@@ -178,9 +180,14 @@ std::string other_owner_hint(const fuse::MountEntry& mount) {
 
 Error no_answer_of_mount(const std::string& point) {
   const std::optional<fuse::MountEntry> mount = fuse::find_mount(point);
-  const char* why = fuse::is_dead_mount(point) ? "has died (mount it again)" : "does not answer";
-  return {Errc::unavailable,
-          absl::StrCat(point, ": its daemon ", why, mount ? other_owner_hint(*mount) : "")};
+  const std::string hint = mount ? other_owner_hint(*mount) : "";
+  const bool is_dead = fuse::is_dead_mount(point);
+  if (!is_dead && !hint.empty() && !may_ask(admin_address(mount->connection))) {
+    const char* const refusal = ": this user is not permitted to ask its daemon";
+    return fail_because(Errc::not_permitted, absl::StrCat(point, refusal, hint)).value();
+  }
+  const char* why = is_dead ? "has died (mount it again)" : "does not answer";
+  return {Errc::unavailable, absl::StrCat(point, ": its daemon ", why, hint)};
 }
 
 Error silence_of_mount(const std::string& point) {

@@ -37,7 +37,8 @@ Result<Evictee> find_evictee(const std::string& text, const std::string& store, 
 
 // For a mount of another user, whose daemon this one cannot reach: what to do. Otherwise empty.
 std::string other_owner_hint(const fuse::MountEntry& mount);
-// The error for a mount whose daemon does not answer. It says whether the daemon has died.
+// The error for a mount whose daemon has given no answer. It says whether the daemon has died, and
+// is Errc::not_permitted if the daemon is another user's, and so could not be asked.
 Error no_answer_of_mount(const std::string& point);
 // Like no_answer_of_mount(), but it does not touch the mount while its daemon still listens, which
 // would only make one more call wait.

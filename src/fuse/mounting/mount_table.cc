@@ -243,9 +243,7 @@ std::optional<std::string> status_through_mount(const std::string& directory, Du
     value.resize(size < 0 ? 0 : static_cast<std::size_t>(size));
     return value;
   };
-  std::optional<std::string> status = os::call_in_child(get, timeout);
-  if (status && status->empty()) status.reset();
-  return status;
+  return os::call_in_child(get, timeout);
 }
 
 Status sync_through_mount(const std::string& path) {

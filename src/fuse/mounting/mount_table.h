@@ -58,8 +58,8 @@ Result<MountEntry> mount_containing(const std::string& path);
 // for a daemon for longer than `timeout`. A path that cannot be looked up, for that reason or for
 // lack of permission, is judged by its name.
 Result<std::optional<MountEntry>> mount_leading_to(const std::string& path, Duration timeout);
-// Reads status_attribute (fuse/protocol/wire.h) of this mount point. Returns nothing if the
-// daemon refuses that, or does not answer within `timeout`.
+// Reads status_attribute (fuse/protocol/wire.h) of this mount point. Returns an empty text if that
+// fails, and nothing if the daemon does not answer within `timeout`.
 std::optional<std::string> status_through_mount(const std::string& directory, Duration timeout);
 // Opens the path and makes everything durable with ioctl_sync (fuse/protocol/wire.h). Waits for
 // the daemon.

@@ -5,8 +5,11 @@
 #include <sys/stat.h>
 
 #include <array>
+#include <cerrno>
 #include <cstdlib>
 #include <filesystem>
+
+#include "os/file/host_file.h"
 
 namespace plumeria::os {
 namespace {
@@ -31,6 +34,9 @@ std::string normal_path(const std::string& path) {
 
 Result<std::string> real_directory(const std::string& path) {
   char* whole = ::realpath(path.c_str(), nullptr);
+  if (whole == nullptr && (errno == EACCES || errno == ENOTCONN || errno == EIO)) {
+    return fail(host_error(errno, "look it up", path));
+  }
   if (whole == nullptr) return fail(Errc::no_entry, path);
   std::string result = whole;
   std::free(whole);

@@ -16,7 +16,7 @@ std::string absolute_path(const std::string& path);
 // Returns an absolute path without ".", ".." or a trailing slash.
 std::string normal_path(const std::string& path);
 
-// Absolute, without symbolic links. Errc::no_entry, not_directory.
+// Absolute, without symbolic links. Errc::no_entry, not_directory, access, io.
 Result<std::string> real_directory(const std::string& path);
 // Whether the directory has entries. False if it cannot be read.
 bool has_entries(const std::string& directory);

@@ -101,6 +101,19 @@ class LocalUsers(harness.Case):
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("may only take locks of programs", server.messages())
 
+    def test_a_user_who_may_not_ask_is_told_so(self):
+        server = self.world.serve(self.world.mkfs())
+        mount = self.world.mount(server, "m")
+        (mount / "f").touch()
+        commands = [[*words, target] for target in (mount.path, mount / "f", server.store)
+                    for words in (["top"], ["locks"], ["snapshot", "list"], ["dashboard", "-f"])]
+        commands += [["who", mount.path], ["who", mount / "f"], ["evict", mount.path],
+                     ["status", server.store], ["status", server.store / "registers/closed"]]
+        for command in commands:
+            done = run(*self.user_plumeria, *command, check=False, env={"PATH": os.environ["PATH"]})
+            self.assertRegex(done.stderr, "not permitted|permission denied", command)
+            self.assertEqual(done.returncode, 1, command)
+
     def test_a_user_is_told_from_root_over_ipv6_too(self):
         address = f"[::1]:{harness.free_port()}"
         harness.Process(self.world, "serve", "serve", self.world.mkfs(), "--foreground",
