@@ -3,10 +3,13 @@
 #include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
+#include <absl/strings/str_split.h>
 
 #include <algorithm>
 #include <chrono>
+#include <numeric>
 #include <span>
+#include <utility>
 
 #include "admin/stats_json.h"
 #include "base/number.h"
@@ -22,6 +25,7 @@ using stats::ClusterView;
 using stats::Summary;
 
 constexpr std::size_t top_paths_max = 10, top_deaths_max = 3;
+constexpr std::size_t elided_width_min = 16;
 
 // The clients whose figures are added up.
 std::span<const ClientView> clients_summed(const ClusterView& view) {
@@ -40,7 +44,32 @@ std::string short_time(Duration duration) {
 
 std::string whole(double number) { return absl::StrFormat("%.0f", number); }
 
-// The first row is the heading. `layout` has an l or an r for each column.
+// Replaces the middle of a longer text by dots, without splitting a character of UTF-8.
+std::string elided(const std::string& text, std::size_t width) {
+  if (text.size() <= width) return text;
+  const auto is_inside = [&text](std::size_t at) { return (text[at] & 0xc0) == 0x80; };
+  std::size_t head = (width - 3) / 2, tail = text.size() - (width - 3 - head);
+  while (head > 0 && is_inside(head)) --head;
+  while (is_inside(tail)) ++tail;
+  return text.substr(0, head) + "..." + text.substr(tail);
+}
+
+// Breaks a sentence between its words, and begins each line with `indent`.
+std::string wrapped(const std::string& sentence, std::size_t columns, const std::string& indent) {
+  const std::size_t width = columns - indent.size();
+  std::string text, line;
+  for (const auto& part : absl::StrSplit(sentence, ' ')) {
+    const std::string word = elided(std::string(part), width);
+    if (!line.empty() && line.size() + 1 + word.size() > width) {
+      absl::StrAppend(&text, indent, std::exchange(line, {}), "\n");
+    }
+    absl::StrAppend(&line, line.empty() ? "" : " ", word);
+  }
+  return line.empty() ? text : absl::StrCat(text, indent, line, "\n");
+}
+
+// The first row is the heading. `layout` has an l or an r for each column. The last may be an s,
+// for a sentence, which moves below its row if the table is too wide.
 class TopTable {
  public:
   TopTable(std::string layout, std::vector<std::string> heading) : layout_(std::move(layout)) {
@@ -50,34 +79,45 @@ class TopTable {
     for (std::string& cell : row) cell = visible(cell);
     rows_.push_back(std::move(row));
   }
-  // With the empty line before it. A table without entries is left out.
-  std::size_t lines() const { return rows_.size() == 1 ? 0 : rows_.size() + 1; }
 
-  // Requires: lines_max >= 3.
-  void append_to(std::string& text, std::size_t lines_max) const {
-    if (lines() == 0) return;
-    const std::size_t shown = std::min(rows_.size(), lines_max - 1);
-    std::vector<std::size_t> widths(layout_.size());
-    for (const std::vector<std::string>& row : std::span(rows_).first(shown)) {
-      for (std::size_t i = 0; i < row.size(); ++i) widths[i] = std::max(widths[i], row[i].size());
-    }
+  // Begins with an empty line. A table without entries is left out.
+  void append_to(std::string& text, std::size_t entries_max, std::size_t columns) const {
+    const std::size_t entries = rows_.size() - 1, shown = std::min(entries, entries_max);
+    if (entries == 0) return;
+    const std::vector<std::size_t> widths = widths_for(shown, columns);
+    const bool is_below = widths.size() < layout_.size();
     text += "\n";
-    for (std::size_t r = 0; r < shown; ++r) {
+    for (std::size_t r = 0; r <= shown; ++r) {
       std::string line;
-      for (std::size_t i = 0; i < rows_[r].size(); ++i) {
-        const std::string& cell = rows_[r][i];
+      for (std::size_t i = 0; i < widths.size(); ++i) {
+        const std::string cell = elided(rows_[r][i], widths[i]);
         const std::string fill(widths[i] - cell.size(), ' ');
         absl::StrAppend(&line, layout_[i] == 'r' ? fill + cell : cell + fill, "  ");
       }
       absl::StripTrailingAsciiWhitespace(&line);
-      if (r == 0 && shown < rows_.size()) {
-        absl::StrAppend(&line, "  (", shown - 1, " of ", rows_.size() - 1, ")");
-      }
+      if (r == 0 && shown < entries) absl::StrAppend(&line, "  (", shown, " of ", entries, ")");
       absl::StrAppend(&text, line, "\n");
+      if (r > 0 && is_below) text += wrapped(rows_[r].back(), columns, "    ");
     }
   }
 
  private:
+  // Has no width for a sentence that moves below its row.
+  std::vector<std::size_t> widths_for(std::size_t entries, std::size_t columns) const {
+    std::vector<std::size_t> widths(layout_.size());
+    for (const std::vector<std::string>& row : std::span(rows_).first(entries + 1)) {
+      for (std::size_t i = 0; i < row.size(); ++i) widths[i] = std::max(widths[i], row[i].size());
+    }
+    const auto fits = [&] {
+      return std::accumulate(widths.begin(), widths.end(), 2 * (widths.size() - 1)) <= columns;
+    };
+    if (!fits() && layout_.back() == 's') widths.pop_back();
+    while (!fits() && std::ranges::max(widths) > elided_width_min) {
+      --*std::ranges::max_element(widths);
+    }
+    return widths;
+  }
+
   std::string layout_;
   std::vector<std::vector<std::string>> rows_;
 };
@@ -123,7 +163,7 @@ TopTable mounts_table(const ClusterView& view) {
 }
 
 TopTable waiting_table(const Summary& summary) {
-  TopTable table("rlllll", {"WAITING", "CALL", "PATH", "PROCESS", "MOUNT", "FOR"});
+  TopTable table("rlllls", {"WAITING", "CALL", "PATH", "PROCESS", "MOUNT", "FOR"});
   for (const auto& [mount, call] : summary.waiting) {
     table.add({short_time(call.waited), stats::operation_name(call.operation), call.path,
                absl::StrCat(call.process.pid, " ", call.process.command), mount, call.holder});
@@ -149,7 +189,7 @@ TopTable losses_table(const ClusterView& view) {
 }
 
 TopTable deaths_table(const ClusterView& view) {
-  TopTable table("rlll", {"ENDED LEASE", "RECOVERED", "CLIENT", "WHY"});
+  TopTable table("rlls", {"ENDED LEASE", "RECOVERED", "CLIENT", "WHY"});
   const auto last = std::span(view.deaths).last(std::min(view.deaths.size(), top_deaths_max));
   for (const stats::Death& death : last) {
     table.add({absl::StrCat(raw(death.lease)), death.recovered_at ? "yes" : "not yet", death.label,
@@ -255,23 +295,28 @@ void put_top(json::Coder to, ClusterView view) {
 
 }  // namespace
 
-std::string top_text(const ClusterView& view, std::size_t lines_max) {
+std::string top_text(const ClusterView& view, std::size_t lines_max, std::size_t columns) {
+  columns = std::max(columns, elided_width_min);
   const Summary summary = summary_for_top(view);
-  std::string text = top_heading(view, summary);
+  std::string heading;
+  for (const auto& line : absl::StrSplit(top_heading(view, summary), '\n')) {
+    heading += wrapped(std::string(line), columns, "");
+  }
   const TopTable tables[] = {mounts_table(view),     operations_table(summary),
                              waiting_table(summary), contended_table(summary),
                              losses_table(view),     deaths_table(view)};
-  const auto lines_with = [&](std::size_t each) {
-    auto lines = static_cast<std::size_t>(std::ranges::count(text, '\n'));
-    for (const TopTable& table : tables) lines += std::min(table.lines(), each);
-    return lines;
+  const auto text_with = [&](std::size_t entries) {
+    std::string all = heading;
+    for (const TopTable& table : tables) table.append_to(all, entries, columns);
+    return all;
   };
-  std::size_t each = 3;
-  while (lines_with(each + 1) > lines_with(each) && lines_with(each + 1) <= lines_max) ++each;
-  for (const TopTable& table : tables) table.append_to(text, each);
-  while (static_cast<std::size_t>(std::ranges::count(text, '\n')) > lines_max) {
-    text.erase(text.rfind('\n', text.size() - 2) + 1);
-  }
+  const auto fits = [lines_max](const std::string& all) {
+    return static_cast<std::size_t>(std::ranges::count(all, '\n')) <= lines_max;
+  };
+  std::size_t entries = lines_max;
+  std::string text = text_with(entries);
+  while (!fits(text) && entries > 1) text = text_with(--entries);
+  while (!fits(text)) text.erase(text.rfind('\n', text.size() - 2) + 1);
   return text;
 }
 

@@ -3,7 +3,7 @@
 // The sums are those of the mount through which the view was fetched, or else of all mounts.
 #pragma once
 
-#include <limits>
+#include <cstdint>
 #include <string>
 
 #include "json/json.h"
@@ -11,9 +11,10 @@
 
 namespace plumeria::cli {
 
-// If the tables need more than `lines_max` lines, they share them evenly.
-std::string top_text(const stats::ClusterView& view,
-                     std::size_t lines_max = std::numeric_limits<std::size_t>::max());
+// If the tables need more than `lines_max` lines, each shows equally many entries. To fit into
+// `columns`, names lose their middle, and sentences are wrapped.
+std::string top_text(const stats::ClusterView& view, std::size_t lines_max = SIZE_MAX,
+                     std::size_t columns = SIZE_MAX);
 std::string top_json(const stats::ClusterView& view, json::Layout layout);
 
 }  // namespace plumeria::cli

@@ -50,6 +50,18 @@ TEST(TopReportTest, ManyMountsLeaveRoomForTheOtherTablesAndThoseInTroubleComeFir
   EXPECT_EQ(std::ranges::count(top_text(view, 1), '\n'), 1);
 }
 
+TEST(TopReportTest, TheHolderIsShownAt80Columns) {
+  stats::ClusterView view = view_of(30);
+  const std::string path = "/" + std::string(200, 'd') + "/report";
+  view.clients[0].label += path;
+  view.clients[0].figures->waiting.assign(
+      20, {.path = path, .holder = "the lock of " + path + ", held by node2:/mnt (lease 2)"});
+  const std::string text = top_text(view, 23, 80);
+  EXPECT_THAT(text, HasSubstr("held by node2:/mnt (lease 2)\n"));
+  EXPECT_THAT(text, testing::Not(testing::ContainsRegex("[^\n]{81}")));
+  EXPECT_THAT(top_text(view), HasSubstr(path + ", held by"));
+}
+
 TEST(TopReportTest, NoNameControlsTheTerminal) {
   stats::ClusterView view = view_of(1);
   const std::string name = "/\x1b[2J\n\u009b";

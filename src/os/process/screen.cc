@@ -6,7 +6,9 @@
 #include <unistd.h>
 
 #include <csignal>
+#include <cstdint>
 #include <cstdio>
+#include <cstdlib>
 #include <string>
 
 namespace plumeria::os {
@@ -26,6 +28,14 @@ void restore_modes_and_end(int signal) {
 }
 
 }  // namespace
+
+std::size_t output_columns() {
+  winsize size{};
+  if (::ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0) return size.ws_col;
+  const char* const text = std::getenv("COLUMNS");
+  const std::size_t columns = text == nullptr ? 0 : std::strtoul(text, nullptr, 10);
+  return columns > 0 ? columns : SIZE_MAX;
+}
 
 // A process in the background would be stopped if it read its terminal or changed the modes.
 Screen::Screen()

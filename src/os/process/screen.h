@@ -12,6 +12,9 @@
 
 namespace plumeria::os {
 
+// How wide standard output is: its terminal, or else COLUMNS. SIZE_MAX if neither tells.
+std::size_t output_columns();
+
 class Screen {
  public:
   // Requires: standard output is a terminal.

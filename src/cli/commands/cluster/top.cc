@@ -24,6 +24,7 @@ struct TopArguments {
 Exit print_reports(admin::Inquiry& inquiry, const TopArguments& arguments, bool as_json) {
   observe::ClusterWatcher watcher(inquiry);
   const std::uint64_t count = arguments.count.value_or(1);
+  const std::size_t columns = os::output_columns();
   Exit exit = Exit::ok;
   for (std::uint64_t made = 0; count == 0 || made < count; ++made) {
     if (made > 0) inquiry.pause(arguments.interval);
@@ -31,7 +32,7 @@ Exit print_reports(admin::Inquiry& inquiry, const TopArguments& arguments, bool 
     exit = view ? Exit::ok : complain(view.error());
     if (!view && made == 0) break;
     if (!view) continue;
-    const std::string text = !as_json     ? (made > 0 ? "\n" : "") + top_text(*view)
+    const std::string text = !as_json ? (made > 0 ? "\n" : "") + top_text(*view, SIZE_MAX, columns)
                              : count == 1 ? top_json(*view, json::Layout::indented)
                                           : top_json(*view, json::Layout::line) + "\n";
     if (std::fputs(text.c_str(), stdout) < 0 || std::fflush(stdout) != 0) return Exit::failed;
@@ -45,8 +46,9 @@ Exit show_live(admin::Inquiry& inquiry, const TopArguments& arguments) {
   if (!view) return complain(view.error());
   os::Screen screen;
   for (std::uint64_t made = 1;; ++made) {
-    screen.show(view ? top_text(*view, std::max<std::size_t>(screen.rows(), 2) - 1)
-                     : observe::visible(view.error().message()) + "\nTrying again.\n");
+    screen.show(
+        view ? top_text(*view, std::max<std::size_t>(screen.rows(), 2) - 1, os::output_columns())
+             : observe::visible(view.error().message()) + "\nTrying again.\n");
     if (made == arguments.count || !screen.pause(arguments.interval)) break;
     view = watcher.fetch();
   }
