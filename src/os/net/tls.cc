@@ -5,6 +5,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -95,6 +96,31 @@ bool is_of_a_server(const TlsContext& context) {
          allows(facts_of(*certificate).role, Right::administer);
 }
 
+// Whether peers that accept `old` will take `found` for the same machine.
+bool is_renewal(const TlsContext& found, const TlsContext& old) {
+  X509* const certificate = ::SSL_CTX_get0_certificate(found.get());
+  const CertificateFacts now = facts_of(*certificate);
+  const CertificateFacts before = facts_of(*::SSL_CTX_get0_certificate(old.get()));
+  STACK_OF(X509)* chain = nullptr;
+  SSL_CTX_get0_chain_certs(found.get(), &chain);
+  const std::unique_ptr<X509_STORE_CTX, Free<::X509_STORE_CTX_free>> check(::X509_STORE_CTX_new());
+  X509_STORE* const trusted = ::SSL_CTX_get_cert_store(old.get());
+  CHECK(check != nullptr && ::X509_STORE_CTX_init(check.get(), trusted, certificate, chain) == 1);
+  return now.name == before.name && now.role == before.role && ::X509_verify_cert(check.get()) == 1;
+}
+
+// Changes whenever one of the directory's files does.
+std::string stamp_of(const std::string& directory) {
+  std::string stamp;
+  for (const char* name : {"/ca.crt", "/node.crt", "/node.key"}) {
+    struct stat file {};
+    (void)::stat((directory + name).c_str(), &file);
+    absl::StrAppend(&stamp, file.st_ino, " ", file.st_size, " ", file.st_ctim.tv_sec, " ",
+                    file.st_ctim.tv_nsec, " ");
+  }
+  return stamp;
+}
+
 // The encrypted bytes of a session, as a BIO. OpenSSL's memory BIO would copy them once more each
 // way, and clear its buffer after each use.
 struct Records {
@@ -149,23 +175,38 @@ struct TlsIdentity::State {
     if (directory && now != read_again_at &&
         (has_failed.exchange(false) || certificate_expires(context, 0))) {
       read_again_at = now;
-      const Status renewed = renew();
-      const std::string why_not = renewed ? "" : renewed.error().what;
-      if (std::exchange(told, why_not) != why_not && !renewed) {
-        log_warning("the certificate of before is kept: " + why_not);
-      }
+      tell(renew(/*takes_any=*/true));
     }
+    if (std::exchange(looked_at, now) != now) follow_files();
     return ::SSL_new(context.get());
   }
 
-  Status renew() {
+  void follow_files() {
+    if (directory && directory->check() && stamp_of(directory->name()) != stamp) {
+      tell(renew(/*takes_any=*/false));
+    }
+  }
+
+  void tell(const Status& renewed) {
+    const std::string why_not = renewed ? "" : renewed.error().what;
+    if (std::exchange(told, why_not) != why_not && !renewed) {
+      log_warning("the certificate of before is kept: " + why_not);
+    }
+  }
+
+  Status renew(bool takes_any) {
     TRY_STATUS(directory->check());
+    stamp = stamp_of(directory->name());
     TRY(TlsContext found, read_context(directory->name(), /*may_ask_for_password=*/false));
     if (serves && !is_of_a_server(found)) {
       return fail(Errc::invalid, "that in " + directory->name() + " is not one of a server");
     }
     if (certificate_expires(found, 0) && !certificate_expires(context, 0)) {
       return fail(Errc::invalid, "that in " + directory->name() + " has expired");
+    }
+    if (!takes_any && !is_renewal(found, context)) {
+      return fail(Errc::invalid, "that in " + directory->name() +
+                                     " differs in name, rights or authority, or is not valid now");
     }
     context = std::move(found);  // Sessions keep the one that they began with.
     return {};
@@ -177,7 +218,8 @@ struct TlsIdentity::State {
   std::atomic<bool> has_failed = false;
   std::mutex mutex;  // for what follows
   TlsContext context;
-  std::time_t read_again_at = 0;
+  std::time_t read_again_at = 0, looked_at = 0;
+  std::string stamp;  // of the files when they were last read
   bool serves = false;
   std::string told;  // why the last reload failed
 };
@@ -188,6 +230,7 @@ TlsIdentity::~TlsIdentity() = default;
 Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& directory) {
   auto state = std::make_shared<State>();
   state->directory.emplace(directory);
+  state->stamp = stamp_of(directory);
   TRY(state->context, read_context(directory, /*may_ask_for_password=*/true));
   return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
 }
@@ -242,6 +285,7 @@ bool TlsIdentity::expires_within(int days) const {
 
 CertificateFacts TlsIdentity::facts() const {
   const std::lock_guard lock(state_->mutex);
+  state_->follow_files();
   return facts_of(*::SSL_CTX_get0_certificate(state_->context.get()));
 }
 

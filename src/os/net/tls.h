@@ -9,10 +9,10 @@
 // client also checks that the server's certificate is an administrator's, and is for the address
 // that it connected to.
 //
-// Renewal     The files can be replaced under a running process. After a session has failed, or
-//             when the own certificate has expired, the next session reads the directory again, at
-//             most once a second. The old identity stays in use if that fails, if the new
-//             certificate has expired, or if a server finds a client's certificate.
+// Renewal     The files can be replaced under a running process. facts() looks at them, and so does
+//             a new session, at most once a second. A valid certificate of the same name, role and
+//             authority is taken at once. Any other is taken only after a session has failed or the
+//             old one has expired, unless it has expired itself, or a server finds a client's.
 // I/O         A session owns no socket and never waits. It takes the bytes that were received, and
 //             produces the bytes to send.
 // Threads     Any, one at a time.
@@ -56,7 +56,7 @@ class TlsIdentity {
   bool may_serve(const std::string& host) const;
   // Whether the certificate has expired, or will within `days` days.
   bool expires_within(int days) const;
-  // Describes the certificate that is in use now.
+  // Describes the certificate that the next session will show.
   CertificateFacts facts() const;
 
  private:
