@@ -24,8 +24,9 @@ _plumeria_options() {
     "coordinator move") echo "--to --json $ceph" ;;
     "cert init") echo "--days" ;;
     "cert issue") echo "--rights --name --days --json $ceph" ;;
-    "cert list") echo "--json" ;;
-    "cert revoke") echo "--tls --json $ceph" ;;
+    "cert renew") echo "--days --json $ceph" ;;
+    "cert list") echo "--store --tls --json" ;;
+    "cert revoke") echo "--authority --tls --json $ceph" ;;
     "snapshot create") echo "--tls --keep --json $ceph" ;;
     "snapshot send") echo "--tls --since --force $ceph" ;;
     "snapshot list" | "snapshot receive" | "snapshot rollback") echo "--tls --json $ceph" ;;
@@ -117,7 +118,7 @@ _plumeria() {
   elif [[ $command == coordinator ]]; then
     mapfile -t COMPREPLY < <(compgen -W "move" -- "$current")
   elif [[ $command == cert ]]; then
-    mapfile -t COMPREPLY < <(compgen -W "init issue list revoke" -- "$current")
+    mapfile -t COMPREPLY < <(compgen -W "init issue renew list revoke" -- "$current")
   elif [[ $command == @(umount|evict) ]]; then
     compopt -o filenames
     IFS=$'\n'

@@ -76,7 +76,7 @@ std::string MachineIdentity::key_warning() const {
 std::string MachineIdentity::expiry_warning() const {
   if (tls_ == nullptr || !tls_->expires_within(30)) return {};
   const std::string when = tls_->expires_within(0) ? "has expired" : "expires within 30 days";
-  return "this machine's certificate " + when + "; see plumeria-cert(1)";
+  return "this machine's certificate " + when + "; see `plumeria cert renew`";
 }
 
 Status MachineIdentity::check_may_serve(const std::string& address, bool is_reached_there) const {

@@ -213,7 +213,7 @@ Status Store::record_scrub(const admin::ScrubResult& result) {
       });
 }
 
-Result<os::Credentials> Store::issue(const CertificateRequest&) {
+Result<os::Authority> Store::authority() {
   return fail(Errc::invalid, name() + " is no authority; `plumeria cert init` makes one");
 }
 

@@ -59,14 +59,6 @@ struct SeatOptions {
 // Errc::invalid unless `address` is empty, or one at which other machines can reach a coordinator.
 Status check_coordinator_address(const std::string& address);
 
-// As for os::issue_credentials().
-struct CertificateRequest {
-  std::string machine;
-  std::vector<std::string> hosts;
-  int days = 0;
-  PeerRole role{};
-};
-
 class Store {
  public:
   struct Traits {
@@ -118,8 +110,9 @@ class Store {
   virtual Status delete_snapshot(const std::string& snapshot);
   virtual Status record_scrub(const admin::ScrubResult& result);
 
-  virtual Result<os::Credentials> issue(const CertificateRequest& request);
-  // Returns when the revocation is durable. `whom` is as for find_certificate(), or a Ceph user.
+  // Only if the store is the authority of its own certificates.
+  virtual Result<os::Authority> authority();
+  // Returns when the revocation is durable. `whom` is a certificate's ID, or a Ceph user.
   virtual Result<Revoked> revoke(const std::string& whom) = 0;
 
  protected:

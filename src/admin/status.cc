@@ -185,6 +185,7 @@ void StoreReport::json_fields(json::Coder coder) {
   coder.sparse("late_changes", late_changes);
   coder.sparse("total", total);
   coder.sparse("available", available);
+  coder.sparse("revoked_certificates", revoked);
 }
 
 void CoordinatorReport::json_fields(json::Coder coder) {
@@ -209,6 +210,7 @@ void CertificateReport::json_fields(json::Coder coder) {
   coder.field("rights", rights);
   coder.field("expires", expires);
   coder.sparse("directory", directory);
+  coder.sparse("revoked", is_revoked);
 }
 
 void StatusReport::Kernel::json_fields(json::Coder coder) {

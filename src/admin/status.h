@@ -39,6 +39,7 @@ struct StoreReport {
   std::optional<std::vector<LateChanges>> late_changes;
   // Of a pool, if the cluster has figures:
   std::optional<std::uint64_t> total, available;
+  std::optional<std::vector<CertificateId>> revoked;  // of a directory that is not in use
   void json_fields(json::Coder coder);
 };
 
@@ -62,7 +63,8 @@ struct RecordedLease {
 
 struct CertificateReport {
   std::string id, name, rights, expires;
-  std::string directory;  // only of a mount's own
+  std::string directory;           // only of a mount's own
+  std::optional<bool> is_revoked;  // only in a list
   void json_fields(json::Coder coder);
 };
 
@@ -96,7 +98,7 @@ struct StatusReport {
   std::optional<Kernel> kernel;
   std::optional<Snapshot> snapshot;
   std::optional<disk::RemoteDisk::Counters> disk;
-  std::optional<CertificateReport> certificate;
+  std::optional<CertificateReport> certificate;  // also of a server
 
   // Of a store and its lock servers:
   std::string address, role;

@@ -42,6 +42,7 @@ void MemberDaemon::stop() {
 admin::StatusReport MemberDaemon::status() const {
   return {.what = absl::StrCat("lock server at ", address_, " beside ", server_),
           .pid = process_.id(),
+          .certificate = process_.certificate(),
           .address = address_,
           .member = member_.status()};
 }

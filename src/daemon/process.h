@@ -7,8 +7,10 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <string>
 
+#include "admin/status.h"
 #include "base/result.h"
 #include "base/world.h"
 #include "observe/metrics/daemon_metrics.h"
@@ -21,6 +23,8 @@ class Process {
 
   virtual World world() = 0;
   virtual int id() const = 0;
+  // The certificate of --tls that it shows now, if any.
+  virtual std::optional<admin::CertificateReport> certificate() const { return std::nullopt; }
   // Lets the command that has started the daemon return, and print `message` unless that is empty.
   virtual void ready(const std::string& message) = 0;
   // Both end the process as a crash would. The second starts it anew.

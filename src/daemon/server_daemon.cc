@@ -61,6 +61,7 @@ admin::StatusReport ServerDaemon::status() {
   admin::StatusReport report{.what = absl::StrCat("server of ", store_, " at ", address_),
                              .pid = process_.id(),
                              .space = space_watch_->space(),
+                             .certificate = process_.certificate(),
                              .address = address_,
                              .store = host_.store_report()};
   observe::report_role(role(), report);
@@ -80,6 +81,12 @@ Task<admin::AnswerTo<admin::AskRevoke>> ServerDaemon::revoke(std::string text) {
   const std::optional<CertificateId> certificate = admin::parse_certificate_id(text);
   if (!certificate) co_return fail(Errc::invalid, "that is no ID of a certificate");
   admin::AskRevoke::Answer answer{to_string(*certificate)};
+  const std::optional<admin::CertificateReport> own = process_.certificate();
+  if (own && own->id == answer.certificate) {
+    co_return fail(Errc::invalid,
+                   "that is the server's own certificate; first issue a new one of the same name, "
+                   "and copy it into the server's --tls directory");
+  }
   CO_TRY(answer.ended_leases, co_await server_.locks().revoke_certificate(*certificate));
   co_return answer;
 }

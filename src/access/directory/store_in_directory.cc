@@ -4,14 +4,13 @@
 #include <functional>
 
 #include "access/asker.h"
-#include "access/certificates.h"
 #include "access/directory/embedded_link.h"
 #include "access/kinds.h"
 #include "access/local/sockets.h"
 #include "fsck/scan/superblocks.h"
+#include "lockd/election/term.h"
 #include "lockd/server.h"
 #include "net/loopback.h"
-#include "os/file/host_file.h"
 #include "serve/store_options.h"
 
 namespace plumeria::access {
@@ -84,12 +83,7 @@ class StoreInDirectory final : public Store {
   }
 
   Result<Revoked> revoke(const std::string& whom) override {
-    TRY(const CertificateId certificate, find_certificate(whom));
-    if (os::length_of(name() + "/ca.crt")) {
-      return fail(Errc::invalid, name() +
-                                     " holds certificates; name the store that is to refuse this "
-                                     "one: its directory, a mount of it, or HOST:PORT");
-    }
+    const CertificateId certificate = admin::parse_certificate_id(whom).value();
     admin::AskRevoke::Answer revoked{to_string(certificate)};
     const Change change = [&](Runtime& runtime, lockd::LockServer& locks, auto&) -> Status {
       TRY(revoked.ended_leases, runtime.run(locks.revoke_certificate(certificate)));
@@ -114,10 +108,13 @@ class StoreInDirectory final : public Store {
     TRY_STATUS(store.open());
     TRY(const disk::Usage usage, runtime.run(store.disk().usage()));
     TRY(const auto scrub, runtime.run(admin::read_scrub_result(store.disk())));
-    return admin::StatusReport{.what = absl::StrCat("store ", name(), ", not in use"),
+    admin::StatusReport report{.what = absl::StrCat("store ", name(), ", not in use"),
                                .space = disk::space_of(usage),
                                .store = store.report(),
                                .scrub = scrub};
+    const auto seen = runtime.run(lockd::read_view(store.disk()));
+    if (seen) report.store->revoked = seen->view.revoked;
+    return report;
   }
 
   // Replays no log. There may be no space for that until a snapshot is gone, and the store's next

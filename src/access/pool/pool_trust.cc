@@ -2,6 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
+#include <absl/strings/str_replace.h>
 
 #include <algorithm>
 #include <set>
@@ -62,18 +63,20 @@ std::string PoolTrust::warning() const {
       store_.name(), "`");
 }
 
-Result<os::Credentials> PoolTrust::issue(const std::string& machine,
-                                         const std::vector<std::string>& hosts,
-                                         std::optional<int> days, PeerRole role) const {
-  TRY(os::Credentials credentials, os::issue_credentials(own_, machine, hosts, days, role));
+os::Authority PoolTrust::authority() const {
+  return {own_.certificate + absl::StrReplaceAll(writers_, {{own_.certificate, ""}}), own_.key};
+}
+
+Result<os::Credentials> PoolTrust::own_credentials() const {
+  TRY(os::Credentials credentials, os::issue_credentials(own_, user_, hosts_, std::nullopt, role_));
   credentials.authority = writers_;
   return credentials;
 }
 
 Result<Tls> PoolTrust::identity(const std::vector<std::string>& hosts) {
-  TRY(const os::Credentials credentials, issue(user_, hosts, std::nullopt, role_));
-  TRY(identity_, os::TlsIdentity::of(credentials, readers_));
   hosts_ = hosts;
+  TRY(const os::Credentials credentials, own_credentials());
+  TRY(identity_, os::TlsIdentity::of(credentials, readers_));
   return identity_;
 }
 
@@ -118,7 +121,7 @@ Task<Status> PoolTrust::follow_key() {
   const Status entered = co_await enter(*key);
   writers_ = trusted;  // follow() must still notice what else has changed.
   CO_TRY_STATUS(entered);
-  CO_TRY(const os::Credentials credentials, issue(user_, hosts_, std::nullopt, role_));
+  CO_TRY(const os::Credentials credentials, own_credentials());
   CO_TRY_STATUS(identity_->present(credentials));
   followed_key_ = key;
   co_return Status();
@@ -148,7 +151,7 @@ Task<Status> PoolTrust::revoke(std::string user) {
       if (one == own_.certificate) return false;
       const std::string name = os::facts_in(one).value_or(os::CertificateFacts()).name;
       others.insert(name);
-      return name == user;
+      return name == user || name == "client." + user;
     });
   };
   CO_TRY(const bool has_changed, co_await change_writers(std::move(remove)));

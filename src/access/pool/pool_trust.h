@@ -36,9 +36,8 @@ class PoolTrust {
   // Empty unless the store awaits its upgrade.
   std::string warning() const;
 
-  // As os::issue_credentials(). They trust the writers that are in the list now.
-  Result<os::Credentials> issue(const std::string& machine, const std::vector<std::string>& hosts,
-                                std::optional<int> days, PeerRole role) const;
+  // This process's, which trusts the writers that are in the list now. Requires: it is a writer.
+  os::Authority authority() const;
   // Issues a certificate for this process, which others reach at `hosts`; none for a client.
   Result<Tls> identity(const std::vector<std::string>& hosts);
   // Both keep that identity up to date with the list of writers and with a rotated Ceph key, until
@@ -47,12 +46,13 @@ class PoolTrust {
   void follow_as_client();
   void follow_as_server(std::function<void()> on_revocation);
 
-  // Removes the keys of a Ceph user, such as "client.node7", from the list, except that of this
-  // process. Errc::invalid if there are none.
+  // Removes the keys of a Ceph user, "client.node7" or "node7", from the list, except that of
+  // this process. Errc::invalid if there are none.
   Task<Status> revoke(std::string user);
 
  private:
   using Change = std::function<void(std::vector<std::string>& certificates)>;
+  Result<os::Credentials> own_credentials() const;
   Task<Result<std::string>> read_writers();
   Task<Result<bool>> change_writers(Change change);
   Task<Status> enter(std::string key);

@@ -126,13 +126,13 @@ class StoreOnPool final : public Store {
     return fail(begun.error());
   }
 
-  Result<os::Credentials> issue(const CertificateRequest& request) override {
+  Result<os::Authority> authority() override {
     Runtime runtime;
     OpenPool store(runtime, name(), Purpose::amend, context_);
     PoolTrust trust(runtime, store);
     TRY_STATUS(store.open());
     TRY_STATUS(trust.load(PeerRole::administrator));
-    return trust.issue(request.machine, request.hosts, request.days, request.role);
+    return trust.authority();
   }
 
   Result<Revoked> revoke(const std::string& whom) override {

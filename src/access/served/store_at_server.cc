@@ -4,7 +4,6 @@
 #include <algorithm>
 
 #include "access/asker.h"
-#include "access/certificates.h"
 #include "access/kinds.h"
 #include "access/served/contact.h"
 
@@ -131,15 +130,13 @@ class StoreAtServer : public Store {
   }
 
   Result<Revoked> revoke(const std::string& whom) override {
-    TRY(const CertificateId certificate, find_certificate(whom));
     const auto own = context_.identity.shown_at(location_.address);
-    if (own && own->id == certificate) {
+    if (own && to_string(own->id) == whom) {
       return fail(Errc::invalid,
                   "this command itself uses that certificate; name another with --tls, or name the "
                   "store's directory on the server's machine");
     }
-    TRY(const Revoked revoked,
-        ask_holder(admin::AskRevoke{to_string(certificate)}, revoke_timeout));
+    TRY(const Revoked revoked, ask_holder(admin::AskRevoke{whom}, revoke_timeout));
     return revoked;
   }
 
@@ -171,10 +168,7 @@ class StoreInMount final : public StoreAtServer {
     TRY_STATUS(ask_holder(admin::AskDeleteSnapshot{{snapshot}}, context_.server_timeout));
     return {};
   }
-  Result<Revoked> revoke(const std::string& whom) override {
-    TRY_STATUS(find_certificate(whom));
-    return in_use();
-  }
+  Result<Revoked> revoke(const std::string&) override { return in_use(); }
 
  private:
   tl::unexpected<Error> in_use() const {

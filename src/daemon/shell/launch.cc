@@ -1,5 +1,6 @@
 #include "daemon/shell/launch.h"
 
+#include "access/certificates.h"
 #include "base/log/log.h"
 
 namespace plumeria::daemon {
@@ -14,7 +15,9 @@ os::DaemonOptions with_name(const LaunchOptions& options, const std::string& nam
 }  // namespace
 
 Launch::Launch(const LaunchOptions& options, const std::string& name, access::Context& context)
-    : Daemon(with_name(options, name), options.complain), settings_(options) {
+    : Daemon(with_name(options, name), options.complain),
+      settings_(options),
+      tls_(context.identity.tls()) {
   context.tell = [this](std::string_view text) { still_waits(text); };
   // The terminal has had this warning already, when the key was loaded.
   const std::string exposed = context.identity.key_warning();
@@ -36,6 +39,11 @@ void RealProcess::on_stop(std::function<void(int)> handler) {
     launch_.end_if_starting(signal);
     stop(signal);
   });
+}
+
+std::optional<admin::CertificateReport> RealProcess::certificate() const {
+  if (launch_.tls() == nullptr) return std::nullopt;
+  return access::report_certificate(launch_.tls()->facts());
 }
 
 Result<std::string> listen_for_clients(os::AsioTransport& transport, const std::string& address) {

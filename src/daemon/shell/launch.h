@@ -28,9 +28,11 @@ class Launch final : public os::Daemon {
   int finish(const Status& outcome);
   [[noreturn]] void die(const Error& error) { Daemon::die(error, settings_.exit_code_of(error)); }
   const std::string& metrics_address() const { return settings_.metrics; }
+  const access::Tls& tls() const { return tls_; }
 
  private:
   const LaunchOptions settings_;
+  const access::Tls tls_;
 };
 
 class RealProcess final : public Process {
@@ -45,6 +47,7 @@ class RealProcess final : public Process {
 
   World world() override { return runtime_.world(); }
   int id() const override { return os::process_id(); }
+  std::optional<admin::CertificateReport> certificate() const override;
   void ready(const std::string& message) override { launch_.ready(message); }
   void die(const Error& error) override { launch_.die(error); }
   void begin_again(const Error& error) override { launch_.begin_again(error); }

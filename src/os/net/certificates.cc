@@ -11,8 +11,10 @@
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <ctime>
 #include <limits>
 #include <tuple>
@@ -26,8 +28,7 @@ namespace {
 
 constexpr std::size_t file_size_max = 1u << 20;
 constexpr std::size_t common_name_max = 64;  // RFC 5280; hosts are known by the alternative names
-constexpr long seconds_per_day = 86400;
-constexpr long clock_error_max = 3600;  // seconds that another machine's clock may be behind
+constexpr long clock_error_max = 3600;       // seconds that another machine's clock may be behind
 constexpr std::string_view role_prefix = "plumeria-";
 constexpr const char* issued_directory = "/issued";
 
@@ -110,22 +111,27 @@ WallTime expiry_of(const X509& certificate) {
   return WallTime{std::clamp<std::int64_t>(::timegm(&parts), 0, seconds_max) * second};
 }
 
-// Creates a certificate that still lacks its extensions and signature.
-Certificate begin_certificate(const std::string& name, EVP_PKEY& key, std::optional<int> days) {
-  Certificate certificate(::X509_new());
-  CHECK(certificate != nullptr && ::X509_set_version(certificate.get(), X509_VERSION_3) == 1);
+void set_serial_and_validity(X509& certificate, std::optional<int> days) {
   std::uint64_t serial = 0;
   CHECK(::RAND_bytes(reinterpret_cast<unsigned char*>(&serial), sizeof serial) == 1);
-  ::ASN1_INTEGER_set_uint64(::X509_get_serialNumber(certificate.get()), serial >> 1 | 1);
-  ASN1_TIME* const from = ::X509_getm_notBefore(certificate.get());
-  ASN1_TIME* const until = ::X509_getm_notAfter(certificate.get());
+  ::ASN1_INTEGER_set_uint64(::X509_get_serialNumber(&certificate), serial >> 1 | 1);
+  ASN1_TIME* const from = ::X509_getm_notBefore(&certificate);
+  ASN1_TIME* const until = ::X509_getm_notAfter(&certificate);
   if (days) {
-    ::X509_gmtime_adj(from, -clock_error_max);
-    ::X509_gmtime_adj(until, *days * seconds_per_day);
+    const std::time_t now = std::time(nullptr);
+    ::ASN1_TIME_adj(from, now, 0, -clock_error_max);
+    ::ASN1_TIME_adj(until, now, *days, 0);
   } else {
     ::ASN1_TIME_set(from, 0);
     ::ASN1_TIME_set_string_X509(until, "99991231235959Z");  // "no expiry" in RFC 5280
   }
+}
+
+// Creates a certificate that still lacks its extensions and signature.
+Certificate begin_certificate(const std::string& name, EVP_PKEY& key, std::optional<int> days) {
+  Certificate certificate(::X509_new());
+  CHECK(certificate != nullptr && ::X509_set_version(certificate.get(), X509_VERSION_3) == 1);
+  set_serial_and_validity(*certificate, days);
   add_to_subject(*certificate, NID_commonName, printable(name.substr(0, common_name_max)));
   CHECK(::X509_set_pubkey(certificate.get(), &key) == 1);
   return certificate;
@@ -160,6 +166,28 @@ Status write_new(const std::string& path, const std::string& text, unsigned mode
   TRY(const FileDescriptor file, open_file(path, O_WRONLY | O_CREAT | O_EXCL, mode));
   TRY_STATUS(write_at(file.get(), path, 0, as_bytes(text)));
   return sync_data(file.get(), path);
+}
+
+// A daemon that runs as another user must still be able to read the file, whatever the umask is.
+Status replace_public(const std::string& path, const std::string& text) {
+  const std::string next = path + ".new";
+  ::unlink(next.c_str());
+  TRY_STATUS(write_new(next, text, 0644));
+  if (::fchmodat(AT_FDCWD, next.c_str(), 0644, AT_SYMLINK_NOFOLLOW) == 0 &&
+      ::rename(next.c_str(), path.c_str()) == 0) {
+    return {};
+  }
+  return fail(host_error(errno, "replace", path));
+}
+
+Result<Certificate> read_of_machine(const std::string& path) {
+  TRY(const Bytes text, read_file(path, file_size_max));
+  Certificate certificate = certificate_in(std::string(as_text(text)));
+  if (certificate == nullptr) return fail(Errc::invalid, path + " is no certificate");
+  if (::X509_check_ca(certificate.get()) == 1) {
+    return fail(Errc::invalid, path + " is the certificate of an authority, not of a machine");
+  }
+  return certificate;
 }
 
 bool is_address(const std::string& name) {
@@ -252,10 +280,37 @@ Result<Credentials> issue_credentials(const Authority& authority, const std::str
   return Credentials{authority.certificate, to_text(*certificate), to_text(*key)};
 }
 
+Result<std::string> renew_file(const Authority& authority, const std::string& path, int days) {
+  TRY(const Certificate certificate, read_of_machine(path));
+  X509* const renewed = certificate.get();
+  const auto has_signed = [renewed](const std::string& issuer) {
+    return ::X509_verify(renewed, ::X509_get0_pubkey(certificate_in(issuer).get())) == 1;
+  };
+  if (std::ranges::none_of(split_certificates(authority.certificate), has_signed)) {
+    return fail(Errc::invalid, path +
+                                   " is of another authority, or of a revoked Ceph user; `plumeria "
+                                   "cert issue` makes a new one");
+  }
+  CHECK(::X509_set_version(renewed, X509_VERSION_3) == 1);
+  set_serial_and_validity(*renewed, days);
+  for (const int which : {NID_subject_key_identifier, NID_authority_key_identifier}) {
+    ::X509_EXTENSION_free(::X509_delete_ext(renewed, ::X509_get_ext_by_NID(renewed, which, -1)));
+  }
+  const Certificate ca = certificate_in(authority.certificate);
+  const Key key = key_in(authority.key);
+  if (!key || ::X509_check_private_key(ca.get(), key.get()) != 1 || !sign(*renewed, *ca, *key)) {
+    return fail(Errc::corrupt, "the key of the certificate authority");
+  }
+  std::string text = to_text(*renewed);
+  TRY_STATUS(replace_public(path, text));
+  return text;
+}
+
 CertificateFacts facts_of(const X509& certificate) {
   const std::vector<std::string> names = values_in_subject(certificate, NID_commonName);
   return {id_of(certificate), names.empty() ? "unnamed" : printable(names.back()),
-          role_in(certificate), expiry_of(certificate)};
+          role_in(certificate), expiry_of(certificate),
+          ::X509_get_ext_by_NID(&certificate, NID_subject_alt_name, -1) >= 0};
 }
 
 Result<CertificateFacts> facts_in(const std::string& certificate) {
@@ -265,12 +320,7 @@ Result<CertificateFacts> facts_in(const std::string& certificate) {
 }
 
 Result<CertificateFacts> read_facts(const std::string& path) {
-  TRY(const Bytes text, read_file(path, file_size_max));
-  const Certificate certificate = certificate_in(std::string(as_text(text)));
-  if (certificate == nullptr) return fail(Errc::invalid, path + " is no certificate");
-  if (::X509_check_ca(certificate.get()) == 1) {
-    return fail(Errc::invalid, path + " is the certificate of an authority, not of a machine");
-  }
+  TRY(const Certificate certificate, read_of_machine(path));
   return facts_of(*certificate);
 }
 
@@ -307,7 +357,19 @@ Status record_issued(const std::string& certificate, const std::string& director
   const std::string issued = directory + issued_directory;
   const Status made = make_directory(issued);
   if (!made && made.error().code != Errc::exist) return made;
-  return write_new(absl::StrCat(issued, "/", to_string(facts.id), ".crt"), certificate, 0644);
+  return replace_public(issued_path(facts.id, directory), certificate);
+}
+
+std::string issued_path(CertificateId id, const std::string& directory) {
+  return absl::StrCat(directory, issued_directory, "/", to_string(id), ".crt");
+}
+
+Status record_revoked(CertificateId id, const std::string& directory) {
+  return replace_public(issued_path(id, directory) + ".revoked", "");
+}
+
+bool is_recorded_as_revoked(CertificateId id, const std::string& directory) {
+  return length_of(issued_path(id, directory) + ".revoked").has_value();
 }
 
 Result<std::vector<CertificateFacts>> read_issued(const std::string& directory) {

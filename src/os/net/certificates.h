@@ -6,7 +6,7 @@
 // administrator's.
 //
 // Threads     All calls block.
-// Errors      The message names the file. No existing file is overwritten (Errc::exist).
+// Errors      The message names the file. No existing directory is overwritten (Errc::exist).
 #pragma once
 
 #include <array>
@@ -22,7 +22,8 @@ namespace plumeria::os {
 
 // Anyone who has the key can grant access.
 struct Authority {
-  std::string certificate, key;
+  std::string certificate;  // Those of equally trusted authorities may follow its own.
+  std::string key;
 };
 // The identity of one machine or process.
 struct Credentials {
@@ -39,6 +40,7 @@ struct CertificateFacts {
   std::string name;  // of the machine; printable
   PeerRole role = PeerRole::none;
   WallTime expires{};
+  bool has_hosts = false;  // as a server's must
 };
 
 Authority new_authority(int days);
@@ -55,6 +57,10 @@ Result<Credentials> issue_credentials(const Authority& authority, const std::str
                                       const std::vector<std::string>& names,
                                       std::optional<int> days,
                                       PeerRole role = PeerRole::administrator);
+// Signs the certificate in this file again, to be valid for `days` from now, and replaces the file
+// in one step. Key, ID, name, hosts and role stay. Returns the new text. Errc::invalid unless one
+// of the authority's certificates has signed the old one.
+Result<std::string> renew_file(const Authority& authority, const std::string& path, int days);
 // The single certificates in a text that has any number of them.
 std::vector<std::string> split_certificates(const std::string& text);
 // Errc::invalid if the text or the file has no certificate.
@@ -70,6 +76,10 @@ Status write_credentials(const Credentials& credentials, const std::string& dire
 // can be revoked when its machine is gone. read_issued() returns them all, ordered by name.
 Status record_issued(const std::string& certificate, const std::string& directory);
 Result<std::vector<CertificateFacts>> read_issued(const std::string& directory);
+std::string issued_path(CertificateId id, const std::string& directory);
+// Notes beside that copy that a store has revoked the certificate.
+Status record_revoked(CertificateId id, const std::string& directory);
+bool is_recorded_as_revoked(CertificateId id, const std::string& directory);
 
 // A warning if the mode of the key's file lets other users read it; otherwise empty.
 std::string exposed_key_warning(const std::string& path);

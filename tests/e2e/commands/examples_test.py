@@ -64,6 +64,7 @@ BEFORE = {
     "cert": [],
     "cert init": [],
     "cert issue": ["plumeria cert init ca"],
+    "cert renew": ["plumeria cert init ca; plumeria cert issue ca node7.tls"],
     "cert list": ["plumeria cert init ca"],
     "cert revoke": [SERVED + "plumeria cert issue /root/ca node7.tls"],
 }

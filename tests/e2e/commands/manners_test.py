@@ -41,7 +41,7 @@ WAITING = {
 # These talk to no server of a store; `umount` has a test of its own below.
 NOT_WAITING = {"cert", "cert init", "cert issue", "cert list", "destroy", "discover", "help",
                "logdump", "mkfs", "serve", "snapshot", "snapshot receive", "snapshot rollback",
-               "umount", "upgrade", "version", "coordinator", "coordinator move"}
+               "umount", "upgrade", "version", "coordinator", "coordinator move", "cert renew"}
 
 
 class Words(harness.Case):

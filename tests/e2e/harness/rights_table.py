@@ -43,6 +43,7 @@ COMMANDS = [
 DIRECT_COMMANDS = [
     ("cert issue", "{authority} {new}/tls", "a", "a"),
     ("scrub", "{at} --data", "a", "a"),
+    ("cert renew", "{authority} {new}/../../issue-0-a/new/tls", "a", "a"),
     ("logdump", "{at}", "a", "ra"),
     ("fsck", "{at}", "a", "ra"),
     ("fsck", "{at} --repair", "a", "a"),

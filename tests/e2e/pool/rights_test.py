@@ -113,12 +113,16 @@ class Keys(KeyCase):
         own = self.forge("client.node", key.encode())
         self.assertRaises(OSError, self.client, own)
         self.issue("issued", *node)
+        run(PLUMERIA, "cert", "renew", self.store, self.path("issued"), *node)
+        self.client(self.path("issued"))
         connected = self.client(own)
         self.assertNotIn("denied", connected.ask("evict"))
 
         run("ceph", "auth", "caps", "client.node", "mon", "allow r", "osd", "allow r")
         self.assertRaisesRegex(AssertionError, "lacks the capability", self.issue, "next", *node)
-        run(PLUMERIA, "cert", "revoke", self.store, "client.node")
+        run(PLUMERIA, "cert", "revoke", self.store, "node")
+        self.assertIn("revoked Ceph user", run(PLUMERIA, "cert", "renew", self.store,
+                                               self.path("issued"), check=False).stderr)
         self.assertRaises(ConnectionError, connected.read, 1)
         for directory in (own, self.path("issued")):
             self.assertRaises(OSError, self.client, directory)

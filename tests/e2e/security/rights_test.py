@@ -320,18 +320,85 @@ class Revocation(Certified):
         run(PLUMERIA, "snapshot", "rollback", self.store, "before")
         self.assertShutOut("stolen", self.serve().address)
 
+    def test_a_name_will_do_and_the_list_marks_it(self):
+        def cert(*words):
+            return run(PLUMERIA, "cert", *words, cwd=self.world.directory, check=False)
+
+        def marked(*options):
+            listed = json.loads(cert("list", "ca", "--json", *options).stdout)
+            return [one["name"] for one in listed if one["revoked"]]
+
+        mount = self.mount("writer")
+        run(PLUMERIA, "cert", "revoke", self.store, "writer")
+        self.assertErrno(errno.EIO, os.mkdir, mount / "d")
+        self.assertEqual(marked("--store", self.store), ["writer"])
+        self.issue("laptop.old")
+        self.issue("laptop.new")
+        self.assertIn(self.id_of("laptop.new"), cert("revoke", self.store, "laptop").stderr)
+        for whom in ("laptop.old", "laptop"):
+            self.assertEqual(cert("revoke", self.store, whom).returncode, 0)
+        self.assertShutOut("laptop.new", self.server.address)
+        self.assertEqual(cert("list", "ca").stdout.count("laptop  (revoked)"), 2)
+        self.assertIn("is revoked", cert("renew", "ca", "laptop").stderr)
+        mount.kill()
+        self.server.stop()
+        self.assertIn("server's own", cert("revoke", self.store, "server").stderr)
+        self.assertEqual(marked("--store", self.store), ["laptop", "laptop", "writer"])
+
+    def test_a_server_that_has_a_new_certificate_gives_the_old_one_up(self):
+        self.path("server").rename(self.path("former"))
+        self.issue("server", "127.0.0.1")
+        run(PLUMERIA, "cert", "revoke", self.store, self.path("former"))
+        self.lockd()
+
     def test_mistakes(self):
         at = self.server.address
         self.assertRefused(self.command("writer", "cert", "revoke", at, self.path("admin")),
                            "read-write")
         for store, certificate, words in ((at, self.path("admin"), "itself uses"),
                                           (at, "node7", "cert list"),
+                                          (at, self.path("server"), "server's own"),
+                                          (at, "127.0.0.1", "server's own"),
+                                          (self.store, self.id_of("server"), "server's own"),
                                           (at, self.path("ca/ca.crt"), "an authority"),
                                           (self.path("ca"), self.path("reader"), "name the store")):
             done = self.command("admin", "cert", "revoke", store, certificate)
             self.assertEqual(done.returncode, 2, done.stderr)
             self.assertIn(words, done.stderr)
         self.assertEqual(self.status()["revoked_certificates"], [])
+
+
+class Renewal(Certified):
+    def renew(self, whom):
+        return json.loads(run(PLUMERIA, "cert", "renew", self.path("ca"), whom, "--days", 20_000,
+                              "--json", umask=0o077).stdout)
+
+    def test_running_daemons_take_it(self):
+        mount = self.mount("writer")
+        before = mount.status()["certificate"]
+        renewed = self.renew("writer")
+        shutil.copy(renewed["file"], self.path("writer/node.crt"))
+        self.assertGreater(renewed["expires"], before["expires"])
+        self.assertEqual(mount.status()["certificate"], before | {"expires": renewed["expires"]})
+
+        self.renew(self.path("server"))
+        file = self.path("server/node.crt")
+        self.assertEqual(file.stat().st_mode & 0o777, 0o644)
+        self.eventually(lambda: file.read_text() in run(
+            "openssl", "s_client", "-connect", self.server.address, "-cert",
+            self.path("admin/node.crt"), "-key", self.path("admin/node.key")).stdout, 10, "shown")
+        self.server.stop()
+        self.serve(port=self.server.port)
+        (mount / "f").touch()
+        self.assertEqual(mount.status()["mount"]["rejoins"], 0)
+
+    def test_a_foreign_certificate_is_neither_renewed_nor_taken_while_the_old_one_works(self):
+        own = self.id_of("server")
+        shutil.rmtree(self.path("server"))
+        run(PLUMERIA, "cert", "init", self.path("other"))
+        run(PLUMERIA, "cert", "issue", self.path("other"), self.path("server"), "127.0.0.1")
+        self.assertRaisesRegex(AssertionError, "another authority", self.renew, self.path("server"))
+        self.assertEqual(self.world.status(self.store)["certificate"]["id"], own)
 
 
 class Strangers(Certified):

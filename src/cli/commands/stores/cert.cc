@@ -1,4 +1,4 @@
-// plumeria cert init|issue|list|revoke
+// plumeria cert init|issue|renew|list|revoke
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 
@@ -8,10 +8,13 @@
 #include "base/check.h"
 #include "cli/command.h"
 #include "cli/commands/commands.h"
+#include "os/file/host_file.h"
 #include "os/file/host_path.h"
 
 namespace plumeria::cli {
 namespace {
+
+constexpr int usual_days = 825;
 
 struct CertArguments {
   std::string authority, directory, machine, store, certificate;
@@ -54,14 +57,31 @@ Result<Exit> run_cert_issue(CertArguments& arguments, Invocation& invocation) {
   return invocation.show_value(text, made);
 }
 
+Result<Exit> run_cert_renew(CertArguments& arguments, Invocation& invocation) {
+  TRY(const access::Renewed renewed,
+      access::renew_certificate(arguments.authority, arguments.certificate, arguments.days,
+                                invocation.context));
+  const admin::CertificateReport made = access::report_certificate(renewed.facts);
+  const std::string text = absl::StrFormat(
+      "certificate %s of %s now expires %s\n"
+      "its machine needs %s as its node.crt, and no restart\n",
+      made.id, made.name, made.expires, renewed.file);
+  return invocation.show(text, [&](json::Coder to) {
+    to.put(made);
+    to.put("file", renewed.file);
+  });
+}
+
 Result<Exit> run_cert_list(CertArguments& arguments, Invocation& invocation) {
-  TRY(const auto all, access::certificates_in(arguments.directory));
-  std::vector<admin::CertificateReport> listed;
+  std::unique_ptr<access::Store> store;
+  if (!arguments.store.empty()) {
+    TRY(store, invocation.store(arguments.store, access::Naming::mount));
+  }
+  TRY(const auto listed, access::list_certificates(arguments.directory, store.get()));
   std::string text;
-  for (const os::CertificateFacts& facts : all) {
-    const admin::CertificateReport& one = listed.emplace_back(access::report_certificate(facts));
-    absl::StrAppendFormat(&text, "%s  %-14s  expires %s  %s\n", one.id, one.rights, one.expires,
-                          one.name);
+  for (const admin::CertificateReport& one : listed) {
+    absl::StrAppendFormat(&text, "%s  %-14s  expires %s  %s%s\n", one.id, one.rights, one.expires,
+                          one.name, one.is_revoked == true ? "  (revoked)" : "");
   }
   return invocation.show_value(text, listed);
 }
@@ -69,13 +89,17 @@ Result<Exit> run_cert_list(CertArguments& arguments, Invocation& invocation) {
 Result<Exit> run_cert_revoke(CertArguments& arguments, Invocation& invocation) {
   const std::string& whom = arguments.certificate;
   TRY(const auto store, invocation.store(arguments.store, access::Naming::mount));
-  TRY(const access::Store::Revoked revoked, store->revoke(whom));
+  if (arguments.authority.empty() && os::length_of("ca/ca.key")) arguments.authority = "ca";
+  TRY(const auto revoked, access::revoke_certificate(*store, whom, arguments.authority));
   if (!revoked) {
     return invocation.show(whom + " is revoked, with the certificates that it has issued\n",
                            [&](json::Coder to) { to.put("user", whom); });
   }
-  const std::string text = absl::StrFormat("certificate %s is revoked; leases ended: %d\n",
-                                           revoked->certificate, revoked->ended_leases.size());
+  std::string text = absl::StrFormat("certificate %s is revoked; leases ended: %d\n",
+                                     revoked->certificate, revoked->ended_leases.size());
+  if (arguments.authority.empty()) {
+    text += "no --authority was given, so `cert list` needs --store to mark it\n";
+  }
   return invocation.show_value(text, *revoked);
 }
 
@@ -115,7 +139,22 @@ void add_cert_issue(Command parent) {
               "of the machine, for the log; each needs its own (default: the first of NAMES, "
               "or DIRECTORY up to its first dot)")
       .not_empty();
-  add_days(command, arguments.days, 825);
+  add_days(command, arguments.days, usual_days);
+  add_json_flag(command);
+  add_ceph_options(command);
+}
+
+void add_cert_renew(Command parent) {
+  Command command = parent.add(
+      "renew", "Extend the validity of a certificate",
+      "Its key and ID stay, so only node.crt has to reach the machine. Daemons need no restart.\n"
+      "  plumeria cert renew ca node7.tls\n");
+  auto& arguments = command.runs(run_cert_renew);
+  command.argument("AUTHORITY", arguments.authority,
+                   "the directory that init made, or rados://POOL/NAME");
+  command.argument("CERTIFICATE", arguments.certificate,
+                   "the machine's directory, its node.crt, or a name or ID that `cert list` shows");
+  add_days(command, arguments.days, usual_days);
   add_json_flag(command);
   add_ceph_options(command);
 }
@@ -125,7 +164,10 @@ void add_cert_list(Command parent) {
                                "  plumeria cert list ca\n");
   auto& arguments = command.runs(run_cert_list);
   command.argument("DIRECTORY", arguments.directory, "that of an authority, or of one machine");
+  command.option("--store", "STORE", arguments.store, "ask this store which of them are revoked")
+      .not_empty();
   add_json_flag(command);
+  add_tls_option(command);
 }
 
 void add_cert_revoke(Command parent) {
@@ -137,8 +179,12 @@ void add_cert_revoke(Command parent) {
   auto& arguments = command.runs(run_cert_revoke);
   add_any_store(command, "STORE", arguments.store);
   command.argument("CERTIFICATE", arguments.certificate,
-                   "the machine's directory, its node.crt, or the ID that `cert list` shows; on a "
-                   "pool, a Ceph user such as client.node7");
+                   "the machine's directory, its node.crt, or a name or ID that `cert list` shows; "
+                   "on a pool, a Ceph user such as client.node7");
+  command
+      .option("--authority", "DIRECTORY", arguments.authority,
+              "where to look a name up, and to note the revocation for `cert list` (default: ./ca)")
+      .not_empty();
   add_json_flag(command);
   add_access_options(command);
 }
@@ -147,7 +193,7 @@ void add_cert_revoke(Command parent) {
 
 void add_cert(Command parent) {
   Command group = parent.add_group(
-      "cert", "Make, list and revoke certificates, for --tls",
+      "cert", "Make, renew, list and revoke certificates, for --tls",
       "Machines with certificates of one authority may use each other's stores; nobody else may.\n"
       "  plumeria cert init ca                             # once; keep ca/ca.key to yourself\n"
       "  plumeria cert issue ca disk1.tls disk1 192.0.2.1  # for a server, with its addresses\n"
@@ -156,6 +202,7 @@ void add_cert(Command parent) {
       "--tls.\n");
   add_cert_init(group);
   add_cert_issue(group);
+  add_cert_renew(group);
   add_cert_list(group);
   add_cert_revoke(group);
 }
