@@ -103,6 +103,34 @@ groups:
         annotations:
           summary: The store of {{ $labels.instance }} has less than a tenth of its space left.
 
+      - alert: PlumeriaCertificateExpires
+        expr: plumeria_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            The certificate of {{ $labels.instance }} has less than 30 days left;
+            see `plumeria cert renew`.
+
+      # It suits snapshots that are made at least daily. A store without any raises no alarm.
+      - alert: PlumeriaSnapshotsStopped
+        expr: plumeria_last_snapshot_age_seconds > 26 * 3600
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The store of {{ $labels.instance }} has had no new snapshot for over a day.
+
+      - alert: PlumeriaVersionsDiffer
+        expr: >-
+          count by (instance) (count by (instance, version) (
+            plumeria_cluster_mount_info or plumeria_cluster_lock_server_info)) > 1
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: The store of {{ $labels.instance }} has had mixed versions for a day.
+
       - alert: PlumeriaMountDied
         expr: increase(plumeria_recoveries_total[15m]) > 0
         labels:

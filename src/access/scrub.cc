@@ -9,6 +9,7 @@
 #include "base/coro/alarm.h"
 #include "base/coro/async.h"
 #include "disk/restore_mark.h"
+#include "disk/snapshot_name.h"
 #include "disk/space.h"
 #include "mount/snapshot.h"
 #include "os/file/host_directory.h"
@@ -179,7 +180,7 @@ class ScrubRun {
 
 Status delete_scrub_snapshots(Store& store) {
   std::vector<std::string> deleted;
-  return prune_series(store, *SnapshotSeries::of(scrub_series), 0, deleted);
+  return prune_series(store, *SnapshotSeries::of(disk::scrub_series), 0, deleted);
 }
 
 Result<ScrubOutcome> scrub_unused(Store& store, ScrubLock& lock, const fsck::Options& options) {
@@ -198,7 +199,8 @@ Result<ScrubOutcome> scrub_in_use(Store& store, ScrubLock& lock, fsck::Options o
   TRY_STATUS(lock.take(store));
   TRY_STATUS(delete_scrub_snapshots(store));
   TRY_STATUS(run.check_room_for_snapshot());
-  TRY(const admin::NewSnapshot snapshot, create_next(store, *SnapshotSeries::of(scrub_series)));
+  TRY(const admin::NewSnapshot snapshot,
+      create_next(store, *SnapshotSeries::of(disk::scrub_series)));
   options.snapshot = snapshot.id;
   Result<ScrubOutcome> outcome = run.check(options);
   const bool is_silent = !outcome && outcome.error().code == Errc::unavailable;

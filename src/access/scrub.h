@@ -15,8 +15,6 @@
 
 namespace plumeria::access {
 
-constexpr const char* scrub_series = "scrub";  // the prefix of its snapshots
-
 struct ScrubOutcome {
   fsck::Report report;
   admin::ScrubResult result;

@@ -29,6 +29,7 @@ Task<Status> CandidateDaemon::run() {
   admin_.answer<admin::AskStatus>([this](auto) { return status(); });
   admin_.answer<admin::AskHandOver>([this](const auto& asked) { return hand_over(asked.to); });
   observe::answer_about_cluster(admin_, world_, [this] { return lock_server_role(); });
+  if (space_watch_ && process_.has_metrics()) space_watch_->follow_snapshots();
   process_.offer_metrics([this] { return metrics_sample(); });
   tasks_.spawn(announce());
   tasks_.spawn(guard_blocklist());
@@ -143,6 +144,7 @@ admin::StatusReport CandidateDaemon::status() {
 
 observe::DaemonSample CandidateDaemon::metrics_sample() {
   observe::DaemonSample sample = observe::sample_of(lock_server_role());
+  if (space_watch_) sample.last_snapshot_age = space_watch_->last_snapshot_age();
   if (space_watch_) sample.space = space_watch_->space();
   sample.scrub = scrub_watch_.last();
   return sample;

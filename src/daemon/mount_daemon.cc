@@ -52,6 +52,7 @@ Task<Status> MountDaemon::start() {
   if (!options_.subdirectory.empty()) CO_TRY_STATUS(co_await enter_subdirectory());
   space_watch_.emplace(world_, link_.disk(), options_.store);
   scrub_watch_.start(link_.disk());
+  if (process_.has_metrics()) space_watch_->follow_snapshots();
   link_.on_store_gone([this](const Error& error) { mount_->store_is_gone(error.what); });
   const Duration lease = mount_->status().clerk.join_result.lease_duration;
   if (link_.traits().is_shared) host_.arm_watchdog(lease);
@@ -129,6 +130,7 @@ observe::DaemonSample MountDaemon::metrics_sample() const {
                                         .waiting_calls = figures.waiting_count,
                                         .slow_calls = figures.state.slow_calls,
                                         .outage = observer_.outage()},
+          .last_snapshot_age = space_watch_->last_snapshot_age(),
           .space = space_watch_->space(),
           .scrub = scrub_watch_.last()};
 }

@@ -31,6 +31,7 @@ class Process {
   virtual void die(const Error& error) = 0;
   virtual void begin_again(const Error& error) = 0;
 
+  virtual bool has_metrics() const { return false; }
   // `sample` must not wait. It is called for each scrape, until stop_metrics() frees the port.
   virtual void offer_metrics(std::function<observe::DaemonSample()> sample) = 0;
   virtual void stop_metrics() = 0;

@@ -26,6 +26,7 @@ Task<Status> ServerDaemon::run() {
     return scrub_watch_.record(result, server_.locks().own_lease());
   });
   observe::answer_about_cluster(admin_, world_, [this] { return role(); });
+  if (process_.has_metrics()) space_watch_->follow_snapshots();
   process_.offer_metrics([this] { return metrics_sample(); });
   process_.ready(absl::StrCat("serving ", store_, " at ", address_));
   host_.set_discoverable(true);
@@ -72,6 +73,7 @@ admin::StatusReport ServerDaemon::status() {
 observe::DaemonSample ServerDaemon::metrics_sample() {
   observe::DaemonSample sample = observe::sample_of(role());
   sample.coordinator->serves_disk = true;
+  sample.last_snapshot_age = space_watch_->last_snapshot_age();
   sample.space = space_watch_->space();
   sample.scrub = scrub_watch_.last();
   return sample;

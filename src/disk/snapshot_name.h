@@ -8,6 +8,9 @@ namespace plumeria::disk {
 // What follows the prefix of the series. Each 0 stands for a digit.
 constexpr std::string_view series_suffix_shape = "-0000-00-00-000000";
 
+// The series of the temporary snapshots that `plumeria scrub` reads.
+constexpr const char* scrub_series = "scrub";
+
 // The prefix of the series that a snapshot of this name belongs to; empty if it belongs to none.
 std::string_view series_of(std::string_view name);
 

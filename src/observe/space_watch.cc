@@ -2,7 +2,11 @@
 
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
+
 #include "base/log/log.h"
+#include "base/number.h"
+#include "disk/snapshot_name.h"
 
 namespace plumeria::observe {
 namespace {
@@ -22,6 +26,7 @@ SpaceWatch::SpaceWatch(World world, disk::VirtualDisk& disk, std::string store)
 void SpaceWatch::stop() {
   is_stopped_ = true;
   alarm_.cancel();
+  next_listing_.cancel();
 }
 
 Task<void> SpaceWatch::ask() {
@@ -32,6 +37,26 @@ Task<void> SpaceWatch::ask() {
     report_change(*space_);
   }
   alarm_.set(world_.clock.now() + space_watch_interval);
+}
+
+// A directory store measures the files of its snapshots to list them. Where that takes long, it is
+// asked less often.
+Task<void> SpaceWatch::list_snapshots() {
+  const TimePoint began = world_.clock.now();
+  const Result<std::vector<disk::Snapshot>> all = co_await disk_.list_snapshots();
+  if (is_stopped_) co_return;
+  const TimePoint now = world_.clock.now();
+  next_listing_.set(now + std::clamp<Duration>(100 * (now - began), 2s, 1min));
+  if (!all) co_return;
+  last_snapshot_.reset();
+  for (const disk::Snapshot& one : *all) {
+    if (disk::series_of(one.name) != disk::scrub_series) last_snapshot_ = one.created;
+  }
+}
+
+std::optional<Duration> SpaceWatch::last_snapshot_age() const {
+  if (!last_snapshot_) return std::nullopt;
+  return std::max(Duration(raw(world_.clock.wall()) - raw(*last_snapshot_)), Duration::zero());
 }
 
 // The warning is withdrawn only well above its threshold, so that a store which stays near that

@@ -46,6 +46,14 @@ std::optional<admin::CertificateReport> RealProcess::certificate() const {
   return access::report_certificate(launch_.tls()->facts());
 }
 
+void RealProcess::offer_metrics(std::function<observe::DaemonSample()> sample) {
+  metrics_.offer([this, of_daemon = std::move(sample)] {
+    observe::DaemonSample taken = of_daemon();
+    if (launch_.tls() != nullptr) taken.certificate_expires = launch_.tls()->facts().expires;
+    return taken;
+  });
+}
+
 Result<std::string> listen_for_clients(os::AsioTransport& transport, const std::string& address) {
   Result<std::string> listening = transport.listen(address);
   if (!listening && listening.error().code == Errc::not_permitted) {

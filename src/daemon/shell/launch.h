@@ -51,9 +51,8 @@ class RealProcess final : public Process {
   void ready(const std::string& message) override { launch_.ready(message); }
   void die(const Error& error) override { launch_.die(error); }
   void begin_again(const Error& error) override { launch_.begin_again(error); }
-  void offer_metrics(std::function<observe::DaemonSample()> sample) override {
-    metrics_.offer(std::move(sample));
-  }
+  bool has_metrics() const override { return !launch_.metrics_address().empty(); }
+  void offer_metrics(std::function<observe::DaemonSample()> sample) override;
   void stop_metrics() override { metrics_.stop(); }
 
  private:

@@ -34,10 +34,14 @@ void add_calls(MetricFamilies& to, const MountSample& mount) {
              mount.slow_calls);
 }
 
+std::string lease_state_of(const mount::MountStatus& status) {
+  if (status.clerk.lost || status.rolled_back || status.rejoining) return "lost";
+  return status.clerk.suspended ? "suspended" : "live";
+}
+
 void add_lease_and_locks(MetricFamilies& to, const mount::MountStatus& status) {
   const clerk::ClerkStatus& clerk = status.clerk;
-  const bool is_lost = clerk.lost || status.rolled_back || status.rejoining;
-  const std::string_view present = is_lost ? "lost" : clerk.suspended ? "suspended" : "live";
+  const std::string present = lease_state_of(status);
   for (const char* state : {"live", "suspended", "lost"}) {
     to.gauge("lease_state", "1 for the state that the mount's lease is in.", state == present,
              {{"state", state}});
@@ -207,6 +211,15 @@ std::string to_metrics_text(const DaemonSample& sample) {
   MetricFamilies all;
   all.gauge("build_info", "The version of this daemon.", 1,
             {{"version", to_string(program_version())}});
+  if (sample.certificate_expires) {
+    all.gauge("certificate_expiry_timestamp_seconds",
+              "When this daemon's certificate expires, since 1970.",
+              Duration(raw(*sample.certificate_expires)));
+  }
+  if (sample.last_snapshot_age) {
+    all.gauge("last_snapshot_age_seconds", "Age of the store's newest snapshot.",
+              *sample.last_snapshot_age);
+  }
   if (sample.mount) {
     add_mount(all, *sample.mount);
   } else {
@@ -223,6 +236,18 @@ std::string to_metrics_text(const DaemonSample& sample) {
     add_scrub(all, sample.scrub.value_or(admin::ScrubResult()));
   }
   return all.text();
+}
+
+std::string trouble_of(const DaemonSample& sample) {
+  if (sample.mount) {
+    if (sample.mount->outage) return sample.mount->outage->text;
+    const std::string state = lease_state_of(sample.mount->status);
+    return state == "live" ? "" : "the lease is " + state;
+  }
+  if (sample.member) return sample.member->why_not;
+  if (!sample.coordinator) return "it is neither the coordinator nor a member";
+  const Duration silence = sample.coordinator->status.locks.store_silence;
+  return silence < stats::outage_from ? "" : "the store does not answer";
 }
 
 }  // namespace plumeria::observe

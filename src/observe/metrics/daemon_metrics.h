@@ -36,11 +36,15 @@ struct DaemonSample {
   std::optional<MountSample> mount;
   std::optional<CoordinatorSample> coordinator;
   std::optional<lockd::MemberStatus> member;
+  std::optional<WallTime> certificate_expires;
+  std::optional<Duration> last_snapshot_age;
   std::optional<disk::Space> space;
   std::optional<admin::ScrubResult> scrub;
 };
 
 // In Prometheus's text format.
 std::string to_metrics_text(const DaemonSample& sample);
+// Why the daemon cannot do its work now; empty if it can.
+std::string trouble_of(const DaemonSample& sample);
 
 }  // namespace plumeria::observe

@@ -188,6 +188,52 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'plumeria_certificate_expiry_timestamp_seconds{instance="bad"}'
+        values: 2500000x20
+      - series: 'plumeria_certificate_expiry_timestamp_seconds{instance="good"}'
+        values: 2700000x20
+    alert_rule_test:
+      - alertname: PlumeriaCertificateExpires
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: warning}
+            exp_annotations:
+              summary: The certificate of bad has less than 30 days left; see `plumeria cert renew`.
+
+  - interval: 1m
+    input_series:
+      - series: 'plumeria_last_snapshot_age_seconds{instance="bad"}'
+        values: 94000+60x20
+      - series: 'plumeria_last_snapshot_age_seconds{instance="good"}'
+        values: 86000+60x20
+    alert_rule_test:
+      - alertname: PlumeriaSnapshotsStopped
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: warning}
+            exp_annotations:
+              summary: The store of bad has had no new snapshot for over a day.
+
+  - interval: 1m
+    input_series:
+      - series: 'plumeria_cluster_mount_info{instance="bad", mount="a", version="1.0.1"}'
+        values: 1x1500
+      - series: 'plumeria_cluster_lock_server_info{instance="bad", server="b", version="1.0.0"}'
+        values: 1x1500
+      - series: 'plumeria_cluster_mount_info{instance="good", mount="a", version="1.0.0"}'
+        values: 1x1500
+      - series: 'plumeria_cluster_lock_server_info{instance="good", server="b", version="1.0.0"}'
+        values: 1x1500
+    alert_rule_test:
+      - alertname: PlumeriaVersionsDiffer
+        eval_time: 25h
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: warning}
+            exp_annotations:
+              summary: The store of bad has had mixed versions for a day.
+
+  - interval: 1m
+    input_series:
       - series: 'plumeria_recoveries_total{instance="bad"}'
         values: 0x18 1x1
       - series: 'plumeria_recoveries_total{instance="good"}'

@@ -5,6 +5,8 @@ import os
 import re
 import signal
 import socket
+import time
+from unittest import mock
 
 import harness
 from harness import PLUMERIA, TREE, run, web
@@ -14,6 +16,10 @@ LEASE = harness.short_lease(3)
 
 class Metrics(harness.Case):
     def test_they_count_what_happens_and_are_documented(self):
+        ca, tls = self.world.directory / "ca", self.world.directory / "tls"
+        run(PLUMERIA, "cert", "init", ca)
+        run(PLUMERIA, "cert", "issue", ca, tls, harness.LOOPBACK, "127.0.0.1")
+        self.enterContext(mock.patch.dict(os.environ, PLUMERIA_TLS=str(tls)))
         daemons = web.Daemons(self.world, lease=30)
         before = daemons.metrics("mount")
         for number in range(20):
@@ -43,11 +49,34 @@ class Metrics(harness.Case):
         self.assertEqual(coordinator['leases{holder="mount",state="live"}'], 2)
         self.assertGreater(
             coordinator["server_lock_revokes_total"] + member["server_lock_revokes_total"], 0)
+        run(PLUMERIA, "cert", "renew", ca, tls, "--days", 100)
+        for name, address in daemons.addresses.items():
+            self.assertAlmostEqual(daemons.metrics(name)["certificate_expiry_timestamp_seconds"],
+                                   time.time() + 100 * 86400, delta=600)
+            self.assertEqual(web.request(f"http://{address}/healthz")[::2], (200, "ok\n"))
+        self.check_versions(daemons)
+        self.check_snapshot_age(daemons)
         if not harness.ON_A_POOL:  # whose size follows the free space of its OSDs
             df = os.statvfs(daemons.a.path)
             for samples in (coordinator, daemons.metrics("mount")):
                 self.assertEqual(samples["space_size_bytes"], df.f_blocks * df.f_frsize)
             self.check_documents(daemons)
+
+    def check_versions(self, daemons):
+        version = re.search(r"[\d.]+", run(PLUMERIA, "--version").stdout)[0]
+        server = self.world.status(daemons.store)["server"]
+        reports = (daemons.a.status(), *server["leases"], *server["lock_servers"])
+        self.assertEqual([one["version"] for one in reports], 5 * [version])
+        for name, count in (("mount", 1), ("member", 1), ("coordinator", 5)):
+            self.assertEqual(str(daemons.metrics(name)).count(f'version="{version}"'), count, name)
+
+    def check_snapshot_age(self, daemons):
+        age, began = "last_snapshot_age_seconds", time.monotonic()
+        self.assertNotIn(age, daemons.metrics("coordinator"))
+        run(PLUMERIA, "snapshot", "create", daemons.a.path, "monday")
+        for name in ("coordinator", "mount"):
+            self.eventually(lambda one=name: daemons.metrics(one).get(age), 90, "the snapshot")
+            self.assertLess(daemons.metrics(name)[age], time.monotonic() - began + 1)
 
     def check_documents(self, daemons):
         text = "".join(map(web.metrics_text, daemons.addresses.values()))
@@ -78,6 +107,7 @@ class Metrics(harness.Case):
         self.addCleanup(server.signal, signal.SIGCONT)
         self.eventually(lambda: web.metrics(address)['lease_state{state="suspended"}'], 30,
                         "the lease is suspended")
+        self.assertEqual(web.request(f"http://{address}/healthz")[0], 503)
         self.hands().begin(os.mkdir, mount / "waits")
         self.eventually(lambda: web.metrics(address)["waiting_calls"], 10, "a call waits")
 

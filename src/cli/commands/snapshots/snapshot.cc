@@ -3,10 +3,10 @@
 #include <absl/strings/str_format.h>
 #include <absl/time/time.h>
 
-#include "access/scrub.h"
 #include "access/snapshot_series.h"
 #include "cli/commands/commands.h"
 #include "cli/output/byte_meter.h"
+#include "disk/snapshot_name.h"
 
 namespace plumeria::cli {
 namespace {
@@ -28,7 +28,7 @@ std::string made_text(const admin::NewSnapshot& made) {
 
 // Nothing is deleted unless the new snapshot has been made.
 Result<Exit> create_and_prune(const SnapshotArguments& arguments, Invocation& invocation) {
-  if (arguments.name == access::scrub_series) {
+  if (arguments.name == disk::scrub_series) {
     return fail(Errc::invalid, "`plumeria scrub` deletes snapshots of that name; choose another");
   }
   TRY(const auto series,

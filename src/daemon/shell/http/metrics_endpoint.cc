@@ -36,11 +36,18 @@ void MetricsEndpoint::take_sample() {
 }
 
 os::HttpResponse MetricsEndpoint::respond(std::string_view path) {
-  if (path != "/metrics") return {os::HttpResponse::not_found, "The metrics are at /metrics.\n"};
+  if (path != "/metrics" && path != "/healthz") {
+    return {os::HttpResponse::not_found, "The metrics are at /metrics, beside /healthz.\n"};
+  }
   if (!sampling_.run(sample_timeout)) {
     return {os::HttpResponse::unavailable, "The daemon does not answer.\n"};
   }
   if (!taken_) return {os::HttpResponse::unavailable, "The daemon is starting.\n"};
+  if (path == "/healthz") {
+    const std::string trouble = observe::trouble_of(*taken_);
+    if (trouble.empty()) return {os::HttpResponse::ok, "ok\n"};
+    return {os::HttpResponse::unavailable, trouble + "\n"};
+  }
   return {os::HttpResponse::ok, observe::to_metrics_text(*taken_),
           "text/plain; version=0.0.4; charset=utf-8"};
 }

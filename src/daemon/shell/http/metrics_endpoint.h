@@ -1,4 +1,4 @@
-// What --metrics starts in a daemon: an HTTP server that answers GET /metrics.
+// What --metrics starts in a daemon: an HTTP server that answers GET /metrics and /healthz.
 //
 // A scrape only copies the daemon's state, on the executor, and never asks the store. So it is
 // answered while the store is unreachable. It gets status 503 while the daemon starts, or if the
