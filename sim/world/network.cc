@@ -6,12 +6,23 @@
 
 #include "base/checksum.h"
 #include "base/number.h"
+#include "lock/messages.h"
 #include "sim/world/hardware.h"
 
 namespace plumeria::sim {
 namespace {
 
 constexpr std::uint64_t per_million = 1'000'000;
+
+void check_understood(ByteView lock_message, FeatureBits of_receiver) {
+  if (has_all(of_receiver, own_features)) return;
+  for (const auto direction : {lock::Direction::from_clerk, lock::Direction::from_server}) {
+    const auto message = lock::decode_message(lock_message, direction);
+    if (!message) continue;
+    for (const lock::Item& item : message->items)
+      CHECK(has_all(of_receiver, type_of(item).feature));
+  }
+}
 
 }  // namespace
 
@@ -77,6 +88,8 @@ void SimNetwork::establish(SimTransport& client, net::PeerId peer, SimTransport&
   client.peers_.at(peer).own_end = End::client;
   SimTransport::Peer& accepted = server.peers_[at_server.peer];
   accepted.own_end = End::server;
+  accepted.features = features_.at(client.node_.name());
+  client.peers_.at(peer).features = features_.at(server.node_.name());
   const auto identity = identities_.find(client.node_.name());
   if (identity != identities_.end()) accepted.who = identity->second;
   simulation_.trace(client.node_.name(), absl::StrCat("connects to ", server.node_.name()));
@@ -317,6 +330,7 @@ void SimNetwork::break_connections(const std::string& a, const std::string& b) {
 SimTransport::SimTransport(SimNetwork& network, Node& node)
     : network_(network), node_(node), life_(node.life()) {
   network_.transports_[node.name()] = this;
+  network_.features_.try_emplace(node.name(), own_features);
   if (!network_.sides_of_.try_emplace(node.index()).second) return;
   node.on_crash([&network, &node] {
     const bool silently = network.random_.with_probability(1, 4);
@@ -347,6 +361,7 @@ void SimTransport::send(net::PeerId to, net::Channel channel, Bytes head, Shared
   if (!connected(to)) return;
   const Peer& peer = peers_.at(to);
   head.insert(head.end(), payload.view().begin(), payload.view().end());
+  if (channel == net::Channel::lock) check_understood(head, peer.features);
   network_.transmit(peer.connection, SimNetwork::other(peer.own_end),
                     SimNetwork::Message{channel, SharedBytes(std::move(head))});
 }
@@ -381,6 +396,11 @@ std::size_t SimTransport::queued(net::PeerId peer) const {
 const Identity& SimTransport::identity(net::PeerId peer) const {
   const auto found = peers_.find(peer);
   return found == peers_.end() ? Identity::unknown() : found->second.who;
+}
+
+std::optional<FeatureBits> SimTransport::features(net::PeerId peer) const {
+  if (!connected(peer)) return std::nullopt;
+  return peers_.at(peer).features;
 }
 
 void SimTransport::disconnect(net::PeerId peer, std::string_view reason) {

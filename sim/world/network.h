@@ -18,6 +18,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -81,6 +82,10 @@ class SimNetwork {
     identities_.insert_or_assign(node, std::move(identity));
   }
 
+  // The bits that the node shows on its later connections; by default those of this program. A run
+  // fails if a node is sent a lock item whose bit it lacks.
+  void set_features(const std::string& node, FeatureBits bits) { features_[node] = bits; }
+
   const NetworkCount& count() const { return count_; }
 
  private:
@@ -132,6 +137,7 @@ class SimNetwork {
   std::map<std::string, net::Channel> muted_;
   std::uint64_t last_cut_ = 0;
   std::map<std::string, Identity> identities_;
+  std::map<std::string, FeatureBits> features_;
   std::map<std::uint64_t, Connection> connections_;
   // By the index of each node that has had a transport: its connections since the last one went.
   std::map<std::uint64_t, std::vector<std::pair<std::uint64_t, End>>> sides_of_;
@@ -150,6 +156,7 @@ class SimTransport final : public net::Transport {
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override;
   const Identity& identity(net::PeerId peer) const override;
+  std::optional<FeatureBits> features(net::PeerId peer) const override;
   void disconnect(net::PeerId peer, std::string_view reason) override;
   void forget(net::PeerId peer) override;
   std::string last_error(net::PeerId peer) const override;
@@ -165,6 +172,7 @@ class SimTransport final : public net::Transport {
     bool is_up = false;            // told to the handlers
     std::string last_error;
     Identity who = Identity::trusted();
+    FeatureBits features = 0;
   };
   void now_connected(net::PeerId peer, std::uint64_t connection);
   void now_disconnected(net::PeerId peer);

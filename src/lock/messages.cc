@@ -175,6 +175,8 @@ bool has_item(const Message& message) {
 
 }  // namespace
 
+const ItemType& type_of(const Item& item) { return codec_by_index[item.index()].type; }
+
 bool asks_about_lease(const Message& message) { return has_item<Join, Renew, Leave>(message); }
 
 bool answers_about_lease(const Message& message) {

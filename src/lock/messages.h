@@ -4,7 +4,7 @@
 //
 // A new item is a struct here, with its `type` and its fields() (base/codec.h), and an entry in
 // `Item`. If clerks send it, lockd/rights/item_rights.h must say who may. Programs refuse items
-// that they do not know, so it also needs a new `layout_version`.
+// that they do not know, so it also needs a new feature bit. An existing item never changes.
 //
 // Invariant   An encoded message has at most lock_message_max bytes.
 // Errors      The decoder accepts untrusted bytes and never reads beyond them. It returns
@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/features.h"
 #include "base/result.h"
 #include "lock/delta.h"
 #include "lock/file_locks.h"
@@ -46,8 +47,9 @@ enum class CallNumber : std::uint64_t { none = 0 };
 enum class Direction : std::uint16_t { from_clerk = 1, from_server = 2 };
 
 struct ItemType {
-  std::uint8_t number;  // precedes the item on the wire
-  const char* name;     // for to_string()
+  std::uint8_t number;      // precedes the item on the wire
+  const char* name;         // for to_string()
+  FeatureBits feature = 0;  // It is sent only to a peer that has this bit.
   constexpr Direction direction() const {
     return number > 64 ? Direction::from_server : Direction::from_clerk;
   }
@@ -563,6 +565,8 @@ class Outbox {
 
 // An item that belongs to the other direction makes the message corrupt.
 Result<Message> decode_message(ByteView bytes, Direction from);
+
+const ItemType& type_of(const Item& item);
 
 // Whether a clerk's message has a join, a renewal or a leave, which a coordinator answers promptly.
 bool asks_about_lease(const Message& message);

@@ -16,12 +16,14 @@
 #include <absl/functional/any_invocable.h>
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "base/bytes.h"
 #include "base/coro/task.h"
+#include "base/features.h"
 #include "base/result.h"
 #include "base/rights.h"
 
@@ -38,11 +40,9 @@ constexpr std::size_t channels = 5;  // above the number of each
 
 constexpr std::size_t message_size_max = (4u << 20) + 4096;
 
-// Protocol version and feature bits travel in the transport's handshake; peers of another version
-// are refused there with a message that names both versions.
+// The protocol of version 1.0. It is frozen: a change is a feature bit (base/features.h). Peers of
+// another version are refused in the handshake, with a message that names both versions.
 constexpr std::uint32_t protocol_version = 12;
-// The feature bits of this program (docs/reference/wire.md, "Connections").
-constexpr std::uint64_t features = 1;
 
 class Transport {
  public:
@@ -81,6 +81,13 @@ class Transport {
   // Who the peer is, and so what it may ask for. The reference is valid until the connection ends,
   // so a coroutine keeps a copy.
   virtual const Identity& identity(PeerId /*peer*/) const { return Identity::trusted(); }
+
+  // The peer's bits on the present connection; nothing while there is none. The next connection
+  // may lead to an older program.
+  virtual std::optional<FeatureBits> features(PeerId /*peer*/) const { return own_features; }
+  bool has_feature(PeerId peer, FeatureBits wanted) const {
+    return has_all(features(peer).value_or(0), wanted);
+  }
 
   // Server side: ends the connections of these certificates, and refuses new ones. What is queued
   // for them is sent first, as far as that needs no wait. The list replaces an earlier one.

@@ -74,6 +74,9 @@ class Finder final : public CoordinatorFinder {
     return is_there(peer) ? transport_.queued(inner(peer)) : 0;
   }
   const Identity& identity(PeerId peer) const override { return transport_.identity(inner(peer)); }
+  std::optional<FeatureBits> features(PeerId peer) const override {
+    return transport_.features(inner(peer));
+  }
   void disconnect(PeerId peer, std::string_view reason) override {
     if (is_there(peer)) transport_.disconnect(inner(peer), reason);
   }

@@ -86,6 +86,9 @@ class GuardedTransport final : public net::Transport {
   void on_split_message(net::Channel channel, SplitHandler handler) override;
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override { return inner_.queued(peer); }
+  std::optional<FeatureBits> features(net::PeerId peer) const override {
+    return inner_.features(peer);
+  }
   bool is_revoked_at(net::PeerId server) const override { return inner_.is_revoked_at(server); }
   void disconnect(net::PeerId peer, std::string_view reason) override {
     inner_.disconnect(peer, reason);

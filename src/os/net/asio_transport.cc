@@ -611,6 +611,11 @@ const Identity& AsioTransport::identity(PeerId peer) const {
   return found == state_->peers.end() ? Identity::unknown() : found->second.who;
 }
 
+std::optional<FeatureBits> AsioTransport::features(PeerId peer) const {
+  if (contact(peer) != Contact::standing) return std::nullopt;
+  return state_->peers.at(peer).connection->theirs().features;
+}
+
 void AsioTransport::set_revoked(const std::vector<CertificateId>& certificates) {
   RevokedCertificates all(certificates.begin(), certificates.end());
   if (all == *state_->revoked) return;

@@ -232,6 +232,8 @@ TEST_P(AsioTransportTest, FeaturesAreNeededOfServersOnly) {
   earlier.transport->connect(address);
   until([&] { return earlier.seen.size() == 1 && !later.transport->last_error(peer).empty(); });
   EXPECT_TRUE(later.seen.empty());
+  EXPECT_EQ(earlier.transport->features(earlier.last_from), 3u);
+  EXPECT_EQ(later.transport->features(peer), std::nullopt);
 }
 
 TEST_P(AsioTransportTest, APeerMayBeGoneBeforeTheHandshake) {

@@ -1,0 +1,23 @@
+// The feature bits by which programs of different versions work together (docs/design/versions.md).
+// Each connection's handshake tells the peer's bits. A bit never changes its meaning.
+#pragma once
+
+#include <cstdint>
+
+namespace plumeria {
+
+using FeatureBits = std::uint64_t;
+
+// Delegations, images, retained data and batches of writes. Clients require it of their servers.
+constexpr FeatureBits feature_base = 1;
+// Store features, and the take-over of mounts.
+constexpr FeatureBits feature_1_0 = 2;
+
+constexpr FeatureBits own_features = feature_base | feature_1_0;
+// The bits that `plumeria upgrade` makes a store require of its mounts and lock servers.
+constexpr FeatureBits store_features = feature_1_0;
+
+constexpr bool has_all(FeatureBits bits, FeatureBits wanted) { return (bits & wanted) == wanted; }
+static_assert(has_all(own_features, store_features));
+
+}  // namespace plumeria
