@@ -268,6 +268,18 @@ TEST_P(ServedDaemons, WithoutItsServerAMountEndsByItselfOnlyIfAllIsDurable) {
   EXPECT_THAT(outcome_of(a).error().what, HasSubstr("not everything was written"));
 }
 
+TEST_P(ServedDaemons, AServerOfAnotherProtocolLetsNoLeaseRunOut) {
+  network.protocol_of("server") = network.protocol_of("desk") = 1;
+  restart_server();
+  simulation.run_for(5 * lease);
+  EXPECT_THAT(status_of("server").warnings, testing::Contains(HasSubstr("cannot talk to")));
+  EXPECT_EQ(leases(), 2u);
+  a.node.crash();
+  b.node.crash();
+  simulation.run_for(2 * lease);
+  EXPECT_EQ(leases(), 0u);
+}
+
 class PoolDaemons : public Daemons {
  protected:
   PoolDaemons() {

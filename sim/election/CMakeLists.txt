@@ -1,6 +1,6 @@
 # The election of the coordinator: candidates and clerks over simulated time, network and disk.
 add_executable(election_test cluster.cc failover_test.cc main.cc partition_test.cc rules_test.cc
-  store_claim_test.cc ../world/tell_run.cc)
+  store_claim_test.cc versions_test.cc ../world/tell_run.cc)
 target_link_libraries(election_test PRIVATE planted_faults clerk fsck serve sim
   GTest::gmock GTest::gtest)
 runs_briefly(election_test)

@@ -13,6 +13,7 @@ namespace plumeria::sim {
 namespace {
 
 constexpr std::uint64_t per_million = 1'000'000;
+constexpr const char* other_protocol = " speaks another protocol version";
 
 void check_understood(ByteView lock_message, FeatureBits of_receiver) {
   if (has_all(of_receiver, own_features)) return;
@@ -58,16 +59,29 @@ void SimNetwork::attempt(Node& client, std::uint64_t life, net::PeerId peer) {
     if (wanted.connection != 0) return;
     const auto found = transports_.find(wanted.address);
     const bool cut = is_cut(client.name(), wanted.address) || is_cut(wanted.address, client.name());
-    if (!cut && found != transports_.end()) {
-      SimTransport& server = *found->second;
-      if (transport_of(server.node_, server.life_) != nullptr) {
-        return establish(*from, peer, server);
-      }
+    const bool answers = !cut && found != transports_.end() &&
+                         transport_of(found->second->node_, found->second->life_) != nullptr;
+    wanted.is_incompatible = answers && protocol_of(client.name()) != protocol_of(wanted.address);
+    if (wanted.is_incompatible) {
+      wanted.last_error = wanted.address + other_protocol;
+      refuse(client, *found->second);
+    } else if (answers) {
+      return establish(*from, peer, *found->second);
+    } else {
+      wanted.last_error = wanted.address + (cut ? ": timed out" : ": connection refused");
     }
-    wanted.last_error = absl::StrCat(wanted.address, cut ? ": timed out" : ": connection refused");
     simulation_.after(options_.connect_retry, [this, &client, life, peer] {
       if (client.alive() && client.life() == life) attempt(client, life, peer);
     });
+  });
+}
+
+void SimNetwork::refuse(const Node& client, SimTransport& server) {
+  server.node_.deliver(server.life_, [this, &client, &node = server.node_, life = server.life_] {
+    SimTransport* const still = transport_of(node, life);
+    if (still != nullptr && still->on_incompatible_) {
+      still->on_incompatible_(client.name() + other_protocol);
+    }
   });
 }
 
@@ -401,6 +415,10 @@ const Identity& SimTransport::identity(net::PeerId peer) const {
 std::optional<FeatureBits> SimTransport::features(net::PeerId peer) const {
   if (!connected(peer)) return std::nullopt;
   return peers_.at(peer).features;
+}
+
+bool SimTransport::is_incompatible(net::PeerId server) const {
+  return peers_.contains(server) && peers_.at(server).is_incompatible;
 }
 
 void SimTransport::disconnect(net::PeerId peer, std::string_view reason) {

@@ -85,6 +85,8 @@ class SimNetwork {
   // The bits that the node shows on its later connections; by default those of this program. A run
   // fails if a node is sent a lock item whose bit it lacks.
   void set_features(const std::string& node, FeatureBits bits) { features_[node] = bits; }
+  // Nodes connect only if they have the same protocol version, which is 0 by default.
+  int& protocol_of(const std::string& node) { return protocols_[node]; }
 
   const NetworkCount& count() const { return count_; }
 
@@ -116,6 +118,7 @@ class SimNetwork {
   SimTransport* transport_of(const Node& node, std::uint64_t life) const;
   bool is_cut_to(Connection& connection, End end) const;
   void attempt(Node& client, std::uint64_t life, net::PeerId peer);
+  void refuse(const Node& client, SimTransport& server);
   void establish(SimTransport& client, net::PeerId peer, SimTransport& server);
   void transmit(std::uint64_t connection, End to, Message message);
   void double_late(Connection& connection, End to, Message message);
@@ -138,6 +141,7 @@ class SimNetwork {
   std::uint64_t last_cut_ = 0;
   std::map<std::string, Identity> identities_;
   std::map<std::string, FeatureBits> features_;
+  std::map<std::string, int> protocols_;
   std::map<std::uint64_t, Connection> connections_;
   // By the index of each node that has had a transport: its connections since the last one went.
   std::map<std::uint64_t, std::vector<std::pair<std::uint64_t, End>>> sides_of_;
@@ -157,6 +161,10 @@ class SimTransport final : public net::Transport {
   std::size_t queued(net::PeerId peer) const override;
   const Identity& identity(net::PeerId peer) const override;
   std::optional<FeatureBits> features(net::PeerId peer) const override;
+  bool is_incompatible(net::PeerId server) const override;
+  void on_incompatible(IncompatibleHandler handler) override {
+    on_incompatible_ = std::move(handler);
+  }
   void disconnect(net::PeerId peer, std::string_view reason) override;
   void forget(net::PeerId peer) override;
   std::string last_error(net::PeerId peer) const override;
@@ -173,6 +181,7 @@ class SimTransport final : public net::Transport {
     std::string last_error;
     Identity who = Identity::trusted();
     FeatureBits features = 0;
+    bool is_incompatible = false;
   };
   void now_connected(net::PeerId peer, std::uint64_t connection);
   void now_disconnected(net::PeerId peer);
@@ -184,6 +193,7 @@ class SimTransport final : public net::Transport {
   const std::uint64_t life_;
   std::map<net::PeerId, Peer> peers_;
   std::uint64_t last_peer_ = 0;
+  IncompatibleHandler on_incompatible_;
   // Shared, because a handler may replace itself while it runs.
   std::map<net::Channel, std::shared_ptr<MessageHandler>> message_handlers_;
   std::map<net::Channel, std::shared_ptr<ConnectionHandler>> connection_handlers_;

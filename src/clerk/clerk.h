@@ -191,7 +191,7 @@ class Clerk final : public PinOwner {
 
   // Gets a lease. Retries until the server answers, or returns Errc::unavailable with the last
   // error when `timeout` has passed. Errc::not_permitted, at once: the certificate does not allow
-  // such a lease, or has been revoked.
+  // such a lease, or has been revoked. Errc::version: the server cannot talk to this program.
   Task<Result<JoinResult>> join(Duration timeout);
   // Releases all locks without calling the handler, and ends the lease cleanly. Requires: the mount
   // has written everything back and has stopped.

@@ -75,7 +75,7 @@ serve::CandidateOptions CandidateDaemon::candidate_options() const {
 // Lets the command return once the candidate has a role, so that what follows it finds one.
 Task<void> CandidateDaemon::announce() {
   const TimePoint until = world_.clock.now() + options_.timeout;
-  while (!is_provisional() && !is_ending_ && candidate_.role() == Role::waiting &&
+  while (!is_provisional() && !is_ending_ && !candidate_.has_settled() &&
          world_.clock.now() < until) {
     co_await sleep_for(world_, role_look_again);
   }
@@ -126,9 +126,10 @@ Result<admin::Nothing> CandidateDaemon::hand_over(const std::string& to) {
 
 std::string CandidateDaemon::description() const {
   const Role role = candidate_.role();
-  return absl::StrCat(is_provisional() ? "provisional " : "",
-                      role == Role::waiting ? "candidate" : role_name(role), " at ",
-                      seat_.address(), " for ", options_.store);
+  const std::string& mismatch = candidate_.mismatch();
+  return absl::StrCat(
+      is_provisional() ? "provisional " : "", role == Role::waiting ? "candidate" : role_name(role),
+      " at ", seat_.address(), " for ", options_.store, mismatch.empty() ? "" : "; ", mismatch);
 }
 
 admin::StatusReport CandidateDaemon::status() {

@@ -115,6 +115,10 @@ std::uint32_t View::lowest_free_slot() const {
   return static_cast<std::uint32_t>(std::find(used.begin(), used.end(), false) - used.begin());
 }
 
+bool View::has_live_clerk() const {
+  return std::ranges::any_of(leases, &LeaseRecord::is_of_live_clerk);
+}
+
 Bytes encode_view(const View& view) {
   CHECK(check(view).has_value());
   Writer writer;

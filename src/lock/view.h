@@ -57,6 +57,7 @@ struct LeaseRecord {
   Principal owner{};
   bool is_read_only = false;  // it has no log, and gets only shared locks
 
+  bool is_of_live_clerk() const { return state == LeaseState::live && !is_server; }
   friend bool operator==(const LeaseRecord&, const LeaseRecord&) = default;
 };
 
@@ -88,6 +89,7 @@ struct View {
   LeaseRecord& add(LeaseRecord record);
   void remove(LeaseNumber lease);
   std::uint32_t lowest_free_slot() const;
+  bool has_live_clerk() const;
 
   friend bool operator==(const View&, const View&) = default;
 };

@@ -1,10 +1,10 @@
 add_layer(lockd
-  SOURCES server.cc election/beat.cc election/election.cc election/term.cc file_locks/delegations.cc
-    file_locks/file_lock_table.cc leases/lease_table.cc leases/leases.cc members/groups.cc
-    members/member.cc members/member_table.cc members/members.cc members/report_table.cc
-    rights/revocations.cc table/attached_deltas.cc table/attached_images.cc table/listing.cc
-    table/lock_table.cc table/lock_table_deltas.cc table/lock_table_proofs.cc
-    table/range_holders.cc table/retainers.cc
+  SOURCES server.cc election/beat.cc election/election.cc election/term.cc
+    file_locks/delegations.cc file_locks/file_lock_table.cc leases/lease_table.cc leases/leases.cc
+    members/groups.cc members/member.cc members/member_table.cc members/members.cc
+    members/report_table.cc rights/revocations.cc table/attached_deltas.cc table/attached_images.cc
+    table/listing.cc table/lock_table.cc table/lock_table_deltas.cc table/lock_table_proofs.cc
+    table/range_holders.cc table/retainers.cc versions/mismatch_watch.cc
   LINKS base disk lock net stats absl::btree absl::flat_hash_map absl::strings)
 add_unit_tests(lockd
   SOURCES file_locks/file_lock_table_test.cc leases/lease_table_test.cc

@@ -18,6 +18,7 @@
 #include "lockd/members/groups.h"
 #include "lockd/members/members.h"
 #include "lockd/rights/revocations.h"
+#include "lockd/versions/mismatch_watch.h"
 
 namespace plumeria::lockd {
 
@@ -59,6 +60,7 @@ struct LockServer::State {
   Revocations revocations;
   Members members;
   Leases leases;
+  MismatchWatch mismatch_watch{world, transport, term, leases, groups};
   struct Reported {
     Bytes encoded;
     TimePoint at{};
@@ -77,6 +79,7 @@ void LockServer::State::serve() {
   groups.set_program_deadline(options.program_deadline);
   groups.set_history(options.history);
   leases.inherit();
+  mismatch_watch.start();
   transport.on_message(net::Channel::lock,
                        [this](PeerId from, ByteView message) { receive(from, message); });
   transport.on_connection(net::Channel::lock, [this](PeerId peer, bool connected) {
@@ -116,6 +119,8 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
     return;
   }
   groups.reached_at(header.lease, from);
+  // Epoch 0 is that of lock::Abandon, which another program than the holder may send.
+  if (header.epoch != lock::Epoch::none) mismatch_watch.heard(header.lease);
   // The message is from a former coordinator's term, or merely precedes the last change of the
   // layout. In the second case the clerk is told of the change.
   if (header.epoch < groups.layout().groups[0].since) {
@@ -137,6 +142,8 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
 void LockServer::State::receive_from_stranger(PeerId from, const lock::Message& message) {
   for (const lock::Item& item : message.items) {
     if (const auto* request = std::get_if<lock::Join>(&item)) {
+      const std::string why_not = mismatch_watch.mismatch();
+      if (!why_not.empty()) return groups.send_to_peer(from, {}, lock::Denied{why_not});
       leases.join(from, *request);
     } else if (const auto* serve = std::get_if<lock::Serve>(&item)) {
       members.heard(from, *serve);
@@ -265,6 +272,7 @@ const View& LockServer::view() const { return state_->term.view(); }
 bool LockServer::is_over() const { return state_->term.is_over(); }
 bool LockServer::is_idle() const { return state_->leases.is_idle(); }
 bool LockServer::cannot_fence() const { return state_->leases.cannot_fence(); }
+std::string LockServer::mismatch() const { return state_->mismatch_watch.mismatch(); }
 void LockServer::delay_expiries() { state_->leases.delay_expiries(); }
 
 std::vector<std::uint32_t> LockServer::slots_in_use() const {

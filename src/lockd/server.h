@@ -151,6 +151,9 @@ class LockServer {
   bool is_idle() const;
   // Whether the store has refused the last fence that this server has tried.
   bool cannot_fence() const;
+  // Empty, unless the holders of the inherited leases are of a version that this server cannot talk
+  // to; then it says so, for people. Meanwhile their leases do not run out, and nobody can join.
+  std::string mismatch() const;
   // For a third of a lease duration, leases expire that much later. Their clerks may be about to
   // elect a coordinator that they reach.
   void delay_expiries();

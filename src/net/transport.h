@@ -52,6 +52,8 @@ class Transport {
   using SplitHandler = absl::AnyInvocable<void(PeerId from, ByteView head, Bytes payload)>;
   // If `connected` is false, unanswered messages may be lost. If true, a new connection is up.
   using ConnectionHandler = absl::AnyInvocable<void(PeerId peer, bool connected)>;
+  // `why` names the client and both versions.
+  using IncompatibleHandler = absl::AnyInvocable<void(const std::string& why)>;
 
   virtual ~Transport() = default;
 
@@ -88,6 +90,11 @@ class Transport {
   bool has_feature(PeerId peer, FeatureBits wanted) const {
     return has_all(features(peer).value_or(0), wanted);
   }
+  // Client side: whether the last handshake has failed for the server's version or features.
+  virtual bool is_incompatible(PeerId /*server*/) const { return false; }
+  // Server side: `handler` is called whenever that happens to a client which has Right::write. It
+  // must not replace itself.
+  virtual void on_incompatible(IncompatibleHandler /*handler*/) {}
 
   // Server side: ends the connections of these certificates, and refuses new ones. What is queued
   // for them is sent first, as far as that needs no wait. The list replaces an earlier one.

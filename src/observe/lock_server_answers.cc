@@ -152,6 +152,8 @@ void report_role(const LockServerRole& role, admin::StatusReport& report) {
   if (role.coordinator == nullptr) return;
   report.server = role.status();
   report.warnings = stats::outage_warnings(view_without_figures(*role.coordinator, {}));
+  const std::string mismatch = role.coordinator->mismatch();
+  if (!mismatch.empty()) report.warnings.push_back(mismatch);
 }
 
 DaemonSample sample_of(const LockServerRole& role) {

@@ -76,6 +76,10 @@ class Candidate {
   Status hand_over(const std::string& to);
 
   Role role() const;
+  // Why it does not stand for election, if it cannot talk to the holders of leases; else empty.
+  const std::string& mismatch() const;
+  // Whether it has a mismatch(), or a role that no outstanding handshake can take away.
+  bool has_settled() const;
   // Requires for both: role() == Role::coordinator. The reference is valid until the next wait.
   ServerStatus status() const;
   lockd::LockServer& locks();

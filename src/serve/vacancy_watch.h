@@ -28,6 +28,7 @@ class VacancyWatch {
   // The clerk has sent a message under `lease`, or the coordinator has sent one.
   void sent(TimePoint now, lock::LeaseNumber lease, bool is_about_lease);
   void received(bool is_about_lease);
+  bool has_lease() const { return lease_ != lock::LeaseNumber::none; }
   bool awaits_lease_answer() const { return lease_asked_at_ != never; }
 
   // When the view is to be read next; TimePoint::max() if there is no reason to.

@@ -22,11 +22,15 @@ bool names_coordinator(const lock::View& view) {
 }
 
 // Returns whether it has answered as a coordinator.
-bool ask_coordinator(PoolLook& look) {
+Result<bool> ask_coordinator(PoolLook& look) {
   const std::string& address = look.approach.whereabouts.view.coordinator.address;
   if (address.empty()) return false;
-  const auto answer =
-      Asker(look.approach.tls).ask(address, admin::AskStatus(), coordinator_answer_timeout);
+  Asker asker(look.approach.tls);
+  const auto answer = asker.ask(address, admin::AskStatus(), coordinator_answer_timeout);
+  if (!answer && asker.has_met_other_version()) {
+    return fail_because(Errc::version, absl::StrCat(look.status.store->path,
+                                                    ": the coordinator at ", answer.error().what));
+  }
   if (!answer || !answer->server) return false;
   look.status.server = answer->server;
   look.status.warnings = answer->warnings;
@@ -44,7 +48,8 @@ Result<bool> find_coordinator(Runtime& runtime, OpenPool& store, PeerRole role, 
   TRY_STATUS(trust.load(role));
   TRY(look.approach.tls, trust.identity({}));
   const TimePoint began = runtime.executor.now();
-  if (ask_coordinator(look)) return true;
+  TRY(bool has_answered, ask_coordinator(look));
+  if (has_answered) return true;
   // The coordinator may be dead, or only out of this machine's reach. Its beat tells which.
   const TimePoint until = began + std::min(store.lease_duration() / 4, timeout);
   for (const lock::View seen = view;; runtime.run(sleep_for(runtime.world(), beat_look_again))) {
@@ -53,7 +58,8 @@ Result<bool> find_coordinator(Runtime& runtime, OpenPool& store, PeerRole role, 
     if (runtime.executor.now() >= until) return false;
   }
   if (!names_coordinator(view)) return false;
-  if (view.coordinator.address.empty() || ask_coordinator(look)) return true;
+  TRY(has_answered, ask_coordinator(look));
+  if (view.coordinator.address.empty() || has_answered) return true;
   look.status.outage = look.approach.whereabouts.outage =
       stats::diagnose({.is_on_pool = true,
                        .coordinator = view.coordinator.address,

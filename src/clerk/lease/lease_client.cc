@@ -64,6 +64,10 @@ Task<Result<JoinResult>> LeaseClient::join(Duration timeout) {
   if (is_joined_) co_return join_result_;
   if (is_denied_)
     co_return fail_because(Errc::not_permitted, "the lock service refuses: " + join_error_);
+  if (servers_.is_coordinator_incompatible()) {
+    co_return fail_because(Errc::version, servers_.coordinator_error() +
+                                              "; use the version of the store's other users");
+  }
   std::string why = join_error_;
   if (why.empty()) why = servers_.coordinator_error();
   if (why.empty()) why = "it does not answer";
@@ -223,7 +227,10 @@ void LeaseClient::note_wanted(LockName name, lock::Sequence sequence) {
 void LeaseClient::repeat() {
   if (now() < again_at_) return;
   again_at_ = TimePoint::max();
-  if (joining_) {
+  if (joining_ && servers_.is_coordinator_incompatible()) {
+    joining_ = false;
+    changed_.notify_all();
+  } else if (joining_) {
     send_join();
   } else if (leaving_) {
     send_leave();

@@ -77,6 +77,9 @@ class LockServers {
   // coordinator_error() tells why there is no connection.
   void reconnect_coordinator(const std::string& why);
   std::string coordinator_error() const;
+  bool is_coordinator_incompatible() const {
+    return transport_.is_incompatible(servers_[coordinator].peer);
+  }
   bool is_certificate_revoked() const {
     return transport_.is_revoked_at(servers_[coordinator].peer);
   }

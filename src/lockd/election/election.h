@@ -75,6 +75,7 @@ class Election {
 
   // `is_reachable`: every clerk has reached this candidate, as a member under that coordinator.
   Verdict saw(TimePoint now, const Sighting& sighting, bool is_reachable);
+  Duration stillness() const { return watch_.stillness(); }
 
  private:
   Options options_;

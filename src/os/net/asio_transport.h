@@ -65,6 +65,8 @@ class AsioTransport final : public net::Transport {
   std::size_t queued(net::PeerId peer) const override;
   const Identity& identity(net::PeerId peer) const override;
   std::optional<FeatureBits> features(net::PeerId peer) const override;
+  bool is_incompatible(net::PeerId server) const override;
+  void on_incompatible(IncompatibleHandler handler) override;
   void set_revoked(const std::vector<CertificateId>& certificates) override;
   bool is_revoked_at(net::PeerId server) const override;
   void disconnect(net::PeerId peer, std::string_view reason) override;

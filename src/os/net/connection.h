@@ -59,6 +59,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   Socket& socket() { return socket_; }
   std::size_t queued() const { return queued_; }
   const HandshakeFields& theirs() const { return theirs_; }  // all zero until it has arrived
+  bool has_tls() const { return tls_ != nullptr; }
   // The certificate that the peer has shown, if any. Requires: its handshake has arrived.
   std::optional<CertificateFacts> certificate() const;
   // Closes the connection if the peer has exceeded one of the timeouts in `options`.
