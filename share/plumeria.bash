@@ -10,7 +10,7 @@ _plumeria_options() {
       "--version" ;;
     mkfs) echo "--label --log-size --inode-size --lease $ceph" ;;
     discover) echo "--json --timeout" ;;
-    upgrade) echo "$ceph" ;;
+    upgrade) echo "--tls --json $ceph" ;;
     destroy) echo "--yes -y $ceph" ;;
     mount) echo "--tls -o --fake --cache-size --no-transfer --coordinator-listen --metrics $ceph $daemon" ;;
     dashboard) echo "--tls --listen --json $ceph $daemon" ;;

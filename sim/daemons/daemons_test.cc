@@ -280,6 +280,33 @@ TEST_P(ServedDaemons, AServerOfAnotherProtocolLetsNoLeaseRunOut) {
   EXPECT_EQ(leases(), 0u);
 }
 
+TEST_P(ServedDaemons, AnUpgradeNamesWhoIsTooOldAndThenKeepsThemOut) {
+  const auto too_old_for = [this](FeatureBits features) {
+    const lockd::UpgradeReport report = ask("server", admin::AskUpgrade{features}).value();
+    std::string names;
+    for (const auto& one : report.too_old) absl::StrAppend(&names, one.role, " ", one.name, ";");
+    EXPECT_EQ(report.has_changed, names.empty());
+    return names;
+  };
+  const FeatureBits later = own_features + 1;
+  network.set_features("a", own_features | later);
+  for (const char* old : {"server", "member"}) network.set_features(old, feature_base);
+  restart_server();
+  member.emplace(network, add_node("member"));
+  until([this] { return member->is_ready; });
+  EXPECT_EQ(ask("server", admin::AskUpgrade{store_features}).error().code, Errc::version);
+  network.set_features("server", own_features);
+  EXPECT_EQ(too_old_for(later), "coordinator ;lock server member;mount b:/mnt;");
+  EXPECT_EQ(too_old_for(store_features), "lock server member;");
+  network.cut_both("member", "server");
+  simulation.run_for(lease);
+  EXPECT_EQ(too_old_for(store_features), "");
+  network.heal();
+  simulation.run_for(lease);
+  EXPECT_THAT(status_of("member").member.value().why_not, HasSubstr("too old"));
+  EXPECT_EQ(status_of("server").server.value().locks.servers.size(), 1u);
+}
+
 class PoolDaemons : public Daemons {
  protected:
   PoolDaemons() {

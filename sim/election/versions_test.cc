@@ -88,5 +88,61 @@ TEST_P(OtherProtocol, ANewcomerDoesNotUnseatACoordinatorWhoseHoldersAreDead) {
   EXPECT_TRUE(second.coordinates());
 }
 
+// Mounts with random bits come and go, while coordinators change and are asked to upgrade.
+class RandomFeatures : public testing::TestWithParam<std::uint64_t> {
+ protected:
+  void ask_for_upgrade() {
+    for (Lockd& one : cluster.lockds) {
+      if (!one.coordinates()) continue;
+      one.scope.spawn(Process::keep(one.candidate.locks().upgrade(store_features), &answer));
+    }
+  }
+  bool is_old(const std::string& name) const {
+    return !has_all(cluster.network.features_of(name), store_features);
+  }
+  bool has_old_mount_in_upgraded_store() const {
+    const lock::View view = cluster.view();
+    return view.features != 0 && std::ranges::any_of(view.leases, [this](const auto& one) {
+             return one.is_of_live_clerk() && is_old(one.label);
+           });
+  }
+  void run_for(Duration time) {
+    cluster.run_for(time);
+    EXPECT_FALSE(has_old_mount_in_upgraded_store());
+  }
+
+  std::optional<Result<lockd::UpgradeReport>> answer;
+  Cluster cluster{GetParam()};
+};
+INSTANTIATE_TEST_SUITE_P(Seeds, RandomFeatures, testing::Range<std::uint64_t>(1, 31));
+
+TEST_P(RandomFeatures, NoOldMountSlipsIntoAnUpgradedStore) {
+  sim::RandomStream random = cluster.simulation.stream("steps");
+  cluster.network.draw_features();
+  cluster.add_coordinator("lockd");
+  for (int step = 0; step < 4; ++step) {
+    Mount& mount = cluster.start_mount(absl::StrCat("mount", step));
+    // The join and the upgrade race, in either order.
+    cluster.run_until([&] { return mount.transport.connected(net::PeerId{1}); }, 1s);
+    run_for(random.between(1us, 400us));
+    ask_for_upgrade();
+    run_for(1s);
+    EXPECT_EQ(mount.joined.value().has_value(),
+              !is_old(mount.name) || cluster.view().features == 0);
+    if (random.below(2) == 0) mount.node.crash();
+    if (random.below(2) == 0) continue;
+    cluster.lockds.back().candidate.stop();
+    run_for(1s);
+    cluster.add_coordinator(absl::StrCat("lockd", step));
+  }
+  for (Mount& mount : cluster.mounts) {
+    if (mount.node.alive() && is_old(mount.name)) mount.node.crash();
+  }
+  run_for(6s);  // Their connections end, but not their leases.
+  ask_for_upgrade();
+  run_for(lease_time);
+  EXPECT_EQ(cluster.view().features, store_features);
+}
+
 }  // namespace
 }  // namespace plumeria::election_test

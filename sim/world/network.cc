@@ -345,6 +345,9 @@ SimTransport::SimTransport(SimNetwork& network, Node& node)
     : network_(network), node_(node), life_(node.life()) {
   network_.transports_[node.name()] = this;
   network_.features_.try_emplace(node.name(), own_features);
+  if (auto& random = network_.feature_random_) {
+    network_.set_features(node.name(), feature_base | random->next());
+  }
   if (!network_.sides_of_.try_emplace(node.index()).second) return;
   node.on_crash([&network, &node] {
     const bool silently = network.random_.with_probability(1, 4);

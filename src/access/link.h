@@ -16,6 +16,7 @@
 #include "disk/disk.h"
 #include "format/superblock.h"
 #include "lock/store_history.h"
+#include "lockd/versions/upgrade_report.h"
 #include "net/transport.h"
 
 namespace plumeria::access {
@@ -69,6 +70,10 @@ class Link {
   virtual Task<Status> delete_snapshot(std::string) { co_return fail(Errc::not_supported); }
   // The lease of its lock server, which may write whatever becomes of the mount's.
   virtual lock::LeaseNumber server_lease() { return {}; }
+  // As lockd::LockServer::upgrade().
+  virtual Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits) {
+    co_return fail(Errc::not_supported);
+  }
 };
 
 class Seat {

@@ -217,6 +217,12 @@ Result<os::Authority> Store::authority() {
   return fail(Errc::invalid, name() + " is no authority; `plumeria cert init` makes one");
 }
 
+Result<Upgrade> Store::upgrade_from(Result<lockd::UpgradeReport> answer, std::string coordinator) {
+  if (answer) return Upgrade{*std::move(answer)};
+  if (answer.error().code != Errc::version) return fail(answer.error());
+  return Upgrade{{.too_old = {{"coordinator", std::move(coordinator)}}}};
+}
+
 Task<Status> Store::write_file_system(World world, disk::VirtualDisk& disk,
                                       mount::FormatOptions options) {
   // No clerk or server gets this lease number: theirs count up from 1.

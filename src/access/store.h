@@ -59,6 +59,10 @@ struct SeatOptions {
 // Errc::invalid unless `address` is empty, or one at which other machines can reach a coordinator.
 Status check_coordinator_address(const std::string& address);
 
+struct Upgrade : lockd::UpgradeReport {
+  bool has_new_authority = false;  // The store's certificates must be issued anew.
+};
+
 class Store {
  public:
   struct Traits {
@@ -100,8 +104,8 @@ class Store {
   // Makes an empty file system. Only the options that a user chooses need to be set.
   virtual Status create(const mount::FormatOptions& options);
   virtual Status destroy(const Confirm& confirm);
-  // Returns whether there was anything to do.
-  virtual Result<bool> upgrade() { return false; }
+  // Turns on all store features of this program, or reports who is in the way.
+  virtual Result<Upgrade> upgrade() = 0;
   // Returns the successor when it has taken over. `to` is as in serve::Candidate::hand_over().
   virtual Result<admin::CoordinatorReport> move_coordinator(const std::string& to);
 
@@ -121,6 +125,9 @@ class Store {
                                              const OpenOptions& options) = 0;
   static Task<Status> write_file_system(World world, disk::VirtualDisk& disk,
                                         mount::FormatOptions options);
+  // Takes the answer to admin::AskUpgrade of a coordinator that may be too old to be asked.
+  static Result<Upgrade> upgrade_from(Result<lockd::UpgradeReport> answer, std::string coordinator);
+  Duration upgrade_timeout() const { return context_.server_timeout + lockd::upgrade_wait_max; }
 
   const Location location_;
   Context context_;

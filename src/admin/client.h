@@ -4,8 +4,8 @@
 // Ownership  Borrows the world and the transport, whose admin channel it takes. Outlives its tasks,
 //            unless the executor was stopped.
 // Threads    The executor's.
-// Errors     Errc::unavailable: no answer. Errc::not_permitted: the right is lacking. Any other is
-//            the daemon's own (see AnswerForm).
+// Errors     Errc::unavailable: no answer. Errc::not_permitted: the right is lacking.
+//            Errc::version: the daemon is too old. Any other is its own (see AnswerForm).
 #pragma once
 
 #include <cstdint>

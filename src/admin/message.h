@@ -29,6 +29,7 @@ struct QuestionKind {
   const char* name;
   Right needed;
   AnswerForm form = AnswerForm::plain;
+  FeatureBits feature = 0;  // It is put only to a daemon that has this bit.
 };
 
 struct Envelope {
@@ -51,11 +52,12 @@ Body body_of(T value) {
 struct Request {
   template <class Question>
   static Request of(Question question) {
-    return {Question::kind.name, body_of(std::move(question))};
+    return {Question::kind.name, body_of(std::move(question)), Question::kind.feature};
   }
 
   std::string name;
   Body body;
+  FeatureBits feature = 0;
 };
 
 template <class Question>

@@ -3,6 +3,7 @@
 // A question has its name and the right that it needs (base/rights.h) in `kind`, and the type of
 // its answer in `Answer`. One that needs Right::write or more is an act, which the daemon logs with
 // its arguments(). A new question is a structure here and one call of admin::Server::answer().
+// It needs a new feature bit, and a sample in tests/protocol.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -118,6 +119,15 @@ struct AskRevoke {
   std::string certificate;
   std::string arguments() const { return certificate; }
   void json_fields(json::Coder coder) { coder.field("certificate", certificate); }
+};
+
+// Also of a mount that holds its store; see lockd::LockServer::upgrade().
+struct AskUpgrade {
+  static constexpr QuestionKind kind{"upgrade", Right::administer, AnswerForm::coded, feature_1_0};
+  using Answer = lockd::UpgradeReport;
+  FeatureBits features = 0;  // those of the asker, which may be newer than the daemon
+  std::string arguments() const { return absl::StrCat("features=", absl::Hex(features)); }
+  void json_fields(json::Coder coder) { coder.field("features", features); }
 };
 
 // Only of an elected coordinator; see serve::Candidate::hand_over().

@@ -241,6 +241,18 @@ void code(Coder coder, lock::Parties& value) {
   coder.sparse("delegate", value.delegate);
 }
 
+void code(Coder coder, lockd::UpgradeReport::Party& value) {
+  coder.field("role", value.role);
+  coder.field("name", value.name);
+  coder.sparse("lease", value.lease);
+}
+
+void code(Coder coder, lockd::UpgradeReport& value) {
+  coder.field("changed", value.has_changed);
+  coder.field("too_old", value.too_old);
+  coder.field("silent", value.silent);
+}
+
 void code(Coder coder, stats::Party& value) {
   code_by_name(coder.member("kind"), value.kind, stats::Party::Kind::call, admin::kind_name);
   coder.field("mode", value.mode);

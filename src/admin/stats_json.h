@@ -6,6 +6,7 @@
 #include "json/json.h"
 #include "lock/name.h"
 #include "lock/parties.h"
+#include "lockd/versions/upgrade_report.h"
 #include "stats/activity.h"
 #include "stats/cluster_view.h"
 #include "stats/death.h"
@@ -28,6 +29,7 @@ namespace plumeria::json {
 void code(Coder coder, lock::Mode& value);
 void code(Coder coder, lock::LockName& value);  // "inode:17"
 void code(Coder coder, lock::Parties& value);
+void code(Coder coder, lockd::UpgradeReport& value);
 void code(Coder coder, stats::Operation& value);
 void code(Coder coder, stats::Outage& value);
 void code(Coder coder, stats::WaitingCall& value);

@@ -49,6 +49,7 @@ Task<Status> Image::recover(World world) {
                                         "and use a snapshot made after that"));
   }
   CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(stored_));
+  superblock_.features |= format::features_implied_by(seen.view.features);
   std::vector<std::uint32_t> slots;
   for (const lock::LeaseRecord& lease : seen.view.leases) {
     if (lease.slot != lock::no_slot) slots.push_back(lease.slot);

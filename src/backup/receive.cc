@@ -67,6 +67,8 @@ class Receiver {
     CO_TRY_STATUS(co_await restore_.check_unused());
     CO_TRY_STATUS(co_await check_stream_fits());
     Goal goal = base_ ? Goal{&*base_, base_->superblock()} : Goal{nullptr, own_superblock()};
+    // The sender may have been upgraded since the base.
+    goal.superblock.features |= header_.superblock.features & ~format::feature_small_inodes;
     goal.incoming = header_.data;
     CO_TRY_STATUS(co_await restore_.plan(goal, /*is_repair=*/false));
     disk::RestoreMark mark{.target = header_.snapshot.name};

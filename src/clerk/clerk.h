@@ -152,6 +152,9 @@ struct ClerkOptions {
   // Called, perhaps repeatedly, when an administrator has evicted the lease, which then runs out.
   // May be empty.
   std::function<void(const std::string& why)> on_evicted;
+  // Called, perhaps repeatedly, with the features that the store has been upgraded to. May be
+  // empty.
+  std::function<void(FeatureBits)> on_store_features;
 };
 
 // The result of a join.

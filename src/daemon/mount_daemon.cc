@@ -86,6 +86,8 @@ void MountDaemon::answer_questions() {
   admin_.answer_later<admin::AskSyncfs>(
       [this](auto asked) { return as_answer(host_.sync(asked.is_root)); });
   if (!link_.traits().holds_store) return;
+  admin_.answer_later<admin::AskUpgrade>(
+      [this](auto asked) { return link_.upgrade(asked.features); });
   // The process that holds the store also creates, deletes and serves its snapshots.
   admin_.answer_later<admin::AskCreateSnapshot>(
       [this](const auto& asked) { return create_snapshot(asked.name); });

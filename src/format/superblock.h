@@ -18,6 +18,7 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "base/features.h"
 #include "base/result.h"
 #include "format/block.h"
 #include "format/geometry.h"
@@ -38,6 +39,11 @@ constexpr std::uint64_t feature_data_ranges = 16;
 constexpr std::uint64_t known_features = feature_long_links | feature_logged_data |
                                          feature_small_inodes | feature_xattr_chains |
                                          feature_data_ranges;
+// What a store with these lock::View::features may contain, whatever its superblock says.
+constexpr std::uint64_t features_implied_by(FeatureBits of_view) {
+  if (!has_all(of_view, feature_1_0)) return 0;
+  return feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges;
+}
 constexpr std::size_t label_max = 63;
 
 struct Superblock {

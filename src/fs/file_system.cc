@@ -23,7 +23,7 @@ struct FileSystem::Parts {
   wal::Log& log;
   cache::BlockCache& cache;
   clerk::Clerk& clerk;
-  const format::Superblock superblock;
+  const format::Superblock& superblock;
   Upcalls& upcalls;
   const FileSystemOptions options;
 
@@ -109,10 +109,10 @@ struct FileSystem::Parts {
 };
 
 FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
-                       cache::BlockCache& cache, clerk::Clerk& clerk, format::Superblock superblock,
-                       Upcalls& upcalls, FileSystemOptions options)
-    : parts_(new Parts{world, disk, log, cache, clerk, std::move(superblock), upcalls,
-                       std::move(options)}) {}
+                       cache::BlockCache& cache, clerk::Clerk& clerk,
+                       const format::Superblock& superblock, Upcalls& upcalls,
+                       FileSystemOptions options)
+    : parts_(new Parts{world, disk, log, cache, clerk, superblock, upcalls, std::move(options)}) {}
 
 FileSystem::~FileSystem() = default;
 

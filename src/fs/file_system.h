@@ -60,8 +60,9 @@ struct FileSystemOptions {
 
 class FileSystem : public Operations {
  public:
+  // Borrows the superblock, whose features may grow at any time.
   FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log, cache::BlockCache& cache,
-             clerk::Clerk& clerk, format::Superblock superblock, Upcalls& upcalls,
+             clerk::Clerk& clerk, const format::Superblock& superblock, Upcalls& upcalls,
              FileSystemOptions options);
   ~FileSystem() override;
 

@@ -54,7 +54,6 @@ View example_view() {
   view.epoch = Epoch{7};
   view.next_lease = LeaseNumber{40};
   view.lease_duration = 10s;
-  view.features = 3;
   view.leases = {
       {.lease = LeaseNumber{4}, .state = LeaseState::live, .is_server = true, .label = "server"},
       {.lease = LeaseNumber{9},
@@ -96,6 +95,15 @@ TEST(ViewTest, OwnersNeedNoNewLayoutButRevokedCertificatesDo) {
   view.revoked = {CertificateId{9}, CertificateId{3}};
   EXPECT_EQ(load<std::uint16_t>(encode_view(view).data() + 4), 3u);
   EXPECT_EQ(decode_view(encode_view(view)).value(), view);
+}
+
+TEST(ViewTest, AStoreFeatureKeepsOutEveryProgramThatLacksIt) {
+  View view = example_view();
+  view.features = store_features;
+  EXPECT_EQ(load<std::uint16_t>(encode_view(view).data() + 4), 4u);
+  EXPECT_EQ(decode_view(encode_view(view)).value(), view);
+  view.features |= own_features + 1;
+  EXPECT_EQ(decode_view(encode_view(view)).error().code, Errc::version);
 }
 
 TEST(ViewTest, TheLargestFitsIntoARegister) {
@@ -212,6 +220,7 @@ std::vector<Item> server_items() {
           Removed{8, "out of reach"},
           FiguresWanted{17},
           Evicted{"by order"},
+          StoreFeatures{2},
           RolledBack{9}};
 }
 
@@ -281,6 +290,14 @@ TEST(MessagesTest, ItemsOfTheOtherDirectionAreGarbage) {
   EXPECT_FALSE(
       decode_message(encode_one(clerk_items(), Direction::from_clerk), Direction::from_server)
           .has_value());
+}
+
+TEST(MessagesTest, AnUnknownItemIsNotSkippedButNamed) {
+  Bytes bytes = encode_one({Ping{}, Ping{}}, Direction::from_clerk);
+  bytes.back() = std::byte{63};
+  const Error error = decode_message(bytes, Direction::from_clerk).error();
+  EXPECT_EQ(error.code, Errc::version);
+  EXPECT_NE(error.message().find("item 63"), std::string::npos);
 }
 
 bool decodes(const Release& release) {

@@ -225,7 +225,11 @@ Result<Message> decode_message(ByteView bytes, Direction from) {
     std::uint8_t number = 0;
     wire(number);
     const ItemCodec* const known = codec_by_number[number];
-    wire.require(known != nullptr && known->type.direction() == from);
+    if (known == nullptr) {
+      return fail_because(Errc::version, StrCat("lock message: bad item ", number, " at byte ", at,
+                                                ", which this version does not know"));
+    }
+    wire.require(known->type.direction() == from);
     if (wire.ok()) message.items.push_back(known->decode(wire));
     if (!wire.ok()) {
       return fail(Errc::corrupt, StrCat("lock message: bad item ", number, " at byte ", at));

@@ -352,6 +352,13 @@ struct Renewed {
   void fields(auto& wire) { wire(sent, terms, wall); }
   friend bool operator==(const Renewed&, const Renewed&) = default;
 };
+// View::features, if there are any. It is sent when they grow, and before Joined and Renewed.
+struct StoreFeatures {
+  static constexpr ItemType type{99, "store features", feature_1_0};
+  FeatureBits features = 0;
+  void fields(auto& wire) { wire(features); }
+  friend bool operator==(const StoreFeatures&, const StoreFeatures&) = default;
+};
 // The answer to a stalled mount's renewal, if the store answers the coordinator. It renews nothing.
 struct Withheld {
   static constexpr ItemType type{86, "withheld"};
@@ -528,13 +535,13 @@ struct FileLockAnswer {
   friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
 };
 
-using Item =
-    std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined,
-                 JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived,
-                 Ready, FileLockAnswer, Named, Ping, Unreachable, Serve, Evict, Pong,
-                 MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
-                 Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
-                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact>;
+using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall,
+                          Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
+                          ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
+                          Evict, Pong, MembershipList, Removed, RolledBack, Working, Denied,
+                          Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld,
+                          DelegationRequest, DelegationReturn, DelegationRecall, ReleaseImages,
+                          ImagesWanted, GrantImages, Unchanged, Intact, StoreFeatures>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

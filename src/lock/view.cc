@@ -15,8 +15,10 @@ namespace {
 
 constexpr std::uint32_t view_magic = 0x57564c50;  // "PLVW"
 // A view without an elected coordinator keeps the first layout, which older programs can read.
-// They must not read one with revoked certificates, which they would let in.
-constexpr std::uint16_t view_version_plain = 1, view_version_elected = 2, view_version_revoked = 3;
+// They must not read one with revoked certificates, which they would let in. Nor must they read one
+// with store features, which they would ignore.
+constexpr std::uint16_t view_version_plain = 1, view_version_elected = 2, view_version_revoked = 3,
+                        view_version_features = 4;
 constexpr std::uint64_t checksum_seed = view_magic;
 constexpr std::size_t checksum_size = 8;
 constexpr std::uint8_t flag_server = 1;
@@ -52,6 +54,7 @@ Status check(const View& view) {
 }
 
 std::uint16_t layout_of(const View& view) {
+  if (view.features != 0) return view_version_features;
   if (!view.revoked.empty()) return view_version_revoked;
   return view.coordinator != Coordinator{} ? view_version_elected : view_version_plain;
 }
@@ -169,9 +172,9 @@ Result<View> decode_view(ByteView bytes) {
   if (load<std::uint64_t>(bytes.data() + body.size()) != checksum(body, checksum_seed)) {
     return fail(corrupt("wrong checksum"));
   }
-  if (version < view_version_plain || version > view_version_revoked) {
+  if (version < view_version_plain || version > view_version_features) {
     return fail(Errc::version, absl::StrCat("register view has layout ", version,
-                                            ", this program knows ", view_version_revoked));
+                                            ", this program knows ", view_version_features));
   }
   reader = Reader(body);
   reader.get_raw(8);
@@ -179,7 +182,13 @@ Result<View> decode_view(ByteView bytes) {
   view.epoch = reader.get<Epoch>();
   view.next_lease = reader.get<LeaseNumber>();
   view.lease_duration = Duration(reader.get<std::int64_t>());
-  view.features = reader.get<std::uint64_t>();
+  view.features = reader.get<FeatureBits>();
+  if (const FeatureBits unknown = view.features & ~store_features; unknown != 0) {
+    return fail_because(
+        Errc::version,
+        absl::StrCat("a later version has upgraded the store, which now needs features ",
+                     absl::Hex(unknown), "; upgrade this program"));
+  }
   const auto count = reader.get<std::uint32_t>();
   for (std::uint32_t i = 0; i < count && reader.ok(); ++i) {
     LeaseRecord record;

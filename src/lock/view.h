@@ -3,7 +3,8 @@
 //
 // Invariant   The leases are sorted by number, and all are below next_lease. No two have the same
 //             slot.
-// Errors      Errc::corrupt for bytes that do not decode, Errc::version for a newer encoding.
+// Errors      Errc::corrupt for bytes that do not decode, Errc::version for a newer encoding or an
+//             unknown store feature.
 #pragma once
 
 #include <cstdint>
@@ -12,6 +13,7 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/features.h"
 #include "base/result.h"
 #include "base/rights.h"
 #include "base/time.h"
@@ -76,8 +78,8 @@ struct Coordinator {
 struct View {
   Epoch epoch{};
   LeaseNumber next_lease{1};
-  Duration lease_duration{};   // the longest that may still be running
-  std::uint64_t features = 0;  // that all members have
+  Duration lease_duration{};  // the longest that may still be running
+  FeatureBits features = 0;   // that every mount and lock server must have; they only grow
   std::vector<LeaseRecord> leases;
   Coordinator coordinator;
   std::vector<CertificateId> revoked;  // in the order of their revocation

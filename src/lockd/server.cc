@@ -19,6 +19,7 @@
 #include "lockd/members/members.h"
 #include "lockd/rights/revocations.h"
 #include "lockd/versions/mismatch_watch.h"
+#include "lockd/versions/upgrader.h"
 
 namespace plumeria::lockd {
 
@@ -61,6 +62,7 @@ struct LockServer::State {
   Members members;
   Leases leases;
   MismatchWatch mismatch_watch{world, transport, term, leases, groups};
+  Upgrader upgrader{world, transport, term, leases, groups, members};
   struct Reported {
     Bytes encoded;
     TimePoint at{};
@@ -146,6 +148,9 @@ void LockServer::State::receive_from_stranger(PeerId from, const lock::Message& 
       if (!why_not.empty()) return groups.send_to_peer(from, {}, lock::Denied{why_not});
       leases.join(from, *request);
     } else if (const auto* serve = std::get_if<lock::Serve>(&item)) {
+      if (!transport.has_feature(from, term.view().features)) {
+        return groups.send_to_peer(from, {}, lock::Removed{serve->instance, too_old_text});
+      }
       members.heard(from, *serve);
     } else if (const auto* unanswered = std::get_if<lock::Evict>(&item)) {
       // A member that was stopped and has missed a change of the epoch is not believed.
@@ -265,6 +270,10 @@ Task<Result<std::vector<LeaseNumber>>> LockServer::revoke_certificate(Certificat
   s.members.send_membership_lists();
   CO_TRY_STATUS(co_await s.revocations.make_durable());
   co_return ended;
+}
+
+Task<Result<UpgradeReport>> LockServer::upgrade(FeatureBits wanted) {
+  return state_->upgrader.upgrade(wanted, state_->serving() ? upgrade_wait_max : Duration());
 }
 
 LeaseNumber LockServer::own_lease() const { return state_->term.own_lease(); }

@@ -29,6 +29,7 @@
 #include "lock/store_history.h"
 #include "lock/view.h"
 #include "lockd/table/listing.h"
+#include "lockd/versions/upgrade_report.h"
 #include "net/transport.h"
 #include "stats/death.h"
 
@@ -43,6 +44,9 @@ class Recoverer {
   virtual ~Recoverer() = default;
   virtual Task<Status> recover(LeaseNumber dead, std::uint32_t slot) = 0;
 };
+
+// The longest that an upgrade waits for those who are not connected.
+constexpr Duration upgrade_wait_max = 15s;
 
 struct LockServerOptions {
   Duration lease_duration = 10s;
@@ -144,6 +148,11 @@ class LockServer {
   // until this server ends. Errc::no_space: lock::revoked_max is reached, and nothing was done.
   // Requires: prepare() or claim() has succeeded.
   Task<Result<std::vector<LeaseNumber>>> revoke_certificate(CertificateId certificate);
+
+  // Turns these store features on for good, unless a mount or a lock server, including this one, is
+  // not known to have them. Returns when that is durable, or with the names of those. The server
+  // may be stopped and destroyed meanwhile. Requires: prepare() or claim() has succeeded.
+  Task<Result<UpgradeReport>> upgrade(FeatureBits wanted);
 
   // Whether it has been stopped, or has noticed that another coordinator has taken over.
   bool is_over() const;

@@ -133,6 +133,12 @@ Result<admin::Nothing> answer_evict(const LockServerRole& role, admin::AskEvict 
   return {};
 }
 
+Task<Result<lockd::UpgradeReport>> answer_upgrade(RoleNow role, FeatureBits features) {
+  lockd::LockServer* const coordinator = role().coordinator;
+  if (coordinator == nullptr) co_return fail(Errc::unavailable, not_the_coordinator);
+  co_return co_await coordinator->upgrade(features);
+}
+
 }  // namespace
 
 void answer_about_cluster(admin::Server& server, World world,
@@ -145,6 +151,8 @@ void answer_about_cluster(admin::Server& server, World world,
     return admin::list_of(page_of_locks(role(), {asked.from, asked.chain_of}));
   });
   server.answer<admin::AskEvict>([role](auto asked) { return answer_evict(role(), asked); });
+  server.answer_later<admin::AskUpgrade>(
+      [role](auto asked) { return answer_upgrade(role, asked.features); });
 }
 
 void report_role(const LockServerRole& role, admin::StatusReport& report) {

@@ -1,5 +1,5 @@
-// What a lock server tells about itself and its clients: its answers to `top`, `who`, `locks` and
-// `evict`, its part of a status, and its metrics.
+// What a lock server tells about itself and its clients: its answers to `top`, `who`, `locks`,
+// `evict` and `upgrade`, its part of a status, and its metrics.
 //
 // Threads    The executor's.
 #pragma once

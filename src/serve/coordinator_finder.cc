@@ -183,7 +183,8 @@ class Finder final : public CoordinatorFinder {
     if (!seen) {
       trouble_ = seen.error().message();
       watch_.could_not_read(now());
-      const bool is_gone = seen.error().code == Errc::not_a_store && !is_stopped_;
+      const Errc code = seen.error().code;
+      const bool is_gone = (code == Errc::not_a_store || code == Errc::version) && !is_stopped_;
       if (is_gone && options_.on_store_gone) options_.on_store_gone(seen.error());
     } else if (!is_stopped_) {
       view_ = seen->view;

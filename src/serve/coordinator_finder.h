@@ -34,7 +34,8 @@ struct FinderOptions {
   // Starts a provisional candidate. While the vacancy lasts it is called again, about twice in each
   // lease duration. May be empty.
   std::function<void(const Vacancy&)> on_vacancy;
-  // Called each time that a read of the view finds the store removed. May be empty.
+  // Called each time that a read of the view finds the store removed, or upgraded beyond this
+  // program. May be empty.
   std::function<void(const Error&)> on_store_gone;
   lock::MachineId machine{};
   std::string label;  // of a mount, whose candidates may be invited to take over; otherwise empty

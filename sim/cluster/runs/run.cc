@@ -275,6 +275,7 @@ namespace {
 
 RunReport run_at_pace(const RunOptions& options, int slowness) {
   Cluster cluster(cluster_options(options));
+  cluster.network().draw_features();
   Simulation& simulation = cluster.simulation();
   if (options.trace) simulation.trace_to(options.trace);
   RunReport report;

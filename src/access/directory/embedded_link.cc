@@ -61,6 +61,9 @@ class EmbeddedLink final : public Link {
     return mount::remove_snapshot(disk_, std::move(name), server_.locks().own_lease());
   }
   lock::LeaseNumber server_lease() override { return server_.locks().own_lease(); }
+  Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits wanted) override {
+    return server_.locks().upgrade(wanted);
+  }
   void ending() override {
     is_ending_ = true;
     disk_.ending();

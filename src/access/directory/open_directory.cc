@@ -87,13 +87,17 @@ Status OpenDirectory::open_when_free(const std::string& path) {
 }
 
 // The first lease is recorded in the view before it writes anything and before it is fenced. So a
-// store that shows signs of use must have a view.
+// store that shows signs of use must have a view. A store that is too new is refused here, before
+// anything has been written.
 Status OpenDirectory::check_view() {
   TRY(const disk::Register view, runtime_.run(disk_->read_register(lock::view_register)));
   TRY(const disk::Register end, runtime_.run(disk_->read_register(lock::server_end_register)));
   const bool was_used = end.version > 0 || disk_->is_fenced(lock::LeaseNumber{1});
-  if (view.version > 0 || !was_used) return {};
+  const Result<lock::View> decoded = lock::decode_view(view.value);
+  const bool is_too_new = !decoded && decoded.error().code == Errc::version;
+  if (!is_too_new && (view.version > 0 || !was_used)) return {};
   if (disk_->was_clean()) (void)runtime_.run(disk_->close());  // It stays as it was found.
+  if (is_too_new) return fail(named(decoded.error()));
   return fail(Errc::corrupt, disk_->path() + "/registers/view (missing)");
 }
 

@@ -64,10 +64,15 @@ class StoreInDirectory final : public Store {
     return {};
   }
 
-  Result<bool> upgrade() override {
-    Runtime runtime;
-    TRY_STATUS(open(runtime, Purpose::inspect));
-    return false;
+  Result<Upgrade> upgrade() override {
+    TRY_STATUS(status_of_unused());  // amend() does without a superblock.
+    lockd::UpgradeReport report;
+    const Change change = [&report](Runtime& runtime, lockd::LockServer& locks, auto&) -> Status {
+      TRY(report, runtime.run(locks.upgrade(store_features)));
+      return {};
+    };
+    TRY_STATUS(amend(change));
+    return Upgrade{report};
   }
 
   Status record_scrub(const admin::ScrubResult& result) override {

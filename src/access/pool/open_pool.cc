@@ -109,7 +109,11 @@ Status OpenPool::create() {
 Result<format::Superblock> OpenPool::read_superblock() {
   Result<format::Superblock> found = run_in_time(fsck::read_superblock(*disk_));
   worth_telling_.cancel();
-  if (found) return found;
+  if (found) {
+    const Result<lock::View> view = read_view();  // It has the features of later upgrades.
+    if (view || view.error().code == Errc::corrupt) return found;
+    return fail(named(view.error()));
+  }
   if (found.error().code != Errc::not_a_store) return fail(named(found.error()));
   return fail(Errc::not_a_store,
               name_ + " (its mkfs has not finished; `plumeria destroy` removes it)");

@@ -129,6 +129,10 @@ class StoreAtServer : public Store {
     return answer;
   }
 
+  Result<Upgrade> upgrade() override {
+    return upgrade_from(ask_holder(admin::AskUpgrade{store_features}, upgrade_timeout()), "");
+  }
+
   Result<Revoked> revoke(const std::string& whom) override {
     const auto own = context_.identity.shown_at(location_.address);
     if (own && to_string(own->id) == whom) {

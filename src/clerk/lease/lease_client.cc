@@ -115,6 +115,10 @@ bool LeaseClient::receive(const lock::Header& header, const lock::Item& item) {
     if (header.lease == join_result_.lease) denied(denial->why);
     return true;
   }
+  if (const auto* upgraded = std::get_if<lock::StoreFeatures>(&item)) {
+    if (options_.on_store_features) options_.on_store_features(upgraded->features);
+    return true;
+  }
   const bool ours = has(header.lease) && header.epoch >= servers_.epoch();
   if (const auto* change = std::get_if<lock::Rejoin>(&item)) {
     if (ours && header.epoch > servers_.epoch()) rejoin(header.epoch, change->layout);

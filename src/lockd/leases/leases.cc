@@ -24,8 +24,9 @@ constexpr std::size_t deaths_max = 100;
 constexpr Duration grace = 10s;  // several times the interval between calls of evict()
 constexpr Duration probe_interval = 10s;
 
-// Errc::no_space if `who` cannot have another lease.
-Status check_lease_quota(const View& view, const Identity& who) {
+// Errc::no_space if `who` cannot have another lease, and Errc::version if it is too old for one.
+Status check_may_join(const View& view, const Identity& who, FeatureBits features) {
+  if (!has_all(features, view.features)) return fail_because(Errc::version, too_old_text);
   if (view.leases.size() >= lock::leases_max) {
     return fail_because(Errc::no_space,
                         absl::StrCat("the store has ", lock::leases_max,
@@ -117,16 +118,23 @@ Task<void> Leases::shorten_recorded_duration(Duration wait) {
 }
 
 void Leases::join(PeerId from, const lock::Join& join) {
-  term_.spawn(take_in(from, join, transport_.identity(from)));
+  const Identity& who = transport_.identity(from);
+  // A program that only takes locks need not understand the store.
+  const bool may_be_mount = join.has_log || who.role == PeerRole::read_only;
+  const FeatureBits features = may_be_mount ? transport_.features(from).value_or(0) : own_features;
+  term_.spawn(take_in(from, join, who, features));
 }
 
-Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who) {
+Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who, FeatureBits features) {
   // Ignore a retry while the first join is in progress. The clerk will retry again.
   if (!joining_.insert(join.instance).second) co_return;
-  Task<Status> admitting = record_and_admit(join, std::move(who));
+  Task<Status> admitting = record_and_admit(join, std::move(who), features);
   Status admitted = co_await admitting;
   joining_.erase(join.instance);
   if (term_.is_over()) co_return;
+  if (!admitted && admitted.error().code == Errc::version) {
+    co_return groups_.send_to_peer(from, LeaseNumber::none, lock::Denied{admitted.error().what});
+  }
   if (!admitted) {
     lock::JoinRefused refused;
     refused.instance = join.instance;
@@ -136,6 +144,7 @@ Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who) {
   }
   const LeaseRecord& record = *term_.view().find_instance(join.instance);
   groups_.reached_at(record.lease, from);
+  tell_features(record.lease);
   lock::Joined joined;
   joined.instance = join.instance;
   joined.sent = join.sent;
@@ -150,7 +159,7 @@ Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who) {
 
 // Records the lease as live, admits it at the disk, and enters it into the table. It is entered
 // even if the disk refuses, so that it expires unless its clerk asks again. Idempotent.
-Task<Status> Leases::record_and_admit(lock::Join join, Identity who) {
+Task<Status> Leases::record_and_admit(lock::Join join, Identity who, FeatureBits features) {
   // If no lease is live, the predecessor may be a repair, which writes without any lock.
   if (term_.is_elected() && !table_.has_live()) {
     CO_TRY_STATUS(co_await term_.fence_predecessors());
@@ -158,8 +167,8 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who) {
   const bool in_process =
       options_.in_process || (term_.is_elected() && planted(Fault::neighbour_expired_at_once));
   // An elected term writes the view even if the lease is already there, which confirms the join.
-  Term::Change record_live = [join, who, in_process](View& next) {
-    if (!check_lease_quota(next, who)) return;
+  Term::Change record_live = [join, who, features, in_process](View& next) {
+    if (!check_may_join(next, who, features)) return;
     if (next.find_instance(join.instance) != nullptr) return;
     LeaseRecord record;
     record.in_process = in_process;
@@ -174,7 +183,7 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who) {
   Status recorded = co_await recording;
   if (!recorded) co_return recorded;
   const LeaseRecord* record = term_.view().find_instance(join.instance);
-  if (record == nullptr) CO_TRY_STATUS(check_lease_quota(term_.view(), who));
+  if (record == nullptr) CO_TRY_STATUS(check_may_join(term_.view(), who, features));
   // The instance is no secret: whoever may read the disk finds it in the view.
   if (record != nullptr && record->state == LeaseState::live && !who.may_act_for(record->owner)) {
     co_return fail(Errc::not_permitted, "the lease of this instance belongs to somebody else");
@@ -227,11 +236,20 @@ void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
 
 void Leases::answer_renewal(LeaseNumber lease, TimePoint sent) {
   if (!live(lease)) return;
+  tell_features(lease);
   lock::Renewed renewed;
   renewed.sent = sent;
   renewed.terms = terms();
   renewed.wall = term_.store_clock().now();
   groups_.send(lease, renewed);
+}
+
+void Leases::tell_features(LeaseNumber lease) {
+  const lock::StoreFeatures item{term_.view().features};
+  const PeerId peer = groups_.peer_of(lease);
+  if (item.features != 0 && transport_.has_feature(peer, lock::StoreFeatures::type.feature)) {
+    groups_.send_to_peer(peer, lease, item);
+  }
 }
 
 void Leases::beat_resumed() {

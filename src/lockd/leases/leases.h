@@ -65,6 +65,8 @@ class Leases {
   void evict_by_order(LeaseNumber lease, std::string why);
   // Answers a clerk whose lease is not live with what became of that lease.
   void tell_ending(net::PeerId to, LeaseNumber lease);
+  // Sends lock::StoreFeatures, if there are any and the clerk knows that item.
+  void tell_features(LeaseNumber lease);
 
   // Ends the leases that have run out.
   void tick();
@@ -87,8 +89,8 @@ class Leases {
 
  private:
   lock::LeaseTerms terms() const { return {options_.lease_duration, options_.clock_ratio_milli}; }
-  Task<void> take_in(net::PeerId from, lock::Join join, Identity who);
-  Task<Status> record_and_admit(lock::Join join, Identity who);
+  Task<void> take_in(net::PeerId from, lock::Join join, Identity who, FeatureBits features);
+  Task<Status> record_and_admit(lock::Join join, Identity who, FeatureBits features);
   Task<void> shorten_recorded_duration(Duration wait);
   Task<void> fence_predecessors();
   void answer_renewal(LeaseNumber lease, TimePoint sent);

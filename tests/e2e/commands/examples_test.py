@@ -31,7 +31,7 @@ BEFORE = {
     "help": [],
     "mkfs": [],
     "destroy": [],
-    "upgrade": [],
+    "upgrade": [MOUNTED],
     "coordinator": [],
     "coordinator move": [],
     "mount": [STORE, "plumeria umount /mnt\nrm -r /srv/store" + SERVED],

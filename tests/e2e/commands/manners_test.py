@@ -36,12 +36,13 @@ WAITING = {
     "status": "{server}",
     "sync": "{mount}",
     "top": "{server}",
+    "upgrade": "{server}",
     "who": "name --store {server}",
 }
 # These talk to no server of a store; `umount` has a test of its own below.
 NOT_WAITING = {"cert", "cert init", "cert issue", "cert list", "destroy", "discover", "help",
                "logdump", "mkfs", "serve", "snapshot", "snapshot receive", "snapshot rollback",
-               "umount", "upgrade", "version", "coordinator", "coordinator move", "cert renew"}
+               "umount", "version", "coordinator", "coordinator move", "cert renew"}
 
 
 class Words(harness.Case):

@@ -34,6 +34,7 @@ COMMANDS = [
     ("snapshot create", "{at} " + SERIES, "a", "a"),
     ("snapshot create", "{at} hourly --keep 1", "a", "a"),
     ("snapshot delete", "{at} s", "a", "a"),
+    ("upgrade", "{at}", "a", "a"),
     ("coordinator move", "{at}", None, "a"),
     ("evict", "{lease} --store {at} --now", "a", "a"),
     ("cert revoke", "{at} {revoked}", "a", "a"),
@@ -130,7 +131,7 @@ DISK_OPERATIONS = [
 ]
 # What lock servers answer. Any other question is only for administrators.
 QUESTIONS = {"status": "urwa", "locks": "urwa", "cluster": "rwa", "parties": "rwa", "evict": "a",
-             "end": "a"}
+             "end": "a", "upgrade": "a"}
 OTHER_QUESTIONS = ("cert revoke", "ceph", "hand over", "scrub result", "snapshot delete",
                    "one of a later version")
 NO_SUCH_LEASE = 1 << 40  # Rights are checked first, so what is allowed has no effect.
