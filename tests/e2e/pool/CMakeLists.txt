@@ -4,7 +4,7 @@ file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *_test
 list(TRANSFORM programs REPLACE "_test.py$" "")
 foreach(name IN LISTS programs)
   set(tier quick)
-  if(name MATCHES "^(backup|observe|outages|provisional|space_back|tutorial)$")
+  if(name MATCHES "^(backup|observe|outages|provisional|space_back|tutorial|versions)$")
     set(tier full)
   endif()
   add_mount_test(NAME e2e.pool.${name} SCRIPT ${name}_test.py TIER ${tier} LABELS e2e)

@@ -1,0 +1,100 @@
+#!/usr/bin/env python3
+"""`plumeria upgrade`, and programs of other versions at a directory (docs/design/versions.md)."""
+import errno
+import json
+import os
+import struct
+import time
+
+import harness
+from harness import PLUMERIA, rights_table, run, wire
+from harness.versions import JOINED, check_all_refuse, join_by_hand, with_later_feature
+
+SMALL_INODES = 4  # the one superblock feature that only mkfs can choose
+TARGET, VALUE = "x" * 4000, b"v" * 10_000
+
+
+class Versions(harness.Case):
+    def older_store(self):
+        store = self.world.mkfs("store", "--log-size", "1M")
+        for segment in (0, 5):
+            path = store / f"segments/regions/{segment:016x}"
+            block = bytearray(path.read_bytes()[:4096])
+            block[40] &= SMALL_INODES
+            head = wire.checksum(bytes(block[:16]), wire.checksum(bytes(16)))
+            struct.pack_into("<Q", block, 16, wire.checksum(bytes(block[24:]), head))
+            path.write_bytes(block)
+        return store
+
+    def check_upgrade(self, name, mount):
+        self.assertErrno(errno.ENAMETOOLONG, os.symlink, TARGET, mount / "link")
+        self.assertErrno(errno.ENOSPC, os.setxattr, mount.path, "user.a", VALUE)
+        for has_changed in (True, False):
+            told = json.loads(run(PLUMERIA, "upgrade", name, "--json").stdout)
+            self.assertEqual((told["up_to_date"], told["changed"]), (True, has_changed))
+        os.symlink(TARGET, mount / "link")
+        os.setxattr(mount.path, "user.a", VALUE)
+
+    def test_an_old_mount_is_named_and_then_kept_out(self):
+        server = self.world.serve(self.older_store(), lease=60)
+        mount = self.world.mount(server, "m")
+        self.assertEqual(join_by_hand(self, server.address, "program", has_log=False), JOINED)
+        self.assertEqual(join_by_hand(self, server.address, "old:/mnt"), JOINED)
+        for name in (server.address, server.store, mount.path):
+            done = run(PLUMERIA, "upgrade", name, "--json", check=False)
+            self.assertEqual(done.returncode, 3)
+            self.assertIn("too old: the mount old:/mnt", done.stderr)
+            (old,) = json.loads(done.stdout)["too_old"]
+        run(PLUMERIA, "evict", old["lease"], "--store", server.address, "--now")
+        self.check_upgrade(server.address, mount)
+        self.assertEqual(join_by_hand(self, server.address, "late:/mnt"), wire.DENIED)
+        self.assertEqual(join_by_hand(self, server.address, "late program", has_log=False), JOINED)
+
+    def test_an_upgrade_reaches_backups_and_outlasts_a_rollback(self):
+        store, copy = self.older_store(), self.world.directory / "copy"
+        mount = self.world.mount(store, "m")
+        run(PLUMERIA, "snapshot", "create", mount.path, "before")
+        self.check_upgrade(mount.path, mount)
+        run(PLUMERIA, "snapshot", "create", mount.path, "after")
+        mount.umount()
+        self.world.fsck(store)
+        for what in ("before", "after --since before"):
+            run("sh", "-c", f'"$0" snapshot send "$1" {what} | "$0" snapshot receive "$2"',
+                PLUMERIA, store, copy)
+        run(PLUMERIA, "snapshot", "rollback", store, "before")
+        for one in (store, copy):
+            self.world.fsck(one)
+            os.symlink(TARGET, self.world.mount(one, f"{one.name}.mount") / "second link")
+
+    def test_a_store_with_a_later_feature_is_refused(self):
+        store = self.world.mkfs("store", "--log-size", "1M")
+        stream = rights_table.make_stream(self, store)
+        run(PLUMERIA, "upgrade", store)
+        slots = bytearray((store / "registers/view").read_bytes())
+        for at in (0, len(slots) // 2):
+            magic, sequence, size = struct.unpack_from("<QQQ", slots, at)
+            view = with_later_feature(bytes(slots[at + 32:][:size]))
+            struct.pack_into(f"<Q{size}s", slots, at + 24, wire.checksum(view, magic ^ sequence),
+                             view)
+        (store / "registers/view").write_bytes(slots)
+        check_all_refuse(self, store, stream, "serve")
+        self.assertEqual((store / "registers/view").read_bytes(), slots)
+
+    @harness.slow
+    def test_leases_last_while_their_holders_fail_the_handshake(self):
+        server = self.world.serve(self.world.mkfs("store", "--log-size", "1M"), lease=2)
+        join_by_hand(self, server.address, "old:/mnt")
+        server.stop()
+        self.assertIn("not connected: the mount old:/mnt",
+                      run(PLUMERIA, "upgrade", server.store, check=False).stderr)
+        server = self.world.serve(server.store, lease=2)
+        for _ in range(30):
+            wire.Client(server.address, None, wire.PROTOCOL_VERSION - 1).close()
+            time.sleep(0.1)
+        self.assertEqual(join_by_hand(self, server.address, "new:/mnt"), wire.DENIED)
+        self.assertIn("cannot talk to the holders of leases, such as old:/mnt", server.messages())
+        self.eventually(lambda: not server.status()["server"]["leases"], 30, "the lease runs out")
+
+
+if __name__ == "__main__":
+    harness.main()
