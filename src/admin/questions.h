@@ -248,7 +248,8 @@ struct AskDeleteSnapshot : AboutSnapshot {
 
 // Of `plumeria serve` too. Answered when the result is durable.
 struct AskRecordScrub : ScrubResult {
-  static constexpr QuestionKind kind{"scrub result", Right::administer, AnswerForm::coded};
+  static constexpr QuestionKind kind{"scrub result", Right::administer, AnswerForm::coded,
+                                     feature_1_0};
   using Answer = Nothing;
   std::string arguments() const { return verdict(); }
 };

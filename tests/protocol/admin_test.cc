@@ -43,7 +43,7 @@ TEST_F(StoredJson, NoMemberIsLostOrRenamed) {
   const std::size_t questions =
       expect_questions<AskStatus, AskEnd, AskLocks, AskParties, AskCluster, AskEvict, AskRevoke,
                        AskUpgrade, AskHandOver, AskSync, AskSyncfs, AskCeph, AskEntry, AskChain,
-                       AskCreateSnapshot, AskDeleteSnapshot>();
+                       AskCreateSnapshot, AskDeleteSnapshot, AskRecordScrub>();
   const std::vector<std::string> parts =
       absl::StrSplit(text_of_file(PLUMERIA_TREE "src/admin/questions.h"), "QuestionKind kind{");
   EXPECT_EQ(questions, parts.size() - 1) << "a question is not listed above";

@@ -70,7 +70,8 @@ TEST_F(StoredBytes, Connections) {
   const os::HandshakeFields ours{.protocol_version = net::protocol_version,
                                  .features = feature_base | feature_1_0,
                                  .features_needed = feature_base,
-                                 .identity = 7};
+                                 .identity = 7,
+                                 .version = ProgramVersion{0x01020003}};
   const os::Handshake handshake = os::encode_handshake(ours);
   expect("handshake", handshake);
   EXPECT_EQ(os::encode_handshake(os::decode_handshake(handshake, ours).value()), handshake);
