@@ -362,6 +362,24 @@ Task<Status> Clerk::drop_file_locks(std::uint64_t inode, bool is_flock, std::uin
   co_return co_await state_->file_locks.drop(inode, is_flock, owner);
 }
 
+std::vector<FileLock> Clerk::file_locks() const { return state_->file_locks.held(); }
+
+bool Clerk::settle_file_locks() {
+  state_->file_locks.return_delegations();
+  state_->rearm();
+  return state_->file_locks.is_settled();
+}
+
+Task<Status> Clerk::copy_file_locks(LeaseNumber holder, std::vector<FileLock> locks) {
+  if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
+  co_return co_await state_->file_locks.copy(holder, std::move(locks));
+}
+
+Task<Status> Clerk::drop_all_file_locks() {
+  if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
+  co_return co_await state_->file_locks.drop_all();
+}
+
 // ---- Queries ----
 
 LockName Clerk::program_lock(const lock::ProgramName& name) {

@@ -318,6 +318,16 @@ class Clerk final : public PinOwner {
   // Whether any owner has, or waits for, a lock on this file.
   bool has_file_locks(std::uint64_t inode) const;
 
+  // These pass file locks to another clerk (docs/design/application-locks.md, "Copies").
+  std::vector<FileLock> file_locks() const;
+  // Begins to return all delegations. True once the coordinator knows all of file_locks(), and no
+  // call is outstanding.
+  bool settle_file_locks();
+  // Takes these locks beside their holder, in their order. Errc::again: the holder lacks one.
+  // Errc::version: the coordinator is too old. After an error, the first ones may have been taken.
+  Task<Status> copy_file_locks(LeaseNumber holder, std::vector<FileLock> locks);
+  Task<Status> drop_all_file_locks();
+
   // Tells the observer that something under this lock was changed.
   void note_change(LockName name) const;
 

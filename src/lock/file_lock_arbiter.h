@@ -6,7 +6,7 @@
 // not conflict with each other.
 //
 // Invariant   Locks of one kind on one file that have different owners do not conflict where they
-//             overlap. No call waits that could be granted.
+//             overlap, unless one is a copy of the other. No call waits that could be granted.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -62,7 +62,7 @@ class FileLockArbiter {
   void for_each_owner(std::uint64_t inode, Visit visit) const;
   std::vector<FileLock> locks() const;
   const std::vector<Waiting>& waiting() const { return waiting_; }  // in order of arrival
-  void check_invariants() const;
+  void check_invariants() const;                                    // Requires: no lock has a copy.
 
  private:
   struct File {

@@ -123,6 +123,9 @@ std::string details(const DelegationReturn& i) {
   return StrCat(" call ", raw(i.call), " inode=", i.inode, " with ", i.locks.size(), " of ",
                 i.total, " locks");
 }
+std::string details(const FileLockCopy& i) {
+  return StrCat(" call ", raw(i.call), " of ", i.locks.size(), " locks of lease ", raw(i.holder));
+}
 std::string details(const DelegationRecall& i) { return StrCat(" inode=", i.inode); }
 std::string details(const FileLockAnswer& i) {
   constexpr const char* names[] = {"?", "ok", "again", "deadlock", "interrupted", "delegated"};

@@ -284,6 +284,16 @@ struct DelegationReturn {
   }
   friend bool operator==(const DelegationReturn&, const DelegationReturn&) = default;
 };
+// Asks for copies of another lease's file locks (docs/design/application-locks.md, "Copies"). It is
+// numbered and answered like a FileLockCall: ok, or again if that lease lacks any of them.
+struct FileLockCopy {
+  static constexpr ItemType type{29, "file lock copy", feature_1_0};
+  CallNumber call{}, done_below{};
+  LeaseNumber holder{};
+  std::vector<FileLock> locks;
+  void fields(auto& wire) { wire(call, done_below, holder, locks); }
+  friend bool operator==(const FileLockCopy&, const FileLockCopy&) = default;
+};
 
 // A member's heartbeat to the coordinator, sent as long as it takes part or wants to.
 struct Serve {
@@ -535,13 +545,14 @@ struct FileLockAnswer {
   friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
 };
 
-using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall,
-                          Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
-                          ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
-                          Evict, Pong, MembershipList, Removed, RolledBack, Working, Denied,
-                          Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld,
-                          DelegationRequest, DelegationReturn, DelegationRecall, ReleaseImages,
-                          ImagesWanted, GrantImages, Unchanged, Intact, StoreFeatures>;
+using Item =
+    std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined,
+                 JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived,
+                 Ready, FileLockAnswer, Named, Ping, Unreachable, Serve, Evict, Pong,
+                 MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
+                 Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
+                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact,
+                 StoreFeatures, FileLockCopy>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

@@ -39,6 +39,7 @@ inline std::vector<Item> clerk_items() {
           FileLockCall{CallNumber{9}, CallNumber{2}, FileLockKind::drop, true, some_file_lock},
           DelegationRequest{CallNumber{9}, CallNumber{2}, 5},
           DelegationReturn{CallNumber{9}, CallNumber{2}, 5, CallNumber{1}, 3, {some_file_lock}},
+          FileLockCopy{CallNumber{9}, CallNumber{2}, LeaseNumber{5}, {some_file_lock}},
           Named{lock_of(some_program_name), some_program_name},
           Request{some_name, Sequence{4}, Mode::shared, false, Range{5, 6}},
           Release{some_name, Sequence{5}, Mode::none, all_bytes},

@@ -1,10 +1,17 @@
 #include "clerk/file_locks/file_lock_calls.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/check.h"
+#include "base/coro/run_all.h"
 
 namespace plumeria::clerk {
+namespace {
+
+constexpr std::size_t drops_together = 256;
+
+}  // namespace
 
 FileLockCalls::FileLockCalls(World world, LockServers& servers, std::function<bool()> may_decide,
                              Callback rearm)
@@ -15,7 +22,14 @@ FileLockCalls::FileLockCalls(World world, LockServers& servers, std::function<bo
 
 void FileLockCalls::carry_out(const FileLockClient::Step& step) {
   for (const FileLockSession::Message& message : step.messages) {
-    std::visit([this](const auto& item) { servers_.send(item); }, message);
+    const auto* copying = std::get_if<lock::FileLockCopy>(&message);
+    if (copying == nullptr) {
+      std::visit([this](const auto& item) { servers_.send(item); }, message);
+    } else if (servers_.coordinator_lacks(feature_1_0)) {
+      answered({copying->call, lock::FileLockResult::again});
+    } else {
+      servers_.send_if_known(*copying, feature_1_0);
+    }
   }
   for (const lock::FileLockAnswer& answer : step.ended) {
     const auto waiting = waiting_.extract(answer.call);
@@ -24,14 +38,20 @@ void FileLockCalls::carry_out(const FileLockClient::Step& step) {
   }
 }
 
+// Carries out the step in which this call has begun.
+Future<FileLockCalls::Answer> FileLockCalls::answer_to(CallNumber number,
+                                                       const FileLockClient::Step& step) {
+  Promise<Answer> promise(world_.executor);
+  waiting_.emplace(number, promise);
+  carry_out(step);
+  if (!step.messages.empty()) rearm_();
+  return promise.future();
+}
+
 Task<FileLockCalls::Answer> FileLockCalls::call(lock::FileLockKind kind, FileLock lock, bool wait,
                                                 std::uint64_t request) {
   FileLockClient::Step step = begin_step();
-  Promise<Answer> promise(world_.executor);
-  waiting_.emplace(client_.begin(kind, lock, wait, request, step), promise);
-  carry_out(step);
-  if (!step.messages.empty()) rearm_();
-  auto future = promise.future();
+  auto future = answer_to(client_.begin(kind, lock, wait, request, step), step);
   Answer answer = co_await future;
   co_return answer;
 }
@@ -70,6 +90,38 @@ Task<Status> FileLockCalls::drop(std::uint64_t inode, bool is_flock, std::uint64
   co_return Status{};
 }
 
+Task<Status> FileLockCalls::copy(lock::LeaseNumber holder, std::vector<FileLock> locks) {
+  for (auto next = locks.begin(); next != locks.end() && lease_;) {
+    const auto first = next;
+    next += std::min<std::ptrdiff_t>(locks.end() - next, lock::report_file_locks_max);
+    FileLockClient::Step step = begin_step();
+    auto future = answer_to(client_.begin_copy(holder, {first, next}, step), step);
+    CO_TRY(const lock::FileLockAnswer answer, co_await future);
+    if (answer.result == lock::FileLockResult::ok) continue;
+    if (!servers_.coordinator_lacks(feature_1_0)) {
+      co_return fail_because(Errc::again, "the file locks have ended with their lease");
+    }
+    co_return fail_because(Errc::version,
+                           "the coordinator is too old to pass file locks on; upgrade `plumeria "
+                           "serve` or `plumeria lockd` first");
+  }
+  co_return lease_;
+}
+
+Task<Status> FileLockCalls::drop_all() {
+  std::vector<FileLock> owners = held();
+  for (FileLock& lock : owners) lock = {lock.inode, lock.is_flock, lock.owner};
+  owners.erase(std::unique(owners.begin(), owners.end()), owners.end());
+  for (auto next = owners.begin(); next != owners.end();) {
+    std::vector<Task<Status>> drops;
+    for (; next != owners.end() && drops.size() < drops_together; ++next) {
+      drops.push_back(drop(next->inode, next->is_flock, next->owner));
+    }
+    CO_TRY_STATUS(co_await run_all(world_.executor, std::move(drops)));
+  }
+  co_return lease_;
+}
+
 void FileLockCalls::answered(const lock::FileLockAnswer& answer) {
   FileLockClient::Step step = begin_step();
   client_.answered(answer, step);
@@ -101,6 +153,7 @@ void FileLockCalls::tick() {
 }
 
 void FileLockCalls::lose(const Error& why) {
+  lease_ = fail(why);
   client_ = FileLockClient();
   for (const auto& [number, promise] : std::exchange(waiting_, {})) promise.set(fail(why));
 }

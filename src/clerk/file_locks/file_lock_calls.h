@@ -3,8 +3,7 @@
 //
 // Ownership   Borrows the servers.
 // Threads     Every call comes from the executor.
-// Errors      Errc::again, deadlock and interrupted as in clerk/clerk.h, or the error that was
-//             given to lose().
+// Errors      As in clerk/clerk.h, or the error that was given to lose().
 #pragma once
 
 #include <cstdint>
@@ -32,6 +31,8 @@ class FileLockCalls {
   void cancel(std::uint64_t request);
   Task<Result<FileLock>> test(FileLock lock);
   Task<Status> drop(std::uint64_t inode, bool is_flock, std::uint64_t owner);
+  Task<Status> copy(lock::LeaseNumber holder, std::vector<FileLock> locks);
+  Task<Status> drop_all();
 
   void answered(const lock::FileLockAnswer& answer);
   void recalled(std::uint64_t inode);
@@ -41,6 +42,7 @@ class FileLockCalls {
   void ask_again();
   // What was granted, for the report.
   std::vector<FileLock> held() const { return client_.held(); }
+  bool is_settled() const { return client_.is_settled(); }
   // Whether a lock on this file is held or requested.
   bool concerns(std::uint64_t inode) const { return client_.concerns(inode); }
   // The lease is lost, and the locks with it. All waiting calls fail with `why`.
@@ -52,6 +54,7 @@ class FileLockCalls {
  private:
   using Answer = Result<lock::FileLockAnswer>;
   Task<Answer> call(lock::FileLockKind kind, FileLock lock, bool wait, std::uint64_t request);
+  Future<Answer> answer_to(CallNumber number, const FileLockClient::Step& step);
   FileLockClient::Step begin_step() const { return {world_.clock.now(), may_decide_()}; }
   void carry_out(const FileLockClient::Step& step);
 
@@ -61,6 +64,7 @@ class FileLockCalls {
   Callback rearm_;
   FileLockClient client_;
   std::map<CallNumber, Promise<Answer>> waiting_;
+  Status lease_;  // the error that was given to lose()
 };
 
 }  // namespace plumeria::clerk

@@ -37,6 +37,13 @@ CallNumber FileLockClient::begin(FileLockKind kind, const FileLock& lock, bool w
   return number;
 }
 
+CallNumber FileLockClient::begin_copy(lock::LeaseNumber holder, std::vector<FileLock> locks,
+                                      Step& step) {
+  const CallNumber number{++last_call_};
+  session_.start(step.now, lock::FileLockCopy{number, {}, holder, std::move(locks)}, step.messages);
+  return number;
+}
+
 // Places all calls of `to_place_`. Those for the server are sent in the order in which they began,
 // so that the call which closes a cycle is the one that fails.
 void FileLockClient::dispatch(Step& step) {
@@ -103,6 +110,12 @@ void FileLockClient::answered(const lock::FileLockAnswer& answer, Step& step) {
   if (request != nullptr && answer.result == FileLockResult::ok) {
     delegations_[request->inode] = {answer.call, step.now};
     sweep_at_ = std::min(sweep_at_, step.now + delegation_sweep_interval);
+  }
+  if (const auto* copy = std::get_if<lock::FileLockCopy>(&*sent)) {
+    if (answer.result == FileLockResult::ok) {
+      for (const FileLock& lock : copy->locks) arbiter_.change(this_client, lock);
+    }
+    step.ended.push_back({copy->call, answer.result});
   }
   const auto* call = std::get_if<lock::FileLockCall>(&*sent);
   if (call == nullptr) return;

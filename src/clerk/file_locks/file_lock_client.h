@@ -37,6 +37,8 @@ class FileLockClient {
   // be retried, and the kernel reuses the numbers of owners, so it could remove the new lock.
   CallNumber begin(lock::FileLockKind kind, const FileLock& lock, bool wait, std::uint64_t request,
                    Step& step);
+  // Begins a call for copies of at most lock::report_file_locks_max locks of another lease.
+  CallNumber begin_copy(lock::LeaseNumber holder, std::vector<FileLock> locks, Step& step);
   void cancel(std::uint64_t request, Step& step);
   void answered(const lock::FileLockAnswer& answer, Step& step);
   void recalled(std::uint64_t inode, Step& step);
@@ -48,6 +50,8 @@ class FileLockClient {
   bool concerns(std::uint64_t inode) const;
   // What was granted, here or by the server.
   std::vector<FileLock> held() const { return arbiter_.locks(); }
+  // Whether the server knows all of held(), and no call is outstanding.
+  bool is_settled() const { return delegations_.empty() && session_.is_idle(); }
 
   // Resends every unanswered call.
   void ask_again(Step& step) { session_.ask_again(step.now, step.messages); }

@@ -18,7 +18,8 @@ using lock::CallNumber;
 
 class FileLockSession {
  public:
-  using Message = std::variant<lock::FileLockCall, lock::DelegationRequest, lock::DelegationReturn>;
+  using Message = std::variant<lock::FileLockCall, lock::DelegationRequest, lock::DelegationReturn,
+                               lock::FileLockCopy>;
   using Messages = std::vector<Message>;
 
   // Sends a copy of `message` under a new number, and returns that number. A call that waits for
@@ -33,6 +34,7 @@ class FileLockSession {
   // Resend every unanswered call, or only the returns of one file's delegation.
   void ask_again(TimePoint now, Messages& out);
   void return_again(std::uint64_t inode, Messages& out) const;
+  bool is_idle() const { return calls_.empty(); }
   // When ask_again() is due.
   TimePoint again_at() const { return calls_.empty() ? TimePoint::max() : again_at_; }
 

@@ -98,6 +98,18 @@ LockServers::~LockServers() {
 
 void LockServers::send(LockName about, const lock::Item& item) { send_to(place_of(about), item); }
 
+// The item is not batched, because the next connection may lead to an older program.
+void LockServers::send_if_known(const lock::Item& item, FeatureBits feature) {
+  flush();
+  if (transport_.has_feature(servers_[coordinator].peer, feature)) send(item);
+  flush();
+}
+
+bool LockServers::coordinator_lacks(FeatureBits feature) const {
+  const net::PeerId peer = servers_[coordinator].peer;
+  return transport_.features(peer) && !transport_.has_feature(peer, feature);
+}
+
 void LockServers::request(const lock::Request& request) {
   send_name(request.name);
   send(request.name, request);

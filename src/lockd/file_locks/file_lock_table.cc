@@ -70,6 +70,19 @@ void FileLockTable::decide(LeaseNumber from, const lock::FileLockCall& call, Out
   for (const auto& [lease, answer] : answers) finish(lease, answer, out);
 }
 
+// The locks of a delegated file are not here, so their holder must have returned them.
+void FileLockTable::call(TimePoint, LeaseNumber from, const lock::FileLockCopy& copy, Output& out) {
+  if (repeats_answer(from, copy.call, copy.done_below, out)) return;
+  const bool are_held = std::ranges::all_of(copy.locks, [&](const FileLock& lock) {
+    const FileLock* held = arbiter_.own(copy.holder, lock);
+    return held != nullptr && held->mode == lock.mode && held->start <= lock.start &&
+           held->end >= lock.end;
+  });
+  if (!are_held) return finish(from, {copy.call, FileLockResult::again}, out);
+  for (const FileLock& lock : copy.locks) arbiter_.change(from, lock);
+  finish(from, {copy.call, FileLockResult::ok}, out);
+}
+
 // ---- Delegations ----
 
 bool FileLockTable::is_only_user(LeaseNumber lease, std::uint64_t inode) const {

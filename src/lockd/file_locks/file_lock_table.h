@@ -30,6 +30,7 @@ class FileLockTable {
   void call(TimePoint now, LeaseNumber from, const lock::FileLockCall& call, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::DelegationRequest& request, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::DelegationReturn& page, Output& out);
+  void call(TimePoint now, LeaseNumber from, const lock::FileLockCopy& copy, Output& out);
   // One lock of a rebuild's report.
   void reported(LeaseNumber from, const FileLock& lock) { arbiter_.change(from, lock); }
   // Drops the lease's waiting calls, but keeps its locks and delegations.

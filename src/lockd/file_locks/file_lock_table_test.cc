@@ -186,6 +186,28 @@ TEST_F(FileLockTableTest, EverythingOfALeaseGoesWithIt) {
   table_.check_invariants();
 }
 
+TEST_F(FileLockTableTest, OnlyWhatIsHeldIsCopiedAndTheCopyOutlastsItsOriginal) {
+  const FileLock held = range(1, 10, 19, Mode::shared);
+  const auto copy = [&](LeaseNumber holder, FileLock other) {
+    FileLockTable::Output out;
+    const lock::FileLockCopy message{CallNumber{++calls_[second]}, {}, holder, {held, other}};
+    table_.call(TimePoint{}, second, message, out);
+    return say(second, out);
+  };
+  EXPECT_EQ(set(first, held), "ok");
+  EXPECT_EQ(set(first, flock(2, Mode::exclusive)), "ok");
+  EXPECT_EQ(wait(third, flock(2, Mode::shared)), "waits");
+  EXPECT_EQ(copy(third, held), "again");
+  EXPECT_EQ(copy(first, range(2, 10, 19, Mode::shared)), "again");
+  EXPECT_EQ(copy(first, range(1, 9, 19, Mode::shared)), "again");
+  EXPECT_EQ(copy(first, range(1, 10, 20, Mode::shared)), "again");
+  EXPECT_EQ(copy(first, range(1, 10, 19, Mode::exclusive)), "again");
+  EXPECT_EQ(table_.locks(), 2u);
+  EXPECT_EQ(copy(first, flock(2, Mode::exclusive)), "ok");
+  EXPECT_EQ(set(first, flock(2, Mode::none)), "ok");
+  EXPECT_EQ(set(second, flock(2, Mode::none)), "ok, 3: ok");
+}
+
 TEST_F(FileLockTableTest, RandomCallsKeepTheInvariants) {
   SeededRandom random(3);
   for (int i = 0; i < 30'000; ++i) {

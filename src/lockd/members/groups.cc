@@ -201,6 +201,8 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     call_file_locks(from, *wanted);
   } else if (const auto* returned = std::get_if<lock::DelegationReturn>(&item)) {
     call_file_locks(from, *returned);
+  } else if (const auto* copy = std::get_if<lock::FileLockCopy>(&item)) {
+    call_file_locks(from, *copy);
   } else if (const auto* named = std::get_if<lock::Named>(&item)) {
     names_.learn(
         named->name, named->called, [this](LockName name) { return locks_.has(name); },

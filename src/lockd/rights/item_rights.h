@@ -60,6 +60,11 @@ class ItemRights {
   // A delegate can hold up every call for its file, and claim any lock on it.
   bool operator()(const lock::DelegationRequest&) const { return may(Right::write); }
   bool operator()(const lock::DelegationReturn&) const { return may(Right::write); }
+  // A copy takes nothing from the holder, so a mount's next daemon may have another certificate.
+  bool operator()(const lock::FileLockCopy& copy) const {
+    const auto is_allowed = [this](const lock::FileLock& one) { return may_set(one); };
+    return may(Right::read) && std::ranges::all_of(copy.locks, is_allowed);
+  }
 
   // A lock server can grant anything to anybody, and have any lease evicted.
   bool operator()(const lock::Serve&) const { return may(Right::administer); }

@@ -92,6 +92,8 @@ TEST(ItemRightsTest, AReaderSetsOnlySharedFileLocksButMayTestForAny) {
   EXPECT_EQ(senders_of(lock::Report{.file_locks = {shared, exclusive}}), "wa");
   EXPECT_EQ(senders_of(lock::DelegationRequest{}), "wa");
   EXPECT_EQ(senders_of(lock::DelegationReturn{}), "wa");
+  EXPECT_EQ(senders_of(lock::FileLockCopy{.locks = {shared}}), "rwa");
+  EXPECT_EQ(senders_of(lock::FileLockCopy{.locks = {shared, exclusive}}), "wa");
 }
 
 TEST(ItemRightsTest, OnlyWritersGetALogAndOnlyAdministratorsAreLockServers) {

@@ -117,6 +117,8 @@ LOCK_ITEMS = [
     (18, "stalled", bytes(9), "rwa"),
     (19, "delegation request", bytes(24), "wa"),
     (20, "delegation return", bytes(42), "wa"),
+    (29, "copy of a shared file lock", bytes(24) + b"\1\0" + file_lock(SHARED), "rwa"),
+    (29, "copy of an exclusive file lock", bytes(24) + b"\1\0" + file_lock(EXCLUSIVE), "wa"),
     (23, "release images", struct.pack("<BQQH", INODE, 7, 1, 0), "wa"),
     (24, "images wanted", b"", "rwa"),
 ]
