@@ -263,10 +263,27 @@ std::optional<Errc> FileSystem::unsynced_loss() const { return parts_->lost_data
 
 void FileSystem::adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
                        std::optional<Errc> unsynced) {
-  parts_->open_files.adopt(handles, losses);
+  parts_->open_files.adopt(handles);
+  for (const Loss& loss : losses) parts_->lost_data.note(loss);
   if (unsynced && !unsynced_loss()) parts_->lost_data.count_loss(*unsynced);
-  parts_->held.protect_all();
+  parts_->tasks.spawn(parts_->held.protect_all());
 }
+
+std::vector<Loss> FileSystem::earlier_losses() const { return parts_->lost_data.earlier_losses(); }
+
+void FileSystem::inherit(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
+                         std::optional<Errc> unsynced) {
+  parts_->open_files.adopt(handles);
+  parts_->lost_data.inherit(losses, unsynced);
+  parts_->file_locks.adopt_copies();
+}
+
+Task<Status> FileSystem::protect_held() {
+  co_await parts_->held.protect_all();
+  co_return parts_->lease.is_lost() ? fail(Errc::lost) : Status();
+}
+
+void FileSystem::stop_reclaiming() { parts_->orphans.stop(); }
 
 void FileSystem::note_lost(InodeNumber inode) { parts_->lost_data.note_lost(inode); }
 

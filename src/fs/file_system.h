@@ -184,6 +184,16 @@ class FileSystem : public Operations {
   // Waits for the background tasks to end. Requires: lose() was called, and no operation runs.
   Task<void> wait_for_tasks();
 
+  // For a take-over (mount/mount.h), in which nothing further is lost. inherit() requires that the
+  // clerk has the file locks. The inodes are safe once protect_held() has returned.
+  std::vector<Loss> earlier_losses() const;
+  void inherit(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
+               std::optional<Errc> unsynced);
+  Task<Status> protect_held();
+  // Leaves the orphan list to other mounts. The successor may hold even inodes whose locks have
+  // never left this mount.
+  void stop_reclaiming();
+
   std::uint64_t dirty_bytes() const;
   std::uint64_t clean_bytes() const;
   std::size_t open_files() const;

@@ -8,7 +8,7 @@
 
 namespace plumeria::fs {
 
-// An open file or directory, in the form in which it survives the loss of a lease.
+// An open file or directory, in the form in which it passes from one lease to the next.
 struct Handle {
   HandleId id{};
   InodeNumber inode{};
@@ -19,6 +19,12 @@ struct Handle {
   // These two are those of its file (Handles in fs/data/file/file.h).
   bool may_be_linked = false;
   std::uint16_t loss_epoch = 0;
+
+  void fields(auto& wire) {
+    wire(id, inode, generation, writable, mappable, writes_synchronously, may_be_linked,
+         loss_epoch);
+  }
+  friend bool operator==(const Handle&, const Handle&) = default;
 };
 
 // What the end of a lease, or a refused write, has taken from a file or a directory.
@@ -27,6 +33,9 @@ struct Loss {
   std::uint64_t generation = 0;  // 0: unknown
   bool of_changes = true;        // false: only its file locks were lost
   Errc cause = Errc::io;
+
+  void fields(auto& wire) { wire(inode, generation, of_changes, cause); }
+  friend bool operator==(const Loss&, const Loss&) = default;
 };
 
 // Called when the disk has refused a file's dirty data for good, so that people can be told.

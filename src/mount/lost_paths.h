@@ -26,6 +26,7 @@ class LostPaths {
   void report(fs::InodeNumber inode, const std::string& why);
   // The newest last. They are paths as KernelCache::path_of() gives them.
   const std::vector<std::string>& last() const { return last_; }
+  void inherit(const std::vector<std::string>& paths) { last_ = paths; }
 
  private:
   const KernelCache& kernel_;

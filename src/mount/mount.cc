@@ -17,6 +17,7 @@
 #include "fs/locks.h"
 #include "fsck/scan/superblocks.h"
 #include "lock/messages.h"
+#include "lock/view.h"
 #include "mount/counting_disk.h"
 #include "mount/lost_paths.h"
 #include "mount/reconnecting_proxy.h"
@@ -48,7 +49,8 @@ constexpr Duration invalidation_timeout = 2s;
 // The timeout of one attempt to join again while the disk is broken. It is short because an unmount
 // waits for the attempt.
 constexpr Duration join_on_broken_disk = 1s;
-constexpr Duration join_pause_max = 16s;  // between two attempts
+constexpr Duration join_pause_max = 16s;     // between two attempts
+constexpr Duration abandon_interval = 50ms;  // until a lease is gone
 
 }  // namespace
 
@@ -97,8 +99,10 @@ struct Mount::State : clerk::RevokeHandler {
   std::uint64_t restore_version = 0;    // of disk::restore_register, when the mount started
   bool was_restored = false;            // since then
   std::optional<std::string> eviction;  // why the present lease was evicted
-  std::uint64_t snapshot_calls = 0;     // in progress; they use `scope`
-  Event snapshot_call_ended{world.executor};
+  std::uint64_t scope_calls = 0;        // in progress; they use `scope` past the proxy
+  Event scope_call_ended{world.executor};
+  std::optional<Inheritance> bequest;  // from bequeath() until resume()
+  std::uint64_t resumptions = 0;
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
   TaskScope tasks;
 
@@ -119,7 +123,14 @@ struct Mount::State : clerk::RevokeHandler {
   Task<void> end_scope();
   Task<void> rejoin();
   Task<void> invalidate_rest(bool invalidated_all);
-  Task<void> until_no_snapshot_calls();
+  Task<void> until_no_scope_calls();
+  template <class R>
+  Task<R> in_scope(Task<R> call);
+
+  Status check_usable() const;
+  Inheritance inheritance_for(lock::LeaseNumber successor) const;
+  Task<void> abandon_until_gone(lock::LeaseNumber lease, const char* why);
+  Task<void> remove_successor(lock::LeaseNumber successor, std::vector<lock::FileLock> offered);
 
   bool knows_file_system() const { return scope != nullptr && scope->file_system != nullptr; }
   bool is_needed(LockName name) const;
@@ -407,7 +418,7 @@ Task<void> Mount::State::end_scope() {
   CHECK(knows_file_system());
   co_await scope->log->drain_writes();
   CHECK(!serving);
-  CHECK(snapshot_calls == 0);
+  CHECK(scope_calls == 0);
   earlier_losses_of_changes += scope->file_system->losses_noted();
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
   scope.reset();
@@ -421,7 +432,7 @@ Task<void> Mount::State::rejoin() {
   CHECK(knows_file_system());
   (void)co_await kernel.invalidate_all(world.clock.now() + invalidation_timeout);
   co_await proxy.drained();
-  co_await until_no_snapshot_calls();
+  co_await until_no_scope_calls();
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
   std::vector<fs::Handle> handles = scope->file_system->handles();
   const std::vector<fs::Loss> lost_files = scope->file_system->losses();
@@ -537,7 +548,7 @@ Task<Status> Mount::stop() {
   state.stopping = true;
   state.proxy.end();
   co_await state.proxy.drained();
-  co_await state.until_no_snapshot_calls();
+  co_await state.until_no_scope_calls();
   // Wait for an attempt to join that is in progress, because it uses `scope`.
   while (state.rejoining && !state.serving && state.tasks.running() > 0) {
     co_await sleep_for(state.world, 1ms);
@@ -563,39 +574,162 @@ Task<Status> Mount::stop() {
   co_return status ? left : status;
 }
 
-Task<void> Mount::State::until_no_snapshot_calls() {
-  while (snapshot_calls > 0) co_await snapshot_call_ended.next();
+Task<void> Mount::State::until_no_scope_calls() {
+  while (scope_calls > 0) co_await scope_call_ended.next();
+}
+
+// Keeps `scope` alive during the call, and until its caller waits again.
+template <class R>
+Task<R> Mount::State::in_scope(Task<R> call) {
+  ++scope_calls;
+  R result = co_await call;
+  --scope_calls;
+  scope_call_ended.notify_all();
+  co_return result;
 }
 
 Task<Result<SnapshotMade>> Mount::create_snapshot(std::string name) {
   State& state = *state_;
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
   CHECK(state.knows_file_system());
-  ++state.snapshot_calls;
   fs::FileSystem* const file_system = state.scope->file_system.get();
   WriteBack write_back = [file_system](LockName lock) {
     return file_system->prepare_release(lock, Mode::shared);
   };
-  auto made = co_await make_snapshot(state.world, *state.scope->clerk, state.disk, std::move(name),
-                                     std::move(write_back));
-  --state.snapshot_calls;
-  state.snapshot_call_ended.notify_all();
-  co_return made;
+  auto making = make_snapshot(state.world, *state.scope->clerk, state.disk, std::move(name),
+                              std::move(write_back));
+  co_return co_await state.in_scope(std::move(making));
 }
 
 Task<Status> Mount::delete_snapshot(std::string name) {
   State& state = *state_;
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
   CHECK(state.knows_file_system());
-  ++state.snapshot_calls;
-  const Status removed = co_await remove_snapshot(state.disk, std::move(name),
-                                                  state.scope->clerk->join_result().lease);
-  --state.snapshot_calls;
-  state.snapshot_call_ended.notify_all();
-  co_return removed;
+  auto removing =
+      remove_snapshot(state.disk, std::move(name), state.scope->clerk->join_result().lease);
+  co_return co_await state.in_scope(std::move(removing));
 }
 
 Task<Status> Mount::make_durable() { return state_->proxy.commit_everything(); }
+
+// ---- Take-over ----
+
+Status Mount::State::check_usable() const {
+  if (serving && !rejoining && !stopping && !eviction && scope->clerk->usable()) return {};
+  return fail_because(Errc::unavailable, "the mount has no usable lease; see `plumeria status`");
+}
+
+Inheritance Mount::State::inheritance_for(lock::LeaseNumber successor) const {
+  return {.predecessor = scope->clerk->join_result().lease,
+          .successor = successor,
+          .is_read_only = scope->clerk->join_result().is_read_only,
+          .handles = scope->file_system->handles(),
+          .losses = scope->file_system->earlier_losses(),
+          .unsynced_loss = scope->file_system->unsynced_loss(),
+          .file_locks = scope->clerk->file_locks(),
+          .lost_paths = lost_paths.last()};
+}
+
+// Also returns when this mount leaves, or fails all calls.
+Task<void> Mount::State::abandon_until_gone(lock::LeaseNumber lease, const char* why) {
+  while (!leaving && !disk_error) {
+    const Result<disk::Register> stored = co_await disk.read_register(lock::view_register);
+    const Result<lock::View> view = stored ? lock::decode_view(stored->value) : fail(Errc::io);
+    if (view && view->find(lease) == nullptr) co_return;
+    abandon(lease, fail_because(Errc::lost, why).value());
+    co_await sleep_for(world, abandon_interval);
+  }
+}
+
+// The successor may have copies of the `offered` file locks, which would refuse their own owners.
+Task<void> Mount::State::remove_successor(lock::LeaseNumber successor,
+                                          std::vector<lock::FileLock> offered) {
+  const char* const why = "it has failed to take a mount over";
+  if (offered.empty()) co_return co_await abandon_until_gone(successor, why);
+  const std::uint64_t loss = losses;
+  const Mutex::Guard pause = co_await proxy.pause_file_locks();
+  co_await abandon_until_gone(successor, why);
+  // The coordinator drops the copies only after it has written the view. Copying the first one back
+  // changes nothing here, and fails from then on.
+  offered.resize(1);
+  while (loss == losses && serving && !stopping) {
+    Task<Status> copying = scope->clerk->copy_file_locks(successor, offered);
+    const Status is_there = co_await in_scope(std::move(copying));
+    if (!is_there) break;
+    co_await sleep_for(world, abandon_interval);
+  }
+}
+
+bool Mount::give_back(fs::InodeNumber inode) {
+  if (!state_->knows_file_system()) return false;
+  state_->scope->clerk->give_back(fs::inode_lock(inode));
+  return state_->scope->clerk->held(fs::inode_lock(inode)) != Mode::none;
+}
+
+Task<Result<Inheritance>> Mount::bequeath(lock::LeaseNumber successor) {
+  State& state = *state_;
+  for (const std::uint64_t before = state.resumptions; before == state.resumptions;) {
+    CO_TRY_STATUS(state.check_usable());
+    if (!state.proxy.are_file_locks_paused() && state.scope->clerk->settle_file_locks()) {
+      co_return state.bequest.emplace(state.inheritance_for(successor));
+    }
+    co_await sleep_for(state.world, 1ms);
+  }
+  co_return fail(Errc::interrupted, "the take-over");
+}
+
+bool Mount::may_hand_over(const Inheritance& bequeathed) const {
+  return state_->check_usable() && state_->inheritance_for(bequeathed.successor) == bequeathed;
+}
+
+void Mount::resume(lock::LeaseNumber successor) {
+  State& state = *state_;
+  ++state.resumptions;
+  Inheritance offered = std::exchange(state.bequest, std::nullopt).value_or(Inheritance());
+  if (successor == lock::LeaseNumber::none) return;
+  // File locks of a lost lease have no owner any more.
+  if (!state.serving || state.scope->clerk->join_result().lease != offered.predecessor) {
+    offered.file_locks.clear();
+  }
+  state.tasks.spawn(state.remove_successor(successor, std::move(offered.file_locks)));
+}
+
+Task<void> Mount::hand_over() {
+  State& state = *state_;
+  CHECK(state.bequest.has_value());
+  state.stopping = true;
+  if (state.serving) {
+    state.scope->file_system->stop_reclaiming();
+    const Status dropped = co_await state.in_scope(state.scope->clerk->drop_all_file_locks());
+    if (dropped) co_return;
+  }
+  co_await state.abandon_until_gone(state.bequest->predecessor, "its mount was taken over");
+}
+
+Task<Status> Mount::inherit(Inheritance inheritance) {
+  State& state = *state_;
+  CO_TRY_STATUS(state.check_usable());
+  const clerk::JoinResult own = state.scope->clerk->join_result();
+  // The predecessor would not remove copies that were made under another lease.
+  if (inheritance.successor != lock::LeaseNumber::none && inheritance.successor != own.lease) {
+    co_return fail_because(Errc::lost, "the new daemon has lost its lease");
+  }
+  if (own.is_read_only && !inheritance.is_read_only) {
+    co_return fail_because(Errc::read_only, "the new daemon may only read, unlike the old one");
+  }
+  Task<Status> copying =
+      state.scope->clerk->copy_file_locks(inheritance.predecessor, inheritance.file_locks);
+  CO_TRY_STATUS(co_await state.in_scope(std::move(copying)));
+  state.scope->file_system->inherit(inheritance.handles, inheritance.losses,
+                                    inheritance.unsynced_loss);
+  state.lost_paths.inherit(inheritance.lost_paths);
+  co_return Status();
+}
+
+// If the lease is lost meanwhile, the next one does it again.
+Task<void> Mount::protect_inherited() { (void)co_await state_->proxy.protect_held(); }
+
+// ---- Queries ----
 
 fs::Operations& Mount::operations() { return state_->proxy; }
 

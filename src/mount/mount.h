@@ -37,6 +37,7 @@
 #include "disk/disk.h"
 #include "format/geometry.h"
 #include "fs/operations.h"
+#include "mount/inheritance.h"
 #include "mount/kernel_cache.h"
 #include "mount/snapshot.h"
 #include "net/transport.h"
@@ -112,6 +113,29 @@ class Mount {
 
   // Makes every change of this mount durable. Waits if the server is unreachable.
   Task<Status> make_durable();
+
+  // A take-over, in which neither mount gets calls between bequeath() and the end of hand_over():
+  //
+  //   predecessor  make_durable, bequeath            hand_over                      stop
+  //   successor    start                    inherit             protect_inherited
+  //
+  // Begins to release the inode's lock as at a revoke, if it is idle. True while it is still held.
+  bool give_back(fs::InodeNumber inode);
+  // Waits for the calls for file locks to end, but for no inode's lock. Fails without a usable
+  // lease, and after resume(). Requires: make_durable() has succeeded since the last change.
+  Task<Result<Inheritance>> bequeath(lock::LeaseNumber successor);
+  // Whether the lease is usable, and bequeath() would still return the same.
+  bool may_hand_over(const Inheritance& bequeathed) const;
+  // Calls the take-over off, at any time before hand_over(), and abandons the successor's lease.
+  // Requires: that is a lease of this store, or none.
+  void resume(lock::LeaseNumber successor);
+  // Drops the file locks. From now on the mount frees no inode, and does not join again. Requires:
+  // bequeath() has succeeded.
+  Task<void> hand_over();
+  // Takes the handles, the losses, and copies of the file locks. After an error, call stop().
+  Task<Status> inherit(Inheritance inheritance);
+  // Keeps other mounts from freeing what the kernel holds. Until then the predecessor does that.
+  Task<void> protect_inherited();
 
   fs::Operations& operations();
   MountStatus status() const;

@@ -37,6 +37,7 @@ ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel, Lo
     : kernel_(kernel),
       lost_paths_(lost_paths),
       changed_(executor),
+      file_lock_gate_(executor),
       mapped_writes_(executor, [this](InodeNumber inode, bool is_lost) {
         if (is_lost) (void)refuse(inode);
         kernel_.attributes_changed(inode);
@@ -285,6 +286,9 @@ Task<Result<std::uint64_t>> ReconnectingProxy::seek(InodeNumber inode, std::uint
 Task<Status> ReconnectingProxy::fsync(InodeNumber inode, bool data_only) {
   return after_late_writes(inode, run([=](FileSystem& f) { return f.fsync(inode, data_only); }));
 }
+Task<Status> ReconnectingProxy::protect_held() {
+  return run([](FileSystem& f) { return f.protect_held(); });
+}
 Task<Status> ReconnectingProxy::commit_everything() {
   return after_late_writes({}, run([](FileSystem& f) { return f.commit_everything(); }));
 }
@@ -357,6 +361,7 @@ Task<Status> ReconnectingProxy::removexattr(InodeNumber inode, std::string name,
 Task<Status> ReconnectingProxy::set_file_lock(clerk::FileLock lock, bool wait,
                                               std::uint64_t request) {
   const bool& is_interrupted = lock_calls_[request];
+  if (are_file_locks_paused()) (void)co_await file_lock_gate_.lock();
   Task<Status> call =
       run([=](FileSystem& f) { return f.set_file_lock(lock, wait, request); }, {}, &is_interrupted);
   Status done = co_await call;
@@ -372,10 +377,12 @@ void ReconnectingProxy::cancel_file_lock(std::uint64_t request) {
   if (file_system_ != nullptr) file_system_->cancel_file_lock(request);
 }
 Task<Result<clerk::FileLock>> ReconnectingProxy::test_file_lock(clerk::FileLock lock) {
-  return run([=](FileSystem& f) { return f.test_file_lock(lock); });
+  if (are_file_locks_paused()) (void)co_await file_lock_gate_.lock();
+  co_return co_await run([=](FileSystem& f) { return f.test_file_lock(lock); });
 }
 Task<Status> ReconnectingProxy::drop_file_locks(InodeNumber inode, bool is_flock,
                                                 std::uint64_t owner) {
+  if (are_file_locks_paused()) (void)co_await file_lock_gate_.lock();
   if (file_system_ == nullptr && refusal_) co_return Status();  // They went with the lease.
   co_return co_await run([=](FileSystem& f) { return f.drop_file_locks(inode, is_flock, owner); });
 }

@@ -61,8 +61,12 @@ class ReconnectingProxy : public fs::Operations {
   // Makes everything durable while new calls wait, so that a busy mount can give its lease up
   // without a loss. The calls go on in a later turn of the executor.
   Task<Status> pause_and_commit();
+  // Calls for file locks wait while the guard lasts, and then go on in their order.
+  Task<Mutex::Guard> pause_file_locks() { return file_lock_gate_.lock(); }
+  bool are_file_locks_paused() const { return file_lock_gate_.is_locked(); }
 
-  // These two are as fs::FileSystem's.
+  // These three are as fs::FileSystem's.
+  Task<Status> protect_held();
   Task<Status> commit_everything();
   Task<Result<std::optional<fs::FoundName>>> find_entry(fs::InodeNumber directory,
                                                         std::string name);
@@ -167,6 +171,7 @@ class ReconnectingProxy : public fs::Operations {
   bool refusing_mapped_ = false;
   std::set<fs::InodeNumber> refused_;
   Event changed_;
+  Mutex file_lock_gate_;
   MappedWrites mapped_writes_;
 };
 

@@ -8,6 +8,7 @@
 // Errors     Errc::stale if the file's snapshot has been deleted; never Errc::again.
 #pragma once
 
+#include <algorithm>
 #include <optional>
 #include <string>
 #include <utility>
@@ -43,6 +44,9 @@ class Directory {
   }
   static bool is_its_handle(fs::HandleId handle) { return raw(handle) >= first_handle; }
   std::size_t open_snapshots() const { return snapshots_.size(); }
+  // A daemon that takes the mount over must not give out the handles of its predecessor again.
+  std::uint64_t next_handle() const { return next_handle_; }
+  void continue_with(std::uint64_t next) { next_handle_ = std::max(next_handle_, next); }
 
   // Finds .snapshots, unless the store has not had a snapshot yet.
   Task<Result<LookupReply>> lookup_self();

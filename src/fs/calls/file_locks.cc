@@ -23,6 +23,11 @@ void FileLocks::file_locks_dropped(InodeNumber inode) {
   if (!clerk_.has_file_locks(raw(inode))) locked_files_.erase(inode);
 }
 
+void FileLocks::adopt_copies() {
+  for (const clerk::FileLock& lock : clerk_.file_locks())
+    locked_files_.emplace(InodeNumber{lock.inode});
+}
+
 void FileLocks::cancel_file_lock(std::uint64_t request) { clerk_.cancel_file_lock(request); }
 
 Task<Result<clerk::FileLock>> FileLocks::test_file_lock(clerk::FileLock lock) {

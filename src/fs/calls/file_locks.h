@@ -28,6 +28,8 @@ class FileLocks : private FileLocksUses {
 
   // The files on which a process of this mount holds a lock, or held one when the lease was lost.
   const std::set<InodeNumber>& locked_files() const { return locked_files_; }
+  // Adds the files whose locks the clerk has copied from another lease.
+  void adopt_copies();
 
  private:
   void file_locks_dropped(InodeNumber inode);

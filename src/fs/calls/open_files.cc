@@ -75,13 +75,12 @@ std::vector<Handle> OpenFiles::handles() const {
   return all;
 }
 
-void OpenFiles::adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses) {
+void OpenFiles::adopt(const std::vector<Handle>& handles) {
   for (const Handle& handle : handles) {
     files_.get(handle.inode)->open(handle);
     handles_.emplace(handle.id, handle);
     next_handle_ = std::max(next_handle_, raw(handle.id) + 1);
   }
-  for (const Loss& loss : losses) lost_data_.note(loss);
 }
 
 }  // namespace plumeria::fs

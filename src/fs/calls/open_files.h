@@ -37,8 +37,7 @@ class OpenFiles : private OpenFilesUses {
 
   std::size_t size() const { return handles_.size(); }
   std::vector<Handle> handles() const;
-  // Takes over the handles and losses of a lost lease.
-  void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses);
+  void adopt(const std::vector<Handle>& handles);  // of another lease
 
  private:
   std::map<HandleId, Handle> handles_;

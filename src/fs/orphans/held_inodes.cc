@@ -49,19 +49,18 @@ Task<void> HeldInodes::fetch(std::vector<LockName> names) {
 }
 
 // Open files come first, because they are surely in use.
-void HeldInodes::protect_all() {
+Task<void> HeldInodes::protect_all() {
   std::vector<InodeNumber> inodes = files_.select([](const File&) { return true; });
   for (const InodeNumber inode : upcalls_.cached_inodes()) inodes.push_back(inode);
-  tasks_.spawn(fetch_all(std::move(inodes)));
-}
-
-Task<void> HeldInodes::fetch_all(std::vector<InodeNumber> inodes) {
   for (std::size_t next = 0; next < inodes.size() && !lease_.is_stopping();) {
+    const std::size_t first = next;
     std::vector<LockName> names;
     for (; next < inodes.size() && names.size() < protected_together; ++next) {
       for (const LockName name : missing_locks(inodes[next])) names.push_back(name);
     }
     co_await fetch(std::move(names));
+    // A prefetch skips a lock that is just being tried or released.
+    for (std::size_t i = first; i < next; ++i) co_await protect(inodes[i]);
   }
 }
 

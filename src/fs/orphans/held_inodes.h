@@ -35,8 +35,8 @@ class HeldInodes : private HeldInodesUses {
   Task<void> protect(InodeNumber inode);
   // Requests those locks in the background, so that protect() need not wait a round trip.
   void prepare_to_protect(InodeNumber inode);
-  // Requests them in the background for all that is held. No lock protects it after a lost lease.
-  void protect_all();
+  // Takes them for all that is held. A new lease has no lock that protects it.
+  Task<void> protect_all();
   // Releases them if the inode is no longer held.
   void release_unless_held(InodeNumber inode);
   // The same after a moment, so that the inodes which the kernel forgets together share a message.
@@ -48,7 +48,6 @@ class HeldInodes : private HeldInodesUses {
  private:
   std::vector<LockName> missing_locks(InodeNumber inode) const;
   Task<void> fetch(std::vector<LockName> names);
-  Task<void> fetch_all(std::vector<InodeNumber> inodes);
   Task<void> release_gathered();
 
   bool is_unmounted_ = false;

@@ -176,6 +176,7 @@ void Orphans::unmounted() {
 }
 
 bool Orphans::is_busy() const {
+  if (stopping_) return false;
   const TimePoint now = world_.clock.now();
   if (reclaiming_since_) return now - *reclaiming_since_ < timeout;
   return !queue_.empty() || !retries_.empty() || (!held_here_.empty() && now < forget_due_);

@@ -52,6 +52,30 @@ std::vector<Loss> LostData::losses(const std::set<InodeNumber>& locked_files) co
   return all;
 }
 
+std::vector<Loss> LostData::earlier_losses() const {
+  std::vector<Loss> all;
+  for (const InodeNumber inode : files_.select(&File::is_lost)) {
+    all.push_back({inode, known_generation(inode), false, error_of(inode)});
+  }
+  for (const auto& [inode, generation] : unreported_) {
+    all.push_back({inode, generation, true, error_of(inode)});
+  }
+  return all;
+}
+
+// A file that was opened only after its loss is not lost, and merely fails its next fsync.
+void LostData::inherit(const std::vector<Loss>& losses, std::optional<Errc> unsynced) {
+  for (const Loss& loss : losses) {
+    if (loss.cause == Errc::no_space) without_space_.insert(loss.inode);
+    if (loss.of_changes) {
+      unreported_[loss.inode] = loss.generation;
+    } else {
+      files_.get(loss.inode)->lose();
+    }
+  }
+  if (unsynced) count_loss(*unsynced);
+}
+
 void LostData::note_lost(InodeNumber inode, Errc cause) {
   note({inode, known_generation(inode), true, cause});
 }

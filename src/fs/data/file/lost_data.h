@@ -36,6 +36,10 @@ class LostData : private LostDataUses {
   // What is lost if the lease ends now: inodes with changes that are not durable or with a delta,
   // `locked_files`, and earlier losses that still have to be reported.
   std::vector<Loss> losses(const std::set<InodeNumber>& locked_files) const;
+  // Only the earlier losses, and their adoption by a mount that takes over. It counts none of them
+  // again, except for one that no sync has reported.
+  std::vector<Loss> earlier_losses() const;
+  void inherit(const std::vector<Loss>& losses, std::optional<Errc> unsynced);
   // Records a loss. Has no effect if another file of the same number is open here.
   void note(const Loss& loss);
   // Records that changes of the file that now has this number were lost.
