@@ -112,7 +112,7 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/sharing/paper_test.cc scenarios/sharing/ranges_test.cc
     scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/retained_data_test.cc
     scenarios/sharing/transfer_test.cc scenarios/sharing/waits_test.cc
-    scenarios/space/refusal_test.cc world/tell_run.cc
+    scenarios/sharing/take_over_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
   COST 100 SANITIZER_TIER full)
 add_unit_tests(sim_cluster NAME sim_fsync
   SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
