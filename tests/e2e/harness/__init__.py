@@ -422,6 +422,21 @@ class Mount(Process):
                 return False
         wait_until(usable, 60, f"mount at {self.path}")
 
+    def start_successor(self, *options):
+        """A daemon that is about to take this mount over. It writes to the same log."""
+        return Process(self.world, self.log.stem, "mount", "--take-over", self.path, "--foreground",
+                       *options)
+
+    def take_over(self):
+        """Replaces the daemon, and returns when the old one has ended."""
+        successor = self.start_successor()
+        wait_until(lambda: not (self.alive() and successor.alive()), 60, "a daemon ends")
+        if self.popen.poll() != 0 or not successor.alive():
+            raise AssertionError(f"the take-over has failed\n{self.messages()[-3000:]}")
+        self.popen = successor.popen
+        self.world.processes.remove(successor)
+        self.find_survivors(self.popen.pid)
+
     def __truediv__(self, name):
         return self.path / name
 

@@ -3,7 +3,7 @@ everything whose fsync returned is there."""
 import os
 import time
 
-from harness import fork
+from harness import fork, wait_until
 
 
 class Load:
@@ -46,6 +46,17 @@ class Load:
     def stop(self):
         self.process.kill()
         self.process.join(20)
+
+
+def go_on(*loads):
+    """Waits until each load has done a step that begins from now on."""
+    wanted = {load: load.done.value + 2 for load in loads}
+
+    def have_worked():
+        for load in loads:
+            assert load.process.is_alive(), f"{load.directory}: ended with errno {load.error.value}"
+        return all(load.done.value >= steps for load, steps in wanted.items())
+    wait_until(have_worked, 90, "the loads go on")
 
 
 def write_synced(path, content, flags=os.O_CREAT | os.O_EXCL):
