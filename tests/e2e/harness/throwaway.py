@@ -24,7 +24,7 @@ SETUP = pathlib.Path(__file__).with_suffix(".sh")
 def section(document, title):
     """The text below a "## " heading of a document in the tree, up to the next such heading."""
     text = (TREE / document).read_text(encoding="utf-8")
-    return re.search(rf"(?ms)^## {title}\n(.*?)^## ", text)[1]
+    return re.search(rf"(?ms)^## {title}\n(.*?)(^## |\Z)", text)[1]
 
 
 def blocks(text):

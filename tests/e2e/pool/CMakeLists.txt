@@ -47,6 +47,8 @@ foreach(program coherence/claims coherence/data coherence/locks coherence/model
     posix/xattrs)
   add_on_a_pool(bluestore ${program} TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
 endforeach()
+add_on_a_pool(memstore commands/take_over TIER long)
+add_on_a_pool(memstore commands/upgrading TIER long)
 foreach(program commands/earlier_version commands/scrub pool/faults pool/outages pool/snapshot)
   add_on_a_pool(bluestore ${program} TIER long ALONE)
 endforeach()
