@@ -72,7 +72,7 @@ SUITES = {
     "share": Suite(
         "two mounts at the same files", ("served", "pool"),
         (sharing.hand_overs, sharing.ping_pong, sharing.appends, sharing.locked_updates,
-         sharing.one_directory, sharing.one_file)),
+         sharing.one_directory, sharing.one_file, sharing.upgrades)),
     "locks": Suite("the lock service", ("served",), (calls.lock_service,), mounts=1),
     "mounts": Suite("the Frangipani paper's loads on real mounts", ("pool",),
                     (scaling.side_by_side, scaling.in_one_file), mounts=max(scaling.REAL_MOUNTS)),

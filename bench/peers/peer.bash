@@ -7,6 +7,8 @@
 #   mount     mounts PLUMERIA_BENCH_MOUNTS (2) clients, at STATE/1, STATE/2 and so on
 #   unmount   ends the clients, by force if they hang
 #   remount   `unmount` and `mount`, which empties the clients' caches
+#   succeed   Plumeria only: gives each client a new daemon, without unmounting
+#   upgrade   Plumeria only: restarts the server with `start_server`, and then `succeed`
 #   stop      ends everything, and removes STATE
 #
 # STATE is a directory for data and logs, by default below TMPDIR. A script sources this file,
@@ -108,6 +110,15 @@ unmount_clients() {
   done
 }
 
+succeed_clients() {
+  for ((client = 1; client <= clients; ++client)); do
+    # shellcheck disable=SC2086
+    "$plumeria" mount --take-over "$state/$client" --log "$state/client$client.log" \
+      --pid-file "$state/pid$client" ${PLUMERIA_MOUNT:-}
+    cp "$state/pid$client" "$state/client$client.pid"
+  done
+}
+
 stop_servers() { end server; }
 
 main() {
@@ -128,6 +139,12 @@ main() {
       unmount_clients
       mount_clients
       ;;
+    succeed) succeed_clients ;;
+    upgrade)
+      end server
+      start_server
+      succeed_clients
+      ;;
     stop)
       [ -e "$state/is-a-peer" ] || fail "nothing was started in $state"
       unmount_clients
@@ -135,6 +152,6 @@ main() {
       detach "$state/disk"
       rm -rf --one-file-system "$state"
       ;;
-    *) fail "usage: $0 start|serve|mount|unmount|remount|stop [STATE]" ;;
+    *) fail "usage: $0 start|serve|mount|unmount|remount|succeed|upgrade|stop [STATE]" ;;
   esac
 }

@@ -13,8 +13,10 @@ serve() {
     ceph osd pool set "$pool" size "$PLUMERIA_COPIES" --yes-i-really-mean-it
   fi
   "$plumeria" mkfs "$store" ${PLUMERIA_BENCH_LEASE:+--lease "$PLUMERIA_BENCH_LEASE"}
-  serve_plumeria lockd "$store"
+  start_server
 }
+
+start_server() { serve_plumeria lockd "$store"; }
 
 mount_client() { mount_plumeria "$store" "$1"; }
 

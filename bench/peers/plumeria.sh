@@ -11,8 +11,10 @@ serve() {
     "$plumeria" cert issue "$state/authority" "$state/tls" 127.0.0.1
   fi
   "$plumeria" mkfs "$state/disk/store"
-  serve_plumeria serve "$state/disk/store" --listen "$address"
+  start_server
 }
+
+start_server() { serve_plumeria serve "$state/disk/store" --listen "$address"; }
 
 mount_client() { mount_plumeria "$address" "$1"; }
 

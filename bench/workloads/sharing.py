@@ -4,8 +4,9 @@ import errno
 import fcntl
 import mmap
 import os
+import time
 
-from workloads.trial import KIB, MIB, get, opened, put, together
+from workloads.trial import KIB, MIB, as_root, get, opened, put, run, together
 
 WORD = 8  # bytes
 
@@ -251,3 +252,46 @@ def one_file(trial):
                             ("alternate pages", (range(0, 1024, 2), range(1, 1024, 2)))):
         rate, wrong = write_blocks(trial, (trial.a / name, trial.b / name), 4 * KIB, blocks_of)
         trial.report(f"both write {name}", rate, "MB/s", wrong=wrong)
+
+
+def longest_stall(trial, metric, verb):
+    """Both clients append under a lock and create files, while the peer's script does `verb`."""
+    is_over = shared_numbers(1)
+
+    def administer():
+        try:
+            time.sleep(trial.size.seconds / 4)
+            with as_root():
+                trial.peer.call(verb)
+            time.sleep(trial.size.seconds / 4)
+        finally:
+            is_over[0] = 1
+        return []
+
+    def use(client, directory):
+        times = []
+        with opened(f"{directory}/{verb}", os.O_WRONLY | os.O_CREAT | os.O_APPEND) as log:
+            while not is_over[0]:
+                began = time.monotonic()
+                fcntl.flock(log, fcntl.LOCK_EX)
+                os.write(log, b"x")
+                fcntl.flock(log, fcntl.LOCK_UN)
+                put(f"{directory}/{verb}-{client}-{len(times)}", bytes(4 * KIB))
+                times.append(time.monotonic() - began)
+        return times
+
+    results, _ = together(lambda n, directory: use(n, directory) if directory else administer(),
+                          [*trial.directories, None])
+    steps = [seconds for times in results for seconds in times]
+    trial.report(metric, 1000 * max(steps), "ms",
+                 wrong=abs(os.stat(trial.a / verb).st_size - len(steps)))
+
+
+def upgrades(trial):
+    if not trial.peer.system.is_plumeria:
+        return
+    with as_root():
+        if b"--take-over" not in run(trial.peer.program, "mount", "--help"):
+            return
+    longest_stall(trial, "longest stall, take-over", "succeed")
+    longest_stall(trial, "longest stall, rolling upgrade", "upgrade")
