@@ -66,7 +66,7 @@ bool AttributeCache::awaits_link_drop(fs::InodeNumber inode) {
 
 Task<void> AttributeCache::wait_for_creation(fs::InodeNumber inode) {
   const bool is_taken = co_await kernel_.wait_until_taken(Effect::creates, inode);
-  if (!is_taken) tasks_.spawn(invalidate_late(inode));
+  if (!is_taken) kernel_.tasks.spawn(invalidate_late(inode));
 }
 
 // The kernel does not have an inode until the caller has taken the reply that first names it.
@@ -82,7 +82,7 @@ Task<void> AttributeCache::revoke(fs::InodeNumber inode, bool is_done) {
   if (!is_done) is_done = co_await kernel_.connection.poll(reply_timeout, is_invalidated);
   if (is_done) co_return;
   kernel_.report_expired_wait(inode, "the kernel to take the inode");
-  tasks_.spawn(invalidate_late(inode));
+  kernel_.tasks.spawn(invalidate_late(inode));
 }
 
 void AttributeCache::revoke_names(fs::InodeNumber file, bool with_lease) {

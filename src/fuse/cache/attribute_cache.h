@@ -60,7 +60,6 @@ class AttributeCache {
   Alarm next_check_{kernel_.connection.executor(), [this] { check_readers(); }};
   std::vector<fs::InodeNumber> lost_links_;
   bool has_told_root_ = false;
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

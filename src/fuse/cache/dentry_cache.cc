@@ -72,7 +72,7 @@ Task<Status> DentryCache::wait_until_passable(const Request& request) {
   if (checks_.restarts(request)) return Task<Status>::ready(fail(Errc::stale));
   if (is_own(request)) return Task<Status>::ready();
   if (kernel_.names.wants_barrier(inode) && barriers_.insert(inode).second) {
-    tasks_.spawn(pass_barrier(inode));
+    kernel_.tasks.spawn(pass_barrier(inode));
   }
   if (moves_.concerns(inode)) return make_way_and_check(request);
   if (checks_.is_checked(inode, table_.stamp(), kernel_.now())) return Task<Status>::ready();

@@ -109,7 +109,6 @@ class DentryCache {
   std::set<fs::InodeNumber> barriers_;  // the directories for which pass_barrier() runs
   std::map<std::uint32_t, fs::InodeNumber> listings_;  // by thread, until its next request
   std::map<std::uint32_t, Restart> restarts_;          // by thread
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

@@ -30,7 +30,7 @@ Task<Status> DirectoryChecks::wait(fs::InodeNumber directory) {
     const bool is_new = running == nullptr;
     if (is_new) running = std::make_shared<Check>(kernel_.connection.executor());
     const std::shared_ptr<Check> check = running;
-    if (is_new) tasks_.spawn(run(directory, check));
+    if (is_new) kernel_.tasks.spawn(run(directory, check));
     while (!check->status) co_await check->ended.next();
     CO_TRY_STATUS(*check->status);
   }

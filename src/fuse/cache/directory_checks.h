@@ -78,7 +78,6 @@ class DirectoryChecks {
   DirectoryMoves& moves_;
   std::map<fs::InodeNumber, std::shared_ptr<Check>> checks_;
   Revalidators revalidators_;
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

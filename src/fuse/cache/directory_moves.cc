@@ -30,7 +30,7 @@ void DirectoryMoves::start(fs::InodeNumber directory, fs::Dentry hint) {
   if (!is_new) return;
   move.old_parent = kernel_.names.last_parent(directory);
   if (hint.parent != no_inode) set_target(move, hint);
-  tasks_.spawn(follow(directory));
+  kernel_.tasks.spawn(follow(directory));
 }
 
 void DirectoryMoves::set_target(Move& move, fs::Dentry target) {

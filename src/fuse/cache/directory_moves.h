@@ -104,7 +104,6 @@ class DirectoryMoves {
   std::map<fs::InodeNumber, TimePoint> locked_;
   TimePoint renamed_across_{};
   std::map<std::uint32_t, Renamer> renamers_;
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

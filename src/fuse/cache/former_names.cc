@@ -20,7 +20,7 @@ bool FormerNames::are_gone(fs::Dentry dentry, const fs::Attributes& file, bool i
     std::erase_if(others, [&](const Name& name) { return name.is(dentry); });
   }
   if (jobs_.try_emplace(inode, Job{.has_kept_lock = is_covered}).second) {
-    tasks_.spawn(retire(inode, std::move(others), /*may_be_links=*/file.links > 1));
+    kernel_.tasks.spawn(retire(inode, std::move(others), /*may_be_links=*/file.links > 1));
   }
   return has_none || confirmed_.contains(inode);
 }

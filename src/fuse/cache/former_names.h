@@ -46,7 +46,6 @@ class FormerNames {
   // The files whose active names were all true at some time, and whose lock has stayed here since.
   NumberSet<fs::InodeNumber> confirmed_;
   std::map<fs::InodeNumber, Job> jobs_;
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

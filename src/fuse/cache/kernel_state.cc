@@ -40,7 +40,7 @@ bool KernelState::invalidate_attributes(fs::InodeNumber inode) {
 void KernelState::invalidate_when_made(fs::InodeNumber inode) {
   if (!once_old.contains(inode)) return;
   unmade_.push_back(inode);
-  if (unmade_.size() == 1) tasks_.spawn(invalidate_unmade());
+  if (unmade_.size() == 1) tasks.spawn(invalidate_unmade());
 }
 
 // It takes a thread, because nothing keeps the kernel from evicting these inodes meanwhile.
@@ -75,7 +75,7 @@ std::shared_ptr<BlockingCall> KernelState::invalidate_dentries(std::vector<Name>
     }
     return first_error;
   });
-  tasks_.spawn(record_invalidation(call, std::move(dentries), flags));
+  tasks.spawn(record_invalidation(call, std::move(dentries), flags));
   return call;
 }
 

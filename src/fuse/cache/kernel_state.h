@@ -99,6 +99,7 @@ class KernelState {
   CacheStatistics statistics;
   // Grows with everything that can make the kernel ignore the attributes in a reply, of any inode.
   std::uint64_t attribute_version = 0;
+  TaskScope tasks;  // the background work of all parts
 
  private:
   void warn(fs::InodeNumber inode, const std::string& text);
@@ -108,7 +109,6 @@ class KernelState {
 
   std::vector<fs::InodeNumber> unmade_;  // invalidate_unmade() runs while there are any.
   ThrottledLog log_;
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

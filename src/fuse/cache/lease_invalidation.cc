@@ -19,7 +19,7 @@ Task<void> count_down_after(Task<void> task, std::shared_ptr<std::size_t> unfini
 
 void LeaseInvalidation::add(const Unfinished& unfinished, Task<void> task) {
   ++*unfinished;
-  tasks_.spawn(count_down_after(std::move(task), unfinished));
+  kernel_.tasks.spawn(count_down_after(std::move(task), unfinished));
 }
 
 // Leaves packed what is packed, because there may be a million.
@@ -113,12 +113,13 @@ void LeaseInvalidation::force(const std::vector<fs::InodeNumber>& in_use,
     if (held_up) held_up(inode);
     // The drop answers one thing after the other, and dirty pages wait for a truncation.
     if (gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked_truncations());
-    tasks_.spawn(invalidate_beside_requests(inode, gates_[inode].invalidate_around_requests()));
+    kernel_.tasks.spawn(
+        invalidate_beside_requests(inode, gates_[inode].invalidate_around_requests()));
   }
   // These come last, and each by itself, because they may be locked.
   for (const fs::InodeNumber inode : late) {
     for (const Range range : gates_[inode].cached_under_requests()) {
-      tasks_.spawn(invalidate_beside_requests(inode, std::vector(1, range)));
+      kernel_.tasks.spawn(invalidate_beside_requests(inode, std::vector(1, range)));
     }
   }
 }

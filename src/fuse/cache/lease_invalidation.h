@@ -40,7 +40,6 @@ class LeaseInvalidation {
   RequestGates& gates_;
   KernelSizes& sizes_;
   PageCache& pages_;
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

@@ -215,7 +215,8 @@ Task<void> PageCache::discard_retained(fs::InodeNumber inode) {
 }
 
 void PageCache::want_discard(fs::InodeNumber inode) {
-  if (to_discard_.insert_or_assign(inode, true).second) tasks_.spawn(discard_while_wanted(inode));
+  if (to_discard_.insert_or_assign(inode, true).second)
+    kernel_.tasks.spawn(discard_while_wanted(inode));
 }
 
 Task<void> PageCache::discard_while_wanted(fs::InodeNumber inode) {
@@ -326,7 +327,7 @@ Task<void> PageCache::wait_until_settled(fs::InodeNumber inode) {
 }
 
 void PageCache::watch_partial_hole(fs::InodeNumber inode) {
-  if (holes_.try_emplace(inode, false).second) tasks_.spawn(look_after_hole(inode));
+  if (holes_.try_emplace(inode, false).second) kernel_.tasks.spawn(look_after_hole(inode));
 }
 
 // It looks twice, because a thread that was seen to run may not have come to the page.

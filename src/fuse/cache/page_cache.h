@@ -100,7 +100,6 @@ class PageCache {
   std::set<fs::InodeNumber> discard_at_release_;
   std::map<fs::InodeNumber, bool> holes_;  // true: a page was written back
   Event changed_;                          // of `settling_` or `to_discard_`
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

@@ -12,7 +12,7 @@ constexpr std::size_t names_pruned_together = 64;
 
 void Pruner::prune(fs::InodeNumber inode) {
   queued_.insert(inode);
-  if (tasks_.running() == 0) tasks_.spawn(prune_queued());
+  if (!std::exchange(is_pruning_, true)) kernel_.tasks.spawn(prune_queued());
 }
 
 // An inode whose directory may be locked is left for the next prune(). Behind a thread that waits
@@ -34,6 +34,7 @@ Task<void> Pruner::prune_queued() {
     if (!names.empty()) (void)co_await ThreadPool::finish(kernel_.invalidate_dentries(names));
     for (const fs::InodeNumber inode : nameless) co_await end_watches(inode);
   }
+  is_pruning_ = false;
 }
 
 // An inotify watch keeps an inode without a dentry. The kernel ends the watch when it drops a

@@ -30,7 +30,7 @@ class Pruner {
   KernelState& kernel_;
   KernelSizes& sizes_;
   std::set<fs::InodeNumber> queued_;
-  TaskScope tasks_;
+  bool is_pruning_ = false;
 };
 
 }  // namespace plumeria::fuse
