@@ -3,6 +3,7 @@ add_layer(os
     file/host_file.cc file/host_path.cc loop/library_threads.cc loop/monitor.cc
     loop/nested_executor.cc loop/real_world.cc loop/try_thread.cc net/address.cc
     net/asio_transport.cc net/certificates.cc net/connection.cc net/frame.cc net/local_sockets.cc
+    net/packet_socket.cc
     net/peer_user.cc net/pending_connections.cc net/tls.cc net/transfer_meter.cc
     process/child_call.cc process/child_command.cc process/detached_process.cc process/huge_heap.cc
     process/life_note.cc process/process_tree.cc process/screen.cc process/signals.cc

@@ -144,12 +144,16 @@ void pass_on(int /*signal*/) { ::kill(daemon_that_starts, SIGTERM); }
 // zero byte. Last come its exit code and a message.
 constexpr char note_mark = '\x7f';
 
-// Prints the complete notes in `told` and removes them.
+// Prints the complete notes in `told` and removes them. An empty one is from Daemon::detach().
 void pass_on_notes(std::string& told, Daemon::Complain complain) {
   while (!told.empty() && told[0] == note_mark) {
     const std::size_t end = told.find('\0');
     if (end == std::string::npos) return;
-    complain(std::string_view(told).substr(1, end - 1));
+    if (end > 1) {
+      complain(std::string_view(told).substr(1, end - 1));
+    } else {
+      for (const int signal : {SIGINT, SIGTERM, SIGHUP}) std::signal(signal, SIG_DFL);
+    }
     told.erase(0, end + 1);
   }
 }
@@ -198,6 +202,23 @@ void avoid_oom_killer() {
   const char* const path = "/proc/self/oom_score_adj";
   int present = 0;
   if (std::ifstream(path) >> present && present == 0) std::ofstream(path) << -999;
+}
+
+// Otherwise the daemon would be stopped with the login session that has started it. A line is
+// "ID:CONTROLLERS:PATH", and the hierarchy of cgroup v2 names no controllers (cgroups(7)).
+void join_unit_of(int process) {
+  std::ifstream lines(absl::StrCat("/proc/", process, "/cgroup"));
+  for (std::string line; std::getline(lines, line);) {
+    const std::size_t first = line.find(':'), second = line.find(':', first + 1);
+    const std::string path = line.substr(second + 1);
+    if (!path.ends_with(".mount") && path.find("/plumeria-mount-") == path.npos) {
+      continue;
+    }
+    std::string hierarchy = line.substr(first + 1, second - first - 1);
+    hierarchy.erase(0, hierarchy.find('=') + 1);
+    if (hierarchy.empty() && ::access("/sys/fs/cgroup/unified", F_OK) == 0) hierarchy = "unified";
+    std::ofstream(absl::StrCat("/sys/fs/cgroup/", hierarchy, path, "/cgroup.procs")) << ::getpid();
+  }
 }
 
 // By default glibc returns the memory of a few large messages to the kernel as soon as they are
@@ -307,6 +328,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
     }
     ::close(ends[0]);
     to_command_ = ends[1];
+    if (options_.predecessor != 0) join_unit_of(options_.predecessor);
     wrong = redirect(options_.log);
     // Close inherited descriptors, or the daemon would hold its parent's locks and pipes for ever.
     ::close_range(STDERR_FILENO + 1, to_command_ - 1, 0);
@@ -317,7 +339,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
   if (options_.nice || options_.raises_priority) take_priority(options_.nice);
   if (options_.raises_priority) avoid_oom_killer();
   keep_memory_of_messages();
-  if (wrong.empty()) wrong = write_pid_file(options_.pid_file);
+  if (wrong.empty() && options_.predecessor == 0) wrong = write_pid_file(options_.pid_file);
   if (!wrong.empty()) {
     if (options_.foreground) complain(wrong);
     tell(EXIT_FAILURE, wrong);
@@ -342,18 +364,32 @@ void Daemon::tell(int exit_code, std::string_view message) {
 
 void Daemon::still_waits(std::string_view message) {
   log_warning(message);
+  send_note(message);
+}
+
+void Daemon::send_note(std::string_view message) {
   if (to_command_ < 0) return;
   std::string note(1, note_mark);
   note.append(message).push_back('\0');
   if (::write(to_command_, note.data(), note.size()) < 0) log_debug("nobody waits for our start");
 }
 
-void Daemon::ready(std::string_view message) {
-  attempts_ = 0;
+void Daemon::detach() {
   is_ready_ = true;
   // setsid() comes this late because autofs lets only the process group of its own daemon (systemd)
   // access a mount point for which it is waiting.
   if (to_command_ >= 0) ::setsid();
+  send_note("");
+}
+
+void Daemon::take_pid_file() {
+  const std::string wrong = write_pid_file(options_.pid_file);
+  if (!wrong.empty()) still_waits("warning: " + wrong);
+}
+
+void Daemon::ready(std::string_view message) {
+  attempts_ = 0;
+  if (!is_ready_) detach();
   if (!message.empty()) log_info(message);
   tell(EXIT_SUCCESS, message);
 }

@@ -35,6 +35,9 @@ struct DaemonOptions {
   std::string name;             // in each line of the log
   std::optional<int> nice;      // -20 to 19; default: -10, unless started with another level
   bool raises_priority = true;  // If false, the default is the level that it was started with.
+  // The process that this one is to replace, or 0. The pid file stays as it is until
+  // take_pid_file(). In the background, the daemon joins that process in its unit of systemd.
+  int predecessor = 0;
 };
 
 class Daemon {
@@ -49,6 +52,10 @@ class Daemon {
   Daemon(const Daemon&) = delete;
   Daemon& operator=(const Daemon&) = delete;
 
+  // From now on, interrupting the command or its process group leaves the daemon alone.
+  void detach();
+  void take_pid_file();                                              // A failure is only a warning.
+  const std::string& pid_file() const { return options_.pid_file; }  // absolute, or empty
   // Makes the waiting command succeed and print `message`, if any, on standard output.
   void ready(std::string_view message);
   // Logs `message`, and has the waiting command print it and keep waiting.
@@ -76,6 +83,7 @@ class Daemon {
 
  private:
   void tell(int exit_code, std::string_view message);
+  void send_note(std::string_view message);
 
   DaemonOptions options_;
   std::optional<PathToReopen> log_file_;             // none in the foreground, and with syslog
