@@ -13,7 +13,7 @@ add_layer(fuse
     handlers/sync_requests.cc handlers/xattr_requests.cc mounting/control_files.cc
     mounting/fusermount.cc mounting/mount_device.cc mounting/mount_flags.cc mounting/mount_table.cc
     mounting/outer_root.cc mounting/syncfs_route.cc mounting/watchdog.cc protocol/call_kinds.cc
-    protocol/encode.cc protocol/errno.cc
+    protocol/encode.cc protocol/errno.cc takeover/pause.cc
   LINKS base fuse_policy lock mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse

@@ -35,7 +35,9 @@ bool can_expire_any_dentry(const fuse_init_out& init) {
 }  // namespace
 
 Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor, SessionOptions options) {
-  TRY(std::unique_ptr<Device> device, Device::open(options.mount_point, options.is_alone));
+  TRY(std::unique_ptr<Device> device, options.inherited
+                                          ? Device::inherit(options.mount_point, *options.inherited)
+                                          : Device::open(options.mount_point, options.is_alone));
   return std::unique_ptr<Session>(new Session(executor, std::move(device), std::move(options)));
 }
 
@@ -54,19 +56,11 @@ Task<Status> Session::show_only(fs::Operations& operations, std::string path) {
 // kernel never forgets keeps its number from being reused, as for a working directory.
 void Session::hold_subdirectory(KernelState& kernel) {
   kernel.inodes.add(subdirectory_->value);
-  kernel.names.set_root(connection_.root(), connection_.device().root_path());
   subdirectory_.reset();
 }
 
 void Session::start(fs::Operations& operations, Duration lease_margin, Callback ended) {
-  if (options_.snapshots != nullptr) {
-    const snapdir::Directory::Options place{root(), connection_.device().root_path(), ::geteuid(),
-                                            ::getegid()};
-    snapshots_.emplace(connection_.executor(), connection_.executor(), *options_.snapshots, place);
-    router_ = std::make_unique<snapdir::Router>(operations, *snapshots_);
-  }
-  operations_ = router_ != nullptr ? router_.get() : &operations;
-  initialize(lease_margin);
+  if (dispatcher_ == nullptr) initialize(operations, lease_margin);
   ended_ = std::move(ended);
   Connection::Listener listener;
   listener.on_request = [this](Request request, Arguments& arguments) {
@@ -82,10 +76,16 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
   };
   listener.on_end = [this] { end(); };
   connection_.serve(std::move(listener), options_.poll_before_sleeping);
-  connection_.drain();  // The device may hold a request that epoll does not report.
 }
 
-void Session::initialize(Duration lease_margin) {
+void Session::initialize(fs::Operations& operations, Duration lease_margin) {
+  if (options_.snapshots != nullptr) {
+    const snapdir::Directory::Options place{root(), connection_.device().root_path(), ::geteuid(),
+                                            ::getegid()};
+    snapshots_.emplace(connection_.executor(), connection_.executor(), *options_.snapshots, place);
+    router_ = std::make_unique<snapdir::Router>(operations, *snapshots_);
+  }
+  operations_ = router_ != nullptr ? router_.get() : &operations;
   const Device& device = connection_.device();
   const fuse_init_out& out = device.init();
   const CacheOptions cache{
@@ -96,6 +96,7 @@ void Session::initialize(Duration lease_margin) {
       .keeps_old_files = !options_.is_alone && can_expire_any_dentry(out)};
   dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out);
   if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);
+  cache_.parts()->kernel.names.set_root(root(), device.root_path());
   // With two READs in flight, the disk works on one while the other is copied. Only root may set
   // this, and the daemon reads ahead by itself as well.
   const std::uint32_t reads = options_.reads_far_ahead ? 16 : 2;
@@ -131,7 +132,9 @@ bool Session::allows_idmap() const {
   return cache_.parts() != nullptr && cache_.parts()->kernel.options.allows_idmap;
 }
 
-std::size_t Session::running() const { return dispatcher_ == nullptr ? 0 : dispatcher_->running(); }
+std::size_t Session::running() const {
+  return dispatcher_ == nullptr || is_handed_over_ ? 0 : dispatcher_->running();
+}
 
 // umount(2) waits for dirty pages, which the executor must take meanwhile. It may also wait for a
 // sync(2) elsewhere, so the thread is not one of the pool, whose destructor would wait for it.
@@ -160,6 +163,30 @@ Task<Status> Session::sync(std::uint32_t uid) {
 bool Session::is_connected() {
   connection_.drain();
   return operations_ != nullptr && !connection_.has_ended();
+}
+
+SavedSession Session::save() {
+  SavedSession saved{.requests = connection_.replies().save()};
+  cache_.parts()->save(saved);
+  dispatcher_->save(saved);
+  if (snapshots_) saved.next_snapshot_handle = snapshots_->next_handle();
+  return saved;
+}
+
+void Session::handed_over() {
+  is_handed_over_ = true;
+  ended_ = nullptr;
+  cache_.handed_over();
+  connection_.disown();
+}
+
+Task<void> Session::restore(fs::Operations& operations, Duration lease_margin,
+                            const SavedSession* saved) {
+  connection_.freeze();
+  initialize(operations, lease_margin);
+  dispatcher_->restore(*saved);
+  if (snapshots_) snapshots_->continue_with(saved->next_snapshot_handle);
+  return cache_.parts()->restore(saved);
 }
 
 }  // namespace plumeria::fuse

@@ -6,6 +6,7 @@
 //   connection/  the device, replies in flight, threads
 //   handlers/    one class for each group of requests
 //   cache/       what the kernel caches, and its invalidation
+//   takeover/    the pause in which another daemon takes over, and what it is told
 //
 // Life       open() mounts, and requests queue in the kernel. start() serves them until the file
 //            system is unmounted or abort() ends it; then `ended` is called once. Destroy it only
@@ -24,6 +25,7 @@
 #include "fs/operations.h"
 #include "fuse/cache/kernel_cache.h"
 #include "fuse/connection/connection.h"
+#include "fuse/takeover/pause.h"
 #include "os/loop/real_world.h"
 #include "os/process/huge_heap.h"
 #include "snapdir/directory.h"
@@ -45,6 +47,8 @@ struct SessionOptions {
   std::function<std::string()> status = {};
   // What .snapshots shows; null: there is no such directory. Outlives the session.
   snapdir::SnapshotStore* snapshots = nullptr;
+  // If set, nothing is mounted: this connection is going to be taken over from another daemon.
+  std::optional<SavedDevice> inherited = {};
 };
 
 struct SessionStatistics {
@@ -96,10 +100,28 @@ class Session {
   // Requests being worked on; after `ended` they only become fewer.
   std::size_t running() const;
 
+  // ---- A take-over (docs/design/take-over.md) ----
+
+  const Device& device() { return connection_.device(); }
+  // The old daemon. save() and handed_over() require that its Pause is frozen and intact.
+  Pause pause(mount::Mount& mount) { return {*cache_.parts(), *dispatcher_, mount}; }
+  SavedSession save();
+  // The successor has the device. `ended` is never called.
+  void handed_over();
+  const std::vector<fs::InodeNumber>& missed_renames() const { return cache_.missed_renames(); }
+
+  // The new daemon. `saved` outlives the task. Revokes wait from then on, until own() and start()
+  // have followed, or else disown().
+  Task<void> restore(fs::Operations& operations, Duration lease_margin, const SavedSession* saved);
+  void own(os::FileDescriptor device, std::vector<Bytes> requests) {
+    connection_.device().own(std::move(device), std::move(requests));
+  }
+  void disown() { connection_.disown(); }
+
  private:
   Session(os::RealExecutor& executor, std::unique_ptr<Device> device, SessionOptions options);
 
-  void initialize(Duration lease_margin);
+  void initialize(fs::Operations& operations, Duration lease_margin);
   void hold_subdirectory(KernelState& kernel);
   void end();
 
@@ -112,6 +134,7 @@ class Session {
   fs::Operations* operations_ = nullptr;
   std::optional<fs::Covered<fs::Attributes>> subdirectory_;  // from show_only() until start()
   Callback ended_;
+  bool is_handed_over_ = false;
   os::HugeHeap heap_;
 };
 

@@ -21,6 +21,8 @@ constexpr Duration history_timeout = 5s;
 constexpr Duration cache_timeout_max = 1s;
 // How often the watchdog looks whether the daemon is dying.
 constexpr Duration watchdog_interval = 500ms;
+// After this time a take-over no longer waits for a call, but passes it on if it has done nothing.
+constexpr Duration stalled_call_timeout = 500ms;
 // How long a revoke waits for a thread to take its reply.
 constexpr Duration reply_timeout = 200ms;
 // How long an old file keeps the long timeout of its attributes after it was opened for reading.

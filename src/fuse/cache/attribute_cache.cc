@@ -11,7 +11,7 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
                                bool may_cache, Effect effect) {
   const fs::InodeNumber inode = attributes.inode;
   if (!may_cache && !planted(Fault::fuse_attributes_uncovered)) return {};
-  if (!attributes.is_lasting || kernel_.inodes.is_reused(inode)) return {};
+  if (!attributes.is_lasting || kernel_.inodes.is_reused(inode) || kernel_.is_leaving) return {};
   const Duration timeout = kernel_.old_files.limit(kernel_.now(), inode, kernel_.options.timeout);
   if (timeout == Duration()) return {};
   cached_.insert(inode);
@@ -26,6 +26,19 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
   old_.insert(inode);
   kernel_.once_old.insert(inode);
   return long_timeout;
+}
+
+// A list has no timeout, but the kernel does not cache one that was invalidated since the request.
+void AttributeCache::acl_replied(fs::InodeNumber inode) {
+  cached_.insert(inode);
+  if (kernel_.is_leaving) kernel_.invalidate_attributes(inode);
+}
+
+std::vector<fs::InodeNumber> AttributeCache::cached() const {
+  std::vector<fs::InodeNumber> all = kernel_.inodes.all();
+  all.push_back(fs::root_inode);
+  std::erase_if(all, [this](fs::InodeNumber inode) { return !cached_.contains(inode); });
+  return all;
 }
 
 void AttributeCache::changed(fs::InodeNumber inode) {

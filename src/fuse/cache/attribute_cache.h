@@ -23,7 +23,8 @@ class AttributeCache {
   Duration grant(const Request& request, const fs::Attributes& attributes, bool may_cache,
                  Effect effect);
   // The kernel caches an access control list, or that there is none, along with the attributes.
-  void acl_replied(fs::InodeNumber inode) { cached_.insert(inode); }
+  void acl_replied(fs::InodeNumber inode);
+  std::vector<fs::InodeNumber> cached() const;
 
   // Before the reply to a request of this mount that has changed the attributes. The kernel then
   // expires its copy, but would still take an older reply that is in flight.

@@ -82,6 +82,11 @@ class DentryCache {
   Task<void> follow_rename(fs::InodeNumber directory);
   void forget(fs::InodeNumber inode);
 
+  // For a take-over.
+  bool is_any_move_blocked() { return moves_.is_any_blocked(); }
+  std::vector<SavedDentry> save() const { return table_.save(kernel_.now()); }
+  void restore(const SavedDentry& saved) { table_.restore(kernel_.now(), saved); }
+
  private:
   // A call that has got ESTALE. The locks of `inodes` are kept for its second try.
   struct Restart {

@@ -84,6 +84,11 @@ Duration DirectoryMoves::blocked_for(fs::InodeNumber directory) {
   return move.call == nullptr ? Duration() : move.call->blocked_for(kernel_.now());
 }
 
+bool DirectoryMoves::is_any_blocked() {
+  return std::ranges::any_of(
+      moves_, [this](const auto& move) { return blocked_for(move.first) >= holder_timeout; });
+}
+
 Task<void> DirectoryMoves::wait_unless_blocked(fs::InodeNumber directory) {
   const auto is_over = [this, directory] {
     return !is_following(directory) || blocked_for(directory) >= holder_timeout;

@@ -46,6 +46,7 @@ class DirectoryMoves {
 
   // For how long the move has been kept back by locks of the kernel.
   Duration blocked_for(fs::InodeNumber directory);
+  bool is_any_blocked();
   // Both require that nothing is pinned. The first waits for follow_timeout at most. The second
   // returns false if the request's own caller seems to be in the way.
   Task<void> wait_unless_blocked(fs::InodeNumber directory);

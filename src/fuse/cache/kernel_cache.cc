@@ -6,6 +6,21 @@
 #include "fuse/connection/thread_state.h"
 
 namespace plumeria::fuse {
+namespace {
+
+// The kernel may have millions of inodes, and the lease must be renewed meanwhile.
+constexpr std::size_t inodes_at_once = 4096;
+
+template <class Record, class Restore>
+Task<void> restore_each(CacheParts* cache, const std::vector<Record>* records, Restore restore) {
+  for (std::size_t count = 0; const Record& record : *records) {
+    restore(record);
+    cache->pack();
+    if (++count % inodes_at_once == 0) co_await cache->kernel.connection.pause(cache->kernel.now());
+  }
+}
+
+}  // namespace
 
 void CacheParts::heard_from(const Request& request) {
   kernel.in_flight.heard_from(request.thread);
@@ -57,6 +72,45 @@ void CacheParts::pack() {
   sizes.pack();
 }
 
+void CacheParts::save(SavedSession& saved) {
+  sizes.reloader().save(saved);
+  saved.inodes = kernel.inodes.save();
+  saved.sizes = sizes.save();
+  saved.closed_with_pages = gates.closed_files_with_pages();
+  saved.names = kernel.names.save();
+  saved.dentries = dentries.save();
+  saved.old_names = kernel.old_files.save(saved.names);
+  saved.handles = kernel.handles.save();
+}
+
+Task<void> CacheParts::restore(const SavedSession* saved) {
+  const TimePoint now = kernel.now();
+  const auto of_inode = [this](const SavedInode& inode) { kernel.inodes.restore(inode); };
+  const auto of_size = [this](const SavedSize& size) { sizes.restore(size); };
+  const auto of_name = [&](const SavedName& name) { kernel.names.restore(now, name); };
+  const auto of_old_name = [&](const SavedLink& name) {
+    kernel.old_files.restore(now, name);
+    kernel.once_old.insert(name.inode);
+  };
+  const auto of_pages = [this](fs::InodeNumber inode) {
+    gates[inode].stored({0, UINT32_MAX * page_size});  // the most that a packed gate can have
+    kernel.retained.distrust(inode);
+  };
+  co_await restore_each(this, &saved->inodes, of_inode);
+  co_await restore_each(this, &saved->sizes, of_size);
+  co_await restore_each(this, &saved->names, of_name);
+  co_await restore_each(this, &saved->old_names, of_old_name);
+  co_await restore_each(this, &saved->closed_with_pages, of_pages);
+  for (const SavedDentry& dentry : saved->dentries) dentries.restore(dentry);
+  for (const SavedHandle& handle : saved->handles) {
+    kernel.handles.opening(handle.inode);
+    kernel.handles.opened(handle.inode, handle.handle, handle.flags);
+    gates.disturb(handle.inode);
+  }
+  sizes.reloader().restore(*saved);
+  kernel.inodes.set_owner(saved->root);
+}
+
 CacheParts& KernelCache::begin(Connection& connection, fs::Operations& operations,
                                CacheOptions options) {
   CHECK(parts_ == nullptr);
@@ -75,16 +129,24 @@ void KernelCache::release(fs::InodeNumber inode) {
   held_before_begin_.erase(held_before_begin_.find(inode));
 }
 
+Task<void> KernelCache::until_thawed() const {
+  return parts_ == nullptr ? Task<void>() : parts_->kernel.connection.until_thawed();
+}
+
 Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
+  co_await until_thawed();
   if (!is_serving() || planted(Fault::kernel_invalidation_left_out)) co_return;
+  ++parts_->kernel.drops;
   // The operation whose pin was the last is yet to send its reply.
   co_await yield_to(parts_->kernel.connection.executor());
   co_await parts_->attributes.wait_for_creation(inode);
   const bool has_invalidated = co_await parts_->pages.drop(inode, what);
   if (what.attributes || what.names) parts_->dentries.revoked(inode);
-  if (!what.attributes) co_return;
-  parts_->attributes.revoke_names(inode, /*with_lease=*/false);
-  co_await parts_->attributes.revoke(inode, has_invalidated);
+  if (what.attributes) {
+    parts_->attributes.revoke_names(inode, /*with_lease=*/false);
+    co_await parts_->attributes.revoke(inode, has_invalidated);
+  }
+  --parts_->kernel.drops;
 }
 
 void KernelCache::granted(fs::InodeNumber inode, bool is_intact) {
@@ -97,11 +159,11 @@ bool KernelCache::keeps_write(fs::InodeNumber inode) const {
 }
 
 Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
+  co_await until_thawed();
   if (!is_serving()) co_return true;
   parts_->dentries.revoke_all();
   const bool is_in_time = co_await parts_->lease.run(deadline, &held_up_);
   // This needs no deadline, because no path passes a directory until there is a lease again.
-  constexpr std::size_t inodes_at_once = 4096;
   std::size_t count = 0;
   for (const fs::InodeNumber inode : parts_->kernel.inodes.all()) {
     parts_->attributes.revoke_names(inode, /*with_lease=*/true);
@@ -123,6 +185,8 @@ std::string KernelCache::root_path() const {
 }
 
 Task<void> KernelCache::follow_rename(fs::InodeNumber directory) {
+  co_await until_thawed();
+  if (is_handed_over_) missed_renames_.push_back(directory);
   if (is_serving()) co_await parts_->dentries.follow_rename(directory);
 }
 
@@ -140,15 +204,15 @@ bool KernelCache::may_have_pages(fs::InodeNumber inode) const {
 }
 
 bool KernelCache::may_hold(fs::InodeNumber inode) const {
-  return is_serving() && parts_->kernel.inodes.contains(inode);
+  return is_mounted() && parts_->kernel.inodes.contains(inode);
 }
 
 std::vector<fs::InodeNumber> KernelCache::cached_inodes() const {
-  return is_serving() ? parts_->kernel.inodes.all() : std::vector<fs::InodeNumber>();
+  return is_mounted() ? parts_->kernel.inodes.all() : std::vector<fs::InodeNumber>();
 }
 
 bool KernelCache::is_directory(fs::InodeNumber inode) const {
-  return is_serving() && parts_->kernel.inodes.is_directory(inode);
+  return is_mounted() && parts_->kernel.inodes.is_directory(inode);
 }
 
 fs::InodeNumber KernelCache::directory_of(fs::InodeNumber inode) const {
@@ -156,7 +220,7 @@ fs::InodeNumber KernelCache::directory_of(fs::InodeNumber inode) const {
 }
 
 void KernelCache::prune(fs::InodeNumber inode) {
-  if (is_serving()) parts_->pruner.prune(inode);
+  if (is_serving() && !parts_->kernel.connection.is_frozen()) parts_->pruner.prune(inode);
 }
 
 // The kernel's own checks have to do for a caller that cannot be seen, or whose ids may be mapped.

@@ -50,6 +50,10 @@ struct CacheParts {
   Task<void> flush_mappings();
   // Packs what is known of idle inodes. To be called between requests.
   void pack();
+  // For a take-over, with the connection frozen. The successor has no lock yet, so all that is
+  // restored counts as revoked. `saved` outlives the task.
+  void save(SavedSession& saved);
+  Task<void> restore(const SavedSession* saved);
 
   KernelState kernel;
   RequestGates gates{kernel};
@@ -67,6 +71,10 @@ class KernelCache final : public mount::KernelCache {
  public:
   CacheParts& begin(Connection& connection, fs::Operations& operations, CacheOptions options);
   CacheParts* parts() const { return parts_.get(); }
+  // The connection is another daemon's. The kernel's inodes still count as held.
+  void handed_over() { is_handed_over_ = true; }
+  // The directories that the kernel has not been made to follow since then.
+  const std::vector<fs::InodeNumber>& missed_renames() const { return missed_renames_; }
 
   void hold(fs::InodeNumber inode) override;
   Task<void> drop(fs::InodeNumber inode, mount::Invalidation what) override;
@@ -99,11 +107,15 @@ class KernelCache final : public mount::KernelCache {
 
  private:
   bool is_serving() const { return parts_ != nullptr && !parts_->kernel.connection.has_ended(); }
+  bool is_mounted() const { return is_serving() || is_handed_over_; }
+  Task<void> until_thawed() const;
   bool trusts_kernel_about(const fs::Caller& caller) const;
 
   std::unique_ptr<CacheParts> parts_;
   std::multiset<fs::InodeNumber> held_before_begin_;
   HeldUp held_up_;
+  bool is_handed_over_ = false;
+  std::vector<fs::InodeNumber> missed_renames_;
 };
 
 }  // namespace plumeria::fuse

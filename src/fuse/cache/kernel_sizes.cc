@@ -223,4 +223,19 @@ void KernelSizes::forget(fs::InodeNumber inode) {
   overshot_.erase(inode);
 }
 
+std::vector<SavedSize> KernelSizes::save() const {
+  std::vector<SavedSize> all;
+  sizes_.for_each([&all](fs::InodeNumber inode, const SizeBelief& belief) {
+    all.push_back({inode, belief.least(), belief.most()});
+  });
+  return all;
+}
+
+void KernelSizes::restore(const SavedSize& saved) {
+  SizeBelief belief(saved.least);
+  belief.told(saved.most);
+  sizes_.put(saved.inode, belief);
+  outdated_.insert(saved.inode);
+}
+
 }  // namespace plumeria::fuse

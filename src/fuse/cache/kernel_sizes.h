@@ -74,6 +74,10 @@ class KernelSizes {
   void forget(fs::InodeNumber inode);
   void pack() { sizes_.pack(); }
 
+  // For a take-over. A restored size may be outdated.
+  std::vector<SavedSize> save() const;
+  void restore(const SavedSize& saved);
+
  private:
   struct PackedSize {
     fs::InodeNumber inode{};

@@ -99,7 +99,10 @@ class KernelState {
   CacheStatistics statistics;
   // Grows with everything that can make the kernel ignore the attributes in a reply, of any inode.
   std::uint64_t attribute_version = 0;
-  TaskScope tasks;  // the background work of all parts
+  TaskScope tasks;        // the background work of all parts
+  std::size_t drops = 0;  // the running calls of KernelCache::drop()
+  // Another daemon is about to take over. No attributes are cached, and no inodes are pruned.
+  bool is_leaving = false;
 
  private:
   void warn(fs::InodeNumber inode, const std::string& text);

@@ -124,4 +124,11 @@ void LeaseInvalidation::force(const std::vector<fs::InodeNumber>& in_use,
   }
 }
 
+Task<void> LeaseInvalidation::invalidate_attributes(std::vector<fs::InodeNumber> inodes) {
+  std::vector<Unused> batch;
+  for (const fs::InodeNumber inode : inodes) batch.push_back({inode, /*keeps_pages=*/true});
+  ++kernel_.attribute_version;
+  if (!batch.empty()) co_await invalidate_unused(std::move(batch));
+}
+
 }  // namespace plumeria::fuse

@@ -21,6 +21,8 @@ class LeaseInvalidation {
 
   // See mount::KernelCache::invalidate_all() and on_held_up().
   Task<bool> run(TimePoint deadline, mount::KernelCache::HeldUp* held_up);
+  // Invalidates only the attributes, and has no deadline.
+  Task<void> invalidate_attributes(std::vector<fs::InodeNumber> inodes);
 
  private:
   // Counts the tasks of one run(), which go on when it returns.

@@ -21,7 +21,7 @@ Task<void> Pruner::prune_queued() {
   const auto may_be_locked = [this](const Name& name) {
     return kernel_.connection.replies().may_lock(name.parent);
   };
-  while (!queued_.empty() && !kernel_.connection.has_ended()) {
+  while (!queued_.empty() && !kernel_.is_leaving && !kernel_.connection.has_ended()) {
     std::vector<fs::InodeNumber> nameless;
     std::vector<Name> names;
     while (!queued_.empty() && names.size() < names_pruned_together) {

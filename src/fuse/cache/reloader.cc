@@ -156,4 +156,14 @@ Task<void> Reloader::answer_with_file(Request request, std::shared_ptr<Reload> r
   }
 }
 
+void Reloader::save(SavedSession& saved) const {
+  saved.root = root_;
+  saved.private_directory = directory_name_;
+}
+
+void Reloader::restore(const SavedSession& saved) {
+  root_ = saved.root;
+  directory_name_ = saved.private_directory;
+}
+
 }  // namespace plumeria::fuse

@@ -18,6 +18,7 @@
 
 #include "fuse/cache/kernel_state.h"
 #include "fuse/connection/self_calls.h"
+#include "fuse/takeover/saved_session.h"
 #include "snapdir/snapshot_tree.h"
 
 namespace plumeria::fuse {
@@ -53,6 +54,10 @@ class Reloader {
   // The root's attributes are needed on the way, and its lock may be elsewhere.
   void remember_root(const fs::Attributes& attributes) { root_ = attributes; }
 
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
+
  private:
   static constexpr std::int64_t no_size = -1;
   struct Reload {
@@ -71,7 +76,7 @@ class Reloader {
 
   KernelState& kernel_;
   const OnAnswer on_answer_;
-  const std::string directory_name_;
+  std::string directory_name_;
   fs::Attributes root_, directory_;
   std::vector<std::shared_ptr<Reload>> reloads_;
 };

@@ -17,6 +17,17 @@ bool RequestGates::is_quiet(fs::InodeNumber inode) const {
          gates_.look_at(inode, [](const PageGate& gate) { return gate.quiet(); });
 }
 
+// A file with retained pages counts as open while its OPEN waits.
+std::vector<fs::InodeNumber> RequestGates::closed_files_with_pages() const {
+  std::vector<fs::InodeNumber> all;
+  gates_.for_each([&](fs::InodeNumber inode, const PageGate& gate) {
+    if (gate.may_have_cached() &&
+        (!kernel_.handles.is_open(inode) || kernel_.retained.may_be_stale(inode)))
+      all.push_back(inode);
+  });
+  return all;
+}
+
 void RequestGates::disturb(fs::InodeNumber inode) {
   if (kernel_.inodes.contains(inode) || contains(inode)) gates_[inode].disturb();
 }

@@ -31,6 +31,8 @@ class RequestGates {
   PageGate* find(fs::InodeNumber inode) { return gates_.find(inode); }
   bool contains(fs::InodeNumber inode) const { return gates_.contains(inode); }
   bool is_quiet(fs::InodeNumber inode) const;  // Leaves a packed gate packed.
+  bool keeps(std::uint64_t unique) const { return kept_.contains(unique); }
+  std::vector<fs::InodeNumber> closed_files_with_pages() const;
   // See PageGate::disturb().
   void disturb(fs::InodeNumber inode);
   // Whether the kernel may be given a smaller size under the lock as it is held. That cuts pages

@@ -31,11 +31,37 @@ Connection::Connection(os::RealExecutor& executor, std::unique_ptr<Device> devic
 void Connection::serve(Listener listener, bool polls) {
   CHECK(!is_served_ && !has_ended_);
   listener_ = std::move(listener);
+  thaw();
   is_served_ = true;
   polls_ = polls;
+  watch();
+  if (polls) executor_.set_idle_poll([this] { return drain(); });
+  while (device_->has_early_requests() && drain()) continue;  // epoll does not report these.
+}
+
+void Connection::watch() {
   const Status watched = executor_.watch(device_->fd(), EPOLLIN, [this] { drain(); });
   CHECK(watched.has_value());
-  if (polls) executor_.set_idle_poll([this] { return drain(); });
+}
+
+void Connection::freeze() {
+  is_frozen_ = true;
+  executor_.unwatch(device_->fd());
+}
+
+void Connection::thaw() {
+  if (std::exchange(is_frozen_, false) && is_served_) watch();
+  thawed_.notify_all();
+}
+
+Task<void> Connection::until_thawed() {
+  while (is_frozen_) co_await thawed_.next();
+}
+
+void Connection::disown() {
+  replies_.disown_all();
+  end();
+  device_->disown();
 }
 
 void Connection::close() {
@@ -50,12 +76,13 @@ void Connection::end() {
   has_ended_ = true;
   executor_.unwatch(device_->fd());
   if (polls_) executor_.set_idle_poll({});
-  listener_.on_end();
+  thaw();
+  if (listener_.on_end) listener_.on_end();
 }
 
 // A request may start something that drains the device in turn, so each drain has its own buffer.
 bool Connection::drain() {
-  if (!is_served_ || nested_drains_ == nested_drains_max) return false;
+  if (!is_served_ || is_frozen_ || nested_drains_ == nested_drains_max) return false;
   ++nested_drains_;
   if (spare_buffers_.empty()) spare_buffers_.emplace_back(buffer_size);
   Bytes buffer = std::move(spare_buffers_.back());
@@ -124,9 +151,8 @@ void Connection::handle(MutableByteView bytes) {
   if (header.opcode == FUSE_LOOKUP && !is_whole_name(arguments)) {
     return replies_.failed(request, ENOENT);  // The kernel then looks the name up afresh.
   }
-  const Arguments unread = arguments;
   listener_.on_request(std::move(request), arguments);
-  replies_.describe(header.unique, unread);
+  replies_.describe(header.unique, bytes.first(bytes.size() - data.size()), data);
 }
 
 Task<void> Connection::pause(TimePoint since, Event* event) {

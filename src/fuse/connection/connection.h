@@ -38,6 +38,16 @@ class Connection {
   void close();
   bool has_ended() const { return has_ended_; }
 
+  // For a take-over. A frozen connection reads no request. It thaws also when it is first served,
+  // and when it ends.
+  void freeze();
+  void thaw();
+  bool is_frozen() const { return is_frozen_; }
+  Task<void> until_thawed();
+  // Ends it for this daemon alone, without a reply, an abort or an unmount. Requires: no thread of
+  // the pool is busy.
+  void disown();
+
   // Handles a batch of requests. Returns whether there was any.
   bool drain();
   // Handles every request that is waiting in the device now.
@@ -71,13 +81,15 @@ class Connection {
  private:
   void handle(MutableByteView bytes);
   void end();
+  void watch();
 
   os::RealExecutor& executor_;
   std::unique_ptr<Device> device_;
   ThreadPool threads_;
   Replies replies_;
   Listener listener_;
-  bool is_served_ = false, polls_ = false, has_ended_ = false;
+  bool is_served_ = false, polls_ = false, has_ended_ = false, is_frozen_ = false;
+  Event thawed_{executor_};
   int nested_drains_ = 0;
   std::vector<Bytes> spare_buffers_;
   WriteBuffer write_buffer_;

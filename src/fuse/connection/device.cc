@@ -21,6 +21,7 @@
 #include "fs/operations.h"
 #include "fuse/mounting/mount_table.h"
 #include "fuse/mounting/outer_root.h"
+#include "fuse/protocol/encode.h"
 #include "fuse/protocol/wire.h"
 
 namespace plumeria::fuse {
@@ -35,6 +36,17 @@ void* unreadable_page() {
 }
 
 iovec bytes_at(const void* first, std::size_t size) { return {const_cast<void*>(first), size}; }
+
+Result<os::FileDescriptor> open_parent(const std::string& directory) {
+  const std::string name = directory.substr(0, directory.rfind('/') + 1);
+  os::FileDescriptor parent(::open(name.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  if (!parent) return fail(system_error(absl::StrCat("cannot open ", name), errno));
+  return parent;
+}
+
+os::FileDescriptor open_mount_namespace() {
+  return os::FileDescriptor(::open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC));
+}
 
 // The mount table tells. A stat(2) of the mount point would wait for the daemon.
 std::uint32_t connection_at(const std::string& directory) {
@@ -53,15 +65,46 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where, bool kerne
   if (!S_ISDIR(status.st_mode)) {
     return fail(Errc::not_directory, absl::StrCat("mount point ", where.directory));
   }
-  const std::string parent_name(resolved, std::string_view(resolved).rfind('/') + 1);
-  os::FileDescriptor parent(::open(parent_name.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
-  if (!parent) return fail(system_error(absl::StrCat("cannot open ", parent_name), errno));
-  os::FileDescriptor mount_namespace(::open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC));
+  TRY(os::FileDescriptor parent, open_parent(resolved));
+  os::FileDescriptor mount_namespace = open_mount_namespace();
   TRY(MountedDevice mounted, mount_device(where, resolved, kernel_keeps_locks));
   std::unique_ptr<Device> device(new Device(std::move(mounted), std::move(parent), resolved));
   device->mount_namespace_ = std::move(mount_namespace);
   device->selinux_options_ = where.selinux_options;
   return device;
+}
+
+Result<std::unique_ptr<Device>> Device::inherit(const MountPoint& where, const SavedDevice& saved) {
+  const fuse_init_in offered{.minor = saved.minor, .flags = saved.flags, .flags2 = saved.flags2};
+  MountedDevice mounted{.syncfs_route = saved.syncfs_route(), .root_node = saved.root_node};
+  const fuse_init_out& init = mounted.init = encode_init(
+      offered, /*kernel_keeps_locks=*/false, /*asks_for_syncfs=*/true, /*asks_for_idmap=*/true);
+  if (init.minor != saved.minor || init.flags != saved.flags || init.flags2 != saved.flags2 ||
+      init.max_write < saved.max_write) {
+    return fail_because(Errc::version,
+                        where.directory + ": it uses features of FUSE that need a later version");
+  }
+  TRY(os::FileDescriptor parent, open_parent(where.directory));
+  std::unique_ptr<Device> device(
+      new Device(std::move(mounted), std::move(parent), where.directory));
+  if (device->connection_ != saved.connection) {
+    return fail_because(Errc::no_entry, where.directory + ": it has been unmounted meanwhile");
+  }
+  device->mount_namespace_ = open_mount_namespace();
+  device->set_root(saved.root, saved.root_path);
+  device->selinux_options_ = saved.selinux_options;
+  return device;
+}
+
+SavedDevice Device::save() const {
+  const bool has_loop_device = syncfs_route_ == SyncfsRoute::block_device;
+  return {connection_,     init_.minor, init_.flags, init_.flags2, init_.max_write,
+          has_loop_device, root_node_,  root_,       root_path_,   selinux_options_};
+}
+
+void Device::own(os::FileDescriptor fd, std::vector<Bytes> requests) {
+  fd_ = std::move(fd);
+  std::ranges::move(requests, std::back_inserter(early_requests_));
 }
 
 Device::Device(MountedDevice mounted, os::FileDescriptor parent, std::string directory)
@@ -73,8 +116,9 @@ Device::Device(MountedDevice mounted, os::FileDescriptor parent, std::string dir
       root_(FUSE_ROOT_ID),
       root_node_(mounted.root_node),
       init_(mounted.init),
-      syncfs_route_(mounted.syncfs_route),
-      early_request_(std::move(mounted.early_request)) {}
+      syncfs_route_(mounted.syncfs_route) {
+  if (!mounted.early_request.empty()) early_requests_.push_back(std::move(mounted.early_request));
+}
 
 void Device::set_root(std::uint64_t inode, std::string path) {
   root_ = inode;
@@ -89,6 +133,7 @@ std::uint64_t Device::swap_roots(std::uint64_t number) const {
 // Somebody may have unmounted the file system and mounted another one in its place, and that one
 // may have the same connection number. It is left alone.
 Device::~Device() {
+  if (!fd_) return;
   fd_.reset();  // This comes first, because unmounting may wait for replies that nobody would send.
   const std::optional<MountEntry> there = find_mount(directory_);
   if (there && there->connection == connection_ && (!has_ended_ || is_dead_mount(directory_))) {
@@ -97,10 +142,16 @@ Device::~Device() {
 }
 
 Result<std::size_t> Device::read(std::span<const iovec> parts) {
-  if (!early_request_.empty()) {
-    CHECK(early_request_.size() <= parts[0].iov_len);
-    std::ranges::copy(early_request_, static_cast<std::byte*>(parts[0].iov_base));
-    return std::exchange(early_request_, {}).size();
+  if (has_early_requests()) {
+    const Bytes request = std::move(early_requests_.front());
+    early_requests_.pop_front();
+    Reader reader(request);
+    for (const iovec& part : parts) {
+      std::ranges::copy(reader.get_raw(std::min(part.iov_len, reader.left())),
+                        static_cast<std::byte*>(part.iov_base));
+    }
+    CHECK(reader.finished());
+    return request.size();
   }
   for (;;) {
     const ssize_t length = parts.size() == 1
@@ -125,6 +176,7 @@ Result<std::size_t> Device::read(std::span<const iovec> parts) {
 }
 
 bool Device::is_connected() const {
+  if (!fd_) return false;
   pollfd state{fd(), POLLIN, 0};
   return ::poll(&state, 1, 0) <= 0 || (state.revents & POLLERR) == 0;
 }
@@ -206,6 +258,7 @@ os::FileDescriptor Device::open_if_root(int directory, const std::string& name) 
 }
 
 os::FileDescriptor Device::open_root() const {
+  if (!fd_) return {};
   const std::string name = directory_.substr(directory_.rfind('/') + 1);
   os::FileDescriptor root = open_if_root(parent_.get(), name.empty() ? "." : name);
   if (root) return root;

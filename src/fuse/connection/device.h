@@ -11,6 +11,7 @@
 #include <sys/uio.h>
 
 #include <cstdint>
+#include <deque>
 #include <memory>
 #include <optional>
 #include <span>
@@ -27,13 +28,41 @@
 
 namespace plumeria::fuse {
 
+// What never changes about a connection, for a daemon that takes it over. The fields are frozen.
+struct SavedDevice {
+  std::uint32_t connection = 0;
+  std::uint32_t minor = 0, flags = 0, flags2 = 0, max_write = 0;  // of the reply to INIT
+  bool has_loop_device = false;
+  std::uint64_t root_node = 0, root = 0;
+  std::string root_path, selinux_options;
+
+  SyncfsRoute syncfs_route() const {
+    if ((flags2 & has_syncfs_2) != 0) return SyncfsRoute::init_flag;
+    return has_loop_device ? SyncfsRoute::block_device : SyncfsRoute::none;
+  }
+  void fields(auto& wire) {
+    wire(connection, minor, flags, flags2, max_write, has_loop_device, root_node, root, root_path,
+         selinux_options);
+  }
+};
+
 class Device {
  public:
   // Mounts with mount_device(). Errors name the directory and the reason.
   static Result<std::unique_ptr<Device>> open(const MountPoint& where, bool kernel_keeps_locks);
+  // Stands for another daemon's connection, and can do nothing until own(). Errc::version: that
+  // daemon has agreed with the kernel on something that this one cannot do.
+  static Result<std::unique_ptr<Device>> inherit(const MountPoint& where, const SavedDevice& saved);
   ~Device();  // Unmounts lazily if it is still mounted.
   Device(const Device&) = delete;
   Device& operator=(const Device&) = delete;
+
+  SavedDevice save() const;
+  // `requests` were read by the other daemon, and read() returns them first.
+  void own(os::FileDescriptor fd, std::vector<Bytes> requests);
+  bool has_early_requests() const { return !early_requests_.empty(); }
+  // Closes the descriptor, and leaves the mount alone from now on.
+  void disown() { fd_.reset(); }
 
   int fd() const { return fd_.get(); }
   SyncfsRoute syncfs_route() const { return syncfs_route_; }
@@ -112,7 +141,7 @@ class Device {
   const std::uint64_t root_node_;
   const fuse_init_out init_;
   const SyncfsRoute syncfs_route_;
-  Bytes early_request_;  // It was read while mounting, and read() returns it first.
+  std::deque<Bytes> early_requests_;  // They were read already, and read() returns them first.
   bool has_ended_ = false;
   // Unmounting fuseblk waits for the reply to FUSE_DESTROY. A killed daemon that is the last
   // process of its mount namespace would wait for itself on kernels that take the namespace down

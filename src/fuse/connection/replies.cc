@@ -6,6 +6,7 @@
 #include <array>
 #include <cerrno>
 #include <cstring>
+#include <map>
 
 #include "base/log/log.h"
 #include "base/number.h"
@@ -68,10 +69,45 @@ void Replies::expect(const Request& request) {
                                                      .since = now()});
 }
 
-void Replies::describe(std::uint64_t unique, Arguments arguments) {
+void Replies::describe(std::uint64_t unique, ByteView bytes, const SharedBytes& data) {
   if (unanswered_.empty()) return;
   const auto found = unanswered_.find(unique);
-  if (found != unanswered_.end()) found->second.name = name_in(found->second.opcode, arguments);
+  if (found == unanswered_.end()) return;
+  Unanswered& request = found->second;
+  request.bytes = to_bytes(bytes);
+  request.data = data;
+  request.name = name_in(request.opcode, request.arguments());
+}
+
+void Replies::interrupted(std::uint64_t unique) {
+  const auto found = unanswered_.find(unique);
+  if (found != unanswered_.end()) found->second.is_interrupted = true;
+}
+
+bool Replies::is_interrupted(std::uint64_t unique) const {
+  const auto found = unanswered_.find(unique);
+  return found == unanswered_.end() || found->second.is_interrupted;
+}
+
+std::vector<Bytes> Replies::save() const {
+  std::map<std::uint64_t, const Unanswered*> in_order;
+  for (const auto& [unique, request] : unanswered_) in_order[unique] = &request;
+  std::vector<Bytes> all;
+  for (const auto& [unique, request] : in_order) {
+    Bytes& bytes = all.emplace_back(request->bytes);
+    bytes.insert(bytes.end(), request->data.view().begin(), request->data.view().end());
+    if (!request->is_interrupted) continue;
+    const struct {
+      fuse_in_header header;
+      fuse_interrupt_in in;
+    } interrupt{{.len = sizeof interrupt, .opcode = FUSE_INTERRUPT}, {unique}};
+    all.push_back(to_bytes(std::as_bytes(std::span(&interrupt, 1))));
+  }
+  return all;
+}
+
+void Replies::disown_all() {
+  for (const auto& [unique, request] : std::exchange(unanswered_, {})) killed_.insert(unique);
 }
 
 std::vector<stats::PendingCall> Replies::pending_calls() const {
@@ -94,6 +130,7 @@ void Replies::finish(std::uint64_t unique, int error, ByteView body) {
   const bool is_written = found->second.opcode == FUSE_WRITE && error == 0;
   const std::uint64_t bytes = is_written ? Arguments(body).get<fuse_write_out>().size : body.size();
   meters_.calls.finished(call_of(found->second), now(), outcome_of(error), bytes);
+  ++sent_;
   unanswered_.erase(found);
 }
 

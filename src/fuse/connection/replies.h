@@ -48,7 +48,15 @@ class Replies {
     std::optional<std::uint32_t> owner_checked;
     std::uint32_t uid = 0;
     TimePoint since{};
-    std::string name;  // see describe()
+    bool is_interrupted = false;
+    // See describe().
+    std::string name;
+    Bytes bytes;
+    SharedBytes data;
+
+    Arguments arguments() const {
+      return Arguments(ByteView(bytes).subspan(sizeof(fuse_in_header)));
+    }
   };
 
   Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads)
@@ -56,9 +64,17 @@ class Replies {
 
   // To be called for each request that is going to be answered.
   void expect(const Request& request);
-  // Notes the name that a request is about, if it is still unanswered. Most are answered at once,
-  // and need no copy of it.
-  void describe(std::uint64_t unique, Arguments arguments);
+  // Keeps the bytes of a request, the `data` of a WRITE, and the name that it is about, if it is
+  // still unanswered. Most are answered at once, and need no copy.
+  void describe(std::uint64_t unique, ByteView bytes, const SharedBytes& data);
+  // The kernel has sent INTERRUPT for the request, which it does only once.
+  void interrupted(std::uint64_t unique);
+  bool is_interrupted(std::uint64_t unique) const;  // also true once it is killed
+  const absl::flat_hash_map<std::uint64_t, Unanswered>& unanswered() const { return unanswered_; }
+  // For a take-over: those requests as the kernel has sent them, with their INTERRUPTs.
+  std::vector<Bytes> save() const;
+  // Another daemon answers them. For their handlers here they count as killed.
+  void disown_all();
   // The unanswered requests, the oldest first, without `named_inode`.
   std::vector<stats::PendingCall> pending_calls() const;
   // Whether an unanswered request other than a GETATTR is about this directory. Its caller may have
@@ -100,6 +116,7 @@ class Replies {
   // (docs/design/kernel.md, "Direct handles"): another thread sends it.
   void send_from_pool(const Request& request, Result<Bytes> bytes);
 
+  std::uint64_t sent() const { return sent_; }
   std::uint64_t errors() const { return errors_; }
   stats::Meters& meters() { return meters_; }
   TimePoint now() const { return executor_.now(); }
@@ -114,7 +131,7 @@ class Replies {
   ThreadPool& threads_;
   absl::flat_hash_map<std::uint64_t, Unanswered> unanswered_;  // by Request::unique
   absl::flat_hash_set<std::uint64_t> killed_;
-  std::uint64_t errors_ = 0;
+  std::uint64_t sent_ = 0, errors_ = 0;
   ThrottledLog log_;
   stats::Meters meters_;
 };

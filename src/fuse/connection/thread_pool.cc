@@ -4,6 +4,8 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include <algorithm>
+
 #include "base/check.h"
 #include "base/log/log.h"
 #include "fuse/connection/thread_state.h"
@@ -56,6 +58,8 @@ ThreadPool::~ThreadPool() {
 
 std::shared_ptr<BlockingCall> ThreadPool::start(BlockingCall::Work work) {
   auto call = std::make_shared<BlockingCall>(executor_, std::move(work));
+  ++started_;
+  call->place_ = unfinished_.insert(unfinished_.end(), call.get());
   {
     const std::lock_guard lock(mutex_);
     if (queue_.empty()) queue_moved_ = executor_.now();
@@ -69,6 +73,15 @@ std::shared_ptr<BlockingCall> ThreadPool::start(BlockingCall::Work work) {
 Task<int> ThreadPool::finish(std::shared_ptr<BlockingCall> call) {
   while (!call->is_done()) co_await call->ended().next();
   co_return call->error();
+}
+
+bool ThreadPool::has_thread(std::uint32_t thread) const {
+  return thread != 0 && std::ranges::count(unfinished_, thread, &BlockingCall::thread) > 0;
+}
+
+bool ThreadPool::is_any_blocked(Duration time) {
+  return std::ranges::any_of(
+      unfinished_, [&](BlockingCall* call) { return call->blocked_for(executor_.now()) >= time; });
 }
 
 void ThreadPool::look_at_queue() {
@@ -130,7 +143,8 @@ void ThreadPool::serve(Worker& worker) {
     call->thread_ = id;
     call->error_ = call->work_();
     call->thread_ = 0;  // The next requests of this thread belong to another call.
-    executor_.post_from_any_thread([call = std::move(call)] {
+    executor_.post_from_any_thread([this, call = std::move(call)] {
+      unfinished_.erase(call->place_);
       call->is_done_ = true;
       call->work_ = nullptr;
       call->ended_.notify_all();

@@ -17,6 +17,7 @@
 #include <atomic>
 #include <condition_variable>
 #include <deque>
+#include <list>
 #include <memory>
 #include <mutex>
 #include <thread>
@@ -51,6 +52,7 @@ class BlockingCall {
   std::atomic<std::uint32_t> thread_ = 0;
   // The rest belongs to the executor's thread.
   Event ended_;
+  std::list<BlockingCall*>::iterator place_;  // in ThreadPool::unfinished_
   bool is_done_ = false, is_starved_ = false, awaits_reply_ = false;
   std::optional<TimePoint> asleep_since_;
   std::optional<Duration> cpu_time_;
@@ -67,6 +69,13 @@ class ThreadPool {
   // Returns the call's error() when it is done.
   static Task<int> finish(std::shared_ptr<BlockingCall> call);
 
+  std::uint64_t started() const { return started_; }  // calls, since the beginning
+  bool is_idle() const { return unfinished_.empty(); }
+  // Whether this thread is making one of the calls.
+  bool has_thread(std::uint32_t thread) const;
+  // Whether any call has been blocked_for() so long.
+  bool is_any_blocked(Duration time);
+
  private:
   struct Worker {
     std::thread thread;
@@ -80,6 +89,8 @@ class ThreadPool {
   const std::size_t threads_kept_;
   bool has_lacked_thread_ = false;
   Alarm next_look_;
+  std::uint64_t started_ = 0;
+  std::list<BlockingCall*> unfinished_;
   std::vector<std::unique_ptr<Worker>> workers_;
 
   std::mutex mutex_;  // guards all that follows

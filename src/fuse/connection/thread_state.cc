@@ -122,6 +122,28 @@ Status check_proc() {
   return fail(Errc::not_supported, "mounting without the /proc of this PID namespace");
 }
 
+// Requests name their callers by the numbers of the namespaces that have mounted.
+Status check_successor(std::uint32_t process, std::uint32_t uid) {
+  const auto refuse = [](const std::string& why) { return fail_because(Errc::not_permitted, why); };
+  const auto self = static_cast<std::uint32_t>(::getpid());
+  if (uid != ::geteuid()) {
+    return refuse(
+        absl::StrCat("user ", ::geteuid(), " has mounted it; run the command as that user"));
+  }
+  const std::vector<std::uint32_t> numbers = status_ids(process, "NSpid");
+  if (process == 0 || numbers.size() != status_ids(self, "NSpid").size()) {
+    return refuse("the new daemon must run in the PID namespace of the old one");
+  }
+  if (read_proc(process, "uid_map") != read_proc(self, "uid_map")) {
+    return refuse("the new daemon must run in the user namespace of the old one");
+  }
+  constexpr std::uint64_t needed = 1u << CAP_SYS_ADMIN | 1u << CAP_DAC_READ_SEARCH;
+  if ((status_mask(self, "CapEff") & ~status_mask(process, "CapEff") & needed) != 0) {
+    return refuse("the old daemon has CAP_SYS_ADMIN or CAP_DAC_READ_SEARCH, and the new one not");
+  }
+  return {};
+}
+
 // Each line has four ids, of which the last counts for files.
 void identify(fs::Caller& caller) {
   if (caller.uid != unknown_id) return;

@@ -47,6 +47,9 @@ std::optional<ProcessState> process_of(std::uint32_t thread);
 
 // Errc::not_supported unless /proc numbers threads as this process does.
 Status check_proc();
+// Errc::not_permitted, with the reason, unless that process could serve this daemon's mount: it has
+// the same user and the same PID and user namespaces, and lacks no capability that matters.
+Status check_successor(std::uint32_t process, std::uint32_t uid);
 
 // Fills in the user and the group of a caller whose request has none (-o idmap), if its thread can
 // be seen. No mount's mapping is applied to them.

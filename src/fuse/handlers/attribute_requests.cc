@@ -142,9 +142,9 @@ void AttributeRequests::heard_from(const Request& request) {
 // The kernel sends the same request as for ftruncate(2). It is harmful only if another mount may
 // have made the file longer than the kernel knows.
 bool AttributeRequests::undoes_failed_write(const Request& request, const fuse_setattr_in& in) {
-  const auto failed = failed_writes_.extract(request.thread);
-  return failed && (in.valid & FATTR_FH) != 0 && in.fh == failed.mapped().handle &&
-         kernel_.now() - failed.mapped().when <= history_timeout &&
+  const auto failed = failed_writes_.find(request.thread);
+  return failed != failed_writes_.end() && (in.valid & FATTR_FH) != 0 &&
+         in.fh == failed->second.handle && kernel_.now() - failed->second.when <= history_timeout &&
          cache_.sizes.may_be_believed(request.inode, in.size);
 }
 
@@ -180,6 +180,7 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
                          ? truncate(turn, request, changes, undoes_write)
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
   const Found done = co_await call;
+  failed_writes_.erase(request.thread);
   // The kernel has checked against a former owner. It looks the path up again, and checks once
   // more.
   if (!done && done.error().code == Errc::not_permitted && replies_.owner_checked(request.unique)) {
@@ -197,6 +198,18 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   // The kernel takes these attributes even if they are invalidated before the caller runs again. So
   // they get no timeout.
   replies_.with(request, encode_attributes(done->value, {}));
+}
+
+void AttributeRequests::save(SavedSession& saved) const {
+  for (const auto& [thread, write] : failed_writes_) {
+    saved.failed_writes.push_back({thread, write.handle, kernel_.now() - write.when});
+  }
+}
+
+void AttributeRequests::restore(const SavedSession& saved) {
+  for (const SavedFailedWrite& write : saved.failed_writes) {
+    failed_writes_[write.thread] = {write.handle, kernel_.now() - write.age};
+  }
 }
 
 }  // namespace plumeria::fuse

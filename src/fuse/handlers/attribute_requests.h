@@ -5,6 +5,7 @@
 #include <map>
 
 #include "fuse/handlers/handler.h"
+#include "fuse/takeover/saved_session.h"
 
 namespace plumeria::fuse {
 
@@ -33,6 +34,10 @@ class AttributeRequests : public Handler {
   void direct_write_failed(const Request& request, const fuse_write_in& in);
   // For every request, when it arrives.
   void heard_from(const Request& request);
+
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
 
  private:
   struct FailedWrite {

@@ -12,7 +12,25 @@ Dispatcher::Dispatcher(CacheParts& cache, const fuse_init_out& init)
 
 void Dispatcher::stop() {
   cache_.gates.stop();
-  locks_.interrupt_all();
+  locks_.stop();
+  held_back_.clear();
+}
+
+void Dispatcher::pause(Filter holds_back) {
+  holds_back_ = std::move(holds_back);
+  killed_callers_.set_paused(true);
+  locks_.suspend();
+}
+
+void Dispatcher::let_through(std::uint64_t unique) {
+  if (auto held = held_back_.extract(unique)) tasks_.spawn(std::move(held.mapped()));
+}
+
+void Dispatcher::resume() {
+  holds_back_ = nullptr;
+  killed_callers_.set_paused(false);
+  locks_.resume();
+  while (!held_back_.empty()) let_through(held_back_.begin()->first);
 }
 
 void Dispatcher::dispatch(Request request, Arguments& arguments) {
@@ -26,12 +44,23 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
   if (reloader.owns(request)) return tasks_.spawn(reloader.answer(std::move(request)));
   cache_.heard_from(request);
   attributes_.heard_from(request);
-  if (const std::optional<fs::InodeNumber> node = placeholders_.named_by(request, arguments)) {
-    return tasks_.spawn(placeholders_.answer(std::move(request), *node));
+
+  Arguments unread = arguments;
+  const std::optional<fs::InodeNumber> node = placeholders_.named_by(request, arguments);
+  Task<void> handler =
+      node ? placeholders_.answer(request, *node) : handle_names(request, arguments);
+  if (!arguments.ok()) {
+    return replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").value());
   }
-  Task<void> handler = handle_names(request, arguments);
-  if (arguments.ok()) return tasks_.spawn(std::move(handler));
-  replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").value());
+  if (holds_back_ && holds_back_(request, unread)) {
+    held_back_.emplace(request.unique, std::move(handler));
+  } else {
+    tasks_.spawn(std::move(handler));
+  }
+  // The kernel sends these in the background, and then no INTERRUPT follows.
+  if (request.opcode == FUSE_READ && (unread.get<fuse_read_in>().flags & O_DIRECT) != 0) {
+    killed_callers_.watch(request.unique);
+  }
 }
 
 void Dispatcher::forget(fs::InodeNumber inode, std::uint64_t count) {
@@ -53,6 +82,7 @@ bool Dispatcher::dispatch_unanswered(const Request& request, Arguments& argument
     }
     case FUSE_INTERRUPT: {
       const std::uint64_t unique = arguments.get<fuse_interrupt_in>().unique;
+      replies_.interrupted(unique);
       locks_.interrupt(unique);
       killed_callers_.watch(unique);
       return true;
@@ -138,13 +168,8 @@ Task<void> Dispatcher::handle_data(Request& request, Arguments& arguments) {
       return data_.flush(request, arguments.get<fuse_flush_in>());
     case FUSE_RELEASE:
       return data_.release(request, arguments.get<fuse_release_in>());
-    case FUSE_READ: {
-      const auto in = arguments.get<fuse_read_in>();
-      if (arguments.ok()) tasks_.spawn(data_.read(request, in));
-      // The kernel sends these in the background, and then no INTERRUPT follows.
-      if ((in.flags & O_DIRECT) != 0) killed_callers_.watch(request.unique);
-      return {};
-    }
+    case FUSE_READ:
+      return data_.read(request, arguments.get<fuse_read_in>());
     case FUSE_WRITE: {
       const auto in = arguments.get<fuse_write_in>();
       return data_.write(request, in, arguments.data(in.size));
@@ -210,6 +235,22 @@ Task<void> Dispatcher::handle_rest(Request& request, Arguments& arguments) {
       replies_.failed(request, ENOSYS);
       return {};
   }
+}
+
+void Dispatcher::save(SavedSession& saved) const {
+  attributes_.save(saved);
+  locks_.save(saved);
+  placeholders_.save(saved);
+  names_.save(saved);
+  syncs_.save(saved);
+}
+
+void Dispatcher::restore(const SavedSession& saved) {
+  attributes_.restore(saved);
+  locks_.restore(saved);
+  placeholders_.restore(saved);
+  names_.restore(saved);
+  syncs_.restore(saved);
 }
 
 }  // namespace plumeria::fuse

@@ -12,6 +12,7 @@
 #include "fuse/handlers/statfs_requests.h"
 #include "fuse/handlers/sync_requests.h"
 #include "fuse/handlers/xattr_requests.h"
+#include "fuse/takeover/saved_session.h"
 
 namespace plumeria::fuse {
 
@@ -27,6 +28,19 @@ class Dispatcher : public Handler {
   // Without killed requests, which may wait until the mount is stopped.
   std::size_t running() const { return tasks_.running() - replies_.killed(); }
 
+  // Until resume(), waits for file locks are suspended, and the handlers of the requests that
+  // `holds_back` chooses start only by let_through().
+  using Filter = std::function<bool(const Request&, Arguments)>;
+  void pause(Filter holds_back);
+  void let_through(std::uint64_t unique);
+  void resume();
+  bool holds_back(std::uint64_t unique) const { return held_back_.contains(unique); }
+  bool has_suspended(std::uint64_t unique) const { return locks_.has_suspended(unique); }
+
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
+
  private:
   // Returns false if the request needs a reply.
   bool dispatch_unanswered(const Request& request, Arguments& arguments);
@@ -39,14 +53,16 @@ class Dispatcher : public Handler {
 
   const bool is_setxattr_extended_;
   AttributeRequests attributes_{cache_};
-  LockRequests locks_{operations_, replies_, attributes_};
+  LockRequests locks_{kernel_.connection.executor(), operations_, replies_, attributes_};
   DataRequests data_{cache_, attributes_, locks_};
   Placeholders placeholders_{cache_};
   NameRequests names_{cache_, placeholders_};
   XattrRequests xattrs_{cache_};
   SyncRequests syncs_{cache_};
   StatfsRequests statfs_{cache_};
-  KilledCallers killed_callers_{cache_, tasks_};
+  KilledCallers killed_callers_{cache_};
+  Filter holds_back_;
+  std::map<std::uint64_t, Task<void>> held_back_;  // by Request::unique
   TaskScope tasks_;
 };
 

@@ -28,7 +28,7 @@ Task<void> KilledCallers::look_while_watched() {
 bool KilledCallers::look_at(std::uint64_t unique) {
   const Replies::Unanswered* request = replies_.find_killable(unique);
   if (request == nullptr) return false;
-  if (!is_being_killed(request->thread)) return true;
+  if (is_paused_ || !is_being_killed(request->thread)) return true;
   if (!cache_.pages.pending_writes().withdraw(unique)) return false;
   const fs::InodeNumber inode = request->inode;
   replies_.kill(unique);

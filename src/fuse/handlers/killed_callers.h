@@ -19,17 +19,20 @@ namespace plumeria::fuse {
 
 class KilledCallers : public Handler {
  public:
-  KilledCallers(CacheParts& cache, TaskScope& tasks) : Handler(cache), tasks_(tasks) {}
+  using Handler::Handler;
 
   // From now on, ends this request if its caller is killed.
   void watch(std::uint64_t unique);
+  // While this is set no request is ended, because its handler may not have started.
+  void set_paused(bool is_paused) { is_paused_ = is_paused; }
 
  private:
   Task<void> look_while_watched();
   bool look_at(std::uint64_t unique);  // Returns whether the request is still to be watched.
 
-  TaskScope& tasks_;
   std::map<std::uint64_t, TimePoint> watched_;  // by Request::unique, and since when
+  bool is_paused_ = false;
+  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

@@ -29,10 +29,10 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
   const bool has_owner = !lock.is_flock && !is_unlock;
   if (has_owner) owners_[inode][lock.owner] = in.fh;
 
-  if (wait) waiting_.insert(request.unique);
   const TimePoint began = replies_.now();
-  const Status done = co_await operations_.set_file_lock(lock, wait, request.unique);
-  if (wait) waiting_.erase(request.unique);
+  Task<Status> call = wait && !is_unlock ? wait_for_lock(request.unique, lock)
+                                         : operations_.set_file_lock(lock, wait, request.unique);
+  const Status done = co_await call;
   meter(request, lock, done, began);
   if (done && !is_unlock) co_await attributes_.revalidate_size(request);
 
@@ -52,6 +52,22 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
   if (!must_drop) co_return;
   replies_.meters().file_locks.dropped({lock.inode, lock.is_flock, lock.owner});
   (void)co_await operations_.drop_file_locks(inode, lock.is_flock, lock.owner);
+}
+
+Task<Status> LockRequests::wait_for_lock(std::uint64_t unique, clerk::FileLock lock) {
+  while (!is_stopped_ && !replies_.is_interrupted(unique)) {
+    if (is_suspended_) {
+      suspended_.insert(unique);
+      co_await resumed_.next();
+      suspended_.erase(unique);
+      continue;
+    }
+    waiting_.insert(unique);
+    const Status done = co_await operations_.set_file_lock(lock, /*wait=*/true, unique);
+    waiting_.erase(unique);
+    if (done || done.error().code != Errc::interrupted) co_return done;
+  }
+  co_return fail(Errc::interrupted);
 }
 
 void LockRequests::meter(const Request& request, const clerk::FileLock& lock, const Status& done,
@@ -74,9 +90,21 @@ void LockRequests::interrupt(std::uint64_t unique) {
   if (waiting_.contains(unique)) operations_.cancel_file_lock(unique);
 }
 
-void LockRequests::interrupt_all() {
+void LockRequests::suspend() {
+  is_suspended_ = true;
   const std::vector<std::uint64_t> all(waiting_.begin(), waiting_.end());
   for (const std::uint64_t unique : all) interrupt(unique);
+}
+
+void LockRequests::resume() {
+  is_suspended_ = false;
+  resumed_.notify_all();
+}
+
+void LockRequests::stop() {
+  is_stopped_ = true;
+  suspend();
+  resume();
 }
 
 bool LockRequests::had_any(fs::InodeNumber inode, std::uint64_t owner) {
@@ -114,6 +142,24 @@ Task<void> LockRequests::drop_locks_of_handle(fs::InodeNumber inode, std::uint64
   if (found->second.empty()) owners_.erase(found);
   for (const std::uint64_t owner : gone) {
     (void)co_await operations_.drop_file_locks(inode, false, owner);
+  }
+}
+
+void LockRequests::save(SavedSession& saved) const {
+  for (const auto& [inode, owners] : owners_) {
+    for (const auto& [owner, handle] : owners) saved.lock_owners.push_back({inode, owner, handle});
+  }
+  for (const auto& [key, owner] : replies_.meters().file_locks.all()) {
+    for (const lock::FileLock& lock : owner.held) {
+      saved.lock_users.push_back({lock, owner.uid, replies_.now() - owner.since});
+    }
+  }
+}
+
+void LockRequests::restore(const SavedSession& saved) {
+  for (const SavedLockOwner& one : saved.lock_owners) owners_[one.inode][one.owner] = one.handle;
+  for (const SavedLockUser& one : saved.lock_users) {
+    replies_.meters().file_locks.changed(replies_.now() - one.age, one.lock, one.uid);
   }
 }
 

@@ -13,26 +13,36 @@
 #include "fuse/connection/replies.h"
 #include "fuse/handlers/attribute_requests.h"
 #include "fuse/protocol/encode.h"
+#include "fuse/takeover/saved_session.h"
 
 namespace plumeria::fuse {
 
 class LockRequests {
  public:
-  LockRequests(fs::Operations& operations, Replies& replies, AttributeRequests& attributes)
-      : operations_(operations), replies_(replies), attributes_(attributes) {}
+  LockRequests(Executor& executor, fs::Operations& operations, Replies& replies,
+               AttributeRequests& attributes)
+      : operations_(operations), replies_(replies), attributes_(attributes), resumed_(executor) {}
 
   Task<void> test(Request request, fuse_lk_in in);
   Task<void> set(Request request, fuse_lk_in in, bool wait);
   // Any signal ends a wait for a lock, as on a local file system.
   void interrupt(std::uint64_t unique);
+  // Withdraws all waits for locks from the lock service, without a reply, until resume().
+  void suspend();
+  void resume();
+  bool has_suspended(std::uint64_t unique) const { return suspended_.contains(unique); }
   // The connection has ended, which no INTERRUPT tells.
-  void interrupt_all();
+  void stop();
 
   // A descriptor is closed: its process loses its fcntl locks, if it ever had any.
   bool had_any(fs::InodeNumber inode, std::uint64_t owner);
   Task<void> flush(Request request, fuse_flush_in in);
   // A handle is released, and loses its flock and its own fcntl locks.
   Task<void> released(fs::InodeNumber inode, fuse_release_in in);
+
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
 
  private:
   // The calls of one owner on one file that overlap in time.
@@ -42,6 +52,7 @@ class LockRequests {
     bool has_granted_to_killed = false, has_granted_to_living = false;
   };
   bool is_owner(fs::InodeNumber inode, std::uint64_t owner) const;
+  Task<Status> wait_for_lock(std::uint64_t unique, clerk::FileLock lock);
   Task<void> drop_locks_of_handle(fs::InodeNumber inode, std::uint64_t handle);
   void meter(const Request& request, const clerk::FileLock& lock, const Status& done,
              TimePoint began);
@@ -53,6 +64,9 @@ class LockRequests {
   absl::flat_hash_map<fs::InodeNumber, std::map<std::uint64_t, std::uint64_t>> owners_;
   absl::flat_hash_set<std::uint64_t> waiting_;  // requests that INTERRUPT can end
   std::map<std::tuple<fs::InodeNumber, bool, std::uint64_t>, Calls> calls_;
+  absl::flat_hash_set<std::uint64_t> suspended_;
+  bool is_suspended_ = false, is_stopped_ = false;
+  Event resumed_;
 };
 
 }  // namespace plumeria::fuse

@@ -307,4 +307,17 @@ Task<void> NameRequests::rename(Request request, std::string name, std::string n
   replies_.status(request, done);
 }
 
+void NameRequests::save(SavedSession& saved) const {
+  for (const auto& [name, when] : refused_creates_) {
+    if (kernel_.now() - when > history_timeout) continue;
+    saved.refused_creates.push_back({name.first, name.second});
+  }
+}
+
+void NameRequests::restore(const SavedSession& saved) {
+  for (const SavedLink& link : saved.refused_creates) {
+    refused_creates_[{link.parent, link.name}] = kernel_.now();
+  }
+}
+
 }  // namespace plumeria::fuse

@@ -8,6 +8,7 @@
 
 #include "fuse/handlers/handler.h"
 #include "fuse/handlers/placeholders.h"
+#include "fuse/takeover/saved_session.h"
 
 namespace plumeria::fuse {
 
@@ -25,6 +26,10 @@ class NameRequests : public Handler {
   Task<void> create(Request request, std::string name, fuse_create_in in);
   Task<void> remove(Request request, std::string name);
   Task<void> rename(Request request, std::string name, std::string new_name, std::uint32_t flags);
+
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
 
  private:
   using Made = Result<fs::Covered<fs::Attributes>>;

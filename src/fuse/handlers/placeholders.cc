@@ -48,4 +48,22 @@ Task<void> Placeholders::answer(Request request, fs::InodeNumber node) {
   replies_.failed(request, ESTALE);
 }
 
+void Placeholders::save(SavedSession& saved) const {
+  saved.placeholders_given = kernel_.statistics.placeholders;
+  for (const auto& [node, one] : by_node_) {
+    const SavedLink link{one.name.parent, one.name.text, one.file.inode};
+    saved.placeholders.push_back(
+        {node, one.former_parent, link, one.file.generation, one.file.mode});
+  }
+}
+
+void Placeholders::restore(const SavedSession& saved) {
+  kernel_.statistics.placeholders = saved.placeholders_given;
+  for (const SavedPlaceholder& one : saved.placeholders) {
+    const fs::Attributes file{
+        .inode = one.link.inode, .generation = one.generation, .mode = one.mode};
+    by_node_[one.node] = {Name(one.link.dentry()), file, one.former_parent};
+  }
+}
+
 }  // namespace plumeria::fuse

@@ -11,6 +11,7 @@
 #include <optional>
 
 #include "fuse/handlers/handler.h"
+#include "fuse/takeover/saved_session.h"
 
 namespace plumeria::fuse {
 
@@ -25,6 +26,10 @@ class Placeholders : public Handler {
   Task<void> answer(Request request, fs::InodeNumber node);
   // Returns false if this is no placeholder.
   bool forget(fs::InodeNumber node) { return by_node_.erase(node) > 0; }
+
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
 
  private:
   struct Placeholder {

@@ -48,4 +48,14 @@ Task<void> SyncRequests::ioctl(Request request, std::uint32_t command) {
   }
 }
 
+void SyncRequests::save(SavedSession& saved) const {
+  if (!loss_) saved.sync_loss = loss_.error().code;
+  saved.users_told.assign(told_.begin(), told_.end());
+}
+
+void SyncRequests::restore(const SavedSession& saved) {
+  if (saved.sync_loss) loss_ = fail(*saved.sync_loss, "an earlier daemon has lost changes");
+  told_.insert(saved.users_told.begin(), saved.users_told.end());
+}
+
 }  // namespace plumeria::fuse

@@ -11,6 +11,7 @@
 #include <set>
 
 #include "fuse/handlers/handler.h"
+#include "fuse/takeover/saved_session.h"
 
 namespace plumeria::fuse {
 
@@ -24,6 +25,10 @@ class SyncRequests : public Handler {
   Task<Status> sync(std::uint32_t uid);
   // ioctl_sync is sync(); there is no other command.
   Task<void> ioctl(Request request, std::uint32_t command);
+
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
 
  private:
   Task<Status> sync_for(std::uint32_t uid);

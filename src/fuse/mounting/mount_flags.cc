@@ -87,6 +87,12 @@ void apply_flags(std::string_view list, unsigned long& flags) {
 
 bool is_read_only(unsigned long flags) { return (flags & MS_RDONLY) != 0; }
 
+bool has_flags(const std::string& options, unsigned long flags) {
+  unsigned long present = 0;
+  apply_flags(options, present);
+  return (flags & ~(present | atime_flags | MS_NODIRATIME)) == 0;
+}
+
 unsigned mount_attributes(unsigned long flags) {
   unsigned attributes = 0;
   for (const Flag& flag : flags_by_name) {

@@ -1,6 +1,7 @@
 #include "fuse/mounting/watchdog.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <sys/prctl.h>
 #include <syslog.h>
@@ -12,6 +13,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <fstream>
+#include <optional>
 #include <string>
 
 #include "fuse/mounting/control_files.h"
@@ -49,24 +51,28 @@ void detach_from_daemon(int pidfd, int pipe) {
   if (null > 4) ::close(null);
 }
 
-void watch_daemon(pid_t daemon, const os::FileDescriptor& pidfd, const os::FileDescriptor& pipe) {
-  std::uint32_t connection = 0;
-  if (::read(pipe.get(), &connection, sizeof connection) != sizeof connection) return;
-  const ControlFiles control(connection);
-  while (!os::wait_for_end(pidfd, watchdog_interval)) {
-    if (!is_stuck(daemon)) continue;
-    (void)control.abort();
-    return;
+// Returns the daemon's last orders, when it has ended or cannot.
+Watchdog::Orders watch_daemon(pid_t daemon, const os::FileDescriptor& pidfd,
+                              const os::FileDescriptor& pipe) {
+  ::fcntl(pipe.get(), F_SETFL, O_NONBLOCK);
+  Watchdog::Orders orders;
+  std::optional<ControlFiles> control;
+  for (pollfd events[] = {{pidfd.get(), POLLIN, 0}, {pipe.get(), POLLIN, 0}};;) {
+    ::poll(events, 2, watchdog_interval / 1ms);
+    if ((events[1].revents & POLLHUP) != 0) events[1].fd = -1;
+    // This comes first, so that no order of a dying daemon is missed.
+    const bool has_ended = events[0].revents != 0, is_dying = has_ended || is_stuck(daemon);
+    while (::read(pipe.get(), &orders, sizeof orders) == sizeof orders) continue;
+    if (orders.connection != 0 && !has_ended) {
+      if (!control) control.emplace(orders.connection);
+      if (is_dying) (void)control->abort();
+    }
+    if (is_dying) return orders;
   }
 }
 
-// The pipe has the timeouts of Watchdog::arm(), of which the last one counts.
-void clean_up_if_armed(const os::FileDescriptor& pidfd, const os::FileDescriptor& pipe,
-                       const std::function<void()>& clean_up) {
-  ::fcntl(pipe.get(), F_SETFL, O_NONBLOCK);
-  std::uint32_t seconds = 0;
-  for (std::uint32_t word = 0; ::read(pipe.get(), &word, sizeof word) == sizeof word;)
-    seconds = word;
+void clean_up_within(std::uint32_t seconds, const os::FileDescriptor& pidfd,
+                     const std::function<void()>& clean_up) {
   if (seconds == 0) return;
   os::raise_after(SIGKILL, std::chrono::seconds(seconds));
   if (os::wait_for_end(pidfd, std::chrono::seconds(seconds))) clean_up();
@@ -90,19 +96,23 @@ Result<Watchdog> Watchdog::start(const std::function<void()>& clean_up) {
   if (child > 0) return Watchdog(std::move(to_child));
   detach_from_daemon(pidfd.get(), from_daemon.get());
   const os::FileDescriptor kept_pidfd(3), kept_pipe(4);
-  watch_daemon(daemon, kept_pidfd, kept_pipe);
-  clean_up_if_armed(kept_pidfd, kept_pipe, clean_up);
+  const Orders orders = watch_daemon(daemon, kept_pidfd, kept_pipe);
+  clean_up_within(orders.cleanup_seconds, kept_pidfd, clean_up);
   std::_Exit(0);
 }
 
-void Watchdog::watch(std::uint32_t connection) { send(connection); }
-
-void Watchdog::arm(std::chrono::seconds timeout) {
-  send(static_cast<std::uint32_t>(timeout.count()));
+void Watchdog::watch(std::uint32_t connection) {
+  orders_.connection = connection;
+  send_orders();
 }
 
-void Watchdog::send(std::uint32_t word) {
-  if (::write(to_child_.get(), &word, sizeof word) < 0) std::perror("watchdog");
+void Watchdog::arm(std::chrono::seconds timeout) {
+  orders_.cleanup_seconds = static_cast<std::uint32_t>(timeout.count());
+  send_orders();
+}
+
+void Watchdog::send_orders() {
+  if (::write(to_child_.get(), &orders_, sizeof orders_) < 0) std::perror("watchdog");
 }
 
 }  // namespace plumeria::fuse

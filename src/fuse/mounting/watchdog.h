@@ -22,20 +22,25 @@ namespace plumeria::fuse {
 
 class Watchdog {
  public:
+  struct Orders {
+    std::uint32_t connection = 0, cleanup_seconds = 0;
+  };
+
   // Forks the watchdog of this process. `clean_up` runs there, on the memory as it is now and
   // without any open file, if all threads of the daemon have ended while the watchdog was armed.
   static Result<Watchdog> start(const std::function<void()>& clean_up);
 
-  // Names the connection that is to be aborted (Device::connection()).
+  // Names the connection that is to be aborted (Device::connection()); 0: none.
   void watch(std::uint32_t connection);
-  // The cleanup is cut short after `timeout`, and zero disarms it. Requires: watch().
+  // The cleanup is cut short after `timeout`, and zero disarms it.
   void arm(std::chrono::seconds timeout);
 
  private:
   explicit Watchdog(os::FileDescriptor to_child) : to_child_(std::move(to_child)) {}
-  void send(std::uint32_t word);
+  void send_orders();
 
   os::FileDescriptor to_child_;
+  Orders orders_;
 };
 
 }  // namespace plumeria::fuse

@@ -199,4 +199,20 @@ void DentryTable::sweep(TimePoint now) {
   }
 }
 
+std::vector<SavedDentry> DentryTable::save(TimePoint now) const {
+  std::vector<SavedDentry> all;
+  for (const auto& [parent, directory] : directories_) {
+    for (const auto& [name, entry] : directory.entries) {
+      if (entry.kept_until <= now) continue;
+      all.push_back({{parent, name, entry.inode}, entry.kept_until - now, entry.is_cached});
+    }
+  }
+  return all;
+}
+
+void DentryTable::restore(TimePoint now, const SavedDentry& saved) {
+  put(now, saved.link.dentry(), {saved.link.inode, now + saved.kept_for, saved.is_cached});
+  directories_[saved.link.parent].revoked = ++stamp_;
+}
+
 }  // namespace plumeria::fuse

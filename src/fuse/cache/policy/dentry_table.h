@@ -87,6 +87,10 @@ class DentryTable {
 
   std::size_t size() const { return size_; }
 
+  // For a take-over. The directory of a restored dentry is unchecked.
+  std::vector<SavedDentry> save(TimePoint now) const;
+  void restore(TimePoint now, const SavedDentry& saved);
+
  private:
   struct Entry {
     fs::InodeNumber inode{};

@@ -160,4 +160,35 @@ std::string InodeNames::path_of(fs::InodeNumber inode, const RecentNames* recent
   return path.empty() ? "/" : path;
 }
 
+std::vector<SavedName> InodeNames::save() const {
+  std::vector<SavedName> all;
+  all.reserve(by_inode_.size());
+  for (auto at = by_inode_.begin(); at != by_inode_.end();) {
+    const fs::InodeNumber inode = at->first.first;
+    std::pair<TimePoint, std::size_t> last{TimePoint::min(), 0};
+    for (; at != by_inode_.end() && at->first.first == inode; ++at) {
+      const Record& record = at->second;
+      last = std::max(last, {record.given, all.size()});
+      all.push_back({{record.name.parent, record.name.text, inode},
+                     inode_at(record.name.dentry()) == inode,
+                     is_active(record)});
+    }
+    all[last.second].is_last = true;
+  }
+  return all;
+}
+
+void InodeNames::restore(TimePoint now, const SavedName& saved) {
+  const fs::Dentry dentry = saved.link.dentry();
+  const std::uint64_t hash = hash_of(dentry);
+  const TimePoint usable_until = saved.is_active ? now + cached_name_lifetime : TimePoint();
+  by_inode_[{saved.link.inode, hash}] = {Name(dentry), saved.is_last ? now : now - Duration(1),
+                                         usable_until};
+  if (saved.is_current) by_name_[hash] = saved.link.inode;
+  if (!saved.is_current && !saved.is_active) return;
+  TimePoint& latest = directories_[dentry.parent].usable_until;
+  latest = std::max(latest, usable_until);
+  revoked(dentry.parent);
+}
+
 }  // namespace plumeria::fuse

@@ -21,6 +21,7 @@
 
 #include "base/time.h"
 #include "fs/operations.h"
+#include "fuse/cache/policy/saved_records.h"
 
 namespace plumeria::fuse {
 
@@ -86,6 +87,10 @@ class InodeNames {
   // For messages: the path in the store by last names, or from the nearest inode without a name.
   // `recent`, if given, is asked for the names that are missing here.
   std::string path_of(fs::InodeNumber inode, const RecentNames* recent = nullptr) const;
+
+  // For a take-over. An active name counts as just cached, and its directory as revoked.
+  std::vector<SavedName> save() const;
+  void restore(TimePoint now, const SavedName& saved);
 
  private:
   struct Record {

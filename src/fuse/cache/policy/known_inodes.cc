@@ -1,13 +1,17 @@
 #include "fuse/cache/policy/known_inodes.h"
 
-#include <absl/hash/hash.h>
 #include <sys/stat.h>
+
+#include <array>
+
+#include "base/checksum.h"
 
 namespace plumeria::fuse {
 namespace {
 
 std::uint16_t permissions_of(const fs::Attributes& attributes) {
-  return static_cast<std::uint16_t>(absl::HashOf(attributes.mode, attributes.uid, attributes.gid));
+  const std::array all{attributes.mode, attributes.uid, attributes.gid};
+  return static_cast<std::uint16_t>(checksum(std::as_bytes(std::span(all))));
 }
 
 }  // namespace
@@ -91,6 +95,20 @@ std::vector<fs::InodeNumber> KnownInodes::all() const {
   all.reserve(inodes_.size() + 1);
   inodes_.for_each([&all](fs::InodeNumber inode, const Known&) { all.push_back(inode); });
   return all;
+}
+
+std::vector<SavedInode> KnownInodes::save() const {
+  std::vector<SavedInode> all;
+  inodes_.for_each([&all](fs::InodeNumber inode, const Known& known) {
+    all.push_back({inode, known.count, known.generation, known.owner, known.permissions,
+                   known.is_directory, known.is_reused});
+  });
+  return all;
+}
+
+void KnownInodes::restore(const SavedInode& saved) {
+  inodes_[saved.inode] = {saved.lookups,     saved.generation,   saved.owner,
+                          saved.permissions, saved.is_directory, saved.is_reused};
 }
 
 }  // namespace plumeria::fuse

@@ -11,6 +11,7 @@
 
 #include "base/containers/packed_map.h"
 #include "fs/operations.h"
+#include "fuse/cache/policy/saved_records.h"
 
 namespace plumeria::fuse {
 
@@ -40,11 +41,15 @@ class KnownInodes {
   // Packs idle entries. To be called now and then.
   void pack() { inodes_.pack(); }
 
+  // For a take-over.
+  std::vector<SavedInode> save() const;
+  void restore(const SavedInode& saved);
+
  private:
   struct Known {
     std::uint64_t count = 0, generation = 0;
     std::uint32_t owner = 0;
-    std::uint16_t permissions = 0;  // a hash
+    std::uint16_t permissions = 0;  // a checksum
     bool is_directory = false, is_reused = false;
   };
   struct Packed {

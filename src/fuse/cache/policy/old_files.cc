@@ -130,4 +130,20 @@ void OldFiles::removed(TimePoint when, fs::Dentry dentry, Stamp stamp) {
   take(when, dentry, stamp);
 }
 
+std::vector<SavedLink> OldFiles::save(const std::vector<SavedName>& names) const {
+  std::vector<SavedLink> all;
+  for (const auto& [parent, directory] : directories_) {
+    for (const auto& [name, entry] : directory.entries) all.push_back({parent, name, entry.file});
+  }
+  for (const SavedName& name : names) {
+    if (name.is_current && covered_.contains(name.link.inode)) all.push_back(name.link);
+  }
+  return all;
+}
+
+void OldFiles::restore(TimePoint now, const SavedLink& saved) {
+  take(now, saved.dentry(), stamp_);
+  put(saved.dentry(), {saved.inode, now, TimePoint::min(), ++stamp_});
+}
+
 }  // namespace plumeria::fuse

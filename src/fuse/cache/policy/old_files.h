@@ -72,6 +72,11 @@ class OldFiles {
   // The same, and the kernel has dropped the dentry.
   void removed(TimePoint when, fs::Dentry dentry, Stamp stamp);
 
+  // For a take-over: the names that may have a long timeout. `names` are those of InodeNames, which
+  // is restored first. A restored name is overdue, as after the loss of a lease.
+  std::vector<SavedLink> save(const std::vector<SavedName>& names) const;
+  void restore(TimePoint now, const SavedLink& saved);
+
  private:
   struct Entry {
     fs::InodeNumber file{};

@@ -52,19 +52,31 @@ void OpenHandles::open_failed(fs::InodeNumber inode) {
 void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags) {
   CHECK(is_open(inode));
   count(files_[inode], flags, 1);
-  flags_[handle] = flags;
+  handles_[handle] = {handle, inode, flags};
 }
 
 void OpenHandles::closed(fs::InodeNumber inode, fs::HandleId handle) {
-  const auto flags = flags_.extract(handle);
-  if (flags.empty() || !is_open(inode)) return;  // Both numbers come from the kernel.
-  count(files_.at(inode), flags.mapped(), -1);
+  const auto closed = handles_.extract(handle);
+  if (closed.empty() || !is_open(inode)) return;  // Both numbers come from the kernel.
+  count(files_.at(inode), closed.mapped().flags, -1);
   if (!may_be_mapped(inode)) with_mapped_pages_.erase(inode);
   open_failed(inode);
 }
 
 void OpenHandles::has_pages(fs::InodeNumber inode) {
   if (may_be_mapped(inode)) with_mapped_pages_.insert(inode);
+}
+
+std::vector<fs::InodeNumber> OpenHandles::open_files() const {
+  std::vector<fs::InodeNumber> all;
+  for (const auto& file : files_) all.push_back(file.first);
+  return all;
+}
+
+std::vector<SavedHandle> OpenHandles::save() const {
+  std::vector<SavedHandle> all;
+  for (const auto& handle : handles_) all.push_back(handle.second);
+  return all;
 }
 
 }  // namespace plumeria::fuse

@@ -8,6 +8,7 @@
 #include <cstdint>
 
 #include "fs/operations.h"
+#include "fuse/cache/policy/saved_records.h"
 
 namespace plumeria::fuse {
 
@@ -43,6 +44,9 @@ class OpenHandles {
   // Whether any memory of any process may be a writable mapping of a file of this mount.
   bool may_have_mapped_pages() const { return !with_mapped_pages_.empty(); }
 
+  std::vector<fs::InodeNumber> open_files() const;  // in no order
+  std::vector<SavedHandle> save() const;            // for a take-over
+
  private:
   struct Counts {
     std::uint32_t handles = 0, writers = 0, mappable = 0, cached_writers = 0;
@@ -54,7 +58,7 @@ class OpenHandles {
 
   const Options options_;
   absl::flat_hash_map<fs::InodeNumber, Counts> files_;
-  absl::flat_hash_map<fs::HandleId, std::uint32_t> flags_;  // as opened; fcntl(2) changes them
+  absl::flat_hash_map<fs::HandleId, SavedHandle> handles_;  // as opened; fcntl(2) changes flags
   absl::flat_hash_set<fs::InodeNumber> with_mapped_pages_;
 };
 

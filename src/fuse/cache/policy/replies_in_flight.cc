@@ -68,4 +68,17 @@ bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, R
   return is_found;
 }
 
+// Replies to thread 0 are not told apart, so a later one may hide one that is meant.
+bool RepliesInFlight::any_sent_by(TimePoint now, TimePoint sent_by) {
+  const auto is_recent = [=](const auto& entry) {
+    return now - std::min(entry.second.first, sent_by) < reply_timeout;
+  };
+  const auto has_not_run = [&](auto& entry) {
+    return entry.second.answered <= sent_by &&
+           progress_of(now, entry.first, entry.second, reply_timeout) == Progress::none;
+  };
+  return std::ranges::any_of(unseen_, is_recent) ||
+         std::ranges::count_if(callers_, has_not_run) > 0;
+}
+
 }  // namespace plumeria::fuse

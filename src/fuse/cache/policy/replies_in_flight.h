@@ -49,6 +49,8 @@ class RepliesInFlight {
   // been answered after `sent_by` do not count.
   bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range(),
            Duration unseen_timeout = unseen_caller_timeout, TimePoint sent_by = TimePoint::max());
+  // Like any(), for every effect and inode, and with reply_timeout for unseen threads.
+  bool any_sent_by(TimePoint now, TimePoint sent_by);
 
  private:
   struct Reply {

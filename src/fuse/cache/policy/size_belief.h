@@ -20,6 +20,8 @@ class SizeBelief {
   // Whether the kernel may believe in less, or in more, than `size`.
   bool may_be_less_than(std::uint64_t size) const { return now_.least < size; }
   bool may_be_more_than(std::uint64_t size) const { return now_.most > size; }
+  std::uint64_t least() const { return now_.least; }
+  std::uint64_t most() const { return now_.most; }
 
   // A reply names this size, and may be ignored.
   void told(std::uint64_t size) {
