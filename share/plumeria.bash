@@ -12,7 +12,8 @@ _plumeria_options() {
     discover) echo "--json --timeout" ;;
     upgrade) echo "--tls --json $ceph" ;;
     destroy) echo "--yes -y $ceph" ;;
-    mount) echo "--tls -o --fake --cache-size --no-transfer --coordinator-listen --metrics $ceph $daemon" ;;
+    mount) echo "--tls -o --fake --cache-size --no-transfer --coordinator-listen --metrics" \
+      "--take-over $ceph $daemon" ;;
     dashboard) echo "--tls --listen --json $ceph $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --no-announce --listen --lease --revoke-deadline --metrics" \

@@ -29,22 +29,23 @@ void send_abandon(access::Link& link, lock::LeaseNumber lease) {
 
 }  // namespace
 
-// The leases are looked up in the view, because a number would mean another mount's lease if the
-// store had been replaced meanwhile.
+Task<Result<std::vector<lock::LeaseNumber>>> live_leases_of(access::Link& link, DaemonName daemon) {
+  CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(link.disk()));
+  const std::string label = lock::recorded_label(daemon.label);
+  std::vector<lock::LeaseNumber> leases;
+  for (const lock::LeaseRecord& record : seen.view.leases) {
+    if (record.instance >> lock::daemon_id_shift != daemon.id || record.label != label) continue;
+    if (record.state == lock::LeaseState::live) leases.push_back(record.lease);
+  }
+  co_return leases;
+}
+
 Task<void> abandon_leases(World world, access::Link& link, DaemonName dead, TimePoint dead_since) {
   co_await sleep_until(world.executor, dead_since + dead_mount_cache_time);
-  const std::string label = lock::recorded_label(dead.label);
   while (world.clock.now() < dead_since + abandon_timeout) {
-    const Result<lockd::Sighting> seen = co_await lockd::read_view(link.disk());
-    if (!seen) co_return;
-    bool has_lease = false;
-    for (const lock::LeaseRecord& record : seen->view.leases) {
-      if (record.instance >> lock::daemon_id_shift != dead.id || record.label != label) continue;
-      if (record.state != lock::LeaseState::live) continue;
-      send_abandon(link, record.lease);
-      has_lease = true;
-    }
-    if (!has_lease) co_return;
+    const auto leases = co_await live_leases_of(link, dead);
+    if (!leases || leases->empty()) co_return;
+    for (const lock::LeaseNumber lease : *leases) send_abandon(link, lease);
     co_await sleep_for(world, abandon_again_after);
   }
 }

@@ -19,6 +19,10 @@ struct DaemonName {
   std::uint32_t id = 0;
 };
 
+// They are looked up in the view, because a number would mean another mount's lease in another
+// store. The link outlives the task.
+Task<Result<std::vector<lock::LeaseNumber>>> live_leases_of(access::Link& link, DaemonName daemon);
+
 constexpr Duration abandon_timeout = 60s;
 
 // Returns when no lease of the daemon is live, or `abandon_timeout` after its death. The link

@@ -34,11 +34,11 @@ MountDaemon::MountDaemon(Process& process, MountHost& host, access::Link& link,
 Task<Status> MountDaemon::run() {
   CO_TRY_STATUS(co_await start());
   process_.offer_metrics([this] { return metrics_sample(); });
+  co_await host_.finish_start();
   process_.ready("");
   log_info(absl::StrCat("mounted ", what(), " at ", options_.directory));
   tasks_.spawn(unmount_when_asked());
   while (phase_ < Phase::unmounted) co_await changed_.next();
-  log_info("unmounted; writing everything back");
   const Status written = co_await write_back();
   if (written) log_info("all is written");
   co_await admin_.ended(written);
@@ -49,32 +49,40 @@ Task<Status> MountDaemon::run() {
 
 Task<Status> MountDaemon::start() {
   CO_TRY_STATUS(co_await mount_->start());
-  if (!options_.subdirectory.empty()) CO_TRY_STATUS(co_await enter_subdirectory());
+  const Duration lease = mount_->status().clerk.join_result.lease_duration;
+  const Duration margin = lock::lease_margin({.duration = lease});
+  if (link_.traits().is_shared) host_.arm_watchdog(lease);
+  if (options_.takes_over) {
+    CO_TRY_STATUS(co_await leave_unless(host_.take_device(margin)));
+  } else if (!options_.subdirectory.empty()) {
+    Task<Status> entering = host_.show_only(mount_->operations(), options_.subdirectory);
+    CO_TRY_STATUS(co_await leave_unless(std::move(entering)));
+  }
   space_watch_.emplace(world_, link_.disk(), options_.store);
   scrub_watch_.start(link_.disk());
   if (process_.has_metrics()) space_watch_->follow_snapshots();
   link_.on_store_gone([this](const Error& error) { mount_->store_is_gone(error.what); });
-  const Duration lease = mount_->status().clerk.join_result.lease_duration;
-  if (link_.traits().is_shared) host_.arm_watchdog(lease);
   host_.listen();  // before the first reply, so that whoever can use the mount finds its socket
-  host_.start(mount_->operations(), lock::lease_margin({.duration = lease}), [this] {
-    begins_to_end();
-    phase_ = Phase::unmounted;
-    changed_.notify_all();
+  host_.start(mount_->operations(), margin, [this] {
+    log_info("unmounted; writing everything back");
+    has_no_kernel();
   });
   observer_.start(*mount_, admin_);
   answer_questions();
   co_return Status();
 }
 
-// After a mistyped path the mount leaves in good order, so that nobody waits for its lease.
-Task<Status> MountDaemon::enter_subdirectory() {
-  const Status entered = co_await host_.show_only(mount_->operations(), options_.subdirectory);
-  if (entered) co_return entered;
+// After a mistyped path or a refused take-over the mount leaves in good order, so that nobody waits
+// for its lease.
+Task<Status> MountDaemon::leave_unless(Task<Status> step) {
+  const Status done = co_await step;
+  if (done) co_return done;
   link_.ending();
   const Status left = co_await mount_->stop();
-  if (left) (void)co_await link_.stop();
-  co_return entered;
+  if (!left) co_return done;
+  host_.arm_watchdog({});
+  (void)co_await link_.stop();
+  co_return done;
 }
 
 // ---- Questions ----
@@ -168,6 +176,12 @@ void MountDaemon::give_up(const Error& error) {
 
 void MountDaemon::begins_to_end() {
   if (!losses_before_end_) losses_before_end_ = mount_->status().losses_of_changes;
+}
+
+void MountDaemon::has_no_kernel() {
+  begins_to_end();
+  phase_ = Phase::unmounted;
+  changed_.notify_all();
 }
 
 Task<void> MountDaemon::unmount_when_asked() {

@@ -43,6 +43,13 @@ class MountHost : public observe::CallSource {
   virtual net::Transport& admin_transport() = 0;
   virtual void listen() = 0;
   virtual void report_to(admin::StatusReport& report) = 0;
+
+  // In a take-over: gets the kernel's connection from the old daemon, in place of show_only().
+  virtual Task<Status> take_device(Duration /*lease_margin*/) {
+    co_return fail(Errc::not_supported);
+  }
+  // The last step before the daemon is ready.
+  virtual Task<void> finish_start() { co_return; }
 };
 
 struct MountDaemonOptions {
@@ -51,6 +58,7 @@ struct MountDaemonOptions {
   std::string subdirectory;      // empty: the whole tree
   mount::MountOptions mount;
   admin::AskCeph::Answer ceph;
+  bool takes_over = false;
 };
 
 class MountDaemon {
@@ -66,9 +74,15 @@ class MountDaemon {
 
   admin::StatusReport status();
 
+  // For a take-over by another daemon. After handed_over() this one leaves, and run() returns.
+  mount::Mount& mount() { return *mount_; }
+  bool is_ending() const { return is_stop_asked_ || phase_ != Phase::mounted; }
+  void handed_over() { has_no_kernel(); }
+
  private:
   Task<Status> start();
-  Task<Status> enter_subdirectory();
+  Task<Status> leave_unless(Task<Status> step);
+  void has_no_kernel();
   void answer_questions();
   Task<admin::AnswerTo<admin::AskSync>> answer_sync();
   Task<Result<admin::NewSnapshot>> create_snapshot(std::string name);

@@ -25,7 +25,7 @@ list(APPEND full applications/nfs commands/discover)
 list(APPEND quick monitoring/dashboard monitoring/metrics)
 list(APPEND full coherence/trees)
 list(APPEND quick commands/take_over)
-list(APPEND full commands/upgrading)
+list(APPEND full commands/successor commands/upgrading)
 list(APPEND full monitoring/browser monitoring/prometheus)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
 set(alone applications/renamed_directory coherence/sizes crash/network crash/replay posix/handles

@@ -23,6 +23,11 @@ std::string admin_address_of_mount(const std::string& path) {
   return admin_address(mount ? mount->connection : 0);
 }
 
+std::string take_over_socket(std::uint32_t connection) {
+  const std::string path = socket_path_of(admin_address(connection));
+  return path.substr(0, path.rfind('.')) + ".next";
+}
+
 std::unique_ptr<os::SocketNote> publish_daemon_id(const std::string& address, std::uint32_t id) {
   return std::make_unique<os::SocketNote>(socket_path_of(address) + ".id", absl::StrCat(id));
 }

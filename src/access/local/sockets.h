@@ -27,6 +27,8 @@ std::string admin_address(std::string_view path);
 std::string admin_address(std::uint32_t connection);
 // The admin socket of the mount at `path`. If that is no Plumeria mount, nobody listens there.
 std::string admin_address_of_mount(const std::string& path);
+// The path of the socket at which the daemon of a mount waits for a successor.
+std::string take_over_socket(std::uint32_t connection);
 // Leaves the ID of a mount's daemon beside its admin socket, for as long as the result lives.
 // published_daemon_id() finds it there even if the daemon hangs or was killed.
 std::unique_ptr<os::SocketNote> publish_daemon_id(const std::string& address, std::uint32_t id);

@@ -38,9 +38,13 @@ struct MountSettings {
   std::string coordinator_listen;
   bool over_files = false;  // The directory need not be empty.
   bool has_snapshot_directory = true;
+  std::optional<std::uint64_t> cache_size;  // in place of that of `mount`
+  // Take the mount at the directory over from its daemon. The target may then be empty, and it and
+  // all else that is not set are as that daemon has them.
+  bool takes_over = false;
 };
-Result<int> become_mount(const std::string& target, access::Context context, MountSettings settings,
-                         const LaunchOptions& options);
+Result<int> become_mount(std::string target, access::Context context, MountSettings settings,
+                         LaunchOptions options);
 
 struct ServeSettings {
   std::string listen{os::default_listen_address};

@@ -29,6 +29,7 @@ class Launch final : public os::Daemon {
   [[noreturn]] void die(const Error& error) { Daemon::die(error, settings_.exit_code_of(error)); }
   const std::string& metrics_address() const { return settings_.metrics; }
   const access::Tls& tls() const { return tls_; }
+  std::optional<int> nice() const { return settings_.nice; }
 
  private:
   const LaunchOptions settings_;

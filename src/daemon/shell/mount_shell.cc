@@ -15,6 +15,8 @@
 #include "daemon/dead_daemon.h"
 #include "daemon/mount_daemon.h"
 #include "daemon/shell/launch.h"
+#include "daemon/shell/predecessor.h"
+#include "daemon/shell/successor.h"
 #include "fuse/connection/thread_state.h"
 #include "fuse/mounting/mount_flags.h"
 #include "fuse/mounting/watchdog.h"
@@ -45,27 +47,39 @@ using As = access::JoinOptions::As;
   std::_Exit(EXIT_SUCCESS);
 }
 
+std::string port_in(const std::string& address) { return address.substr(address.rfind(':') + 1); }
+
 class MountShell final : public MountHost {
  public:
+  // `offer` is that of the daemon whose mount this one takes over, if any.
   MountShell(Launch& launch, fuse::Watchdog& watchdog, access::Store& store,
-             const MountSettings& settings)
-      : launch_(launch), watchdog_(watchdog), store_(store), settings_(settings) {}
+             const MountSettings& settings, const std::optional<take_over::Offer>& offer)
+      : launch_(launch), watchdog_(watchdog), store_(store), settings_(settings), offer_(offer) {}
 
   Status run() {
-    TRY_STATUS(process_.listen_for_metrics());
+    const Status has_port = process_.listen_for_metrics();
+    awaits_metrics_port_ =
+        !has_port && offer_ && port_in(offer_->metrics) == port_in(launch_.metrics_address());
+    if (!awaits_metrics_port_) TRY_STATUS(has_port);
     // logind sends SIGHUP along with SIGTERM, and they arrive in either order: that is one request.
     process_.on_stop(
         [this](int signal) { signal == SIGHUP ? daemon_->stop() : daemon_->insist_on_stop(); });
     TRY(link_, join());
-    if (link_->traits().is_shared) succeed_dead_daemon();
+    if (!offer_) succeed_dead_daemon();
+    if (offer_ && !may_be_same_store()) {
+      (void)runtime_.run(link_->stop());
+      return fail_because(Errc::mismatch,
+                          settings_.point.directory + " is a mount of another store or snapshot");
+    }
     TRY(session_, fuse::Session::open(runtime_.executor, session_options()));
-    watchdog_.watch(session_->connection());
+    if (!offer_) watchdog_.watch(session_->connection());
     MountDaemonOptions options{.store = store_.name(),
                                .directory = settings_.point.directory,
                                .snapshot = settings_.snapshot,
                                .subdirectory = settings_.subdirectory,
                                .mount = settings_.mount,
-                               .ceph = access::describe_ceph_access(store_.context().ceph)};
+                               .ceph = access::describe_ceph_access(store_.context().ceph),
+                               .takes_over = offer_.has_value()};
     options.mount.is_transferring = [meter = os::TransferMeter()](TimePoint now) mutable {
       return meter.is_transferring(now);
     };
@@ -84,6 +98,7 @@ class MountShell final : public MountHost {
   // with it, as in a container. The note tells the next daemon of this one's death. Its name lacks
   // that of the host, which may change with the container.
   void succeed_dead_daemon() {
+    if (!link_->traits().is_shared) return;
     os::make_socket_directory();
     if (!os::is_socket_directory_trusted()) return;
     const std::string place = store_.name() + ":" + settings_.point.directory;
@@ -107,6 +122,7 @@ class MountShell final : public MountHost {
     // A store that is only mounted read-only can be remounted, so it still needs syncfs.
     options.mount_point.wants_syncfs &=
         !settings_.mount.is_read_only && (traits.holds_store || traits.is_shared);
+    if (offer_) options.inherited = offer_->device;
     options.status = [this] {
       admin::StatusReport status = daemon_->status();
       status.hides_lost_paths = true;
@@ -119,6 +135,68 @@ class MountShell final : public MountHost {
         .cache_size = std::max(settings_.mount.cache_size / 8, cache_size_min)};
     options.snapshots = &snapshots_.emplace(runtime_.world(), *disk, each);
     return options;
+  }
+
+  // ---- Take-over ----
+
+  disk::SnapshotId snapshot_id() {
+    admin::StatusReport report;
+    link_->report_to(report);
+    return report.snapshot ? report.snapshot->id : disk::SnapshotId::none;
+  }
+
+  // The old daemon of a shared store checks that itself.
+  bool may_be_same_store() {
+    if (settings_.snapshot.empty()) return link_->traits().is_shared;
+    return store_.name() == offer_->store && snapshot_id() == offer_->snapshot_id;
+  }
+
+  take_over::Offer make_offer() {
+    return {.pid = os::process_id(),
+            .device = session_->device().save(),
+            .store = store_.name(),
+            .directory = settings_.point.directory,
+            .snapshot = settings_.snapshot,
+            .snapshot_id = snapshot_id(),
+            .allows_others = settings_.point.allows_others,
+            .wants_idmap = settings_.point.wants_idmap,
+            .has_snapshot_directory = settings_.has_snapshot_directory,
+            .syncs_names = settings_.mount.syncs_names,
+            .transfers = settings_.mount.transfers,
+            .cache_size = settings_.mount.cache_size,
+            .coordinator_listen = settings_.coordinator_listen,
+            .log = launch_.log_for_another(),
+            .pid_file = launch_.pid_file(),
+            .metrics = launch_.metrics_address(),
+            .nice = launch_.nice()};
+  }
+
+  Task<Status> take_device(Duration lease_margin) override {
+    successor_.emplace(take_over::SuccessorUses{runtime_.executor, launch_, *session_, watchdog_,
+                                                settings_, *offer_});
+    return successor_->take_device(daemon_->mount(), lease_margin);
+  }
+
+  Task<void> finish_start() override {
+    if (!successor_) co_return listen_for_successor();
+    log_info(absl::StrCat("took over from process ", offer_->pid));
+    succeed_dead_daemon();
+    const Status has_port = awaits_metrics_port_ ? process_.listen_for_metrics() : Status();
+    if (!has_port) launch_.still_waits("warning: " + has_port.error().message());
+    co_await daemon_->mount().protect_inherited();
+    listen_for_successor();
+    co_await successor_->relieve();
+  }
+
+  void listen_for_successor() {
+    if (!session_->is_connected()) return;  // Its number may be another mount's by now.
+    const auto free_resources = [this] {
+      process_.stop_metrics();
+      life_note_.reset();
+    };
+    predecessor_.emplace(take_over::PredecessorUses{runtime_, *link_, *session_, watchdog_,
+                                                    *daemon_, [this] { return make_offer(); },
+                                                    free_resources});
   }
 
   // ---- observe::CallSource ----
@@ -191,6 +269,8 @@ class MountShell final : public MountHost {
   fuse::Watchdog& watchdog_;
   access::Store& store_;
   const MountSettings& settings_;
+  const std::optional<take_over::Offer>& offer_;
+  bool awaits_metrics_port_ = false;  // The old daemon has it.
   RealProcess process_{launch_};
   access::Runtime& runtime_ = process_.runtime();
   os::AsioTransport transport_{runtime_.executor, runtime_.random, {}};
@@ -200,6 +280,9 @@ class MountShell final : public MountHost {
   std::optional<snapdir::InProcessSnapshots> snapshots_;
   std::unique_ptr<fuse::Session> session_;
   std::optional<MountDaemon> daemon_;
+  // This daemon in each of the two roles.
+  std::optional<take_over::Successor> successor_;
+  std::optional<take_over::Predecessor> predecessor_;
   TaskScope tasks_;
 };
 
@@ -215,21 +298,28 @@ Status check_place(const std::string& target, access::Store& store, MountSetting
     return fail(Errc::invalid, "store and mount point are inside one another");
   }
   point.source = store.name() + (settings.snapshot.empty() ? "" : "@" + settings.snapshot);
+  if (settings.takes_over) return {};
   return access::check_mount_point(point.directory, settings.over_files);
 }
 
 }  // namespace
 
-Result<int> become_mount(const std::string& target, access::Context context, MountSettings settings,
-                         const LaunchOptions& options) {
+Result<int> become_mount(std::string target, access::Context context, MountSettings settings,
+                         LaunchOptions options) {
+  std::optional<take_over::Offer> offer;
+  if (settings.takes_over) {
+    TRY(offer, take_over::inherit_settings(settings, options, context));
+    if (target.empty()) target = offer->store;
+  }
   const auto naming = settings.snapshot.empty() ? access::Naming::server : access::Naming::mount;
   TRY(const auto store, access::find_store(target, naming, std::move(context)));
   TRY_STATUS(check_place(target, *store, settings));
   mount::MountOptions& mount = settings.mount;
+  mount.cache_size = settings.cache_size.value_or(mount.cache_size);
   mount.label = absl::StrCat(os::host_name(), ":", settings.point.directory);
   mount.daemon_id = static_cast<std::uint32_t>(os::RealRandom().next() | 1);
   mount.is_read_only = settings.snapshot.empty() && store->traits().is_read_only;
-  if (mount.is_read_only && !fuse::is_read_only(settings.point.flags)) {
+  if (mount.is_read_only && !offer && !fuse::is_read_only(settings.point.flags)) {
     options.complain("warning: the certificate is read-only, so the store is mounted read-only");
     fuse::apply_flag("ro", settings.point.flags);
   }
@@ -238,7 +328,7 @@ Result<int> become_mount(const std::string& target, access::Context context, Mou
     abandon_leases_and_exit(*store, {mount.label, mount.daemon_id});
   });
   if (!watchdog) return launch.finish(fail(watchdog.error()));
-  MountShell shell(launch, *watchdog, *store, settings);
+  MountShell shell(launch, *watchdog, *store, settings, offer);
   const Status ended = shell.run();
   return launch.finish(ended ? ended : fail(access::with_hint(ended.error(), store->location())));
 }

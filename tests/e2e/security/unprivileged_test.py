@@ -28,6 +28,7 @@ EVERY_COMMAND = """
     echo served >a/file
     plumeria sync a
     plumeria snapshot mount a monday past
+    plumeria mount --take-over b
     cat b/file past/file b/.snapshots/monday/file
     for target in a 'my,store' 127.0.0.1:7411; do plumeria status $target >/dev/null; done
     XDG_RUNTIME_DIR=/run plumeria status b >/dev/null
@@ -105,7 +106,7 @@ class Unprivileged(Coherence, harness.Case):
                          [f"{self.home}/my,store", "fuse.plumeria", "served", "embedded",
                           "embedded"])
         log = (self.home / ".local/state/plumeria.log").read_text()
-        self.assertEqual(log.count("all is written"), 4)
+        self.assertEqual(log.count("all is written"), 5)
         self.assertNotRegex(log, "warning|error|nice")
 
     def test_others_get_in_only_on_request(self):

@@ -118,6 +118,10 @@ Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
   daemon::MountSettings& settings = arguments.settings;
   const std::string options = absl::StrJoin(arguments.options, ",");
   TRY_STATUS(apply_options("noatime," + options, arguments));  // No read changes an access time.
+  if (settings.point.directory.empty()) {
+    if (!settings.takes_over) return wrong_usage("DIR is required", "plumeria mount");
+    settings.point.directory = std::exchange(arguments.target, "");
+  }
   if (arguments.is_fake) return Exit::ok;
   if (arguments.is_remount) {
     TRY_STATUS(access::remount_at(settings.point.directory, options, settings.snapshot));
@@ -132,21 +136,24 @@ Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
   settings.mount.transfers = !arguments.no_transfer;
   // A word that is no directory and no host is mostly a mistake, so by default that shows soon.
   const Duration label_timeout = arguments.timeout.value_or(access::discovery_timeout);
-  TRY(const std::string target, access::resolve_label(arguments.target, label_timeout, context));
+  std::string target;
+  if (!arguments.target.empty()) {
+    TRY(target, access::resolve_label(arguments.target, label_timeout, context));
+  }
   TRY(const int code, daemon::become_mount(target, context, settings, arguments.launch));
   return Exit{code};
 }
 
-// Adds the arguments that `mount` and `snapshot mount` take after the thing to mount.
-void add_arguments(Command command, MountArguments& arguments) {
+// Adds the arguments that `mount` and `snapshot mount` take after the thing to mount. Returns DIR.
+Option add_arguments(Command command, MountArguments& arguments) {
   arguments.command = command;
-  command.argument("DIR", arguments.settings.point.directory,
-                   "the mount point, an existing directory");
+  Option directory = command.option("DIR", "", arguments.settings.point.directory,
+                                    "the mount point, an existing directory");
   command.option("-o", "OPTIONS", arguments.options, "mount options, separated by commas")
       .one_at_a_time();
   command.flag("--fake", arguments.is_fake, "only check the options, and mount nothing");
   command
-      .option("--cache-size", "SIZE", arguments.settings.mount.cache_size,
+      .option("--cache-size", "SIZE", arguments.settings.cache_size,
               "memory for cached metadata and file data, at least 8M, e.g. 512M")
       .convert(size_between(daemon::cache_size_min, cache_size_max, 1))
       .shows_default("256M");
@@ -157,6 +164,7 @@ void add_arguments(Command command, MountArguments& arguments) {
       .shows_default("30");
   add_launch_options(command, arguments.launch);
   add_ceph_options(command);
+  return directory.not_empty();
 }
 
 }  // namespace
@@ -176,6 +184,7 @@ void add_mount(Command parent) {
       "context=LABEL is for SELinux. Every --NAME VALUE above can be given as -o NAME=VALUE.\n"
       "  plumeria mount /srv/store /mnt\n"
       "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"
+      "  plumeria mount --take-over /mnt\n"
       "  plumeria mount rados://plumeria/home /home\n");
   auto& arguments = command.runs(run_mount);
   command.argument("TARGET", arguments.target,
@@ -187,6 +196,9 @@ void add_mount(Command parent) {
                  "0.0.0.0:PORT fixes only the port");
   command.flag("--no-transfer", arguments.no_transfer,
                "write a file back before another mount gets it, however little has changed");
+  command.flag("--take-over", arguments.settings.takes_over,
+               "replace the daemon of the mount at DIR without unmounting; TARGET and options that "
+               "are left out stay as they are");
   add_metrics_option(command, arguments.launch);
   add_tls_option(command);
 }
@@ -200,7 +212,7 @@ void add_mount_of_snapshot(Command parent) {
   auto& arguments = command.runs(run_mount);
   add_any_store(command, "TARGET", arguments.target);
   command.argument("NAME", arguments.settings.snapshot, "of the snapshot");
-  add_arguments(command, arguments);
+  add_arguments(command, arguments).required();
   add_tls_option(command);
 }
 
