@@ -418,7 +418,9 @@ class Errors(harness.Case):
         # A good beginning, then noise: what a client of ours says first, and each byte changed,
         # or cut off there.
         spoken = self.record_greeting()
-        self.assertTrue(spoken.startswith(greeting()))
+        # Bytes 12 to 23 have the program's version and features, which grow.
+        expected = greeting()[:12] + spoken[12:24] + greeting()[24:40]
+        self.assertEqual(spoken[:48], expected + struct.pack("<Q", wire.checksum(expected)))
         for at in range(0, len(spoken), max(1, len(spoken) // 50)):
             broken = bytearray(spoken)
             broken[at] ^= 0xff
