@@ -66,7 +66,8 @@ class Page(harness.Case):
         self.assertEqual(len(self.browser.texts("#mounts tbody tr")), 2, "at once")
         self.assertEqual(self.browser.texts("h1"), ["Plumeria builds"])
         self.wait_for("#space", " % of ")
-        space, version = self.dashboard.state()["space"], self.a.status()["version"]
+        version = run(PLUMERIA, "--version").stdout.split()[1].rstrip(",")
+        space = self.dashboard.state()["space"]
         width = self.browser.evaluate("return document.querySelector('.bar div').style.width")
         self.assertAlmostEqual(float(width[:-1]), 100 - 100 * space["available"] / space["size"],
                                delta=5)
@@ -82,8 +83,9 @@ class Page(harness.Case):
         self.assertNotEqual(self.browser.texts("#operations .figure"), ["0 /s"])
         for graph in ("#operations-graph", "#latency-graph"):
             self.eventually(lambda: self.browser.evaluate(
-                "const box = document.querySelector(arguments[0] + ' .line')?.getBBox();"
-                "return box?.width > 0 && box.height > 0", graph), 30, f"{graph} has a curve")
+                "return [...document.querySelectorAll(arguments[0] + ' .line')]"
+                ".some((one) => one.getBBox().width > 0 && one.getBBox().height > 0)",
+                graph), 30, f"{graph} has a curve")
 
         self.b.kill()
         doomed.kill()
