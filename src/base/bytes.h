@@ -83,7 +83,7 @@ class Writer {
   explicit Writer(std::size_t reserve) { bytes_.reserve(reserve); }
 
   template <class T>
-  requires std::is_integral_v<T> || std::is_enum_v<T>
+    requires std::is_integral_v<T> || std::is_enum_v<T>
   void put(T value) {
     const std::size_t at = bytes_.size();
     bytes_.resize(at + sizeof value);
@@ -115,7 +115,8 @@ class Reader {
   explicit Reader(ByteView bytes) : bytes_(bytes) {}
 
   template <class T>
-  requires std::is_integral_v<T> || std::is_enum_v<T> T get() {
+    requires std::is_integral_v<T> || std::is_enum_v<T>
+  T get() {
     if (!take(sizeof(T))) return T{};
     return load<T>(bytes_.data() + at_ - sizeof(T));
   }

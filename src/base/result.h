@@ -100,13 +100,13 @@ using Status = Result<void>;
   if (!temporary) return_ ::plumeria::fail(std::move(temporary).error()); \
   declaration = *std::move(temporary)
 #define TRY(declaration, ...) \
-  PLUMERIA_TRY_(PLUMERIA_JOIN(try_, __LINE__), declaration, (__VA_ARGS__), return )
+  PLUMERIA_TRY_(PLUMERIA_JOIN(try_, __LINE__), declaration, (__VA_ARGS__), return)
 #define CO_TRY(declaration, ...) \
-  PLUMERIA_TRY_(PLUMERIA_JOIN(try_, __LINE__), declaration, (__VA_ARGS__), co_return )
+  PLUMERIA_TRY_(PLUMERIA_JOIN(try_, __LINE__), declaration, (__VA_ARGS__), co_return)
 #define PLUMERIA_TRY_STATUS_(expression, return_)                               \
   do {                                                                          \
     auto try_status_ = (expression);                                            \
     if (!try_status_) return_ ::plumeria::fail(std::move(try_status_).error()); \
   } while (false)
-#define TRY_STATUS(...) PLUMERIA_TRY_STATUS_((__VA_ARGS__), return )
-#define CO_TRY_STATUS(...) PLUMERIA_TRY_STATUS_((__VA_ARGS__), co_return )
+#define TRY_STATUS(...) PLUMERIA_TRY_STATUS_((__VA_ARGS__), return)
+#define CO_TRY_STATUS(...) PLUMERIA_TRY_STATUS_((__VA_ARGS__), co_return)

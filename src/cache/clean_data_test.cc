@@ -125,15 +125,9 @@ TEST(CleanData, AFillStoresNothingIfItsRangeChangedMeanwhile) {
   using Change = void (*)(CleanData&);
   const std::pair<Change, const char*> rows[] = {
       {[](CleanData& data) { data.insert(file, 3, text("N")); }, "...N"},
-      {[](CleanData& data) {
-         data.erase({file, 0, 1});
-       },
-       "...."},
+      {[](CleanData& data) { data.erase({file, 0, 1}); }, "...."},
       {[](CleanData& data) { data.clear(); }, "...."},
-      {[](CleanData& data) {
-         data.erase({file, 4, 9});
-       },
-       "oooo"},
+      {[](CleanData& data) { data.erase({file, 4, 9}); }, "oooo"},
       {[](CleanData& data) { data.erase({.file = other}); }, "oooo"},
       {[](CleanData& data) { data.shrink_to(0); }, "oooo"},
   };

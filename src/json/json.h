@@ -103,7 +103,7 @@ void code(Coder coder, Duration& value);  // milliseconds, with three decimal pl
 void code(Coder coder, WallTime& value);  // milliseconds since 1970
 
 template <class T>
-requires std::is_integral_v<T> || std::is_enum_v<T>
+  requires std::is_integral_v<T> || std::is_enum_v<T>
 void code(Coder coder, T& value) {
   auto wide =
       static_cast<std::conditional_t<std::is_signed_v<T>, std::int64_t, std::uint64_t>>(value);

@@ -142,7 +142,9 @@ TEST_F(LibraryTest, TheCoordinatorIsFoundInAListOfAddresses) {
 }
 
 TEST_F(LibraryTest, ATryGetsWhatIsOnlyKept) {
-  { const Lock used = a.acquire("x"); }
+  {
+    const Lock used = a.acquire("x");
+  }
   std::optional<Lock> tried = b.try_acquire("x");
   ASSERT_TRUE(tried.has_value());
   EXPECT_FALSE(a.try_acquire("x").has_value());
@@ -219,7 +221,9 @@ TEST_F(LibraryTest, HoldersAreAskedToShareAndToGiveUp) {
 TEST_F(LibraryTest, ACallbackMayGiveTheLockUpAndTakeAnother) {
   Events events;
   const auto oblige = [&](locks::LockInUse lock, Event event) {
-    { const Lock other = a.acquire("y"); }
+    {
+      const Lock other = a.acquire("y");
+    }
     EXPECT_TRUE(lock.release());
     events.add(event);
   };
@@ -245,8 +249,7 @@ TEST_F(LibraryTest, AWaitEndsForStopsAndSignalsAndLeavesNothing) {
   EXPECT_EQ(stopped.get(), ECANCELED);
   wait_until([&] { return service.waiting() == 0; });
 
-  struct sigaction action {
-  }, before{};
+  struct sigaction action{}, before{};
   action.sa_handler = [](int) {};
   action.sa_flags = SA_RESTART;
   ASSERT_EQ(::sigaction(SIGUSR1, &action, &before), 0);

@@ -28,9 +28,8 @@ void ProgramNames::learn(LockName lock, const ProgramName& called,
   CHECK(lock.lock_class == LockClass::program && is_valid(called));
   if (names_.contains(lock.number)) return;
   if (names_.size() >= std::max(limit_, locks + spare_max)) {
-    absl::erase_if(names_, [&](const auto& one) {
-      return !is_in_use({LockClass::program, one.first});
-    });
+    absl::erase_if(names_,
+                   [&](const auto& one) { return !is_in_use({LockClass::program, one.first}); });
     limit_ = 2 * names_.size() + spare_max;
   }
   names_.emplace(lock.number, pack(called));

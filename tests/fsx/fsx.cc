@@ -285,7 +285,7 @@ class Exerciser {
 
   void check_size() {
     const Side& side = sides_[rng_.below(sides_.size())];
-    struct stat status {};
+    struct stat status{};
     if (::fstat(side.file, &status) != 0) fail_errno("fstat");
     if (static_cast<std::uint64_t>(status.st_size) == model_.size()) return;
     fail("the size by " + side.path + " is " + text(static_cast<std::uint64_t>(status.st_size)) +
@@ -374,7 +374,7 @@ class Exerciser {
   // What lies beyond the end that this mount's kernel knows is SIGBUS for a mapping, and not there
   // for copy_file_range; asking for the size tells it.
   void ask_for_size() {
-    struct stat status {};
+    struct stat status{};
     if (::fstat(side_->file, &status) != 0) fail_errno("fstat");
   }
   void mapped_read() {

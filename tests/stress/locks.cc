@@ -21,7 +21,7 @@ void locks_worker(const std::string& path, Counters* counters, int kind) {
   while (!stopping()) {
     const int fd = open_file(path, O_RDWR);
     for (int i = 0; i < 20 && !stopping(); ++i) {
-      struct flock range {};
+      struct flock range{};
       range.l_type = F_WRLCK;
       range.l_len = 8;
       {
@@ -48,13 +48,13 @@ void locks_worker(const std::string& path, Counters* counters, int kind) {
 // A process that waits for a file lock can be killed at once.
 void locks_killed(const std::string& path) {
   const int fd = open_file(path, O_RDWR);
-  struct flock range {};
+  struct flock range{};
   range.l_type = F_WRLCK;
   must(fcntl(fd, F_SETLKW, &range) == 0, "fcntl");
   while (!stopping()) {
     const pid_t child = fork();
     if (child == 0) {
-      struct flock mine {};
+      struct flock mine{};
       mine.l_type = F_WRLCK;
       fcntl(fd, F_SETLKW, &mine);
       _exit(0);

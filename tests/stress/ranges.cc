@@ -98,7 +98,7 @@ void ranges_writer(const std::string& path, RangesState* state, std::uint64_t pa
 // Returns the file's mtime, in nanoseconds.
 std::int64_t ranges_stat(int fd, const RangesState* state) {
   const std::uint64_t least = state->blocks_finished * ranges_block;
-  struct stat status {};
+  struct stat status{};
   {
     Call call("ranges fstat");
     must(fstat(fd, &status) == 0, "fstat");

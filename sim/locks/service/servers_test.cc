@@ -209,7 +209,9 @@ TEST_F(ServersTest, ALockServerThatDiesTakesNoLockWithIt) {
 TEST_F(ServersTest, ClerkAndLockServerDieTogether) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
   const LockName of_dead = lock_of_server(1), of_coordinator = lock_of_server(0);
-  { auto pin = acquire(0, of_dead, Mode::exclusive); }
+  {
+    auto pin = acquire(0, of_dead, Mode::exclusive);
+  }
   world.crash_client(0);
   world.crash_member(0);
   EXPECT_TRUE(acquire(1, of_coordinator, Mode::exclusive).has_value());
@@ -309,7 +311,9 @@ TEST_F(ServersTest, ALeaseWhoseEndADeadCoordinatorHadNotRecordedLivesOnAtTheMemb
 TEST_F(ServersTest, AServerOutOfAClerksReachIsRemoved) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
   const LockName name = lock_of_server(1);
-  { auto pin = acquire(0, name, Mode::exclusive); }
+  {
+    auto pin = acquire(0, name, Mode::exclusive);
+  }
   world.network().cut_both("client0", "member0");
   EXPECT_TRUE(acquire(1, name, Mode::exclusive).has_value());
   EXPECT_EQ(world.server().status().servers.size(), 1u);
@@ -358,7 +362,9 @@ TEST_F(ServersTest, ARevokeFindsAClerkWhoseConnectionHasBroken) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
   const LockName name = lock_of_server(1);
   for (int round = 0; round < 10; ++round) {
-    { auto pin = acquire(0, name, Mode::exclusive); }
+    {
+      auto pin = acquire(0, name, Mode::exclusive);
+    }
     world.network().break_connections("client0", "member0");
     world.simulation().run_for(300ms);  // It connects again, and has nothing to say.
     const Duration before = world.simulation().now();

@@ -40,7 +40,9 @@ TEST_F(ServiceTest, AHeldLockIsTakenAgainWithoutAMessage) {
 
 TEST_F(ServiceTest, PrefetchBringsManyLocksWithOneMessage) {
   ServiceWorld& world = make({.clients = 2});
-  { auto taken = acquire(1, {lock::LockClass::inode, 105}, Mode::shared); }
+  {
+    auto taken = acquire(1, {lock::LockClass::inode, 105}, Mode::shared);
+  }
   std::vector<LockName> names;
   for (std::uint64_t i = 100; i < 400; ++i) names.push_back({lock::LockClass::inode, i});
   world.simulation().run_for(1s);
@@ -56,7 +58,9 @@ TEST_F(ServiceTest, PrefetchBringsManyLocksWithOneMessage) {
 
 TEST_F(ServiceTest, LeavingFreesSlotAndLocksAtOnceAndEndsTheLease) {
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   const clerk::JoinResult left = world.client(0).clerk().join_result();
   ASSERT_TRUE(
       world.simulation().run(world.client(0).node(), world.client(0).clerk().leave()).has_value());
@@ -71,7 +75,9 @@ TEST_F(ServiceTest, LeavingFreesSlotAndLocksAtOnceAndEndsTheLease) {
 
 TEST_F(ServiceTest, ADeadClientsLocksComeFreeAfterItsLeaseAndItsReplay) {
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   const std::uint32_t slot = world.client(0).clerk().join_result().slot;
   world.crash_client(0);
   const Duration before = world.simulation().now();
@@ -87,13 +93,17 @@ TEST_F(ServiceTest, ADeadClientsLocksComeFreeAfterItsLeaseAndItsReplay) {
 
 TEST_F(ServiceTest, AFailedReplayFreezesTheLocksUntilItSucceeds) {
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   world.set_recovery_fails(true);
   const LeaseNumber dead = world.client(0).clerk().join_result().lease;
   world.crash_client(0);
   world.simulation().run_for(60s);
   EXPECT_EQ(lease_status(dead).state, "recovering");
-  { auto other = acquire(1, {lock::LockClass::inode, 8}, Mode::exclusive); }  // others go on
+  {
+    auto other = acquire(1, {lock::LockClass::inode, 8}, Mode::exclusive);
+  }  // others go on
   EXPECT_FALSE(world.simulation()
                    .run(world.client(1).node(),
                         world.client(1).clerk().try_acquire(lock_seven, Mode::shared))
@@ -111,7 +121,9 @@ Task<void> take_both(clerk::Clerk* clerk, LockName first, LockName second, int* 
 
 TEST_F(ServiceTest, AHolderThatWaitsForADeadMountKeepsItsLease) {
   ServiceWorld& world = make({.clients = 3});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   world.set_recovery_fails(true);
   world.crash_client(0);
   int done = 0;
@@ -166,7 +178,9 @@ TEST_F(ServiceTest, ALeaseThatWasOnlyRecordedIsAdmittedByTheNextServer) {
 
 TEST_F(ServiceTest, ACutClientIsSuspendedThenGoesOnIfItComesBackInTime) {
   ServiceWorld& world = make({.clients = 1, .lease = 10s});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   world.network().cut_both("client0", "server");
   world.simulation().run_for(8500ms);
   EXPECT_FALSE(world.client(0).clerk().usable());
@@ -205,7 +219,9 @@ TEST_F(ServiceTest, APinOutlivesItsLeaseAndItsClerkAndHoldsNothing) {
 
 TEST_F(ServiceTest, AClientCutOffForLongIsToldThatItIsLost) {
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   world.network().cut_both("client0", "server");
   EXPECT_TRUE(acquire(1, lock_seven, Mode::exclusive).has_value());
   EXPECT_FALSE(world.client(0).is_lost());
@@ -240,7 +256,9 @@ TEST_F(ServiceTest, ARestartOfTheServerLosesNoLockAndNoClient) {
 
 TEST_F(ServiceTest, AClientThatDiedWithTheServerFreezesEverythingUntilItIsReplayed) {
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   world.crash_client(0);
   world.crash_server();
   world.start_server();
@@ -337,9 +355,13 @@ TEST_F(ServiceTest, AServerThatWasStoppedItselfExpiresNobody) {
 
 TEST_F(ServiceTest, AClientThatWasStoppedGivesNoPinBeforeItKnowsWhetherItIsLost) {
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   world.client(0).node().pause();
-  { auto pin = acquire(1, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(1, lock_seven, Mode::exclusive);
+  }
   EXPECT_FALSE(world.client(0).clerk().usable());
   EXPECT_FALSE(world.client(0).clerk().try_local(lock_seven, Mode::shared).has_value());
   world.client(0).node().resume();
@@ -375,7 +397,9 @@ TEST_F(ServiceTest, ClerksInTheServersProcessAreDeadWhenItStartsAgain) {
 
 TEST_F(ServiceTest, AServerThatWasReplacedGrantsNothingMore) {
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   sim::Node& node = world.simulation().add_node("server2");
   sim::SimTransport transport(world.network(), node);
   auto disk = world.disk().open(node, sim::Attachment::outside);
@@ -396,7 +420,9 @@ TEST_F(ServiceTest, AServerThatWasReplacedGrantsNothingMore) {
 
 TEST_F(ServiceTest, AShorterLeaseAfterARestartStillWaitsForTheLongerOne) {
   ServiceWorld& world = make({.clients = 2, .lease = 20s});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   world.crash_client(0);
   world.crash_server();
   world.set_lease(2s);
@@ -430,7 +456,9 @@ bool believes_in_a_late_answer(ServiceWorld& world) {
 
 TEST_F(ServiceTest, ARenewalAnsweredAfterExpiryIsNotBelieved) {
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   EXPECT_FALSE(believes_in_a_late_answer(world));
 }
 
@@ -565,7 +593,9 @@ using PlantedFaultDeathTest = ServiceTest;
 TEST_F(PlantedFaultDeathTest, CountingTheLeaseFromTheReplyIsFound) {
   plant(Fault::renewal_counted_from_reply);
   ServiceWorld& world = make({.clients = 2});
-  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  {
+    auto pin = acquire(0, lock_seven, Mode::exclusive);
+  }
   EXPECT_TRUE(believes_in_a_late_answer(world));
   plant(Fault::none);
 }

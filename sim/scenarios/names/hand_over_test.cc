@@ -56,8 +56,7 @@ class HandOverTest : public testing::TestWithParam<StoreKind> {
   }
   // The median of some rounds. Each calls `prepare`, which does not count, and `measured`.
   using Round = std::function<void(int)>;
-  std::int64_t trips(
-      const Round& measured, const Round& prepare = [](int) {}) {
+  std::int64_t trips(const Round& measured, const Round& prepare = [](int) {}) {
     std::vector<std::int64_t> counts;
     for (int i = 0; i < rounds; ++i) {
       prepare(i);
@@ -136,9 +135,7 @@ TEST_P(HandOverTest, ReplaceAndRead) {
 // On a pool a lone block goes in place without its record.
 TEST_P(HandOverTest, ChmodAndStat) {
   play({a.touch("d/file")});
-  EXPECT_EQ(trips([&](int i) {
-              play({a.chmod("d/file", 0600 + i), b.stat("d/file")});
-            }),
+  EXPECT_EQ(trips([&](int i) { play({a.chmod("d/file", 0600 + i), b.stat("d/file")}); }),
             GetParam() == StoreKind::pool ? 5 : 6);
 }
 

@@ -81,9 +81,7 @@ std::unique_ptr<admin::Inquiry> ask_through_mount(const fuse::MountEntry& mount)
   const std::string point = mount.directory;
   return make_inquiry(
       mount.source,
-      [point] {
-        return Approach{{admin_address_of_mount(point), /*is_local=*/true}};
-      },
+      [point] { return Approach{{admin_address_of_mount(point), /*is_local=*/true}}; },
       [point](const Error&) { return silence_of_mount(point); });
 }
 

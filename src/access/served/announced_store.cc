@@ -63,8 +63,7 @@ std::optional<os::OfferedService> offer_of(const ServedStore& store) {
   // A label need not be UTF-8, so the name is only for people who browse.
   offer.name = absl::StrCat(store.label.empty() ? "Plumeria" : store.label, " on ", store.machine);
   offer.name.resize(std::min(offer.name.size(), service_name_max));
-  std::ranges::replace_if(
-      offer.name, [](char c) { return !absl::ascii_isprint(c); }, '?');
+  std::ranges::replace_if(offer.name, [](char c) { return !absl::ascii_isprint(c); }, '?');
   offer.text = {{"label", store.label},
                 {"protocol", absl::StrCat(net::protocol_version)},
                 {"tls", store.has_tls ? "1" : "0"}};

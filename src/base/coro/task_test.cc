@@ -30,7 +30,9 @@ TEST(TaskTest, RunsOnlyWhenAwaited) {
       co_return;
     }
   };
-  { Task<void> never = Make::one(ran); }
+  {
+    Task<void> never = Make::one(ran);
+  }
   EXPECT_FALSE(ran);
   TaskScope scope;
   scope.spawn(Make::one(ran));
@@ -51,7 +53,9 @@ Task<void> store_result(Task<std::shared_ptr<int>> task, std::shared_ptr<int>& t
 
 TEST(TaskTest, OneThatIsReadyOwnsItsResultUntilItIsAwaited) {
   const auto value = std::make_shared<int>(1);
-  { auto never = Task<std::shared_ptr<int>>::ready(value); }
+  {
+    auto never = Task<std::shared_ptr<int>>::ready(value);
+  }
   EXPECT_EQ(value.use_count(), 1);
   Task<std::shared_ptr<int>> task;
   task = Task<std::shared_ptr<int>>::ready(value);

@@ -324,9 +324,8 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
     fuse::apply_flag("ro", settings.point.flags);
   }
   Launch launch(options, "mount " + settings.point.directory, store->context());
-  auto watchdog = fuse::Watchdog::start([&] {
-    abandon_leases_and_exit(*store, {mount.label, mount.daemon_id});
-  });
+  auto watchdog = fuse::Watchdog::start(
+      [&] { abandon_leases_and_exit(*store, {mount.label, mount.daemon_id}); });
   if (!watchdog) return launch.finish(fail(watchdog.error()));
   MountShell shell(launch, *watchdog, *store, settings, offer);
   const Status ended = shell.run();

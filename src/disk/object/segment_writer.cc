@@ -201,7 +201,7 @@ Task<Status> SegmentWriter::shrink(ObjectId object, ObjectChange::Step step) {
   co_return done;
 }
 
-void SegmentWriter::end_activity(Segment segment, std::size_t Activity::*kind) {
+void SegmentWriter::end_activity(Segment segment, std::size_t Activity::* kind) {
   Activity& activity = activities_[segment];
   if (--(activity.*kind) > 0) return;
   if (activity.writes == 0 && activity.removals == 0) activities_.erase(segment);

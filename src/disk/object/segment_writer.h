@@ -57,7 +57,7 @@ class SegmentWriter {
   Task<Status> remove(std::vector<ObjectId> objects);
   Task<Status> remove_keys(std::vector<ObjectId> siblings);
   Task<Status> shrink(ObjectId object, ObjectChange::Step step);
-  void end_activity(Segment segment, std::size_t Activity::*kind);
+  void end_activity(Segment segment, std::size_t Activity::* kind);
 
   Executor& executor_;
   BoundWriter& writer_;

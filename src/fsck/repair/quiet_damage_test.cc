@@ -34,9 +34,8 @@ TEST_F(LoggedRepairTest, AnImageOfATornBlockIsNoLoss) {
 
 TEST_F(RepairTest, AnOrphanListThatWouldDiscardMetadataIsDamaged) {
   for (const auto kind : {OrphanKind::segment, OrphanKind::pending_segment, OrphanKind{9}}) {
-    edit(orphan_list, [kind](auto block) {
-      format::set_orphan(block, 0, {kind, format::inode_segment});
-    });
+    edit(orphan_list,
+         [kind](auto block) { format::set_orphan(block, 0, {kind, format::inode_segment}); });
     EXPECT_FALSE(format::check_contents(peek(orphan_list), orphan_list)) << "a mount takes it";
     EXPECT_THAT(problems(), Contains(HasSubstr("block 0 (impossible entry)")));
     repair_all();

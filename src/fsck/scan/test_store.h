@@ -214,9 +214,8 @@ class TestStore : public sim::TestMachine {
          },
          "directory block 3 (begins at cookie"},
         {[&] {
-           edit(inner, [](auto block) {
-             format::inner_insert(block, 2, {~0ull << 3, left_leaf.number});
-           });
+           edit(inner,
+                [](auto block) { format::inner_insert(block, 2, {~0ull << 3, left_leaf.number}); });
          },
          "directory block 2 is used by directory 3 and again by directory 3"},
         {[&] { put(right_leaf, Bytes(format::block_size)); }, "directory block 3"},

@@ -58,7 +58,7 @@ std::uint32_t connection_at(const std::string& directory) {
 
 Result<std::unique_ptr<Device>> Device::open(const MountPoint& where, bool kernel_keeps_locks) {
   char resolved[PATH_MAX];
-  struct stat status {};
+  struct stat status{};
   if (::realpath(where.directory.c_str(), resolved) == nullptr || ::stat(resolved, &status) != 0) {
     return fail(system_error(absl::StrCat("mount point ", where.directory), errno));
   }
@@ -242,7 +242,7 @@ int Device::store(std::uint64_t inode, std::span<const ByteView> buffers) const 
 // It sends no request.
 std::optional<std::uint64_t> Device::inode_at(int directory, const std::string& name) const {
   constexpr int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
-  struct statx status {};
+  struct statx status{};
   if (::statx(directory, name.c_str(), flags, STATX_INO, &status) != 0) return {};
   if ((status.stx_dev_major << 20 | status.stx_dev_minor) != connection_) return {};
   return status.stx_ino;

@@ -34,7 +34,7 @@ int reload_once(const os::FileDescriptor& root, const std::string& path, ReloadB
       ::fchownat(file.get(), "", uid_t(-1), gid_t(-1), AT_EMPTY_PATH) != 0) {
     return errno;
   }
-  struct statx status {};
+  struct statx status{};
   const int error = cached_status(file, status);
   if (error == 0) size = static_cast<std::int64_t>(status.stx_size);
   return error;
@@ -48,7 +48,7 @@ int walk_from(const Device& device, const std::vector<PathStep>& path, bool ente
     if (step.is_stale) device.invalidate_dentry(step.parent, step.name);
     os::FileDescriptor next = open_path(directory, step.name);
     if (!next) return errno == ENOENT || errno == ELOOP || errno == EINTR ? ESTALE : errno;
-    struct statx status {};
+    struct statx status{};
     if (const int error = cached_status(next, status); error != 0) return error;
     // The name was looked up before the mount on top of it was entered.
     const bool is_covered = (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;

@@ -118,7 +118,7 @@ std::vector<MountEntry> all_mounts() {
 
 // With this flag the kernel answers from its cache, however old that is.
 std::uint64_t bound_inode_of(const MountEntry& mount) {
-  struct statx status {};
+  struct statx status{};
   const bool is_known =
       ::statx(AT_FDCWD, mount.directory.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &status) == 0;
   return is_known ? status.stx_ino : 0;
@@ -160,7 +160,7 @@ bool is_dead_mount(const std::string& path) {
   if (child < 0) return false;
   if (child == 0) {
     // Unlike stat(2), statfs(2) is never answered from the kernel's cache.
-    struct statfs what {};
+    struct statfs what{};
     ::_exit(::statfs(path.c_str(), &what) != 0 && errno == ENOTCONN ? dead : answers);
   }
   for (int look = 0; look < 100; ++look) {
@@ -206,7 +206,7 @@ int unmount_within(const std::string& path, bool lazily, Duration timeout) {
 }
 
 Result<MountEntry> mount_containing(const std::string& path) {
-  struct statx status {};
+  struct statx status{};
   if (::statx(AT_FDCWD, path.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE, &status) != 0) {
     if (errno == ENOENT) return fail(Errc::no_entry, path);
     return fail_because(Errc::io, absl::StrCat(path, ": ", std::strerror(errno)));

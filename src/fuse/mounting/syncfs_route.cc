@@ -110,7 +110,7 @@ SyncfsRoute probe_syncfs_route() {
 bool with_loop_device(const std::string& source, const std::string& directory,
                       const std::function<bool(const char* target)>& mount) {
   const os::FileDescriptor loop = attach_loop_device();
-  struct stat status {};
+  struct stat status{};
   if (!loop || ::fstat(loop.get(), &status) != 0) return false;
   const os::FileDescriptor tree = make_tree_with_node(source, status.st_rdev);
   if (!tree) return false;

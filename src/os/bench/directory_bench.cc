@@ -75,7 +75,7 @@ class Worker {
   }
   Status stat(std::uint64_t i) {
     const std::string path = name("f", i);
-    struct stat what {};
+    struct stat what{};
     return check(::stat(path.c_str(), &what), "stat", path);
   }
   Status list(std::uint64_t) {

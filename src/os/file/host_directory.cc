@@ -17,7 +17,7 @@ Result<FileDescriptor> try_lock_directory(const std::string& path) {
 
 bool has_data_checksums(const std::string& path) {
   constexpr std::uint32_t btrfs = 0x9123683e, zfs = 0x2fc12fc1, bcachefs = 0xca451a4e;
-  struct statfs found {};
+  struct statfs found{};
   if (::statfs(path.c_str(), &found) != 0) return false;
   const auto type = static_cast<std::uint32_t>(found.f_type);
   return type == btrfs || type == zfs || type == bcachefs;

@@ -64,7 +64,7 @@ Result<FileDescriptor> open_file(const std::string& path, int flags, unsigned mo
 }
 
 Result<std::uint64_t> length_of(const std::string& path) {
-  struct stat found {};
+  struct stat found{};
   if (::stat(path.c_str(), &found) != 0) return fail(host_error(errno, "stat", path));
   return static_cast<std::uint64_t>(found.st_size);
 }
@@ -86,7 +86,7 @@ Result<std::uint64_t> space_in(const std::string& directory) {
   std::uint64_t bytes = 0;
   for (const std::string& name : names) {
     const std::string path = directory + "/" + name;
-    struct stat found {};
+    struct stat found{};
     if (::stat(path.c_str(), &found) != 0 && errno != ENOENT) {
       return fail(host_error(errno, "stat", path));
     }
@@ -97,7 +97,7 @@ Result<std::uint64_t> space_in(const std::string& directory) {
 
 Result<Bytes> read_file(const std::string& path, std::size_t limit) {
   TRY(const FileDescriptor file, open_file(path, O_RDONLY));
-  struct stat status {};
+  struct stat status{};
   if (fstat(file.get(), &status) != 0) return fail(host_error(errno, "stat", path));
   if (!S_ISREG(status.st_mode)) return fail(Errc::corrupt, absl::StrCat(path, ": not a file"));
   const auto size = static_cast<std::uint64_t>(status.st_size);

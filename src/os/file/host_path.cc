@@ -40,7 +40,7 @@ Result<std::string> real_directory(const std::string& path) {
   if (whole == nullptr) return fail(Errc::no_entry, path);
   std::string result = whole;
   std::free(whole);
-  struct stat what {};
+  struct stat what{};
   if (::stat(result.c_str(), &what) != 0) return fail(Errc::no_entry, path);
   if (!S_ISDIR(what.st_mode)) return fail(Errc::not_directory, path);
   return result;

@@ -44,7 +44,9 @@ void Monitor::run_loop() {
     const std::lock_guard lock(mutex_);
     loop_thread_ = std::this_thread::get_id();
   }
-  { const Guard guard(*this); }  // runs what was posted earlier
+  {
+    const Guard guard(*this);
+  }  // runs what was posted earlier
   loop_.run();
 }
 

@@ -64,7 +64,7 @@ std::string source_of(const Endpoint& endpoint) {
 }
 
 ino_t inode_at(const std::string& path) {
-  struct stat status {};
+  struct stat status{};
   return ::lstat(path.c_str(), &status) == 0 ? status.st_ino : 0;
 }
 
@@ -204,7 +204,7 @@ Result<std::vector<Endpoint>> AsioTransport::State::endpoints_to_listen(const Pl
     asio::error_code error;
     probe.connect(endpoint, error);
     if (!error) return fail(Errc::in_use, absl::StrCat("unix:", place.unix_path));
-    struct stat status {};
+    struct stat status{};
     if (error == asio::error::connection_refused &&
         ::lstat(place.unix_path.c_str(), &status) == 0 && S_ISSOCK(status.st_mode)) {
       ::unlink(place.unix_path.c_str());

@@ -282,7 +282,7 @@ TEST_P(AsioTransportTest, ASocketFileLeftByADeadServerIsReplaced) {
   {
     Node server(executor);
     EXPECT_TRUE(server.transport->listen(wanted_address()));
-    struct stat status {};
+    struct stat status{};
     ASSERT_EQ(::stat(socket_path.c_str(), &status), 0);
     EXPECT_EQ(status.st_mode & 0777, 0600u);
   }

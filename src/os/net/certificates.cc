@@ -390,7 +390,7 @@ Result<std::vector<CertificateFacts>> read_issued(const std::string& directory) 
 }
 
 std::string exposed_key_warning(const std::string& path) {
-  struct stat status {};
+  struct stat status{};
   if (::stat(path.c_str(), &status) != 0 || (status.st_mode & (S_IRGRP | S_IROTH)) == 0) return {};
   return absl::StrCat("the key ", path, " is readable by other users; run `chmod 600 ", path, "`");
 }

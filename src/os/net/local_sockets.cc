@@ -37,7 +37,7 @@ bool listens(const std::string& path) {
 }
 
 bool is_own_directory(const std::string& path) {
-  struct stat found {};
+  struct stat found{};
   return ::stat(path.c_str(), &found) == 0 && S_ISDIR(found.st_mode) && found.st_uid == ::geteuid();
 }
 
@@ -54,8 +54,8 @@ SocketNote::SocketNote(const std::string& socket_path, const std::string& text)
 }
 
 SocketNote::~SocketNote() {
-  struct stat own {};
-  struct stat present {};
+  struct stat own{};
+  struct stat present{};
   if (::fstat(link_.get(), &own) != 0 || ::lstat(path_.c_str(), &present) != 0) return;
   if (own.st_ino == present.st_ino) ::unlink(path_.c_str());
 }
@@ -85,7 +85,7 @@ void make_socket_directory() {
 }
 
 bool is_socket_directory_trusted() {
-  struct stat found {};
+  struct stat found{};
   return ::lstat(socket_directory().c_str(), &found) == 0 && S_ISDIR(found.st_mode) &&
          (found.st_uid == 0 || found.st_uid == ::geteuid()) &&
          (found.st_mode & (S_IWGRP | S_IWOTH)) == 0;

@@ -45,7 +45,7 @@ Result<FileDescriptor> open_packet_socket(const std::string& path, Attach attach
 }
 
 std::uint64_t inode_of_socket_file(const std::string& path) {
-  struct stat status {};
+  struct stat status{};
   return ::lstat(path.c_str(), &status) == 0 ? status.st_ino : 0;
 }
 
@@ -96,7 +96,7 @@ Result<Packet> PacketSocket::receive(Duration timeout) {
   const FileDescriptor memory(descriptors[0]);
   Packet packet{.kind = header.kind, .attached = FileDescriptor(descriptors[1])};
   // Only a file in memory has seals. One without holes is no larger than the sender could afford.
-  struct stat status {};
+  struct stat status{};
   if (::fcntl(memory.get(), F_GET_SEALS) < 0 || ::fstat(memory.get(), &status) != 0 ||
       status.st_size > status.st_blocks * S_BLKSIZE) {
     return fail(Errc::corrupt, "a message");

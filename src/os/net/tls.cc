@@ -113,7 +113,7 @@ bool is_renewal(const TlsContext& found, const TlsContext& old) {
 std::string stamp_of(const std::string& directory) {
   std::string stamp;
   for (const char* name : {"/ca.crt", "/node.crt", "/node.key"}) {
-    struct stat file {};
+    struct stat file{};
     (void)::stat((directory + name).c_str(), &file);
     absl::StrAppend(&stamp, file.st_ino, " ", file.st_size, " ", file.st_ctim.tv_sec, " ",
                     file.st_ctim.tv_nsec, " ");

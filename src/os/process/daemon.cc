@@ -161,7 +161,7 @@ void pass_on_notes(std::string& told, Daemon::Complain complain) {
 // Runs in the original process: waits for the daemon's start-up and exits with its result.
 [[noreturn]] void wait_for_daemon(int from_daemon, pid_t daemon, Daemon::Complain complain) {
   daemon_that_starts = daemon;
-  struct sigaction passing {};
+  struct sigaction passing{};
   passing.sa_handler = pass_on;
   for (const int signal : {SIGINT, SIGTERM, SIGHUP}) ::sigaction(signal, &passing, nullptr);
   std::string told;

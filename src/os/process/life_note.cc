@@ -13,7 +13,7 @@ namespace plumeria::os {
 
 LifeNote::LifeNote(std::string path, const std::string& text) : path_(std::move(path)) {
   FileDescriptor file(::open(path_.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
-  struct stat status {};
+  struct stat status{};
   if (!file || ::flock(file.get(), LOCK_EX | LOCK_NB) != 0 || ::fstat(file.get(), &status) != 0) {
     return;
   }

@@ -30,7 +30,7 @@ std::string host_name() {
 std::uint64_t network_stack_id() {
   std::string boot = host_name();
   std::ifstream("/proc/sys/kernel/random/boot_id") >> boot;
-  struct stat space {};
+  struct stat space{};
   (void)::stat("/proc/self/ns/net", &space);
   return checksum(as_bytes(boot), space.st_ino);
 }

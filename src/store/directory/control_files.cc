@@ -160,7 +160,7 @@ Status make_anew(const std::string& store, std::vector<std::string> directories,
 // version. The modes of the files in a mount then protect nothing.
 void warn_if_open_to_all(const std::string& path) {
   for (const std::string& dir : {path, path + "/segments"}) {
-    struct stat status {};
+    struct stat status{};
     if (::stat(dir.c_str(), &status) != 0 || (status.st_mode & S_IXOTH) == 0) return;
   }
   log_warning(absl::StrCat("other users may be able to read all files; chmod 700 ", path));
@@ -237,7 +237,7 @@ Result<std::vector<std::string>> ControlFiles::missing_directories() const {
   std::vector<std::string> missing;
   for (int dir = 0; dir < segment_directories; ++dir) {
     const std::string path = segment_directory(path_, dir);
-    struct stat status {};
+    struct stat status{};
     const bool is_there = ::stat(path.c_str(), &status) == 0;
     if (!is_there && errno != ENOENT && errno != ENOTDIR)
       return fail(os::host_error(errno, "stat", path));
@@ -352,8 +352,7 @@ void ControlFiles::close_files() {
 }
 
 Status ControlFiles::still_there() const {
-  struct stat named {
-  }, held{};
+  struct stat named{}, held{};
   if (::stat((path_ + "/lock").c_str(), &named) == 0 && ::fstat(lock_.get(), &held) == 0 &&
       named.st_dev == held.st_dev && named.st_ino == held.st_ino) {
     return {};

@@ -493,7 +493,7 @@ Task<Result<std::uint64_t>> DirectoryStore::allocated(Segment segment) {
   }
   CO_TRY(const SegmentFilePointer file, state_->find(segment));
   if (!file) co_return overflow_bytes;
-  struct stat found {};
+  struct stat found{};
   if (::fstat(file->file.get(), &found) != 0) {
     co_return fail(os::host_error(errno, "stat", place_in(*file, 0)));
   }
@@ -506,7 +506,7 @@ Task<Result<std::vector<Segment>>> DirectoryStore::list_segments(Segment first, 
 }
 
 Result<disk::Usage> DirectoryStore::State::usage() const {
-  struct statvfs status {};
+  struct statvfs status{};
   if (::statvfs(path.c_str(), &status) != 0) return fail(os::host_error(errno, "statvfs", path));
   disk::Usage space;
   space.total = static_cast<std::uint64_t>(status.f_blocks) * status.f_frsize;

@@ -228,7 +228,7 @@ Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name,
   }
   // Require the reserve. Without space for copies of what they overwrite, the logs could not be
   // written any more.
-  struct statvfs space {};
+  struct statvfs space{};
   if (::statvfs(state.path.c_str(), &space) != 0) {
     co_return fail(os::host_error(errno, "statvfs", state.path));
   }

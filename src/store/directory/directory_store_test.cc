@@ -590,15 +590,9 @@ TEST_F(HistoryTest, NoChangeThatGoesByNameReachesACopyInItsPlace) {
   };
   using Change = std::function<bool(DirectoryStore&)>;
   const Change changes[] = {
-      [this](auto& store) {
-        return write(store, {Segment{2}, 0}, Bytes(10)).has_value();
-      },
-      [this](auto& store) {
-        return wait(store.discard({Segment{2}, 0}, ~0ull, me)).has_value();
-      },
-      [this](auto& store) {
-        return wait(store.discard({Segment{3}, 0}, ~0ull, me)).has_value();
-      },
+      [this](auto& store) { return write(store, {Segment{2}, 0}, Bytes(10)).has_value(); },
+      [this](auto& store) { return wait(store.discard({Segment{2}, 0}, ~0ull, me)).has_value(); },
+      [this](auto& store) { return wait(store.discard({Segment{3}, 0}, ~0ull, me)).has_value(); },
       [this](auto& store) { return wait(store.write_register("r", 0, Bytes(1), me)).has_value(); },
       [this](auto& store) { return wait(store.create_snapshot("b", WallTime{2}, me)).has_value(); },
   };
@@ -654,7 +648,7 @@ TEST_F(DirectoryStoreTest, DiscardingAPartFreesItsSpace) {
   const Segment segment{(1ull << 63) | 0xab};
   ASSERT_TRUE(write(*store, {segment, 0}, Bytes(1u << 20, std::byte{1})));
   ASSERT_TRUE(wait(store->discard({segment, 4096}, ~std::uint64_t{0}, me)));
-  struct stat status {};
+  struct stat status{};
   ASSERT_EQ(stat(segment_path(path, segment).c_str(), &status), 0);
   EXPECT_LE(status.st_blocks * 512, 8192);
 }

@@ -73,7 +73,7 @@ Result<std::unique_ptr<HistoryFile>> HistoryFile::read(const std::string& store)
 // Detects a restore in place: a write sets mtime and ctime alike, but a program that restores a
 // file sets mtime back.
 Result<HistoryFile::Origin> HistoryFile::origin(bool* was_modified_by_others) const {
-  struct statx status {};
+  struct statx status{};
   if (::statx(file_.get(), "", AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, &status) != 0) {
     return fail(os::host_error(errno, "stat", path_));
   }

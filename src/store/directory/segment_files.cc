@@ -107,7 +107,7 @@ Result<SegmentFilePointer> SegmentFiles::open(disk::Segment segment, int flags) 
   file->path = segment_path(store_, segment);
   if (!is_in_place_()) return fail(Errc::no_entry, file->path);
   TRY(file->file, os::open_file(file->path, flags));
-  struct stat status {};
+  struct stat status{};
   if (fstat(file->file.get(), &status) != 0) return fail(os::host_error(errno, "stat", file->path));
   file->length = static_cast<std::uint64_t>(status.st_size);
   recent_.push_front(segment);

@@ -176,7 +176,7 @@ TEST_F(SnapshotsTest, TheOneInTheMiddleGivesBackWhatOnlyItNeeds) {
   const auto kept = [&](std::size_t i) { return (*wait(store->list_snapshots()))[i].bytes; };
   EXPECT_GE(kept(1), 2 * size);
   ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
-  struct stat data {};
+  struct stat data{};
   ASSERT_EQ(::stat((directory_of(b) + "/data").c_str(), &data), 0);
   EXPECT_LT(static_cast<std::uint64_t>(data.st_blocks) * 512, size + size / 2);
   EXPECT_EQ(read(a, {file, 0}, 2 * size), filled(2 * size, 1));
