@@ -78,6 +78,19 @@ TEST_P(OtherProtocol, DeadHoldersKeepNobodyOut) {
   cluster.acquire(cluster.add_mount("b"), contested, lease_time + 2s);
 }
 
+TEST_P(OtherProtocol, ANewcomerThatTriesNowAndThenKeepsNoDeadLeaseAlive) {
+  holder.node.crash();
+  end_coordinator();
+  cluster.add_coordinator("second");
+  for (int attempt = 0; attempt * 4s < 2 * lease_time; ++attempt) {
+    const std::string name = "new" + std::to_string(attempt);
+    cluster.network.protocol_of(name) = 1;
+    expect_refusal_of(cluster.start_mount(name));
+    cluster.run_for(4s);
+  }
+  cluster.acquire(cluster.add_mount("d"), contested, 1s);
+}
+
 TEST_P(OtherProtocol, ANewcomerDoesNotUnseatACoordinatorWhoseHoldersAreDead) {
   Lockd& second = cluster.add_member("second");
   cluster.start_lockd("new");

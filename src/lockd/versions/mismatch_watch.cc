@@ -47,11 +47,14 @@ void MismatchWatch::refused(const std::string& why) {
   const bool was_known = !mismatch().empty();
   const TimePoint now = world_.clock.now();
   if (now > std::exchange(last_at_, now) + refusal_gap_max) first_at_ = now;
-  why_ = why;
-  // To the holders, this server is as good as stopped.
-  leases_.was_stopped();
-  groups_.was_stopped();
+  const bool is_first = std::exchange(why_, why).empty();
   const std::string reason = mismatch();
+  // To the holders, this server is as good as stopped. The first refusal may be that of a holder
+  // whose lease is about to end, but a client that tries now and then must keep no lease alive.
+  if (is_first || !reason.empty()) {
+    leases_.was_stopped();
+    groups_.was_stopped();
+  }
   if (reason.empty()) return;
   if (!was_known) log_error("lock server: " + reason);
   // A successor must not take those who have joined meanwhile for the holders.
