@@ -38,11 +38,17 @@ admin::AskCeph::Answer describe_ceph_access(const stores::CephOptions& options) 
 }
 
 void adopt_ceph_access(const admin::AskCeph::Answer& answer, stores::CephOptions& options) {
-  if (!ceph_arguments(options).empty()) return;
-  options.config = answer.config;
-  options.user = answer.user;
-  options.keyring = answer.keyring;
+  if (ceph_arguments(options).empty()) inherit_ceph_access(answer, false, options);
+}
+
+void inherit_ceph_access(const admin::AskCeph::Answer& answer, bool keeps_variables,
+                         stores::CephOptions& options) {
+  if (options.config.empty()) options.config = answer.config;
+  if (options.user.empty()) options.user = answer.user;
+  // Another user has another keyring.
+  if (options.keyring.empty() && options.user == answer.user) options.keyring = answer.keyring;
   for (std::size_t i = 0; i < answer.environment.size(); ++i) {
+    if (keeps_variables && std::getenv(admin::AskCeph::variables[i]) != nullptr) continue;
     if (answer.environment[i]) {
       os::pass_on_variable(admin::AskCeph::variables[i], *answer.environment[i]);
     } else {

@@ -1,6 +1,6 @@
 // How stores::CephOptions get from users and from other processes to this one.
 //
-// Threads  adopt_ceph_access() changes the environment, so it comes before any thread.
+// Threads  Adopting and inheriting change the environment, so they come before any thread.
 #pragma once
 
 #include <string>
@@ -22,5 +22,9 @@ std::vector<std::string> ceph_arguments(const stores::CephOptions& options);
 admin::AskCeph::Answer describe_ceph_access(const stores::CephOptions& options);
 // Reaches the cluster as the mount that gave this answer does, unless one of the options is set.
 void adopt_ceph_access(const admin::AskCeph::Answer& answer, stores::CephOptions& options);
+// Takes from the answer each option that is not set, and the variables. With `keeps_variables`,
+// those that are set stay.
+void inherit_ceph_access(const admin::AskCeph::Answer& answer, bool keeps_variables,
+                         stores::CephOptions& options);
 
 }  // namespace plumeria::access

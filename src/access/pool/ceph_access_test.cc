@@ -61,6 +61,18 @@ TEST_F(CephAccessTest, ACommandReachesTheClusterAsTheMountDoes) {
   EXPECT_EQ(std::getenv("CEPH_ARGS"), nullptr);
 }
 
+TEST_F(CephAccessTest, ASuccessorInheritsOnlyWhatItLacks) {
+  ::unsetenv("CEPH_CONF");
+  ::setenv("CEPH_ARGS", "-m new", 1);
+  set_ceph_option("keyring", "/new", options);
+  inherit_ceph_access(
+      {.user = "anna", .keyring = "/old", .environment = {"/mount.conf", std::nullopt, "-m old"}},
+      true, options);
+  EXPECT_THAT(ceph_arguments(options), ElementsAre("--ceph-user=anna", "--ceph-keyring=/new"));
+  EXPECT_STREQ(std::getenv("CEPH_CONF"), "/mount.conf");
+  EXPECT_STREQ(std::getenv("CEPH_ARGS"), "-m new");
+}
+
 TEST_F(CephAccessTest, OwnOptionsWinOverThoseOfTheMount) {
   set_ceph_option("user", "admin", options);
   adopt_ceph_access({.user = "anna", .keyring = "/anna.keyring"}, options);

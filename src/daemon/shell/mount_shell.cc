@@ -308,7 +308,7 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
                          LaunchOptions options) {
   std::optional<take_over::Offer> offer;
   if (settings.takes_over) {
-    TRY(offer, take_over::inherit_settings(settings, options, context));
+    TRY(offer, take_over::inherit_settings(!target.empty(), settings, options, context));
     if (target.empty()) target = offer->store;
   }
   const auto naming = settings.snapshot.empty() ? access::Naming::server : access::Naming::mount;

@@ -91,7 +91,7 @@ void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   launch.predecessor = old.pid;
 }
 
-Result<Offer> inherit_from_daemon(MountSettings& settings, LaunchOptions& launch,
+Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, LaunchOptions& launch,
                                   access::Context& context) {
   const std::optional<fuse::MountEntry> mount = fuse::find_mount(settings.point.directory);
   if (!mount) return fail_because(Errc::no_entry, "no Plumeria file system is mounted here");
@@ -99,20 +99,22 @@ Result<Offer> inherit_from_daemon(MountSettings& settings, LaunchOptions& launch
   TRY_STATUS(check_unchanged(settings, *mount, offer));
   fill_in(offer, settings, launch);
   const std::string daemon = access::admin_address(mount->connection);
-  TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
+  if (!has_target || !context.identity.tls()) {
+    TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
+  }
   if (os::is_socket_directory_trusted()) {
     TRY(const auto ceph, access::ask_daemon(daemon, admin::AskCeph(), answer_timeout));
-    access::adopt_ceph_access(ceph, context.ceph);
+    access::inherit_ceph_access(ceph, has_target, context.ceph);
   }
   return offer;
 }
 
 }  // namespace
 
-Result<Offer> inherit_settings(MountSettings& settings, LaunchOptions& launch,
+Result<Offer> inherit_settings(bool has_target, MountSettings& settings, LaunchOptions& launch,
                                access::Context& context) {
   TRY(settings.point.directory, access::directory_path(settings.point.directory));
-  Result<Offer> offer = inherit_from_daemon(settings, launch, context);
+  Result<Offer> offer = inherit_from_daemon(has_target, settings, launch, context);
   if (!offer) return cannot_take_over(settings.point.directory, offer.error());
   return offer;
 }

@@ -16,7 +16,8 @@ namespace plumeria::daemon::take_over {
 
 // Asks the daemon of the mount at `settings.point` how it was started, and fills in from that what
 // the user has not set. Fails if the user has set something that a take-over cannot change.
-Result<Offer> inherit_settings(MountSettings& settings, LaunchOptions& launch,
+// Credentials in the environment count as set only if the user has named the store (`has_target`).
+Result<Offer> inherit_settings(bool has_target, MountSettings& settings, LaunchOptions& launch,
                                access::Context& context);
 
 struct SuccessorUses {
