@@ -79,7 +79,12 @@ Result<std::vector<CertificateId>> revoked_in(const admin::StatusReport& status)
 Result<os::CertificateFacts> certificate_to_revoke(Store& store, const std::string& whom,
                                                    Certificates known) {
   if (const auto id = admin::parse_certificate_id(whom)) return os::CertificateFacts{*id};
-  if (const auto file = certificate_file(whom)) return os::read_facts(*file);
+  if (const auto file = certificate_file(whom)) {
+    TRY(const os::CertificateFacts in_file, os::read_facts(*file));
+    // A name may lead to the directory of the certificate that has replaced a stolen one.
+    if (in_file.name != whom) return in_file;
+    known.push_back(in_file);
+  }
   TRY(const admin::StatusReport status, store.status());
   TRY(const std::vector<CertificateId> revoked, revoked_in(status));
   if (const auto& own = status.certificate) {

@@ -345,6 +345,22 @@ class Revocation(Certified):
         self.assertIn("server's own", cert("revoke", self.store, "server").stderr)
         self.assertEqual(marked("--store", self.store), ["laptop", "laptop", "writer"])
 
+    def test_a_name_is_not_taken_for_the_directory_of_a_replacement(self):
+        self.path("writer").rename(self.path("stolen"))
+        self.issue("writer")
+        done = run(PLUMERIA, "cert", "revoke", self.store, "writer", cwd=self.world.directory,
+                   check=False)
+        self.assertIn(self.id_of("stolen"), done.stderr)
+        self.assertEqual(self.status()["revoked_certificates"], [])
+
+    def test_a_take_over_with_a_target_changes_to_the_certificate_of_the_environment(self):
+        mount = self.mount("writer")
+        for target, shown in (([], "writer"), ([self.server.address], "admin")):
+            run("env", f"PLUMERIA_TLS={self.path('admin')}", PLUMERIA, "mount", "--take-over",
+                *target, mount.path)
+            self.assertEqual(mount.status()["certificate"]["id"], self.id_of(shown))
+        run(PLUMERIA, "umount", mount.path)
+
     def test_a_server_that_has_a_new_certificate_gives_the_old_one_up(self):
         self.path("server").rename(self.path("former"))
         self.issue("server", "127.0.0.1")
