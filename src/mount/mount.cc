@@ -13,6 +13,7 @@
 #include "cache/block_cache.h"
 #include "clerk/ranges/ranges.h"
 #include "disk/restore_mark.h"
+#include "format/inode.h"
 #include "fs/file_system.h"
 #include "fs/locks.h"
 #include "fsck/scan/superblocks.h"

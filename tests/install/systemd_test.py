@@ -62,7 +62,7 @@ class Case(harness.Case):
 
     def check_services(self, daemon):
         """They need nothing but home.conf, and work in their sandboxes."""
-        units = [f"plumeria-{name}@home" for name in (daemon, "dashboard", "snapshot")]
+        units = [f"plumeria-{name}@home" for name in (daemon, "dashboard", "snapshot", "scrub")]
         for unit in units:
             self.sh(f"systemctl start {unit}; systemd-analyze security --threshold=50 {unit}")
         self.wait_for(f"ls {POINT}/.snapshots | grep hourly")
