@@ -91,6 +91,26 @@ void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   launch.predecessor = old.pid;
 }
 
+// A daemon that used a file of its own mount would wait for itself.
+Status check_files_are_outside(const fuse::MountEntry& mount, const LaunchOptions& launch,
+                               const access::Context& context) {
+  const auto certificate = context.identity.report();
+  const std::pair<const char*, std::string> files[] = {
+      {"program", "/proc/self/exe"},
+      {"pid file", launch.pid_file},
+      {"log", launch.foreground ? "/proc/self/fd/2" : launch.log},
+      {"standard input", launch.foreground ? "/proc/self/fd/0" : ""},
+      {"standard output", launch.foreground ? "/proc/self/fd/1" : ""},
+      {"certificate", certificate ? certificate->directory : ""},
+      {"Ceph configuration", context.ceph.config},
+      {"Ceph keyring", context.ceph.keyring}};
+  for (const auto& [what, path] : files) {
+    if (path.empty() || path == "syslog" || !fuse::lies_on(path, mount.connection)) continue;
+    return fail(Errc::invalid, absl::StrCat("the daemon's ", what, " must lie outside the mount"));
+  }
+  return {};
+}
+
 Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, LaunchOptions& launch,
                                   access::Context& context) {
   const std::optional<fuse::MountEntry> mount = fuse::find_mount(settings.point.directory);
@@ -106,6 +126,7 @@ Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, Laun
     TRY(const auto ceph, access::ask_daemon(daemon, admin::AskCeph(), answer_timeout));
     access::inherit_ceph_access(ceph, has_target, context.ceph);
   }
+  TRY_STATUS(check_files_are_outside(*mount, launch, context));
   return offer;
 }
 

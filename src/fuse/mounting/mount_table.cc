@@ -124,6 +124,16 @@ std::uint64_t bound_inode_of(const MountEntry& mount) {
   return is_known ? status.stx_ino : 0;
 }
 
+bool lies_on(const std::string& path, std::uint32_t connection) {
+  const std::size_t slash = path.rfind('/');
+  for (const std::string& one : {path, slash == path.npos ? "." : path.substr(0, slash + 1)}) {
+    struct statx status{};
+    if (::statx(AT_FDCWD, one.c_str(), AT_STATX_DONT_SYNC, 0, &status) != 0) continue;
+    return ((status.stx_dev_major << 20) | status.stx_dev_minor) == connection;
+  }
+  return false;
+}
+
 std::vector<MountEntry> mounts_of(std::uint32_t connection) {
   std::vector<MountEntry> found;
   for (MountLine& line : mount_table()) {

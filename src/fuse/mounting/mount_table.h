@@ -33,6 +33,8 @@ std::optional<MountEntry> find_mount(const std::string& path);
 std::vector<MountEntry> all_mounts();
 // The number of the inode that a bind mount of a part shows; 0 if it is not known.
 std::uint64_t bound_inode_of(const MountEntry& mount);
+// Whether the file, or else its directory, belongs to this connection. It looks the path up.
+bool lies_on(const std::string& path, std::uint32_t connection);
 // All mounts of this connection, also those that are covered, with the newest first.
 std::vector<MountEntry> mounts_of(std::uint32_t connection);
 // The mounts whose source is STORE@NAME, if `mount` is an embedded mount of STORE. They are its

@@ -135,10 +135,14 @@ std::string redirect(const std::string& log) {
   return {};
 }
 
+// It kills a successor until that ignores it. A late SIGTERM would unmount what it has taken over.
+constexpr int signal_for_successor = SIGUSR1;
+
 pid_t daemon_that_starts = 0;
+int signal_for_daemon = SIGTERM;
 
 // Interrupting the command also stops the daemon, which may already have called setsid(2).
-void pass_on(int /*signal*/) { ::kill(daemon_that_starts, SIGTERM); }
+void pass_on(int /*signal*/) { ::kill(daemon_that_starts, signal_for_daemon); }
 
 // While it starts, the daemon writes notes to the pipe, each preceded by this mark and ended by a
 // zero byte. Last come its exit code and a message.
@@ -175,9 +179,14 @@ void pass_on_notes(std::string& told, Daemon::Complain complain) {
   if (told.empty()) {  // The daemon died without a result; see the log.
     int status = 0;
     ::waitpid(daemon, &status, 0);
-    complain(WIFSIGNALED(status) ? absl::StrCat("the daemon died of signal ", WTERMSIG(status),
-                                                " while it started; see its log")
-                                 : std::string("the daemon ended while it started; see its log"));
+    if (!WIFSIGNALED(status)) {
+      complain("the daemon ended while it started; see its log");
+    } else if (WTERMSIG(status) == signal_for_successor) {
+      complain("interrupted before the daemon was ready");
+    } else {
+      complain(absl::StrCat("the daemon died of signal ", WTERMSIG(status),
+                            " while it started; see its log"));
+    }
     ::_exit(EXIT_FAILURE);
   }
   const int exit_code = static_cast<unsigned char>(told[0]);
@@ -324,6 +333,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
     }
     if (daemon > 0) {
       ::close(ends[1]);
+      if (options_.predecessor != 0) signal_for_daemon = signal_for_successor;
       wait_for_daemon(ends[0], daemon, complain);
     }
     ::close(ends[0]);
@@ -334,6 +344,9 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
     ::close_range(STDERR_FILENO + 1, to_command_ - 1, 0);
     ::close_range(to_command_ + 1, ~0u, 0);
     if (wrong.empty() && ::chdir("/") != 0) wrong = "cannot change to /";
+  } else if (options_.predecessor != 0) {  // It must not keep its own mount busy.
+    ::close_range(STDERR_FILENO + 1, ~0u, 0);
+    if (::chdir("/") != 0) wrong = "cannot change to /";
   }
   open_log(options_);
   if (options_.nice || options_.raises_priority) take_priority(options_.nice);
@@ -375,10 +388,19 @@ void Daemon::send_note(std::string_view message) {
 }
 
 void Daemon::detach() {
-  is_ready_ = true;
   // setsid() comes this late because autofs lets only the process group of its own daemon (systemd)
   // access a mount point for which it is waiting.
   if (to_command_ >= 0) ::setsid();
+  if (options_.predecessor != 0) {
+    std::signal(signal_for_successor, SIG_IGN);
+    // What has come so far is meant for this process, and not for the mount that it is to serve.
+    sigset_t pending;
+    ::sigpending(&pending);
+    for (const int signal : {SIGINT, SIGTERM, SIGHUP}) {
+      if (::sigismember(&pending, signal) == 1 && take_signal(signal)) end_if_starting(signal);
+    }
+  }
+  is_ready_ = true;
   send_note("");
 }
 

@@ -52,7 +52,8 @@ class Daemon {
   Daemon(const Daemon&) = delete;
   Daemon& operator=(const Daemon&) = delete;
 
-  // From now on, interrupting the command or its process group leaves the daemon alone.
+  // From now on, interrupting the command or its process group leaves the daemon alone. A
+  // successor that has been interrupted already exits.
   void detach();
   void take_pid_file();                                              // A failure is only a warning.
   const std::string& pid_file() const { return options_.pid_file; }  // absolute, or empty

@@ -82,6 +82,18 @@ class Successors(harness.Case):
         for option in ("ro", "subdir=part", "snapshot=then", "idmap", "nosnapdir"):
             self.assertIn("cannot change", self.refusal(self.a.path, "-o", option))
 
+    def test_a_daemon_keeps_no_file_in_its_own_mount(self):
+        for option in ("--log", "--pid-file"):
+            self.assertIn("outside the mount", self.refusal(self.a.path, option, self.a / "new"))
+        redirected = ("sh", "-c", 'exec "$@" >"$0"', self.a / "out")
+        self.assertIn("outside the mount", self.refusal(self.a.path, "-f", prefix=redirected))
+
+    def test_an_interrupt_at_the_last_moment_leaves_the_old_daemon(self):
+        """The successor leaves the terminal's process group just before it says "ready"."""
+        interrupting = ("strace", "-f", "-o", "/dev/null", "-e", "inject=setsid:signal=INT")
+        self.assertIn("before it was ready", self.refusal(self.a.path, prefix=interrupting))
+        self.assertEqual((self.a / "part/file").read_text(), "first")
+
     def test_nobody_with_fewer_rights_gets_the_device(self):
         for words, *prefix in (("PID namespace", "unshare", "--pid", "--fork", "--mount-proc"),
                                ("user namespace", "unshare", "--map-root-user"),
