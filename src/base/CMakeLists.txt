@@ -2,9 +2,7 @@ add_layer(base
   SOURCES buffer_pool.cc bytes.cc check.cc checksum.cc result.cc rights.cc coro/frame_pool.cc
     coro/task.cc log/limited_log.cc log/log.cc testing/no_fault.cc testing/rare.cc version.cc
   LINKS absl::any_invocable absl::strings PkgConfig::XXHASH)
-math(EXPR version_number
-  "${PROJECT_VERSION_MAJOR} << 24 | ${PROJECT_VERSION_MINOR} << 16 | ${PROJECT_VERSION_PATCH}")
-target_compile_definitions(base PRIVATE PLUMERIA_VERSION_NUMBER=${version_number})
+target_compile_definitions(base PRIVATE ${version_definition})
 # Linked to programs of the tests (fault.h): its objects come before those of a library, and take
 # the place of testing/no_fault.cc, which therefore is an object of its own.
 set_source_files_properties(testing/no_fault.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -17,7 +17,7 @@ target_link_libraries(plumeria-lock PRIVATE plumeria_options absl::any_invocable
   absl::flat_hash_map absl::strings OpenSSL::SSL PkgConfig::XXHASH Threads::Threads)
 target_include_directories(plumeria-lock PUBLIC ${CMAKE_SOURCE_DIR}/include)
 target_compile_definitions(plumeria-lock PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED
-  ASIO_DISABLE_STD_ALIGNED_ALLOC)
+  ASIO_DISABLE_STD_ALIGNED_ALLOC ${version_definition})
 if(PLUMERIA_SANITIZE MATCHES thread)
   target_compile_options(plumeria-lock PRIVATE -Wno-tsan)  # as for os
 endif()

@@ -5,7 +5,7 @@ if(PLUMERIA_VARIANT)
 endif()
 set(FUZZ_COMPILER clang++-19)  # ./run does without it, and installs none
 set(fuzz_command ${CMAKE_CXX_COMPILER_LAUNCHER} ${FUZZ_COMPILER} -std=c++20 -O1 -g1
-  -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all
+  -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -D${version_definition}
   -I${CMAKE_SOURCE_DIR}/src -I${CMAKE_CURRENT_SOURCE_DIR})
 
 # fuzz_object(SOURCE OUT): compiles a source of the tree; OUT gets the object's path.
@@ -21,7 +21,7 @@ endfunction()
 set(fuzz_objects)
 foreach(source base/bytes base/check base/checksum base/testing/no_fault base/log/log base/result disk/admission disk/wire
     admin/lock_list admin/stats_json admin/status base/rights json/json observe/lock_listing
-    stats/activity stats/outage
+    stats/activity stats/outage base/version
     cli/output/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
     os/net/frame format/block format/contents
     format/directory format/inode format/log_chunk format/log_record format/alloc_group format/superblock
