@@ -76,7 +76,7 @@ class Completion(unittest.TestCase):
             pathlib.Path(directory, "state.log").touch()
             for words, expected in (
                     (("mk",), ["mkfs"]),
-                    (("s",), ["serve", "snapshot", "status", "sync"]),
+                    (("s",), ["scrub", "serve", "snapshot", "status", "sync"]),
                     (("snapshot", ""),
                      ["create", "delete", "list", "mount", "receive", "rollback", "send"]),
                     (("snapshot", "li"), ["list"]),

@@ -17,7 +17,7 @@ HARMLESS = re.compile(
     r"__cxa_\w+|__gxx_personality_v0|_Unwind_Resume|__dso_handle|_GLOBAL_OFFSET_TABLE_|"
     r"__dynamic_cast|__libc_single_threaded|__stack_chk_fail|__(u?div|u?mod|popcount)\w+|"
     r"mem(cpy|move|set|cmp|chr)|"
-    r"str(len|cmp|ncmp|chr|tod|tol|toul|toll|toull)|XXH3_\w+|"
+    r"(__isoc23_)?str(len|cmp|ncmp|chr|tod|tol|toul|toll|toull)|XXH3_\w+|"
     r"__assert_fail|abort|stderr|fprintf|fflush|plumeria_\w+")
 # Of C++, what is known to do more.
 WORLDLY = re.compile(
@@ -37,7 +37,7 @@ ALLOWED = [
     # They read the environment, and exit at a signal.
     (("access/", "shell/"), r"getenv|strerror|stdin|_Exit"),
     # It reads its arguments and environment, prints, and exits.
-    ("cli/", r"getenv|__errno_location|strerror|isspace|localeconv|strtold|v?snprintf|"
+    ("cli/", r"getenv|__errno_location|strerror|is(space|print)|localeconv|strtold|v?snprintf|"
              r"stdin|stdout|printf|f?puts|fputc|putchar|fwrite|ferror|setvbuf|_Exit|"
              r"std::basic_ostream<.*|std::basic_iostream<.*|std::cout|std::cerr|plumeria::cli::.*"),
     # CLI11 brings checks of paths and a reader of configuration files. lint.py sees to it that our

@@ -55,15 +55,16 @@ TEST(HttpServer, AnswersWithItsHeadersAndClosesTheConnection) {
   EXPECT_THAT(response_to(**server, "GET /a?b HTTP/1.1\r\nHost: any.example\r\n\r\n"),
               AllOf(StartsWith("HTTP/1.1 200"), HasSubstr("\r\nX-Kind: test\r\n"),
                     EndsWith("\r\n\r\nasked for /a")));
-  EXPECT_THAT(response_to(**server, "HEAD / HTTP/1.1\r\n\r\n"),
+  EXPECT_THAT(response_to(**server, "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n"),
               AllOf(StartsWith("HTTP/1.1 200"), EndsWith("\r\n\r\n")));
 }
 
 TEST(HttpServer, RefusesOtherMethodsWithoutWaitingForTheirBody) {
   const auto server = start_echo({.address = "127.0.0.1:0"});
   ASSERT_TRUE(server);
-  EXPECT_THAT(response_to(**server, "POST / HTTP/1.1\r\nContent-Length: 1000000000000\r\n\r\n"),
-              StartsWith("HTTP/1.1 405"));
+  EXPECT_THAT(
+      response_to(**server, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000000000\r\n\r\n"),
+      StartsWith("HTTP/1.1 405"));
 }
 
 TEST(HttpServer, RefusesForeignHostNamesOnLoopback) {

@@ -8,6 +8,7 @@ import re
 import shutil
 import signal
 import socket
+import ssl
 import struct
 import subprocess
 
@@ -400,9 +401,8 @@ class Renewal(Certified):
         self.renew(self.path("server"))
         file = self.path("server/node.crt")
         self.assertEqual(file.stat().st_mode & 0o777, 0o644)
-        self.eventually(lambda: file.read_text() in run(
-            "openssl", "s_client", "-connect", self.server.address, "-cert",
-            self.path("admin/node.crt"), "-key", self.path("admin/node.key")).stdout, 10, "shown")
+        self.eventually(lambda: ssl.get_server_certificate(("127.0.0.1", self.server.port))
+                        == file.read_text(), 10, "shown")
         self.server.stop()
         self.serve(port=self.server.port)
         (mount / "f").touch()
