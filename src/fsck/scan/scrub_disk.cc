@@ -31,8 +31,9 @@ Task<Result<Bytes>> ScrubDisk::read_below(disk::SnapshotId id, disk::Address fro
 
 // Extends the range before it if that touches, so that a long loss takes little memory.
 void ScrubDisk::note(disk::SegmentRange range, const Error& error) {
-  auto before = failures_.lower_bound(range);
-  if (before != failures_.begin() && (--before)->first.segment == range.segment &&
+  const auto after = failures_.lower_bound(range);
+  const auto before = after == failures_.begin() ? after : std::prev(after);
+  if (before != after && before->first.segment == range.segment &&
       before->first.end == range.offset) {
     range.offset = before->first.offset;
     failures_.erase(before);

@@ -102,7 +102,7 @@ bool is_renewal(const TlsContext& found, const TlsContext& old) {
   const CertificateFacts now = facts_of(*certificate);
   const CertificateFacts before = facts_of(*::SSL_CTX_get0_certificate(old.get()));
   STACK_OF(X509)* chain = nullptr;
-  SSL_CTX_get0_chain_certs(found.get(), &chain);
+  SSL_CTX_get0_chain_certs(found.get(), static_cast<void*>(&chain));
   const std::unique_ptr<X509_STORE_CTX, Free<::X509_STORE_CTX_free>> check(::X509_STORE_CTX_new());
   X509_STORE* const trusted = ::SSL_CTX_get_cert_store(old.get());
   CHECK(check != nullptr && ::X509_STORE_CTX_init(check.get(), trusted, certificate, chain) == 1);

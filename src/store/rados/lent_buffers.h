@@ -17,7 +17,8 @@ namespace plumeria::stores {
 
 inline librados::bufferlist copy_to_buffer(ByteView bytes) {
   librados::bufferlist buffer;
-  if (!bytes.empty()) buffer.append(as_text(bytes).data(), bytes.size());
+  const std::string_view text = as_text(bytes);
+  if (!text.empty()) buffer.append(text.data(), text.size());
   return buffer;
 }
 
