@@ -19,16 +19,6 @@ std::string ScrubResult::verdict() const {
   return text.empty() ? "clean" : text;
 }
 
-void ScrubResult::json_fields(json::Coder coder) {
-  coder.field("finished_ms", finished);
-  coder.whole("duration_ms", duration);
-  coder.field("files", files);
-  coder.field("bytes", bytes);
-  coder.field("unreadable", unreadable);
-  coder.field("damaged", damaged);
-  coder.field("doubtful", doubtful);
-}
-
 Task<Result<std::optional<ScrubResult>>> read_scrub_result(disk::VirtualDisk& disk) {
   CO_TRY(const disk::Register stored, co_await disk.read_register(disk::scrub_register));
   if (stored.version == 0) co_return std::nullopt;

@@ -282,6 +282,16 @@ std::optional<CoordinatorReport> coordinator_in(const lock::View& view) {
   return report;
 }
 
+void ScrubResult::json_fields(json::Coder coder) {
+  coder.field("finished_ms", finished);
+  coder.whole("duration_ms", duration);
+  coder.field("files", files);
+  coder.field("bytes", bytes);
+  coder.field("unreadable", unreadable);
+  coder.field("damaged", damaged);
+  coder.field("doubtful", doubtful);
+}
+
 std::vector<RecordedLease> leases_in(const lock::View& view) {
   std::vector<RecordedLease> all;
   for (const lock::LeaseRecord& one : view.leases) {
