@@ -55,10 +55,11 @@ class Case(harness.Case):
         self.wait_until_mounted()
         self.assertEqual(self.sh(f"cat {POINT}/file"), "kept")
 
-    def check_that_nothing_is_left(self):
-        self.wait_for("! pgrep plumeria && ! systemctl --state=active | grep '^ *plumeria-'")
+    def check_that_nothing_is_left(self, but_just_signalled=None):
+        self.wait_for("! pgrep plum && ! systemctl --state=active | grep '^ *plumeria-'")
         self.sh(f"! findmnt -t fuse.plumeria {POINT}")
-        self.assertNotRegex(self.sh("journalctl"), "remains running|left-over|ordering cycle")
+        journal = self.sh("journalctl").replace(f"({but_just_signalled}) remains running", "")
+        self.assertNotRegex(journal, "remains running|left-over|ordering cycle")
 
     def check_services(self, daemon):
         """They need nothing but home.conf, and work in their sandboxes."""
@@ -140,7 +141,8 @@ class Served(Remote, Case):
         self.boot(self.source, "_netdev,nofail,timeout=1h,x-systemd.mount-timeout=3")
         self.wait_for(f"[ $(journalctl -u '{UNIT}' | grep -c 'timed out') -ge 2 ]")
         self.sh(f"systemctl stop {POINT}")
-        self.check_that_nothing_is_left()
+        # At its timeout a mount unit signals all its processes, but waits only for mount(8).
+        self.check_that_nothing_is_left(but_just_signalled="mount.fuse.plum")
 
     def test_a_retry_and_a_mount_by_hand_make_one_mount(self):
         self.signal_store(signal.SIGSTOP)

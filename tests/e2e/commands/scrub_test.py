@@ -50,6 +50,8 @@ class ScrubCase(harness.Case):
 
 
 class Scrub(ScrubCase):
+    seconds = 900 if harness.LONG else 120
+
     def check_by_each_name(self, *names):
         for name in names:
             result = self.scrub(name)
