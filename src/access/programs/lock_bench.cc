@@ -128,8 +128,12 @@ class Bench {
     TRY_STATUS(runtime_.run(client_.join()));
     for (const auto part :
          {&Bench::sticky, &Bench::one_by_one, &Bench::pipelined, &Bench::handed_over}) {
-      TRY(const LockFigure measured, runtime_.run((this->*part)()));
-      parts.push_back(measured);
+      const Result<LockFigure> measured = runtime_.run((this->*part)());
+      if (!measured) {
+        (void)runtime_.run(client_.clerk().leave());
+        return fail(measured.error());
+      }
+      parts.push_back(*measured);
     }
     TRY_STATUS(runtime_.run(client_.clerk().leave()));
     return parts;
