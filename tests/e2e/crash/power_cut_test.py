@@ -198,6 +198,10 @@ class PowerCut(harness.Case):
         os.rename(store, disk.path / "away")
         with open(writer / "file", "r+b", buffering=0) as file:
             file.write(b"n" * (2 << 20))  # So much goes to the store at once.
+        self.eventually(lambda: any(b"n" * 4096 in path.read_bytes()
+                                    for path in (disk.path / "away").rglob("*")
+                                    if path.is_file() and path.stat().st_size == 2 << 20),
+                        10, "some of it arrives")
         writer.kill()  # Else it would send that again.
         writer.detach()
         self.eventually(lambda: "beginning anew" in server.messages(), 30, "the store breaks down")
