@@ -17,8 +17,10 @@ constexpr Duration cached_name_lifetime = 2 * cache_timeout_max;
 
 }  // namespace
 
+// The parent's number would be a bad seed. XXH3 combines a seed and a short input by XOR, so short
+// names would collide between directories with nearby numbers.
 std::uint64_t InodeNames::hash_of(fs::Dentry dentry) {
-  return checksum(as_bytes(dentry.name), raw(dentry.parent));
+  return checksum(std::as_bytes(std::span(&dentry.parent, 1)), checksum(as_bytes(dentry.name)));
 }
 
 void InodeNames::set_root(fs::InodeNumber inode, std::string path) {

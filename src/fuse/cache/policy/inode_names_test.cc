@@ -29,6 +29,15 @@ class InodeNamesTest : public testing::Test {
   InodeNames names;
 };
 
+TEST_F(InodeNamesTest, ShortNamesInNeighbouringDirectoriesStayApart) {
+  for (std::uint64_t parent = 10; parent < 20; ++parent) {
+    for (int name = 0; name < 100; ++name) {
+      add(file, false, {fs::InodeNumber{parent}, std::to_string(100 + name)});
+    }
+  }
+  EXPECT_EQ(names.names_of(file).size(), 1000u);
+}
+
 TEST_F(InodeNamesTest, AFileHasEachOfItsLinksOnce) {
   add(file, false, {root, "a"});
   add(file, false, {directory, "b"});
