@@ -57,8 +57,7 @@ void code(Coder coder, lock::LockName& value) {
   coder.value(text);
   const std::size_t colon = text.find(':');
   if (colon == text.npos || !absl::SimpleAtoi(text.substr(colon + 1), &value.number)) return;
-  set_by_name(value.lock_class, text.substr(0, colon), lock::LockClass::attributes,
-              lock::class_name);
+  set_by_name(value.lock_class, text.substr(0, colon), lock::LockClass::account, lock::class_name);
 }
 
 void code(Coder coder, stats::Outage& value) {

@@ -12,10 +12,12 @@ using FeatureBits = std::uint64_t;
 constexpr FeatureBits feature_base = 1;
 // Store features, and the take-over of mounts.
 constexpr FeatureBits feature_1_0 = 2;
+// Quotas: ids in inodes, accounts, ledgers, and their locks.
+constexpr FeatureBits feature_quotas = 4;
 
-constexpr FeatureBits own_features = feature_base | feature_1_0;
+constexpr FeatureBits own_features = feature_base | feature_1_0 | feature_quotas;
 // The bits that `plumeria upgrade` makes a store require of its mounts and lock servers.
-constexpr FeatureBits store_features = feature_1_0;
+constexpr FeatureBits store_features = feature_1_0 | feature_quotas;
 
 constexpr bool has_all(FeatureBits bits, FeatureBits wanted) { return (bits & wanted) == wanted; }
 static_assert(has_all(own_features, store_features));

@@ -80,6 +80,8 @@ std::string_view describe(Errc code) {
       return "log full";
     case Errc::shut_down:
       return "shutting down";
+    case Errc::quota:
+      return "quota exceeded";
   }
   return "unknown error";
 }

@@ -53,6 +53,8 @@ enum class Errc {
   in_use,       // somebody else holds the store
   log_full,     // no space in the log until blocks are written back
   shut_down,    // this part is being stopped
+  // The numbers are part of the protocol, so later codes of either half follow here.
+  quota,  // EDQUOT
 };
 
 // "no such file or directory", "lease is over", …: for messages to people.

@@ -637,6 +637,10 @@ Transaction::~Transaction() {
 }
 
 Result<LogPosition> Transaction::commit(wal::Reservation& reservation) {
+  for (std::size_t i = 0; cache_.inode_callback_ && i < edits_.size(); ++i) {
+    if (edits_[i].block->id().segment != format::inode_segment) continue;
+    cache_.inode_callback_(*this, std::as_const(edits_[i].before), edits_[i].block.bytes());
+  }
   const bool has_data = !record_.empty();
   std::vector<Block*> changed;
   changed.reserve(edits_.size());

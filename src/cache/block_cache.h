@@ -53,6 +53,7 @@ using lock::LockName;
 using wal::LogPosition;
 
 class BlockCache;
+class Transaction;
 
 // The memory that a cached block takes, with its bookkeeping, in bytes.
 constexpr std::uint64_t block_memory = format::block_size + 256;
@@ -202,6 +203,10 @@ class BlockCache {
   // The callback gets each block that was read or installed, before anybody else does.
   using OnRead = absl::AnyInvocable<void(const Block&)>;
   void on_read(OnRead callback) { read_callback_ = std::move(callback); }
+  // The callback gets each inode that a transaction has edited, as it was before and as it is now.
+  // It runs at the start of the commit, and may edit further blocks.
+  using OnInodeEdit = absl::AnyInvocable<void(Transaction&, ByteView before, ByteView after)>;
+  void on_inode_edit(OnInodeEdit callback) { inode_callback_ = std::move(callback); }
 
   // Syncs the log for all dirty blocks under `lock` and writes them in place. On return the writes
   // are acknowledged, but not flushed.
@@ -322,6 +327,7 @@ class BlockCache {
   std::uint64_t peak_blocks_ = 0, peak_of_pool_ = 0;
   Callback pressure_callback_, growth_callback_;
   OnRead read_callback_;
+  OnInodeEdit inode_callback_;
   OnCheckpoint checkpoint_callback_;
 };
 

@@ -40,6 +40,10 @@ const char* type_name(BlockType type) {
       return "log header";
     case BlockType::xattrs:
       return "block of extended attributes";
+    case BlockType::account:
+      return "account";
+    case BlockType::ledger:
+      return "ledger";
   }
   return "block of unknown type";
 }
@@ -56,6 +60,8 @@ std::string to_string(BlockId id) {
       return absl::StrCat("inode ", id.number);
     case directory_segment:
       return absl::StrCat("directory block ", id.number);
+    case account_segment:
+      return absl::StrCat("account ", id.number);
     default:
       break;
   }
@@ -65,6 +71,9 @@ std::string to_string(BlockId id) {
   if (id.segment >= orphan_segment_base && id.segment < orphan_segment_base + slot_limit) {
     return absl::StrCat("orphan list of slot ", id.segment - orphan_segment_base, ", block ",
                         id.number);
+  }
+  if (is_ledger_segment(id.segment)) {
+    return absl::StrCat("ledger of slot ", id.segment - ledger_segment_base, ", block ", id.number);
   }
   return absl::StrCat("block ", id.number, " of segment ", absl::Hex(id.segment));
 }

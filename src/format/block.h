@@ -6,7 +6,7 @@
 //   8  u64 version    grows with every logged change, never falls
 //  16  u64 checksum   XXH3 of the rest of the block, seeded with the block's address; valid only
 //                     on disk, not while the block is changed in memory
-//  24  u64 owner      number of the one lock that covers it: the inode, slot or allocation group
+//  24  u64 owner      number of the one lock that covers it, such as that of an inode or a slot
 //
 // A block of all zeros was never written, or was discarded. It has version 0 and may belong to any
 // lock.
@@ -34,6 +34,8 @@ enum class BlockType : std::uint16_t {
   orphan_list = 6,
   log_header = 7,
   xattrs = 8,
+  account = 9,
+  ledger = 10,
 };
 const char* type_name(BlockType type);
 

@@ -3,6 +3,7 @@
 #include "format/alloc_group.h"
 #include "format/directory.h"
 #include "format/inode.h"
+#include "format/quota.h"
 #include "format/xattrs.h"
 
 namespace plumeria::format {
@@ -27,15 +28,21 @@ Status check_contents(ByteView block, BlockId id) {
   switch (id.segment) {
     case inode_segment:
       TRY_STATUS(check_inode_strictly(block, id.number));
+      if (raw(InodeView(block).quota_id()) >= quota_id_limit) {
+        return fail(Errc::corrupt, to_string(id) + " (impossible quota id)");
+      }
       return check_data_places(InodeView(block));
     case alloc_group_segment:
       return check_alloc_group(block, id.number);
     case directory_segment:
       if (type_of(block) == BlockType::xattrs) return check_xattr_block(block, id, owner_of(block));
       return check_directory_block(block, id, owner_of(block));
+    case account_segment:
+      return check_account(block, id);
     default:
       break;
   }
+  if (is_ledger_segment(id.segment)) return check_ledger(block, id);
   if (id.segment >= orphan_segment_base && id.segment < orphan_segment_base + slot_limit) {
     const auto slot = static_cast<std::uint32_t>(id.segment - orphan_segment_base);
     return check_orphan_list(block, id, slot);

@@ -21,7 +21,11 @@
 // 292  u32 refusals            sets of changes that the disk has refused, and that the file lacks
 // 296  u16 loss_epoch          counts how often lost changes were cleared from `refusals`
 // 298  u16 was_disk_full       1: the last refusal was for lack of space
-// 300  reserved to 320
+// 300  u8  is_quota_root       1: the top directory of a tree with a quota
+// 301  u8  is_unfinished       1: a directory whose entries may not have its quota id yet
+// 304  u64 quota_id            the account that it is charged to; 0: none
+// 312  u32 quota_epoch         counts the changes of a directory's quota id
+// 316  reserved to 320
 // 320  inline area, up to the inode's size
 //
 // A page (4 KiB) of a regular file is in the inline area if inline_length > 0 or nothing else holds
@@ -42,6 +46,8 @@ constexpr std::size_t inline_max = block_size - inline_at;  // 3776 bytes, in th
 constexpr std::size_t small_count = 16;
 constexpr std::uint64_t small_limit =
     small_count * block_size;  // bytes of a file that small blocks can hold
+
+enum class QuotaId : std::uint64_t { none = 0 };
 
 constexpr BlockId inode_block(std::uint64_t number) { return {inode_segment, number}; }
 
@@ -66,6 +72,10 @@ class InodeView {
   std::uint32_t refusals() const { return at<std::uint32_t>(292); }
   std::uint16_t loss_epoch() const { return at<std::uint16_t>(296); }
   bool was_disk_full() const { return at<std::uint16_t>(298) != 0; }
+  bool is_quota_root() const { return at<std::uint8_t>(300) != 0; }
+  bool is_unfinished() const { return at<std::uint8_t>(301) != 0; }
+  QuotaId quota_id() const { return at<QuotaId>(304); }
+  std::uint32_t quota_epoch() const { return at<std::uint32_t>(312); }
   std::uint64_t data_segment() const { return at<std::uint64_t>(112); }
   std::uint64_t parent() const { return at<std::uint64_t>(120); }
   std::uint64_t directory_root() const { return at<std::uint64_t>(128); }
@@ -122,6 +132,10 @@ class InodeEditor {
   void refusals(std::uint32_t v) { put(292, v); }
   void loss_epoch(std::uint16_t v) { put(296, v); }
   void was_disk_full(bool v) { put(298, std::uint16_t{v}); }
+  void is_quota_root(bool v) { put(300, std::uint8_t{v}); }
+  void is_unfinished(bool v) { put(301, std::uint8_t{v}); }
+  void quota_id(QuotaId v) { put(304, v); }
+  void quota_epoch(std::uint32_t v) { put(312, v); }
   void data_segment(std::uint64_t v) { put(112, v); }
   void parent(std::uint64_t v) { put(120, v); }
   void directory_root(std::uint64_t v) { put(128, v); }

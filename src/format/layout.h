@@ -18,9 +18,12 @@ constexpr std::uint64_t directory_segment = 3;    // directory and xattr blocks;
 constexpr std::uint64_t small_segment = 4;  // data blocks of small files; number 0 is never used
 constexpr std::uint64_t spare_superblock_segment = 5;
 constexpr std::uint64_t version_segment = 6;  // the version table
-// Slot s of a mount: its log, and its orphan list.
+// Segments 7 and 8 belong to src/backup and src/fsck.
+constexpr std::uint64_t account_segment = 9;  // accounts of quotas; number 0 is never used
+// Slot s of a mount: its log, its orphan list, and its ledger.
 constexpr std::uint64_t log_segment_base = 1ull << 32;
 constexpr std::uint64_t orphan_segment_base = 2ull << 32;
+constexpr std::uint64_t ledger_segment_base = 3ull << 32;
 constexpr std::uint64_t slot_limit = 1ull << 32;
 // The number of a data segment consists of this bit, the number of the allocation group that handed
 // it out, and its running number there.
@@ -28,6 +31,10 @@ constexpr std::uint64_t data_segment_bit = 1ull << 63;
 
 constexpr std::uint64_t log_segment(std::uint32_t slot) { return log_segment_base + slot; }
 constexpr std::uint64_t orphan_segment(std::uint32_t slot) { return orphan_segment_base + slot; }
+constexpr std::uint64_t ledger_segment(std::uint32_t slot) { return ledger_segment_base + slot; }
+constexpr bool is_ledger_segment(std::uint64_t segment) {
+  return segment >= ledger_segment_base && segment < ledger_segment_base + slot_limit;
+}
 constexpr bool is_data_segment(std::uint64_t segment) { return (segment & data_segment_bit) != 0; }
 constexpr bool holds_file_data(std::uint64_t segment) {
   return is_data_segment(segment) || segment == small_segment;

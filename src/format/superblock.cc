@@ -22,6 +22,7 @@ Bytes encode_superblock(const Superblock& superblock) {
   store(block.data() + 96, static_cast<std::uint8_t>(superblock.label.size()));
   std::memcpy(block.data() + 97, superblock.label.data(), superblock.label.size());
   store(block.data() + 160, std::uint8_t{superblock.has_spare});
+  store(block.data() + 161, std::uint8_t{superblock.upgrades_on_demand});
   seal(block, superblock_id);
   return block;
 }
@@ -63,6 +64,7 @@ Result<Superblock> decode_superblock(ByteView block) {
   }
   superblock.label = std::string(as_text(block.subspan(97, label_size)));
   superblock.has_spare = load<std::uint8_t>(block.data() + 160) != 0;
+  superblock.upgrades_on_demand = load<std::uint8_t>(block.data() + 161) != 0;
   return superblock;
 }
 

@@ -11,6 +11,7 @@
 //  80  u8[16] uuid
 //  96  u8 label length, then up to 63 bytes of label
 // 160  u8 has_spare              1: these very bytes are also at spare_superblock_id
+// 161  u8 upgrades_on_demand     1: its first quota may upgrade the store
 #pragma once
 
 #include <array>
@@ -36,13 +37,16 @@ constexpr std::uint64_t feature_small_inodes = 4;
 constexpr std::uint64_t feature_xattr_chains = 8;
 // Log records may hold any bytes of files.
 constexpr std::uint64_t feature_data_ranges = 16;
+// Inodes may be charged to the accounts of quotas.
+constexpr std::uint64_t feature_accounts = 32;
 constexpr std::uint64_t known_features = feature_long_links | feature_logged_data |
                                          feature_small_inodes | feature_xattr_chains |
-                                         feature_data_ranges;
+                                         feature_data_ranges | feature_accounts;
 // What a store with these lock::View::features may contain, whatever its superblock says.
 constexpr std::uint64_t features_implied_by(FeatureBits of_view) {
   if (!has_all(of_view, feature_1_0)) return 0;
-  return feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges;
+  return feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges |
+         (has_all(of_view, feature_quotas) ? feature_accounts : 0);
 }
 constexpr std::size_t label_max = 63;
 
@@ -56,6 +60,7 @@ struct Superblock {
   std::string label;
   Geometry geometry;
   bool has_spare = false;
+  bool upgrades_on_demand = false;
 };
 
 constexpr BlockId superblock_id{superblock_segment, 0};

@@ -12,9 +12,10 @@ add_layer(fs
     data/sharing/transfers.cc directory/ascending_runs.cc directory/directory.cc
     directory/inode_loader.cc directory/look_ahead.cc directory/offsets.cc directory/sweeps.cc
     directory/walk.cc namespace/creation.cc namespace/directory_renames.cc namespace/links.cc
-    namespace/lookup.cc namespace/rename.cc orphans/held_inodes.cc orphans/orphans.cc
-    space/free_space.cc space/space_search.cc xattr/acl.cc xattr/permissions.cc
-    xattr/xattr_blocks.cc
+    namespace/lookup.cc namespace/quota_trees.cc namespace/quota_walk.cc namespace/rename.cc
+    orphans/held_inodes.cc orphans/orphans.cc quota/accounts.cc quota/ledger.cc
+    quota/stored_accounts.cc space/free_space.cc space/shares.cc space/space_search.cc xattr/acl.cc
+    xattr/permissions.cc xattr/xattr_blocks.cc
   LINKS base cache clerk disk format lock wal absl::btree absl::flat_hash_map absl::flat_hash_set)
 add_unit_tests(fs
   SOURCES alloc/freed_blocks_test.cc data/blocks/unflushed_overwrites_test.cc

@@ -6,6 +6,7 @@
 #include "fs/calls/xattrs.h"
 #include "fs/data/commit/flusher.h"
 #include "fs/data/sharing/hand_over.h"
+#include "fs/namespace/quota_trees.h"
 #include "fs/namespace/rename.h"
 
 namespace plumeria::fs {
@@ -31,6 +32,8 @@ struct FileSystem::Parts {
   Lease lease{world.clock, clerk.join_result()};
   LoggedData logged_data{store, {world, log, cache, lease, tasks}};
   disk::VirtualDisk& disk = logged_data;
+  Ledger ledger{cache, lease.slot()};
+  Accounts accounts{{world, disk, log, cache, clerk, superblock, lease, tasks, ledger}};
   DirtyBudget budget{world, options.dirty_data_max};
   FileTable files{{world, log, clerk, lease, budget}};
   Inodes inodes{cache};
@@ -52,7 +55,8 @@ struct FileSystem::Parts {
   InodeLoader loader{{clerk, upcalls, files, inodes, look_ahead}};
   HeldInodes held{{world, clerk, upcalls, lease, tasks, files}};
   Orphans orphans{{world, disk, log, cache, clerk, upcalls, lease, files, inodes, data_cache,
-      allocator, xattr_store, directories, held}};
+      allocator, xattr_store, directories, held, accounts}};
+  Shares shares{{world, cache, clerk, lease, tasks, ledger, accounts, orphans}};
 
   NewBlocks new_blocks{{world, disk, lease}};
   Refusals refusals{{world, disk, log, cache, upcalls, lease, files, inodes, lost_data, data_cache,
@@ -85,23 +89,27 @@ struct FileSystem::Parts {
   FileLocks file_locks{{clerk, lease, lost_data}};
   OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
   InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
-      holds, xattr_store, loader, extents, change_gate, committer}};
+      holds, xattr_store, loader, extents, change_gate, committer, shares}};
   ExtendedAttributes xattrs{{cache, clerk, upcalls, lease, files, lost_data, holds, allocator,
       xattr_store, loader, change_gate, committer, free_space}};
   FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
       holds, data_cache, adoption, loader, refusals, writer, write_behind, extents, ranged_files,
-      change_gate, committer, free_space, open_files, attributes}};
+      change_gate, committer, free_space, open_files, attributes, shares}};
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader,
       related_locks, attributes}};
   Creation creation{{cache, clerk, superblock, upcalls, lease, files, lost_data, allocator,
       xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
-      attributes, lookup}};
+      attributes, lookup, shares}};
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,
-      loader, orphans, change_gate, committer, free_space, related_locks, lookup}};
+      loader, orphans, change_gate, committer, free_space, related_locks, lookup, shares}};
   Rename rename{{cache, clerk, upcalls, lease, files, inodes, lost_data, allocator, directories,
       loader, orphans, change_gate, committer, free_space, related_locks, directory_renames,
-      creation, links}};
+      creation, links, shares}};
+  QuotaWalk quota_walk{{world, cache, clerk, inodes, directories, look_ahead, change_gate,
+      committer, shares}};
+  QuotaTrees quotas{{disk, log, cache, clerk, lease, accounts, inodes, directories, shares,
+      quota_walk}};
   // clang-format on
 
   // The background tasks of all parts. Last, so that they are destroyed before anything they use.
@@ -122,9 +130,12 @@ Task<Status> FileSystem::start() {
     parts_->tasks.spawn(parts_->change_gate.fetch(presence_lock));
     co_return Status();
   }
+  CO_TRY(Pin adopting, co_await parts_->accounts.begin_adoption());
   CO_TRY_STATUS(co_await parts_->orphans.start());
   CO_TRY_STATUS(co_await parts_->discarder.broadcast().start());
   CO_TRY_STATUS(co_await parts_->space_search.broadcast().start());
+  CO_TRY_STATUS(co_await parts_->accounts.adopt(parts_->ledger));
+  parts_->accounts.end_adoption(std::move(adopting));
   // Granted in single-mount mode, until another mount joins (docs/design/locks.md, "Single-mount
   // mode").
   (void)co_await parts_->clerk.try_acquire(presence_lock, Mode::exclusive);
@@ -134,6 +145,8 @@ Task<Status> FileSystem::start() {
   parts_->tasks.spawn(parts_->flusher.background([this] {
     parts_->transfers.recall_overdue();
     parts_->logged_data.write_behind();
+    parts_->shares.tend();
+    parts_->accounts.tend();
   }));
   parts_->tasks.spawn(parts_->flusher.log_syncer());
   parts_->tasks.spawn(parts_->change_gate.trimmer());
@@ -150,6 +163,7 @@ Task<Status> FileSystem::stop() {
          parts_->world.clock.now() < enough) {
     co_await sleep_for(parts_->world, 1ms);
   }
+  if (status && parts_->clerk.usable()) co_await parts_->accounts.give_back_all(parts_->ledger);
   parts_->lease.is_stopping_ = true;
   parts_->orphans.stop();
   parts_->look_ahead.stop();
@@ -199,6 +213,9 @@ void FileSystem::lose() {
 Task<void> FileSystem::prepare_release(LockName name, Mode keep) {
   if (name == trim_lock) return parts_->discarder.broadcast().prepare_release(keep);
   if (name == reclaim_lock) return parts_->space_search.broadcast().prepare_release(keep);
+  if (name.lock_class == LockClass::share) {
+    return parts_->shares.prepare_release(QuotaId{name.number}, keep);
+  }
   return parts_->hand_over.prepare_release(name, keep);
 }
 
@@ -439,6 +456,26 @@ Task<Result<Covered<std::vector<DirectoryEntry>>>> FileSystem::readdir(InodeNumb
 }
 
 Task<Result<FileSystemStatistics>> FileSystem::statfs() { return parts_->free_space.statfs(); }
+
+Task<Result<std::optional<Quota>>> FileSystem::quota_of(InodeNumber inode) {
+  return parts_->quotas.estimate(inode);
+}
+
+Task<Result<Quota>> FileSystem::set_quota(InodeNumber directory, QuotaLimits limits) {
+  return parts_->quotas.set(directory, limits);
+}
+
+Task<Status> FileSystem::remove_quota(InodeNumber directory) {
+  return parts_->quotas.remove(directory);
+}
+
+Task<Result<std::optional<Quota>>> FileSystem::find_quota(InodeNumber inode) {
+  return parts_->quotas.find(inode);
+}
+
+Task<Result<std::vector<Quota>>> FileSystem::list_quotas() { return parts_->quotas.list(); }
+
+void FileSystem::stop_walks() { parts_->quota_walk.stop(); }
 
 Task<Result<Covered<std::optional<Bytes>>>> FileSystem::getxattr(InodeNumber inode,
                                                                  std::string name) {

@@ -4,10 +4,10 @@
 // what its struct `XUses` lists, and can reach nothing else. A directory includes only those below
 // it here, which tests/lint checks:
 //
-//   namespace/     lookup, readdir, creation, links, rename
+//   namespace/     lookup, readdir, creation, links, rename; making and removing quotas
 //   calls/         the calls on one inode: open, read, write, fsync, attributes, file locks
 //   data/sharing/  the hand-over of locks and ranges; changes that travel with their lock
-//   space/         space promised to writers, and the search for it before ENOSPC
+//   space/         space promised to writers, and the search for it before ENOSPC; shares of quotas
 //   data/commit/   why and when files are committed; throttling
 //   data/ranges/   reads and writes under byte ranges
 //   data/blocks/   how data get to the disk, and what happens if it refuses them
@@ -16,6 +16,7 @@
 //   xattr/         the blocks of extended attributes; access control lists
 //   alloc/         allocation groups; giving free blocks back to the disk
 //   data/file/     what is in memory of each file. Begin with file.h.
+//   quota/         the accounts and ledgers of quotas
 //
 // Invariant  A change reserves log space, pins its locks in the order of LockName, reads, changes
 //            blocks in one transaction, and drops the pins. To avoid deadlock, a lock that turns
@@ -66,7 +67,7 @@ class FileSystem : public Operations {
              FileSystemOptions options);
   ~FileSystem() override;
 
-  // Reads the slot's orphan list and starts the background tasks.
+  // Reads the slot's orphan list and ledger, and starts the background tasks.
   Task<Status> start();
   // Commits everything, gives removed files some seconds to be freed, and ends the background
   // tasks. Requires: no operation is running.
@@ -124,6 +125,7 @@ class FileSystem : public Operations {
                                                              std::uint64_t cookie, std::size_t max,
                                                              bool plus) override;
   Task<Result<FileSystemStatistics>> statfs() override;
+  Task<Result<std::optional<Quota>>> quota_of(InodeNumber inode) override;
   Task<Result<Covered<std::optional<Bytes>>>> getxattr(InodeNumber inode,
                                                        std::string name) override;
   Task<Result<std::optional<Bytes>>> getxattr_unless_revoked(InodeNumber inode, std::string name,
@@ -139,6 +141,14 @@ class FileSystem : public Operations {
 
   // What a name leads to. It leaves the lock of that inode alone, for those who ask who holds it.
   Task<Result<std::optional<FoundName>>> find_entry(InodeNumber directory, std::string name);
+
+  // These four are as in mount/mount.h.
+  Task<Result<Quota>> set_quota(InodeNumber directory, QuotaLimits limits);
+  Task<Status> remove_quota(InodeNumber directory);
+  Task<Result<std::optional<Quota>>> find_quota(InodeNumber inode);
+  Task<Result<std::vector<Quota>>> list_quotas();
+  // Makes the first two fail soon, because they can take minutes.
+  void stop_walks();
 
   // The file system's step of a revoke (clerk/clerk.h), after the kernel's cache is invalidated.
   // Writes back what `name` covers, and evicts it if `keep` is none. Returns only when that is done
@@ -160,7 +170,8 @@ class FileSystem : public Operations {
   // For a truncation that is answered before it is done: the file's attributes show `size` until
   // end_promise(). Meanwhile the caller holds off the release of the lock and all calls on the
   // data. Returns the attributes. Returns and promises nothing unless the file has a writer here,
-  // this mount surely holds its exclusive lock, and its inode is in the cache. Never waits.
+  // this mount surely holds its exclusive lock, its inode is in the cache, and no quota could
+  // refuse the size. Never waits.
   std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
                                          std::uint64_t request);
   void end_promise(InodeNumber inode);

@@ -22,12 +22,12 @@ using cache::Transaction;
 using format::InodeEditor;
 using format::InodeView;
 
-// The log space that one operation may need: the blocks of a directory's path, each split, and a
-// few more.
-constexpr std::uint64_t operation_log_bytes = 64u << 10;
+// The log space that one operation may need: the blocks of a directory's path, each split, a few
+// more, and the ledger's blocks for three trees.
+constexpr std::uint64_t operation_log_bytes = (64u << 10) + format::record_size_bound(3);
 // The log space needed to free a file. Each of its small blocks, its inode and its attributes may
 // belong to a different allocation group.
-constexpr std::uint64_t freeing_log_bytes = format::record_size_bound(format::small_count + 6);
+constexpr std::uint64_t freeing_log_bytes = format::record_size_bound(format::small_count + 7);
 
 // The time stamp of a change at `now` to an inode whose last stamp is `last`. A stamp that is a
 // little ahead may come from another mount, and the new one must not fall below it. One that is

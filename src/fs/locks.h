@@ -35,6 +35,10 @@ inline LockName slot_lock(std::uint32_t n) { return {LockClass::slot, n}; }
 // Its holder looks for orphan lists that have no owner (docs/design/namespace.md, "Adopting orphan
 // lists").
 constexpr LockName adoption_lock{LockClass::slot, format::slot_limit};
+// The locks of quotas (docs/design/quotas.md, "Shares"). The last one is held to adopt ledgers.
+inline LockName share_lock(format::QuotaId id) { return {LockClass::share, raw(id)}; }
+inline LockName account_lock(format::QuotaId id) { return {LockClass::account, raw(id)}; }
+constexpr LockName ledgers_lock{LockClass::slot, format::slot_limit + 1};
 constexpr LockName rename_lock{LockClass::rename, 0};
 // Held shared by every mount, and exclusively by one that is the only mount (docs/design/locks.md,
 // "Single-mount mode"). No file has the inode number 0.

@@ -20,10 +20,14 @@
 // Killing      An operation that changes something gets a `request`, by itself or in its Caller.
 //              Just before its first change it asks Upcalls::may_take_effect() about that number,
 //              and fails with Errc::interrupted if its caller has been killed meanwhile.
+// Quotas       A call that would take a tree beyond its limit fails with Errc::quota, and changes
+//              nothing. Some links and renames between trees fail with Errc::cross_device
+//              (docs/design/quotas.md, "Names").
 // Threads      The executor's.
 // Errors       The POSIX values of Errc. `fuse` turns Errc::lost and Errc::unavailable into EIO.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -35,6 +39,7 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "clerk/clerk.h"
+#include "format/quota.h"
 
 namespace plumeria::fs {
 
@@ -124,7 +129,37 @@ struct Opened {
 struct FileSystemStatistics {
   std::uint64_t block_size = 4096, blocks_total = 0, blocks_free = 0, inodes_total = 0,
                 inodes_free = 0;
+  std::uint64_t blocks_withheld = 0;  // are free in a quota, but the store does not have them
 };
+
+// The quota of a directory tree.
+struct Quota {
+  format::QuotaId id{};
+  InodeNumber root{};
+  format::Amount limit, used;  // format::no_limit stands for none.
+  std::string path;            // of the root, from that of the store
+  bool is_unfinished = false;  // Some of its files are not counted yet.
+};
+
+// What is absent stays as it is, and format::no_limit or more lifts a limit.
+struct QuotaLimits {
+  std::optional<std::uint64_t> bytes, inodes;
+};
+
+// What statfs(2) shows in a tree. Where that has no limit, it can have what the store has free.
+inline FileSystemStatistics within(const Quota& quota, FileSystemStatistics of_store) {
+  const std::uint64_t size = of_store.block_size;
+  format::Amount total = quota.limit;
+  if (total.bytes == format::no_limit) total.bytes = quota.used.bytes + of_store.blocks_free * size;
+  if (total.inodes == format::no_limit) total.inodes = quota.used.inodes + of_store.inodes_free;
+  const format::Amount left = total.beyond(quota.used);
+  return {.block_size = size,
+          .blocks_total = total.bytes / size,
+          .blocks_free = left.bytes / size,
+          .inodes_total = total.inodes,
+          .inodes_free = left.inodes,
+          .blocks_withheld = left.bytes / size - std::min(left.bytes / size, of_store.blocks_free)};
+}
 
 struct WriteReply {
   // Where the data went. With O_APPEND the kernel may have expected another offset
@@ -248,6 +283,11 @@ class Operations {
                                                                      bool plus) = 0;
 
   virtual Task<Result<FileSystemStatistics>> statfs() = 0;
+  // The quota of the tree that the inode is in, if any, from its account alone. So the usage
+  // includes the shares of other mounts, the path may be old, and `is_unfinished` is not set.
+  virtual Task<Result<std::optional<Quota>>> quota_of(InodeNumber) {
+    return Task<Result<std::optional<Quota>>>::ready(std::nullopt);
+  }
 
   // The name of an extended attribute begins with "user.", "trusted." or "security.", or is that of
   // a POSIX access control list; others are not supported. An access list and the mode follow each

@@ -18,11 +18,13 @@ enum class LockClass : std::uint8_t {
   rename = 2,       // held exclusively to move a directory to another parent; number 0
   inode = 3,        // an inode, its data, and the blocks of a directory; by inode number
   open = 4,         // shared while a file is open, exclusive to reclaim it; by inode number
-  slot = 5,         // a mount's log slot and orphan list; by slot number
+  slot = 5,         // a mount's log slot, orphan list and ledger; by slot number
   alloc_group = 6,  // an allocation group; by its number
   program = 7,      // of programs, not of the file system: lock/program_name.h
   space = 8,        // the locks of broadcasts, by which mounts give space back: fs/broadcast.h
   attributes = 9,   // size and times of a file whose lock is held in ranges; by inode number
+  share = 10,       // shared while a mount uses a quota, exclusive to recall shares; by quota id
+  account = 11,     // the account of a quota; by quota id
 };
 
 // A lock is named by its class and a number within that class.
@@ -63,6 +65,10 @@ inline const char* class_name(LockClass lock_class) {
       return "space";
     case LockClass::attributes:
       return "attributes";
+    case LockClass::share:
+      return "share";
+    case LockClass::account:
+      return "account";
   }
   return "?";
 }

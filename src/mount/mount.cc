@@ -548,6 +548,7 @@ Task<Status> Mount::stop() {
   State& state = *state_;
   state.stopping = true;
   state.proxy.end();
+  if (state.knows_file_system()) state.scope->file_system->stop_walks();
   co_await state.proxy.drained();
   co_await state.until_no_scope_calls();
   // Wait for an attempt to join that is in progress, because it uses `scope`.
@@ -610,6 +611,20 @@ Task<Status> Mount::delete_snapshot(std::string name) {
       remove_snapshot(state.disk, std::move(name), state.scope->clerk->join_result().lease);
   co_return co_await state.in_scope(std::move(removing));
 }
+
+Task<Result<fs::Quota>> Mount::set_quota(fs::InodeNumber directory, fs::QuotaLimits limits) {
+  return state_->proxy.set_quota(directory, limits);
+}
+
+Task<Status> Mount::remove_quota(fs::InodeNumber directory) {
+  return state_->proxy.remove_quota(directory);
+}
+
+Task<Result<std::optional<fs::Quota>>> Mount::find_quota(fs::InodeNumber inode) {
+  return state_->proxy.find_quota(inode);
+}
+
+Task<Result<std::vector<fs::Quota>>> Mount::list_quotas() { return state_->proxy.list_quotas(); }
 
 Task<Status> Mount::make_durable() { return state_->proxy.commit_everything(); }
 
@@ -769,6 +784,8 @@ MountStatus Mount::status() const {
   status.store_label = state_->superblock.label;
   status.cache_size = state_->options.cache_size;
   status.is_read_only = state_->options.is_read_only;
+  status.has_quotas = (state_->superblock.features & format::feature_accounts) != 0;
+  status.upgrades_on_demand = state_->superblock.upgrades_on_demand;
   status.rejoins = state_->rejoins;
   status.losses_of_changes = state_->earlier_losses_of_changes;
   status.lost_paths = state_->lost_paths.last();

@@ -78,7 +78,9 @@ struct MountStatus {
   std::uint64_t fenced_writes = 0;      // writes that the disk refused because the lease was over
   bool rolled_back = false;  // the store has gone back in time, and nothing is served any more
   bool is_read_only = false;
-  Duration store_silence{};  // for which the store, or a part of it, has not been answering
+  bool has_quotas = false;          // The mount has heard that the store may have them.
+  bool upgrades_on_demand = false;  // as in format::Superblock
+  Duration store_silence{};         // for which the store, or a part of it, has not been answering
 };
 
 struct Entry {
@@ -110,6 +112,17 @@ class Mount {
   // ended, and the snapshot may or may not exist.
   Task<Result<SnapshotMade>> create_snapshot(std::string name);
   Task<Status> delete_snapshot(std::string name);  // Errc::no_entry
+
+  // Gives a directory a quota, or changes its limits, durably. A new tree is walked first, which
+  // stop() interrupts and a second call resumes. Errc::version: the store must be upgraded.
+  Task<Result<fs::Quota>> set_quota(fs::InodeNumber directory, fs::QuotaLimits limits);
+  // Walks likewise, and has the files count for the enclosing tree. Errc::no_data: the directory is
+  // not the root of a tree.
+  Task<Status> remove_quota(fs::InodeNumber directory);
+  // The quota of the tree that the inode is in, and all of the store by their paths. Both recall
+  // the shares, so the usage is exact unless this mount is read-only.
+  Task<Result<std::optional<fs::Quota>>> find_quota(fs::InodeNumber inode);
+  Task<Result<std::vector<fs::Quota>>> list_quotas();
 
   // Makes every change of this mount durable. Waits if the server is unreachable.
   Task<Status> make_durable();

@@ -336,6 +336,22 @@ Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> ReconnectingProxy::readdi
 Task<Result<fs::FileSystemStatistics>> ReconnectingProxy::statfs() {
   return run([](FileSystem& f) { return f.statfs(); });
 }
+Task<Result<std::optional<fs::Quota>>> ReconnectingProxy::quota_of(InodeNumber inode) {
+  return run([=](FileSystem& f) { return f.quota_of(inode); });
+}
+Task<Result<fs::Quota>> ReconnectingProxy::set_quota(InodeNumber directory,
+                                                     fs::QuotaLimits limits) {
+  return run([=](FileSystem& f) { return f.set_quota(directory, limits); });
+}
+Task<Status> ReconnectingProxy::remove_quota(InodeNumber directory) {
+  return run([=](FileSystem& f) { return f.remove_quota(directory); });
+}
+Task<Result<std::optional<fs::Quota>>> ReconnectingProxy::find_quota(InodeNumber inode) {
+  return run([=](FileSystem& f) { return f.find_quota(inode); });
+}
+Task<Result<std::vector<fs::Quota>>> ReconnectingProxy::list_quotas() {
+  return run([](FileSystem& f) { return f.list_quotas(); });
+}
 Task<Result<Covered<std::optional<Bytes>>>> ReconnectingProxy::getxattr(InodeNumber inode,
                                                                         std::string name) {
   return run([=](FileSystem& f) { return f.getxattr(inode, name); });

@@ -65,9 +65,13 @@ class ReconnectingProxy : public fs::Operations {
   Task<Mutex::Guard> pause_file_locks() { return file_lock_gate_.lock(); }
   bool are_file_locks_paused() const { return file_lock_gate_.is_locked(); }
 
-  // These three are as fs::FileSystem's.
+  // These are as fs::FileSystem's.
   Task<Status> protect_held();
   Task<Status> commit_everything();
+  Task<Result<fs::Quota>> set_quota(fs::InodeNumber directory, fs::QuotaLimits limits);
+  Task<Status> remove_quota(fs::InodeNumber directory);
+  Task<Result<std::optional<fs::Quota>>> find_quota(fs::InodeNumber inode);
+  Task<Result<std::vector<fs::Quota>>> list_quotas();
   Task<Result<std::optional<fs::FoundName>>> find_entry(fs::InodeNumber directory,
                                                         std::string name);
 
@@ -124,6 +128,7 @@ class ReconnectingProxy : public fs::Operations {
                                                                      std::size_t max,
                                                                      bool plus) override;
   Task<Result<fs::FileSystemStatistics>> statfs() override;
+  Task<Result<std::optional<fs::Quota>>> quota_of(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<std::optional<Bytes>>>> getxattr(fs::InodeNumber inode,
                                                            std::string name) override;
   Task<Result<std::optional<Bytes>>> getxattr_unless_revoked(fs::InodeNumber inode,

@@ -39,6 +39,9 @@ class Router final : public fs::Operations {
     if (is_in_snapshots(inode)) return directory_.getattr(inode);
     return live_.getattr_unless_revoked(inode, mode);
   }
+  Task<Result<std::optional<fs::Quota>>> quota_of(InodeNumber inode) override {
+    return is_in_snapshots(inode) ? Operations::quota_of(inode) : live_.quota_of(inode);
+  }
   Task<Result<std::string>> readlink(InodeNumber inode) override {
     if (is_in_snapshots(inode)) return directory_.readlink(inode);
     return live_.readlink(inode);

@@ -8,6 +8,7 @@
 #include "base/checksum.h"
 #include "base/coro/run_all.h"
 #include "format/alloc_group.h"
+#include "format/quota.h"
 
 namespace plumeria::wal {
 namespace {
@@ -19,6 +20,10 @@ constexpr std::uint64_t version_mask = (std::uint64_t{1} << 40) - 1;  // The res
 
 // The pages of the table belong to five rows in turn. Rows 1 to 3 are those of segments 1 to 3.
 constexpr std::uint64_t log_row = 0, orphan_row = 4, table_rows = 5;
+// The row of the allocation groups goes on with the accounts, and then with the ledgers.
+constexpr std::uint64_t quota_row = format::alloc_group_segment;
+constexpr std::uint64_t accounts_from = format::alloc_group_limit;
+constexpr std::uint64_t ledgers_from = accounts_from + format::quota_id_limit;
 
 // The offset of the block's entry in the table.
 std::optional<std::uint64_t> entry_of(BlockId id) {
@@ -30,7 +35,14 @@ std::optional<std::uint64_t> entry_of(BlockId id) {
   } else if (id.segment - slot == format::orphan_segment_base && id.number < versions_per_page) {
     row = orphan_row;
     index = slot * versions_per_page + id.number;
+  } else if (id.segment == format::account_segment && id.number < format::quota_id_limit) {
+    row = quota_row;
+    index = accounts_from + id.number;
+  } else if (format::is_ledger_segment(id.segment) && id.number < versions_per_page) {
+    row = quota_row;
+    index = ledgers_from + slot * versions_per_page + id.number;
   } else if (row < format::alloc_group_segment || row > format::directory_segment ||
+             (row == quota_row && index >= accounts_from) ||
              format::alloc_group_of(format::Unit::inode, index) >= format::alloc_group_limit) {
     return std::nullopt;
   }
@@ -43,6 +55,10 @@ BlockId block_of_entry(std::uint64_t offset) {
   const std::uint64_t within = offset % format::block_size / entry_size;
   if (row == orphan_row) return {format::orphan_segment_base + page / table_rows, within};
   const std::uint64_t index = page / table_rows * versions_per_page + within;
+  if (row == quota_row && index >= accounts_from) {
+    if (index < ledgers_from) return {format::account_segment, index - accounts_from};
+    return {format::ledger_segment_base + (index - ledgers_from) / versions_per_page, within};
+  }
   return row == log_row ? BlockId{format::log_segment_base + index, 0} : BlockId{row, index};
 }
 

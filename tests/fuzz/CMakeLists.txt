@@ -23,7 +23,7 @@ foreach(source base/bytes base/check base/checksum base/testing/no_fault base/lo
     admin/lock_list admin/stats_json admin/status base/rights json/json observe/lock_listing
     stats/activity stats/outage base/version
     cli/output/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
-    os/net/frame format/block format/contents
+    os/net/frame format/block format/contents format/quota
     format/directory format/inode format/log_chunk format/log_record format/alloc_group format/superblock
     format/xattrs fs/xattr/acl store/directory/overflow_files backup/stream disk/snapshot_name)
   fuzz_object(src/${source}.cc object)

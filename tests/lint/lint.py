@@ -43,7 +43,7 @@ LEVELS = {
     "tests": 15,
 }
 # The levels within src/fs, from the lowest on (fs/file_system.h). Other files are below them all.
-FS_LEVELS = ["data/file/", "alloc/", "xattr/", "directory/", "orphans/", "data/blocks/",
+FS_LEVELS = ["quota/", "data/file/", "alloc/", "xattr/", "directory/", "orphans/", "data/blocks/",
              "data/ranges/", "data/commit/", "space/", "data/sharing/", "calls/", "namespace/",
              "file_system."]
 # Parts of a directory that have a level of their own: what decides in the kernel layer, and what

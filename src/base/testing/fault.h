@@ -57,6 +57,13 @@ enum class Fault {
   delegation_used_while_suspended,  // a clerk grants file locks although its lease has run out
   delegation_outlives_epoch,        // a clerk keeps its delegations under a new coordinator
   delegation_hides_deadlock,        // a call waits in the clerk for one that waits at the server
+  // Rules of quotas (docs/design/quotas.md).
+  quota_balance_in_own_record,  // a balance is returned in one record, and arrives in another
+  quota_growth_travels,         // a delta raises the charge of its file
+  quota_promises_returned,      // a recall also takes what is promised
+  quota_ledger_not_adopted,     // only a slot's next owner returns its balances
+  quota_walk_by_inode,          // the walk visits an inode that has lost its name
+  quota_unfinished_renamed,     // a directory moves while it is being walked
   // Rules of a store on a pool, and of its elected coordinator.
   // A coordinator answers a renewal without a later compare-and-swap.
   renewal_answered_from_memory,

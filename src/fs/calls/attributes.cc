@@ -115,6 +115,14 @@ Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode)
 
 Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
                                                            Caller caller, Access access) {
+  return shares_.with_claim([=, this, by = std::move(caller)](QuotaClaim& claim) {
+    return try_setattr(inode, changes, by, access, claim);
+  });
+}
+
+Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode, Changes changes,
+                                                               const Caller& caller, Access access,
+                                                               QuotaClaim& claim) {
   CO_TRY_STATUS(changes.size ? lost_data_.check_lost(inode)
                              : lost_data_.check_lost_if_same_file(inode));
   if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
@@ -146,14 +154,18 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
   } else if (kills_sgid) {
     changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
   }
+  const std::uint64_t before = files_.view(block.bytes()).size();
+  if (view.is_regular() && !claim.cover_growth(block, before, changes.size.value_or(0))) {
+    co_return fail(Errc::quota);
+  }
   if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   if (changes.size) {
     CO_TRY_STATUS(files_.check_handles(block));
     if (view.is_directory()) co_return fail(Errc::is_directory);
     if (!view.is_regular()) co_return fail(Errc::invalid);
-    const std::uint64_t before = files_.view(block.bytes()).size();
     const Caller* unprivileged = changes.kill_suid ? &caller : nullptr;
     CO_TRY_STATUS(co_await truncate(inode, block, *changes.size, unprivileged));
+    files_.get(inode)->keep(claim.take());
     if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
     budget_.wake_flusher();
     wal::Reservation& reservation = change;
@@ -170,6 +182,10 @@ std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::
   if (!clerk_.lasts() || clerk_.held(inode_lock(inode)) != Mode::exclusive) return {};
   const BlockRef block = inodes_.cached(inode);
   if (!block || files_[inode].handles().writers == 0 || !files_.check_handles(block)) return {};
+  // A quota may yet refuse it.
+  const bool grows =
+      !format::charge_of_growth(files_.view(block.bytes()).attributes().size, size).empty();
+  if (grows && InodeView(block.bytes()).quota_id() != QuotaId::none) return {};
   if (!upcalls_.may_take_effect(request)) return {};
   files_.get(inode)->promise_size(size);
   return files_.view(block.bytes()).attributes();
@@ -186,13 +202,19 @@ Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::u
   const Unprivileged* const writer = by ? &*by : nullptr;
   CO_TRY_STATUS(co_await kill_privileges(inode, block, writer));
   files_.data_change(inode);
-  if (size == 0 && files_.view(block.bytes()).size() > 0) {
+  const std::uint64_t before = files_.view(block.bytes()).size();
+  if (size == 0 && before > 0) {
     CO_TRY_STATUS(co_await extents_.make_empty(block));
   } else {
     CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
     CO_TRY_STATUS(co_await extents_.truncate(editable, size));
   }
   if (size == 0) lost_data_.forget(inode);  // The lost data would be gone now anyway.
+  // This lock comes after those of allocation groups. A suspended mount must answer without it.
+  if (!format::charge_of_growth(size, before).empty() && clerk_.usable()) {
+    const QuotaId tree = InodeView(block.bytes()).quota_id();
+    (void)co_await shares_.pin_to_remove(tree);
+  }
   co_return Status();
 }
 

@@ -10,6 +10,7 @@
 #include "fs/data/blocks/extents.h"
 #include "fs/data/commit/committer.h"
 #include "fs/data/file/data_holds.h"
+#include "fs/space/shares.h"
 
 namespace plumeria::fs {
 
@@ -29,6 +30,7 @@ struct InodeAttributesUses {
   Extents& extents_;
   ChangeGate& change_gate_;
   Committer& committer_;
+  Shares& shares_;
 };
 
 class InodeAttributes : private InodeAttributesUses {
@@ -47,7 +49,7 @@ class InodeAttributes : private InodeAttributesUses {
   void end_promise(InodeNumber inode);
 
   // Sets the size after kill_privileges(). `unprivileged` is null for a caller that may keep set-id
-  // bits. Requires: the inode is held exclusively.
+  // bits. Requires: the inode is held exclusively, and the caller has a promise for any growth.
   Task<Status> truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
                         const Caller* unprivileged);
   // Durably removes what a file loses when its data change: always its capabilities, and its set-id
@@ -57,6 +59,9 @@ class InodeAttributes : private InodeAttributesUses {
  private:
   Task<void> make_sure_of_space(InodeNumber inode);
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // Requires: its lock is held.
+  Task<Result<Covered<Attributes>>> try_setattr(InodeNumber inode, Changes changes,
+                                                const Caller& caller, Access access,
+                                                QuotaClaim& claim);
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
                               wal::Reservation& reservation);
 };

@@ -85,11 +85,13 @@ void FileIo::cut_to_promised_size(InodeNumber inode, std::uint64_t offset, Bytes
 // second one searches for space, which needs all mounts.
 Task<Result<WriteReply>> FileIo::write(Write call) {
   const InodeNumber inode = call.inode;
-  for (bool searches = false;; searches = true) {
+  QuotaClaim claim = shares_.claim();
+  for (bool searches = false;;) {
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     if (call.data.empty()) co_return WriteReply();
 
-    // 1. Space on the disk and in memory.
+    // 1. Space in the quota, on the disk and in memory.
+    CO_TRY_STATUS(co_await shares_.obtain(claim));
     const std::uint64_t pages = page_up(call.offset % format::block_size + call.data.size());
     const Status has_space = co_await promise_space(call, pages, searches);
     if (!has_space) {
@@ -105,8 +107,10 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
     CO_TRY(const Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, call.access));
     const bool is_plain = call.access == Access::normal && has_space && !call.durable;
     if (is_plain && goes_under_ranges(call)) {
-      const Status done = co_await ranged_files_.write(inode, call.offset, call.data, call.request);
+      const Status done =
+          co_await ranged_files_.write(inode, call.offset, call.data, call.request, claim);
       if (done) co_return WriteReply{call.offset, call.data.size()};
+      if (done.error().code == Errc::quota) continue;
       if (done.error().code != Errc::again) co_return fail(done.error());
     }
     while (is_plain && may_join_write_behind(call) &&
@@ -125,10 +129,12 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
     CO_TRY(const std::uint64_t offset, place_in_file(call, block));
     if (call.data.empty()) co_return WriteReply{offset};
     if (!has_space) {
-      CO_TRY(const bool needs_space, co_await needs_new_space(inode, offset, call.data.size()));
-      if (needs_space) continue;
+      CO_TRY(searches, co_await needs_new_space(inode, offset, call.data.size()));
+      if (searches) continue;
     }
-    co_return co_await take_bytes(call, block, offset, hold);
+    const std::uint64_t size = files_.view(block.bytes()).size();
+    if (!claim.cover_growth(block, size, offset + call.data.size())) continue;
+    co_return co_await take_bytes(call, block, offset, hold, claim);
   }
 }
 
@@ -176,7 +182,8 @@ Task<Result<bool>> FileIo::needs_new_space(InodeNumber inode, std::uint64_t offs
 // Without a `hold`, the write runs under the pin of write_behind(), and never waits.
 Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
                                             std::uint64_t offset,
-                                            std::optional<DataHolds::Hold>& hold) {
+                                            std::optional<DataHolds::Hold>& hold,
+                                            QuotaClaim& claim) {
   const InodeNumber inode = call.inode;
   const FileRef file = files_.get(inode);
   const bool is_mapped = call.kind == Write::Kind::mapped;
@@ -195,6 +202,7 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
     reply.changed_mode = InodeView(block.bytes()).mode() != mode;
   }
   CO_TRY_STATUS(co_await writer_.write(*file, block, offset, std::move(call.data)));
+  file->keep(claim.take());
   lost_data_.note_written(inode);
   if (!hold) {
     CHECK(writing_behind_.contains(inode));
@@ -303,6 +311,14 @@ Task<Status> FileIo::make_write_durable(InodeNumber inode) {
 Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                                std::uint32_t mode, const Unprivileged* by, Access access,
                                std::uint64_t request) {
+  return shares_.with_claim([=, this](QuotaClaim& claim) {
+    return try_fallocate(inode, offset, length, mode, by, access, request, claim);
+  });
+}
+
+Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
+                                   std::uint32_t mode, const Unprivileged* by, Access access,
+                                   std::uint64_t request, QuotaClaim& claim) {
   constexpr std::uint32_t keep = FALLOC_FL_KEEP_SIZE, punch = FALLOC_FL_PUNCH_HOLE,
                           zero = FALLOC_FL_ZERO_RANGE;
   CO_TRY_STATUS(lost_data_.check_lost(inode));
@@ -330,6 +346,9 @@ Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uin
   const std::uint64_t longest =
       reserves ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
+  const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + length;
+  const std::uint64_t new_size = (mode & keep) != 0 ? size : std::max(size, end);
+  if (!claim.cover_growth(block, size, new_size)) co_return fail(Errc::quota);
   // Space that the file has there already is not needed again, unless the range is zeroed and a
   // snapshot needs the old contents.
   if (!has_space) {
@@ -341,15 +360,18 @@ Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uin
     if (wanted > 0) CO_TRY_STATUS(co_await free_space_.take_space(wanted));
   }
   if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
-  const std::uint64_t end = offset + length;
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
   CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by));
   files_.data_change(inode);
   if ((mode & (punch | zero)) != 0) {
     CO_TRY_STATUS(co_await extents_.punch(editable, offset, end));
   }
-  if (reserves) {
-    CO_TRY_STATUS(co_await extents_.reserve(editable, offset, end, (mode & keep) != 0));
+  // A quota would not count space beyond the end of the file.
+  const bool is_in_tree = InodeView(block.bytes()).quota_id() != QuotaId::none;
+  const std::uint64_t reserved_end = is_in_tree ? std::min(end, new_size) : end;
+  if (reserves && offset < reserved_end) {
+    CO_TRY_STATUS(co_await extents_.reserve(editable, offset, reserved_end, (mode & keep) != 0));
+    files_.get(inode)->keep(claim.take());
   }
   // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.
   if (files_[inode].handles().synchronous_writers > 0)

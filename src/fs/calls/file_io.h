@@ -1,8 +1,8 @@
 // The data path: read, write, fallocate, seek and fsync. This class takes the locks, the space and
 // the throttling into account; DataCache, DataWriter and Extents move the bytes.
 //
-// Invariant  A write waits for space, for the dirty limit and for the freeze lock before it holds
-//            the inode's lock.
+// Invariant  A write waits for its quota, for space, for the dirty limit and for the freeze lock
+//            before it holds the inode's lock.
 // Threads    The executor's.
 // Errors     As the methods of the same names in fs/operations.h.
 #pragma once
@@ -56,6 +56,7 @@ struct FileIoUses {
   FreeSpace& free_space_;
   OpenFiles& open_files_;
   InodeAttributes& attributes_;
+  Shares& shares_;
 };
 
 class FileIo : private FileIoUses {
@@ -84,7 +85,10 @@ class FileIo : private FileIoUses {
   Result<std::uint64_t> place_in_file(Write& call, const BlockRef& block) const;
   Task<Result<bool>> needs_new_space(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
   Task<Result<WriteReply>> take_bytes(Write& call, const BlockRef& block, std::uint64_t offset,
-                                      std::optional<DataHolds::Hold>& hold);
+                                      std::optional<DataHolds::Hold>& hold, QuotaClaim& claim);
+  Task<Status> try_fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
+                             std::uint32_t mode, const Unprivileged* by, Access access,
+                             std::uint64_t request, QuotaClaim& claim);
   Status check_regular(const BlockRef& block) const;
   bool is_too_big(std::uint64_t offset, std::uint64_t length) const;
   Task<void> write_behind(InodeNumber inode, Pin exclusive, bool may_be_joined);

@@ -52,6 +52,7 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
   editor.uid(kind.caller.uid);
   editor.gid(inherits_group ? parent.gid() : kind.caller.gid);
   editor.rdev(kind.rdev);
+  editor.quota_id(parent.quota_id());
   editor.atime(now);
   editor.mtime(now);
   editor.ctime(now);
@@ -105,7 +106,9 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
       co_return fail(has_space.error());
     CO_TRY_STATUS(co_await free_space_.try_for_space_in_reserve());
   }
+  QuotaClaim claim = shares_.claim();
   for (int searches = 0;;) {
+    CO_TRY_STATUS(co_await shares_.obtain(claim));
     CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
     CO_TRY(Pin directory_pin, co_await clerk_.acquire(inode_lock(parent), Mode::exclusive));
     CO_TRY(const BlockRef directory, co_await loader_.load_parent(parent));
@@ -118,6 +121,7 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
     CO_TRY(Inheritance inherited,
            co_await inheritance(xattr_store_, directory, kind.mode, kind.caller.umask));
     CO_TRY(const XattrBlocks xattrs, first_xattrs(std::move(inherited.xattrs), parent_view, kind));
+    if (!claim.cover(parent_view.quota_id(), format::charge_of_size(0))) continue;
     Needs needs;
     needs.inodes = 1;
     needs.stays = !has_space;
@@ -156,6 +160,7 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
       orphans_.add(transaction, Orphan{OrphanKind::inode, raw(fresh->number)});
     }
     CO_TRY_STATUS(transaction.commit(reservation));
+    claim.charged();
     created(fresh->number);
     if (kind.has_name) CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
     reply.pins.reserve(3);

@@ -34,6 +34,7 @@ struct CreationUses {
   OpenFiles& open_files_;
   InodeAttributes& attributes_;
   NameLookup& lookup_;
+  Shares& shares_;
 };
 
 class Creation : private CreationUses {

@@ -11,6 +11,14 @@ namespace plumeria::fs {
 
 Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber parent,
                                               std::string name, std::uint64_t request) {
+  return shares_.with_claim([=, this, new_name = std::move(name)](QuotaClaim& claim) {
+    return try_link(inode, parent, new_name, request, claim);
+  });
+}
+
+Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber parent,
+                                                  const std::string& name, std::uint64_t request,
+                                                  QuotaClaim& claim) {
   CO_TRY_STATUS(check_name(name));
   CO_TRY_STATUS(co_await free_space_.wait_for_space(format::block_size));
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
@@ -32,20 +40,28 @@ Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber par
   if (view.links() >= links_max) co_return fail(Errc::too_many_links);
   CO_TRY(NamePath place, co_await directories_.find_name(directory, name));
   if (place.found) co_return fail(Errc::exist);
+  const QuotaId tree = InodeView(directory.bytes()).quota_id();
+  const QuotaId left = view.quota_id() == tree ? QuotaId::none : view.quota_id();
+  if (view.quota_id() != tree && !gets_first) co_return fail(Errc::cross_device);
   if (files_.check_handles(target)) CO_TRY_STATUS(lost_data_.report_loss(inode));
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(target));
+  if (!editable.cover_move(claim, tree)) co_return fail(Errc::quota);
   Needs needs;
   needs.directory_blocks = insert_blocks_max;
   CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));
+  CO_TRY(const Pin share, co_await shares_.pin_to_remove(left));
   if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   const std::int64_t now = lease_.store_time();
   Transaction transaction(cache_);
   CO_TRY_STATUS(directories_.insert_name(transaction, place.path, alloc_group, name, inode,
                                          entry_type(view.mode())));
   touch_directory(transaction.edit(directory), now);
-  editable.edit(transaction, now).links(view.links() + 1);
+  InodeEditor editor = editable.edit(transaction, now);
+  editor.links(view.links() + 1);
+  editor.quota_id(tree);
   if (gets_first) orphans_.remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   CO_TRY_STATUS(transaction.commit(reservation));
+  editable.moved(claim);
   if (const FileRef file = files_.find(inode)) file->linked();
   related_locks_.named(parent, inode);
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
@@ -65,6 +81,7 @@ Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory,
   if (!directory && view.is_directory()) co_return fail(Errc::is_directory);
   if (directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(child.child));
+  CO_TRY(const Pin share, co_await shares_.pin_to_remove(view.quota_id()));
   CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
   if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   const std::int64_t now = lease_.store_time();

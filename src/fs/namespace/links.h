@@ -30,6 +30,7 @@ struct LinksUses {
   FreeSpace& free_space_;
   RelatedLocks& related_locks_;
   NameLookup& lookup_;
+  Shares& shares_;
 };
 
 class Links : private LinksUses {
@@ -50,6 +51,9 @@ class Links : private LinksUses {
   void after_link_drop(Dentry name, const BlockRef& child);
 
  private:
+  Task<Result<Covered<Attributes>>> try_link(InodeNumber inode, InodeNumber parent,
+                                             const std::string& name, std::uint64_t request,
+                                             QuotaClaim& claim);
   Task<Status> remove(InodeNumber parent, std::string name, bool directory, Caller caller);
 };
 

@@ -16,12 +16,6 @@ namespace {
 
 static_assert(format::cookie_dotdot <= reserved_offset_max);
 
-// For numbers that come from outside.
-bool is_inode_number(InodeNumber inode) {
-  return raw(inode) != 0 &&
-         raw(inode) < format::alloc_group_limit * format::units_per_alloc_group(Unit::inode);
-}
-
 // Returns at most `max` entries after `offset`, with their offsets in place of their cookies.
 Task<Result<std::vector<ListedName>>> list_after_offset(Directories& directories,
                                                         BlockRef directory, std::uint64_t offset,

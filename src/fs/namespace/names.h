@@ -5,11 +5,18 @@
 
 #include <string>
 
+#include "format/alloc_group.h"
 #include "fs/lease.h"
 
 namespace plumeria::fs {
 
 constexpr std::uint32_t links_max = 1u << 31;
+
+// For numbers that come from outside.
+inline bool is_inode_number(InodeNumber inode) {
+  return raw(inode) != 0 && raw(inode) < format::alloc_group_limit *
+                                             format::units_per_alloc_group(format::Unit::inode);
+}
 
 // Whether a new directory entry may have this name.
 inline Status check_name(const std::string& name) {

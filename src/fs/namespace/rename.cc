@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/testing/fault.h"
 #include "base/testing/rare.h"
 #include "fs/namespace/names.h"
 
@@ -35,6 +36,22 @@ bool names_directory(const std::optional<FoundName>& found) {
   return found && std::uint32_t{found->type} << 12 == S_IFDIR;
 }
 
+// The quota id of an inode after its move (docs/design/quotas.md, "Names").
+Result<QuotaId> tree_after_move(const EditableInode& moved, const InodeView& from,
+                                const InodeView& to) {
+  const InodeView inode(moved.block().bytes());
+  if (inode.is_directory()) {
+    const bool is_walked = inode.is_unfinished() && !planted(Fault::quota_unfinished_renamed);
+    const bool fits = inode.quota_id() == to.quota_id() && !is_walked;
+    if (!fits && !inode.is_quota_root()) return fail(Errc::cross_device);
+    return inode.quota_id();
+  }
+  if (inode.links() <= 1) return to.quota_id();
+  if (from.quota_id() != to.quota_id()) return fail(Errc::cross_device);
+  // Another link may be in the tree that it counts for. But it must not escape a walk.
+  return from.is_unfinished() ? to.quota_id() : inode.quota_id();
+}
+
 }  // namespace
 
 struct Rename::RenamePeek {
@@ -49,6 +66,7 @@ struct Rename::Move {
   BlockRef from, to;  // the directories
   NamePath old_place, new_place;
   std::optional<EditableInode> source, target;
+  QuotaId source_tree{}, target_tree{};  // afterwards; none for a target that is replaced
   std::optional<PinnedAllocGroup> alloc_group;
   std::optional<Allocator::NewInode> whiteout;
 };
@@ -83,10 +101,13 @@ Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber ne
 
 // Returns the directories that have a new name.
 Task<Result<std::vector<InodeNumber>>> Rename::change_names(const RenameRequest& request) {
-  CO_TRY(ChangeGate::Change change, co_await change_gate_.begin_change());
+  Claims claims{shares_.claim(), shares_.claim()};
   for (;;) {
+    CO_TRY_STATUS(co_await shares_.obtain(claims.of_new_name));
+    CO_TRY_STATUS(co_await shares_.obtain(claims.of_old_name));
+    CO_TRY(ChangeGate::Change change, co_await change_gate_.begin_change());
     CO_TRY(const RenamePeek peek, co_await peek_rename(request));
-    CO_TRY(const bool done, co_await try_rename(request, peek, change));
+    CO_TRY(const bool done, co_await try_rename(request, peek, change, claims));
     if (!done) continue;
     std::vector<InodeNumber> directories;
     if (names_directory(peek.source)) directories.push_back(peek.source->inode);
@@ -158,7 +179,7 @@ Task<Result<bool>> Rename::is_below(InodeNumber directory, InodeNumber ancestor)
 
 // Returns false if the caller has to start over, as when a name has changed since the peek.
 Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const RenamePeek& peek,
-                                      wal::Reservation& reservation) {
+                                      wal::Reservation& reservation, Claims& claims) {
   const bool exchange = request.has(RENAME_EXCHANGE),
              leaves_whiteout = request.has(RENAME_WHITEOUT);
   if (exchange && !peek.target) co_return fail(Errc::no_entry);
@@ -169,6 +190,8 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   const InodeNumber source = peek.source->inode;
   if (peek.target && peek.target->inode == source) co_return true;  // two links of one file
   CO_TRY_STATUS(co_await prepare_inodes(request, move));
+  CO_TRY(const bool is_covered, cover_charges(request, move, claims));
+  if (!is_covered) co_return false;
   const Dentry old_name{request.parent, request.name};
   const Dentry new_name{request.new_parent, request.new_name};
   if (!upcalls_.is_rename_source(old_name, source) ||
@@ -181,6 +204,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
     needs.directory_blocks = peek.target ? 0 : insert_blocks_max;
     CO_TRY(move.alloc_group, co_await allocator_.pin(needs));
   }
+  CO_TRY_STATUS(co_await pin_shares(move));
   CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
   if (leaves_whiteout) move.whiteout = allocator_.pick_inode(*move.alloc_group);
   if (leaves_whiteout && !move.whiteout) {
@@ -195,6 +219,9 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   CO_TRY_STATUS(move_names(transaction, request, move));
   edit_inodes(transaction, request, move, now);
   CO_TRY_STATUS(transaction.commit(reservation));
+  move.source->moved(claims.of_new_name);
+  if (exchange) move.target->moved(claims.of_old_name);
+  claims.of_old_name.charged();
   related_locks_.named(request.new_parent, source);
   if (move.target && !exchange) links_.after_link_drop(new_name, move.target->block());
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
@@ -258,6 +285,34 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   co_return Status();
 }
 
+// Decides which trees the inodes will count for. Returns false if a claim lacks something.
+Result<bool> Rename::cover_charges(const RenameRequest& request, Move& move, Claims& claims) {
+  const InodeView from(move.from.bytes()), to(move.to.bytes());
+  TRY(move.source_tree, tree_after_move(*move.source, from, to));
+  if (request.has(RENAME_EXCHANGE)) {
+    TRY(move.target_tree, tree_after_move(*move.target, to, from));
+    if (!move.target->cover_move(claims.of_old_name, move.target_tree)) return false;
+  } else if (request.has(RENAME_WHITEOUT)) {
+    if (!claims.of_old_name.cover(from.quota_id(), format::charge_of_size(0))) return false;
+  }
+  return move.source->cover_move(claims.of_new_name, move.source_tree);
+}
+
+// Pins the share locks of the trees that lose an inode, in their order.
+Task<Status> Rename::pin_shares(Move& move) {
+  const auto left_by = [](const std::optional<EditableInode>& inode, QuotaId afterwards) {
+    const QuotaId now = inode ? InodeView(inode->block().bytes()).quota_id() : afterwards;
+    return now == afterwards ? QuotaId::none : now;
+  };
+  const QuotaId one = left_by(move.source, move.source_tree);
+  const QuotaId other = left_by(move.target, move.target_tree);
+  if (one != other) {
+    CO_TRY(move.pins.emplace_back(), co_await shares_.pin_to_remove(std::min(one, other)));
+  }
+  CO_TRY(move.pins.emplace_back(), co_await shares_.pin_to_remove(std::max(one, other)));
+  co_return Status();
+}
+
 Status Rename::move_names(Transaction& transaction, const RenameRequest& request, Move& move) {
   const FoundName source = *move.old_place.found;
   const std::optional<FoundName> target = move.new_place.found;
@@ -292,12 +347,13 @@ void Rename::edit_inodes(Transaction& transaction, const RenameRequest& request,
     touch_directory(transaction.edit(move.from), now, from_links);
     touch_directory(transaction.edit(move.to), now, to_links);
   }
-  const auto move_into = [&](const EditableInode& inode, InodeNumber parent) {
+  const auto move_into = [&](const EditableInode& inode, InodeNumber parent, QuotaId tree) {
     InodeEditor editor = inode.edit(transaction, now);
+    editor.quota_id(tree);
     if (is_directory(inode.block())) editor.parent(raw(parent));
   };
-  move_into(*move.source, request.new_parent);
-  if (exchange) move_into(*move.target, request.parent);
+  move_into(*move.source, request.new_parent, move.source_tree);
+  if (exchange) move_into(*move.target, request.parent, move.target_tree);
   if (move.target && !exchange) links_.drop_link(transaction, *move.target, now);
 }
 

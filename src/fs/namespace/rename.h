@@ -37,6 +37,7 @@ struct RenameUses {
   DirectoryRenames& directory_renames_;
   Creation& creation_;
   Links& links_;
+  Shares& shares_;
 };
 
 class Rename : private RenameUses {
@@ -56,14 +57,20 @@ class Rename : private RenameUses {
   };
   struct RenamePeek;
   struct Move;
+  // For what gets the new name, and for what gets the old one: a whiteout, or an exchanged inode.
+  struct Claims {
+    QuotaClaim of_new_name, of_old_name;
+  };
   Task<Result<std::vector<InodeNumber>>> change_names(const RenameRequest& request);
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);
   Task<Result<std::optional<FoundName>>> peek_name(InodeNumber parent, const std::string& name);
   Task<Result<bool>> is_below(InodeNumber directory, InodeNumber ancestor);
   Task<Result<bool>> try_rename(const RenameRequest& request, const RenamePeek& peek,
-                                wal::Reservation& reservation);
+                                wal::Reservation& reservation, Claims& claims);
   Task<Result<bool>> pin_names(const RenameRequest& request, const RenamePeek& peek, Move& move);
   Task<Status> prepare_inodes(const RenameRequest& request, Move& move);
+  static Result<bool> cover_charges(const RenameRequest& request, Move& move, Claims& claims);
+  Task<Status> pin_shares(Move& move);
   Status move_names(Transaction& transaction, const RenameRequest& request, Move& move);
   void edit_inodes(Transaction& transaction, const RenameRequest& request, const Move& move,
                    std::int64_t now);

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/log/log.h"
+#include "base/testing/fault.h"
 #include "base/testing/rare.h"
 #include "format/log_record.h"
 
@@ -435,9 +436,14 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
   CO_TRY(BlockRef block, co_await load_orphan(inode));
   if (!block) co_return Status();
   CO_TRY_STATUS(co_await exclude_holders(inode));
-  if (InodeView(block.bytes()).is_directory()) {
-    CO_TRY_STATUS(co_await take_directory_apart(inode));
+  const InodeView view(block.bytes());
+  if (view.is_quota_root()) {
+    // Files that have links outside the tree outlive it, and nobody could lift their limit.
+    CO_TRY(PinnedAccount account, co_await accounts_.pin(view.quota_id()));
+    Transaction transaction(cache_);
+    CO_TRY_STATUS(accounts_.end_quota(transaction, account, block));
   }
+  if (view.is_directory()) CO_TRY_STATUS(co_await take_directory_apart(inode));
   co_return co_await free_inode(std::move(block));
 }
 
@@ -558,16 +564,27 @@ Task<void> Orphans::adopt_if_responsible() {
 
 Task<void> Orphans::adopt_foreign_lists() {
   const Mutex::Guard guard = co_await adopting_.lock();
+  Result<Pin> pin = co_await accounts_.begin_adoption();
+  if (!pin) co_return;
+  co_await adopt_all_ownerless();
+  accounts_.end_adoption(*std::move(pin));
+}
+
+// The segments of the ledgers follow those of the lists, and a slot may have only one of the two.
+Task<void> Orphans::adopt_all_ownerless() {
+  static_assert(format::ledger_segment_base == format::orphan_segment_base + format::slot_limit);
+  constexpr disk::Segment end{format::ledger_segment_base + format::slot_limit};
+  std::set<std::uint32_t> seen;
+  seen.insert(lease_.slot());
   for (std::uint64_t next = format::orphan_segment_base; !stopping_;) {
     const auto segments = co_await disk_.list_segments(disk::Segment{next}, lists_at_once);
     if (!segments) co_return;
     std::vector<std::uint32_t> slots;
     for (const disk::Segment segment : *segments) {
-      const std::uint64_t slot = raw(segment) - format::orphan_segment_base;
-      if (slot < format::slot_limit) slots.push_back(static_cast<std::uint32_t>(slot));
+      const auto slot = static_cast<std::uint32_t>(raw(segment) % format::slot_limit);
+      if (segment < end && seen.insert(slot).second) slots.push_back(slot);
     }
-    const bool are_last = slots.size() < lists_at_once;
-    std::erase(slots, lease_.slot());
+    const bool are_last = segments->size() < lists_at_once || segments->back() >= end;
     const Status adopted = co_await adopt_ownerless(std::move(slots));
     if (!adopted || are_last) co_return;
     next = raw(segments->back()) + 1;
@@ -590,6 +607,10 @@ Task<Status> Orphans::adopt_ownerless(std::vector<std::uint32_t> slots) {
 
 Task<Status> Orphans::adopt(std::uint32_t slot) {
   CO_TRY(Pin pin, co_await clerk_.try_acquire(slot_lock(slot), Mode::exclusive));
+  if (accounts_.are_enabled() && !planted(Fault::quota_ledger_not_adopted)) {
+    Ledger ledger(cache_, slot);
+    CO_TRY_STATUS(co_await accounts_.adopt(ledger));
+  }
   CO_TRY(std::optional<BlockRef> first, co_await load(slot, 0));
   const bool is_empty = first && (*first)->version() == empty_at_[slot];
   for (std::uint64_t number = 0; !is_empty; ++number) {
@@ -608,9 +629,11 @@ Task<Status> Orphans::adopt(std::uint32_t slot) {
   co_return Status();
 }
 
-// Adopts entries of a block of another list, starting at `first`.
+// Adopts entries of a block of another list, starting at `first`. A revoke may be waiting for a
+// call that waits for this (fs/space/shares.h).
 Task<Status> Orphans::adopt_some(BlockRef block, std::size_t first) {
-  CO_TRY(wal::Reservation reservation, co_await log_.reserve(operation_log_bytes));
+  CO_TRY(wal::Reservation reservation,
+         co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
   CO_TRY_STATUS(co_await reserve_entries(adopted_together));
   Transaction transaction(cache_);
   MutableByteView bytes = transaction.edit(block);

@@ -25,6 +25,7 @@
 #include "fs/data/file/data_cache.h"
 #include "fs/directory/directory.h"
 #include "fs/orphans/held_inodes.h"
+#include "fs/quota/accounts.h"
 #include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
@@ -47,6 +48,7 @@ struct OrphansUses {
   XattrStore& xattr_store_;
   Directories& directories_;
   HeldInodes& held_;
+  Accounts& accounts_;
 };
 
 class Orphans : private OrphansUses {
@@ -82,7 +84,8 @@ class Orphans : private OrphansUses {
   void look_at(Orphan orphan);
   // Lets it look at all entries now, and not at their next retry.
   void look_at_all();
-  // Moves the entries of slots that nobody owns into this list. Requires: no lock is pinned.
+  // Moves the entries of slots that nobody owns into this list, and returns their balances of
+  // quotas. Requires: no lock is pinned.
   Task<void> adopt_foreign_lists();
   // Waits until what was removed before the call has been freed or found to be held. Returns early
   // at `until`, if the background task is stuck, and if the lease cannot be renewed.
@@ -134,6 +137,7 @@ class Orphans : private OrphansUses {
   Task<void> wait_for_queue(TimePoint until);
   Task<Status> try_lock(LockName name);
   Task<void> adopt_if_responsible();
+  Task<void> adopt_all_ownerless();
   Task<Status> adopt_ownerless(std::vector<std::uint32_t> slots);
   Task<Status> adopt(std::uint32_t slot);
   Task<Status> adopt_some(BlockRef block, std::size_t first);

@@ -1,5 +1,7 @@
 #include "fuse/handlers/xattr_requests.h"
 
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_format.h>
 #include <errno.h>
 
 #include "fuse/connection/thread_state.h"
@@ -10,6 +12,11 @@ namespace {
 
 constexpr std::string_view acl_prefix = "system.posix_acl_";
 constexpr std::string_view for_root_alone = "trusted.";
+constexpr std::string_view quota_name = "system.plumeria.quota";
+
+std::string limit_as_json(std::uint64_t limit) {
+  return limit == format::no_limit ? "null" : absl::StrCat(limit);
+}
 
 void reply_bytes(Replies& replies, const Request& request, std::uint32_t size, ByteView bytes) {
   if (size == 0) {
@@ -32,6 +39,7 @@ void reply_xattr_value(Replies& replies, const Request& request, std::uint32_t s
 }
 
 Task<void> XattrRequests::get(Request request, std::uint32_t size, std::string name) {
+  if (name == quota_name) return get_quota(request, size);
   return name.starts_with(acl_prefix) ? get_acl(request, size, std::move(name))
                                       : get_other(request, size, std::move(name));
 }
@@ -44,6 +52,18 @@ Task<void> XattrRequests::get_acl(Request request, std::uint32_t size, std::stri
     cache_.attributes.acl_replied(request.inode);
   }
   reply_xattr_value(replies_, request, size, found->value);
+}
+
+// It is not listed, so that programs do not try to copy it.
+Task<void> XattrRequests::get_quota(Request request, std::uint32_t size) {
+  const auto found = co_await operations_.quota_of(request.inode);
+  if (!found) co_return replies_.failed(request, found.error());
+  if (!*found) co_return replies_.failed(request, ENODATA);
+  const fs::Quota& quota = **found;
+  const std::string text = absl::StrFormat(
+      R"({"bytes_used":%d,"bytes_limit":%s,"inodes_used":%d,"inodes_limit":%s})", quota.used.bytes,
+      limit_as_json(quota.limit.bytes), quota.used.inodes, limit_as_json(quota.limit.inodes));
+  reply_bytes(replies_, request, size, as_bytes(text));
 }
 
 // A write(2) may be waiting for this one, to learn whether there is security.capability.

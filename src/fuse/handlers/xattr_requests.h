@@ -20,6 +20,7 @@ class XattrRequests : public Handler {
 
  private:
   Task<void> get_acl(Request request, std::uint32_t size, std::string name);
+  Task<void> get_quota(Request request, std::uint32_t size);
   Task<void> get_other(Request request, std::uint32_t size, std::string name);
   Task<void> change(Request request, Task<Status> operation);
 };

@@ -165,7 +165,8 @@ fuse_entry_out encode_absence(Duration timeout) {
 fuse_statfs_out encode_statfs(const fs::FileSystemStatistics& statistics) {
   fuse_statfs_out out{};
   out.st.blocks = statistics.blocks_total;
-  out.st.bfree = out.st.bavail = statistics.blocks_free;
+  out.st.bfree = statistics.blocks_free;
+  out.st.bavail = statistics.blocks_free - statistics.blocks_withheld;
   out.st.files = statistics.inodes_total;
   out.st.ffree = statistics.inodes_free;
   out.st.bsize = out.st.frsize = static_cast<std::uint32_t>(statistics.block_size);

@@ -62,6 +62,8 @@ int errno_of(Errc code) {
       return EMLINK;
     case Errc::cross_device:
       return EXDEV;
+    case Errc::quota:
+      return EDQUOT;
     case Errc::corrupt:
     case Errc::fenced:
     case Errc::lost:

@@ -91,9 +91,10 @@ class ItemRights {
     if (lock_class == lock::LockClass::program) {
       return may(mode == shared ? Right::inquire : Right::lock_programs);
     }
-    const bool of_file =
-        lock_class == lock::LockClass::inode || lock_class == lock::LockClass::open;
-    return may(of_file && mode == shared && !item.range ? Right::read : Right::write);
+    const bool is_for_reading = lock_class == lock::LockClass::inode ||
+                                lock_class == lock::LockClass::open ||
+                                lock_class == lock::LockClass::account;
+    return may(is_for_reading && mode == shared && !item.range ? Right::read : Right::write);
   }
 
   const PeerRole role_;

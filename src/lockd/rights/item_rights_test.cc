@@ -41,7 +41,8 @@ TEST(ItemRightsTest, ALockIsRequestedAndReportedOnlyByThoseWhoMayHoldIt) {
   } rows[] = {{LockClass::program, "urwa", "uwa"},  {LockClass::inode, "rwa", "wa"},
               {LockClass::open, "rwa", "wa"},       {LockClass::snapshot, "wa", "wa"},
               {LockClass::rename, "wa", "wa"},      {LockClass::slot, "wa", "wa"},
-              {LockClass::alloc_group, "wa", "wa"}, {LockClass{99}, "wa", "wa"}};
+              {LockClass::alloc_group, "wa", "wa"}, {LockClass::share, "wa", "wa"},
+              {LockClass::account, "rwa", "wa"},    {LockClass{99}, "wa", "wa"}};
   for (const auto& row : rows) {
     const lock::LockName name{row.lock_class, 7};
     SCOPED_TRACE(to_string(name));

@@ -47,7 +47,10 @@ void void_delta(MutableByteView inode_block, const File& file) {
 }
 
 // If st_blocks is only a guess, the receiver would have to write the data in order to answer stat.
+// And it could not commit growth that this mount's ledger has promised.
 bool fits_in_delta(const BlockRef& block, const File& file) {
+  if (!file.changes().growth.amount().empty() && !planted(Fault::quota_growth_travels))
+    return false;
   const FileView view(block.bytes(), file);
   return InodeView(block.bytes()).is_regular() && !file.changes().have_reached_disk() &&
          !view.is_space_guessed() && view.lost_changes() == 0 &&

@@ -43,6 +43,7 @@ void File::check_invariants() const {
   CHECK(is_dirty() == changes_.ctime.has_value());
   CHECK(is_dirty() || (data().empty() && !changes_.size && !changes_.mtime));
   CHECK(!changes_.size || data().end() <= page_up(*changes_.size));
+  CHECK(changes_.size || changes_.growth.amount().empty());
   CHECK(!has_delta() || table_.keeps_delta(inode_));
   const auto holds = [this](Mode mode) {
     return lock::covers(table_.clerk_.held(inode_lock(inode_)), mode) ||
@@ -204,6 +205,7 @@ void File::shrunk(LogPosition record, std::uint64_t size, std::uint64_t old_size
   last_record_ = record;
   changes_.data.truncate(size);
   changes_.size = old_size < size ? std::optional(size) : std::nullopt;
+  growth_charged(old_size);
   changes_.has_holes |= was_sparse;
   // What is cut off stays where it was, unless the file lets go of all that it had.
   changes_.cut_tail = size > 0;
@@ -273,6 +275,10 @@ void File::follow_times(const InodeView& before, const InodeView& after) {
   if (!mtime || !ctime) return;
   if (after.mtime() != before.mtime()) mtime = std::max(*mtime, after.mtime() + 1);
   if (after.ctime() != before.ctime()) ctime = std::max(*ctime, after.ctime() + 1);
+}
+
+void File::growth_charged(std::uint64_t logged_size) {
+  changes_.growth.cut_to(format::charge_of_growth(logged_size, changes_.size.value_or(0)));
 }
 
 void File::size_logged(std::uint64_t size) {

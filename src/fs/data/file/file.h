@@ -25,6 +25,7 @@
 #include "cache/dirty_data.h"
 #include "clerk/locks/deltas.h"
 #include "fs/lease.h"
+#include "fs/quota/ledger.h"
 #include "fs/values.h"
 #include "lock/range.h"
 
@@ -37,6 +38,7 @@ struct ReadersPin;
 struct DeferredChanges {
   cache::DirtyData data;
   std::optional<std::uint64_t> size;
+  QuotaPromise growth;  // what that size will add to the inode's charge
   std::optional<std::int64_t> mtime, ctime;
   TimePoint first_change{};     // of the oldest, on whichever mount
   LogPosition written_after{};  // the end of the log at the newest
@@ -124,6 +126,8 @@ class File {
   void zero_gaps(std::uint64_t begin, std::uint64_t end);  // Dirty bytes stay.
   void drop_data(std::uint64_t begin, std::uint64_t end);
   void extend(std::uint64_t size);  // by a hole
+  // To be called right after the file has grown, or has got another quota id.
+  void keep(QuotaPromise growth) { changes_.growth.absorb(std::move(growth)); }
   // Makes the inline data dirty, because the file no longer fits into its inode.
   void leave_inline(const InodeView& inode);
 
@@ -164,6 +168,7 @@ class File {
   void written_under(lock::Range bytes);
   // Keeps the deferred times above those that another writer of ranges has logged.
   void follow_times(const InodeView& before, const InodeView& after);
+  void growth_charged(std::uint64_t logged_size);  // right after the record
   void size_logged(std::uint64_t size);
   void leave_ranges();  // No effect while the file is dirty.
 

@@ -61,6 +61,20 @@ class EditableInode {
     if (file) file->ctime_set(view.ctime());
     return editor;
   }
+  // These two go before and after a transaction that gives the inode the quota id `to`, which it
+  // may have already. Growth that is not committed yet moves with it.
+  [[nodiscard]] bool cover_move(QuotaClaim& claim, QuotaId to) const {
+    const InodeView view(block_.bytes());
+    const Amount growth =
+        format::charge_of_growth(view.size(), files_->view(block_.bytes()).size());
+    return claim.cover(to, view.quota_id() == to ? Amount() : format::charge_of(view) + growth);
+  }
+  void moved(QuotaClaim& claim) const {
+    const FileRef file = files_->find(number_of(block_.bytes()));
+    if (!file) return claim.charged();
+    file->keep(claim.take());
+    file->growth_charged(InodeView(block_.bytes()).size());
+  }
 
  private:
   friend class Committer;

@@ -85,11 +85,12 @@ void RangedFile::ranges_released() {
 
 // ---- Writes ----
 
-Task<Status> RangedFile::write(std::uint64_t offset, SharedBytes data) {
+Task<Status> RangedFile::write(std::uint64_t offset, SharedBytes data, QuotaClaim& claim) {
   const std::uint64_t end = offset + data.size();
   const lock::Range bytes{offset, end > size() ? lock::last_byte : end - 1};
   const FileRef file = files_.get(number_);
   const Status written = co_await writer_.write(*file, inode_, offset, std::move(data));
+  if (written) file->keep(claim.take());
   // The tail may have been cleared in part, which also needs a flush before the end is released.
   if (!written) file->touch(InodeView(inode_.bytes()));
   if (!file->written_ranges()) times_due_ = world_.clock.now() + ranged_times_wait;
@@ -250,6 +251,7 @@ Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new
   if (!planted(Fault::range_times_not_logged)) show_times(editor, file);
   CO_TRY(const LogPosition record, transaction.commit(*reservation));
   file.logged(record);
+  file.growth_charged(logged_size);
   if (mark == Mark::set) file.marked();
   if (mark == Mark::clear) file.end_refusal();
   co_return Status();

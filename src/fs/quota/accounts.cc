@@ -1,0 +1,135 @@
+#include "fs/quota/accounts.h"
+
+#include "base/testing/fault.h"
+#include "fs/quota/stored_accounts.h"
+
+namespace plumeria::fs {
+namespace {
+
+// A mount that dies with an account's lock keeps all others from taking shares.
+constexpr Duration account_idle_max = 1s;
+
+void transfer_spare(Transaction& transaction, PinnedAccount& account, Ledger& ledger,
+                    Amount spare) {
+  account.granted = account.granted.beyond(ledger.spare(account.id)) + spare;
+  ledger.set_spare(transaction, account.id, spare);
+}
+
+}  // namespace
+
+Accounts::Accounts(AccountsUses uses) : AccountsUses(uses) {
+  cache_.on_inode_edit([this](Transaction& transaction, ByteView before, ByteView after) {
+    ledger_.follow(transaction, InodeView(before), InodeView(after));
+  });
+}
+
+Task<Result<PinnedAccount>> Accounts::load(QuotaId id, Mode mode) {
+  CO_TRY(Pin held, co_await clerk_.acquire(account_lock(id), mode));
+  used_at_[id] = world_.clock.now();
+  CO_TRY(BlockRef block, co_await cache_.get(format::account_block(id), account_lock(id)));
+  PinnedAccount account{format::account_of(block.bytes()), id, std::move(held), std::move(block)};
+  if (mode == Mode::exclusive) {
+    CO_TRY(account.reservation, co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
+  }
+  co_return std::move(account);
+}
+
+Task<Result<PinnedAccount>> Accounts::load_existing(QuotaId id, Mode mode) {
+  Result<PinnedAccount> account = co_await load(id, mode);
+  if (!account || !account->block->never_written()) co_return std::move(account);
+  co_return fail(Errc::corrupt, to_string(format::account_block(id)) + " (missing)");
+}
+
+Task<Result<Quota>> Accounts::read(QuotaId id) {
+  CO_TRY(PinnedAccount account, co_await load_existing(id, Mode::shared));
+  const Amount used = account.granted.beyond(ledger_.spare(id));
+  account.pin.drop();
+  if (lease_.is_read_only()) clerk_.give_back(account_lock(id));  // It never calls tend().
+  Quota quota{id, InodeNumber{account.root}, account.limit, used, account.path};
+  co_return quota;
+}
+
+Task<Result<PinnedAccount>> Accounts::pin_vacant() {
+  CO_TRY(const StoredAccounts in_use, co_await read_stored_accounts(disk_));
+  for (QuotaId id{1}; raw(id) < format::quota_id_limit; id = QuotaId{raw(id) + 1}) {
+    if (in_use.contains(id)) continue;
+    Result<PinnedAccount> account = co_await load(id, Mode::exclusive);
+    if (account ? !account->is_vacant() : account.error().code == Errc::corrupt) continue;
+    if (account) static_cast<format::Account&>(*account) = format::Account();
+    co_return std::move(account);
+  }
+  co_return fail_because(Errc::no_space, "the store cannot have more quotas");
+}
+
+Status Accounts::save(Transaction& transaction, PinnedAccount& account,
+                      std::optional<Amount> spare) {
+  if (spare) transfer_spare(transaction, account, ledger_, *spare);
+  format::set_account(transaction.edit(account.block), account.id, account);
+  TRY_STATUS(transaction.commit(account.reservation));
+  return {};
+}
+
+Status Accounts::end_quota(Transaction& transaction, PinnedAccount& account, const BlockRef& root) {
+  account.root = 0;
+  account.limit = format::unlimited;
+  InodeEditor(transaction.edit(root)).is_quota_root(false);
+  return save(transaction, account);
+}
+
+// The balance of a damaged account stays, and the repair counts anew.
+Task<void> Accounts::give_back(Ledger& ledger, QuotaId id, Amount keep) {
+  if (ledger.spare(id).fits_in(keep) || lease_.is_stopping()) co_return;
+  Result<PinnedAccount> account = co_await pin(id);
+  if (!account || lease_.is_stopping()) co_return;  // The log may be closed.
+  Transaction transaction(cache_);
+  transfer_spare(transaction, *account, ledger, ledger.spare(id).at_most(keep));
+  if (planted(Fault::quota_balance_in_own_record)) {
+    (void)transaction.commit(account->reservation);
+    (void)co_await log_.sync_all();
+    Transaction second(cache_);
+    co_return (void) save(second, *account);
+  }
+  (void)save(transaction, *account);
+}
+
+Task<void> Accounts::give_back_all(Ledger& ledger) {
+  const std::vector<QuotaId> ids = ledger.ids();
+  for (const QuotaId id : ids) co_await give_back(ledger, id);
+}
+
+Task<Status> Accounts::adopt(Ledger& ledger) {
+  CO_TRY_STATUS(co_await ledger.load(damaged_));
+  co_await give_back_all(ledger);
+  co_return Status();
+}
+
+Task<Result<Pin>> Accounts::begin_adoption() {
+  if (!are_enabled()) return Task<Result<Pin>>::ready(Pin());
+  return clerk_.acquire(ledgers_lock, Mode::exclusive);
+}
+
+void Accounts::end_adoption(Pin held) {
+  if (!held) return;
+  held.drop();
+  clerk_.give_back(ledgers_lock);
+}
+
+void Accounts::tend() {
+  std::erase_if(used_at_, [this](const auto& one) {
+    return clerk_.held(account_lock(one.first)) == Mode::none;
+  });
+  std::vector<format::BlockId> changed;
+  for (const auto& [id, used_at] : used_at_) {
+    if (cache_.is_dirty(account_lock(id))) changed.push_back(format::account_block(id));
+    if (world_.clock.now() - used_at >= account_idle_max) clerk_.give_back(account_lock(id));
+  }
+  if (!changed.empty() && !is_publishing_) tasks_.spawn(publish(std::move(changed)));
+}
+
+Task<void> Accounts::publish(std::vector<format::BlockId> blocks) {
+  is_publishing_ = true;
+  (void)co_await cache_.write_once(blocks);  // The next checkpoint reports an error.
+  is_publishing_ = false;
+}
+
+}  // namespace plumeria::fs

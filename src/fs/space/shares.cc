@@ -1,0 +1,148 @@
+#include "fs/space/shares.h"
+
+namespace plumeria::fs {
+namespace {
+
+// Until a share is returned, df(1) on other mounts and the metrics count it as used.
+constexpr Duration share_idle_max = 3s;
+// Beyond a call's need, a share is at most such a part of what is free.
+constexpr std::uint64_t share_divisor = 16;
+// A revoke may wait for this twice, which is still shorter than the revoke deadline.
+constexpr Duration freeing_for_quota_max = 10s;
+constexpr Duration adoption_pause = 1s;  // while calls are refused again and again
+
+}  // namespace
+
+Task<Result<Pin>> Shares::pin(QuotaId id, Mode mode, bool removes) {
+  Result<Pin> held = co_await clerk_.acquire(share_lock(id), mode);
+  Tree& tree = trees_[id];
+  tree.used_at = world_.clock.now();
+  tree.has_removed |= removes;
+  co_return std::move(held);
+}
+
+// ---- Taking ----
+
+Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
+  if (claim.lacking_ == claim.refused_) co_return fail(Errc::quota);
+  CO_TRY(bool is_taken, co_await take(claim, Mode::shared, limit));
+  if (!is_taken) {
+    CO_TRY(is_taken, co_await take(claim, Mode::exclusive, limit));
+  }
+  if (!is_taken) {
+    co_await adopt_unless_recent(claim.lacking_->first);
+    co_await free_orphans();
+    CO_TRY(is_taken, co_await take(claim, Mode::exclusive, limit));
+  }
+  if (!is_taken) claim.refused_ = claim.lacking_;
+  claim.lacking_.reset();
+  co_return Status();
+}
+
+// The promise is made under the pins, so no recall can take the share away before its first use.
+Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
+  const QuotaId id = claim.lacking_->first;
+  const Amount need = claim.lacking_->second;
+  CO_TRY(const Pin held, co_await pin(id, mode));
+  CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
+  if (claim.cover(id, need)) co_return true;  // Another call has taken a share meanwhile.
+  const Amount spare = ledger_.spare(id), used = account.granted.beyond(spare);
+  const Amount most = limit == Limit::obeyed ? account.limit : format::unlimited;
+  if (!need.fits_in(most.beyond(used))) co_return false;
+
+  const Amount free = account.limit.beyond(used + need);
+  const Amount part{page_down(free.bytes / share_divisor), free.inodes / share_divisor};
+  Amount& share = trees_[id].share;
+  Transaction transaction(cache_);
+  CO_TRY_STATUS(accounts_.save(transaction, account, need + share.at_most(part)));
+  claim.promise_ = QuotaPromise(ledger_, id, need);
+  if (need.bytes > spare.bytes) share.bytes = std::min(2 * share.bytes, share_max.bytes);
+  if (need.inodes > spare.inodes) share.inodes = std::min(2 * share.inodes, share_max.inodes);
+  // Above a limit, what removals add to the balance must not be used again.
+  const Amount excess = account.granted.beyond(account.limit);
+  ledger_.allow(
+      id, {excess.bytes > 0 ? 0 : format::no_limit, excess.inodes > 0 ? 0 : format::no_limit});
+  co_return true;
+}
+
+// Each new grant of the share lock may have waited for the recovery of a mount with a share.
+Task<void> Shares::adopt_unless_recent(QuotaId id) {
+  const std::uint64_t fence = clerk_.fence(share_lock(id));
+  const bool is_same_grant = fence != 0 && fence == trees_[id].adopted_under;
+  if (is_same_grant && world_.clock.now() - trees_[id].adopted_at < adoption_pause) co_return;
+  co_await orphans_.adopt_foreign_lists();
+  trees_[id].adopted_under = fence;
+  trees_[id].adopted_at = world_.clock.now();
+}
+
+Task<void> Shares::free_orphans() {
+  return orphans_.catch_up(world_.clock.now() + freeing_for_quota_max);
+}
+
+// ---- Administration ----
+
+Task<Result<std::vector<Quota>>> Shares::recall(std::vector<QuotaId> ids) {
+  const bool recalls = !lease_.is_read_only() && !ids.empty();
+  if (recalls) {
+    // This waits for the recovery of dead holders, whose ledgers can then be adopted.
+    for (const QuotaId id : ids) CO_TRY_STATUS(co_await pin(id, Mode::exclusive));
+    co_await orphans_.adopt_foreign_lists();
+    co_await free_orphans();
+  }
+  std::vector<Quota> quotas;
+  for (const QuotaId id : ids) {
+    Pin held;
+    if (recalls) {
+      CO_TRY(held, co_await pin(id, Mode::exclusive));
+    }
+    CO_TRY(quotas.emplace_back(), co_await accounts_.read(id));
+  }
+  co_return quotas;
+}
+
+Task<Status> Shares::set_limits(QuotaId id, InodeNumber root, QuotaLimits limits) {
+  CO_TRY(const Pin held, co_await pin(id, Mode::exclusive));
+  CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
+  if (account.root != raw(root)) {
+    co_return fail_because(Errc::no_data, "its quota was removed meanwhile");
+  }
+  account.limit = format::unlimited.at_most(
+      {limits.bytes.value_or(account.limit.bytes), limits.inodes.value_or(account.limit.inodes)});
+  ledger_.allow(id, {});
+  Transaction transaction(cache_);
+  co_return accounts_.save(transaction, account, Amount());
+}
+
+// ---- Returning ----
+
+Task<void> Shares::prepare_release(QuotaId id, Mode keep) {
+  if (keep != Mode::none) co_return;
+  ledger_.allow(id, {});
+  trees_[id].share = share_min;
+  if (std::exchange(trees_[id].has_removed, false)) co_await free_orphans();
+  co_await accounts_.give_back(ledger_, id);
+}
+
+void Shares::tend() {
+  const auto is_held = [this](QuotaId id) { return clerk_.held(share_lock(id)) != Mode::none; };
+  std::erase_if(trees_,
+                [&](const auto& one) { return !is_held(one.first) && !one.second.is_returning; });
+  ledger_.drop_empty_entries();
+  const TimePoint now = world_.clock.now();
+  for (const QuotaId id : ledger_.ids()) {
+    Tree& tree = trees_[id];
+    if (ledger_.take_was_used(id)) tree.used_at = now;
+    if (!tree.is_returning) tasks_.spawn(return_excess(id, is_held(id) ? tree.share : Amount()));
+  }
+  for (const auto& [id, tree] : trees_) {
+    if (now - tree.used_at >= share_idle_max) clerk_.give_back(share_lock(id));
+  }
+}
+
+Task<void> Shares::return_excess(QuotaId id, Amount keep) {
+  trees_[id].is_returning = true;
+  co_await accounts_.give_back(ledger_, id, keep);
+  trees_[id].is_returning = false;
+}
+
+}  // namespace plumeria::fs

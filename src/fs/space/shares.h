@@ -1,0 +1,91 @@
+// Takes shares of quotas for this mount, returns them, and recalls those of other mounts before a
+// call is refused (docs/design/quotas.md, "Shares").
+//
+// Invariant  This mount promises in a tree, or removes from it, only while it holds the tree's
+//            share lock. Before it releases that, it frees what it has removed, and returns what is
+//            spare. So an exclusive holder finds the usage in the account.
+// Locks      Only pin_to_remove() may be called with pins. The others wait for an inode's lock only
+//            through Orphans and for a limited time, so a revoke may wait for their callers.
+// Threads    The executor's.
+// Errors     Errc::quota, or those of fs/quota/accounts.h.
+#pragma once
+
+#include <map>
+#include <type_traits>
+#include <vector>
+
+#include "fs/orphans/orphans.h"
+
+namespace plumeria::fs {
+
+struct SharesUses {
+  World world_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  Ledger& ledger_;
+  Accounts& accounts_;
+  Orphans& orphans_;
+};
+
+class Shares : private SharesUses {
+ public:
+  enum class Limit : std::uint8_t { obeyed, ignored };
+
+  explicit Shares(SharesUses uses) : SharesUses(uses) {}
+
+  QuotaClaim claim() const { return QuotaClaim(ledger_); }
+  // Gives the claim what its last cover() has lacked, if anything. Errc::quota comes only when the
+  // same is lacking again after a refusal, because another call may have made the need vanish.
+  Task<Status> obtain(QuotaClaim& claim, Limit limit = Limit::obeyed) {
+    return claim.lacking_ ? search(claim, limit) : Task<Status>::ready();
+  }
+  // Repeats `attempt(claim)` until it has not failed to cover its claim.
+  template <class Attempt>
+  std::invoke_result_t<Attempt, QuotaClaim&> with_claim(Attempt attempt,
+                                                        Limit limit = Limit::obeyed) {
+    for (QuotaClaim own = claim();;) {
+      auto result = co_await attempt(own);
+      if (!own.lacking_) co_return std::move(result);
+      CO_TRY_STATUS(co_await search(own, limit));
+    }
+  }
+  // For a call that lowers a charge, or makes an orphan. Outside trees the pin is empty.
+  Task<Result<Pin>> pin_to_remove(QuotaId id) {
+    if (id == QuotaId::none) return Task<Result<Pin>>::ready(Pin());
+    return pin(id, Mode::shared, /*removes=*/true);
+  }
+
+  // The exact usage of these trees. A read-only mount can recall nothing, and may get more.
+  Task<Result<std::vector<Quota>>> recall(std::vector<QuotaId> ids);
+  // Errc::no_data if the account no longer belongs to `root`.
+  Task<Status> set_limits(QuotaId id, InodeNumber root, QuotaLimits limits);
+
+  // The step of a revoke of a share lock.
+  Task<void> prepare_release(QuotaId id, Mode keep);
+  // Returns idle shares, and what removals have added. To be called twice a second.
+  void tend();
+
+ private:
+  static constexpr Amount share_min{1u << 20, 256}, share_max{1u << 30, 1u << 16};
+
+  // A reference to one is not kept across a wait.
+  struct Tree {
+    Amount share = share_min;  // the next one
+    TimePoint used_at{}, adopted_at{};
+    std::uint64_t adopted_under = 0;  // the fence number of the share lock at that time
+    bool has_removed = false, is_returning = false;
+  };
+
+  Task<Result<Pin>> pin(QuotaId id, Mode mode, bool removes = false);
+  Task<Status> search(QuotaClaim& claim, Limit limit);
+  Task<Result<bool>> take(QuotaClaim& claim, Mode mode, Limit limit);
+  Task<void> adopt_unless_recent(QuotaId id);
+  Task<void> free_orphans();
+  Task<void> return_excess(QuotaId id, Amount keep);
+
+  std::map<QuotaId, Tree> trees_;
+};
+
+}  // namespace plumeria::fs
