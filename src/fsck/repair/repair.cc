@@ -14,6 +14,7 @@
 #include "fsck/repair/block_writer.h"
 #include "fsck/repair/directory_repair.h"
 #include "fsck/repair/exclusive_access.h"
+#include "fsck/repair/quota_repair.h"
 #include "fsck/repair/repair_parts.h"
 #include "fsck/repair/salvage_table.h"
 #include "fsck/repair/space_repair.h"
@@ -55,6 +56,7 @@ class TreeRepair {
     CO_TRY_STATUS(co_await fill_lost_and_found());
     CO_TRY_STATUS(co_await repair_inodes());
     CO_TRY_STATUS(co_await free_inodes());
+    CO_TRY_STATUS(co_await repair_quotas(parts_));
     CO_TRY_STATUS(co_await space_.repair_orphan_lists());
     CO_TRY_STATUS(co_await space_.repair_alloc_groups(directories_.blocks()));
     co_return co_await space_.discard_segments();
@@ -331,6 +333,8 @@ Task<Status> tell_of_lost_writes(disk::VirtualDisk& disk, RepairParts& parts) {
     if (id.segment == format::inode_segment || id.segment == format::directory_segment) {
       parts.salvage_table.note_old(id);
       parts.reporter.lost("the last changes of " + what);
+    } else if (id.segment == format::account_segment) {
+      parts.reporter.lost("any recent change of the limits in " + what);
     } else {
       parts.reporter.repaired(what);
     }

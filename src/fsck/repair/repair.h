@@ -14,7 +14,7 @@
 //   4. Link unreachable inodes into /lost+found as #NUMBER. If an inode was lost, also put data
 //      segments without an owner there, as new files.
 //   5. Derive link counts, parents and entry counts from the entries. Free the lost inodes.
-//   6. Derive the orphan lists, then the allocation groups, from what is in use.
+//   6. Derive the usage of quotas, the orphan lists and the allocation groups from what is in use.
 //   7. Discard the remaining data segments that have no owner.
 //
 // Crash       An interrupted repair can be run again. Each step makes its changes durable before

@@ -60,6 +60,8 @@ Task<Status> SalvageTable::scan(bool had_small_blocks) {
   auto other = [this](BlockId id, ByteView block) { see_directory_block(id, block); };
   CO_TRY_STATUS(co_await reader_.each_block(format::directory_segment, std::move(other)));
   std::sort(leaves_.begin(), leaves_.end());
+  auto correct_bit = [this](BlockId id, ByteView block) { (void)whole(id, block); };
+  CO_TRY_STATUS(co_await reader_.each_quota_block(std::move(correct_bit)));
   co_return co_await scan_orphans();
 }
 

@@ -19,6 +19,7 @@
 #include "fsck/scan/findings.h"
 #include "fsck/scan/inode_scan.h"
 #include "fsck/scan/missing_data.h"
+#include "fsck/scan/quota_scan.h"
 #include "fsck/scan/scrub_disk.h"
 #include "fsck/scan/store_reader.h"
 #include "fsck/scan/superblocks.h"
@@ -55,6 +56,7 @@ class Checker {
     CO_TRY_STATUS(co_await read_logs());
     CO_TRY_STATUS(co_await count_blocks());
     CO_TRY_STATUS(co_await read_orphans());
+    CO_TRY_STATUS(co_await check_quotas());
     for (const auto& [id, what] : versions_.lost_writes()) {
       findings_.problem(what);
       if (id.segment == format::inode_segment) inode_scan_.see_damage(id.number);
@@ -157,6 +159,7 @@ class Checker {
       show_progress("inodes", id.number);
       versions_.see(id, block);
       missing_->see(id, block);
+      quota_scan_.see(id, block);
       if (scrub_) data_scan_.see(id, block);
       inode_scan_.add_inode(id, block, superblock_.geometry);
     };
@@ -181,6 +184,16 @@ class Checker {
       };
       CO_TRY_STATUS(co_await reader_->each_block(segment, std::move(visit)));
     }
+    co_return Status{};
+  }
+
+  Task<Status> check_quotas() {
+    auto visit = [this](BlockId id, ByteView block) {
+      versions_.see(id, block);
+      quota_scan_.see(id, block);
+    };
+    CO_TRY_STATUS(co_await reader_->each_quota_block(std::move(visit)));
+    for (const std::string& problem : quota_scan_.problems()) findings_.problem(problem);
     co_return Status{};
   }
 
@@ -311,6 +324,7 @@ class Checker {
   Report report_;
   Findings findings_;
   InodeScan inode_scan_;
+  QuotaScan quota_scan_;
   DataScan data_scan_{world_.executor, disk_, store_.traits(), observer_};
   VersionCheck versions_;
   format::Superblock superblock_;

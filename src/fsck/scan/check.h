@@ -12,6 +12,7 @@
 //   - that versions do not fall when free blocks are reused;
 //   - that every data segment has an owner, and every log with records belongs to a lease;
 //   - that no block has lost a write, and that a pool's index leads to all objects;
+//   - that the usage of each quota is that of its files (quota_scan.h);
 //   - whether data of files are missing (missing_data.h).
 //
 // A scrub also reads those data, goes on where the disk fails, and names the files concerned.

@@ -1,6 +1,7 @@
 #include "fsck/scan/store_reader.h"
 
 #include <algorithm>
+#include <functional>
 #include <set>
 #include <utility>
 
@@ -103,6 +104,15 @@ Task<Status> StoreReader::each_block(std::uint64_t segment, Visitor visit) {
       co_await yield_to(world_.executor);
     }
   }
+  co_return Status{};
+}
+
+Task<Status> StoreReader::each_quota_block(Visitor visit) {
+  const std::uint64_t base = format::ledger_segment_base;
+  CO_TRY(auto all, co_await segments(base, base + format::slot_limit));
+  all.insert(all.begin(), format::account_segment);
+  for (const std::uint64_t segment : all)
+    CO_TRY_STATUS(co_await each_block(segment, std::ref(visit)));
   co_return Status{};
 }
 

@@ -48,6 +48,8 @@ class StoreReader {
   Task<Result<std::vector<Bytes>>> blocks(std::vector<format::BlockId> ids);
   // Every block of the segment that was ever written, in ascending order.
   Task<Status> each_block(std::uint64_t segment, Visitor visit);
+  // Every block of the accounts and ledgers of quotas, likewise.
+  Task<Status> each_quota_block(Visitor visit);
   // All segments in [first, end) that hold something, ascending.
   Task<Result<std::vector<std::uint64_t>>> segments(std::uint64_t first, std::uint64_t end);
 

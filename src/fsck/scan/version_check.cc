@@ -43,11 +43,11 @@ Task<Status> VersionCheck::see_all(StoreReader& reader) {
   for (auto one = format::alloc_group_segment; one <= format::directory_segment; ++one) {
     segments.push_back(one);
   }
+  const auto visit = [this](format::BlockId id, ByteView block) { see(id, block); };
   for (const std::uint64_t segment : segments) {
-    auto visit = [this](format::BlockId id, ByteView block) { see(id, block); };
-    CO_TRY_STATUS(co_await reader.each_block(segment, std::move(visit)));
+    CO_TRY_STATUS(co_await reader.each_block(segment, visit));
   }
-  co_return Status();
+  co_return co_await reader.each_quota_block(visit);
 }
 
 std::map<format::BlockId, std::string> VersionCheck::lost_writes() const {
