@@ -40,7 +40,8 @@ constexpr bool holds_contents(disk::Segment segment) {
   const bool is_region = number >= format::alloc_group_segment && number <= format::small_segment;
   const bool is_orphan_list = number >= format::orphan_segment_base &&
                               number < format::orphan_segment_base + format::slot_limit;
-  return is_region || is_orphan_list || format::is_data_segment(number);
+  const bool is_of_quotas = number == format::account_segment || format::is_ledger_segment(number);
+  return is_region || is_orphan_list || is_of_quotas || format::is_data_segment(number);
 }
 
 // Is told now and then how many bytes have been dealt with so far. May be empty.

@@ -9,6 +9,7 @@
 #include "backup/compare.h"
 #include "base/log/log.h"
 #include "format/inode.h"
+#include "format/quota.h"
 
 namespace plumeria::backup {
 namespace {
@@ -26,21 +27,39 @@ bool linked_inodes_differ(ByteView before, ByteView after, std::uint64_t inode_s
   return false;
 }
 
+// Whether the limits of a quota differ between two runs of accounts.
+bool limits_differ(ByteView before, ByteView after) {
+  const auto limit_at = [](ByteView run, std::uint64_t at) {
+    const ByteView block = run.subspan(at, format::block_size);
+    const format::BlockId id{format::account_segment, format::owner_of(block)};
+    return format::check_account(block, id) ? format::account_of(block).limit : format::unlimited;
+  };
+  for (std::uint64_t at = 0; at + format::block_size <= before.size(); at += format::block_size) {
+    if (limit_at(before, at) != limit_at(after, at)) return true;
+  }
+  return false;
+}
+
 // Even a mount that only reads changes the disk: it frees the files that were deleted but still
-// open in the snapshot, and gives free blocks back. It neither writes file data nor changes an
-// inode that has a name, though, and whatever a user changes does one of the two.
+// open in the snapshot, and gives free blocks and shares back. Whatever a user does changes file
+// data, an inode that has a name, or the limits of a quota, and such a mount changes none of them.
 Task<Result<bool>> is_change_of_files(Image& base, Image& present, Change change) {
   const std::uint64_t segment = raw(change.range.segment);
   if (segment == format::small_segment || format::is_data_segment(segment)) {
     co_return !change.data.empty();
   }
-  if (segment != format::inode_segment) co_return false;
+  const bool is_of_accounts = segment == format::account_segment;
+  if (segment != format::inode_segment && !is_of_accounts) co_return false;
+  if (change.range.length() == disk::segment_limit) co_return true;  // The segment is gone.
+  const std::uint64_t inode_size = base.superblock().geometry.inode_size;
   for (std::uint64_t at = change.range.offset; at < change.range.end; at += change_data_max) {
     const disk::SegmentRange part{change.range.segment, at,
                                   std::min(at + change_data_max, change.range.end)};
     CO_TRY(const Bytes before, co_await base.read(part));
     CO_TRY(const Bytes after, co_await present.read(part));
-    if (linked_inodes_differ(before, after, base.superblock().geometry.inode_size)) co_return true;
+    const bool differs = is_of_accounts ? limits_differ(before, after)
+                                        : linked_inodes_differ(before, after, inode_size);
+    if (differs) co_return true;
   }
   co_return false;
 }
