@@ -431,13 +431,16 @@ Result<BlockFilter> parse_block_filter(const std::string& text) {
   if (has_number && kind == "inode") return BlockFilter{format::inode_segment, number};
   if (has_number && kind == "alloc-group") return BlockFilter{format::alloc_group_segment, number};
   if (has_number && kind == "directory") return BlockFilter{format::directory_segment, number};
-  if (has_number && kind == "orphans" && number < format::slot_limit) {
-    return BlockFilter{format::orphan_segment(static_cast<std::uint32_t>(number)), std::nullopt};
+  if (has_number && kind == "account") return BlockFilter{format::account_segment, number};
+  if (has_number && number < format::slot_limit) {
+    const auto slot = static_cast<std::uint32_t>(number);
+    if (kind == "orphans") return BlockFilter{format::orphan_segment(slot), std::nullopt};
+    if (kind == "ledger") return BlockFilter{format::ledger_segment(slot), std::nullopt};
   }
   return fail(Errc::invalid,
               absl::StrCat("\"", text,
-                           "\" is not inode:NUMBER, alloc-group:NUMBER, directory:NUMBER "
-                           "or orphans:SLOT"));
+                           "\" is not inode:NUMBER, alloc-group:NUMBER, directory:NUMBER, "
+                           "account:NUMBER, ledger:SLOT or orphans:SLOT"));
 }
 
 Task<Result<LogDumpReport>> dump_logs(World world, disk::VirtualDisk& disk,

@@ -30,8 +30,8 @@ struct BlockFilter {
     return id.segment == segment && (!number || *number == id.number);
   }
 };
-// Parses "inode:17", "alloc-group:3", "directory:5" or "orphans:2" (the orphan list of a slot).
-// Anything else is Errc::invalid.
+// Parses "inode:17", "alloc-group:3", "directory:5", "account:1", or "ledger:2" or "orphans:2" of a
+// slot. Anything else is Errc::invalid.
 Result<BlockFilter> parse_block_filter(const std::string& text);
 
 struct LogDumpOptions {

@@ -211,6 +211,8 @@ TEST(BlockFilter, Names) {
   };
   for (const Row& row : {Row{"inode:17", inode_17}, Row{"alloc-group:2", alloc_group_2},
                          Row{"directory:1", {format::directory_segment, 1}},
+                         Row{"account:2", {format::account_segment, 2}},
+                         Row{"ledger:4", {format::ledger_segment(4), 1}},
                          Row{"orphans:4", {format::orphan_segment(4), 9}}}) {
     const auto filter = parse_block_filter(row.text);
     ASSERT_TRUE(filter) << row.text;

@@ -49,7 +49,8 @@ void add_logdump(Command parent) {
   command.option("--slot", "NUMBER", arguments.dump.slot, "only the log of this slot");
   command
       .option("--block", "KIND:NUMBER", arguments.block,
-              "only what changes this block: inode:N, alloc-group:N, directory:N or orphans:SLOT")
+              "only what changes this block: inode:N, alloc-group:N, directory:N, account:N, "
+              "ledger:SLOT or orphans:SLOT")
       .check([](const std::string& text) {
         const auto filter = parse_block_filter(text);
         return filter ? std::string() : filter.error().what;
