@@ -30,15 +30,17 @@ endif()
 
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
-  SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/reference.cc
-    cluster/backends/disk_backend.cc cluster/backends/pool_backend.cc cluster/cluster.cc
-    cluster/faults/disk_nemesis.cc cluster/faults/lasting_faults.cc cluster/faults/nemesis.cc
-    cluster/faults/pool_nemesis.cc cluster/faults/trouble.cc cluster/kernel/dentries.cc
-    cluster/kernel/files.cc cluster/kernel/gate.cc cluster/kernel/model.cc cluster/kernel/names.cc
-    cluster/kernel/revokes.cc cluster/runs/damage_run.cc cluster/runs/rollback_run.cc
-    cluster/runs/run.cc cluster/snapshot_look.cc workloads/ace_run.cc workloads/ace_sequence.cc
+  SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/quota_usage.cc
+    checkers/reference.cc cluster/backends/disk_backend.cc cluster/backends/pool_backend.cc
+    cluster/cluster.cc cluster/faults/disk_nemesis.cc cluster/faults/lasting_faults.cc
+    cluster/faults/nemesis.cc cluster/faults/pool_nemesis.cc cluster/faults/trouble.cc
+    cluster/kernel/dentries.cc cluster/kernel/files.cc cluster/kernel/gate.cc
+    cluster/kernel/model.cc cluster/kernel/names.cc cluster/kernel/revokes.cc
+    cluster/runs/damage_run.cc cluster/runs/rollback_run.cc cluster/runs/run.cc
+    cluster/snapshot_look.cc workloads/ace_run.cc workloads/ace_sequence.cc
     workloads/file_workload.cc workloads/name_workload.cc workloads/operation_workload.cc
-    workloads/part_workload.cc workloads/tree_run.cc workloads/workload.cc
+    workloads/part_workload.cc workloads/quota_workload.cc workloads/tree_run.cc
+    workloads/workload.cc
   LINKS sim fsck clerk fs fuse_policy lockd mount net object_disk recovery serve wal)
 
 # Send, receive and rollback (src/backup), between simulated stores of both kinds.
@@ -59,6 +61,7 @@ add_subdirectory(daemons)
 # The workload in which features meet.
 add_layer(sim_mixed
   SOURCES mixed/backups.cc mixed/clients.cc mixed/conditions.cc mixed/ledger.cc mixed/mixed_run.cc
+    mixed/quotas.cc
   LINKS backup sim_cluster)
 add_unit_tests(sim_mixed SOURCES mixed/ledger_test.cc)
 
@@ -111,13 +114,17 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/names/order_test.cc scenarios/sharing/many_mounts_test.cc
     scenarios/sharing/paper_test.cc scenarios/sharing/ranges_test.cc
     scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/retained_data_test.cc
-    scenarios/sharing/transfer_test.cc scenarios/sharing/waits_test.cc
-    scenarios/sharing/take_over_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
+    scenarios/sharing/take_over_test.cc scenarios/sharing/transfer_test.cc
+    scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
   COST 100 SANITIZER_TIER full)
 add_unit_tests(sim_cluster NAME sim_fsync
   SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
     world/tell_run.cc
   SANITIZER_TIER full)
+add_unit_tests(sim_cluster NAME sim_quotas
+  SOURCES scenarios/quotas/limits_test.cc scenarios/quotas/recovery_test.cc
+    scenarios/quotas/walk_test.cc world/tell_run.cc
+  LINKS backup SANITIZER_TIER long)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)
 # Many seeds: what each runs, and which faults strike, follows from the seed. Each tier of ./test
@@ -162,6 +169,21 @@ foreach(store disk pool)
     TIER full LABELS sim TIMEOUT 1800 COST 30 BUILDS plumeria-sim)
   add_program_test(NAME sim.parts_${store}_long COMMAND ${parts} --seeds 21-500
     TIER long LABELS sim TIMEOUT 6000 COST 600 BUILDS plumeria-sim)
+endforeach()
+# Trees that are full, and the other workloads and the damage within a quota.
+foreach(store disk pool)
+  set(sim plumeria-sim --quiet --store ${store})
+  add_program_test(NAME sim.quotas_${store} COMMAND ${sim} --workload quotas --seeds 1-2
+    LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+  add_program_test(NAME sim.quotas_${store}_long COMMAND ${sim} --workload quotas --seeds 3-500
+    TIER long LABELS sim TIMEOUT 6000 COST 200 BUILDS plumeria-sim)
+  add_program_test(NAME sim.in_quota_${store} COMMAND ${sim} --quota --seeds 1-300
+    TIER long LABELS sim TIMEOUT 6000 COST 300 BUILDS plumeria-sim)
+  foreach(fault lost_write forged_block)
+    add_program_test(NAME sim.in_quota_${fault}_${store}
+      COMMAND ${sim} --quota --fault ${fault} --seeds 1-300
+      TIER long LABELS sim TIMEOUT 3000 COST 30 BUILDS plumeria-sim)
+  endforeach()
 endforeach()
 # Random subsets of the features, together.
 foreach(store disk pool)
@@ -216,6 +238,8 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
     clean_data_survive_revoke live_logs_replayed neighbour_expired_at_once snapshot_without_freeze
     fuse_old_names_survive_revoke
     fuse_dentries_not_checked discard_before_trim range_size_not_reloaded range_clean_data_survive
+    quota_balance_in_own_record quota_growth_travels quota_promises_returned
+    quota_ledger_not_adopted
     range_times_not_logged transfer_base_not_checked transfer_not_adopted_at_read)
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py

@@ -7,6 +7,7 @@
 //   --fault NAME                              of sim/cluster/faults/trouble.h; default: by the seed
 //   --calls N                                 of the workload tree; default: 400
 //   --features A,B|none                       of the workload mixed; default: by the seed
+//   --quota                                   all files count for a quota; not for mixed
 //   --lock-servers N                          processes of `lockd`; default: by the seed
 //   --trim-above P                            how full a log gets, in percent; default: by the seed
 //   --plant NAME|none                         a planted fault (base/testing/fault.h)
@@ -44,7 +45,7 @@ struct Arguments {
   std::uint64_t first = 1, last = 1;
   StoreKind store = StoreKind::disk;
   std::string workload, fault, plant, trim_above;
-  bool twice = false, trace = false, quiet = false, embedded = false;
+  bool twice = false, trace = false, quiet = false, embedded = false, quota = false;
   std::size_t mounts = 0;
   std::optional<std::size_t> lock_servers;
   std::optional<std::uint64_t> calls;
@@ -78,6 +79,7 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   options.trouble = troubles[random.below(troubles.size())];
   options.mounts = arguments.mounts;
   options.calls = arguments.calls;
+  options.has_quota = arguments.quota;
   if (!arguments.trim_above.empty()) {
     options.trim_log_above = std::strtod(arguments.trim_above.c_str(), nullptr) / 100;
   }
@@ -117,6 +119,7 @@ std::string hint_for(const RunOptions& options, const Arguments& arguments) {
       options.workload == "mixed" ? " --features " : " --fault ", conditions_of(options));
   if (options.store == StoreKind::pool) hint += " --store pool";
   if (options.embedded) hint += " --embedded";
+  if (options.has_quota) hint += " --quota";
   if (options.mounts != 0) absl::StrAppend(&hint, " --mounts ", options.mounts);
   if (options.calls) absl::StrAppend(&hint, " --calls ", *options.calls);
   absl::StrAppend(&hint, " --lock-servers ", options.lock_servers);
@@ -230,17 +233,16 @@ bool parse_seeds(const std::string& text, Arguments& arguments) {
 
 int main(const std::vector<std::string>& words) {
   Arguments arguments;
+  const std::map<std::string, bool*> flags = {{"--twice", &arguments.twice},
+                                              {"--trace", &arguments.trace},
+                                              {"--quiet", &arguments.quiet},
+                                              {"--embedded", &arguments.embedded},
+                                              {"--quota", &arguments.quota}};
   for (std::size_t i = 0; i < words.size(); ++i) {
     const std::string& word = words[i];
     const bool has_value = i + 1 < words.size();
-    if (word == "--twice") {
-      arguments.twice = true;
-    } else if (word == "--trace") {
-      arguments.trace = true;
-    } else if (word == "--quiet") {
-      arguments.quiet = true;
-    } else if (word == "--embedded") {
-      arguments.embedded = true;
+    if (flags.contains(word)) {
+      *flags.at(word) = true;
     } else if (!has_value) {
       return complain(word + " is not an option, or lacks its value");
     } else if (word == "--seed" || word == "--seeds") {

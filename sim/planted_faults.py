@@ -15,6 +15,7 @@ import sys
 
 POOL = ["--store", "pool", "--workload", "operations"]
 PARTS = ["--workload", "parts", "--fault", "none"]
+QUOTAS = ["--workload", "quotas", "--mounts", "3"]
 # fault: (what is run, seeds, how many must find it at least)
 PLANTED = {
     "lost_write_ignored": (["--fault", "lost_write"], 60, 3),
@@ -51,6 +52,11 @@ PLANTED = {
     "range_size_not_reloaded": (PARTS, 20, 1),
     "range_clean_data_survive": (PARTS, 4, 1),
     "range_times_not_logged": (PARTS, 30, 1),
+    # The faults of the walk have a model of their own: see sim/scenarios/quotas/walk_test.cc.
+    "quota_balance_in_own_record": ([*QUOTAS, "--fault", "none"], 2, 1),
+    "quota_growth_travels": ([*QUOTAS, "--fault", "none"], 2, 1),
+    "quota_promises_returned": ([*QUOTAS, "--fault", "none"], 2, 1),
+    "quota_ledger_not_adopted": ([*QUOTAS, "--fault", "crash"], 5, 1),
     # The other faults of a pool need a given order of events: see
     # sim/scenarios/stores/pool_test.cc.
     "live_logs_replayed": ([*POOL, "--fault", "coordinator_crash"], 5, 3),

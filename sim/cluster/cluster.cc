@@ -5,6 +5,7 @@
 #include "base/number.h"
 #include "fsck/scan/check.h"
 #include "lock/open_locks.h"
+#include "lock/view.h"
 #include "sim/checkers/lock_order.h"
 #include "sim/cluster/backends/pool_backend.h"
 
@@ -29,9 +30,13 @@ KernelOptions kernel_options(const ClusterOptions& options) {
   return kernel;
 }
 
-Task<Status> format_disk(disk::VirtualDisk* disk, mount::FormatOptions options) {
+Task<Status> format_disk(disk::VirtualDisk* disk, mount::FormatOptions options, bool upgrades) {
   CO_TRY_STATUS(co_await disk->admit(maker));
   CO_TRY_STATUS(co_await mount::format_store(*disk, std::move(options)));
+  if (upgrades) {
+    const Bytes view = lock::encode_view({.features = store_features});
+    CO_TRY_STATUS(co_await disk->write_register(lock::view_register, 0, view, maker));
+  }
   CO_TRY_STATUS(co_await disk->flush());
   CO_TRY_STATUS(co_await disk->unbind(maker));
   co_return co_await disk->fence(maker);
@@ -144,7 +149,8 @@ void Cluster::format() {
   format.lease = maker;
   format.now = inspector_.world().clock.wall();
   format.hash_seed = random_.next();
-  const Status made = simulation_.run(inspector_, format_disk(&inspection(), format));
+  const Status made =
+      simulation_.run(inspector_, format_disk(&inspection(), format, options_.is_upgraded));
   if (!made) simulation_.fail(absl::StrCat("cannot format: ", made.error().message()));
 }
 

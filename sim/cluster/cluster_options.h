@@ -36,6 +36,7 @@ struct ClusterOptions {
   Duration write_back_interval = 500ms;
   bool checks_locks = true;  // Each grant then costs a look at every mount.
   bool syncs_names = false;  // -o dirsync
+  bool is_upgraded = false;  // The store has all store features from the start.
   std::uint64_t event_budget = 50'000'000;
   SimulationOptions simulation;  // its seed and event budget are those above
   NetworkOptions network;

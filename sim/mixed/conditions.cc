@@ -7,6 +7,7 @@
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/runs/run.h"
 #include "sim/mixed/feature.h"
+#include "sim/workloads/posix.h"
 
 namespace plumeria::sim::mixed {
 namespace {
@@ -66,7 +67,7 @@ class ReturnOfSpace final : public Feature {
     CO_TRY(const std::vector<ListedName> all, co_await kernel->list(directory));
     for (const ListedName& one : all) {
       const std::string path = directory.empty() ? one.name : directory + "/" + one.name;
-      if (path != "scratch") CO_TRY_STATUS(co_await kernel->unlink(path));
+      if (one.type != type_directory) CO_TRY_STATUS(co_await kernel->unlink(path));
     }
     co_return Status();
   }

@@ -51,6 +51,7 @@ class Feature {
   virtual void configure(ClusterOptions&, Profile&) {}
 
   // The stages of each round, in their order.
+  virtual void begin(Run&) {}    // Everything is up, and no application works yet.
   virtual void step(Run&) {}     // Called every Run::step while the applications work.
   virtual void heal(Run&) {}     // Ends the feature's faults.
   virtual void healed(Run&) {}   // Everything is up, and the applications still work.
@@ -72,5 +73,7 @@ std::unique_ptr<Feature> make_crashes();
 std::unique_ptr<Feature> make_snapshots();
 std::unique_ptr<Feature> make_send_and_receive();
 std::unique_ptr<Feature> make_rollback();
+// quotas.cc
+std::unique_ptr<Feature> make_quotas();
 
 }  // namespace plumeria::sim::mixed

@@ -24,6 +24,7 @@ constexpr FeatureRow feature_table[] = {
     {"read_only", make_read_only_mount},
     {"deltas", make_deltas},
     {"ranges", make_ranges},
+    {"quotas", make_quotas},
     {"space_back", make_return_of_space},
     {"nearly_full", make_nearly_full_disk},
     {"refusals", make_refused_writes},
@@ -65,7 +66,7 @@ class Director {
   }
 
   bool work() {
-    if (!is_well()) return false;
+    if (!stage(&Feature::begin)) return false;
     const RandomStream random(run_.random.next());
     Clients& clients =
         *clients_.emplace_back(std::make_unique<Clients>(cluster_, random, profile_));

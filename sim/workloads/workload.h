@@ -191,6 +191,8 @@ std::unique_ptr<Workload> make_part_workload(Cluster& cluster, RandomStream rand
 std::unique_ptr<Workload> make_name_workload(Cluster& cluster, RandomStream random);
 // Every operation on names, attributes and space, in one small tree.
 std::unique_ptr<Workload> make_operation_workload(Cluster& cluster, RandomStream random);
+// Files that grow, shrink and move in and beside trees with tight quotas, all below "quotas".
+std::unique_ptr<Workload> make_quota_workload(Cluster& cluster, RandomStream random);
 
 // What histories call the file that has these: neither 0 nor a name of something unseen.
 std::uint64_t identity_of(const Attributes& attributes);

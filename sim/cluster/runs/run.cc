@@ -8,6 +8,7 @@
 
 #include "base/testing/rare.h"
 #include "lock/lease_clock.h"
+#include "sim/checkers/quota_usage.h"
 #include "sim/cluster/faults/lasting_faults.h"
 #include "sim/cluster/runs/damage_run.h"
 #include "sim/cluster/runs/rollback_run.h"
@@ -29,6 +30,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.seed = options.seed;
   cluster.store = options.store;
   cluster.embedded = options.embedded;
+  cluster.is_upgraded = options.has_quota || options.workload == "quotas";
   cluster.mounts = options.mounts != 0 ? options.mounts : random.between(2, 4);
   if (options.embedded) cluster.mounts = 1;
   if (!options.embedded) cluster.lock_servers = options.lock_servers;
@@ -82,6 +84,7 @@ std::unique_ptr<Workload> make_workload(const std::string& name, Cluster& cluste
   if (name == "names") return make_name_workload(cluster, random);
   if (name == "operations") return make_operation_workload(cluster, random);
   if (name == "parts") return make_part_workload(cluster, random);
+  if (name == "quotas") return make_quota_workload(cluster, random);
   CHECK(name == "files");
   return make_file_workload(cluster, random);
 }
@@ -267,7 +270,8 @@ void collect_marks(Cluster& cluster, RunReport& report) {
 }  // namespace
 
 const std::vector<std::string>& workload_names() {
-  static const std::vector<std::string> names = {"files", "names", "tree", "operations", "parts"};
+  static const std::vector<std::string> names = {"files",      "names", "tree",
+                                                 "operations", "parts", "quotas"};
   return names;
 }
 
@@ -275,11 +279,12 @@ namespace {
 
 RunReport run_at_pace(const RunOptions& options, int slowness) {
   Cluster cluster(cluster_options(options));
-  cluster.network().draw_features();
+  if (!cluster.options().is_upgraded) cluster.network().draw_features();
   Simulation& simulation = cluster.simulation();
   if (options.trace) simulation.trace_to(options.trace);
   RunReport report;
   cluster.start();
+  if (options.has_quota) CHECK(cluster.run(0, set_quota(cluster, 0, "", {})));
   if (is_damage(options.trouble)) {
     report.failure = run_damage(cluster, options.trouble);
     report.trace_hash = simulation.trace_hash();

@@ -3,6 +3,7 @@
 // Workloads   files, names   clients on all mounts at once; histories are checked
 //             operations     the same with every operation on names and attributes, in one tree
 //             parts          the same in one file, of which each mount mostly uses a part
+//             quotas         clients on all mounts in trees that are mostly full
 //             tree           one call after the other, alternating between mounts, compared with
 //                            sim/checkers/reference.h call by call and as a whole tree at the end
 //             mixed          has a run of its own: sim/mixed/mixed_run.h
@@ -39,6 +40,7 @@ struct RunOptions {
   Trouble trouble = Trouble::none;
   std::size_t mounts = 0;  // 0: by the seed
   bool embedded = false;
+  bool has_quota = false;                // The root of the store has one, without limits.
   std::size_t lock_servers = 0;          // as in ClusterOptions
   Duration faults_for = 20s;             // of virtual time
   std::optional<double> trim_log_above;  // wal::Log; nothing: by the seed
