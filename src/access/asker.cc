@@ -2,15 +2,10 @@
 
 #include "access/served/contact.h"
 #include "base/coro/async.h"
-#include "base/log/log.h"
+#include "base/log/muted_log.h"
 
 namespace plumeria::access {
 namespace {
-
-struct Quiet {
-  ~Quiet() { set_log_sink(before); }
-  const LogSink before = set_log_sink([](Severity, std::string_view) {});
-};
 
 class RealInquiry final : public admin::Inquiry {
  public:
@@ -52,7 +47,7 @@ Asker::Asker(Tls tls)
 
 Result<std::string> Asker::exchange(const std::string& address, admin::Request request,
                                     Duration timeout) {
-  const Quiet quiet;
+  const MutedLog muted;
   deadline_ = executor_.now() + timeout;
   if (is_socket_address(address) && probed_.insert(address).second) {
     TRY_STATUS(os::probe_socket(socket_path_of(address)));  // Fails without a wait.
@@ -61,7 +56,7 @@ Result<std::string> Asker::exchange(const std::string& address, admin::Request r
 }
 
 Status Asker::await_end(const std::string& address) {
-  const Quiet quiet;
+  const MutedLog muted;
   TRY_STATUS(executor_.run_until_done(client_.next_answer(address, deadline_ - executor_.now())));
   return {};
 }

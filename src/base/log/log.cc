@@ -3,6 +3,8 @@
 #include <atomic>
 #include <cstdio>
 
+#include "base/log/muted_log.h"
+
 namespace plumeria {
 namespace {
 
@@ -16,6 +18,8 @@ std::atomic<LogSink> current_sink = to_stderr;
 }  // namespace
 
 LogSink set_log_sink(LogSink sink) { return current_sink.exchange(sink); }
-void log_line(Severity severity, std::string_view text) { current_sink.load()(severity, text); }
+void log_line(Severity severity, std::string_view text) {
+  if (!MutedLog::is_muted()) current_sink.load()(severity, text);
+}
 
 }  // namespace plumeria
