@@ -171,3 +171,15 @@ groups:
           severity: warning
         annotations:
           summary: No scrub of the store of {{ $labels.instance }} has finished for five weeks.
+
+      - alert: PlumeriaQuotaNearlyFull
+        expr: >-
+          plumeria_quota_used_bytes / plumeria_quota_limit_bytes > 0.9
+          or plumeria_quota_used_inodes / plumeria_quota_limit_inodes > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            {{ $labels.path }} in the store of {{ $labels.instance }} has less than a tenth of its
+            quota left.

@@ -7,7 +7,7 @@ _plumeria_options() {
   case $1 in
     "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
       "top dashboard evict coordinator fsck logdump bench scrub discover upgrade version help" \
-      "--version" ;;
+      "quota --version" ;;
     mkfs) echo "--label --log-size --inode-size --lease $ceph" ;;
     discover) echo "--json --timeout" ;;
     upgrade) echo "--tls --json $ceph" ;;
@@ -21,7 +21,9 @@ _plumeria_options() {
     lockd) echo "--tls --insecure --store --listen --address --revoke-deadline --metrics" \
       "$ceph $daemon" ;;
     snapshot) echo "--tls" ;;
-    cert | coordinator | sync) ;;
+    cert | coordinator | quota | sync) ;;
+    "quota set") echo "--bytes --inodes --json" ;;
+    "quota show" | "quota list" | "quota remove") echo "--json" ;;
     "coordinator move") echo "--to --json $ceph" ;;
     "cert init") echo "--days" ;;
     "cert issue") echo "--rights --name --days --json $ceph" ;;
@@ -74,6 +76,7 @@ _plumeria_value() {
       mapfile -t COMPREPLY < <(compgen -W "inode: alloc-group: directory: orphans:" -- "$current")
       ;;
     --keep | --metrics | --rate | --since | --to) ;;
+    --bytes | --inodes) mapfile -t COMPREPLY < <(compgen -W "none" -- "$current") ;;
     --rights)
       mapfile -t COMPREPLY < <(compgen -W "read-only read-write administrator" -- "$current")
       ;;
@@ -103,7 +106,7 @@ _plumeria() {
     fi
   done
   # Some commands are two words.
-  if [[ $command == @(snapshot|cert|coordinator) && $COMP_CWORD -gt $((i + 1)) ]]; then
+  if [[ $command == @(snapshot|cert|coordinator|quota) && $COMP_CWORD -gt $((i + 1)) ]]; then
     command+=" ${COMP_WORDS[i + 1]}"
   elif [[ $command == bench && $COMP_CWORD -gt $((i + 1)) && ${COMP_WORDS[i + 1]} == lock ]]; then
     command="bench lock"
@@ -118,6 +121,8 @@ _plumeria() {
       -- "$current")
   elif [[ $command == coordinator ]]; then
     mapfile -t COMPREPLY < <(compgen -W "move" -- "$current")
+  elif [[ $command == quota ]]; then
+    mapfile -t COMPREPLY < <(compgen -W "set show list remove" -- "$current")
   elif [[ $command == cert ]]; then
     mapfile -t COMPREPLY < <(compgen -W "init issue renew list revoke" -- "$current")
   elif [[ $command == @(umount|evict) ]]; then

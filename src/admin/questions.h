@@ -28,6 +28,7 @@
 #include "lock/parties.h"
 #include "mount/snapshot.h"
 #include "stats/cluster_view.h"
+#include "stats/quota.h"
 #include "stats/wait_chain.h"
 
 namespace plumeria::admin {
@@ -83,10 +84,12 @@ struct AskCluster {
   std::vector<lock::LeaseNumber> leases;  // whose figures are wanted; empty: all
   bool refresh = false;     // Those mounts are first asked to report, for up to a second.
   std::uint64_t inode = 0;  // They report all that they know about it.
+  bool with_quotas = false;
   void json_fields(json::Coder coder) {
     coder.sparse("leases", leases);
     coder.field("refresh", refresh);
     coder.sparse("inode", inode);
+    coder.sparse("quotas", with_quotas);
   }
 };
 
@@ -123,7 +126,8 @@ struct AskRevoke {
 
 // Also of a mount that holds its store; see lockd::LockServer::upgrade().
 struct AskUpgrade {
-  static constexpr QuestionKind kind{"upgrade", Right::administer, AnswerForm::coded, feature_1_0};
+  static constexpr QuestionKind kind{"upgrade", Right::administer, AnswerForm::numbered,
+                                     feature_1_0};
   using Answer = lockd::UpgradeReport;
   FeatureBits features = 0;  // those of the asker, which may be newer than the daemon
   std::string arguments() const { return absl::StrCat("features=", absl::Hex(features)); }
@@ -209,6 +213,60 @@ struct AskChain {
   };
   std::uint64_t inode = 0;
   void json_fields(json::Coder coder) { coder.field("inode", inode); }
+};
+
+// ---- To a mount, about quotas. An inode is named by its st_ino. ----
+
+// A limit that is absent stays as it is, and 0 lifts it.
+struct QuotaLimits {
+  std::optional<std::uint64_t> bytes, inodes;
+};
+
+// Answered when the tree is counted, and the limits are durable.
+struct AskSetQuota {
+  static constexpr QuestionKind kind{"quota set", Right::write, AnswerForm::coded, feature_quotas};
+  struct Answer {
+    stats::Quota quota;
+    bool has_upgraded = false;  // the store, for its first quota
+    void json_fields(json::Coder coder) {
+      coder.value(quota);
+      coder.sparse("upgraded", has_upgraded);
+    }
+  };
+  std::uint64_t inode = 0;
+  QuotaLimits limits;
+  std::string arguments() const { return json::encode(*this); }
+  void json_fields(json::Coder coder) {
+    coder.field("inode", inode);
+    coder.sparse("bytes", limits.bytes);
+    coder.sparse("inodes", limits.inodes);
+  }
+};
+
+struct AskRemoveQuota {
+  static constexpr QuestionKind kind{"quota remove", Right::write, AnswerForm::coded,
+                                     feature_quotas};
+  using Answer = Nothing;
+  std::uint64_t inode = 0;
+  std::string arguments() const { return json::encode(*this); }
+  void json_fields(json::Coder coder) { coder.field("inode", inode); }
+};
+
+// The quota of the tree that has the inode, or Errc::no_data.
+struct AskQuota {
+  static constexpr QuestionKind kind{"quota show", Right::read, AnswerForm::coded, feature_quotas};
+  static constexpr const char* none = "no quota applies to it; `plumeria quota set` makes one";
+  using Answer = stats::Quota;
+  std::uint64_t inode = 0;
+  void json_fields(json::Coder coder) { coder.field("inode", inode); }
+};
+
+struct AskQuotas : Nothing {
+  static constexpr QuestionKind kind{"quota list", Right::read, AnswerForm::coded, feature_quotas};
+  struct Answer {
+    std::vector<stats::Quota> quotas;
+    void json_fields(json::Coder coder) { coder.field("quotas", quotas); }
+  };
 };
 
 // ---- To a mount that holds its store ----

@@ -197,6 +197,17 @@ void code(Coder coder, stats::Death& value) {
   coder.field("recovered_at_ms", value.recovered_at);
 }
 
+void code(Coder coder, stats::Quota& value) {
+  coder.sparse("id", value.id);
+  coder.sparse("inode", value.inode);
+  coder.sparse("path", value.path);
+  coder.field("bytes_used", value.bytes.used);
+  coder.field("bytes_limit", value.bytes.limit);
+  coder.field("inodes_used", value.inodes.used);
+  coder.field("inodes_limit", value.inodes.limit);
+  coder.sparse("unfinished", value.is_unfinished);
+}
+
 void code(Coder coder, stats::ClusterView& value) {
   coder.field("store", value.store);
   coder.field("coordinator", value.coordinator);
@@ -206,6 +217,7 @@ void code(Coder coder, stats::ClusterView& value) {
   coder.field("clients", value.clients);
   coder.field("lock_servers", value.lock_servers);
   coder.field("deaths", value.deaths);
+  coder.sparse("quotas", value.quotas);
   coder.field("own_lease", value.own_lease);
   coder.field("outage", value.outage);
   coder.field("pool", value.is_on_pool);

@@ -12,6 +12,7 @@
 #include "stats/death.h"
 #include "stats/mount_figures.h"
 #include "stats/outage.h"
+#include "stats/quota.h"
 #include "stats/wait_chain.h"
 
 namespace plumeria::admin {
@@ -38,6 +39,7 @@ void code(Coder coder, stats::MountState& value);
 void code(Coder coder, stats::MountFigures& value);
 void code(Coder coder, stats::LockServerView& value);
 void code(Coder coder, stats::Death& value);
+void code(Coder coder, stats::Quota& value);
 void code(Coder coder, stats::ClusterView& value);
 void code(Coder coder, stats::Party& value);
 void code(Coder coder, stats::LockReport& value);

@@ -9,8 +9,8 @@ add_layer(cli
     commands/snapshots/receive.cc commands/snapshots/rollback.cc commands/snapshots/send.cc
     commands/snapshots/snapshot.cc commands/stores/cert.cc commands/stores/destroy.cc
     commands/stores/fsck.cc commands/stores/logdump.cc commands/stores/mkfs.cc
-    commands/stores/scrub.cc output/check_report.cc
-    commands/stores/upgrade.cc output/bench_report.cc output/byte_meter.cc output/chain_report.cc
+    commands/stores/quota.cc commands/stores/scrub.cc commands/stores/upgrade.cc
+    output/bench_report.cc output/byte_meter.cc output/chain_report.cc output/check_report.cc
     output/lock_report.cc output/log_report.cc output/status_report.cc output/top_report.cc
   LINKS access admin backup base bench fsck json observe os shell wal absl::str_format absl::strings
     absl::time CLI11::CLI11)

@@ -65,10 +65,10 @@ void add_help(Command parent) {
 
 // In the order of the help.
 constexpr void (*all_commands[])(Command) = {
-    add_mkfs,     add_destroy,   add_upgrade,  add_mount,       add_umount, add_sync,  add_serve,
-    add_discover, add_lockd,     add_snapshot, add_status,      add_lock,   add_locks, add_who,
-    add_top,      add_dashboard, add_evict,    add_coordinator, add_fsck,   add_scrub, add_logdump,
-    add_bench,    add_cert,      add_version,  add_help};
+    add_mkfs,     add_destroy, add_upgrade,   add_mount,   add_umount,      add_sync, add_serve,
+    add_discover, add_lockd,   add_snapshot,  add_quota,   add_status,      add_lock, add_locks,
+    add_who,      add_top,     add_dashboard, add_evict,   add_coordinator, add_fsck, add_scrub,
+    add_logdump,  add_bench,   add_cert,      add_version, add_help};
 
 }  // namespace
 

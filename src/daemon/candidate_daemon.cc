@@ -30,6 +30,7 @@ Task<Status> CandidateDaemon::run() {
   admin_.answer<admin::AskHandOver>([this](const auto& asked) { return hand_over(asked.to); });
   observe::answer_about_cluster(admin_, world_, [this] { return lock_server_role(); });
   if (space_watch_ && process_.has_metrics()) space_watch_->follow_snapshots();
+  if (process_.has_metrics()) quota_watch_.follow();
   process_.offer_metrics([this] { return metrics_sample(); });
   tasks_.spawn(announce());
   tasks_.spawn(guard_blocklist());
@@ -38,6 +39,7 @@ Task<Status> CandidateDaemon::run() {
   is_ending_ = true;
   if (space_watch_) space_watch_->stop();
   scrub_watch_.stop();
+  quota_watch_.stop();
   process_.stop_metrics();
   if (ended) log_info("ending");
   (void)co_await seat_.close();
@@ -155,7 +157,9 @@ observe::LockServerRole CandidateDaemon::lock_server_role() {
   const Role role = candidate_.role();
   if (role == Role::member) return {.member = &candidate_.member()};
   if (role != Role::coordinator) return {};
-  return {.coordinator = &candidate_.locks(), .status = [this] { return candidate_.status(); }};
+  return {.coordinator = &candidate_.locks(),
+          .status = [this] { return candidate_.status(); },
+          .quotas = &quota_watch_};
 }
 
 }  // namespace plumeria::daemon

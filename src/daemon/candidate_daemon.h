@@ -15,6 +15,7 @@
 #include "daemon/process.h"
 #include "observe/lock_server_answers.h"
 #include "observe/metrics/daemon_metrics.h"
+#include "observe/quota_watch.h"
 #include "observe/scrub_watch.h"
 #include "observe/space_watch.h"
 #include "serve/candidate.h"
@@ -55,6 +56,7 @@ class CandidateDaemon {
   serve::Candidate candidate_{world_, seat_.disk(), seat_.transport(), candidate_options()};
   admin::Server admin_{world_, seat_.transport()};
   observe::ScrubWatch scrub_watch_{world_};
+  observe::QuotaWatch quota_watch_{world_, seat_.disk()};
   std::optional<observe::SpaceWatch> space_watch_;
   bool has_moved_ = false, is_ending_ = false;
   TaskScope tasks_;

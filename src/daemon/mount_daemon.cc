@@ -61,6 +61,7 @@ Task<Status> MountDaemon::start() {
   space_watch_.emplace(world_, link_.disk(), options_.store);
   scrub_watch_.start(link_.disk());
   if (process_.has_metrics()) space_watch_->follow_snapshots();
+  if (process_.has_metrics()) quota_watch_.follow();
   link_.on_store_gone([this](const Error& error) { mount_->store_is_gone(error.what); });
   host_.listen();  // before the first reply, so that whoever can use the mount finds its socket
   host_.start(mount_->operations(), margin, [this] {
@@ -93,6 +94,7 @@ void MountDaemon::answer_questions() {
   admin_.answer_later<admin::AskSync>([this](auto) { return answer_sync(); });
   admin_.answer_later<admin::AskSyncfs>(
       [this](auto asked) { return as_answer(host_.sync(asked.is_root)); });
+  quota_answers_.emplace(world_, *mount_, link_, observer_.lock_service(), admin_);
   if (!link_.traits().holds_store) return;
   admin_.answer_later<admin::AskUpgrade>(
       [this](auto asked) { return link_.upgrade(asked.features); });
@@ -133,7 +135,7 @@ admin::StatusReport MountDaemon::status() {
   return report;
 }
 
-observe::DaemonSample MountDaemon::metrics_sample() const {
+observe::DaemonSample MountDaemon::metrics_sample() {
   const stats::MountFigures figures = observer_.figures();
   return {.mount = observe::MountSample{.status = mount_->status(),
                                         .activity = figures.total,
@@ -142,7 +144,8 @@ observe::DaemonSample MountDaemon::metrics_sample() const {
                                         .outage = observer_.outage()},
           .last_snapshot_age = space_watch_->last_snapshot_age(),
           .space = space_watch_->space(),
-          .scrub = scrub_watch_.last()};
+          .scrub = scrub_watch_.last(),
+          .quotas = quota_watch_.follow()};
 }
 
 std::string MountDaemon::what() const {
@@ -225,6 +228,7 @@ Task<Status> MountDaemon::write_back() {
   link_.ending();
   space_watch_->stop();
   scrub_watch_.stop();
+  quota_watch_.stop();
   process_.stop_metrics();
   while (host_.running() > 0) co_await sleep_for(world_, 1ms);
   if (is_stop_asked_ && link_.traits().is_shared) {

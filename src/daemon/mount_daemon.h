@@ -13,12 +13,14 @@
 #include "admin/status.h"
 #include "base/coro/async.h"
 #include "daemon/process.h"
+#include "daemon/quota_answers.h"
 #include "fs/operations.h"
 #include "mount/mount.h"
 #include "net/transport.h"
 #include "observe/metrics/daemon_metrics.h"
 #include "observe/mount/call_source.h"
 #include "observe/mount/mount_observer.h"
+#include "observe/quota_watch.h"
 #include "observe/scrub_watch.h"
 #include "observe/space_watch.h"
 
@@ -86,7 +88,7 @@ class MountDaemon {
   void answer_questions();
   Task<admin::AnswerTo<admin::AskSync>> answer_sync();
   Task<Result<admin::NewSnapshot>> create_snapshot(std::string name);
-  observe::DaemonSample metrics_sample() const;
+  observe::DaemonSample metrics_sample();
   std::string what() const;
 
   void begins_to_end();
@@ -102,8 +104,10 @@ class MountDaemon {
   const MountDaemonOptions options_;
   std::optional<mount::Mount> mount_;
   observe::ScrubWatch scrub_watch_{world_};
+  observe::QuotaWatch quota_watch_{world_, link_.disk()};
   std::optional<observe::SpaceWatch> space_watch_;
-  observe::MountObserver observer_{world_, host_, link_};
+  observe::MountObserver observer_{world_, host_, link_, quota_watch_};
+  std::optional<QuotaAnswers> quota_answers_;
   admin::Server admin_{world_, host_.admin_transport()};
 
   enum class Phase { mounted, flushing_mappings, unmounted, left };

@@ -27,6 +27,7 @@ Task<Status> ServerDaemon::run() {
   });
   observe::answer_about_cluster(admin_, world_, [this] { return role(); });
   if (process_.has_metrics()) space_watch_->follow_snapshots();
+  if (process_.has_metrics()) quota_watch_.follow();
   process_.offer_metrics([this] { return metrics_sample(); });
   process_.ready(absl::StrCat("serving ", store_, " at ", address_));
   host_.set_discoverable(true);
@@ -38,6 +39,7 @@ Task<Status> ServerDaemon::run() {
   log_info("stopping");
   space_watch_->stop();
   scrub_watch_.stop();
+  quota_watch_.stop();
   process_.stop_metrics();
   (void)co_await host_.announce_end();
   const Status stopped = co_await stop_cleanly();
@@ -55,7 +57,9 @@ Task<Status> ServerDaemon::stop_cleanly() {
 }
 
 observe::LockServerRole ServerDaemon::role() {
-  return {.coordinator = &server_.locks(), .status = [this] { return server_.status(); }};
+  return {.coordinator = &server_.locks(),
+          .status = [this] { return server_.status(); },
+          .quotas = &quota_watch_};
 }
 
 admin::StatusReport ServerDaemon::status() {

@@ -15,6 +15,7 @@
 #include "net/transport.h"
 #include "observe/lock_server_answers.h"
 #include "observe/metrics/daemon_metrics.h"
+#include "observe/quota_watch.h"
 #include "observe/scrub_watch.h"
 #include "observe/space_watch.h"
 #include "serve/server.h"
@@ -64,6 +65,7 @@ class ServerDaemon {
   serve::Server server_;
   admin::Server admin_{world_, host_.transport()};
   observe::ScrubWatch scrub_watch_{world_};
+  observe::QuotaWatch quota_watch_{world_, host_.disk()};
   std::optional<observe::SpaceWatch> space_watch_;  // while it serves
   Promise<bool> stop_{world_.executor};
 };

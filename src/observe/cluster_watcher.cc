@@ -36,7 +36,8 @@ Result<std::string> ClusterWatcher::exchange(const admin::Request& request) {
 }
 
 Result<stats::ClusterView> ClusterWatcher::fetch(bool refresh) {
-  TRY(stats::ClusterView view, ask(admin::AskCluster{.refresh = refresh}));
+  TRY(stats::ClusterView view,
+      ask(admin::AskCluster{.refresh = refresh, .with_quotas = with_quotas_}));
   view.store = inquiry_.store();
   if (!found_.is_local) view.coordinator = found_.coordinator;
   stats::inherit_deaths(view, deaths_);

@@ -22,7 +22,8 @@ namespace plumeria::observe {
 
 class ClusterWatcher {
  public:
-  explicit ClusterWatcher(admin::Inquiry& inquiry) : inquiry_(inquiry) {}
+  explicit ClusterWatcher(admin::Inquiry& inquiry, bool with_quotas = false)
+      : inquiry_(inquiry), with_quotas_(with_quotas) {}
 
   // The figures are up to a second old. With `refresh` every mount is asked to report first, and is
   // given a second for it. The view also has the deaths that earlier calls have seen. A pool that
@@ -43,6 +44,7 @@ class ClusterWatcher {
   Result<std::string> exchange(const admin::Request& request);
 
   admin::Inquiry& inquiry_;
+  const bool with_quotas_;
   admin::Whereabouts found_;
   std::vector<stats::Death> deaths_;
 };

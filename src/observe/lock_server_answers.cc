@@ -97,6 +97,7 @@ Task<Result<stats::ClusterView>> answer_cluster(World world, RoleNow role,
     view.replay_error = now.status().last_replay_error;
   }
   add_encoded_figures(view, *now.coordinator, wanted);
+  if (question.with_quotas) view.quotas = now.quotas->follow();
   co_return view;
 }
 
@@ -169,8 +170,9 @@ DaemonSample sample_of(const LockServerRole& role) {
   if (role.coordinator == nullptr) return {};
   stats::ClusterView view = view_without_figures(*role.coordinator, {});
   add_encoded_figures(view, *role.coordinator, {});
-  return {.coordinator =
-              CoordinatorSample{role.status(), admin::with_figures(std::move(view)).clients}};
+  return {
+      .coordinator = CoordinatorSample{role.status(), admin::with_figures(std::move(view)).clients},
+      .quotas = role.quotas->follow()};
 }
 
 }  // namespace plumeria::observe

@@ -11,16 +11,18 @@
 #include "lockd/members/member.h"
 #include "lockd/server.h"
 #include "observe/metrics/daemon_metrics.h"
+#include "observe/quota_watch.h"
 #include "serve/server.h"
 
 namespace plumeria::observe {
 
 // What a process is at this moment. On a pool that changes, so the pointers are valid only until
-// the next wait. At most one is set.
+// the next wait. At most one of the first two is set.
 struct LockServerRole {
   lockd::LockServer* coordinator = nullptr;
   const lockd::Member* member = nullptr;
   std::function<serve::ServerStatus()> status;  // of the coordinator
+  QuotaWatch* quotas = nullptr;                 // likewise
 };
 
 // `role` must stay callable for as long as `server` answers.

@@ -18,6 +18,7 @@
 #include "stats/death.h"
 #include "stats/mount_figures.h"
 #include "stats/outage.h"
+#include "stats/quota.h"
 
 namespace plumeria::stats {
 
@@ -59,6 +60,7 @@ struct ClusterView {
   bool is_on_pool = false;
   Duration store_silence{};  // the age of the coordinator's oldest unanswered request to the store
   std::vector<LockServerView> lock_servers;
+  std::vector<Quota> quotas;  // only if they were asked for
 
   const ClientView* find(lock::LeaseNumber lease) const;
 };

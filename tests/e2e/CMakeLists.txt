@@ -24,7 +24,7 @@ set(full applications/ccache applications/fio applications/postgresql applicatio
 list(APPEND full applications/nfs commands/discover)
 list(APPEND quick monitoring/dashboard monitoring/metrics)
 list(APPEND full coherence/trees)
-list(APPEND quick commands/take_over)
+list(APPEND quick commands/quota commands/take_over)
 list(APPEND full commands/successor commands/upgrading)
 list(APPEND full monitoring/browser monitoring/prometheus)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
@@ -45,9 +45,12 @@ foreach(name IN LISTS quick full alone)
   string(REPLACE / . test e2e/${name})
   add_mount_test(NAME ${test} SCRIPT ${name}_test.py ${options} LABELS e2e BUILDS plumeria-lock)
 endforeach()
-# It builds the program of an earlier commit.
-add_mount_test(NAME e2e.commands.earlier_version SCRIPT commands/earlier_version_test.py TIER long
-  ALONE LABELS e2e)
+# They build the program of an earlier commit.
+set(long commands/earlier_version commands/previous_release)
+foreach(name IN LISTS long)
+  string(REPLACE / . test e2e/${name})
+  add_mount_test(NAME ${test} SCRIPT ${name}_test.py TIER long ALONE LABELS e2e)
+endforeach()
 # Daemons in PID namespaces of their own, beside processes that spin. Those would disturb others.
 set(harsh PLUMERIA_CONTAINED=1 PLUMERIA_BUSY=16)
 add_mount_test(NAME e2e.harsh.sample SCRIPT coherence/claims_test.py ENVIRONMENT ${harsh} LABELS e2e
@@ -83,7 +86,7 @@ endif()
 # A program that is in none of the lists would never run.
 file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */*_test.py)
 list(TRANSFORM programs REPLACE "_test.py$" "")
-list(REMOVE_ITEM programs commands/earlier_version commands/run ${quick} ${full} ${alone})
+list(REMOVE_ITEM programs commands/run ${quick} ${full} ${long} ${alone})
 list(FILTER programs EXCLUDE REGEX ^pool/)
 if(programs)
   message(FATAL_ERROR "tests/e2e/CMakeLists.txt gives no tier to: ${programs}")

@@ -60,12 +60,9 @@ class Completion(unittest.TestCase):
         self.assertIn("--cache-size", options("mount"))
         for command in commands():
             self.assertEqual(complete(command, "-"), options(command), command)
-        for command in complete("snapshot", ""):
-            self.assertEqual(complete("snapshot", command, "-"), options("snapshot", command),
-                             command)
-
-        for command in complete("cert", ""):
-            self.assertEqual(complete("cert", command, "-"), options("cert", command), command)
+        for group in ("snapshot", "cert", "quota"):
+            for command in complete(group, ""):
+                self.assertEqual(complete(group, command, "-"), options(group, command), command)
         self.assertEqual(complete("bench", "lock", "-"), options("bench", "lock"))
 
     def test_words(self):

@@ -40,10 +40,13 @@ class StoredJson : public testing::Test {
 TEST_F(StoredJson, NoMemberIsLostOrRenamed) {
   expect<Envelope>("envelope");
   expect<stats::MountFigures>("figures");
+  expect<AskCluster>("cluster with quotas");
+  expect<stats::ClusterView>("answer to cluster with quotas");
   const std::size_t questions =
       expect_questions<AskStatus, AskEnd, AskLocks, AskParties, AskCluster, AskEvict, AskRevoke,
                        AskUpgrade, AskHandOver, AskSync, AskSyncfs, AskCeph, AskEntry, AskChain,
-                       AskCreateSnapshot, AskDeleteSnapshot, AskRecordScrub>();
+                       AskCreateSnapshot, AskDeleteSnapshot, AskRecordScrub, AskSetQuota,
+                       AskRemoveQuota, AskQuota, AskQuotas>();
   const std::vector<std::string> parts =
       absl::StrSplit(text_of_file(PLUMERIA_TREE "src/admin/questions.h"), "QuestionKind kind{");
   EXPECT_EQ(questions, parts.size() - 1) << "a question is not listed above";

@@ -9,6 +9,7 @@ namespace plumeria::cli {
 void add_mkfs(Command parent);
 void add_destroy(Command parent);
 void add_upgrade(Command parent);
+void add_quota(Command parent);
 void add_fsck(Command parent);
 void add_scrub(Command parent);
 void add_logdump(Command parent);

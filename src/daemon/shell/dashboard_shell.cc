@@ -42,7 +42,7 @@ class DashboardShell {
   access::Runtime& runtime_;
   access::Store& store_;
   const std::unique_ptr<admin::Inquiry> inquiry_ = store_.ask(PeerRole::read_only);
-  observe::ClusterWatcher watcher_{*inquiry_};  // used on a thread of the pool
+  observe::ClusterWatcher watcher_{*inquiry_, /*with_quotas=*/true};  // on a thread of the pool
   std::unique_ptr<access::OpenStore> reader_;
   std::optional<observe::Poller> poller_;
   std::string state_;  // from the executor to the server's thread

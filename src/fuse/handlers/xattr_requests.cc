@@ -12,7 +12,6 @@ namespace {
 
 constexpr std::string_view acl_prefix = "system.posix_acl_";
 constexpr std::string_view for_root_alone = "trusted.";
-constexpr std::string_view quota_name = "system.plumeria.quota";
 
 std::string limit_as_json(std::uint64_t limit) {
   return limit == format::no_limit ? "null" : absl::StrCat(limit);
@@ -39,7 +38,7 @@ void reply_xattr_value(Replies& replies, const Request& request, std::uint32_t s
 }
 
 Task<void> XattrRequests::get(Request request, std::uint32_t size, std::string name) {
-  if (name == quota_name) return get_quota(request, size);
+  if (name == quota_attribute) return get_quota(request, size);
   return name.starts_with(acl_prefix) ? get_acl(request, size, std::move(name))
                                       : get_other(request, size, std::move(name));
 }

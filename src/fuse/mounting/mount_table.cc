@@ -10,6 +10,7 @@
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <sys/xattr.h>
@@ -94,6 +95,12 @@ std::string resolve_outside_of_mounts(const std::string& path) {
     left.insert(left.begin(), target.begin(), target.end());
   }
   return reached;
+}
+
+Result<MountEntry> mount_with(const struct statx& file, const std::string& path) {
+  std::vector<MountEntry> mounts = mounts_of((file.stx_dev_major << 20) | file.stx_dev_minor);
+  if (mounts.empty()) return fail(Errc::invalid, path + " is not in a Plumeria file system");
+  return std::move(mounts.back());
 }
 
 }  // namespace
@@ -221,9 +228,7 @@ Result<MountEntry> mount_containing(const std::string& path) {
     if (errno == ENOENT) return fail(Errc::no_entry, path);
     return fail_because(Errc::io, absl::StrCat(path, ": ", std::strerror(errno)));
   }
-  std::vector<MountEntry> mounts = mounts_of((status.stx_dev_major << 20) | status.stx_dev_minor);
-  if (mounts.empty()) return fail(Errc::invalid, path + " is not in a Plumeria file system");
-  return std::move(mounts.back());
+  return mount_with(status, path);
 }
 
 Result<std::optional<MountEntry>> mount_leading_to(const std::string& path, Duration timeout) {
@@ -268,6 +273,28 @@ Status sync_through_mount(const std::string& path) {
   const char* const why = errno == ENOTTY ? "its daemon is of an earlier version; mount it again"
                                           : std::strerror(errno);
   return fail_because(Errc::io, absl::StrCat("cannot sync ", path, ": ", why));
+}
+
+// Until the kernel has asked the daemon, the root of a mount has the number 1, even with `subdir`.
+Result<MountedFile> mounted_file(int file, const std::string& name) {
+  struct statx status{};
+  if (::statx(file, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_BASIC_STATS, &status) != 0) {
+    return fail(os::host_error(errno, "stat", name));
+  }
+  TRY(MountEntry mount, mount_with(status, name));
+  struct statvfs flags{};
+  const bool is_read_only = ::fstatvfs(file, &flags) == 0 && (flags.f_flag & ST_RDONLY) != 0;
+  return MountedFile{std::move(mount), status.stx_ino, S_ISDIR(status.stx_mode), is_read_only};
+}
+
+// fgetxattr(2) refuses a descriptor with O_PATH.
+Result<std::string> quota_through_mount(int file, const std::string& name) {
+  const std::string path = absl::StrCat("/proc/self/fd/", file);
+  std::string value(XATTR_SIZE_MAX, '\0');
+  const ssize_t size = ::getxattr(path.c_str(), quota_attribute, value.data(), value.size());
+  if (size < 0 && errno != ENODATA) return fail(os::host_error(errno, "read its quota", name));
+  value.resize(size < 0 ? 0 : static_cast<std::size_t>(size));
+  return value;
 }
 
 }  // namespace plumeria::fuse

@@ -67,4 +67,15 @@ std::optional<std::string> status_through_mount(const std::string& directory, Du
 // the daemon.
 Status sync_through_mount(const std::string& path);
 
+struct MountedFile {
+  MountEntry mount;  // any of its connection
+  std::uint64_t inode = 0;
+  bool is_directory = false;
+  bool is_read_only = false;  // the mount through which it was opened
+};
+// These two take a descriptor, which may have O_PATH, and wait for the daemon. Errors have `name`.
+Result<MountedFile> mounted_file(int file, const std::string& name);
+// Reads quota_attribute (fuse/protocol/wire.h). Returns an empty text if the file has none.
+Result<std::string> quota_through_mount(int file, const std::string& name);
+
 }  // namespace plumeria::fuse

@@ -45,6 +45,8 @@ constexpr std::uint32_t ioctl_sync = _IO('P', 0xf1);
 // shows. For names that begin with "system." the kernel checks no permission, so it needs no
 // attributes, and asking the root works while the store is away. It is not listed.
 constexpr const char* status_attribute = "system.plumeria.status";
+// The limits and the usage of the quota that applies to a file, as JSON. It is not listed either.
+constexpr const char* quota_attribute = "system.plumeria.quota";
 
 // The flag of WRITE that tells to clear set-user-id and set-group-id bits.
 constexpr std::uint32_t write_kill_suidgid = 1u << 2;

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <functional>
 #include <span>
 
 #include "admin/stats_json.h"
@@ -106,6 +107,8 @@ void put_view(Coder to, stats::ClusterView view) {
   std::erase_if(view.clients, is_program);
   std::erase_if(view.deaths, is_program);
   std::ranges::reverse(view.deaths);
+  std::ranges::stable_sort(view.quotas, std::greater(), &stats::Quota::fraction_used);
+  to.put("quotas", view.quotas);
   to.put("coordinator", view.coordinator);
   to.put("lock_servers", view.lock_servers);
   put_activity(to.member("activity"), summary);

@@ -29,6 +29,17 @@ TEST_F(OverviewTest, RatesAreThoseOfEachMountAndTheirSum) {
   EXPECT_TRUE(state["mounts"][1]["activity"]["p99_ms"].is_null());
 }
 
+TEST_F(OverviewTest, TheFullestQuotaComesFirst) {
+  stats::ClusterView view = two_live_mounts();
+  view.quotas = {{.path = "/unlimited", .bytes = {900}},
+                 {.path = "/half", .bytes = {50, 100}},
+                 {.path = "/many", .bytes = {1, 100}, .inodes = {9, 10}}};
+  overview_.saw_view(TimePoint(1s), view);
+  const nlohmann::json quotas = state_at(1s)["quotas"];
+  EXPECT_EQ(quotas.front()["path"], "/many");
+  EXPECT_EQ(quotas.back()["path"], "/unlimited");
+}
+
 TEST_F(OverviewTest, TheHistoryIsBounded) {
   for (Duration time = 1s; time <= 10min; time += 1s) {
     overview_.saw_view(TimePoint(time), two_live_mounts());

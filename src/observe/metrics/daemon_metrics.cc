@@ -205,6 +205,17 @@ void add_scrub(MetricFamilies& to, const admin::ScrubResult& last) {
   to.gauge("last_scrub_findings", help, last.doubtful, {{"kind", "doubtful"}});
 }
 
+void add_quota(MetricFamilies& to, const stats::Quota& quota) {
+  const MetricFamilies::Labels labels = {{"id", std::to_string(quota.id)}, {"path", quota.path}};
+  const auto add = [&](const char* name, const char* help, std::optional<std::uint64_t> value) {
+    if (value) to.gauge(name, help, *value, labels);
+  };
+  add("quota_used_bytes", "Bytes that count against the quota of a tree.", quota.bytes.used);
+  add("quota_used_inodes", "Inodes that count against the quota of a tree.", quota.inodes.used);
+  add("quota_limit_bytes", "Bytes that a tree may use.", quota.bytes.limit);
+  add("quota_limit_inodes", "Inodes that a tree may use.", quota.inodes.limit);
+}
+
 }  // namespace
 
 std::string to_metrics_text(const DaemonSample& sample) {
@@ -235,6 +246,7 @@ std::string to_metrics_text(const DaemonSample& sample) {
               sample.space->available);
     add_scrub(all, sample.scrub.value_or(admin::ScrubResult()));
   }
+  for (const stats::Quota& quota : sample.quotas) add_quota(all, quota);
   return all.text();
 }
 

@@ -1,5 +1,5 @@
 // The Prometheus metrics of a mount, a server or a lock server, as a pure function of a copy of its
-// state. plumeria-metrics(7) lists them. No metric has the name of a file in the store.
+// state. plumeria-metrics(7) lists them. Of the store's paths they have only those of quotas.
 #pragma once
 
 #include <cstdint>
@@ -15,6 +15,7 @@
 #include "stats/activity.h"
 #include "stats/cluster_view.h"
 #include "stats/outage.h"
+#include "stats/quota.h"
 
 namespace plumeria::observe {
 
@@ -40,6 +41,7 @@ struct DaemonSample {
   std::optional<Duration> last_snapshot_age;
   std::optional<disk::Space> space;
   std::optional<admin::ScrubResult> scrub;
+  std::vector<stats::Quota> quotas;
 };
 
 // In Prometheus's text format.

@@ -77,6 +77,15 @@ TEST(DaemonMetrics, MountsWithOneLabelHaveASeriesEach) {
                     has_line(R"(cluster_operations_total{mount="a:/mnt",lease="5"} 2)")));
 }
 
+TEST(DaemonMetrics, AQuotaHasOnlyTheLimitsThatAreSet) {
+  const stats::Quota quota{.id = 3, .path = "/a", .bytes = {4096, 8192}, .inodes = {1}};
+  EXPECT_THAT(to_metrics_text({.quotas = {quota}}),
+              AllOf(has_line(R"(quota_used_bytes{id="3",path="/a"} 4096)"),
+                    has_line(R"(quota_limit_bytes{id="3",path="/a"} 8192)"),
+                    has_line(R"(quota_used_inodes{id="3",path="/a"} 1)"),
+                    Not(HasSubstr("quota_limit_inodes"))));
+}
+
 TEST(DaemonMetrics, WhatIsNotKnownIsLeftOutAndNotZero) {
   EXPECT_THAT(to_metrics_text({}),
               AllOf(has_line("coordinator 0"), Not(HasSubstr("space")), Not(HasSubstr("leases"))));

@@ -2,6 +2,9 @@
 
 #include <absl/strings/str_cat.h>
 
+#include "admin/questions.h"
+#include "lockd/server.h"
+
 namespace plumeria::observe {
 
 LockServiceClient::LockServiceClient(World world, access::Link& link) : link_(link) {
@@ -17,6 +20,21 @@ Task<Result<std::string>> LockServiceClient::exchange(std::string address, admin
   if (answer) co_return answer;
   co_return fail(Errc::unavailable,
                  absl::StrCat("the lock server at ", address, ": ", answer.error().message()));
+}
+
+Task<Result<lockd::UpgradeReport>> LockServiceClient::upgrade(FeatureBits wanted) {
+  constexpr Duration timeout = 2 * lockd::upgrade_wait_max;
+  const std::string address = link_.coordinator_address();
+  if (address.empty()) co_return fail(Errc::unavailable, "the store has no coordinator");
+  admin::Request request = admin::Request::of(admin::AskUpgrade{wanted});
+  request.feature = wanted;
+  const Result<std::string> answer = co_await client_->exchange(address, request, timeout);
+  if (answer || answer.error().code != Errc::version) {
+    co_return admin::decode_answer<admin::AskUpgrade>(answer);
+  }
+  lockd::UpgradeReport report;
+  report.too_old.push_back({"coordinator", address});
+  co_return report;
 }
 
 }  // namespace plumeria::observe

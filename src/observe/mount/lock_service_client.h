@@ -11,6 +11,7 @@
 #include "access/link.h"
 #include "admin/client.h"
 #include "admin/message.h"
+#include "lockd/versions/upgrade_report.h"
 
 namespace plumeria::observe {
 
@@ -27,6 +28,9 @@ class LockServiceClient {
     const Result<std::string> text = co_await asking;
     co_return admin::decode_answer<Question>(text);
   }
+  // As lockd::LockServer::upgrade(). Unlike ask() it may take long, and keeps the code of an error.
+  // Requires: is_remote(), and `wanted` has feature_quotas, since 1.0 does not number its answer.
+  Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits wanted);
 
  private:
   Task<Result<std::string>> exchange(std::string address, admin::Request request);

@@ -40,8 +40,8 @@ Bytes encode_within_limit(stats::MountFigures figures) {
 
 }  // namespace
 
-MountObserver::MountObserver(World world, CallSource& calls, access::Link& link)
-    : world_(world), calls_(calls), link_(link), lock_service_(world, link) {}
+MountObserver::MountObserver(World world, CallSource& calls, access::Link& link, QuotaWatch& quotas)
+    : world_(world), calls_(calls), link_(link), quotas_(quotas), lock_service_(world, link) {}
 
 void MountObserver::start(mount::Mount& mount, admin::Server& server) {
   mount_ = &mount;
@@ -135,7 +135,11 @@ stats::ClusterView MountObserver::own_view() const {
 }
 
 Task<Result<stats::ClusterView>> MountObserver::answer_cluster(admin::AskCluster question) {
-  if (!lock_service_.is_remote()) co_return own_view();
+  if (!lock_service_.is_remote()) {
+    stats::ClusterView whole = own_view();
+    if (question.with_quotas) whole.quotas = quotas_.follow();
+    co_return whole;
+  }
   Result<stats::ClusterView> answer = co_await lock_service_.ask("", question);
   if (answer) {
     answer->coordinator = link_.coordinator_address();

@@ -23,6 +23,7 @@
 #include "observe/mount/mount_figures_source.h"
 #include "observe/mount/outage_watch.h"
 #include "observe/mount/slow_calls.h"
+#include "observe/quota_watch.h"
 #include "stats/cluster_view.h"
 #include "stats/mount_figures.h"
 #include "stats/outage.h"
@@ -32,7 +33,7 @@ namespace plumeria::observe {
 
 class MountObserver final : public clerk::Monitor {
  public:
-  MountObserver(World world, CallSource& calls, access::Link& link);
+  MountObserver(World world, CallSource& calls, access::Link& link, QuotaWatch& quotas);
 
   // Requires: the mount has started.
   void start(mount::Mount& mount, admin::Server& server);
@@ -41,6 +42,8 @@ class MountObserver final : public clerk::Monitor {
   std::optional<stats::Outage> outage() const;
   // Announces that the mount has ended its lease. Requires: start().
   void mount_has_left() { outage_watch_->stop(); }
+  // The link has room for only one such client.
+  LockServiceClient& lock_service() { return lock_service_; }
 
   void revoked(lock::LockName name) override;
   void waited(lock::LockName name, Duration duration) override;
@@ -57,6 +60,7 @@ class MountObserver final : public clerk::Monitor {
   const World world_;
   CallSource& calls_;
   access::Link& link_;
+  QuotaWatch& quotas_;
   LockServiceClient lock_service_;
   mount::Mount* mount_ = nullptr;
   std::optional<MountFiguresSource> source_;

@@ -13,6 +13,8 @@ plumeria cert issue /root/ca /etc/plumeria/tls 192.0.2.1 192.0.2.2
 """
 STORE = "plumeria mkfs /srv/store\n"
 MOUNTED = STORE + "plumeria mount /srv/store /mnt\n"
+PROJECT = MOUNTED + "mkdir /mnt/project\n"
+LIMITED = PROJECT + "plumeria quota set /mnt/project --bytes 1G"
 TWO_SNAPSHOTS = MOUNTED + """
 plumeria snapshot create /mnt monday
 plumeria snapshot create /mnt tuesday
@@ -61,6 +63,11 @@ BEFORE = {
     "snapshot receive": [TWO_SNAPSHOTS,
                          "plumeria snapshot send /mnt tuesday --since monday >tuesday.stream"],
     "snapshot rollback": [TWO_SNAPSHOTS + "plumeria umount /mnt"],
+    "quota": [PROJECT],
+    "quota set": [PROJECT],
+    "quota show": [LIMITED],
+    "quota list": [LIMITED],
+    "quota remove": [LIMITED],
     "cert": [],
     "cert init": [],
     "cert issue": ["plumeria cert init ca"],

@@ -27,6 +27,10 @@ WAITING = {
     "lockd": "{server} --foreground",
     "locks": "{server}",
     "mount": "{server} {point} --log {point}.log",
+    "quota list": "{mount}",
+    "quota remove": "{mount}",
+    "quota set": "{mount} --bytes 1G",
+    "quota show": "{mount}",
     "scrub": "{server}",
     "snapshot create": "{mount} tuesday",
     "snapshot delete": "{server} monday",
@@ -42,7 +46,7 @@ WAITING = {
 # These talk to no server of a store; `umount` has a test of its own below.
 NOT_WAITING = {"cert", "cert init", "cert issue", "cert list", "destroy", "discover", "help",
                "logdump", "mkfs", "serve", "snapshot", "snapshot receive", "snapshot rollback",
-               "umount", "version", "coordinator", "coordinator move", "cert renew"}
+               "umount", "version", "coordinator", "coordinator move", "cert renew", "quota"}
 
 
 class Words(harness.Case):

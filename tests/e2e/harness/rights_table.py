@@ -55,12 +55,21 @@ DIRECT_COMMANDS = [
     ("serve", "{at} --listen 127.0.0.1:0 " + DAEMON, "a", None),
     ("destroy", "{at} --yes", None, "a"),
 ]
+# These ask the daemon of a mount, and have its rights. {by}-{role} is a directory with a quota, in
+# a mount of that role. The unprivileged user comes through the mount of another.
+MOUNT_COMMANDS = [
+    ("quota set", "{by}-{role} --bytes 2G", "wa", "a"),
+    ("quota show", "{by}-{role}", "urwa", "ua"),
+    ("quota list", "{by}-{role}", "rwa", "a"),
+    ("quota remove", "{by}-{role}", "wa", "a"),
+]
 # These ask nothing of a store.
 LOCAL_COMMANDS = {"bench", "cert", "cert init", "cert list", "discover", "help", "snapshot", "sync",
-                  "umount", "version", "coordinator"}
+                  "umount", "version", "coordinator", "quota"}
 REFUSAL = "(?i)not permitted|permission denied|lacks the cap|read-only|administrator's|is for root"
 
 INODE, PROGRAM, SHARED, EXCLUSIVE = 3, 7, 1, 2
+QUOTA_SHARE, QUOTA_ACCOUNT = 10, 11
 DELTA = bytes(59)
 
 
@@ -87,6 +96,9 @@ LOCK_ITEMS = [
     (4, "exclusive lock of programs", hold(PROGRAM, EXCLUSIVE) + bytes(4), "uwa"),
     (4, "shared lock", hold(INODE, SHARED) + bytes(4), "rwa"),
     (4, "exclusive lock", hold(INODE, EXCLUSIVE) + bytes(4), "wa"),
+    (4, "share of a quota", hold(QUOTA_SHARE, SHARED) + bytes(4), "wa"),
+    (4, "look at an account", hold(QUOTA_ACCOUNT, SHARED) + bytes(4), "rwa"),
+    (4, "change of an account", hold(QUOTA_ACCOUNT, EXCLUSIVE) + bytes(4), "wa"),
     (4, "range", hold(INODE, SHARED) + b"\0\0\0\1" + bytes(16), "wa"),
     (4, "request that takes a delta", hold(INODE, SHARED) + b"\0\1\0\0", "wa"),
     (4, "request with a delta", hold(INODE, SHARED) + b"\0\0\1" + DELTA + b"\0", "wa"),
@@ -135,7 +147,7 @@ DISK_OPERATIONS = [
 QUESTIONS = {"status": "urwa", "locks": "urwa", "cluster": "rwa", "parties": "rwa", "evict": "a",
              "end": "a", "upgrade": "a"}
 OTHER_QUESTIONS = ("cert revoke", "ceph", "hand over", "scrub result", "snapshot delete",
-                   "one of a later version")
+                   "quota set", "quota remove", "one of a later version")
 NO_SUCH_LEASE = 1 << 40  # Rights are checked first, so what is allowed has no effect.
 
 
@@ -174,6 +186,19 @@ def check_commands(case, rows, launchers, stream=os.devnull, **values):
                 case.assertEqual(done.returncode == 0, role in allowed, done.stderr)
                 if role not in allowed:
                     case.assertRegex(done.stderr, REFUSAL)
+
+
+def check_mount_commands(case, at, mounts):
+    """`mounts` has a mount of the store `at` for each role that can have one."""
+    by = case.world.directory / "by"
+    for directory in by.parents[:2]:
+        directory.chmod(0o755)
+    launchers = {"u": ("setpriv", f"--reuid={harness.NOBODY}"), **dict.fromkeys(mounts, ())}
+    for role in launchers:
+        os.mkdir(mounts["a"] / role)
+        run(PLUMERIA, "quota", "set", mounts["a"] / role, "--bytes", "1G")
+        os.symlink(mounts.get(role, mounts["a"]) / role, f"{by}-{role}")
+    check_commands(case, MOUNT_COMMANDS, launchers, at=at, by=by)
 
 
 def end_daemon(pid_file):

@@ -314,3 +314,28 @@ tests:
           - exp_labels: {instance: bad, severity: warning}
             exp_annotations:
               summary: No scrub of the store of bad has finished for five weeks.
+
+  - interval: 1m
+    input_series:
+      - series: 'plumeria_quota_used_bytes{path="/bytes", instance="bad"}'
+        values: 91x20
+      - series: 'plumeria_quota_limit_bytes{path="/bytes", instance="bad"}'
+        values: 100x20
+      - series: 'plumeria_quota_used_inodes{path="/inodes", instance="bad"}'
+        values: 91x20
+      - series: 'plumeria_quota_limit_inodes{path="/inodes", instance="bad"}'
+        values: 100x20
+      - series: 'plumeria_quota_used_bytes{path="/bytes", instance="good"}'
+        values: 89x20
+      - series: 'plumeria_quota_limit_bytes{path="/bytes", instance="good"}'
+        values: 100x20
+    alert_rule_test:
+      - alertname: PlumeriaQuotaNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, path: /bytes, severity: warning}
+            exp_annotations:
+              summary: /bytes in the store of bad has less than a tenth of its quota left.
+          - exp_labels: {instance: bad, path: /inodes, severity: warning}
+            exp_annotations:
+              summary: /inodes in the store of bad has less than a tenth of its quota left.

@@ -77,7 +77,9 @@ class Page(harness.Case):
 
         _, doomed = self.contend_for([b"logs/shared.log"])
         run(PLUMERIA, "snapshot", "create", self.a.path, "monday")
+        run(PLUMERIA, "quota", "set", self.a / "logs", "--bytes", "1G")
         self.wait_for("#contended tbody tr", "/logs/shared.log")
+        self.wait_for("#quotas tbody tr", "/logs", "1 GiB", "0 %", "none")
         self.wait_for("#snapshots tbody tr", "monday")
         self.wait_for("#latency .figure", "s")
         self.assertNotEqual(self.browser.texts("#operations .figure"), ["0 /s"])

@@ -55,7 +55,9 @@ class Metrics(harness.Case):
                                    time.time() + 100 * 86400, delta=600)
             self.assertEqual(web.request(f"http://{address}/healthz")[::2], (200, "ok\n"))
         self.check_versions(daemons)
+        run(PLUMERIA, "quota", "set", daemons.b.path, "--bytes", "1G", "--inodes", 50)
         self.check_snapshot_age(daemons)
+        self.check_quota(daemons)
         if not harness.ON_A_POOL:  # whose size follows the free space of its OSDs
             df = os.statvfs(daemons.a.path)
             for samples in (coordinator, daemons.metrics("mount")):
@@ -77,6 +79,14 @@ class Metrics(harness.Case):
         for name in ("coordinator", "mount"):
             self.eventually(lambda one=name: daemons.metrics(one).get(age), 90, "the snapshot")
             self.assertLess(daemons.metrics(name)[age], time.monotonic() - began + 1)
+
+    def check_quota(self, daemons):
+        wanted = {f'quota_{name}{{id="1",path="/"}}': value for name, value in (
+            ("used_bytes", 21 * 4096), ("limit_bytes", 1 << 30), ("used_inodes", 21),
+            ("limit_inodes", 50))}
+        for name in ("coordinator", "mount"):
+            self.eventually(lambda one=name: wanted.items() <= daemons.metrics(one).items(), 90,
+                            "the quota")
 
     def check_documents(self, daemons):
         text = "".join(map(web.metrics_text, daemons.addresses.values()))

@@ -35,6 +35,8 @@ add_on_a_pool(memstore commands/snapshot_directory TIER full SAMPLE)
 add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE
   DeadDaemon.test_the_coordinator_dies_with_it)
 add_on_a_pool(memstore commands/observe TIER full SAMPLE)
+add_on_a_pool(memstore commands/quota TIER full SAMPLE
+  Shared.test_eight_mounts_fill_a_tree_to_its_last_page)
 
 # All but those that are about the host's disk or about `serve` from beginning to end: in crash/,
 # broken_disk, damage, failing_calls, lockd, network, power_cut, replay, rollback, slow_disk and
@@ -49,6 +51,7 @@ foreach(program coherence/claims coherence/data coherence/locks coherence/model
 endforeach()
 add_on_a_pool(memstore commands/take_over TIER long)
 add_on_a_pool(memstore commands/upgrading TIER long)
-foreach(program commands/earlier_version commands/scrub pool/faults pool/outages pool/snapshot)
+foreach(program commands/earlier_version commands/previous_release commands/quota commands/scrub
+    pool/faults pool/outages pool/snapshot)
   add_on_a_pool(bluestore ${program} TIER long ALONE)
 endforeach()

@@ -84,6 +84,7 @@ class Table(KeyCase):
         self.issue("former", *self.user("former", may_write=True))
         mount = self.world.mount(self.store, "m")
         stream = rights_table.make_stream(self, self.store)
+        rights_table.check_mount_commands(self, self.store, {"a": mount})
         rights_table.check_commands(self, rights_table.COMMANDS, launchers, at=self.store,
                                     lease=mount.status()["mount"]["lease"]["number"],
                                     revoked="client.former")

@@ -215,7 +215,8 @@ class Table(Certified):
         def first_column(rows):
             return {row[0] for row in rows}
 
-        self.assertEqual(first_column(rights_table.COMMANDS + rights_table.DIRECT_COMMANDS),
+        self.assertEqual(first_column(rights_table.COMMANDS + rights_table.DIRECT_COMMANDS
+                                      + rights_table.MOUNT_COMMANDS),
                          set(commands()) - rights_table.LOCAL_COMMANDS)
         self.assertEqual(first_column(rights_table.LOCK_ITEMS),
                          numbers(r"ItemType type\{(\d+),", "lock/messages.h") & set(range(64)))
@@ -238,6 +239,12 @@ class Table(Certified):
             os.seteuid(0)
         self.addCleanup(client.close)
         rights_table.check_messages(self, client, "u", lease)
+
+    def test_commands_of_mounts(self):
+        mounts = {role: self.mount(name) for role, name in self.certificates.items()}
+        first = run(PLUMERIA, "quota", "set", mounts["w"].path, "--bytes", "1G", check=False)
+        self.assertRefused(first, "`plumeria upgrade`, which takes an administrator's")
+        rights_table.check_mount_commands(self, self.server.address, mounts)
 
     @harness.slow
     def test_commands(self):

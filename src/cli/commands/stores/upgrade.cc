@@ -1,38 +1,10 @@
 // plumeria upgrade STORE
-#include <absl/strings/str_cat.h>
-#include <absl/strings/str_join.h>
-
-#include "base/number.h"
 #include "cli/command.h"
 #include "cli/commands/commands.h"
-#include "observe/visible.h"
+#include "observe/upgrade_refusal.h"
 
 namespace plumeria::cli {
 namespace {
-
-std::string list_of_parties(const std::vector<access::Upgrade::Party>& parties) {
-  return absl::StrJoin(parties, ", ", [](std::string* text, const access::Upgrade::Party& one) {
-    absl::StrAppend(text, "the ", one.role, one.name.empty() ? "" : " ",
-                    observe::visible(one.name));
-    if (one.lease != lock::LeaseNumber::none)
-      absl::StrAppend(text, " (lease ", raw(one.lease), ")");
-  });
-}
-
-std::string why_not_upgraded(const access::Upgrade& upgrade, bool is_on_pool) {
-  if (upgrade.too_old.empty()) {
-    return "these have leases or locks, but are not connected: " + list_of_parties(upgrade.silent) +
-           "; try again when the store's server has heard from them, or has given them up";
-  }
-  const char* how = "";
-  if (upgrade.too_old.front().role == "coordinator") {
-    how = is_on_pool
-              ? " (`plumeria coordinator move` replaces a coordinator that a mount has started)"
-              : " (the coordinator is the server or the mount that holds the store)";
-  }
-  return "these are too old: " + list_of_parties(upgrade.too_old) +
-         "; run this version in their place" + how;
-}
 
 Result<Exit> run_upgrade(std::string& named, Invocation& invocation) {
   TRY(const auto store, invocation.store(named, access::Naming::mount));
@@ -51,7 +23,7 @@ Result<Exit> run_upgrade(std::string& named, Invocation& invocation) {
   if (!upgrade.is_refused()) return Exit::ok;
   return fail_because(Errc::in_use,
                       named + " is not upgraded, because " +
-                          why_not_upgraded(upgrade, store->traits().elects_coordinator));
+                          observe::why_not_upgraded(upgrade, store->traits().elects_coordinator));
 }
 
 }  // namespace

@@ -6,6 +6,7 @@
 const REFRESH_MS = 1000;
 const ANSWER_TIMEOUT_MS = 5000;
 const SNAPSHOTS_SHOWN = 6;
+const QUOTAS_SHOWN = 12;
 const UNKNOWN = "–";
 
 // Values as text
@@ -262,6 +263,23 @@ function showConflicts({waiting, contended}) {
   ], contended, contended.length ? "" : "No mount has had to wait for another.");
 }
 
+function showQuotas({quotas}) {
+  const level = (part) => (part >= 1 ? "critical" : part > 0.9 ? "warning" : "ok");
+  const percent = (part) => badge(level(part), `${Math.floor(100 * part)} %`);
+  const columns = (heading, used, limit, text) => [
+    [heading, "number", (one) => text(one[used])],
+    ["Limit", "number", (one) => (one[limit] ? text(one[limit]) : "none")],
+    ["Used", "number", (one) => (one[limit] ? percent(one[used] / one[limit]) : UNKNOWN)],
+  ];
+  const more = quotas.length - QUOTAS_SHOWN;
+  document.getElementById("quotas").hidden = quotas.length === 0;
+  setTable("quotas", [
+    ["Directory", "path", (one) => one.path ?? UNKNOWN],
+    ...columns("Size", "bytes_used", "bytes_limit", size),
+    ...columns("Inodes", "inodes_used", "inodes_limit", count),
+  ], quotas.slice(0, QUOTAS_SHOWN), more > 0 ? `And ${more} more.` : "");
+}
+
 function showSnapshots({snapshots, snapshots_error, store, now}) {
   const columns = [
     ["Name", "path", (one) => one.name],
@@ -296,6 +314,7 @@ function show(state) {
   showSpace(state);
   showMounts(state);
   showConflicts(state);
+  showQuotas(state);
   showSnapshots(state);
   showDeaths(state);
 }

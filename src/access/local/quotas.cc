@@ -1,0 +1,83 @@
+#include "access/local/quotas.h"
+
+#include <absl/strings/str_cat.h>
+
+#include "access/asker.h"
+#include "access/local/mounts.h"
+#include "access/local/sockets.h"
+#include "fuse/mounting/mount_table.h"
+#include "snapdir/snapshot_tree.h"
+
+namespace plumeria::access {
+namespace {
+
+Result<fuse::MountedFile> find_present_file(int file, const std::string& name) {
+  TRY(fuse::MountedFile found, fuse::mounted_file(file, name));
+  if (!snapdir::is_in_snapshots(fs::InodeNumber{found.inode})) return found;
+  return fail(Errc::invalid, name + " is part of a snapshot, to which no quota applies");
+}
+
+Result<fuse::MountedFile> find_changeable_directory(int directory, const std::string& name) {
+  TRY(fuse::MountedFile found, find_present_file(directory, name));
+  if (!found.is_directory) return fail(Errc::not_directory, name);
+  if (found.is_read_only) return fail(Errc::read_only, name);
+  return found;
+}
+
+template <class Question>
+admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::string& name,
+                                    Question question, Duration timeout) {
+  const std::string address = admin_address(file.mount.connection);
+  if (!may_ask(address)) {
+    const std::string hint = other_owner_hint(file.mount);
+    if (!hint.empty()) return fail_because(Errc::not_permitted, name + ": not permitted" + hint);
+    return fail(Errc::unavailable,
+                absl::StrCat(name, ": its daemon has no socket in ", os::socket_directory(),
+                             "; run the command where the daemon runs"));
+  }
+  auto answer = ask_daemon(address, std::move(question), timeout);
+  if (answer) return answer;
+  const Errc code = answer.error().code;
+  std::string why = answer.error().message();
+  if (code == Errc::unavailable) why = "its daemon has ended, or does not answer; try again";
+  if (code == Errc::version && why.starts_with(address)) {
+    why = "its daemon is too old for quotas; replace it by `plumeria mount --take-over`";
+  }
+  return fail_because(code, absl::StrCat(name, ": ", why));
+}
+
+}  // namespace
+
+Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
+                               const Context& context, Duration timeout) {
+  TRY(const fuse::MountedFile found, find_changeable_directory(directory, name));
+  TRY(const auto answer, ask_about(found, name, admin::AskSetQuota{found.inode, limits}, timeout));
+  if (answer.has_upgraded) {
+    context.tell("the store is upgraded for quotas; version 1.0 can no longer use it");
+  }
+  return answer.quota;
+}
+
+Status remove_quota(int directory, const std::string& name) {
+  TRY(const fuse::MountedFile found, find_changeable_directory(directory, name));
+  TRY_STATUS(ask_about(found, name, admin::AskRemoveQuota{found.inode}, quota_timeout));
+  return {};
+}
+
+Result<stats::Quota> quota_of(int file, const std::string& name, Duration timeout) {
+  TRY(const fuse::MountedFile found, find_present_file(file, name));
+  if (may_ask(admin_address(found.mount.connection))) {
+    return ask_about(found, name, admin::AskQuota{found.inode}, timeout);
+  }
+  TRY(const std::string text, fuse::quota_through_mount(file, name));
+  if (const auto quota = json::decode<stats::Quota>(text)) return *quota;
+  return fail_because(Errc::no_data, absl::StrCat(name, ": ", admin::AskQuota::none));
+}
+
+Result<std::vector<stats::Quota>> list_quotas(int file, const std::string& name) {
+  TRY(const fuse::MountedFile found, fuse::mounted_file(file, name));
+  TRY(const auto answer, ask_about(found, name, admin::AskQuotas(), quota_timeout));
+  return answer.quotas;
+}
+
+}  // namespace plumeria::access

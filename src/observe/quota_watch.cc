@@ -1,0 +1,48 @@
+#include "observe/quota_watch.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/number.h"
+#include "format/quota.h"
+#include "fs/quota/stored_accounts.h"
+
+namespace plumeria::observe {
+
+stats::Quota figures_of(const fs::Quota& quota) {
+  const auto if_any = [](std::uint64_t limit) {
+    return limit < format::no_limit ? std::optional(limit) : std::nullopt;
+  };
+  return {.id = raw(quota.id),
+          .inode = raw(quota.root),
+          .path = quota.path,
+          .bytes = {quota.used.bytes, if_any(quota.limit.bytes)},
+          .inodes = {quota.used.inodes, if_any(quota.limit.inodes)},
+          .is_unfinished = quota.is_unfinished};
+}
+
+const std::vector<stats::Quota>& QuotaWatch::follow() {
+  if (!std::exchange(is_following_, true)) reading_.spawn(read());
+  return quotas_;
+}
+
+// Where there are so many accounts that reading them takes long, it is done less often.
+Task<void> QuotaWatch::read() {
+  const TimePoint began = world_.clock.now();
+  const auto accounts = co_await fs::read_stored_accounts(disk_, &is_stopped_);
+  if (is_stopped_) co_return;
+  const TimePoint now = world_.clock.now();
+  alarm_.set(now + std::clamp<Duration>(100 * (now - began), 2s, 30s));
+  if (!accounts) co_return;
+  quotas_.clear();
+  for (const auto& [id, account] : *accounts) {
+    if (account.root == 0) continue;  // Its quota was removed.
+    quotas_.push_back(figures_of({.id = id,
+                                  .root = fs::InodeNumber{account.root},
+                                  .limit = account.limit,
+                                  .used = account.granted,
+                                  .path = account.path}));
+  }
+}
+
+}  // namespace plumeria::observe

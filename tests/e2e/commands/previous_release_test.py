@@ -1,0 +1,109 @@
+#!/usr/bin/env python3
+"""The real program of version 1.0 works beside this one until the store is upgraded."""
+import os
+
+import harness
+from harness import PLUMERIA, earlier, run
+from harness.loads import FsyncLoad, go_on, start_loads
+from harness.quotas import PAGE, counted, fill, quota, usage
+
+COMMIT = "1016944c15b73f48762e1e4596dc297bf20aebad"  # version 1.0.0
+PAUSE = 0.02  # seconds between the steps of a load
+
+
+class PreviousRelease(harness.Case):
+    seconds = 600
+
+    @classmethod
+    def setUpClass(cls):
+        cls.previous = earlier.program(COMMIT)
+
+    def start(self, maker):
+        """Version 1.0 serves the store that `maker` makes. Both versions work in "tree"."""
+        with earlier.running(maker):
+            self.store = self.world.mkfs("store", "--log-size", "8M", "--lease", 10)
+        with earlier.running(self.previous):
+            self.server = self.world.serve(self.store)
+            self.old = self.world.mount(self.server, "old")
+        self.new = self.world.mount(self.server, "new")
+        self.assertEqual(self.old.status()["version"], "1.0.0")
+        self.tree, self.loads = self.new / "tree", []
+        os.mkdir(self.tree)
+        for mount in (self.old, self.new):
+            self.loads += start_loads(mount / "tree", mount.path.name, PAUSE)
+            self.loads.append(FsyncLoad(mount / "tree/shared", prefix=mount.path.name, pause=PAUSE))
+        for load in self.loads:
+            self.addCleanup(load.stop)
+        go_on(*self.loads)
+
+    def assertRefused(self, code, reason, *words):
+        done = run(PLUMERIA, *words, check=False)
+        self.assertEqual(done.returncode, code, done.stderr)
+        self.assertRegex(done.stderr, reason)
+        go_on(*self.loads)
+
+    def assertNoQuota(self, code, reason):
+        self.assertRefused(code, reason, "quota", "set", self.tree, "--bytes", "1G")
+        self.assertEqual(quota("list", self.tree), [])
+
+    def assertShutOut(self, *words):
+        done = run(self.previous, *words, check=False)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("upgrade", done.stderr)
+
+    def replace_server(self):
+        self.server.stop()
+        self.server = self.world.serve(self.store, port=self.server.port)
+        go_on(*self.loads)
+
+    def check_quotas_work_and_shut_it_out(self):
+        quota("set", self.tree, "--bytes", "1G")
+        go_on(*self.loads)
+        for load in self.loads:
+            load.stop()
+        for load in self.loads:
+            load.check(self.tree / load.directory.name)
+        self.eventually(lambda: usage(self.tree) == counted(self.tree), 10, "all is counted")
+        quota("set", self.tree, "--bytes", usage(self.tree)[0] + 3 * PAGE)
+        self.assertEqual(fill(self.old / "tree/last"), 3)
+        for mount in (self.old, self.new):
+            self.assertEqual(mount.status()["mount"]["rejoins"], 0)
+            mount.umount()
+        self.assertShutOut("mount", self.server.address, self.old.path, "--foreground")
+        self.server.stop()
+        self.assertShutOut("fsck", self.store, "--repair")
+        self.world.fsck(self.store)
+
+    def test_its_store_is_upgraded_only_on_request(self):
+        self.start(maker=self.previous)
+        self.assertRefused(4, "--take-over", "quota", "show", self.old.path)
+        self.assertRefused(3, "too old: the coordinator", "upgrade", self.new.path)
+        self.replace_server()
+        self.assertRefused(3, "too old: the mount .*/old", "upgrade", self.new.path)
+        self.old.take_over()
+        self.assertNoQuota(4, "plumeria upgrade")
+        run(PLUMERIA, "upgrade", self.new.path)
+        self.check_quotas_work_and_shut_it_out()
+
+    def test_it_uses_a_new_store_until_the_first_quota(self):
+        self.start(maker=PLUMERIA)
+        self.assertNoQuota(3, "too old: the coordinator")
+        self.replace_server()
+        self.assertNoQuota(3, "too old: the mount .*/old")
+        self.old.take_over()
+        self.check_quotas_work_and_shut_it_out()
+
+    def test_it_replays_the_log_of_this_version(self):
+        self.start(maker=PLUMERIA)
+        self.new.kill()
+        for load in self.loads:
+            load.stop()
+        for load in self.loads:
+            load.check(self.old / "tree" / load.directory.name)
+        self.old.umount()
+        self.server.stop()
+        run(self.previous, "fsck", self.store)
+
+
+if __name__ == "__main__":
+    harness.main()
