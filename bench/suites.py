@@ -67,7 +67,7 @@ SUITES = {
         (programs.git, programs.sqlite, programs.dataset, calls.fsyncs, sharing.hand_overs,
          sharing.appends, sharing.locked_updates), delay_ms=10, is_in_vm=True),
     "meta": Suite("small files on one mount", ("ext4", "served", "pool"),
-                  (calls.names, calls.small_files, calls.fsyncs)),
+                  (calls.names, calls.small_files, calls.fsyncs, calls.quotas)),
     "seq": Suite("a large file", ("ext4", "served", "tls", "pool"), (calls.large_file,)),
     "share": Suite(
         "two mounts at the same files", ("served", "pool"),

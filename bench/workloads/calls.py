@@ -124,6 +124,40 @@ def large_file(trial):
                    offsets_then_fsync(20_000))
 
 
+def quotas(trial):
+    """The same work outside a quota and inside one, in turns, so that a drift hits both alike."""
+    def command(*words):
+        with as_root():
+            return run(trial.peer.program, *words)
+
+    def create(path):
+        return len(create_files(trial, path, PAGE))
+
+    def write(path):
+        return write_large(path, 16 * PAGE, trial.count(4000))
+
+    if not trial.peer.system.is_plumeria or b"quota" not in command("help"):
+        return
+    for name in ("outside", "inside", "large"):
+        os.mkdir(trial.a / name)
+    command("quota", "set", trial.a / "inside", "--bytes", "100G", "--inodes", "10M")
+    for metric, work, unit in (("create 4 KiB", create, "1/s"), ("write, fsync", write, "MB/s")):
+        for turn, place in enumerate(("outside", "inside", "inside", "outside")):
+            trial.sync()
+            began = time.monotonic()
+            done = work(trial.a / place / f"{metric} {turn}")
+            trial.report(f"{metric}, {place} a quota", done / (time.monotonic() - began), unit)
+
+    files, large = 0, trial.a / "large"
+    while files < trial.count(1_000_000):
+        files += len(create_files(trial, large / str(files)))
+    began = time.monotonic()
+    command("quota", "set", large, "--bytes", "100G")
+    trial.report("files counted by quota set", files / (time.monotonic() - began), "1/s")
+    trial.latency("quota show of that tree", lambda _: json.loads(
+        command("quota", "show", trial.b / "large", "--json"))["inodes_used"] > files)
+
+
 def lock_service(trial):
     """The figures of `plumeria bench lock`, for a served store."""
     address = f"127.0.0.1:{os.environ.get('PLUMERIA_PORT', 19411)}"
