@@ -31,7 +31,7 @@ void Server::receive(net::PeerId from, ByteView message) {
     const std::string why = asker.refusal(asked.ask).what;
     refusals_.line(world_.clock.now(), Severity::warning,
                    absl::StrCat("refused to ", asker.description, ": ", why));
-    send_message(transport_, from, {.denied = why});
+    send_message(transport_, from, {.id = asked.id, .denied = why});
   } else if (known != known_.end()) {
     tasks_.spawn(reply(from, known->second, text, asked.id.value_or(0)));
   } else if (asked.ask == AskEnd::kind.name) {
