@@ -55,11 +55,11 @@ class Metrics(harness.Case):
                                    time.time() + 100 * 86400, delta=600)
             self.assertEqual(web.request(f"http://{address}/healthz")[::2], (200, "ok\n"))
         self.check_versions(daemons)
+        df = os.statvfs(daemons.a.path)  # before it shows the quota
         run(PLUMERIA, "quota", "set", daemons.b.path, "--bytes", "1G", "--inodes", 50)
         self.check_snapshot_age(daemons)
         self.check_quota(daemons)
         if not harness.ON_A_POOL:  # whose size follows the free space of its OSDs
-            df = os.statvfs(daemons.a.path)
             for samples in (coordinator, daemons.metrics("mount")):
                 self.assertEqual(samples["space_size_bytes"], df.f_blocks * df.f_frsize)
             self.check_documents(daemons)
