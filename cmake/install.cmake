@@ -67,3 +67,11 @@ file(GLOB CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA CONFIGURE_DEPENDS share/debian/*)
 set(CPACK_DEBIAN_PACKAGE_SUGGESTS "avahi-daemon, bash-completion, nfs-ganesha-vfs")
 set(CMAKE_SKIP_PACKAGE_ALL_DEPENDENCY ON)
 include(CPack)
+
+# The driver is installed only with `--component csi`, and is a package of its own.
+if(TARGET plumeria-csi)
+  install(TARGETS plumeria-csi COMPONENT csi EXCLUDE_FROM_ALL)
+  install(FILES LICENSE RENAME copyright DESTINATION ${CMAKE_INSTALL_DOCDIR}-csi
+    COMPONENT csi EXCLUDE_FROM_ALL)
+  configure_file(cmake/CPackCsi.cmake.in CPackCsi.cmake @ONLY)
+endif()

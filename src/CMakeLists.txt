@@ -1,6 +1,6 @@
 # Levels from the bottom up; a directory links lower levels only.
 foreach(layer base json format net lock stats disk os store diskd lockd clerk wal recovery cache
-    fsck fs mount serve backup snapdir admin library fuse access observe daemon cli)
+    fsck fs mount serve backup snapdir admin library fuse access csi observe daemon cli)
   add_subdirectory(${layer})
 endforeach()
 # Requests of a file system do not pass through these, or wait there for a disk or the network.

@@ -9,6 +9,9 @@ packages_test="clang-format-19 dpkg-dev e2fsprogs file fio gcc gcc-multilib ipro
   libsqlite3-dev make man-db mount openssl psmisc python3 spin sqlite3 strace stress-ng systemd tar
   util-linux xz-utils"
 
+# For plumeria-csi, and for the client of its tests.
+packages_csi="libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc"
+packages_test+=" python3-grpcio python3-protobuf"
 # For the cluster of tests/ceph/start.
 packages_ceph="ceph-common ceph-mgr ceph-mon ceph-osd procps python3-rados"
 # For the slower tiers: the old kernels of tests/vm, and a database that fails over.
@@ -68,7 +71,7 @@ install_with_apt() {
     echo "== install ${missing[*]}"
     [ -n "$is_updated" ] || as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq || return
     is_updated=yes
-    if [[ $list =~ ^(build|test|package)$ ]]; then
+    if [[ $list =~ ^(build|csi|test|package)$ ]]; then
       as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
         "${missing[@]}" || return
     else

@@ -44,7 +44,7 @@ plumeria --version
 plumeria --help >/dev/null
 step manual
 for page in plumeria plumeria_lock plumeria-cert plumeria-mount plumeria-umount plumeria-logdump \
-    mount.fuse.plumeria; do
+    mount.fuse.plumeria plumeria-csi; do
   man --warnings=w "$page" 2>&1 >/dev/null | sed "s/^/$page: /" >&2
 done
 step library
@@ -127,6 +127,15 @@ class Package(unittest.TestCase):
                      "Maintainer: .+ <.+@.+>", "Description: POSIX file system .+",
                      "Depends: .*fuse3", r"Depends: .*libc6 \(>= .*libstdc\+\+6"):
             self.assertRegex(fields, f"(?m)^{line}")
+
+    def test_only_the_package_of_the_driver_needs_grpc(self):
+        directory = pathlib.Path(self.directory.name) / "csi"
+        run("cpack", "--config", "CPackCsi.cmake", "-B", directory, cwd=BUILD)
+        (driver,) = directory.glob("plumeria-csi_*.deb")
+        self.assertCountEqual(re.findall(r"(?m)^-.* \.(/.+)", run("dpkg-deb", "-c", driver).stdout),
+                              ["/usr/bin/plumeria-csi", "/usr/share/doc/plumeria-csi/copyright"])
+        self.assertIn("grpc", run("dpkg-deb", "-f", driver, "Depends").stdout)
+        self.assertNotIn("grpc", run("dpkg-deb", "-f", self.debs[0], "Depends").stdout)
 
     def test_it_has_everything(self):
         listing = run("dpkg-deb", "-c", self.debs[0]).stdout

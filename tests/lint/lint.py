@@ -5,8 +5,8 @@
 
 levels     no include points upwards or sideways (ARCHITECTURE.md has the map), and the product
            includes no helper of the tests
-seams      no clock, randomness, sleep, thread, mutex, socket or file call outside os, store, fuse;
-           nor in fuse/cache/policy, which counts as a directory of its own
+seams      no clock, randomness, sleep, thread, mutex, socket or file call outside os, store, fuse,
+           csi; nor in fuse/cache/policy, which counts as a directory of its own
 contracts  a header that another directory includes opens with a comment
 names      no two files of a layer have names that differ only by underscores
 words      no retired word, and nothing that is left for later
@@ -36,7 +36,7 @@ LEVELS = {
     "snapdir": 8, "admin": 8,
     "fuse": 9, "library": 9,
     "access": 10,
-    "observe": 11,
+    "observe": 11, "csi": 11,
     "daemon": 12,
     "shell": 13, "sim": 13,
     "cli": 14,
@@ -58,7 +58,7 @@ WORLD = "sim/world/"
 # Tests that are kept as text files, which their players read.
 TRANSCRIPTS = "sim/transcripts"
 # Directories whose business is the operating system.
-WORLDLY = {"os", "store", "fuse", "tests"}
+WORLDLY = {"os", "store", "fuse", "csi", "tests"}
 # Directories that put parts together for a real process. They may include those, but make no
 # system call themselves. Their unit tests run in the real world.
 PROGRAMS = {"access", "shell", "cli", "library"}
@@ -106,11 +106,12 @@ GENERATORS = (r"#\s*include\s*<random>|\bstd::mt19937\w*|\babsl::(Insecure)?BitG
 
 WORDS = [
     (r"\btokens?\b", "say lock"),
-    (r"(?<!ceph-)\bvolumes?\b", "say virtual disk"),
     (r"\b" + "TO" + r"DO\b|\bFIX" + r"ME\b|\bXX" + r"X\b|\bHA" + r"CK\b", "finish it"),
     (r"\bDISABLED" + r"_|\bGTEST" + r"_SKIP\b", "no disabled tests"),
     (r"\b(RULES|DESIGN)\s*(§|\d)", "cite a section of docs/ by its title"),
 ]
+# Only Kubernetes has volumes, so of the product and the simulator only its driver names them.
+VOLUME = (r"\bvolumes?\b", "say virtual disk")
 # Words that the project once used in a sense of its own, and what to say instead. They are found in
 # any case, and as parts of identifiers.
 RETIRED = {
@@ -276,8 +277,9 @@ def check_words(root, files):
         where = path.relative_to(root)
         if path.suffix not in TEXT or where.parts[0] == "LICENSE" or where.name == "lint.py":
             continue
+        words = WORDS if directory_of(root, path) in ("csi", "tests", None) else [*WORDS, VOLUME]
         for number, line in enumerate(path.read_text(errors="replace").splitlines(), 1):
-            for pattern, what in WORDS:
+            for pattern, what in words:
                 found = re.search(pattern, line)
                 if found:
                     yield f"{where}:{number}: '{found.group(0)}': {what}"

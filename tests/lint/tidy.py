@@ -18,9 +18,9 @@ GCC_ONLY = re.compile(r" -(fcoroutines|W\S+)")
 
 
 def product_commands(build):
-    """The entries of compile_commands.json for src/, without those of tests."""
+    """The entries of compile_commands.json for src/, without tests and generated code."""
     commands = json.loads((build / "compile_commands.json").read_text(encoding="utf-8"))
-    is_product = re.compile(r" -o src/(?!.*_test\.dir/)(?!.*plumeria-lock\.dir/Unity)").search
+    is_product = re.compile(r" -o src/(?!.*(_test|_generated)\.dir/|.*-lock\.dir/Unity)").search
     return [{**entry, "command": GCC_ONLY.sub("", entry["command"])}
             for entry in commands if is_product(entry["command"])]
 

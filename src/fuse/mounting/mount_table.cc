@@ -5,6 +5,7 @@
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
+#include <absl/strings/strip.h>
 #include <fcntl.h>
 #include <linux/limits.h>
 #include <sys/ioctl.h>
@@ -72,7 +73,8 @@ std::vector<MountLine> mount_table() {
                     .is_whole = fields[3] == "/" || fields[3] == absl::StrCat("/", inner_root_name),
                     .options = fields[5] + (is_synchronous ? ",sync" : ""),
                     .source = unescaped(fields[fields.size() - 2]),
-                    .owner = owner_in(fields.back())}});
+                    .owner = owner_in(fields.back()),
+                    .root = unescaped(std::string(absl::StripSuffix(fields[3], "//deleted")))}});
   }
   return all;
 }
