@@ -6,6 +6,7 @@
 
 #include "access/local/quotas.h"
 #include "access/local/sockets.h"
+#include "base/log/log.h"
 #include "fuse/mounting/mount_table.h"
 
 namespace plumeria::csi {
@@ -20,11 +21,12 @@ Result<std::int64_t> capacity_of(const Directory& volume) {
   TRY(const auto attributes, volume.attributes());
   const auto quota = access::quota_of(volume.fd(), volume.path());
   if (!quota && quota.error().code != Errc::no_data) return fail(quota.error());
+  if (quota && quota->inode == 0) return fail(Errc::unavailable, "the daemon has no socket here");
   return quota && quota->inode == attributes.st_ino ? quota->bytes.limit.value_or(0) : 0;
 }
 
 Status set_capacity(const Directory& volume, std::int64_t bytes) {
-  TRY_STATUS(access::set_quota(volume.fd(), volume.path(), {.bytes = bytes}, {}));
+  TRY_STATUS(access::set_quota(volume.fd(), volume.path(), {.bytes = bytes}, {.tell = log_info}));
   return {};
 }
 
