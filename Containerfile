@@ -3,7 +3,7 @@
 #   podman build -t plumeria .        or        docker build -t plumeria -f Containerfile .
 FROM docker.io/library/debian:trixie-slim AS build
 COPY . /src
-RUN /src/tools/deb
+RUN /src/tools/deb --csi
 
 FROM docker.io/library/debian:sid-slim
 RUN --mount=type=bind,from=build,source=/src,target=/src \
