@@ -14,6 +14,7 @@ install(FILES ${manual_pages} DESTINATION ${CMAKE_INSTALL_MANDIR}/man7)
 file(GLOB manual_pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/man/*.8)
 install(FILES ${manual_pages} DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
 install(FILES share/plumeria-alerts.yml DESTINATION ${CMAKE_INSTALL_DATADIR}/plumeria)
+install(DIRECTORY share/kubernetes DESTINATION ${CMAKE_INSTALL_DATADIR}/plumeria)
 install(FILES share/plumeria.bash RENAME plumeria
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
 file(GLOB units CONFIGURE_DEPENDS share/*.service share/*.timer)
