@@ -36,6 +36,8 @@ packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
 packages_package="dpkg-dev file"
 # The container in which the units are tested.
 packages_long+=" systemd-container"
+# What runs the pods of tests/kubernetes.
+packages_long+=" containerd runc"
 
 # So that ccache knows a file again in another clone.
 export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1

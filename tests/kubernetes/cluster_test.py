@@ -1,0 +1,253 @@
+"""The shipped manifests and image on a real Kubernetes, over a real pool.
+
+    sudo tests/e2e/run tests/kubernetes/cluster_test.py [CLASS[.TEST]...]
+
+Environment:
+  PLUMERIA_IMAGE      An archive of tools/image. By default one is made of the program's build.
+  PLUMERIA_SIDECARS   A directory with archives of the provisioner's and the resizer's images, as
+                      `podman save` writes them. By default the tests make their calls.
+"""
+import errno
+import glob
+import json
+import os
+import pathlib
+import re
+import tempfile
+
+import harness
+from harness import TREE, run
+from harness.pool import PoolWorld
+from installation import PLAIN, STORE, WITH_ROOK, Installation
+from node import Node, wait_until
+
+MIB = 1 << 20
+# It holds a descriptor, a file lock and its working directory, and ends at its first error.
+WRITER = """
+exec 3>>log
+flock 3
+for ((line = 0; ; line++)); do
+  echo $line >&3
+  echo $line >new; sync new; mv new last
+  [ ! -e stop ] || exit 0
+  sleep 0.05
+done
+"""
+
+
+class ClusterCase(harness.AnyCase):
+    """The tests of a class share a cluster, and a mount of its store outside."""
+    seconds = 1200
+    namespace = "plumeria"
+
+    @classmethod
+    def setUpClass(cls):
+        cls.world = PoolWorld(cls.seconds, ("-o", "nosyncfs"))
+        cls.addClassCleanup(cls.world.close, keep=False)
+        cls.node = Node(cls.world.directory / "node", PROGRAMS, [IMAGE, *SIDECARS])
+        cls.addClassCleanup(cls.node.stop)
+        cls.plumeria = Installation(cls.node, cls.namespace, bool(SIDECARS))
+        ceph = cls.world.cluster
+        caps = re.findall(r"(mon|osd): (.*)", (TREE / "share/kubernetes/rook/pool.yaml").read_text())
+        user, = ceph.ceph("auth", "get-or-create", "client.plumeria", *caps[0], *caps[1])
+        try:
+            cls.install(re.search(r"mon_host = (.*)", ceph.conf.read_text())[1], user["key"])
+        except Exception:
+            cls.node.show_logs()
+            raise
+        cls.image = cls.plumeria.pod("mount")["spec"]["containers"][0]["image"]
+        cls.outside = cls.world.mount(STORE, "outside")
+
+    @classmethod
+    def install(cls, monitors, key):
+        directory = cls.plumeria.directory
+        (directory / "ceph.conf").write_text(f"[global]\nmon_host = {monitors}\n")
+        (directory / "ceph.client.plumeria.keyring").write_text(f"[client.plumeria]\nkey = {key}\n")
+        cls.plumeria.apply(PLAIN)
+
+    @classmethod
+    def tearDownClass(cls):
+        """Uninstalling leaves no mount, not even a dead one, and a sound store."""
+        cls.outside.umount()
+        cls.node.kubectl("delete", "-k", cls.plumeria.directory)
+        wait_until(lambda: not cls.node.get("pods", "--all-namespaces")["items"], "all pods end")
+        assert STORE not in cls.node.mount_table()
+        cls.world.fsck(STORE)
+
+    def setUp(self):
+        self.world.watch(self.seconds)
+        self.addCleanup(self.node.kubectl, "delete", "pods", "--all")
+        self.addCleanup(lambda: harness.has_failed(self) and self.node.show_logs())
+
+    def claim(self, name, size=64 * MIB):
+        """Returns the volume's directory in the mount outside."""
+        return self.outside / "volumes" / self.plumeria.claim(name, size) / "data"
+
+    def start_pod(self, name, claim, script="sleep infinity", is_read_only=False):
+        container = {"name": "main", "image": self.image, "command": ["bash", "-ec", script],
+                     "workingDir": "/data", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}
+        source = {"claimName": claim, "readOnly": is_read_only}
+        spec = {"hostNetwork": True, "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
+                "securityContext": {"runAsUser": 1000, "fsGroup": 2000}, "containers": [container],
+                "volumes": [{"name": "data", "persistentVolumeClaim": source}]}
+        self.node.create(json.dumps(
+            {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}))
+        wait_until(lambda: self.phase(name) != "Pending", f"the pod {name} starts")
+
+    def phase(self, pod):
+        return self.node.get("pod", pod)["status"]["phase"]
+
+    def assertFailsIn(self, pod, command, code):
+        self.assertIn(os.strerror(code), self.node.shell(pod, f"! {command} 2>&1"))
+
+    def wait_for_metric(self, name, claim, value):
+        wait_until(lambda: self.node.volume_metric(name, claim) == value, f"{name} is {value}")
+
+
+class Volumes(ClusterCase):
+    def test_two_pods_and_a_mount_outside_share_one(self):
+        outside = self.claim("shared")
+        count = """
+            until [ -e go ]; do sleep 0.1; done
+            for _ in {1..200}; do
+              flock count sh -ec 'read n <count; echo $((n + 1)) >count'
+              echo line >>log
+            done"""
+        for name in "count", "log":
+            (outside / name).write_text("0\n")
+            (outside / name).chmod(0o666)
+        for pod in "ab":
+            self.start_pod(pod, "shared", count)
+        (outside / "go").touch()
+        run("bash", "-ec", count, cwd=outside, timeout=self.seconds)
+        wait_until(lambda: self.phase("a") == self.phase("b") == "Succeeded", "the pods end")
+        self.assertEqual((outside / "count").read_text(), "600\n")
+        self.assertEqual((outside / "log").read_text(), "0\n" + "line\n" * 600)
+
+    def test_a_reader_sees_changes_and_makes_none(self):
+        outside = self.claim("read")
+        self.start_pod("reader", "read", is_read_only=True)
+        for text in "first", "other":
+            (outside / "file").write_text(text)
+            self.assertEqual(self.node.shell("reader", "cat file"), text)
+        self.assertFailsIn("reader", "touch new", errno.EROFS)
+
+    def test_a_full_one_takes_more_once_it_is_expanded(self):
+        outside = self.claim("small", 8 * MIB)
+        self.start_pod("filler", "small")
+        fill = "dd if=/dev/urandom of=file bs=64K count=192 conv=notrunc,fsync"
+        self.assertFailsIn("filler", fill, errno.EDQUOT)
+        self.assertIn((outside / "file").stat().st_size, range(7 * MIB, 8 * MIB))
+        self.wait_for_metric("capacity_bytes", "small", 8 * MIB)
+        self.plumeria.expand("small", 16 * MIB)
+        self.wait_for_metric("capacity_bytes", "small", 16 * MIB)
+        self.node.shell("filler", fill)
+        self.assertEqual((outside / "file").stat().st_size, 12 * MIB)
+
+    def test_it_is_deleted_with_its_claim(self):
+        outside = self.claim("brief")
+        (outside / "file").write_text("data")
+        self.plumeria.release("brief")
+        wait_until(lambda: not outside.exists() and not os.listdir(self.outside / "trash"),
+                   "its files are removed")
+
+
+class Restarts(ClusterCase):
+    def check_goes_on(self, log):
+        def has_written():
+            self.assertEqual(self.phase("writer"), "Running")
+            return log.stat().st_size > size + 20
+        wait_until(log.exists, "the writer begins")
+        size = log.stat().st_size
+        wait_until(has_written, "the writer goes on")
+        self.assertEqual(run("flock", "--nonblock", log, "true", check=False).returncode, 1)
+
+    def test_a_writer_sees_no_error_when_pods_are_replaced(self):
+        outside = self.claim("busy")
+        self.start_pod("writer", "busy", WRITER)
+        self.check_goes_on(outside / "log")
+        daemons = {self.plumeria.daemon_pid()}
+        for command in ("delete pod -l app=plumeria-plugin", "delete pod -l app=plumeria-mount",
+                        "rollout restart daemonset,deployment"):
+            self.plumeria.kubectl(*command.split())
+            self.plumeria.kubectl("rollout", "status", "daemonset,deployment")
+            daemons.add(self.plumeria.daemon_pid())
+            self.check_goes_on(outside / "log")
+        self.assertEqual(len(daemons), 3)
+        self.start_pod("stopper", "busy", "touch stop")
+        wait_until(lambda: self.phase("writer") == "Succeeded", "the writer ends")
+        lines = list(map(int, (outside / "log").read_text().split()))
+        self.assertEqual(lines, list(range(int((outside / "last").read_text()) + 1)))
+
+    def test_an_update_that_fails_leaves_the_old_daemon(self):
+        def has_failed():
+            return any(container["restartCount"] for pod in self.plumeria.pods("mount")
+                       if pod["metadata"]["uid"] != old["metadata"]["uid"]
+                       for container in pod["status"].get("containerStatuses", ()))
+        old, daemon = self.plumeria.pod("mount"), self.plumeria.daemon_pid()
+        self.plumeria.kubectl("set", "env", "daemonset/plumeria-mount", "MOUNT_OPTIONS=nosnapdir")
+        wait_until(has_failed, "the new pod fails")
+        self.plumeria.kubectl("rollout", "undo", "daemonset/plumeria-mount")
+        self.assertEqual(self.plumeria.daemon_pid(), daemon)
+
+    def test_after_a_crash_the_volume_is_abnormal_and_new_pods_work(self):
+        def restarts():
+            return self.plumeria.pod("mount")["status"]["containerStatuses"][0]["restartCount"]
+        outside = self.claim("crashed")
+        self.start_pod("old", "crashed", "echo before >file; sync file .; touch done; sleep 1d")
+        wait_until((outside / "done").exists, "the pod has written")
+        self.wait_for_metric("health_status_abnormal", "crashed", 0)
+        before = restarts()
+        self.plumeria.beside_daemon(
+            "sh", "-c", f"(sleep 1; kill -9 {self.plumeria.daemon_pid()}) >/dev/null 2>&1 &")
+        wait_until(lambda: restarts() > before, "the daemon is started again")
+        self.wait_for_metric("health_status_abnormal", "crashed", 1)
+
+        self.start_pod("new", "crashed")
+        self.node.shell("new", "echo after >>file")
+        self.assertEqual((outside / "file").read_text(), "before\nafter\n")
+        self.node.kubectl("delete", "pod", "old")
+        self.wait_for_metric("health_status_abnormal", "crashed", 0)
+
+
+class RookOverlay(ClusterCase):
+    """Rook does not run. Its two Secrets are made by hand."""
+    namespace = "rook-ceph"
+
+    @classmethod
+    def install(cls, monitors, key):
+        cls.node.kubectl("create", "namespace", cls.namespace)
+        for name, entry in (("rook-ceph-config", f"mon_host=[{monitors}]"),
+                            ("rook-ceph-client-plumeria", f"plumeria={key}")):
+            cls.plumeria.kubectl("create", "secret", "generic", name, "--from-literal", entry)
+        cls.plumeria.apply(WITH_ROOK)
+
+    def test_a_pod_writes(self):
+        outside = self.claim("first")
+        self.start_pod("writer", "first")
+        self.node.shell("writer", "echo hello >file")
+        self.assertEqual((outside / "file").read_text(), "hello\n")
+
+    def test_uninstalling_would_leave_the_namespace_and_the_pool(self):
+        self.assertNotRegex(self.node.kubectl("kustomize", self.plumeria.directory),
+                            "kind: (Namespace|Ceph)")
+
+
+def make_image(build):
+    archive = build / "plumeria-image.tar"
+    with tempfile.TemporaryDirectory() as packages:
+        for configuration in "CPackConfig.cmake", "CPackCsi.cmake":
+            run("cpack", "--config", configuration, "-B", packages, cwd=build, timeout=600)
+        run(TREE / "tools/image", "-o", archive, *glob.glob(f"{packages}/*.deb"), timeout=3600)
+    return archive
+
+
+if __name__ == "__main__":
+    # This comes first, because the tests have no way to the network.
+    PROGRAMS = run(TREE / "tests/kubernetes/fetch", timeout=3600).stdout.strip()
+    IMAGE = os.path.abspath(os.environ.get("PLUMERIA_IMAGE")
+                            or make_image(pathlib.Path(harness.PLUMERIA).parent))
+    SIDECARS = []
+    if "PLUMERIA_SIDECARS" in os.environ:
+        SIDECARS = list(pathlib.Path(os.environ["PLUMERIA_SIDECARS"]).resolve().iterdir())
+    harness.main()
