@@ -14,6 +14,7 @@ import os
 import pathlib
 import re
 import tempfile
+import time
 
 import harness
 from harness import TREE, run
@@ -22,6 +23,7 @@ from installation import PLAIN, STORE, WITH_ROOK, Installation
 from node import Node, wait_until
 
 MIB = 1 << 20
+ROOK_POOL = TREE / "share/kubernetes/rook/pool.yaml"
 # It holds a descriptor, a file lock and its working directory, and ends at its first error.
 WRITER = """
 exec 3>>log
@@ -48,7 +50,7 @@ class ClusterCase(harness.AnyCase):
         cls.addClassCleanup(cls.node.stop)
         cls.plumeria = Installation(cls.node, cls.namespace, bool(SIDECARS))
         ceph = cls.world.cluster
-        caps = re.findall(r"(mon|osd): (.*)", (TREE / "share/kubernetes/rook/pool.yaml").read_text())
+        caps = re.findall(r"(mon|osd): (.*)", ROOK_POOL.read_text())
         user, = ceph.ceph("auth", "get-or-create", "client.plumeria", *caps[0], *caps[1])
         try:
             cls.install(re.search(r"mon_host = (.*)", ceph.conf.read_text())[1], user["key"])
@@ -85,7 +87,8 @@ class ClusterCase(harness.AnyCase):
 
     def start_pod(self, name, claim, script="sleep infinity", is_read_only=False):
         container = {"name": "main", "image": self.image, "command": ["bash", "-ec", script],
-                     "workingDir": "/data", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}
+                     "workingDir": "/data",
+                     "volumeMounts": [{"name": "data", "mountPath": "/data"}]}
         source = {"claimName": claim, "readOnly": is_read_only}
         spec = {"hostNetwork": True, "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
                 "securityContext": {"runAsUser": 1000, "fsGroup": 2000}, "containers": [container],
@@ -189,6 +192,18 @@ class Restarts(ClusterCase):
         wait_until(has_failed, "the new pod fails")
         self.plumeria.kubectl("rollout", "undo", "daemonset/plumeria-mount")
         self.assertEqual(self.plumeria.daemon_pid(), daemon)
+
+    def test_a_deleted_pod_serves_until_a_late_successor_comes(self):
+        log = self.claim("late") / "log"
+        self.start_pod("writer", "late", WRITER)
+        daemon = self.plumeria.daemon_pid()
+        self.plumeria.kubectl("set", "image", "daemonset/plumeria-mount", "*=localhost/missing")
+        self.plumeria.kubectl("delete", "pod", "-l", "app=plumeria-mount", "--wait=false")
+        time.sleep(45)  # Without volumes, the daemon would have ended by now.
+        self.plumeria.kubectl("rollout", "undo", "daemonset/plumeria-mount")
+        self.plumeria.kubectl("rollout", "status", "daemonset/plumeria-mount")
+        self.assertNotEqual(self.plumeria.daemon_pid(), daemon)
+        self.check_goes_on(log)
 
     def test_after_a_crash_the_volume_is_abnormal_and_new_pods_work(self):
         def restarts():

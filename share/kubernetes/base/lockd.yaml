@@ -4,6 +4,7 @@ kind: Deployment
 metadata: {name: plumeria-lockd}
 spec:
   replicas: 2
+  minReadySeconds: 10  # A new pod joins before an old one hands over.
   selector:
     matchLabels: {app: plumeria-lockd}
   template:
