@@ -71,7 +71,7 @@ class ClusterCase(harness.AnyCase):
     def tearDownClass(cls):
         """Uninstalling leaves no mount, not even a dead one, and a sound store."""
         cls.outside.umount()
-        cls.node.kubectl("delete", "-k", cls.plumeria.directory)
+        cls.node.kubectl("delete", "--wait=false", "-k", cls.plumeria.directory)
         wait_until(lambda: not cls.node.get("pods", "--all-namespaces")["items"], "all pods end")
         assert STORE not in cls.node.mount_table()
         cls.world.fsck(STORE)
