@@ -139,6 +139,15 @@ class Calls(DriverCase):
         self.client.unpublish("v", self.a)
         self.assertEqual(os.listdir(self.pods), [])
 
+    def test_a_volume_that_another_node_has_deleted_can_be_unpublished(self):
+        (self.client.publish("v", self.a) / "file").write_text("x")
+        other = self.world.mount(self.server, "other")
+        (other / "volumes/v").rename(other / "trash/1")
+        run("rm", "-r", other / "trash/1")
+        self.eventually(lambda: self.problem(self.a), 10, "the volume is abnormal")
+        self.client.unpublish("v", self.a)
+        self.assertEqual(os.listdir(self.pods), [])
+
     def test_the_command_line_and_the_socket(self):
         manual = (TREE / "man/plumeria-csi.8").read_text().replace("\\-", "-")
         self.assertEqual(*(set(re.findall(r"--\w+", text))
@@ -280,6 +289,14 @@ class Failures(DriverCase):
         self.driver = Driver(self.world, self.root.path)
         self.assertEqual((self.client.expand("v", 2 * MIB), capacity(self.a)), (2 * MIB, 2 * MIB))
         self.eventually(lambda: not self.problem(self.a), 30, "the volume is healthy")
+
+    @harness.not_on_a_pool("it kills the server")
+    def test_a_pod_can_leave_while_the_store_is_away(self):
+        (self.client.publish("v", self.a) / "file").write_text("x")
+        self.server.kill()
+        self.eventually(lambda: self.problem(self.a), 30, "the volume is abnormal")
+        self.client.unpublish("v", self.a)
+        self.assertEqual(os.listdir(self.pods), [])
 
     def test_a_daemon_that_is_replaced_and_then_dies(self):
         self.client.publish("v", self.a)
