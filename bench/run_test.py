@@ -69,8 +69,8 @@ class Run(Case):
 
 class Peers(Case):
     def test_those_of_no_suite(self):
-        found = self.measure("--peers embedded,one-copy,ceph-fuse seq")["seq"]
-        self.assertEqual(len(found.figures), 3 * len(found.distinct("metric")) - 1)  # no scrub
+        found = self.measure("--peers embedded,one-copy,erasure,ceph-fuse seq")["seq"]
+        self.assertEqual(len(found.figures), 4 * len(found.distinct("metric")) - 1)  # no scrub
 
     def test_the_checks_see_the_stale_reads_of_nfs(self):
         found = self.measure("kernel")["kernel"]

@@ -33,6 +33,9 @@ SYSTEMS = {
     "nfs": System("kernel NFS", "nfs.sh"),
     "pool": System("pool", "plumeria-rados.sh", is_on_ceph=True),
     "one-copy": System("pool of one copy", "plumeria-rados-size1.sh", is_on_ceph=True),
+    # These two start clusters of their own.
+    "three-copies": System("pool of three copies", "plumeria-rados-size3.sh"),
+    "erasure": System("erasure-coded data pool", "plumeria-rados-erasure.sh"),
     "cephfs": System("kernel CephFS", "cephfs.sh", is_on_ceph=True),
     "ceph-fuse": System("ceph-fuse", "ceph-fuse.sh", is_on_ceph=True),
     "simulator": System("simulator"),

@@ -8,7 +8,7 @@ _plumeria_options() {
     "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
       "top dashboard evict coordinator fsck logdump bench scrub discover upgrade version help" \
       "quota --version" ;;
-    mkfs) echo "--label --log-size --inode-size --lease $ceph" ;;
+    mkfs) echo "--label --log-size --inode-size --lease --data-pool $ceph" ;;
     discover) echo "--json --timeout" ;;
     upgrade) echo "--tls --json $ceph" ;;
     destroy) echo "--yes -y $ceph" ;;
@@ -32,7 +32,8 @@ _plumeria_options() {
     "cert revoke") echo "--authority --tls --json $ceph" ;;
     "snapshot create") echo "--tls --keep --json $ceph" ;;
     "snapshot send") echo "--tls --since --force $ceph" ;;
-    "snapshot list" | "snapshot receive" | "snapshot rollback") echo "--tls --json $ceph" ;;
+    "snapshot receive") echo "--tls --json --data-pool $ceph" ;;
+    "snapshot list" | "snapshot rollback") echo "--tls --json $ceph" ;;
     "snapshot delete") echo "--tls $ceph" ;;
     "snapshot mount") echo "--tls -o --fake --cache-size $ceph $daemon" ;;
     status) echo "--tls --json $ceph" ;;
@@ -80,7 +81,7 @@ _plumeria_value() {
     --rights)
       mapfile -t COMPREPLY < <(compgen -W "read-only read-write administrator" -- "$current")
       ;;
-    --name | --interval | -n) ;;
+    --data-pool | --name | --interval | -n) ;;
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
     --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | \
       --address | --table | --findings | --snapshot | --slot | --files | --size | --threads | \

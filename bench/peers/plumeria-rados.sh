@@ -1,6 +1,7 @@
 #!/bin/bash
 # Plumeria: a store on a pool, with a `plumeria lockd` as its coordinator. PLUMERIA_COPIES asks for
-# a pool of another size than two, and PLUMERIA_BENCH_LEASE for another lease.
+# a pool of another size than two, PLUMERIA_DATA_POOL for a data pool, and PLUMERIA_BENCH_LEASE for
+# another lease.
 . "$(dirname "$0")/ceph.bash"
 pool=plumeria${PLUMERIA_COPIES:-}
 name=${state##*/}
@@ -12,7 +13,8 @@ serve() {
     ceph osd pool create "$pool" 16
     ceph osd pool set "$pool" size "$PLUMERIA_COPIES" --yes-i-really-mean-it
   fi
-  "$plumeria" mkfs "$store" ${PLUMERIA_BENCH_LEASE:+--lease "$PLUMERIA_BENCH_LEASE"}
+  "$plumeria" mkfs "$store" ${PLUMERIA_BENCH_LEASE:+--lease "$PLUMERIA_BENCH_LEASE"} \
+    ${PLUMERIA_DATA_POOL:+--data-pool "$PLUMERIA_DATA_POOL"}
   start_server
 }
 

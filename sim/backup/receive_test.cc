@@ -41,6 +41,7 @@ TEST_P(SendAndReceive, TheCopyEqualsEachSnapshotAndNeedsNoRecovery) {
   ClusterOptions options{.store = from};
   options.geometry.inode_size = from == to ? 4096 : 512;
   options.pool.reports_holes = from == to;
+  options.pool.has_data_pool = from != to;
   Original original(options);
   TestStore copy(to);
   ASSERT_EQ(complaint(copy.receive(original.send("monday"))), "");

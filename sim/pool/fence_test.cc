@@ -20,8 +20,9 @@ Task<void> overwrite_until_refused(Process* process, Address place) {
 enum class Victim { runs, crashes, is_paused, is_cut_off };
 
 // Fences a process in the middle of its writes. Returns how many of them land afterwards.
-std::uint64_t late_writes(std::uint64_t seed, Victim fate) {
-  PoolWithStore store(seed, {.stragglers = 100'000, .map_delay_max = 200ms});
+std::uint64_t late_writes(std::uint64_t seed, Victim fate, bool has_data_pool = false) {
+  PoolWithStore store(
+      seed, {.stragglers = 100'000, .map_delay_max = 200ms, .has_data_pool = has_data_pool});
   Process &victim = store.add_process(), &fencer = store.add_process();
   for (std::uint64_t i = 0; i < written_objects; ++i) {
     victim.start(overwrite_until_refused(&victim, {file, i * object_size}));
@@ -48,6 +49,7 @@ TEST(PoolFence, NoWriteLandsAfterIt) {
   for (const Victim fate : {Victim::runs, Victim::crashes, Victim::is_paused, Victim::is_cut_off}) {
     for (std::uint64_t seed = 1; seed <= 15; ++seed) {
       EXPECT_EQ(late_writes(seed, fate), 0u) << "seed " << seed << ", fate " << raw(fate);
+      EXPECT_EQ(late_writes(seed, fate, /*has_data_pool=*/true), 0u) << seed << ", " << raw(fate);
     }
   }
 }
@@ -56,6 +58,15 @@ TEST(PoolFence, WithoutTheBarrierWritesLandAfterIt) {
   const Planted fault(Fault::fence_without_barrier);
   std::uint64_t late = 0;
   for (std::uint64_t seed = 1; seed <= 5; ++seed) late += late_writes(seed, Victim::is_cut_off);
+  EXPECT_GT(late, 0u);
+}
+
+TEST(PoolFence, WritesLandAfterItIfOnlyOnePoolIsProbed) {
+  const Planted fault(Fault::fence_probes_one_pool);
+  std::uint64_t late = 0;
+  for (std::uint64_t seed = 1; seed <= 5; ++seed) {
+    late += late_writes(seed, Victim::is_cut_off, /*has_data_pool=*/true);
+  }
   EXPECT_GT(late, 0u);
 }
 

@@ -71,11 +71,11 @@ TEST(PoolLifetime, RemovalSparesOtherStoresAndForeignObjects) {
   EXPECT_TRUE(store.open("other"));
 }
 
-TEST(PoolLifetime, AnInterruptedRemovalIsFinishedByTheNext) {
+void interrupt_removals(const PoolOptions& options) {
   std::uint64_t requests = 0;
   for (bool crashed = true; crashed; ++requests) {
     SCOPED_TRACE(requests);
-    PoolWithStore store(requests);
+    PoolWithStore store(requests, options);
     Process& survivor = fill_store(store);
     Node& node = store.simulation.add_node("remover");
     const auto instance = store.pool.open(node);
@@ -89,10 +89,16 @@ TEST(PoolLifetime, AnInterruptedRemovalIsFinishedByTheNext) {
     EXPECT_EQ(error_of(survivor.write({file, 0}, 9)), Errc::fenced);
     store.simulation.run_for(5s);
     EXPECT_THAT(store.pool.objects(), IsEmpty());
+    EXPECT_THAT(store.pool.objects(SimPool::in_data_pool()), IsEmpty());
     EXPECT_EQ(store.pool.snapshot_ids(), 0u);
     EXPECT_EQ(store.pool.clones(), 0u);
   }
   EXPECT_GT(requests, 20u);
+}
+
+TEST(PoolLifetime, AnInterruptedRemovalIsFinishedByTheNext) {
+  interrupt_removals({});
+  interrupt_removals({.has_data_pool = true});
 }
 
 TEST(PoolLifetime, ARemovalDoesNotBeginOnceItsClaimIsFenced) {
@@ -138,7 +144,7 @@ TEST(PoolLifetime, TheNameIsFreeAtOnceAndOldHandlesDoNotReachTheNewStore) {
 TEST(PoolLifetime, ALaterFormatIsNeitherOpenedNorRemoved) {
   PoolWithStore store;
   Writer label;
-  label.put(std::uint32_t{2});
+  label.put(std::uint32_t{3});
   label.put(checksum(label.view(), checksum(as_bytes("plumeria"))));
   store.pool.peek("control")->keys["plumeria"] = label.take();
   EXPECT_EQ(error_of(store.open()), Errc::version);

@@ -38,6 +38,8 @@ namespace plumeria::disk {
 INSTANTIATE_TEST_SUITE_P(
     SimulatedPool, DiskContract,
     testing::Values(sim::pool_case("one_handle", 1, {}, sim::Owner::same_handle),
+                    sim::pool_case("data_pool", 3, {.has_data_pool = true},
+                                   sim::Owner::other_handle),
                     sim::pool_case("two_handles_no_holes", 2, {.reports_holes = false},
                                    sim::Owner::other_handle)),
     contract_case_name);

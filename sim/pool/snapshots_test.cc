@@ -39,7 +39,9 @@ class Relay {
   }
 
  private:
-  static Address place_of(std::uint64_t number) { return {file, number % places * object_size}; }
+  static Address place_of(std::uint64_t number) {
+    return {number % 2 == 0 ? file : inodes, number % places * object_size};  // in both pools
+  }
   void pass_on() {
     Process& next = runner((acknowledged_ + 1) % 2);
     next.start(write_next(&next));
@@ -59,7 +61,9 @@ class Relay {
 
 // Makes snapshots under the relay, and returns how many are no cut at a moment of their creation.
 int wrong_snapshots(std::uint64_t seed) {
-  PoolWithStore store(seed, slow_pool);
+  PoolOptions options = slow_pool;
+  options.has_data_pool = seed % 2 == 0;
+  PoolWithStore store(seed, options);
   Relay relay(store);
   Process& maker = store.add_process();
   int wrong = 0;
@@ -255,11 +259,11 @@ TEST(PoolSnapshots, EveryReadOfADeletedOneIsStale) {
   }
 }
 
-TEST(PoolSnapshots, AnInterruptedDeletionIsFinishedByTheNext) {
+void interrupt_deletions(const PoolOptions& options) {
   std::uint64_t requests = 0;
   for (bool crashed = true; crashed; ++requests) {
     SCOPED_TRACE(requests);
-    PoolWithStore store(requests);
+    PoolWithStore store(requests, options);
     Process &writer = store.add_process(), &first = store.add_process();
     Process& second = store.add_process();
     ASSERT_TRUE(writer.write({file, 0}, 1));
@@ -277,6 +281,11 @@ TEST(PoolSnapshots, AnInterruptedDeletionIsFinishedByTheNext) {
     EXPECT_EQ(store.pool.clones(), 0u);
   }
   EXPECT_GT(requests, 6u);
+}
+
+TEST(PoolSnapshots, AnInterruptedDeletionIsFinishedByTheNext) {
+  interrupt_deletions({});
+  interrupt_deletions({.has_data_pool = true});
 }
 
 TEST(PoolSnapshots, ADeletionThatASilentWriterDelaysIsFinishedByTheNextCreation) {

@@ -111,7 +111,8 @@ class PoolWithStore {
 
   // Each of these four runs on the node `admin`.
   Result<std::unique_ptr<ObjectDisk>> create(std::string_view space = SimPool::default_namespace) {
-    return simulation.run(admin, ObjectDisk::create(admin.world(), pool.open(admin, space), "S"));
+    return simulation.run(admin,
+                          ObjectDisk::create(admin.world(), pool.open_for_mkfs(admin, space), "S"));
   }
   Result<std::unique_ptr<ObjectDisk>> open(std::string_view space = SimPool::default_namespace) {
     return simulation.run(admin, ObjectDisk::open(admin.world(), pool.open(admin, space), "S"));

@@ -15,12 +15,13 @@ SimPool::SimPool(Simulation& simulation, PoolOptions options, std::string name)
       options_(options),
       name_(std::move(name)),
       random_(simulation.stream(name_)),
-      placement_groups_(options.placement_groups) {}
+      placement_groups_(placement_groups()) {}
 SimPool::~SimPool() = default;
 
 std::uint32_t SimPool::placement_group_of(std::string_view object, std::string_view space) const {
   const std::uint64_t hash = checksum(as_bytes(object), checksum(as_bytes(space)));
-  return static_cast<std::uint32_t>(hash % options_.placement_groups);
+  const std::uint32_t first = space.ends_with(in_data_pool("")) ? options_.placement_groups : 0;
+  return first + static_cast<std::uint32_t>(hash % options_.placement_groups);
 }
 
 // --- Faults --------------------------------------------------------------------------------------
@@ -173,8 +174,9 @@ void SimPool::add_to_blocklist(Client& from, const std::string& address) {
   }
 }
 
-const ObjectState* SimPool::find(const ObjectName& name, disk::PoolSnapshot snapshot) {
-  const auto found = objects_.find(name);
+const ObjectState* SimPool::find(const Client& from, const disk::ObjectName& object,
+                                 disk::PoolSnapshot snapshot) {
+  const auto found = objects_.find({from.space_in(object.pool), object.name});
   if (found == objects_.end()) return nullptr;
   if (snapshot == disk::PoolSnapshot::head || snapshots_.contains(snapshot)) {
     return found->second.at(snapshot);
@@ -182,12 +184,16 @@ const ObjectState* SimPool::find(const ObjectName& name, disk::PoolSnapshot snap
   return random_.with_probability(1, 2) ? found->second.head() : nullptr;
 }
 
-Status SimPool::apply(const Client& from, const std::string& object,
+Status SimPool::apply(const Client& from, const disk::ObjectName& target,
                       const disk::ObjectChange& change) {
-  const auto entry = objects_.try_emplace({from.space, object}).first;
+  const std::string& object = target.name;
+  const disk::Pool which = from.resolve(target.pool);
+  CHECK(belongs_to(which, change.context.sequence));
+  const auto entry = objects_.try_emplace({from.space_in(which), object}).first;
   StoredObject& stored = entry->second;
   const std::uint64_t used_before = stored.used_bytes();
-  const Status done = stored.apply(change, used_bytes_ >= options_.quota);
+  const Status done = stored.apply(change, is_full_[which] || used_bytes_ >= options_.quota);
+  CHECK(which == disk::Pool::main || stored.head() == nullptr || stored.head()->keys.empty());
   used_bytes_ += stored.used_bytes() - used_before;
   if (stored.is_gone()) objects_.erase(entry);
   simulation_.mix(checksum(as_bytes(object), done.has_value()));
@@ -219,7 +225,8 @@ std::vector<std::string> SimPool::objects(std::string_view space) const {
 }
 
 ObjectState* SimPool::peek(std::string_view object, std::string_view space) {
-  const auto found = objects_.find({std::string(space), std::string(object)});
+  auto found = objects_.find({std::string(space), std::string(object)});
+  if (found == objects_.end()) found = objects_.find({in_data_pool(space), std::string(object)});
   return found == objects_.end() ? nullptr : found->second.head();
 }
 

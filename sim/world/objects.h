@@ -9,6 +9,9 @@
 // sent does not depend on its sender: it is carried out even if the node has crashed or is paused
 // by then, possibly much later. Only the answer is lost or has to wait.
 //
+// The cluster can also have an erasure-coded data pool, with placement groups and snapshot ids of
+// its own. Its objects have no keys and show no holes. Both pools draw on one quota.
+//
 // Ownership  The SimPool outlives its instances and the simulation's last event.
 // Threads    One, like all of sim.
 #pragma once
@@ -42,6 +45,7 @@ struct PoolOptions {
   Duration map_delay_max = 2s;       // until a placement group learns of a blocklist entry unasked
   std::uint32_t missed_notifications = 50'000;  // per million
   bool reports_holes = true;                    // within an object, as BlueStore does
+  bool has_data_pool = false;  // with as many placement groups again; not with `hardware`
   // If set, it decides how long requests take. Its placement groups are those of the pool.
   Hardware* hardware = nullptr;
 };
@@ -73,9 +77,18 @@ class SimPool {
 
   // An instance for the present life of `node`; to be destroyed with the node's other objects.
   std::unique_ptr<disk::ObjectStore> open(Node& node, std::string_view space = default_namespace);
+  // Like open(), but the instance uses the data pool already, if the cluster has one.
+  std::unique_ptr<disk::ObjectStore> open_for_mkfs(Node& node,
+                                                   std::string_view space = default_namespace);
+  // What the calls below take as `space` for that namespace of the data pool.
+  static std::string in_data_pool(std::string_view space = default_namespace) {
+    return std::string(space) + "/data";
+  }
 
-  // While a placement group is stalled, its requests wait.
-  std::uint32_t placement_groups() const { return options_.placement_groups; }
+  // While a placement group is stalled, its requests wait. Those of the data pool come last.
+  std::uint32_t placement_groups() const {
+    return options_.placement_groups * (options_.has_data_pool ? 2 : 1);
+  }
   std::uint32_t placement_group_of(std::string_view object,
                                    std::string_view space = default_namespace) const;
   void set_stalled(std::uint32_t placement_group, bool is_stalled);
@@ -90,6 +103,7 @@ class SimPool {
   // Ends all stalls, absences and cuts.
   void heal();
   void set_quota(std::uint64_t bytes) { options_.quota = bytes; }
+  void set_full(disk::Pool which, bool is_full) { is_full_[which] = is_full; }  // at any quota
   // Without figures usage() fails with Errc::unavailable, as in a cluster without a manager.
   void set_has_figures(bool has_figures) { has_figures_ = has_figures; }
 
@@ -110,7 +124,7 @@ class SimPool {
 
   // For tests and checkers: outside of time, without effect on the trace.
   std::vector<std::string> objects(std::string_view space = default_namespace) const;  // sorted
-  // Null if the object does not exist. Changing it is damage.
+  // Null if neither pool has the object. Changing it is damage.
   ObjectState* peek(std::string_view object, std::string_view space = default_namespace);
   // Holds the objects and snapshots that `other` holds. Requires: nothing is under way here.
   void become_copy_of(const SimPool& other);
@@ -124,7 +138,14 @@ class SimPool {
  private:
   class Instance;
   using Epoch = std::uint64_t;  // of the cluster map; each blocklist entry begins a new one
-  using ObjectName = std::pair<std::string, std::string>;  // namespace and object
+  using StoredName = std::pair<std::string, std::string>;  // namespace and object
+
+  // The pools' snapshot ids are far apart, so that one in the wrong pool is noticed.
+  static constexpr std::uint64_t data_snapshots_above = 1u << 30;
+  static bool belongs_to(disk::Pool which, disk::PoolSnapshot id) {
+    return id == disk::PoolSnapshot::head ||
+           (id > disk::PoolSnapshot{data_snapshots_above}) == (which == disk::Pool::data);
+  }
 
   // The sender of a request. It outlives its instance while requests are in flight.
   struct Client {
@@ -134,6 +155,12 @@ class SimPool {
     Epoch epoch = 0;
     std::optional<std::string> watched;
     Instance* instance = nullptr;  // null once it is destroyed
+    bool uses_data_pool = false;
+
+    disk::Pool resolve(disk::Pool which) const { return uses_data_pool ? which : disk::Pool::main; }
+    std::string space_in(disk::Pool which) const {
+      return resolve(which) == disk::Pool::data ? in_data_pool(space) : space;
+    }
   };
   struct PlacementGroup {
     Epoch epoch = 0;
@@ -163,18 +190,21 @@ class SimPool {
 
   Status check_blocklist(const Client& from, std::uint32_t placement_group);
   void add_to_blocklist(Client& from, const std::string& address);
-  const ObjectState* find(const ObjectName& name, disk::PoolSnapshot snapshot);
-  Status apply(const Client& from, const std::string& object, const disk::ObjectChange& change);
+  const ObjectState* find(const Client& from, const disk::ObjectName& object,
+                          disk::PoolSnapshot snapshot);
+  Status apply(const Client& from, const disk::ObjectName& object,
+               const disk::ObjectChange& change);
   void remove_snapshot(disk::PoolSnapshot id);
 
   Simulation& simulation_;
   PoolOptions options_;
   const std::string name_;
   RandomStream random_;
-  std::map<ObjectName, StoredObject> objects_;
+  std::map<StoredName, StoredObject> objects_;
   std::uint64_t used_bytes_ = 0;
   std::set<disk::PoolSnapshot> snapshots_;
-  std::uint64_t last_snapshot_ = 0;
+  disk::PerPool<std::uint64_t> last_snapshot_{0, data_snapshots_above};
+  disk::PerPool<bool> is_full_;
   std::vector<PlacementGroup> placement_groups_;
   Epoch epoch_ = 0;
   std::uint64_t reconnections_ = 0;

@@ -48,11 +48,11 @@ class SimPool::Instance final : public disk::ObjectStore {
   using Names = std::vector<std::string>;
   using Answers = std::vector<Bytes>;
 
-  Instance(SimPool& pool, Node& node, std::string_view space)
+  Instance(SimPool& pool, Node& node, std::string_view space, bool uses_data_pool)
       : pool_(pool), executor_(node.world().executor), watcher_ended_(executor_) {
     const std::string its_address = absl::StrCat(node.name(), ":", ++pool.last_instance_);
-    client_ = std::make_shared<Client>(
-        Client{node, node.life(), std::string(space), its_address, pool.epoch_, {}, this});
+    client_ = std::make_shared<Client>(Client{
+        node, node.life(), std::string(space), its_address, pool.epoch_, {}, this, uses_data_pool});
     ++pool_.instances_;
   }
   ~Instance() override {
@@ -60,34 +60,47 @@ class SimPool::Instance final : public disk::ObjectStore {
     --pool_.instances_;
   }
 
-  Task<Result<disk::ObjectContent>> read(std::string object, disk::ObjectRead question) override {
+  Task<Status> use_data_pool(disk::PoolId) override {
+    return ask_monitors<void>([](SimPool& pool, Client& from) -> Status {
+      if (!pool.options_.has_data_pool) return fail(Errc::no_entry, "the data pool");
+      from.uses_data_pool = true;
+      return {};
+    });
+  }
+  std::optional<disk::PoolId> data_pool() const override {
+    return client_->uses_data_pool ? std::optional(disk::PoolId{2}) : std::nullopt;
+  }
+
+  Task<Result<disk::ObjectContent>> read(disk::ObjectName object,
+                                         disk::ObjectRead question) override {
     return ask<disk::ObjectContent>(
         group_of(object), pool_.counts_.reads,
         [object, question](SimPool& pool, Client& from) -> Result<disk::ObjectContent> {
-          const ObjectState* state = pool.find({from.space, object}, question.snapshot);
-          if (state == nullptr) return fail(Errc::no_entry, object);
+          const ObjectState* state = pool.find(from, object, question.snapshot);
+          if (state == nullptr) return fail(Errc::no_entry, object.name);
           return state->read(question);
         });
   }
 
-  Task<Result<Extents>> extents(std::string object, disk::Extent range,
+  Task<Result<Extents>> extents(disk::ObjectName object, disk::Extent range,
                                 disk::PoolSnapshot snapshot) override {
-    return ask<Extents>(group_of(object), pool_.counts_.reads,
-                        [=](SimPool& pool, Client& from) -> Result<Extents> {
-                          const ObjectState* state = pool.find({from.space, object}, snapshot);
-                          if (state == nullptr) return fail(Errc::no_entry, object);
-                          return state->extents(range, pool.options_.reports_holes);
-                        });
+    return ask<Extents>(
+        group_of(object), pool_.counts_.reads, [=](SimPool& pool, Client& from) -> Result<Extents> {
+          const ObjectState* state = pool.find(from, object, snapshot);
+          if (state == nullptr) return fail(Errc::no_entry, object.name);
+          const bool is_replicated = from.resolve(object.pool) == disk::Pool::main;
+          return state->extents(range, is_replicated && pool.options_.reports_holes);
+        });
   }
 
-  Task<Result<bool>> may_differ(std::string object, disk::PoolSnapshot older,
+  Task<Result<bool>> may_differ(disk::ObjectName object, disk::PoolSnapshot older,
                                 disk::PoolSnapshot newer) override {
     return ask<bool>(group_of(object), pool_.counts_.reads, [=](SimPool& pool, Client& from) {
-      return pool.find({from.space, object}, older) != pool.find({from.space, object}, newer);
+      return pool.find(from, object, older) != pool.find(from, object, newer);
     });
   }
 
-  Task<Status> change(std::string object, disk::ObjectChange change) override {
+  Task<Status> change(disk::ObjectName object, disk::ObjectChange change) override {
     if (recorder_ && reconnections_ != pool_.reconnections_) {
       return change_from_new_address(std::move(object), std::move(change));
     }
@@ -99,11 +112,12 @@ class SimPool::Instance final : public disk::ObjectStore {
   }
 
   // Like RADOS, it also lists a removed object of which a clone is left.
-  Task<Result<Names>> list_objects(std::size_t limit) override {
-    return ask<Names>(0, pool_.counts_.reads, [limit](SimPool& pool, Client& from) {
+  Task<Result<Names>> list_objects(disk::Pool which, std::size_t limit) override {
+    return ask<Names>(0, pool_.counts_.reads, [which, limit](SimPool& pool, Client& from) {
+      const std::string space = from.space_in(which);
       Names names;
       for (const auto& [name, stored] : pool.objects_) {
-        if (name.first == from.space && names.size() < limit) names.push_back(name.second);
+        if (name.first == space && names.size() < limit) names.push_back(name.second);
       }
       return names;
     });
@@ -112,7 +126,8 @@ class SimPool::Instance final : public disk::ObjectStore {
   Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_another() override {
     Serve<void> greet = [](SimPool&, Client&) { return Status(); };
     CO_TRY_STATUS(co_await ask_monitors<void>(std::move(greet)));
-    co_return pool_.open(client_->node, client_->space);
+    co_return std::make_unique<Instance>(pool_, client_->node, client_->space,
+                                         client_->uses_data_pool);
   }
 
   std::string address() const override { return client_->address; }
@@ -137,9 +152,11 @@ class SimPool::Instance final : public disk::ObjectStore {
     });
   }
 
-  Task<Status> probe() override {
+  Task<Status> probe_pool(disk::Pool which) override {
+    const std::uint32_t count = pool_.options_.placement_groups;
+    const std::uint32_t first = client_->resolve(which) == disk::Pool::data ? count : 0;
     std::vector<Task<Status>> reads;
-    for (std::uint32_t group = 0; group < pool_.placement_groups(); ++group) {
+    for (std::uint32_t group = first; group < first + count; ++group) {
       reads.push_back(
           ask<void>(group, pool_.counts_.others, [](SimPool&, Client&) { return Status(); }));
     }
@@ -184,13 +201,15 @@ class SimPool::Instance final : public disk::ObjectStore {
     co_return co_await answers;
   }
 
-  Task<Result<disk::PoolSnapshot>> create_snapshot_id() override {
-    return ask_monitors<disk::PoolSnapshot>([](SimPool& pool, Client&) {
-      return *pool.snapshots_.insert(disk::PoolSnapshot{++pool.last_snapshot_}).first;
+  Task<Result<disk::PoolSnapshot>> create_snapshot_id(disk::Pool which) override {
+    return ask_monitors<disk::PoolSnapshot>([which](SimPool& pool, Client& from) {
+      return *pool.snapshots_.insert(disk::PoolSnapshot{++pool.last_snapshot_[from.resolve(which)]})
+                  .first;
     });
   }
 
-  Task<Status> remove_snapshot_id(disk::PoolSnapshot id) override {
+  Task<Status> remove_snapshot_id(disk::Pool which, disk::PoolSnapshot id) override {
+    CHECK(belongs_to(client_->resolve(which), id));
     return ask_monitors<void>([id](SimPool& pool, Client&) {
       pool.remove_snapshot(id);
       return Status();
@@ -201,7 +220,9 @@ class SimPool::Instance final : public disk::ObjectStore {
     return ask_monitors<disk::Usage>([](SimPool& pool, Client&) -> Result<disk::Usage> {
       if (!pool.has_figures_) return fail(Errc::unavailable, "the usage of the pool");
       const std::uint64_t total = pool.options_.quota;
-      return disk::Usage{total, total - std::min(total, pool.used_bytes_)};
+      const std::uint64_t left = total - std::min(total, pool.used_bytes_);
+      return disk::usage_of_both({total, pool.is_full_.main ? 0 : left},
+                                 {total, pool.is_full_.data ? 0 : left});
     });
   }
 
@@ -218,7 +239,7 @@ class SimPool::Instance final : public disk::ObjectStore {
     bool has_ended = false;
   };
 
-  Task<Status> change_from_new_address(std::string object, disk::ObjectChange wanted) {
+  Task<Status> change_from_new_address(disk::ObjectName object, disk::ObjectChange wanted) {
     const std::string next = absl::StrCat(client_->node.name(), ":", ++pool_.last_instance_);
     CO_TRY_STATUS(co_await recorder_(next, /*was_blocklisted=*/false));
     if (pool_.watches_.erase(client_->address) > 0) pool_.watches_[next] = client_;
@@ -227,8 +248,8 @@ class SimPool::Instance final : public disk::ObjectStore {
     co_return co_await change(std::move(object), std::move(wanted));
   }
 
-  std::uint32_t group_of(const std::string& object) const {
-    return pool_.placement_group_of(object, client_->space);
+  std::uint32_t group_of(const disk::ObjectName& object) const {
+    return pool_.placement_group_of(object.name, client_->space_in(object.pool));
   }
 
   template <class T>
@@ -325,7 +346,11 @@ class SimPool::Instance final : public disk::ObjectStore {
 };
 
 std::unique_ptr<disk::ObjectStore> SimPool::open(Node& node, std::string_view space) {
-  return std::make_unique<Instance>(*this, node, space);
+  return std::make_unique<Instance>(*this, node, space, /*uses_data_pool=*/false);
+}
+
+std::unique_ptr<disk::ObjectStore> SimPool::open_for_mkfs(Node& node, std::string_view space) {
+  return std::make_unique<Instance>(*this, node, space, options_.has_data_pool);
 }
 
 }  // namespace plumeria::sim

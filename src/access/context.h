@@ -3,6 +3,7 @@
 // daemon works in /.
 #pragma once
 
+#include <string>
 #include <string_view>
 
 #include "access/identity.h"
@@ -17,6 +18,7 @@ struct Context {
   MachineIdentity identity;
   Duration server_timeout = 30s;
   stores::CephOptions ceph;
+  std::string data_pool;  // for a store that is made on a pool; may be empty
   Tell tell = [](std::string_view) {};
 };
 

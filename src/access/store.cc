@@ -88,6 +88,10 @@ tl::unexpected<Error> not_on_a_pool(const std::string& name) {
 }  // namespace
 
 Result<std::unique_ptr<Store>> find_store(const std::string& text, Naming naming, Context context) {
+  if (!context.data_pool.empty() && !stores::is_rados_url(text)) {
+    return fail(Errc::invalid,
+                text + " cannot have a data pool (--data-pool is for rados://POOL/NAME)");
+  }
   TRY(const Location location, locate(text, naming, context));
   switch (location.kind) {
     case Location::Kind::directory:

@@ -185,6 +185,7 @@ void StoreReport::json_fields(json::Coder coder) {
   coder.sparse("late_changes", late_changes);
   coder.sparse("total", total);
   coder.sparse("available", available);
+  coder.sparse("data_pool", data_pool);
   coder.sparse("revoked_certificates", revoked);
 }
 

@@ -39,6 +39,7 @@ struct StoreReport {
   std::optional<std::vector<LateChanges>> late_changes;
   // Of a pool, if the cluster has figures:
   std::optional<std::uint64_t> total, available;
+  std::optional<std::string> data_pool;
   std::optional<std::vector<CertificateId>> revoked;  // of a directory that is not in use
   void json_fields(json::Coder coder);
 };

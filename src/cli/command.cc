@@ -82,6 +82,14 @@ void add_ceph_options(Command command) {
       .shows_default("30");
 }
 
+void add_data_pool_option(Command command) {
+  command
+      .option("--data-pool", "POOL", command.invocation().context.data_pool,
+              "for a new store on rados://: a second pool for the data of large files, which may "
+              "be erasure-coded")
+      .not_empty();
+}
+
 void add_tls_option(Command command) {
   access::Context& context = command.invocation().context;
   // If the variable is set but unusable, the command fails rather than connect without TLS.

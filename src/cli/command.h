@@ -46,6 +46,8 @@ Exit print(std::string_view text);
 void add_json_flag(Command command, const char* help = "as JSON, for programs");
 // --ceph-conf, --ceph-user and --ceph-keyring, and --timeout unless the command has its own.
 void add_ceph_options(Command command);
+// --data-pool, for a command that can make a store.
+void add_data_pool_option(Command command);
 // --tls, and PLUMERIA_TLS.
 void add_tls_option(Command command);
 // Both of these, for a command that reaches any kind of store.

@@ -14,9 +14,10 @@ function(add_ceph_test name tier filter)
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/with ${ARGN} --
       $<TARGET_FILE:ceph_test> --gtest_filter=${filter})
 endfunction()
-add_ceph_test(memstore quick -Fence.* --memstore)
-add_ceph_test(bluestore long -Fence.* --bluestore)
+add_ceph_test(memstore quick -Fence.*:Erasure* --memstore)
+add_ceph_test(bluestore long -Fence.*:Erasure* --bluestore)
 add_ceph_test(fence full Fence.* --osds 3 --no-manager)
+add_ceph_test(erasure long Erasure* --erasure)
 
 # The table "Releases of Ceph" in docs/guide/pool.md. Each entry is CLUSTER.LIBRADOS.
 foreach(pair bookworm.host trixie.host sid.host trixie.trixie sid.trixie sid.sid)

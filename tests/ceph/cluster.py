@@ -22,7 +22,7 @@ import sys
 import time
 import uuid
 
-POOL = "plumeria"
+POOL, DATA_POOL = "plumeria", "plumeria-data"
 DEFAULT_ADDRESS = "127.0.0.1"
 MONITORS = {"a": "mon", "b": "mon.b", "c": "mon.c"}  # Ceph's name of each, and that of its files
 TIMEOUT_S = 300  # for each step; a busy machine needs many times the usual seconds
@@ -187,9 +187,11 @@ class Cluster:
         self._start_osds(range(options.osds))
         self._command("osd pool create", pool=POOL, pg_num=options.pgs, pgp_num=options.pgs)
         self._command("osd pool application enable", pool=POOL, app="plumeria")
+        if options.erasure:
+            self._make_data_pool(options.pgs)
         # The manager's modules are missing on purpose.
         self._command("health mute", code="MGR_MODULE_ERROR", sticky=True)
-        self._wait_for_pool()
+        self._wait_for_pool(POOL)
         (self.data / "complete").touch()
 
     def resume(self):
@@ -198,7 +200,7 @@ class Cluster:
         if (self.data / "mgr").exists():
             self._start_manager()
         self._start_osds(self.osds())
-        self._wait_for_pool()
+        self._wait_for_pool(POOL)
 
     def start_osd(self, number):
         self._start_osds([number])
@@ -290,12 +292,21 @@ class Cluster:
         (self.data / f"osd.{number}").mkdir()
         self._call("ceph-osd", "-i", number, "--mkfs", "--osd-uuid", identity, "--no-mon-config")
 
-    def _wait_for_pool(self):
+    def _make_data_pool(self, groups):
+        self._command("osd erasure-code-profile set", name=DATA_POOL,
+                      profile=["k=2", "m=1", "crush-failure-domain=osd"])
+        self._command("osd pool create", pool=DATA_POOL, pg_num=groups, pgp_num=groups,
+                      pool_type="erasure", erasure_code_profile=DATA_POOL)
+        self._command("osd pool set", pool=DATA_POOL, var="allow_ec_overwrites", val="true")
+        self._command("osd pool application enable", pool=DATA_POOL, app="plumeria")
+        self._wait_for_pool(DATA_POOL)
+
+    def _wait_for_pool(self, name):
         # A listing asks every placement group, and waits for those that are not active yet.
-        self._call("rados", "--pool", POOL, "ls")
+        self._call("rados", "--pool", name, "ls")
         if (self.data / "mgr").exists():
             self._wait("the manager's figures", lambda: any(
-                pool["name"] == POOL and pool["stats"]["max_avail"] > 0
+                pool["name"] == name and pool["stats"]["max_avail"] > 0
                 for pool in self._command("df")["pools"]))
 
     def _command(self, prefix, data="", **arguments):

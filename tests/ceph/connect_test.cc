@@ -60,9 +60,10 @@ TEST_F(Connect, DocumentedCapabilitiesSufficeAndTheirCheckLeavesNothing) {
     const std::string blocklist = ceph_command("osd blocklist ls");
     must(wait(check_may_fence(*store)));
     EXPECT_EQ(ceph_command("osd blocklist ls"), blocklist);
-    EXPECT_THAT(must(wait(store->list_objects(1))), testing::IsEmpty());
+    EXPECT_THAT(must(wait(store->list_objects(Pool::main, 1))), testing::IsEmpty());
     EXPECT_GT(must(wait(store->usage())).available, 0u);
-    must(wait(store->remove_snapshot_id(must(wait(store->create_snapshot_id())))));
+    must(wait(
+        store->remove_snapshot_id(Pool::main, must(wait(store->create_snapshot_id(Pool::main))))));
     must(wait(store->blocklist(must(wait(store->connect_another()))->address())));
     must(wait(store->probe()));
   }
@@ -230,6 +231,34 @@ TEST_F(Connect, ErasureCodedPool) {
   expect_refusal({}, Errc::not_supported, {"erasure-coded", "use a replicated pool"});
 }
 
+TEST_F(Connect, UnfitDataPool) {
+  const ExtraPool coded(R"("pg_num": 1, "pool_type": "erasure")");
+  const auto store = connect();
+  const auto expect = [&](const std::string& name, const std::string& phrase) {
+    const Status chosen = wait(choose_data_pool(*store, name));
+    EXPECT_THAT(chosen ? "" : chosen.error().message(), testing::HasSubstr(phrase));
+  };
+  expect(coded.name(), "ceph osd pool set " + coded.name() + " allow_ec_overwrites true");
+  expect("absent", "ceph osd pool create absent");
+  expect(url.pool, "is the store's main pool");
+  coded.command("osd pool application enable", R"("app": "cephfs")");
+  expect(coded.name(), "belongs to CephFS");
+}
+
+TEST_F(Connect, StoreWhoseDataPoolWasReplacedCanOnlyBeRemoved) {
+  const ExtraPool data;
+  const auto made = create_disk(data.name());
+  data.remove();
+  const disk::Address in_file{disk::Segment{1ull << 63}, 0};
+  EXPECT_TRUE(
+      eventually([&] { return error_of(wait(made->read(in_file, 1))) == Errc::not_a_store; }));
+  data.command("osd pool create", R"("pg_num": 1)");
+  EXPECT_EQ(error_of(wait(disk::ObjectDisk::open(world(), connect(), url.text()))), Errc::corrupt);
+  const auto store = connect();
+  must(wait(disk::ObjectDisk::finish_removal(world(), *store, url.text())));
+  EXPECT_THAT(must(wait(store->list_objects(Pool::main, 1))), testing::IsEmpty());
+}
+
 TEST_F(Connect, PoolOfCephFs) {
   const ExtraPool pool;
   pool.command("osd pool application enable", R"("app": "cephfs")");
@@ -251,7 +280,7 @@ TEST_F(Connect, NameThatIsTakenOrIsNoStore) {
   must(wait(store->change("foreign", {.steps = {disk::ObjectChange::Create{}}})));
   EXPECT_EQ(error_of(open()), Errc::not_a_store);
   EXPECT_EQ(error_of(wait(disk::ObjectDisk::create(world(), connect(), url.text()))), Errc::exist);
-  EXPECT_THAT(must(wait(store->list_objects(9))), testing::ElementsAre("foreign"));
+  EXPECT_THAT(must(wait(store->list_objects(Pool::main, 9))), testing::ElementsAre("foreign"));
 }
 
 }  // namespace

@@ -8,6 +8,8 @@ namespace {
 // As in a cluster, leases are fenced by another client than the one that writes.
 class RadosHarness final : public ContractHarness {
  public:
+  explicit RadosHarness(const std::string& data_pool = "")
+      : coordinator_(pool_.create_disk(data_pool)) {}
   ~RadosHarness() override {
     EXPECT_TRUE(pool_.wait(mount_->close()));
     EXPECT_TRUE(pool_.wait(coordinator_->begin_removal(LeaseNumber::none)));
@@ -22,7 +24,7 @@ class RadosHarness final : public ContractHarness {
 
  private:
   stores::RealPool pool_;
-  const std::unique_ptr<ObjectDisk> coordinator_ = pool_.create_disk();
+  const std::unique_ptr<ObjectDisk> coordinator_;
   const std::unique_ptr<ObjectDisk> mount_ = pool_.open_disk();
 };
 
@@ -30,6 +32,11 @@ INSTANTIATE_TEST_SUITE_P(Rados, DiskContract,
                          testing::Values(ContractCase{
                              "rados", [] { return std::make_unique<RadosHarness>(); }}),
                          contract_case_name);
+INSTANTIATE_TEST_SUITE_P(
+    Erasure, DiskContract,
+    testing::Values(ContractCase{
+        "erasure", [] { return std::make_unique<RadosHarness>(stores::erasure_coded_pool); }}),
+    contract_case_name);
 
 }  // namespace
 }  // namespace plumeria::disk

@@ -6,6 +6,7 @@
 // difference is a late write. In every other round the victim stands still from before the fence
 // until after the first reading, like a stopped process.
 #include "base/testing/fault.h"
+#include "disk/object/object_id.h"
 #include "tests/ceph/test_cluster.h"
 
 namespace plumeria::stores {
@@ -109,6 +110,76 @@ TEST_F(Fence, WritesLandAfterItWithoutTheReadOfEachPlacementGroup) {
   int late = 0;
   for (int attempt = 0; attempt < 5 && late == 0; ++attempt) late = rounds_with_late_write();
   EXPECT_GT(late, 0);
+  plant(Fault::none);
+}
+
+// The main pool has one placement group here, so one OSD serves only the data pool. That OSD is
+// stopped, with a write of the victim in its socket, when the fence begins.
+class ErasureFence : public testing::Test, public RealPool {
+ protected:
+  ErasureFence() { url.pool = main_.name(); }
+
+  // Whether the fence ends before the OSD has seen the write, and the write lands all the same.
+  bool accepts_late_write() {
+    url.name = fresh_name();
+    const std::string all = "012";
+    const std::string osd = all.substr(all.find_first_not_of(osds_of(url.pool, "any")), 1);
+    auto object = disk::object::ObjectId::data(disk::Segment{1ull << 63}, 0);
+    while (!osds_of(erasure_coded_pool, object.name()).starts_with(osd)) ++object.number;
+    const disk::Address place{object.segment, object.number * disk::object::object_size};
+
+    const disk::LeaseNumber lease{1};
+    const auto coordinator = create_disk(erasure_coded_pool), victim = open_disk();
+    const auto write = [&](std::string_view text) {
+      return victim->write(place, SharedBytes::copy_of(as_bytes(text)), lease,
+                           disk::Durability::retain);
+    };
+    must(wait(coordinator->admit(lease)));
+    must(wait(write("old")));
+
+    std::optional<Status> written, fenced;
+    std::optional<StoppedDaemon> stopped(std::in_place, "osd." + osd);
+    tasks_.spawn(keep(write("new"), &written));
+    tasks_.spawn(keep(coordinator->fence(lease), &fenced));
+    const TimePoint until = executor.now() + 3s;
+    CHECK(eventually([&] { return fenced || executor.now() > until; }));
+    const bool has_ended_early = fenced.has_value();
+    stopped.reset();
+    CHECK(eventually([&] { return tasks_.running() == 0; }));
+    must(*fenced);
+    const Bytes found = must(wait(coordinator->read(place, 3)));
+    (void)wait(victim->close());
+    (void)wait(coordinator->close());
+    return has_ended_early && as_text(found) == "new";
+  }
+
+ private:
+  static Task<void> keep(Task<Status> task, std::optional<Status>* result) {
+    result->emplace(co_await task);
+  }
+  // A text that begins with their numbers, the primary first, and has no others.
+  std::string osds_of(const std::string& pool, const std::string& object) const {
+    const std::string map =
+        ceph_command("osd map", absl::StrCat(R"("pool": ")", pool, R"(", "object": ")", object,
+                                             R"(", "nspace": ")", url.name, "\""));
+    return map.substr(map.rfind('[') + 1);
+  }
+
+  const ExtraPool main_;
+  TaskScope tasks_;
+};
+
+TEST_F(ErasureFence, NoWriteLandsAfterIt) {
+  for (int round = 0; round < 5; ++round) EXPECT_FALSE(accepts_late_write());
+}
+
+TEST_F(ErasureFence, WritesLandAfterItIfOnlyOnePoolIsProbed) {
+  plant(Fault::fence_probes_one_pool);
+  // The OSD that wakes up finds both the write and the new map.
+  int rounds = 1;
+  while (rounds <= 20 && !accepts_late_write()) ++rounds;
+  std::printf("the first late write landed in round %d\n", rounds);
+  EXPECT_LE(rounds, 20);
   plant(Fault::none);
 }
 

@@ -116,44 +116,44 @@ TEST_F(Objects, ExtentsCoverTheData) {
 
 TEST_F(Objects, NamespacesAreApart) {
   for (const char* object : {"a", "b", "o"}) must(change({.steps = {Change::Create{}}}, object));
-  EXPECT_THAT(must(wait(store->list_objects(9))), UnorderedElementsAre("a", "b", "o"));
-  EXPECT_EQ(must(wait(store->list_objects(2))).size(), 2u);
+  EXPECT_THAT(must(wait(store->list_objects(Pool::main, 9))), UnorderedElementsAre("a", "b", "o"));
+  EXPECT_EQ(must(wait(store->list_objects(Pool::main, 2))).size(), 2u);
   url.name = fresh_name();
   store = connect();
-  EXPECT_THAT(must(wait(store->list_objects(9))), IsEmpty());
+  EXPECT_THAT(must(wait(store->list_objects(Pool::main, 9))), IsEmpty());
   EXPECT_EQ(error_of(read({})), Errc::no_entry);
 }
 
 TEST_F(Objects, SnapshotKeepsWhatALaterContextChanges) {
   must(change({.steps = {writing(0, "old")}}));
-  const PoolSnapshot id = must(wait(store->create_snapshot_id()));
+  const PoolSnapshot id = must(wait(store->create_snapshot_id(Pool::main)));
   must(change({.steps = {writing(0, "new")}, .context = {id, {id}}}));
   EXPECT_EQ(text(id), "old");
   EXPECT_EQ(text(), "new");
   EXPECT_EQ(error_of(change({.steps = {writing(0, "x")}, .checks_context = true})), Errc::stale);
   must(change({.steps = {Change::Remove{}}, .context = {id, {id}}}));
   EXPECT_THAT(must(wait(store->extents("o", {0, 100}, id))), ElementsAre(Extent{0, 3}));
-  EXPECT_THAT(must(wait(store->list_objects(9))), IsEmpty());
-  must(wait(store->remove_snapshot_id(id)));
-  must(wait(store->remove_snapshot_id(id)));
+  EXPECT_THAT(must(wait(store->list_objects(Pool::main, 9))), IsEmpty());
+  must(wait(store->remove_snapshot_id(Pool::main, id)));
+  must(wait(store->remove_snapshot_id(Pool::main, id)));
 }
 
 TEST_F(Objects, AnObjectDiffersOnlyBetweenTheSnapshotsAroundItsChange) {
   const auto differs = [this](PoolSnapshot older, PoolSnapshot newer) {
     return must(wait(store->may_differ("o", older, newer)));
   };
-  const PoolSnapshot a = must(wait(store->create_snapshot_id()));
+  const PoolSnapshot a = must(wait(store->create_snapshot_id(Pool::main)));
   EXPECT_FALSE(differs(a, PoolSnapshot::head));
   must(change({.steps = {writing(0, "old")}, .context = {a, {a}}}));
-  const PoolSnapshot b = must(wait(store->create_snapshot_id()));
-  const PoolSnapshot c = must(wait(store->create_snapshot_id()));
+  const PoolSnapshot b = must(wait(store->create_snapshot_id(Pool::main)));
+  const PoolSnapshot c = must(wait(store->create_snapshot_id(Pool::main)));
   EXPECT_TRUE(differs(a, b));
   EXPECT_FALSE(differs(b, PoolSnapshot::head));
   must(change({.steps = {Change::Remove{}}, .context = {c, {c, b, a}}}));
   EXPECT_TRUE(differs(a, b));
   EXPECT_FALSE(differs(b, c));
   EXPECT_TRUE(differs(c, PoolSnapshot::head));
-  for (const PoolSnapshot id : {a, b, c}) must(wait(store->remove_snapshot_id(id)));
+  for (const PoolSnapshot id : {a, b, c}) must(wait(store->remove_snapshot_id(Pool::main, id)));
 }
 
 TEST_F(Objects, BlocklistRefusesOneInstanceOnly) {

@@ -20,6 +20,9 @@
 
 namespace plumeria::stores {
 
+using disk::Pool;
+
+constexpr const char* erasure_coded_pool = "plumeria-data";  // of tests/ceph/start --erasure
 // For what must happen soon, on a machine that may be very busy.
 constexpr Duration generous_timeout = 120s;
 
@@ -133,8 +136,10 @@ class RealPool {
   std::unique_ptr<disk::ObjectStore> connect() {
     return must(try_to_connect({.timeout = generous_timeout}));
   }
-  std::unique_ptr<disk::ObjectDisk> create_disk() {
-    return must(wait(disk::ObjectDisk::create(world(), connect(), url.text())));
+  std::unique_ptr<disk::ObjectDisk> create_disk(const std::string& data_pool = "") {
+    std::unique_ptr<disk::ObjectStore> instance = connect();
+    if (!data_pool.empty()) must(wait(choose_data_pool(*instance, data_pool)));
+    return must(wait(disk::ObjectDisk::create(world(), std::move(instance), url.text())));
   }
   std::unique_ptr<disk::ObjectDisk> open_disk() {
     return must(wait(disk::ObjectDisk::open(world(), connect(), url.text())));

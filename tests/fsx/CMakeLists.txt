@@ -12,5 +12,6 @@ if(PLUMERIA_HAS_RADOS)
   add_mount_test(NAME fsx.memstore ${fsx} PLUMERIA_POOL=memstore
     SAMPLE Fsx.test_two_mounts_that_take_turns)
   add_mount_test(NAME fsx.bluestore ${fsx} PLUMERIA_POOL=bluestore TIER long ALONE)
+  add_mount_test(NAME fsx.erasure ${fsx} PLUMERIA_POOL=erasure TIER long ALONE)
   add_mount_test(NAME fsx.take_over.bluestore ${take_over} PLUMERIA_POOL=bluestore TIER long ALONE)
 endif()

@@ -128,7 +128,7 @@ PoolBackend::PoolBackend(SimNetwork& network, Node& inspector, const ClusterOpti
   }
   auto created = simulation_.run(
       inspector,
-      disk::ObjectDisk::create(inspector.world(), pool_.open(inspector), pool_store_name));
+      disk::ObjectDisk::create(inspector.world(), pool_.open_for_mkfs(inspector), pool_store_name));
   if (!created) simulation_.fail(absl::StrCat("cannot create: ", created.error().message()));
   inspection_ = std::move(*created);
   pool_.on_change([this](const AppliedChange& change) { changed(change); });

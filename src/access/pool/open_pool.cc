@@ -24,7 +24,8 @@ Task<Result<bool>> add_secret(disk::ObjectDisk& disk) {
 
 // Owns the connection meanwhile, because it goes on after a timeout.
 Task<Result<std::unique_ptr<disk::ObjectStore>>> checked_for_new_store(
-    std::unique_ptr<disk::ObjectStore> connection) {
+    std::unique_ptr<disk::ObjectStore> connection, std::string data_pool) {
+  if (!data_pool.empty()) CO_TRY_STATUS(co_await stores::choose_data_pool(*connection, data_pool));
   CO_TRY_STATUS(co_await stores::check_may_fence(*connection));
   CO_TRY_STATUS(co_await connection->probe());
   co_return connection;
@@ -74,6 +75,10 @@ Status OpenPool::attach() {
     worth_telling_.set(runtime_.executor.now() + 3s);  // A busy cluster answers sooner.
   }
   TRY_STATUS(open_disk());
+  if (!context_.data_pool.empty() && stores::data_pool_name(disk_->store()) != context_.data_pool) {
+    return fail(Errc::invalid, absl::StrCat(name_, " was not made with the data pool ",
+                                            context_.data_pool, " (only a new store can get one)"));
+  }
   if (purpose_ == Purpose::read_snapshots)
     worth_telling_.cancel();  // The others await the superblock.
   // An interrupted creation may have left it without a secret, or without a file system.
@@ -93,7 +98,7 @@ Status OpenPool::open_disk() {
 // once the whole pool has answered, because the search for objects of that name may take long.
 Status OpenPool::create() {
   TRY(Connection connection, connect(/*encrypts=*/true));
-  TRY(connection, run_in_time(checked_for_new_store(std::move(connection))));
+  TRY(connection, run_in_time(checked_for_new_store(std::move(connection), context_.data_pool)));
   auto made =
       runtime_.run(disk::ObjectDisk::create(runtime_.world(), std::move(connection), name_));
   if (!made && made.error().code == Errc::exist) {

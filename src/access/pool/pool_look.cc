@@ -74,6 +74,7 @@ Result<PoolLook> look_within(Duration timeout, const std::string& url, Context c
   OpenPool store(runtime, url, Purpose::inspect, context);
   TRY_STATUS(store.open());
   PoolLook look{{.what = "store " + url, .store = admin::StoreReport{url, store.superblock()}}};
+  look.status.store->data_pool = stores::data_pool_name(store.disk().store());
   if (const auto usage = runtime.run(store.within(usage_timeout, store.disk().store().usage()))) {
     look.status.store->total = usage->total;
     look.status.store->available = usage->available;

@@ -81,6 +81,8 @@ enum class Fault {
   shared_report_proves_lock,
   // A fence blocklists, but does not read each placement group.
   fence_without_barrier,
+  // A fence reads no placement group of the data pool.
+  fence_probes_one_pool,
   // A snapshot of a pool is cut while writers go on.
   snapshot_without_freeze,
   // What holds without fsync (docs/guide/durability.md), shown by

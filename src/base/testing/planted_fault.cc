@@ -71,6 +71,7 @@ bool plant_named(std::string_view names) {
       {"neighbour_expired_at_once", Fault::neighbour_expired_at_once},
       {"replay_before_fence", Fault::replay_before_fence},
       {"fence_without_barrier", Fault::fence_without_barrier},
+      {"fence_probes_one_pool", Fault::fence_probes_one_pool},
       {"snapshot_without_freeze", Fault::snapshot_without_freeze},
       {"rename_before_data", Fault::rename_before_data},
       {"rename_before_overwrite", Fault::rename_before_overwrite},

@@ -174,6 +174,7 @@ class StatusText {
     const format::Superblock& made = store.superblock;
     line("store", store.path, " \"", made.label, "\", log ", size(made.log_size),
          " a mount, lease ", seconds(made.lease_milliseconds * 1ms), " by default");
+    if (store.data_pool) line("data pool", *store.data_pool);
     if (!store.late_changes) return;
     for (const admin::StoreReport::LateChanges& late : *store.late_changes) {
       line("fence", "lease ", raw(late.lease), " is over: tried ", late.tried, " changes since, ",

@@ -59,17 +59,18 @@ Task<Status> BoundWriter::unbind() {
   co_return removed;
 }
 
-Task<Status> BoundWriter::change(std::string object, ObjectChange change) {
+Task<Status> BoundWriter::change(ObjectName object, ObjectChange change) {
   while (is_paused_) CO_TRY_STATUS(co_await resumption_.sync());
   CO_TRY_STATUS(standing_);
   const TimePoint sent = world_.clock.now();
-  change.context = context_;
+  change.context = contexts_[object.pool];
   change.checks_context = true;
   ++in_flight_;
   const Status done = co_await instance_->change(object, std::move(change));
   if (--in_flight_ == 0) woken_.notify_all();
   if (!done && done.error().code == Errc::stale) {
-    co_return fail(Errc::io, "object " + object + " is in a snapshot that this writer has missed");
+    co_return fail(Errc::io,
+                   "object " + object.name + " is in a snapshot that this writer has missed");
   }
   if (done && world_.clock.now() - sent >= late_answer) co_return co_await escape_check_.sync();
   co_return done;
@@ -114,7 +115,7 @@ Task<Status> BoundWriter::resume() {
     if (!state) co_return as_error_of_change(state.error());
     if (notifications_ != notifications_before) continue;
     if (const std::optional<SnapshotList>& list = *state) {
-      context_ = list->context();
+      contexts_ = list->contexts();
       is_paused_ = false;
     } else {
       poll_.set(world_.clock.now() + SnapshotRecords::poll_interval);

@@ -33,8 +33,8 @@ class BoundWriter {
   // Requires: no call is in flight, and none follows.
   Task<Status> unbind();
 
-  // Waits while the writer is paused, and supplies the snapshot context.
-  Task<Status> change(std::string object, ObjectChange change);
+  // Waits while the writer is paused, and supplies the snapshot context of the object's pool.
+  Task<Status> change(ObjectName object, ObjectChange change);
   // For reads that must fail once the lease is fenced.
   ObjectStore& instance() { return *instance_; }
 
@@ -56,7 +56,7 @@ class BoundWriter {
   bool is_paused_ = true;
   std::uint64_t notifications_ = 0;
   std::size_t in_flight_ = 0;  // changes
-  SnapshotContext context_;
+  PerPool<SnapshotContext> contexts_;
   Event woken_;  // by a notification, by the alarm, or when the last change in flight ends
   Alarm poll_;
   SharedSync resumption_, escape_check_;

@@ -80,7 +80,7 @@ Task<Result<bool>> ChangeFinder::may_differ(ObjectId object, const Spans& spans)
   const bool is_in_both =
       spans.at(ObjectId::span(object.segment, object.number / objects_per_span));
   if (!is_in_both) return Task<Result<bool>>::ready(true);
-  return store_.may_differ(object.name(), older_, newer_);
+  return store_.may_differ(object.full_name(), older_[object.pool()], newer_[object.pool()]);
 }
 
 }  // namespace plumeria::disk::object

@@ -20,7 +20,7 @@ namespace plumeria::disk::object {
 
 class ChangeFinder {
  public:
-  ChangeFinder(Executor& executor, ObjectStore& store, PoolSnapshot older, PoolSnapshot newer)
+  ChangeFinder(Executor& executor, ObjectStore& store, SnapshotIds older, SnapshotIds newer)
       : executor_(executor), store_(store), older_(older), newer_(newer) {}
 
   // That of VirtualDisk. Each range is one data object, or the part of it from `from` on.
@@ -36,7 +36,7 @@ class ChangeFinder {
 
   Executor& executor_;
   ObjectStore& store_;
-  const PoolSnapshot older_, newer_;
+  const SnapshotIds older_, newer_;
   const SegmentReader before_{executor_, store_, older_}, after_{executor_, store_, newer_};
 };
 

@@ -6,13 +6,14 @@
 #include <utility>
 
 #include "base/checksum.h"
+#include "base/number.h"
 #include "disk/object/object_id.h"
 
 namespace plumeria::disk::object {
 namespace {
 
 constexpr char label_key[] = "plumeria";
-constexpr std::uint32_t pool_format = 1;
+constexpr std::uint32_t format_of_one_pool = 1, format_with_data_pool = 2;
 constexpr std::uint64_t removed_identity = 0;
 constexpr std::size_t listed_per_read = 256;
 
@@ -33,16 +34,20 @@ std::optional<Bytes> without_checksum(std::string_view key, Bytes stored) {
   return stored;
 }
 
-Bytes encode_label(std::uint64_t identity) {
+Bytes encode_label(std::uint64_t identity, const std::optional<DataPoolRecord>& data_pool) {
   Writer writer;
-  writer.put(pool_format);
+  writer.put(data_pool ? format_with_data_pool : format_of_one_pool);
   writer.put(static_cast<std::uint32_t>(object_size));
   writer.put(identity);
+  if (data_pool) {
+    writer.put(data_pool->id);
+    writer.put(data_pool->owner);
+  }
   return writer.take();
 }
 
-Bytes make_label(std::uint64_t identity) {
-  return with_checksum(label_key, encode_label(identity));
+Bytes make_label(std::uint64_t identity, const std::optional<DataPoolRecord>& data_pool) {
+  return with_checksum(label_key, encode_label(identity, data_pool));
 }
 
 tl::unexpected<Error> has_been_removed(const std::string& name) {
@@ -60,36 +65,45 @@ std::optional<Bytes> value_in(const ObjectKeys& values, const std::string& key) 
 Task<Result<ControlObject>> ControlObject::create(ObjectStore& store, std::string name,
                                                   std::uint64_t identity, ObjectKeys values) {
   for (auto& [key, value] : values) value = with_checksum(key, value);
-  const Bytes label = values[label_key] = make_label(std::max(identity, removed_identity + 1));
+  std::optional<DataPoolRecord> data_pool;
+  if (store.data_pool()) data_pool = DataPoolRecord{*store.data_pool(), identity};
+  const Bytes label = values[label_key] =
+      make_label(std::max(identity, removed_identity + 1), data_pool);
   ObjectChange change{.existence = ObjectChange::Existence::absent};
   change.steps.emplace_back(ObjectChange::SetKeys{std::move(values)});
   const Status made = co_await store.change(std::string(control_name), std::move(change));
   if (!made && made.error().code == Errc::exist) co_return fail(Errc::exist, name);
   if (!made) co_return fail(made.error());
-  co_return ControlObject(store, std::move(name), label);
+  ControlObject control(store, std::move(name), label);
+  control.data_pool_ = data_pool;
+  co_return control;
 }
 
 Task<Result<ControlObject>> ControlObject::open(ObjectStore& store, std::string name) {
   CO_TRY(ControlObject control, co_await find(store, std::move(name)));
-  CO_TRY_STATUS(control.check_label());
+  CO_TRY_STATUS(control.decode_label());
+  CO_TRY_STATUS(co_await control.attach_data_pool());
   co_return control;
 }
 
-ControlUpdate ControlObject::removal_mark() {
+ControlUpdate ControlObject::removal_mark() const {
   ControlUpdate update;
-  update.desired[label_key] = encode_label(removed_identity);
+  update.desired[label_key] = encode_label(removed_identity, data_pool_);
   return update;
 }
 
 Task<Result<ControlObject>> ControlObject::open_for_removal(ObjectStore& store, std::string name) {
   CO_TRY(ControlObject control, co_await find(store, std::move(name)));
-  const Status usable = control.check_label();
-  if (usable)
+  const Status usable = control.decode_label();
+  const Status attached = co_await control.attach_data_pool();
+  if (!attached && attached.error().code != Errc::corrupt) co_return fail(attached.error());
+  if (usable && attached)
     co_return fail_because(Errc::in_use, control.name_ + " has been made anew, and stays");
   // A later format may have objects and snapshots that this program would leave behind.
-  if (usable.error().code == Errc::version) co_return fail(usable.error());
+  if (!usable && usable.error().code == Errc::version) co_return fail(usable.error());
   ObjectChange change{.existence = ObjectChange::Existence::present, .even_if_full = true};
-  change.expected[label_key] = std::exchange(control.label_, make_label(removed_identity));
+  change.expected[label_key] =
+      std::exchange(control.label_, make_label(removed_identity, control.data_pool_));
   ObjectChange::SetKeys mark;
   mark.keys[label_key] = control.label_;
   change.steps.emplace_back(std::move(mark));
@@ -110,23 +124,38 @@ Task<Result<ControlObject>> ControlObject::find(ObjectStore& store, std::string 
   co_return ControlObject(store, std::move(name), std::move(content->keys[label_key]));
 }
 
-Status ControlObject::check_label() const {
+Status ControlObject::decode_label() {
   const std::optional<Bytes> label = without_checksum(label_key, label_);
   if (!label) return damaged(label_key);
   Reader reader(*label);
   const auto its_format = reader.get<std::uint32_t>();
-  if (its_format != pool_format) {
-    return fail_because(Errc::version,
-                        absl::StrCat(name_, " has format ", its_format,
-                                     ", and this program knows only format ", pool_format));
+  if (its_format != format_of_one_pool && its_format != format_with_data_pool) {
+    return fail_because(Errc::version, absl::StrCat(name_, " has format ", its_format,
+                                                    ", and this program knows only formats up to ",
+                                                    format_with_data_pool));
   }
   const auto its_object_size = reader.get<std::uint32_t>();
   const auto identity = reader.get<std::uint64_t>();
+  std::optional<DataPoolRecord> record;
+  if (its_format == format_with_data_pool) {
+    record = DataPoolRecord{reader.get<PoolId>(), reader.get<std::uint64_t>()};
+  }
   if (!reader.finished() || its_object_size != object_size) return damaged(label_key);
+  data_pool_ = record;
   if (identity == removed_identity) {
     return fail(Errc::not_a_store, name_ + " is partly removed (remove it again to finish that)");
   }
   return {};
+}
+
+Task<Status> ControlObject::attach_data_pool() const {
+  if (!data_pool_) co_return Status();
+  const Status used = co_await store_->use_data_pool(data_pool_->id);
+  if (used || used.error().code != Errc::no_entry) co_return used;
+  co_return fail_because(
+      Errc::corrupt,
+      absl::StrCat(name_, ": its data pool, number ", raw(data_pool_->id), ", has been deleted (",
+                   "`plumeria destroy` removes the rest of the store)"));
 }
 
 Task<Result<ObjectKeys>> ControlObject::read(std::vector<std::string> keys,

@@ -29,22 +29,30 @@ struct ControlUpdate {
 // The value of `key`, if there is one.
 std::optional<Bytes> value_in(const ObjectKeys& values, const std::string& key);
 
+// What the label says of a store's data pool.
+struct DataPoolRecord {
+  PoolId id{};
+  std::uint64_t owner = 0;  // marks the namespace there as this store's (store_lifetime.h)
+};
+
 class ControlObject {
  public:
   // Makes the object, with `values`. Errc::exist if it exists. `name` is what messages call the
-  // store.
+  // store. The label records the data pool that `store` uses.
   static Task<Result<ControlObject>> create(ObjectStore& store, std::string name,
                                             std::uint64_t identity, ObjectKeys values);
-  // Errc::not_a_store, Errc::version or Errc::corrupt if there is no usable store.
+  // Errc::not_a_store, Errc::version or Errc::corrupt if there is no usable store. Makes `store`
+  // use the data pool of the label.
   static Task<Result<ControlObject>> open(ObjectStore& store, std::string name);
   // The update that makes open() fail, and every call on what it has returned.
-  static ControlUpdate removal_mark();
-  // Opens a store that has the removal mark. A damaged label is replaced by the mark, since nobody
-  // can use such a store. Errc::in_use if open() would succeed.
+  ControlUpdate removal_mark() const;
+  // Opens a store that has the removal mark. It sets the mark if the label is damaged or the data
+  // pool is gone, since nobody can use such a store. Errc::in_use if open() would succeed.
   static Task<Result<ControlObject>> open_for_removal(ObjectStore& store, std::string name);
 
   ObjectStore& store() const { return *store_; }
   const std::string& store_name() const { return name_; }
+  const std::optional<DataPoolRecord>& data_pool() const { return data_pool_; }
 
   // Returns those of `keys` that exist.
   Task<Result<ObjectKeys>> read(std::vector<std::string> keys,
@@ -66,12 +74,14 @@ class ControlObject {
   ControlObject(ObjectStore& store, std::string name, Bytes label)
       : store_(&store), name_(std::move(name)), label_(std::move(label)) {}
   static Task<Result<ControlObject>> find(ObjectStore& store, std::string name);
-  Status check_label() const;
+  Status decode_label();
+  Task<Status> attach_data_pool() const;
   Task<Result<ObjectContent>> ask(ObjectRead question) const;
 
   ObjectStore* store_;
   std::string name_;
   Bytes label_;  // the value that identifies the store, as it is stored
+  std::optional<DataPoolRecord> data_pool_;
 };
 
 }  // namespace plumeria::disk::object

@@ -127,17 +127,17 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
   Task<Result<std::vector<Snapshot>>> list_snapshots() override { return snapshots_.list(); }
   Task<Result<Bytes>> read_snapshot(SnapshotId id, Address from, std::uint64_t length) override {
     CHECK(length > 0 && length <= transfer_max);
-    const SegmentReader reader = reader_of(id);
+    CO_TRY(const SegmentReader reader, co_await reader_of(id));
     co_return co_await unless_deleted(id, reader.read(from, length));
   }
   Task<Result<std::optional<Extent>>> next_snapshot_extent(SnapshotId id, Segment segment,
                                                            std::uint64_t from) override {
-    const SegmentReader reader = reader_of(id);
+    CO_TRY(const SegmentReader reader, co_await reader_of(id));
     co_return co_await unless_deleted(id, reader.next_extent(segment, from));
   }
   Task<Result<std::vector<Segment>>> list_snapshot_segments(SnapshotId id, Segment first,
                                                             std::size_t limit) override {
-    const SegmentReader reader = reader_of(id);
+    CO_TRY(const SegmentReader reader, co_await reader_of(id));
     co_return co_await unless_deleted(id, reader.list_segments(first, limit));
   }
   Task<Result<Register>> read_snapshot_register(SnapshotId id, std::string name) override {
@@ -146,14 +146,16 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
   Task<Result<std::vector<SegmentRange>>> list_changes(SnapshotId older, SnapshotId newer,
                                                        Address from, std::size_t limit) override {
     CHECK(limit > 0 && limit <= changes_listed_max);
-    const ChangeFinder finder(world_.executor, *store_, in_pool(older), in_pool(newer));
+    CO_TRY(const SnapshotIds before, co_await snapshots_.ids_of(older));
+    CO_TRY(const SnapshotIds after, co_await snapshots_.ids_of(newer));
+    const ChangeFinder finder(world_.executor, *store_, before, after);
     auto ranges = co_await unless_deleted(older, finder.list_changes(from, limit));
     if (newer != SnapshotId::none) CO_TRY_STATUS(co_await snapshots_.check_exists(newer));
     co_return ranges;
   }
 
   Task<Result<std::vector<Segment>>> find_unindexed(SnapshotId id) override {
-    const SegmentReader reader = reader_of(id);
+    CO_TRY(const SegmentReader reader, co_await reader_of(id));
     CO_TRY(const std::vector<ObjectId> objects, co_await reader.find_unindexed());
     if (id != SnapshotId::none) CO_TRY_STATUS(co_await snapshots_.check_exists(id));
     co_return segments_of(objects);
@@ -175,7 +177,10 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
   ObjectStore& store() override { return *store_; }
 
  private:
-  SegmentReader reader_of(SnapshotId id) { return {world_.executor, *store_, in_pool(id)}; }
+  Task<Result<SegmentReader>> reader_of(SnapshotId id) {
+    CO_TRY(const SnapshotIds ids, co_await snapshots_.ids_of(id));
+    co_return SegmentReader(world_.executor, *store_, ids);
+  }
 
   template <class T>
   Task<Result<T>> unless_deleted(SnapshotId id, Task<Result<T>> reading) {

@@ -23,7 +23,8 @@ namespace plumeria::disk {
 class ObjectDisk : public VirtualDisk, public FlushesWrites {
  public:
   // Makes an empty disk in the namespace, and opens it. `name` is what messages call the store.
-  // Errc::exist if the namespace has any object; nothing is written then.
+  // Errc::exist if the namespace has any object; nothing is written then. The disk keeps the data
+  // pool that `store` uses, if any. Errc::not_empty if the namespace there is taken.
   static Task<Result<std::unique_ptr<ObjectDisk>>> create(World world,
                                                           std::unique_ptr<ObjectStore> store,
                                                           std::string name);
@@ -35,9 +36,9 @@ class ObjectDisk : public VirtualDisk, public FlushesWrites {
   // `claim` is the lease by which the caller keeps all others out; Errc::fenced if it has ended.
   // LeaseNumber::none is for a store that is too damaged to be claimed.
   virtual Task<Status> begin_removal(LeaseNumber claim) = 0;
-  // Removes a disk with its snapshots, after begin_removal() or if its label is damaged. It can be
-  // repeated if it was interrupted. Nothing is removed if the namespace holds a store that can be
-  // opened (Errc::in_use), or no store (Errc::not_a_store).
+  // Removes a disk with its snapshots, after begin_removal() or if open() finds it damaged. It can
+  // be repeated if it was interrupted. Nothing is removed if the namespace holds a store that can
+  // be opened (Errc::in_use), or no store (Errc::not_a_store).
   static Task<Status> finish_removal(World world, ObjectStore& store, std::string name);
   // Whether finish_removal() has work left. Requires: open() has failed with Errc::not_a_store.
   static Task<bool> is_partly_removed(ObjectStore& store, std::string name);

@@ -7,6 +7,7 @@
 
 #include "base/number.h"
 #include "format/alloc_group.h"
+#include "format/layout.h"
 
 namespace plumeria::disk::object {
 namespace {
@@ -51,6 +52,10 @@ std::string ObjectId::name() const {
   if (level == Level::data) return sortable_pair(segment, number);
   if (level == Level::root) return std::string(index_prefix);
   return absl::StrCat(std::string(index_prefix), ".", key());
+}
+
+Pool ObjectId::pool() const {
+  return level == Level::data && format::is_data_segment(raw(segment)) ? Pool::data : Pool::main;
 }
 
 ObjectId ObjectId::parent() const {

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "disk/disk.h"
+#include "disk/object/object_store.h"
 
 namespace plumeria::disk::object {
 
@@ -44,6 +45,9 @@ struct ObjectId {
   static std::optional<ObjectId> data_named(std::string_view name);
 
   std::string name() const;
+  // Only the data objects of data segments, which large files have, are in the data pool.
+  Pool pool() const;
+  ObjectName full_name() const { return {name(), pool()}; }
   // The index object that lists this one, and the key under which it does. Keys sort as the numbers
   // do. Data object 0 and span 0 of a segment share their key. Requires: it is not the root.
   ObjectId parent() const;

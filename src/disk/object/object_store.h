@@ -2,6 +2,8 @@
 // one namespace. store/rados implements it with librados, and sim/world simulates it.
 //
 // Objects     An object has a name, sparse bytes, and a sorted map of keys (its omap).
+// Pools       The namespace is in the main pool, and may also be in a data pool, whose objects
+//             cannot have keys. Without a data pool, Pool::data means the main pool too.
 // Atomicity   Each read() and each change() concerns one object, and is atomic.
 // Durability  A change is durable, and visible to every instance, when it is acknowledged.
 // Order       Requests that are in flight together may take effect in any order.
@@ -35,13 +37,38 @@
 #include "base/bytes.h"
 #include "base/coro/task.h"
 #include "base/result.h"
+#include "base/testing/fault.h"
 #include "base/time.h"
 #include "disk/disk.h"
+#include "disk/space.h"
 
 namespace plumeria::disk {
 
-// The id of a self-managed snapshot of the pool. Ids grow, and all namespaces share them.
+enum class Pool : std::uint8_t { main, data };
+// A cluster's number for a pool. It outlasts a renaming, and is never used again.
+enum class PoolId : std::uint64_t {};
+
+template <class T>
+struct PerPool {
+  T main{}, data{};
+  T& operator[](Pool pool) { return pool == Pool::main ? main : data; }
+  const T& operator[](Pool pool) const { return pool == Pool::main ? main : data; }
+};
+
+// A plain name stands for an object of the main pool.
+struct ObjectName {
+  ObjectName(std::string its_name, Pool its_pool = Pool::main)
+      : name(std::move(its_name)), pool(its_pool) {}
+  ObjectName(const char* its_name) : name(its_name) {}
+
+  std::string name;
+  Pool pool = Pool::main;
+};
+
+// The id of a self-managed snapshot of one pool. Ids grow, and all its namespaces share them.
 enum class PoolSnapshot : std::uint64_t { head = 0 };
+// What one snapshot of a store is called in each pool.
+using SnapshotIds = PerPool<PoolSnapshot>;
 
 // Tells the OSD which snapshots exist. It clones an object at the first change whose `sequence` is
 // higher than that of the object's last change.
@@ -109,6 +136,15 @@ struct ObjectChange {
   bool even_if_full = false;    // Otherwise only a change that needs no space works on a full pool.
 };
 
+// The space of a store with a data pool. The pools may share their OSDs, so their figures cannot be
+// added. The main pool is often far smaller, and therefore counts only once it is nearly full.
+inline Usage usage_of_both(const Usage& main, Usage data) {
+  if (main.available == 0 || space_of(main).is_nearly_full()) {
+    data.available = std::min(data.available, main.available);
+  }
+  return data;
+}
+
 class ObjectStore {
  public:
   // Receives the message of a notify(), and returns the answer to it.
@@ -118,19 +154,29 @@ class ObjectStore {
 
   virtual ~ObjectStore() = default;
 
-  virtual Task<Result<ObjectContent>> read(std::string object, ObjectRead question) = 0;
+  // Adds a data pool, also for the instances that this one connects afterwards. Waits while the
+  // monitors are away. Errc::no_entry: there is no such pool. Errc::not_supported: it is unfit.
+  // Requires: the instance has no other data pool, and no call in flight.
+  virtual Task<Status> use_data_pool(PoolId id) = 0;
+  virtual std::optional<PoolId> data_pool() const = 0;
+  // Those that differ, with the main pool first.
+  std::vector<Pool> pools() const {
+    return data_pool() ? std::vector{Pool::main, Pool::data} : std::vector{Pool::main};
+  }
+
+  virtual Task<Result<ObjectContent>> read(ObjectName object, ObjectRead question) = 0;
   // Returns the parts of `range` that may hold data, in ascending order. The store chooses the
   // granularity, and may report no holes at all.
-  virtual Task<Result<std::vector<Extent>>> extents(std::string object, Extent range,
+  virtual Task<Result<std::vector<Extent>>> extents(ObjectName object, Extent range,
                                                     PoolSnapshot snapshot) = 0;
   // Whether the object may have been changed, created or removed between two snapshots, of which
   // `newer` may be the head. It takes one request, which reads none of the object's data.
-  virtual Task<Result<bool>> may_differ(std::string object, PoolSnapshot older,
+  virtual Task<Result<bool>> may_differ(ObjectName object, PoolSnapshot older,
                                         PoolSnapshot newer) = 0;
-  virtual Task<Status> change(std::string object, ObjectChange change) = 0;
+  virtual Task<Status> change(ObjectName object, ObjectChange change) = 0;
   // Returns up to `limit` names of the namespace, in no order. It scans the whole pool, so it is
   // only for making and removing a store.
-  virtual Task<Result<std::vector<std::string>>> list_objects(std::size_t limit) = 0;
+  virtual Task<Result<std::vector<std::string>>> list_objects(Pool which, std::size_t limit) = 0;
 
   // Connects a new instance to the same namespace. It has another address.
   virtual Task<Result<std::unique_ptr<ObjectStore>>> connect_another() = 0;
@@ -147,9 +193,15 @@ class ObjectStore {
   // Returns those of `addresses` that have no entry. Waits while the monitors are away.
   virtual Task<Result<std::vector<std::string>>> not_blocklisted(
       std::vector<std::string> addresses) = 0;
-  // Reads in every placement group. Each has then learned of all the blocklist entries that this
-  // instance knew of at the call, and has finished the changes that it accepted before.
-  virtual Task<Status> probe() = 0;
+  // Reads in every placement group of a pool. Each has then learned of all the blocklist entries
+  // that this instance knew of at the call, and has finished the changes that it accepted before.
+  virtual Task<Status> probe_pool(Pool which) = 0;
+  // Probes each pool, since they need not share any OSD.
+  Task<Status> probe() {
+    CO_TRY_STATUS(co_await probe_pool(Pool::main));
+    if (!data_pool() || planted(Fault::fence_probes_one_pool)) co_return Status();
+    co_return co_await probe_pool(Pool::data);
+  }
 
   // Calls `watcher` for each notify() on `object`, which must exist, until unwatch(). An instance
   // has one watch. Notifications may be missed, for example when an OSD restarts.
@@ -161,11 +213,11 @@ class ObjectStore {
                                                   Duration timeout) = 0;
 
   // Both wait while the monitors are away. Removing an id twice is not an error.
-  virtual Task<Result<PoolSnapshot>> create_snapshot_id() = 0;
-  virtual Task<Status> remove_snapshot_id(PoolSnapshot id) = 0;
+  virtual Task<Result<PoolSnapshot>> create_snapshot_id(Pool which) = 0;
+  virtual Task<Status> remove_snapshot_id(Pool which, PoolSnapshot id) = 0;
 
   // The capacity and free space of the pool, within its quota; some seconds late. Errc::unavailable
-  // if the cluster has no figures. Waits while the monitors are away.
+  // if the cluster has no figures. Waits while the monitors are away. See also usage_of_both().
   virtual Task<Result<Usage>> usage() = 0;
 };
 

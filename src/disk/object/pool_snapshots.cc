@@ -35,9 +35,9 @@ PoolSnapshots::PoolSnapshots(World world, const ControlObject& control)
 
 Task<Status> PoolSnapshots::prepare() {
   CO_TRY(const std::optional<SnapshotList> list, co_await records_.read_unless_frozen());
-  if (list && prepared_ > list->sequence) co_return Status();
+  if (list && list->can_add(prepared_)) co_return Status();
   CO_TRY_STATUS(co_await finish_deletions());
-  CO_TRY(prepared_, co_await control_.store().create_snapshot_id());
+  CO_TRY(prepared_, co_await create_snapshot_ids(control_.store()));
   co_return Status();
 }
 
@@ -46,7 +46,7 @@ Task<Result<SnapshotId>> PoolSnapshots::create(std::string name, WallTime create
   CO_TRY_STATUS(check_snapshot_name(name));
   CO_TRY_STATUS(co_await leases_.check(lease));
   const TimePoint deadline = world_.clock.now() + writer_timeout;
-  PoolSnapshot id{};
+  SnapshotIds ids;
   do {
     CO_TRY(const std::optional<SnapshotList> list, co_await records_.read_unless_frozen());
     if (!list) {
@@ -56,13 +56,12 @@ Task<Result<SnapshotId>> PoolSnapshots::create(std::string name, WallTime create
     if (std::ranges::find(list->snapshots, name, &Snapshot::name) != list->snapshots.end()) {
       co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
     }
-    // An OSD clones only for an id that is above all earlier ones.
-    if (id <= list->sequence) {
-      if (prepared_ <= list->sequence) CO_TRY_STATUS(co_await prepare());
-      id = std::exchange(prepared_, PoolSnapshot{});
+    while (!list->can_add(ids)) {
+      if (!list->can_add(prepared_)) CO_TRY_STATUS(co_await prepare());
+      ids = std::exchange(prepared_, {});
     }
-    const Snapshot snapshot{SnapshotId{raw(id)}, name, created};
-    CO_TRY(const bool is_made, co_await try_create(snapshot, *list, lease));
+    const Snapshot snapshot{SnapshotId{raw(ids.main)}, name, created};
+    CO_TRY(const bool is_made, co_await try_create(snapshot, ids, *list, lease));
     if (is_made) co_return snapshot.id;
     co_await sleep_for(world_, pause_between_attempts);
   } while (world_.clock.now() < deadline);
@@ -73,8 +72,8 @@ Task<Result<SnapshotId>> PoolSnapshots::create(std::string name, WallTime create
 }
 
 // Returns false if the list has changed, or if a writer or the maker itself was too slow.
-Task<Result<bool>> PoolSnapshots::try_create(Snapshot snapshot, SnapshotList before,
-                                             LeaseNumber lease) {
+Task<Result<bool>> PoolSnapshots::try_create(Snapshot snapshot, SnapshotIds ids,
+                                             SnapshotList before, LeaseNumber lease) {
   const Bytes freeze =
       to_bytes(as_bytes(absl::StrCat(control_.store().address(), " ", ++freezes_)));
   ControlUpdate begin;
@@ -87,12 +86,11 @@ Task<Result<bool>> PoolSnapshots::try_create(Snapshot snapshot, SnapshotList bef
   if (!planted(Fault::snapshot_without_freeze)) goes_on = co_await pause_writers(freeze_attempt);
   if (goes_on && *goes_on) {
     SnapshotList after = before;
-    after.sequence = in_pool(snapshot.id);
-    after.snapshots.push_back(std::move(snapshot));
+    after.add(std::move(snapshot), ids);
     ControlUpdate commit = SnapshotRecords::replacement(before, after);
     commit.expected[SnapshotRecords::freeze_key] = freeze;
     commit.desired[SnapshotRecords::freeze_key] = std::nullopt;
-    commit.context = after.context();  // The clone keeps the registers.
+    commit.context = after.contexts().main;  // The clone keeps the registers.
     goes_on = co_await leases_.update_as(lease, std::move(commit));
   }
   // If either of these two fails, the writers go on by themselves.
@@ -151,7 +149,9 @@ Task<Status> PoolSnapshots::finish_deletions() {
                              "when the next snapshot is made or deleted"));
     co_return Status();
   }
-  for (const PoolSnapshot id : ids) CO_TRY_STATUS(co_await control_.store().remove_snapshot_id(id));
+  for (const PoolSnapshot id : ids) {
+    CO_TRY_STATUS(co_await remove_snapshot_ids(control_.store(), list.ids_of(id)));
+  }
   while (true) {
     SnapshotList after = list;
     for (const PoolSnapshot id : ids) std::erase(after.deleted, id);
@@ -171,6 +171,14 @@ Task<Status> PoolSnapshots::check_exists(SnapshotId id) {
   CO_TRY_STATUS(co_await refresh_.sync());
   if (!last_list_.has(id)) co_return no_such_snapshot(id);
   co_return Status();
+}
+
+Task<Result<SnapshotIds>> PoolSnapshots::ids_of(SnapshotId id) {
+  if (id == SnapshotId::none || !control_.store().data_pool()) {
+    co_return SnapshotIds{in_pool(id), in_pool(id)};
+  }
+  if (!last_list_.has(id)) CO_TRY_STATUS(co_await check_exists(id));
+  co_return last_list_.ids_of(in_pool(id));
 }
 
 Task<Status> PoolSnapshots::refresh_list() {

@@ -35,9 +35,13 @@ class PoolSnapshots {
   // Errc::stale unless the snapshot still exists. A deleted one reads as holes or as later data, so
   // this must follow each read. Concurrent calls share a request.
   Task<Status> check_exists(SnapshotId id);
+  // The ids by which to read a snapshot, or the present for SnapshotId::none. It may fail with
+  // Errc::stale, but does not replace check_exists().
+  Task<Result<SnapshotIds>> ids_of(SnapshotId id);
 
  private:
-  Task<Result<bool>> try_create(Snapshot snapshot, SnapshotList before, LeaseNumber lease);
+  Task<Result<bool>> try_create(Snapshot snapshot, SnapshotIds ids, SnapshotList before,
+                                LeaseNumber lease);
   Task<Result<bool>> pause_writers(Duration timeout);
   Task<Result<std::vector<Bytes>>> notify_writers();
   Task<Status> finish_deletions();
@@ -47,7 +51,7 @@ class PoolSnapshots {
   const ControlObject& control_;
   const LeaseRecords leases_;
   SnapshotRecords records_;
-  PoolSnapshot prepared_{};  // an unused id, or none
+  SnapshotIds prepared_;  // unused ids, or none
   std::uint64_t freezes_ = 0;
   SharedSync refresh_;
   SnapshotList last_list_;  // as refresh_ has read it

@@ -62,8 +62,9 @@ Task<Result<Bytes>> SegmentReader::read(Address from, std::uint64_t length) cons
 }
 
 Task<Result<Bytes>> SegmentReader::read_part(ObjectRange part) const {
-  ObjectRead question{.snapshot = snapshot_, .data = part.extent};
-  Result<ObjectContent> content = co_await store_.read(part.object.name(), std::move(question));
+  ObjectRead question{.snapshot = snapshot_[part.object.pool()], .data = part.extent};
+  Result<ObjectContent> content =
+      co_await store_.read(part.object.full_name(), std::move(question));
   if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
   Bytes bytes;
   if (content) bytes = std::move(content->data);
@@ -90,7 +91,8 @@ Task<Result<std::optional<Extent>>> SegmentReader::next_extent(Segment segment,
 Task<Result<std::vector<Extent>>> SegmentReader::extents(ObjectId object,
                                                          std::uint64_t from) const {
   const Extent rest{from, object_size - from};
-  const Result<std::vector<Extent>> found = co_await store_.extents(object.name(), rest, snapshot_);
+  const Result<std::vector<Extent>> found =
+      co_await store_.extents(object.full_name(), rest, snapshot_[object.pool()]);
   if (found) co_return in_whole_blocks(*found);
   if (found.error().code == Errc::no_entry) co_return std::vector<Extent>();
   co_return fail(found.error());
@@ -177,11 +179,13 @@ Task<Result<SegmentReader::Page>> SegmentReader::objects(ObjectId span, std::uin
 
 Task<Result<std::vector<ObjectId>>> SegmentReader::find_unindexed() const {
   constexpr std::size_t all = std::numeric_limits<std::size_t>::max();
-  CO_TRY(const std::vector<std::string> names, co_await store_.list_objects(all));
   std::map<ObjectId, std::vector<ObjectId>> by_span;
-  for (const std::string& name : names) {
-    const std::optional<ObjectId> id = ObjectId::data_named(name);
-    if (id) by_span[ObjectId::span(id->segment, id->number / objects_per_span)].push_back(*id);
+  for (const Pool pool : store_.pools()) {
+    CO_TRY(const std::vector<std::string> names, co_await store_.list_objects(pool, all));
+    for (const std::string& name : names) {
+      const std::optional<ObjectId> id = ObjectId::data_named(name);
+      if (id) by_span[ObjectId::span(id->segment, id->number / objects_per_span)].push_back(*id);
+    }
   }
   CO_TRY(const std::vector<ObjectId> listed, co_await list_spans(ObjectId::span({}, 0), all));
   std::vector<ObjectId> found;
@@ -209,8 +213,9 @@ Task<Status> SegmentReader::add_unindexed(ObjectId span, bool is_listed,
   }
   for (const ObjectId& object : candidates) {
     if (std::ranges::binary_search(indexed.entries, object)) continue;
-    ObjectRead question{.snapshot = snapshot_};
-    const Result<ObjectContent> content = co_await store_.read(object.name(), std::move(question));
+    ObjectRead question{.snapshot = snapshot_[object.pool()]};
+    const Result<ObjectContent> content =
+        co_await store_.read(object.full_name(), std::move(question));
     if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
     if (content) found->push_back(object);
   }
@@ -239,7 +244,7 @@ Task<Result<SegmentReader::Page>> SegmentReader::siblings_from(ObjectId first,
   const ObjectId index = first.parent();
   Page page;
   for (std::string after = just_before(first.key()); page.entries.size() < limit;) {
-    ObjectRead question{.snapshot = snapshot_};
+    ObjectRead question{.snapshot = snapshot_.main};
     question.key_range = {after, std::min(limit - page.entries.size(), keys_per_read)};
     const Result<ObjectContent> content = co_await store_.read(index.name(), std::move(question));
     if (!content && content.error().code == Errc::no_entry) break;

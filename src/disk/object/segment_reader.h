@@ -19,7 +19,7 @@ namespace plumeria::disk::object {
 
 class SegmentReader {
  public:
-  SegmentReader(Executor& executor, ObjectStore& store, PoolSnapshot snapshot = PoolSnapshot::head)
+  SegmentReader(Executor& executor, ObjectStore& store, SnapshotIds snapshot = {})
       : executor_(executor), store_(store), snapshot_(snapshot) {}
 
   // These four are those of VirtualDisk. An extent ends where its object does, at the latest.
@@ -42,7 +42,7 @@ class SegmentReader {
   Task<Result<Page>> objects(ObjectId span, std::uint64_t first, std::size_t limit) const;
 
   // The data objects that exist although the index does not lead to them, in ascending order. It
-  // lists the pool, and needs about 100 bytes of memory for each object of the store.
+  // lists the pools, and needs about 100 bytes of memory for each object of the store.
   Task<Result<std::vector<ObjectId>>> find_unindexed() const;
 
  private:
@@ -56,7 +56,7 @@ class SegmentReader {
 
   Executor& executor_;
   ObjectStore& store_;
-  PoolSnapshot snapshot_;
+  SnapshotIds snapshot_;
 };
 
 }  // namespace plumeria::disk::object

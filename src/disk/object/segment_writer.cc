@@ -55,17 +55,17 @@ Task<Status> SegmentWriter::write(Address to, SharedBytes data, Durability durab
 // exists, or the key is written first. A failed assertion costs as much as a write.
 Task<Status> SegmentWriter::send(ObjectId object, ObjectChange change) {
   if (object.level == ObjectId::Level::root) {
-    co_return co_await writer_.change(object.name(), std::move(change));
+    co_return co_await writer_.change(object.full_name(), std::move(change));
   }
   if (probably_exists(object)) {
     ObjectChange guarded = change;
     guarded.existence = ObjectChange::Existence::present;
-    const Status done = co_await writer_.change(object.name(), std::move(guarded));
+    const Status done = co_await writer_.change(object.full_name(), std::move(guarded));
     if (done || done.error().code != Errc::no_entry) co_return done;
   }
   ObjectChange::Step entry = ObjectChange::SetKeys{{{object.key(), Bytes()}}};
   CO_TRY_STATUS(co_await joiner_.add(object.parent(), std::move(entry), /*even_if_full=*/true));
-  CO_TRY_STATUS(co_await writer_.change(object.name(), std::move(change)));
+  CO_TRY_STATUS(co_await writer_.change(object.full_name(), std::move(change)));
   remember(object);
   co_return Status();
 }
@@ -85,7 +85,7 @@ Task<Status> SegmentWriter::index(std::vector<ObjectId> objects) {
   for (auto& one : keys) {
     ObjectChange change{.even_if_full = true};
     change.steps.emplace_back(ObjectChange::SetKeys{std::move(one.second)});
-    CO_TRY_STATUS(co_await writer_.change(one.first.name(), std::move(change)));
+    CO_TRY_STATUS(co_await writer_.change(one.first.full_name(), std::move(change)));
   }
   co_return Status();
 }
@@ -122,7 +122,7 @@ Task<Status> SegmentWriter::clear(ObjectRange part) {
     // The tail of a file is cleared before it grows, and is usually empty. A read tells that.
     ObjectRead question{.size = true};
     const Result<ObjectContent> content =
-        co_await writer_.instance().read(part.object.name(), std::move(question));
+        co_await writer_.instance().read(part.object.full_name(), std::move(question));
     if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
     if (!content || content->size <= part.extent.offset) co_return Status();
     step = ObjectChange::Truncate{part.extent.offset};
@@ -196,7 +196,7 @@ Task<Status> SegmentWriter::remove_keys(std::vector<ObjectId> siblings) {
 Task<Status> SegmentWriter::shrink(ObjectId object, ObjectChange::Step step) {
   ObjectChange change{.existence = ObjectChange::Existence::present, .even_if_full = true};
   change.steps.push_back(std::move(step));
-  const Status done = co_await writer_.change(object.name(), std::move(change));
+  const Status done = co_await writer_.change(object.full_name(), std::move(change));
   if (!done && done.error().code == Errc::no_entry) co_return Status();
   co_return done;
 }

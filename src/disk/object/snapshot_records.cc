@@ -4,16 +4,46 @@
 #include <utility>
 
 namespace plumeria::disk::object {
+namespace {
+
+// In the order in which they are encoded.
+std::vector<PoolSnapshot> all_ids_in(const SnapshotList& list) {
+  std::vector<PoolSnapshot> ids(1, list.sequence);
+  for (const Snapshot& snapshot : list.snapshots) ids.push_back(in_pool(snapshot.id));
+  ids.insert(ids.end(), list.deleted.begin(), list.deleted.end());
+  return ids;
+}
+
+}  // namespace
 
 bool SnapshotList::has(SnapshotId id) const {
   return std::ranges::find(snapshots, id, &Snapshot::id) != snapshots.end();
 }
 
-SnapshotContext SnapshotList::context() const {
-  SnapshotContext context{.sequence = sequence};
-  for (const Snapshot& snapshot : snapshots) context.snapshots.push_back(in_pool(snapshot.id));
-  std::ranges::reverse(context.snapshots);
-  return context;
+SnapshotIds SnapshotList::ids_of(PoolSnapshot id) const {
+  return {id, in_data_pool.empty() ? id : in_data_pool.at(id)};
+}
+
+bool SnapshotList::can_add(SnapshotIds ids) const {
+  return ids.main > sequence && ids.data > ids_of(sequence).data;
+}
+
+void SnapshotList::add(Snapshot snapshot, SnapshotIds ids) {
+  CHECK(can_add(ids));
+  sequence = ids.main;
+  snapshots.push_back(std::move(snapshot));
+  if (!in_data_pool.empty()) in_data_pool[ids.main] = ids.data;
+}
+
+PerPool<SnapshotContext> SnapshotList::contexts() const {
+  PerPool<SnapshotContext> both;
+  for (const Pool pool : {Pool::main, Pool::data}) {
+    both[pool].sequence = ids_of(sequence)[pool];
+    for (auto one = snapshots.rbegin(); one != snapshots.rend(); ++one) {
+      both[pool].snapshots.push_back(ids_of(in_pool(one->id))[pool]);
+    }
+  }
+  return both;
 }
 
 Bytes SnapshotList::encode() const {
@@ -27,6 +57,9 @@ Bytes SnapshotList::encode() const {
   }
   writer.put(static_cast<std::uint32_t>(deleted.size()));
   for (const PoolSnapshot id : deleted) writer.put(id);
+  if (!in_data_pool.empty()) {
+    for (const PoolSnapshot id : all_ids_in(*this)) writer.put(in_data_pool.at(id));
+  }
   return writer.take();
 }
 
@@ -42,8 +75,28 @@ std::optional<SnapshotList> SnapshotList::decode(ByteView bytes) {
   for (auto left = reader.get<std::uint32_t>(); left > 0 && reader.ok(); --left) {
     list.deleted.push_back(reader.get<PoolSnapshot>());
   }
+  if (reader.left() > 0) {
+    for (const PoolSnapshot id : all_ids_in(list))
+      list.in_data_pool[id] = reader.get<PoolSnapshot>();
+  }
   if (!reader.finished()) return std::nullopt;
   return list;
+}
+
+Task<Result<SnapshotIds>> create_snapshot_ids(ObjectStore& store) {
+  CO_TRY(const PoolSnapshot id, co_await store.create_snapshot_id(Pool::main));
+  SnapshotIds ids{id, id};
+  if (store.data_pool()) {
+    CO_TRY(ids.data, co_await store.create_snapshot_id(Pool::data));
+  }
+  co_return ids;
+}
+
+Task<Status> remove_snapshot_ids(ObjectStore& store, SnapshotIds ids) {
+  for (const Pool pool : store.pools()) {
+    CO_TRY_STATUS(co_await store.remove_snapshot_id(pool, ids[pool]));
+  }
+  co_return Status();
 }
 
 Task<Result<SnapshotList>> SnapshotRecords::read() const {

@@ -4,6 +4,7 @@
 // Ownership  Borrows the control object and the clock.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -13,19 +14,30 @@
 
 namespace plumeria::disk::object {
 
-// The id of a snapshot is that of the pool's snapshot behind it.
+// The id of a snapshot is that of the main pool's snapshot behind it.
 inline PoolSnapshot in_pool(SnapshotId id) { return static_cast<PoolSnapshot>(id); }
 
 struct SnapshotList {
   PoolSnapshot sequence{};            // the highest id that it has ever had
   std::vector<Snapshot> snapshots;    // oldest first
   std::vector<PoolSnapshot> deleted;  // The pool may still have these.
+  // The data pool's id for each of the ids above; empty if the store has no data pool.
+  std::map<PoolSnapshot, PoolSnapshot> in_data_pool;
 
   bool has(SnapshotId id) const;
-  SnapshotContext context() const;
+  // Requires: `id` is one of the list.
+  SnapshotIds ids_of(PoolSnapshot id) const;
+  // Whether a snapshot can get these ids. An OSD clones only for an id above all earlier ones.
+  bool can_add(SnapshotIds ids) const;
+  void add(Snapshot snapshot, SnapshotIds ids);
+  PerPool<SnapshotContext> contexts() const;
   Bytes encode() const;
   static std::optional<SnapshotList> decode(ByteView bytes);
 };
+
+// ObjectStore::create_snapshot_id() and remove_snapshot_id() for each pool.
+Task<Result<SnapshotIds>> create_snapshot_ids(ObjectStore& store);
+Task<Status> remove_snapshot_ids(ObjectStore& store, SnapshotIds ids);
 
 class SnapshotRecords {
  public:

@@ -1,6 +1,10 @@
 // Making and removing a disk on a pool. ObjectDisk has the contracts.
 //
 // The object `control` is created first and removed last, so a crash leaves no objects without it.
+//
+// Stores of one name in different main pools could choose the same data pool, and would overwrite
+// each other's files. So a store first creates an owner mark there, and removes it after its data.
+// The mark is also called `control`, which keeps a store with that main pool out too.
 #pragma once
 
 #include <string>

@@ -158,7 +158,7 @@ Result<SharedClient> CephClient::connect_with_either_key(const RadosUrl& url,
 
 Result<SharedClient> CephClient::connect_successor() {
   TRY(const SharedClient other, reconnect(url_, options_, known_access()));
-  TRY_STATUS(other->open_pool());
+  TRY_STATUS(other->open_pools_of(*this));
   if (other->pool_.get_id() == pool_.get_id()) return other;
   return fail_because(Errc::not_a_store, url_.text() + ": another pool has that name now");
 }
@@ -359,13 +359,34 @@ Status CephClient::open_pool() {
   if (const int code = cluster_.ioctx_create(url_.pool.c_str(), pool_); code < 0) {
     return fail(monitor_error(code, "open the pool"));
   }
-  pool_.set_namespace(url_.name);
-  pool_.set_pool_full_try();  // Otherwise a change waits for as long as the pool is full.
+  confine(pool_);
   address_ = cluster_.get_addrs();
   had_own_address_ = is_own_address(ip_address());
   clock_offset_max_ = wall_clock_offset();
   monitors_due_ = std::chrono::steady_clock::now() + monitors_refresh_interval;
   return {};
+}
+
+Status CephClient::open_data_pool(DataPool described) {
+  CHECK(!has_data_pool_);
+  int code = cluster_.wait_for_latest_osdmap();  // An older one may lack the pool.
+  if (code >= 0)
+    code = cluster_.ioctx_create2(static_cast<std::int64_t>(described.id), data_objects_);
+  if (code < 0) return fail(monitor_error(code, "open the data pool " + described.name));
+  confine(data_objects_);
+  data_pool_ = std::move(described);
+  has_data_pool_ = true;
+  return {};
+}
+
+Status CephClient::open_pools_of(const CephClient& other) {
+  TRY_STATUS(open_pool());
+  return other.has_data_pool_ ? open_data_pool(other.data_pool_) : Status();
+}
+
+void CephClient::confine(librados::IoCtx& objects) const {
+  objects.set_namespace(url_.name);
+  objects.set_pool_full_try();  // Otherwise a change waits for as long as the pool is full.
 }
 
 // An address is IP:0/NONCE. An IPv6 address is in brackets.
@@ -388,35 +409,40 @@ Result<SharedClient> CephClient::connect_another() {
   Status connected = other->connect();
   while (!connected && connected.error().code == Errc::unavailable) connected = other->connect();
   TRY_STATUS(connected);
-  TRY_STATUS(other->open_pool());
+  TRY_STATUS(other->open_pools_of(*this));
   return other;
 }
 
-Place CephClient::placement() {
-  return [this](const std::string& name) -> std::optional<Placement> {
+Place CephClient::placement(disk::Pool which) {
+  return [&objects = pool(which)](const std::string& name) -> std::optional<Placement> {
     Placement where;
-    if (pool_.get_object_hash_position2(name, &where.hash) < 0) return std::nullopt;
-    if (pool_.get_object_pg_hash_position2(name, &where.group) < 0) return std::nullopt;
+    if (objects.get_object_hash_position2(name, &where.hash) < 0) return std::nullopt;
+    if (objects.get_object_pg_hash_position2(name, &where.group) < 0) return std::nullopt;
     return where;
   };
 }
 
 Error CephClient::lacks_capability(const std::string& action) const {
+  const auto grant = [this](const std::string& name) {
+    return absl::StrCat("allow rw pool=", name, " namespace=", url_.name);
+  };
   return {Errc::access,
           absl::StrCat(url_.text(), ": ", user_, " lacks the capability to ", action,
                        " (grant it: ceph auth caps ", user_, " mon 'allow r, allow command \"osd ",
-                       "blocklist\" with blocklistop=add' osd 'allow rw pool=", url_.pool,
-                       " namespace=", url_.name, "')")};
+                       "blocklist\" with blocklistop=add' osd '", grant(url_.pool),
+                       has_data_pool_ ? ", " + grant(data_pool_.name) : "", "')")};
 }
 
-Error CephClient::osd_error(int code, const std::string& object) {
+Error CephClient::osd_error(int code, const disk::ObjectName& object) {
   if (is_refusal(code)) return lacks_capability("read and write the store's objects");
-  const std::string place = absl::StrCat(url_.text(), ", object ", object);
+  const std::string place = absl::StrCat(url_.text(), ", object ", object.name);
+  const std::string its_pool =
+      is_data_pool(object.pool) ? "the data pool " + data_pool_.name : "the pool";
   switch (code) {
     case -ENOENT:
       // Objects that have gone with their pool must not be taken for holes.
-      if (!placement()(object)) {
-        return {Errc::not_a_store, url_.text() + ": the pool has been deleted"};
+      if (!placement(object.pool)(object.name)) {
+        return {Errc::not_a_store, url_.text() + ": " + its_pool + " has been deleted"};
       }
       return {Errc::no_entry, place};
     case -EEXIST:
@@ -426,9 +452,9 @@ Error CephClient::osd_error(int code, const std::string& object) {
     case blocklisted:
       return {Errc::fenced, url_.text() + ": this client is blocklisted"};
     case -EDQUOT:
-      return {Errc::no_space, url_.text() + ": the pool is over its quota"};
+      return {Errc::no_space, url_.text() + ": " + its_pool + " is over its quota"};
     case -ENOSPC:
-      return {Errc::no_space, url_.text() + ": an OSD of the pool is full"};
+      return {Errc::no_space, url_.text() + ": an OSD of " + its_pool + " is full"};
     case old_snapshot_context:
       return {Errc::stale, place + " has a newer snapshot than this client knows"};
     default:

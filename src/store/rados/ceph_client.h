@@ -6,6 +6,7 @@
 // Threads    Any. What is marked "Blocks" must not be called on the executor.
 #pragma once
 
+#include <atomic>
 #include <future>
 #include <map>
 #include <memory>
@@ -26,6 +27,12 @@ using SharedClient = std::shared_ptr<CephClient>;
 // options, by name.
 using KnownAccess = std::map<std::string, std::string>;
 
+struct DataPool {
+  disk::PoolId id{};
+  std::string name;  // when it was opened
+  bool is_erasure_coded = false;
+};
+
 class CephClient : public std::enable_shared_from_this<CephClient> {
  public:
   static constexpr const char* key_has_changed = "the key has changed";
@@ -43,9 +50,11 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   Status connect();
   // Makes pool() usable. Blocks.
   Status open_pool();
-  // Returns another instance, with its pool open. Blocks, for as long as the monitors are away.
+  // Requires: it has no data pool yet. Blocks.
+  Status open_data_pool(DataPool described);
+  // Returns another instance, with its pools open. Blocks, for as long as the monitors are away.
   Result<SharedClient> connect_another();
-  // Returns another instance by reconnect(), with its pool open. Blocks.
+  // Returns another instance by reconnect(), with its pools open. Blocks.
   Result<SharedClient> connect_successor();
   // Blocks for up to a second, in which the monitors can tell their present addresses.
   KnownAccess known_access();
@@ -54,7 +63,18 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   std::string why_outdated();
 
   librados::Rados& cluster() { return cluster_; }
-  librados::IoCtx& pool() { return pool_; }
+  librados::IoCtx& pool(disk::Pool which = disk::Pool::main) {
+    return is_data_pool(which) ? data_objects_ : pool_;
+  }
+  const std::string& pool_name(disk::Pool which) const {
+    return is_data_pool(which) ? data_pool_.name : url_.pool;
+  }
+  bool is_erasure_coded(disk::Pool which) const {
+    return is_data_pool(which) && data_pool_.is_erasure_coded;
+  }
+  std::optional<disk::PoolId> data_pool() const {
+    return has_data_pool_ ? std::optional(data_pool_.id) : std::nullopt;
+  }
   const RadosUrl& url() const { return url_; }
   const std::string& user() const { return user_; }          // such as "client.admin"
   const std::string& monitors() const { return monitors_; }  // for messages
@@ -67,7 +87,7 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   // reconnect() that has one uses the known key instead.
   const std::string& unreadable_key() const { return unreadable_key_; }
   // Tells where the client's current OSD map puts a name.
-  Place placement();
+  Place placement(disk::Pool which = disk::Pool::main);
 
   // Switches between two idle timeouts, for the connections that are made from now on. Returns
   // false if it had that one already, or if the user has chosen a third.
@@ -79,7 +99,7 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   std::unique_ptr<librados::WatchCtx2>& listener() { return listener_; }
 
   // The errors of disk/object/object_store.h for a negative return code of an OSD, or of a monitor.
-  Error osd_error(int code, const std::string& object);
+  Error osd_error(int code, const disk::ObjectName& object);
   Error monitor_error(int code, const std::string& request) const;
 
  private:
@@ -90,6 +110,9 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
                                                       const CephOptions& options,
                                                       const KnownAccess& known);
 
+  bool is_data_pool(disk::Pool which) const { return which == disk::Pool::data && has_data_pool_; }
+  Status open_pools_of(const CephClient& other);
+  void confine(librados::IoCtx& objects) const;
   Status read_configuration(const std::string& named_file);
   void apply(const CephOptions& options);
   std::shared_future<void> refresh_monitors();
@@ -123,6 +146,9 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   std::unique_ptr<librados::WatchCtx2> listener_;
   librados::Rados cluster_;
   librados::IoCtx pool_;
+  std::atomic<bool> has_data_pool_ = false;  // Once it is set, the next two no longer change.
+  DataPool data_pool_;
+  librados::IoCtx data_objects_;
 };
 
 }  // namespace plumeria::stores

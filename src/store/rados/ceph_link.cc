@@ -43,13 +43,13 @@ CephLink::CephLink(os::RealExecutor& executor, SharedClient client, const CephLi
 
 CephLink::~CephLink() { family_->erase(this); }
 
-Promise<int> CephLink::add_call(std::string object) {
+Promise<int> CephLink::add_call(disk::ObjectName object) {
   while (!calls_.empty() && calls_.front().promise.is_set()) calls_.pop_front();
   calls_.push_back({Promise<int>(bridge_.executor()), std::move(object), now()});
   return calls_.back().promise;
 }
 
-Future<int> CephLink::submit(std::string object, std::shared_ptr<void> owned,
+Future<int> CephLink::submit(disk::ObjectName object, std::shared_ptr<void> owned,
                              absl::FunctionRef<int(librados::AioCompletion*)> start) {
   const Promise<int> promise = add_call(std::move(object));
   bridge_.submit(promise, std::move(owned), start);
@@ -107,7 +107,7 @@ void CephLink::ask_monitors() {
   findings_.asked_at = now();
   run_detached([this, inbox = bridge_.inbox(), client = client_, object = calls_.front().object] {
     (void)client->cluster().wait_for_latest_osdmap();
-    inbox->post([this, client, osd = object.empty() ? "" : ask_primary_osd(*client, object)] {
+    inbox->post([this, client, osd = object.name.empty() ? "" : ask_primary_osd(*client, object)] {
       if (client != client_) return;
       findings_.asked_at.reset();
       findings_.is_overtaken = false;
@@ -149,6 +149,7 @@ void CephLink::consider(const Result<SharedClient>& fresh, std::string reason) {
     findings_.next_trial = now() + trial_interval_if_refused;
     return complain(fresh.error().what);
   }
+  if ((*fresh)->data_pool() != client_->data_pool()) return;  // That was opened meanwhile.
   if ((*fresh)->key().secret != client_->key().secret) {
     reason = CephClient::key_has_changed;
   } else if (findings_.is_overtaken) {

@@ -36,7 +36,7 @@ class CephLink {
   const SharedClient& client() const { return client_; }
 
   // Bridge::submit() for a request of client() that concerns `object`. May yield `abandoned`.
-  Future<int> submit(std::string object, std::shared_ptr<void> owned,
+  Future<int> submit(disk::ObjectName object, std::shared_ptr<void> owned,
                      absl::FunctionRef<int(librados::AioCompletion*)> start);
   // Runs `work`, which blocks, on a thread of its own, and again whenever it is abandoned.
   template <class Work, class T = std::invoke_result_t<Work&, CephClient&>>
@@ -60,7 +60,7 @@ class CephLink {
  private:
   struct Call {
     Promise<int> promise;
-    std::string object;  // empty if it concerns no single one
+    disk::ObjectName object;  // empty if it concerns no single one
     TimePoint began;
   };
   // What the link has found out about the current instance.
@@ -73,7 +73,7 @@ class CephLink {
   };
 
   TimePoint now() const { return bridge_.executor().now(); }
-  Promise<int> add_call(std::string object);
+  Promise<int> add_call(disk::ObjectName object);
   Future<int> start(std::function<void(CephClient&)> work);
   Duration longest_wait() const;
   void tick();

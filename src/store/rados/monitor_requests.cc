@@ -58,26 +58,28 @@ Result<Json> ask_in_detail(CephClient& client, const std::string& command) {
 }
 
 // Returns the pool's entry in the OSD map.
-Result<Json> describe_pool(CephClient& client) {
-  const RadosUrl& url = client.url();
+Result<Json> describe_pool(CephClient& client, const std::string& name) {
   TRY(const Json pools, ask_in_detail(client, "osd pool ls"));
   for (const Json& pool : pools) {
-    if (text(pool, "pool_name") == url.pool) return pool;
+    if (text(pool, "pool_name") == name) return pool;
   }
   return fail_because(
       Errc::no_entry,
-      absl::StrCat(url.text(), ": the cluster has no pool ", url.pool, " (`ceph osd pool ",
-                   "ls` lists its pools; `ceph osd pool create ", url.pool, "` makes it)"));
+      absl::StrCat(client.url().text(), ": the cluster has no pool ", name, " (`ceph osd pool ",
+                   "ls` lists its pools; `ceph osd pool create ", name, "` makes it)"));
 }
 
 bool has_flag(const Json& pool, const char* flag) {
   return absl::StrContains(text(pool, "flags_names"), flag);
 }
 
-// Returns why a store cannot be in the pool, or null.
-const char* objection_to(const Json& pool) {
-  if (number(pool, "type") != replicated_pool_type) {
-    return "is erasure-coded, and so cannot hold the keys (omap) that a store needs";
+bool is_erasure_coded(const Json& pool) { return number(pool, "type") != replicated_pool_type; }
+
+// Returns why a store cannot use the pool as `role`, or null.
+const char* objection_to(const Json& pool, disk::Pool role) {
+  if (role == disk::Pool::main && is_erasure_coded(pool)) {
+    return "is erasure-coded, and so cannot hold the keys (omap) that a store needs; it can only "
+           "be the --data-pool of `plumeria mkfs`";
   }
   if (member(pool, "application_metadata").contains("cephfs")) {
     return "belongs to CephFS, whose snapshot ids would collide with those of a store";
@@ -88,23 +90,11 @@ const char* objection_to(const Json& pool) {
   return nullptr;
 }
 
-}  // namespace
-
-Status check_pool(CephClient& client) {
-  TRY(const Json pool, describe_pool(client));
-  const char* const objection = objection_to(pool);
-  if (objection == nullptr) return {};
-  return fail_because(
-      Errc::not_supported,
-      absl::StrCat(client.url().text(), ": the pool ", client.url().pool, " ", objection,
-                   " (use a replicated pool of its own: `ceph osd pool create POOL`)"));
-}
-
-Result<disk::Usage> ask_usage(CephClient& client) {
-  TRY(const Json answer, ask_in_detail(client, "df"));
+// `answer` is that to `df`.
+Result<disk::Usage> usage_in(const Json& answer, CephClient& client, disk::Pool which) {
   const Json& pools = member(answer, "pools");
   const auto pool = std::find_if(pools.begin(), pools.end(), [&](const Json& one) {
-    return text(one, "name") == client.url().pool;
+    return member(one, "id") == client.pool(which).get_id();
   });
   if (pool == pools.end() || number(member(answer, "stats"), "total_bytes") == 0) {
     return fail(Errc::unavailable,
@@ -118,10 +108,60 @@ Result<disk::Usage> ask_usage(CephClient& client) {
                     .available = available};
   // A quota also counts the holes inside objects, so it can be reached before `stored` shows that.
   if (quota > 0 || number(figures, "quota_objects") > 0) {
-    TRY(const Json described, describe_pool(client));
+    TRY(const Json described, describe_pool(client, text(*pool, "name")));
     if (has_flag(described, "full_quota")) usage.available = 0;
   }
   return usage;
+}
+
+}  // namespace
+
+Status check_pool(CephClient& client) {
+  TRY(const Json pool, describe_pool(client, client.url().pool));
+  const char* const objection = objection_to(pool, disk::Pool::main);
+  if (objection == nullptr) return {};
+  return fail_because(
+      Errc::not_supported,
+      absl::StrCat(client.url().text(), ": the pool ", client.url().pool, " ", objection,
+                   " (use a replicated pool of its own: `ceph osd pool create POOL`)"));
+}
+
+Result<disk::PoolId> ask_pool_id(CephClient& client, const std::string& name) {
+  TRY(const Json pool, describe_pool(client, name));
+  return disk::PoolId{number(pool, "pool_id")};
+}
+
+Result<DataPool> check_data_pool(CephClient& client, disk::PoolId id) {
+  TRY(const Json pools, ask_in_detail(client, "osd pool ls"));
+  const auto pool = std::find_if(pools.begin(), pools.end(), [id](const Json& one) {
+    return disk::PoolId{number(one, "pool_id")} == id;
+  });
+  if (pool == pools.end()) return fail(Errc::no_entry, client.url().text() + ": the data pool");
+  const DataPool found{id, text(*pool, "pool_name"), is_erasure_coded(*pool)};
+  const auto refuse = [&](const std::string& why) {
+    return fail_because(Errc::not_supported, absl::StrCat(client.url().text(), ": the data pool ",
+                                                          found.name, " ", why));
+  };
+  if (found.name == client.url().pool) {
+    return refuse("is the store's main pool (name another, or leave --data-pool out)");
+  }
+  if (const char* const objection = objection_to(*pool, disk::Pool::data)) {
+    return refuse(absl::StrCat(objection, " (make another with `ceph osd pool create`)"));
+  }
+  if (found.is_erasure_coded && !has_flag(*pool, "ec_overwrites")) {
+    return refuse(absl::StrCat("does not allow overwrites (mend that with `ceph osd pool set ",
+                               found.name,
+                               " allow_ec_overwrites true`, which needs OSDs on BlueStore)"));
+  }
+  return found;
+}
+
+Result<disk::Usage> ask_usage(CephClient& client) {
+  TRY(const Json answer, ask_in_detail(client, "df"));
+  TRY(const disk::Usage main, usage_in(answer, client, disk::Pool::main));
+  if (!client.data_pool()) return main;
+  TRY(const disk::Usage data, usage_in(answer, client, disk::Pool::data));
+  return disk::usage_of_both(main, data);
 }
 
 Status add_to_blocklist(CephClient& client, const std::string& address) {
@@ -165,10 +205,11 @@ std::string ask_monitor_addresses(CephClient& client) {
   return absl::StrJoin(monitors, " ");
 }
 
-std::string ask_primary_osd(CephClient& client, const std::string& object) {
+std::string ask_primary_osd(CephClient& client, const disk::ObjectName& object) {
   const RadosUrl& url = client.url();
   const Result<Json> place =
-      ask(client, "osd map", {{"pool", url.pool}, {"object", object}, {"nspace", url.name}});
+      ask(client, "osd map",
+          {{"pool", client.pool_name(object.pool)}, {"object", object.name}, {"nspace", url.name}});
   if (!place) return "";
   const Json& id = member(*place, "acting_primary");
   if (!id.is_number_unsigned()) return "an OSD for placement group " + text(*place, "pgid");

@@ -23,6 +23,8 @@ namespace plumeria::stores {
 namespace {
 
 using disk::Extent;
+using disk::ObjectName;
+using disk::Pool;
 using disk::PoolSnapshot;
 
 // The object on which capabilities are tried. It need not exist. Every use of a store needs this
@@ -32,19 +34,20 @@ constexpr const char* trial_object = "control";
 constexpr std::uint64_t extent_threads_max = 32;
 constexpr Duration retry_pause = 1s;
 
-librados::IoCtx view_of(CephClient& client, PoolSnapshot snapshot) {
-  if (snapshot == PoolSnapshot::head) return client.pool();
+librados::IoCtx view_of(CephClient& client, Pool which, PoolSnapshot snapshot) {
+  if (snapshot == PoolSnapshot::head) return client.pool(which);
   librados::IoCtx view;
-  view.dup(client.pool());
+  view.dup(client.pool(which));
   view.snap_set_read(static_cast<librados::snap_t>(snapshot));
   return view;
 }
 
 // Blocks.
-Result<std::vector<Extent>> map_extents(CephClient& client, const std::string& object, Extent range,
+Result<std::vector<Extent>> map_extents(CephClient& client, const ObjectName& object, Extent range,
                                         PoolSnapshot snapshot) {
   std::map<std::uint64_t, std::uint64_t> lengths;
-  const int code = view_of(client, snapshot).mapext(object, range.offset, range.length, lengths);
+  const int code = view_of(client, object.pool, snapshot)
+                       .mapext(object.name, range.offset, range.length, lengths);
   if (code < 0) return fail(client.osd_error(code, object));
   std::vector<Extent> extents;
   for (const auto& [offset, length] : lengths) {
@@ -54,16 +57,16 @@ Result<std::vector<Extent>> map_extents(CephClient& client, const std::string& o
 }
 
 // Blocks.
-Result<std::vector<std::string>> list_names(CephClient& client, std::size_t limit) {
+Result<std::vector<std::string>> list_names(CephClient& client, Pool which, std::size_t limit) {
   constexpr std::size_t batch_max = 1024;
-  librados::IoCtx& pool = client.pool();
+  librados::IoCtx& pool = client.pool(which);
   std::vector<std::string> names;
   librados::ObjectCursor cursor = pool.object_list_begin();
   while (names.size() < limit && !pool.object_list_is_end(cursor)) {
     std::vector<librados::ObjectItem> items;
     const int code =
         pool.object_list(cursor, pool.object_list_end(), batch_max, {}, &items, &cursor);
-    if (code < 0) return fail(client.osd_error(code, "(listing)"));
+    if (code < 0) return fail(client.osd_error(code, {"(listing)", which}));
     for (const librados::ObjectItem& item : items) {
       if (names.size() == limit) break;
       // A removed object is listed for as long as a snapshot has a clone of it.
@@ -93,12 +96,35 @@ class RadosStore final : public disk::ObjectStore {
         is_base_(parent == nullptr),
         timeout_(timeout) {}
 
-  Task<Result<disk::ObjectContent>> read(std::string object, disk::ObjectRead question) override {
+  Task<Status> use_data_pool(disk::PoolId id) override {
+    const auto open = [id](CephClient& client) -> Status {
+      if (client.data_pool()) return {};
+      TRY(DataPool described, check_data_pool(client, id));
+      return client.open_data_pool(std::move(described));
+    };
+    while (!data_pool()) {  // The link may replace the instance meanwhile.
+      Task<Status> opening = link_.run(open);
+      CO_TRY_STATUS(co_await opening);
+    }
+    CHECK(data_pool() == id);
+    co_return Status();
+  }
+  std::optional<disk::PoolId> data_pool() const override { return client_->data_pool(); }
+
+  Task<Result<disk::ObjectContent>> read(ObjectName object, disk::ObjectRead question) override {
     return ask(std::move(object), std::move(question), /*must_be_recorded=*/bool(recorder_));
   }
 
-  Task<Result<std::vector<Extent>>> extents(std::string object, Extent range,
+  Task<Result<std::vector<Extent>>> extents(ObjectName object, Extent range,
                                             PoolSnapshot snapshot) override {
+    if (client_->is_erasure_coded(object.pool)) {  // Such a pool knows no holes within an object.
+      const disk::ObjectRead question{.snapshot = snapshot, .size = true};
+      CO_TRY(const disk::ObjectContent content, co_await read(object, question));
+      const std::uint64_t end = std::min(content.size, range.offset + range.length);
+      std::vector<Extent> all;
+      if (range.offset < end) all.push_back({range.offset, end - range.offset});
+      co_return all;
+    }
     co_await extent_threads_.acquire();
     auto done = link_.run([object, range, snapshot](CephClient& client) {
       return map_extents(client, object, range, snapshot);
@@ -108,7 +134,7 @@ class RadosStore final : public disk::ObjectStore {
     co_return found;
   }
 
-  Task<Result<bool>> may_differ(std::string object, PoolSnapshot older,
+  Task<Result<bool>> may_differ(ObjectName object, PoolSnapshot older,
                                 PoolSnapshot newer) override {
     struct Request {
       SharedClient client;
@@ -118,11 +144,11 @@ class RadosStore final : public disk::ObjectStore {
     };
     const auto request = std::make_shared<Request>();
     request->client = client_;
-    request->view = view_of(*client_, PoolSnapshot{librados::SNAP_DIR});
+    request->view = view_of(*client_, object.pool, PoolSnapshot{librados::SNAP_DIR});
     Future<int> done = link_.submit(object, request, [&](librados::AioCompletion* completion) {
       librados::ObjectReadOperation operation;
       operation.list_snaps(&request->versions, &request->decoded);
-      return request->view.aio_operate(object, completion, &operation, 0, nullptr);
+      return request->view.aio_operate(object.name, completion, &operation, 0, nullptr);
     });
     const int code = co_await done;
     if (code == CephLink::abandoned) co_return co_await may_differ(object, older, newer);
@@ -132,7 +158,7 @@ class RadosStore final : public disk::ObjectStore {
     co_return !are_served_alike(request->versions, older, newer);
   }
 
-  Task<Status> change(std::string object, disk::ObjectChange change) override {
+  Task<Status> change(ObjectName object, disk::ObjectChange change) override {
     if (change.steps.empty() && change.existence == disk::ObjectChange::Existence::any) {
       co_return Status();
     }
@@ -157,8 +183,9 @@ class RadosStore final : public disk::ObjectStore {
     }
   }
 
-  Task<Result<std::vector<std::string>>> list_objects(std::size_t limit) override {
-    return link_.run([limit](CephClient& client) { return list_names(client, limit); });
+  Task<Result<std::vector<std::string>>> list_objects(Pool which, std::size_t limit) override {
+    return link_.run(
+        [which, limit](CephClient& client) { return list_names(client, which, limit); });
   }
 
   Task<Result<std::unique_ptr<ObjectStore>>> connect_another() override {
@@ -193,7 +220,7 @@ class RadosStore final : public disk::ObjectStore {
 
   // A request carries the epoch of the sender's OSD map, and a placement group holds it back until
   // it has that map too. If groups split or merge meanwhile, the reads may have missed one.
-  Task<Status> probe() override {
+  Task<Status> probe_pool(Pool which) override {
     while (true) {
       const std::string prober = client_->address();
       if (prober != informed_) {
@@ -203,17 +230,17 @@ class RadosStore final : public disk::ObjectStore {
         if (code < 0) co_return fail(client_->monitor_error(code, "get the OSD map"));
         informed_ = prober;
       }
-      const GroupNames groups = groups_;
+      const GroupNames groups = groups_[which];
       std::vector<Task<Status>> reads;
-      for (const std::string& name : groups.names()) reads.push_back(touch(name));
+      for (const std::string& name : groups.names()) reads.push_back(touch({name, which}));
       CO_TRY_STATUS(co_await run_all(executor_, std::move(reads)));
       if (prober != client_->address()) continue;
-      if (groups.are_current(client_->placement())) co_return Status();
-      auto done =
-          link_.run([](CephClient& client) { return GroupNames::find(client.placement()); });
+      if (groups.are_current(client_->placement(which))) co_return Status();
+      auto done = link_.run(
+          [which](CephClient& client) { return GroupNames::find(client.placement(which)); });
       std::optional<GroupNames> found = co_await done;
-      if (!found) co_return fail(client_->osd_error(-ENOENT, trial_object));
-      groups_ = *std::move(found);
+      if (!found) co_return fail(client_->osd_error(-ENOENT, {trial_object, which}));
+      groups_[which] = *std::move(found);
     }
   }
 
@@ -243,18 +270,18 @@ class RadosStore final : public disk::ObjectStore {
     co_return answers_in(request->reply);
   }
 
-  Task<Result<PoolSnapshot>> create_snapshot_id() override {
-    return link_.run([](CephClient& client) -> Result<PoolSnapshot> {
+  Task<Result<PoolSnapshot>> create_snapshot_id(Pool which) override {
+    return link_.run([which](CephClient& client) -> Result<PoolSnapshot> {
       std::uint64_t id = 0;
-      const int code = client.pool().selfmanaged_snap_create(&id);
+      const int code = client.pool(which).selfmanaged_snap_create(&id);
       if (code < 0) return fail(client.monitor_error(code, "create a snapshot"));
       return PoolSnapshot{id};
     });
   }
 
-  Task<Status> remove_snapshot_id(PoolSnapshot id) override {
-    return link_.run([id](CephClient& client) -> Status {
-      const int code = client.pool().selfmanaged_snap_remove(static_cast<std::uint64_t>(id));
+  Task<Status> remove_snapshot_id(Pool which, PoolSnapshot id) override {
+    return link_.run([which, id](CephClient& client) -> Status {
+      const int code = client.pool(which).selfmanaged_snap_remove(static_cast<std::uint64_t>(id));
       if (code < 0 && code != -ENOENT) return fail(client.monitor_error(code, "remove a snapshot"));
       return {};
     });
@@ -264,11 +291,17 @@ class RadosStore final : public disk::ObjectStore {
 
   const CephLink& link() const { return link_; }
 
+  Task<Status> choose_data_pool(std::string name) {
+    auto asking = link_.run([name](CephClient& client) { return ask_pool_id(client, name); });
+    CO_TRY(const disk::PoolId id, co_await asking);
+    co_return co_await use_data_pool(id);
+  }
+
   Task<Status> check_may_fence() {
     Future<Status> done = link_.bridge().run_within(
         timeout_,
-        [client = client_]() -> Status {
-          TRY_STATUS(check_may_write(*client));
+        [client = client_, all = pools()]() -> Status {
+          for (const Pool which : all) TRY_STATUS(check_may_write(*client, which));
           return check_may_blocklist(*client);
         },
         [name = client_->url().text()] {
@@ -282,7 +315,7 @@ class RadosStore final : public disk::ObjectStore {
   // The abandoned changes of the instance at `address_`.
   enum class Strays { none, may_land, shut_out };
 
-  Task<Result<disk::ObjectContent>> ask(std::string object, disk::ObjectRead question,
+  Task<Result<disk::ObjectContent>> ask(ObjectName object, disk::ObjectRead question,
                                         bool must_be_recorded) {
     struct Request {
       SharedClient client;
@@ -295,10 +328,10 @@ class RadosStore final : public disk::ObjectStore {
       }
       const auto request = std::make_shared<Request>();
       request->client = client_;
-      request->view = view_of(*client_, question.snapshot);
+      request->view = view_of(*client_, object.pool, question.snapshot);
       Future<int> done = link_.submit(object, request, [&](librados::AioCompletion* completion) {
         librados::ObjectReadOperation operation = request->answers.operation_for(question);
-        return request->view.aio_operate(object, completion, &operation, 0, nullptr);
+        return request->view.aio_operate(object.name, completion, &operation, 0, nullptr);
       });
       const int code = co_await done;
       if (code >= 0) co_return request->answers.content();
@@ -306,16 +339,17 @@ class RadosStore final : public disk::ObjectStore {
     }
   }
 
-  Future<int> send(const std::string& object, const disk::ObjectChange& change) {
+  Future<int> send(const ObjectName& object, const disk::ObjectChange& change) {
     return link_.submit(object, client_, [&](librados::AioCompletion* completion) {
       librados::ObjectWriteOperation operation = operation_for(change, client_->lent_buffers());
       std::vector<librados::snap_t> snapshots;
       for (const PoolSnapshot id : change.context.snapshots) {
         snapshots.push_back(static_cast<librados::snap_t>(id));
       }
-      return client_->pool().aio_operate(object, completion, &operation,
-                                         static_cast<librados::snap_t>(change.context.sequence),
-                                         snapshots, flags_for(change), nullptr);
+      return client_->pool(object.pool)
+          .aio_operate(object.name, completion, &operation,
+                       static_cast<librados::snap_t>(change.context.sequence), snapshots,
+                       flags_for(change), nullptr);
     });
   }
 
@@ -346,7 +380,7 @@ class RadosStore final : public disk::ObjectStore {
     return sleep_until(executor_, executor_.now() + retry_pause);
   }
 
-  Error error_for(int code, const std::string& object) {
+  Error error_for(int code, const ObjectName& object) {
     Error error = client_->osd_error(code, object);
     if (error.code == Errc::fenced && is_base_) {
       link_.complain(absl::StrCat(client_->url().text(),
@@ -359,7 +393,7 @@ class RadosStore final : public disk::ObjectStore {
   }
 
   // Reads an object that need not exist.
-  Task<Status> touch(std::string object) {
+  Task<Status> touch(ObjectName object) {
     const disk::ObjectRead nothing;
     const Result<disk::ObjectContent> answer =
         co_await ask(std::move(object), nothing, /*must_be_recorded=*/false);
@@ -378,13 +412,13 @@ class RadosStore final : public disk::ObjectStore {
   }
 
   // An OSD checks the capability first, and then a condition that never holds. Blocks.
-  static Status check_may_write(CephClient& client) {
+  static Status check_may_write(CephClient& client, Pool which) {
     librados::ObjectWriteOperation operation;
     operation.assert_exists();
     operation.assert_version(std::numeric_limits<std::uint64_t>::max());
     operation.create(/*exclusive=*/false);
     const Error error =
-        client.osd_error(client.pool().operate(trial_object, &operation), trial_object);
+        client.osd_error(client.pool(which).operate(trial_object, &operation), trial_object);
     if (error.code == Errc::access) return fail(error);
     return {};
   }
@@ -403,7 +437,7 @@ class RadosStore final : public disk::ObjectStore {
   Recorder recorder_;
   SharedSync succession_{executor_, [this] { return succeed(); }};
   Semaphore extent_threads_{executor_, extent_threads_max};
-  GroupNames groups_;
+  disk::PerPool<GroupNames> groups_;
   ObjectWatch watch_{link_};
 };
 
@@ -489,6 +523,15 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecuto
       [connecting] { return fail(connecting->timeout_error()); });
   CO_TRY(SharedClient client, co_await done);
   co_return std::make_unique<RadosStore>(executor, std::move(client), options.timeout, nullptr);
+}
+
+Task<Status> choose_data_pool(disk::ObjectStore& store, std::string name) {
+  return dynamic_cast<RadosStore&>(store).choose_data_pool(std::move(name));
+}
+
+std::optional<std::string> data_pool_name(const disk::ObjectStore& store) {
+  if (!store.data_pool()) return std::nullopt;
+  return link_of(store).client()->pool_name(Pool::data);
 }
 
 Task<Status> check_may_fence(disk::ObjectStore& store) {

@@ -57,7 +57,13 @@ bool has_librados();
 Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecutor& executor,
                                                                  RadosUrl url, CephOptions options);
 
-// Errc::access unless the user may write to the namespace and may blocklist, which a coordinator
+// ObjectStore::use_data_pool() by name, for a store that is to be made.
+// Requires: `store` came from connect_to_pool().
+Task<Status> choose_data_pool(disk::ObjectStore& store, std::string name);
+// Nothing if it uses no data pool. Requires: `store` came from connect_to_pool().
+std::optional<std::string> data_pool_name(const disk::ObjectStore& store);
+
+// Errc::access unless the user may write in each pool and may blocklist, which a coordinator
 // needs. Leaves no object. Requires: `store` came from connect_to_pool().
 Task<Status> check_may_fence(disk::ObjectStore& store);
 

@@ -16,6 +16,8 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecuto
 }
 
 // No store can have come from connect_to_pool(), which these require.
+Task<Status> choose_data_pool(disk::ObjectStore&, std::string) { std::abort(); }
+std::optional<std::string> data_pool_name(const disk::ObjectStore&) { std::abort(); }
 Task<Status> check_may_fence(disk::ObjectStore&) { std::abort(); }
 CephKey key_of(const disk::ObjectStore&) { std::abort(); }
 std::string local_ip_address(const disk::ObjectStore&) { std::abort(); }

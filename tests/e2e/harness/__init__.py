@@ -16,8 +16,8 @@ Environment:
   PLUMERIA_TIMED       1: only the tests that need an idle machine. 0: only the others.
   PLUMERIA_LONG=1      Longer loads, and different seeds each time.
   PLUMERIA_SEED        Repeats the run with this seed.
-  PLUMERIA_POOL        memstore or bluestore: the stores are on a Ceph cluster of that kind, which
-                       the program starts (harness/pool.py).
+  PLUMERIA_POOL        memstore, bluestore or erasure: the stores are on a Ceph cluster of that
+                       kind, which the program starts (harness/pool.py).
   PLUMERIA_CONTAINED=1 Each mount has a PID namespace of its own, and cannot see its callers.
   PLUMERIA_BUSY        The number of processes that spin beside the tests.
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
@@ -51,7 +51,7 @@ BUSY = int(os.environ.get("PLUMERIA_BUSY", 0))
 CLONE_NEWPID = 0x20000000
 POOL_BACKEND = os.environ.get("PLUMERIA_POOL")
 ON_A_POOL = bool(POOL_BACKEND)
-HAS_EXACT_HOLES = POOL_BACKEND != "memstore"  # which reports no holes inside an object
+HAS_EXACT_HOLES = POOL_BACKEND not in ("memstore", "erasure")  # which show none inside an object
 POOL_LEASE = 4.0  # seconds
 HANG_SECONDS = 30
 FUSE_CONNECTIONS = pathlib.Path("/sys/fs/fuse/connections")

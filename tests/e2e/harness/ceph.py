@@ -10,7 +10,7 @@ import tempfile
 import harness
 from harness import TREE, run
 
-POOL = "plumeria"
+POOL, DATA_POOL = "plumeria", "plumeria-data"
 SCRIPTS = TREE / "tests/ceph"
 START_SECONDS = 600
 
@@ -21,6 +21,8 @@ class Cluster:
 
     @classmethod
     def shared(cls, osds):
+        if has_data_pool():
+            osds = max(osds, 3)
         if cls.running and cls.running.osds != osds:
             cls.running.stop()
         if not cls.running:
@@ -74,12 +76,14 @@ class Cluster:
     def rados(self, *words, pool=POOL):
         return run("rados", "--conf", self.conf, "--pool", pool, *words, timeout=120).stdout
 
-    def objects(self):
+    def objects(self, pool=POOL):
         """{(namespace, name)}"""
-        return {tuple(line.split("\t")) for line in self.rados("ls", "--all").splitlines()}
+        lines = self.rados("ls", "--all", pool=pool).splitlines()
+        return {tuple(line.split("\t")) for line in lines}
 
     def purge(self):
-        self.rados("purge", POOL, "--yes-i-really-really-mean-it")
+        for pool in (POOL, DATA_POOL) if has_data_pool() else (POOL,):
+            self.rados("purge", pool, "--yes-i-really-really-mean-it", pool=pool)
 
     def blocklist(self):
         return set(self.ceph("osd", "dump")["blocklist"])
@@ -88,6 +92,10 @@ class Cluster:
         """The daemons that have an object of a store, the primary first."""
         placed = self.ceph("osd", "map", POOL, name, namespace_of(store))
         return [f"osd.{number}" for number in placed["acting"]]
+
+
+def has_data_pool():
+    return harness.POOL_BACKEND == "erasure"
 
 
 def namespace_of(store):

@@ -12,7 +12,7 @@ import signal
 
 import harness
 from harness import LOOPBACK, run
-from harness.ceph import POOL, Cluster
+from harness.ceph import DATA_POOL, POOL, Cluster, has_data_pool
 
 DEFAULT_LEASE = 10.0  # seconds; that of mkfs
 
@@ -67,6 +67,8 @@ class PoolWorld(harness.World):
     def mkfs(self, name="store", *options):
         store = self.new_url()
         lease = () if "--lease" in options else ("--lease", self.lease)
+        if has_data_pool():
+            options += ("--data-pool", DATA_POOL)
         run(harness.PLUMERIA, "mkfs", store, *lease, *options)
         return store
 

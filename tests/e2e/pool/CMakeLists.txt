@@ -2,6 +2,7 @@
 
 file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *_test.py)
 list(TRANSFORM programs REPLACE "_test.py$" "")
+list(REMOVE_ITEM programs erasure)
 foreach(name IN LISTS programs)
   set(tier quick)
   if(name MATCHES "^(backup|observe|outages|provisional|space_back|tutorial|versions)$")
@@ -54,4 +55,7 @@ add_on_a_pool(memstore commands/upgrading TIER long)
 foreach(program commands/earlier_version commands/previous_release commands/quota commands/scrub
     pool/faults pool/outages pool/snapshot)
   add_on_a_pool(bluestore ${program} TIER long ALONE)
+endforeach()
+foreach(program coherence/data crash/crash crash/durability pool/erasure pool/faults posix/basic)
+  add_on_a_pool(erasure ${program} TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
 endforeach()

@@ -87,6 +87,7 @@ void add_snapshot_receive(Command parent) {
   command.argument("STORE", store, "a directory, or rados://POOL/NAME");
   add_json_flag(command);
   add_access_options(command);
+  add_data_pool_option(command);
 }
 
 }  // namespace plumeria::cli

@@ -34,11 +34,11 @@ Result<Exit> run_mkfs(MkfsArguments& arguments, Invocation& invocation) {
 }  // namespace
 
 void add_mkfs(Command parent) {
-  Command command =
-      parent.add("mkfs", "Make an empty store in a new or empty directory, or on a Ceph pool",
-                 "A directory's file system needs sparse files. A pool must be replicated.\n"
-                 "  plumeria mkfs /srv/store --label home --lease 5\n"
-                 "  plumeria mkfs rados://plumeria/home\n");
+  Command command = parent.add(
+      "mkfs", "Make an empty store in a new or empty directory, or on a Ceph pool",
+      "A directory's file system needs sparse files. Only a data pool may be erasure-coded.\n"
+      "  plumeria mkfs /srv/store --label home --lease 5\n"
+      "  plumeria mkfs rados://plumeria/home\n");
   auto& arguments = command.runs(run_mkfs);
   command.argument("STORE", arguments.store, "the directory, or rados://POOL/NAME");
   command
@@ -65,6 +65,7 @@ void add_mkfs(Command parent) {
               "how long a mount may be silent before its lease expires, 1s to 1h")
       .convert(seconds_between(lease_seconds_min, lease_seconds_max))
       .shows_default();
+  add_data_pool_option(command);
   add_ceph_options(command);
 }
 
