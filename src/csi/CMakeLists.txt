@@ -26,7 +26,7 @@ set_source_files_properties(${generated_root}/csi/registration.pb.cc
   PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 add_layer(csi SOURCES arguments.cc directory.cc server.cc target.cc trash.cc volumes.cc
-  LINKS access admin base csi_generated format fuse os absl::cleanup absl::strings)
+  LINKS access admin base csi_generated format fuse json os absl::cleanup absl::strings)
 add_unit_tests(csi SOURCES arguments_test.cc)
 
 add_executable(plumeria-csi main.cc)

@@ -10,6 +10,7 @@
 #include "base/log/log.h"
 #include "base/version.h"
 #include "csi/server.h"
+#include "json/json.h"
 #include "os/process/signals.h"
 #include "os/process/this_process.h"
 
@@ -17,28 +18,43 @@ namespace plumeria::csi {
 namespace {
 
 constexpr const char* help = R"(Offer directories of a Plumeria mount as Kubernetes volumes
-Usage: plumeria-csi --root DIR --socket PATH [--controller] [--node NAME] [--name DRIVER]
+Usage: plumeria-csi --root DIR --socket PATH [--controller] [--node NAME] [--name DRIVER] [--json]
 
   --root DIR      where the store is mounted, or will be
   --socket PATH   the Unix socket to listen at
   --controller    create, expand and delete volumes
   --node NAME     publish volumes on this node, and answer kubelet's registration
   --name DRIVER   the name of the driver, one for each store (default: csi.plumeria.example)
+  --json          write each line of the log as a JSON object
   --version       print the version and exit
   --help          print this and exit
 )";
 
-constexpr option known_options[] = {
-    {"root", required_argument, nullptr, 'r'}, {"socket", required_argument, nullptr, 's'},
-    {"node", required_argument, nullptr, 'n'}, {"name", required_argument, nullptr, 'd'},
-    {"controller", no_argument, nullptr, 'c'}, {"version", no_argument, nullptr, 'v'},
-    {"help", no_argument, nullptr, 'h'},       {}};
+constexpr option known_options[] = {{"root", required_argument, nullptr, 'r'},
+                                    {"socket", required_argument, nullptr, 's'},
+                                    {"node", required_argument, nullptr, 'n'},
+                                    {"name", required_argument, nullptr, 'd'},
+                                    {"controller", no_argument, nullptr, 'c'},
+                                    {"version", no_argument, nullptr, 'v'},
+                                    {"help", no_argument, nullptr, 'h'},
+                                    {"json", no_argument, nullptr, 'j'},
+                                    {}};
 
 void print_message(Severity severity, std::string_view text) {
   if (severity == Severity::debug) return;
   std::string line(text);  // It may quote a request.
   std::ranges::replace_if(line, absl::ascii_iscntrl, '?');
   std::fprintf(stderr, "plumeria-csi: %s\n", line.c_str());
+}
+
+void print_json_message(Severity severity, std::string_view text) {
+  if (severity == Severity::debug) return;
+  constexpr const char* levels[] = {"debug", "info", "warning", "error"};
+  const std::string line = json::write([&](json::Coder coder) {
+    coder.put("level", levels[static_cast<int>(severity)]);
+    coder.put("message", std::string(text));
+  });
+  std::fprintf(stderr, "%s\n", line.c_str());
 }
 
 int wrong_usage(const std::string& what) {
@@ -65,6 +81,7 @@ int run_program(int argc, char** argv) {
     if (found == 'n') options.node = optarg;
     if (found == 'd') options.name = optarg;
     if (found == 'c') options.is_controller = true;
+    if (found == 'j') set_log_sink(print_json_message);
   }
   if (optind < argc) return wrong_usage(std::string("unexpected argument ") + argv[optind]);
   if (options.root.empty()) return wrong_usage("--root is required");
