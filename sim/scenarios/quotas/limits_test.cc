@@ -71,6 +71,23 @@ TEST_P(QuotaTest, EightMountsFillATreeToItsLastPage) {
   EXPECT_EQ(check_usage(cluster, 0, "tree"), "");
 }
 
+// Each mount first needs all up to its own part, and together that is far more than the limit.
+TEST_P(QuotaTest, MountsThatExtendOneFileAtOnceAreNotRefusedWithinTheLimit) {
+  for (std::uint64_t seed = 1; seed <= 3; ++seed) {
+    QuotaCluster cluster({.seed = seed, .store = GetParam(), .mounts = 8});
+    cluster.set({.bytes = 801 * page});
+    std::vector<Descriptor> files;
+    for (std::size_t i = 0; i < 8; ++i) files.push_back(cluster.open(i, "tree/parts"));
+    int written = 0;
+    for (std::size_t i = 0; i < 8; ++i) {
+      auto writing = cluster.kernel(i).pwrite(files[i], (i + 1) * 100 * page - 1, Bytes(1));
+      cluster.spawn(i, count_success(std::move(writing), &written));
+    }
+    EXPECT_TRUE(cluster.simulation().run_until([&] { return written == 8; }, 20s)) << seed;
+    EXPECT_EQ(cluster.used(0).bytes, 801 * page);
+  }
+}
+
 TEST_P(QuotaTest, EveryKindOfInodeCounts) {
   QuotaCluster cluster({.store = GetParam()});
   cluster.set({.inodes = 40});

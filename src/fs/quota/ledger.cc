@@ -119,6 +119,7 @@ void QuotaPromise::absorb(QuotaPromise&& other) {
 
 bool QuotaClaim::cover(QuotaId id, Amount need) {
   if (id == QuotaId::none) need = {};
+  if (const auto advance = std::exchange(advance_, nullptr)) promise_ = std::move(*advance);
   promise_.cut_to(promise_.id() == id ? need : Amount());
   const Amount missing = need.beyond(promise_.amount());
   if (missing.empty() || missing.fits_in(ledger_.spare(id).at_most(ledger_.entries_[id].allowed))) {

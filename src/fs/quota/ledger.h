@@ -10,6 +10,7 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <optional>
 #include <set>
 #include <utility>
@@ -117,6 +118,9 @@ class QuotaClaim {
 
   Ledger& ledger_;
   QuotaPromise promise_;
+  // What was obtained for the next cover(). Until then a recall may take it back.
+  std::shared_ptr<QuotaPromise> advance_;
+  Duration patience_ = 50ms;  // for which a recall waits before it does that
   std::optional<Need> lacking_, refused_;
 };
 

@@ -10,6 +10,7 @@ constexpr std::uint64_t share_divisor = 16;
 // A revoke may wait for this twice, which is still shorter than the revoke deadline.
 constexpr Duration freeing_for_quota_max = 10s;
 constexpr Duration adoption_pause = 1s;  // while calls are refused again and again
+constexpr Duration advance_patience_max = 2s;
 
 }  // namespace
 
@@ -39,13 +40,16 @@ Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
   co_return Status();
 }
 
-// The promise is made under the pins, so no recall can take the share away before its first use.
+// The advance is given under the pins, so that the next recall waits for the share's first use.
 Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   const QuotaId id = claim.lacking_->first;
   const Amount need = claim.lacking_->second;
   CO_TRY(const Pin held, co_await pin(id, mode));
   CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
-  if (claim.cover(id, need)) co_return true;  // Another call has taken a share meanwhile.
+  if (claim.cover(id, need)) {  // Another call has taken a share meanwhile.
+    give_advance(claim, claim.take());
+    co_return true;
+  }
   const Amount spare = ledger_.spare(id), used = account.granted.beyond(spare);
   const Amount most = limit == Limit::obeyed ? account.limit : format::unlimited;
   if (!need.fits_in(most.beyond(used))) co_return false;
@@ -55,7 +59,7 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   Amount& share = trees_[id].share;
   Transaction transaction(cache_);
   CO_TRY_STATUS(accounts_.save(transaction, account, need + share.at_most(part)));
-  claim.promise_ = QuotaPromise(ledger_, id, need);
+  give_advance(claim, QuotaPromise(ledger_, id, need));
   if (need.bytes > spare.bytes) share.bytes = std::min(2 * share.bytes, share_max.bytes);
   if (need.inodes > spare.inodes) share.inodes = std::min(2 * share.inodes, share_max.inodes);
   // Above a limit, what removals add to the balance must not be used again.
@@ -63,6 +67,16 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   ledger_.allow(
       id, {excess.bytes > 0 ? 0 : format::no_limit, excess.inodes > 0 ? 0 : format::no_limit});
   co_return true;
+}
+
+// The patience grows, so that mounts cannot take each other's advances for ever.
+void Shares::give_advance(QuotaClaim& claim, QuotaPromise promise) {
+  std::vector<Advance>& advances = trees_[promise.id()].advances;
+  std::erase_if(advances, [](const Advance& one) { return one.promise.expired(); });
+  claim.advance_ = std::make_shared<QuotaPromise>(std::move(promise));
+  advances.push_back({claim.advance_, world_.clock.now() + claim.patience_});
+  claim.patience_ = std::min(2 * claim.patience_, advance_patience_max);
+  claim.refused_.reset();
 }
 
 // Each new grant of the share lock may have waited for the recovery of a mount with a share.
@@ -115,8 +129,21 @@ Task<Status> Shares::set_limits(QuotaId id, InodeNumber root, QuotaLimits limits
 
 // ---- Returning ----
 
+// An advance is no usage: another mount may extend the file first, and the call then needs less.
+// The wait is limited, because the call may be waiting for the mount that recalls.
+Task<void> Shares::end_advances(QuotaId id) {
+  const std::vector<Advance> advances = std::exchange(trees_[id].advances, {});
+  for (const Advance& advance : advances) {
+    while (!advance.promise.expired() && world_.clock.now() < advance.safe_until) {
+      co_await sleep_for(world_, 1ms);
+    }
+    if (const auto promise = advance.promise.lock()) promise->cut_to({});
+  }
+}
+
 Task<void> Shares::prepare_release(QuotaId id, Mode keep) {
   if (keep != Mode::none) co_return;
+  co_await end_advances(id);
   ledger_.allow(id, {});
   trees_[id].share = share_min;
   if (std::exchange(trees_[id].has_removed, false)) co_await free_orphans();

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <type_traits>
 #include <vector>
 
@@ -70,17 +71,24 @@ class Shares : private SharesUses {
  private:
   static constexpr Amount share_min{1u << 20, 256}, share_max{1u << 30, 1u << 16};
 
+  struct Advance {
+    std::weak_ptr<QuotaPromise> promise;  // It expires when its call uses it, or ends.
+    TimePoint safe_until{};
+  };
   // A reference to one is not kept across a wait.
   struct Tree {
     Amount share = share_min;  // the next one
     TimePoint used_at{}, adopted_at{};
     std::uint64_t adopted_under = 0;  // the fence number of the share lock at that time
     bool has_removed = false, is_returning = false;
+    std::vector<Advance> advances;
   };
 
   Task<Result<Pin>> pin(QuotaId id, Mode mode, bool removes = false);
   Task<Status> search(QuotaClaim& claim, Limit limit);
   Task<Result<bool>> take(QuotaClaim& claim, Mode mode, Limit limit);
+  void give_advance(QuotaClaim& claim, QuotaPromise promise);
+  Task<void> end_advances(QuotaId id);
   Task<void> adopt_unless_recent(QuotaId id);
   Task<void> free_orphans();
   Task<void> return_excess(QuotaId id, Amount keep);
