@@ -66,6 +66,23 @@ TEST_P(QuotaTest, OnlyARecallWaitsForAMountThatHasDiedWithAShare) {
   cluster.expect_room(0, 10'000 - 111);
 }
 
+TEST_P(QuotaTest, ARemovedFileNoLongerCountsOnceItsHolderIsRecovered) {
+  for (const Duration open_for : {1s, 3s}) {  // A periodic retry could hide one of them.
+    QuotaCluster cluster({.store = GetParam()});
+    cluster.set({.bytes = 100 * page});
+    use_share(cluster, 0);
+    cluster.open(1, "tree/0", {});
+    cluster.must(0, cluster.kernel(0).unlink("tree/0"));
+    cluster.simulation().run_for(open_for);
+    const LeaseNumber dead = cluster.lease_of(1);
+    cluster.crash_mount(1);
+    const auto is_recovered = [&] { return cluster.backend().has_recovered(dead); };
+    ASSERT_TRUE(cluster.simulation().run_until(is_recovered, 60s));
+    cluster.simulation().run_for(200ms);
+    cluster.expect_room(0, 99);
+  }
+}
+
 TEST(QuotaAlone, TheUsageIsExactRightAfterAPowerCut) {
   QuotaCluster cluster({.mounts = 1, .embedded = true});
   cluster.set({.bytes = 1000 * page});

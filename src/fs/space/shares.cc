@@ -85,6 +85,7 @@ Task<void> Shares::adopt_unless_recent(QuotaId id) {
   const bool is_same_grant = fence != 0 && fence == trees_[id].adopted_under;
   if (is_same_grant && world_.clock.now() - trees_[id].adopted_at < adoption_pause) co_return;
   co_await orphans_.adopt_foreign_lists();
+  orphans_.look_at_all();  // Some may have been held at their last attempt.
   trees_[id].adopted_under = fence;
   trees_[id].adopted_at = world_.clock.now();
 }
@@ -101,6 +102,7 @@ Task<Result<std::vector<Quota>>> Shares::recall(std::vector<QuotaId> ids) {
     // This waits for the recovery of dead holders, whose ledgers can then be adopted.
     for (const QuotaId id : ids) CO_TRY_STATUS(co_await pin(id, Mode::exclusive));
     co_await orphans_.adopt_foreign_lists();
+    orphans_.look_at_all();
     co_await free_orphans();
   }
   std::vector<Quota> quotas;
