@@ -69,8 +69,12 @@ struct Identity {
   static const Identity& unknown();
 
   bool may(Right right) const { return allows(role, right); }
-  // Whether it may use a lease or a session of `owner`.
-  bool may_act_for(Principal owner) const { return may(Right::administer) || principal == owner; }
+  // Whether it may use a lease or a session of `owner`. A reader and a writer whose names are short
+  // can have the same principal, so it also matters whether the owner is read-only.
+  bool may_act_for(Principal owner, bool is_read_only) const {
+    if (role == PeerRole::read_only && !is_read_only) return false;
+    return may(Right::administer) || principal == owner;
+  }
   // How many of a server's `total` connections, sessions or leases it may take. A peer that may
   // not write must leave enough for the others.
   std::size_t quota_of(std::size_t total) const { return may(Right::write) ? total : total / 4; }

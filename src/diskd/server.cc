@@ -123,14 +123,18 @@ bool is_audited(Operation operation) {
 
 struct DiskServer::State {
   struct Client {
-    Client(PeerId p, Principal o, std::uint64_t n, TimePoint now, const DiskServerOptions& options)
+    Client(PeerId p, const Identity& opener, std::uint64_t n, TimePoint now,
+           const DiskServerOptions& options)
         : peer(p),
-          owner(o),
+          owner(opener.principal),
+          is_read_only(opener.role == PeerRole::read_only),
           nonce(n),
           last_used(now),
           session(options.requests_max, options.answers_max, options.bytes_max) {}
+    bool is_open_to(const Identity& who) const { return who.may_act_for(owner, is_read_only); }
     PeerId peer;  // who sent the last message of this session
     Principal owner;
+    bool is_read_only;
     bool connected = true;
     std::uint64_t nonce;
     TimePoint last_used;
@@ -255,12 +259,12 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
   bool resumed = false;
   if (message.wanted.incarnation == incarnation) {
     found = clients.find(message.wanted.number);
-    if (found != clients.end() && !sender.may_act_for(found->second.owner)) found = clients.end();
+    if (found != clients.end() && !found->second.is_open_to(sender)) found = clients.end();
     resumed = found != clients.end();
   }
   for (auto it = clients.begin(); !resumed && it != clients.end(); ++it) {
     const bool came_twice = it->second.nonce == message.nonce;
-    if (came_twice && sender.may_act_for(it->second.owner)) found = it;
+    if (came_twice && it->second.is_open_to(sender)) found = it;
   }
   if (found == clients.end()) {
     if (!evict_sessions(sender)) return garbage(from, "more sessions than allowed");
@@ -268,9 +272,7 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
     std::uint64_t number = 0;
     while (number == 0 || clients.contains(number)) number = world.random.next();
     found =
-        clients
-            .try_emplace(number, from, sender.principal, message.nonce, world.clock.now(), options)
-            .first;
+        clients.try_emplace(number, from, sender, message.nonce, world.clock.now(), options).first;
   }
   Client& client = found->second;
   client.peer = from;
@@ -283,7 +285,7 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
 void DiskServer::State::request(PeerId from, Request message, Bytes payload) {
   const auto found = clients.find(message.session.number);
   if (message.session.incarnation != incarnation || found == clients.end() ||
-      !transport.identity(from).may_act_for(found->second.owner)) {
+      !found->second.is_open_to(transport.identity(from))) {
     const disk::wire::NoSession no_session{message.session, incarnation};
     transport.send(from, Channel::disk, encode(no_session));
     return;

@@ -172,6 +172,22 @@ TEST_F(RightsTest, NobodyUsesTheLeaseOfAnotherNotEvenAfterARestart) {
   }
 }
 
+TEST_F(RightsTest, AReaderDoesNotActForAWriterOfTheSamePrincipal) {
+  ASSERT_EQ(Identity::of(PeerRole::read_only, "ci1").principal,
+            Identity::of(PeerRole::read_write, "ci2").principal);
+  HostileClient reader(cluster_, "ci1", PeerRole::read_only);
+  HostileClient writer(cluster_, "ci2", PeerRole::read_write);
+  const DiskSession of_writer(writer);
+  EXPECT_NE(DiskSession(reader).id, of_writer.id);
+  reader.join();
+  const LeaseNumber lease = writer.join();
+  const std::uint64_t instance = cluster_.server().locks().view().find(lease)->instance;
+  EXPECT_TRUE(
+      reader.say<lock::JoinRefused>({}, lock::Join{.instance = instance, .has_log = false}));
+  EXPECT_TRUE(reader.is_denied(lease, lock::Leave{}));
+  EXPECT_TRUE(is_live(lease));
+}
+
 TEST_F(RightsAtMembersTest, AMemberChecksRightsAndOwnersToo) {
   const LeaseNumber own = join_as_reader();
   lock::LockName name{lock::LockClass::inode, 1000};

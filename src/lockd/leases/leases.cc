@@ -185,7 +185,8 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who, FeatureBits
   const LeaseRecord* record = term_.view().find_instance(join.instance);
   if (record == nullptr) CO_TRY_STATUS(check_may_join(term_.view(), who, features));
   // The instance is no secret: whoever may read the disk finds it in the view.
-  if (record != nullptr && record->state == LeaseState::live && !who.may_act_for(record->owner)) {
+  if (record != nullptr && record->state == LeaseState::live &&
+      !who.may_act_for(record->owner, record->is_read_only)) {
     co_return fail(Errc::not_permitted, "the lease of this instance belongs to somebody else");
   }
   const LeaseNumber lease = record == nullptr ? LeaseNumber::none : record->lease;

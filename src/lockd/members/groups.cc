@@ -156,7 +156,9 @@ Status Groups::check_rights(const Identity& sender, const lock::Message& message
   const LeaseNumber lease = message.header.lease;
   if (sender.may(Right::administer) || !reports_.live(lease)) return {};
   const auto link = links_.find(lease);
-  if (link != links_.end() && sender.may_act_for(link->second.owner)) return {};
+  if (link != links_.end() && sender.may_act_for(link->second.owner, locks_.is_read_only(lease))) {
+    return {};
+  }
   return fail(Errc::not_permitted, absl::StrCat("lease ", raw(lease), " belongs to somebody else"));
 }
 
