@@ -258,8 +258,14 @@ bool FileSystem::may_be_mapped(InodeNumber inode) const {
 }
 
 std::optional<Attributes> FileSystem::promise_size(InodeNumber inode, std::uint64_t size,
-                                                   std::uint64_t request) {
-  return parts_->attributes.promise_size(inode, size, request);
+                                                   std::uint64_t request, Growth& growth) {
+  return parts_->attributes.promise_size(inode, size, request, growth);
+}
+
+Task<Result<Covered<Attributes>>> FileSystem::truncate(InodeNumber inode, Changes changes,
+                                                       Caller caller, Access access,
+                                                       Growth& growth) {
+  return parts_->attributes.setattr(inode, changes, std::move(caller), access, &growth);
 }
 
 void FileSystem::end_promise(InodeNumber inode) { parts_->attributes.end_promise(inode); }

@@ -170,10 +170,13 @@ class FileSystem : public Operations {
   // For a truncation that is answered before it is done: the file's attributes show `size` until
   // end_promise(). Meanwhile the caller holds off the release of the lock and all calls on the
   // data. Returns the attributes. Returns and promises nothing unless the file has a writer here,
-  // this mount surely holds its exclusive lock, its inode is in the cache, and no quota could
-  // refuse the size. Never waits.
+  // this mount surely holds its exclusive lock, and its inode is in the cache. If a quota has yet
+  // to cover the size, it sets `growth` to refused instead. Never waits.
   std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
-                                         std::uint64_t request);
+                                         std::uint64_t request, Growth& growth);
+  // As setattr(), for a truncation that promise_size() may answer. `growth` outlives the task.
+  Task<Result<Covered<Attributes>>> truncate(InodeNumber inode, Changes changes, Caller caller,
+                                             Access access, Growth& growth);
   void end_promise(InodeNumber inode);
   bool allocates_from(std::uint64_t alloc_group) const;
   // Whether the inode has a handle here, or the kernel has not forgotten it.

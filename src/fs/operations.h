@@ -107,6 +107,9 @@ struct Changes {
   bool kill_capabilities = false;  // clear only the capabilities; implied by `size`
 };
 
+// Whether a truncation in progress may raise its file's charge. Once refused, it changes nothing.
+enum class Growth : std::uint8_t { undecided, covered, refused };
+
 // A name in a directory. The view is valid for the duration of a call.
 struct Dentry {
   InodeNumber parent{};

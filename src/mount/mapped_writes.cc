@@ -54,13 +54,16 @@ Task<Result<fs::Covered<fs::Attributes>>> MappedWrites::truncate(fs::FileSystem*
                                                                  fs::Access access) {
   CHECK(changes.size.has_value());
   using Reply = fs::Covered<fs::Attributes>;
+  const auto growth = std::make_shared<fs::Growth>(fs::Growth::undecided);
   const auto truncation = begin<Reply>(file_system, inode, access, [=](fs::Access now) {
-    return file_system->setattr(inode, changes, caller, now);
+    return file_system->truncate(inode, changes, caller, now, *growth);
   });
   while (!truncation->result) {
-    const auto promised = held_up_.contains(inode)
-                              ? file_system->promise_size(inode, *changes.size, caller.request)
-                              : std::nullopt;
+    const auto promised =
+        held_up_.contains(inode)
+            ? file_system->promise_size(inode, *changes.size, caller.request, *growth)
+            : std::nullopt;
+    if (*growth == fs::Growth::refused) co_return fail(Errc::io);
     if (promised) {
       rarely<"mount: a truncation is answered before it is done">();
       late_.emplace(inode, truncation->number);

@@ -10,7 +10,8 @@
 //
 // The kernel also does not send such a page while a truncation of its file is unanswered. A
 // truncation becomes late in the same way, but only if it holds up the file's pages. Otherwise it
-// waits, because it can then be retried if the lease is lost.
+// waits, because it can then be retried if the lease is lost. One that holds up pages while a
+// quota could still refuse it fails with Errc::io.
 //
 // Invariant  Every late change is still in progress. A change begins only after the earlier late
 //            changes of its file have ended.

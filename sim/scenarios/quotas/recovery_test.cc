@@ -83,6 +83,27 @@ TEST_P(QuotaTest, ARemovedFileNoLongerCountsOnceItsHolderIsRecovered) {
   }
 }
 
+// The kernel sends no dirty page while a truncation waits, and so cannot invalidate it.
+TEST(QuotaCutOff, ATruncationThatWaitsForAShareKeepsNoMappedPage) {
+  QuotaCluster cluster({});
+  cluster.set({.bytes = 10'000 * page});
+  Kernel& kernel = cluster.kernel(0);
+  ASSERT_EQ(cluster.grow(0, "tree/f", 2), success);
+  const Descriptor file = cluster.open(0, "tree/f");
+  cluster.simulation().run_for(5s);  // The share goes back.
+  cluster.must(0, kernel.store(file, 100, losing::filled(10, 'x')));
+  cluster.network().cut_both("mount0", "server");
+  EXPECT_EQ(error_of(cluster.run(0, kernel.ftruncate(file, 5000 * page))), Errc::io);
+  const auto is_dropped = [&] { return kernel.what_is_cached(kernel.inode_of(file)).empty(); };
+  ASSERT_TRUE(cluster.simulation().run_until(is_dropped, 60s));
+
+  cluster.network().heal();
+  cluster.must(0, kernel.fsync(file));
+  cluster.simulation().run_for(2s);
+  EXPECT_EQ(cluster.must(1, cluster.kernel(1).stat("tree/f")).size, 2 * page);
+  EXPECT_EQ(cluster.used(1).bytes, 3 * page);
+}
+
 TEST(QuotaAlone, TheUsageIsExactRightAfterAPowerCut) {
   QuotaCluster cluster({.mounts = 1, .embedded = true});
   cluster.set({.bytes = 1000 * page});

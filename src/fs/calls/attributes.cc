@@ -114,15 +114,16 @@ Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode)
 }
 
 Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
-                                                           Caller caller, Access access) {
+                                                           Caller caller, Access access,
+                                                           Growth* growth) {
   return shares_.with_claim([=, this, by = std::move(caller)](QuotaClaim& claim) {
-    return try_setattr(inode, changes, by, access, claim);
+    return try_setattr(inode, changes, by, access, claim, growth);
   });
 }
 
 Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode, Changes changes,
                                                                const Caller& caller, Access access,
-                                                               QuotaClaim& claim) {
+                                                               QuotaClaim& claim, Growth* growth) {
   CO_TRY_STATUS(changes.size ? lost_data_.check_lost(inode)
                              : lost_data_.check_lost_if_same_file(inode));
   if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
@@ -158,6 +159,9 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   if (view.is_regular() && !claim.cover_growth(block, before, changes.size.value_or(0))) {
     co_return fail(Errc::quota);
   }
+  if (growth != nullptr && std::exchange(*growth, Growth::covered) == Growth::refused) {
+    co_return fail(Errc::io);
+  }
   if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   if (changes.size) {
     CO_TRY_STATUS(files_.check_handles(block));
@@ -178,14 +182,17 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
 }
 
 std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::uint64_t size,
-                                                        std::uint64_t request) {
+                                                        std::uint64_t request, Growth& growth) {
   if (!clerk_.lasts() || clerk_.held(inode_lock(inode)) != Mode::exclusive) return {};
   const BlockRef block = inodes_.cached(inode);
   if (!block || files_[inode].handles().writers == 0 || !files_.check_handles(block)) return {};
-  // A quota may yet refuse it.
   const bool grows =
       !format::charge_of_growth(files_.view(block.bytes()).attributes().size, size).empty();
-  if (grows && InodeView(block.bytes()).quota_id() != QuotaId::none) return {};
+  const bool has_quota = InodeView(block.bytes()).quota_id() != QuotaId::none;
+  if (grows && has_quota && growth != Growth::covered) {
+    growth = Growth::refused;
+    return {};
+  }
   if (!upcalls_.may_take_effect(request)) return {};
   files_.get(inode)->promise_size(size);
   return files_.view(block.bytes()).attributes();

@@ -41,11 +41,11 @@ class InodeAttributes : private InodeAttributesUses {
   Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode);
   Task<Result<Covered<Attributes>>> getattr_unless_revoked(InodeNumber inode, Mode mode);
   Task<Result<Covered<Attributes>>> setattr(InodeNumber inode, Changes changes, Caller caller,
-                                            Access access);
+                                            Access access, Growth* growth = nullptr);
   Task<Result<std::string>> readlink(InodeNumber inode);
   // See FileSystem::promise_size().
   std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
-                                         std::uint64_t request);
+                                         std::uint64_t request, Growth& growth);
   void end_promise(InodeNumber inode);
 
   // Sets the size after kill_privileges(). `unprivileged` is null for a caller that may keep set-id
@@ -61,7 +61,7 @@ class InodeAttributes : private InodeAttributesUses {
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // Requires: its lock is held.
   Task<Result<Covered<Attributes>>> try_setattr(InodeNumber inode, Changes changes,
                                                 const Caller& caller, Access access,
-                                                QuotaClaim& claim);
+                                                QuotaClaim& claim, Growth* growth);
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
                               wal::Reservation& reservation);
 };
