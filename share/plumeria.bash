@@ -8,7 +8,7 @@ _plumeria_options() {
     "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
       "top dashboard evict coordinator fsck logdump bench scrub discover upgrade version help" \
       "quota --version" ;;
-    mkfs) echo "--label --log-size --inode-size --lease --data-pool $ceph" ;;
+    mkfs) echo "--label --log-size --inode-size --lease --data-pool --json $ceph" ;;
     discover) echo "--json --timeout" ;;
     upgrade) echo "--tls --json $ceph" ;;
     destroy) echo "--yes -y $ceph" ;;

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A store whose large files are on an erasure-coded pool (2+1). Needs PLUMERIA_POOL=erasure."""
 import errno
+import json
 import os
 import signal
 import subprocess
@@ -66,7 +67,8 @@ class Commands(Backups, PoolCase):
         store, remedy = self.world.new_url(), "ceph osd pool set appending allow_ec_overwrites true"
         self.refused(1, remedy, "mkfs", store, "--data-pool", "appending")
         run(*remedy.split())
-        run(PLUMERIA, "mkfs", store, "--data-pool", "appending")
+        made = run(PLUMERIA, "mkfs", store, "--data-pool", "appending", "--json").stdout
+        self.assertEqual(json.loads(made), {"store": store, "label": "", "data_pool": "appending"})
         self.cluster.ceph("osd", "pool", "rename", "appending", "renamed")
         self.assertEqual(self.world.status(store)["store"]["data_pool"], "renamed")
         self.cluster.ceph("osd", "pool", "rm", "renamed", "renamed",

@@ -23,11 +23,16 @@ Result<Exit> run_mkfs(MkfsArguments& arguments, Invocation& invocation) {
   arguments.format.geometry.inode_size = static_cast<std::uint32_t>(arguments.inode_size);
   TRY(const auto store, invocation.store(arguments.store, access::Naming::unchecked));
   TRY_STATUS(store->create(arguments.format));
-  print(absl::StrCat(arguments.store, " is a store now; mount it: plumeria mount ", arguments.store,
-                     " DIR\n"));
+  std::string text = absl::StrCat(arguments.store, " is a store now; mount it: plumeria mount ",
+                                  arguments.store, " DIR\n");
   if (!store->traits().scrubs_its_data && !os::has_data_checksums(store->name())) {
-    print("note: the host's file system keeps no checksums of file data; see plumeria-scrub(1)\n");
+    text += "note: the host's file system keeps no checksums of file data; see plumeria-scrub(1)\n";
   }
+  invocation.show(text, [&](json::Coder to) {
+    to.put("store", store->name());
+    to.sparse("data_pool", invocation.context.data_pool);
+    to.put("label", arguments.format.label);
+  });
   return Exit::ok;
 }
 
@@ -66,6 +71,7 @@ void add_mkfs(Command parent) {
       .convert(seconds_between(lease_seconds_min, lease_seconds_max))
       .shows_default();
   add_data_pool_option(command);
+  add_json_flag(command);
   add_ceph_options(command);
 }
 
