@@ -96,8 +96,8 @@ std::optional<fuse::MountEntry> Target::find() const {
   auto entry = fuse::find_mount(path_);
   if (!entry || is_in_its_place(*entry)) return entry;
   const std::filesystem::path shown = entry->root;
-  const bool has_id = shown.parent_path().parent_path().filename() == "volumes";
-  return shown.filename() == "data" && !has_id ? entry : std::nullopt;
+  const bool is_in_trash = shown.parent_path().parent_path().filename() == "trash";
+  return shown.filename() == "data" && is_in_trash ? entry : std::nullopt;
 }
 
 Status Target::cover_if_dead(const fuse::MountEntry& entry) const {
