@@ -55,7 +55,7 @@ struct FileSystem::Parts {
   InodeLoader loader{{clerk, upcalls, files, inodes, look_ahead}};
   HeldInodes held{{world, clerk, upcalls, lease, tasks, files}};
   Orphans orphans{{world, disk, log, cache, clerk, upcalls, lease, files, inodes, data_cache,
-      allocator, xattr_store, directories, held, accounts}};
+      allocator, xattr_store, directories, held, ledger, accounts}};
   Shares shares{{world, cache, clerk, lease, tasks, ledger, accounts, orphans}};
 
   NewBlocks new_blocks{{world, disk, lease}};

@@ -88,6 +88,26 @@ TEST_P(QuotaTest, MountsThatExtendOneFileAtOnceAreNotRefusedWithinTheLimit) {
   }
 }
 
+TEST_P(QuotaTest, TheLastCloseOfARemovedFileMakesRoomOnAllMounts) {
+  QuotaCluster cluster({.store = GetParam(), .mounts = 4, .read_only_mounts = 1});
+  cluster.set({.bytes = 100 * page});
+  ASSERT_EQ(cluster.grow(0, "tree/rest", 1), success);
+  for (const std::size_t holder : {0, 1, 3}) {
+    for (const std::size_t writer : {0, 1, 2}) {
+      SCOPED_TRACE(absl::StrCat("holder ", holder, ", writer ", writer));
+      ASSERT_EQ(cluster.grow(0, "tree/removed", 70), success);
+      const Descriptor file = cluster.open(holder, "tree/removed", {});
+      cluster.must(0, cluster.kernel(0).unlink("tree/removed"));
+      cluster.simulation().run_for(4s);  // An idle share would have gone back.
+      EXPECT_EQ(cluster.grow(writer, "tree/rest", 99), Errc::quota);
+      cluster.must(holder, cluster.kernel(holder).close(file));
+      cluster.simulation().run_for(2ms);  // for RELEASE and FORGET
+      cluster.expect_room(writer, 99);
+      cluster.must(writer, cluster.kernel(writer).truncate("tree/rest", 0));
+    }
+  }
+}
+
 TEST_P(QuotaTest, EveryKindOfInodeCounts) {
   QuotaCluster cluster({.store = GetParam()});
   cluster.set({.inodes = 40});

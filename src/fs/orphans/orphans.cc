@@ -143,6 +143,7 @@ void Orphans::remove(Transaction& transaction, Orphan orphan) {
   format::set_orphan(edit(transaction, entry->second.block), entry->second.index, Orphan{});
   free_places_.push_back(entry->second);
   places_.erase(entry);
+  trees_of_.erase(orphan);
 }
 
 void Orphans::let_go(Transaction& transaction, std::uint64_t segment) {
@@ -150,7 +151,24 @@ void Orphans::let_go(Transaction& transaction, std::uint64_t segment) {
   add(transaction, Orphan{OrphanKind::segment, segment});
 }
 
+void Orphans::note_tree(const BlockRef& inode) {
+  const InodeView view(inode.bytes());
+  const Orphan orphan{OrphanKind::inode, view.number()};
+  if (view.quota_id() != QuotaId::none && places_.contains(orphan)) {
+    trees_of_[orphan] = view.quota_id();
+  }
+}
+
+std::set<QuotaId> Orphans::trees() const {
+  std::set<QuotaId> all;
+  for (const auto& [orphan, tree] : trees_of_) {
+    if (!meets_damage_.contains(orphan)) all.insert(tree);
+  }
+  return all;
+}
+
 void Orphans::reclaim_when_unused(InodeNumber inode) {
+  if (const BlockRef block = inodes_.cached(inode)) note_tree(block);
   if (!is_held_here(inode)) return look_at(Orphan{OrphanKind::inode, raw(inode)});
   if (!files_[inode].is_open()) forget_due_ = world_.clock.now() + forget_timeout;
 }
@@ -194,6 +212,13 @@ void Orphans::look_at_all() {
     queue_.push_back({orphan});
   }
   for (const Orphan orphan : inherited_) queue_.push_back({orphan});
+  if (!queue_.empty()) wake_.notify_all();
+}
+
+void Orphans::look_at_tree(QuotaId tree) {
+  for (const auto& [orphan, its_tree] : trees_of_) {
+    if (its_tree == tree && !meets_damage_.contains(orphan)) queue_.push_back({orphan});
+  }
   if (!queue_.empty()) wake_.notify_all();
 }
 
@@ -402,6 +427,7 @@ Task<Result<bool>> Orphans::confirm(InodeNumber inode) {
   CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
   CO_TRY(const BlockRef block, co_await load_orphan(inode));
   if (!block) co_return false;
+  note_tree(block);
   if (!is_held_here(inode)) co_return true;
   // The kernel may have a dentry that another mount has removed or renamed.
   upcalls_.prune(inode);
@@ -444,7 +470,14 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
     CO_TRY_STATUS(accounts_.end_quota(transaction, account, block));
   }
   if (view.is_directory()) CO_TRY_STATUS(co_await take_directory_apart(inode));
-  co_return co_await free_inode(std::move(block));
+  // A recall reaches only the mount that lists the inode, which then waits for this pin.
+  const QuotaId tree = view.quota_id();
+  const bool is_listed = places_.contains(Orphan{OrphanKind::inode, raw(inode)});
+  CO_TRY_STATUS(co_await free_inode(std::move(block)));
+  if (tree != QuotaId::none && (!is_listed || clerk_.held(share_lock(tree)) == Mode::none)) {
+    co_await accounts_.give_back(ledger_, tree);
+  }
+  co_return Status();
 }
 
 // Frees the index block by block from the right, so that a valid index remains after each step.

@@ -48,6 +48,7 @@ struct OrphansUses {
   XattrStore& xattr_store_;
   Directories& directories_;
   HeldInodes& held_;
+  Ledger& ledger_;
   Accounts& accounts_;
 };
 
@@ -84,6 +85,10 @@ class Orphans : private OrphansUses {
   void look_at(Orphan orphan);
   // Lets it look at all entries now, and not at their next retry.
   void look_at_all();
+  // The same for the inodes that count for one quota.
+  void look_at_tree(QuotaId tree);
+  // The quotas for which inodes of this list are known to count.
+  std::set<QuotaId> trees() const;
   // Moves the entries of slots that nobody owns into this list, and returns their balances of
   // quotas. Requires: no lock is pinned.
   Task<void> adopt_foreign_lists();
@@ -118,6 +123,7 @@ class Orphans : private OrphansUses {
   Task<std::size_t> reclaim_some();
   Task<Status> reclaim_segments(std::vector<Orphan> segments);
   Task<Status> discard_segment(Orphan segment);
+  void note_tree(const BlockRef& inode);
   bool is_held_here(InodeNumber inode);
   Task<std::size_t> reclaim_inodes(std::vector<Attempt> attempts);
   Task<Result<bool>> confirm(InodeNumber inode);
@@ -156,7 +162,8 @@ class Orphans : private OrphansUses {
   // goes to that block.
   std::map<std::uint32_t, std::uint64_t> empty_at_;
   std::map<Orphan, Place, Less> places_;
-  std::set<Orphan, Less> meets_damage_;  // These are logged once, and not tried again.
+  std::map<Orphan, QuotaId, Less> trees_of_;  // of those inodes that were seen to have a quota
+  std::set<Orphan, Less> meets_damage_;       // These are logged once, and not tried again.
   std::vector<Place> free_places_;
   std::deque<Attempt> queue_;
   std::uint64_t attempts_begun_ = 0, attempts_ended_ = 0;  // of all that were ever in the queue

@@ -120,7 +120,7 @@ class QuotaClaim {
   QuotaPromise promise_;
   // What was obtained for the next cover(). Until then a recall may take it back.
   std::shared_ptr<QuotaPromise> advance_;
-  Duration patience_ = 50ms;  // for which a recall waits before it does that
+  Duration advance_timeout_ = 50ms;  // for which a recall waits before it does that
   std::optional<Need> lacking_, refused_;
 };
 

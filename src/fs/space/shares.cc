@@ -10,15 +10,13 @@ constexpr std::uint64_t share_divisor = 16;
 // A revoke may wait for this twice, which is still shorter than the revoke deadline.
 constexpr Duration freeing_for_quota_max = 10s;
 constexpr Duration adoption_pause = 1s;  // while calls are refused again and again
-constexpr Duration advance_patience_max = 2s;
+constexpr Duration advance_timeout_max = 2s;
 
 }  // namespace
 
-Task<Result<Pin>> Shares::pin(QuotaId id, Mode mode, bool removes) {
+Task<Result<Pin>> Shares::pin(QuotaId id, Mode mode) {
   Result<Pin> held = co_await clerk_.acquire(share_lock(id), mode);
-  Tree& tree = trees_[id];
-  tree.used_at = world_.clock.now();
-  tree.has_removed |= removes;
+  trees_[id].used_at = world_.clock.now();
   co_return std::move(held);
 }
 
@@ -32,7 +30,7 @@ Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
   }
   if (!is_taken) {
     co_await adopt_unless_recent(claim.lacking_->first);
-    co_await free_orphans();
+    co_await free_orphans(claim.lacking_->first);
     CO_TRY(is_taken, co_await take(claim, Mode::exclusive, limit));
   }
   if (!is_taken) claim.refused_ = claim.lacking_;
@@ -69,13 +67,13 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   co_return true;
 }
 
-// The patience grows, so that mounts cannot take each other's advances for ever.
+// The timeout grows, so that mounts cannot take each other's advances for ever.
 void Shares::give_advance(QuotaClaim& claim, QuotaPromise promise) {
   std::vector<Advance>& advances = trees_[promise.id()].advances;
   std::erase_if(advances, [](const Advance& one) { return one.promise.expired(); });
   claim.advance_ = std::make_shared<QuotaPromise>(std::move(promise));
-  advances.push_back({claim.advance_, world_.clock.now() + claim.patience_});
-  claim.patience_ = std::min(2 * claim.patience_, advance_patience_max);
+  advances.push_back({claim.advance_, world_.clock.now() + claim.advance_timeout_});
+  claim.advance_timeout_ = std::min(2 * claim.advance_timeout_, advance_timeout_max);
   claim.refused_.reset();
 }
 
@@ -85,13 +83,22 @@ Task<void> Shares::adopt_unless_recent(QuotaId id) {
   const bool is_same_grant = fence != 0 && fence == trees_[id].adopted_under;
   if (is_same_grant && world_.clock.now() - trees_[id].adopted_at < adoption_pause) co_return;
   co_await orphans_.adopt_foreign_lists();
-  orphans_.look_at_all();  // Some may have been held at their last attempt.
   trees_[id].adopted_under = fence;
   trees_[id].adopted_at = world_.clock.now();
 }
 
-Task<void> Shares::free_orphans() {
-  return orphans_.catch_up(world_.clock.now() + freeing_for_quota_max);
+Task<void> Shares::free_orphans(QuotaId id) {
+  const TimePoint until = world_.clock.now() + freeing_for_quota_max;
+  co_await orphans_.catch_up(until);
+  if (!orphans_.trees().contains(id)) co_return;
+  orphans_.look_at_tree(id);  // They were held at their last attempt.
+  co_await orphans_.catch_up(until);
+}
+
+Task<void> Shares::hold_for_orphans(QuotaId id) {
+  if (lease_.is_stopping() || !awaited_.insert(id).second) co_return;
+  (void)co_await pin(id, Mode::shared);
+  awaited_.erase(id);
 }
 
 // ---- Administration ----
@@ -102,13 +109,13 @@ Task<Result<std::vector<Quota>>> Shares::recall(std::vector<QuotaId> ids) {
     // This waits for the recovery of dead holders, whose ledgers can then be adopted.
     for (const QuotaId id : ids) CO_TRY_STATUS(co_await pin(id, Mode::exclusive));
     co_await orphans_.adopt_foreign_lists();
-    orphans_.look_at_all();
-    co_await free_orphans();
+    co_await orphans_.catch_up(world_.clock.now() + freeing_for_quota_max);
   }
   std::vector<Quota> quotas;
   for (const QuotaId id : ids) {
     Pin held;
     if (recalls) {
+      if (orphans_.trees().contains(id)) co_await free_orphans(id);
       CO_TRY(held, co_await pin(id, Mode::exclusive));
     }
     CO_TRY(quotas.emplace_back(), co_await accounts_.read(id));
@@ -148,7 +155,8 @@ Task<void> Shares::prepare_release(QuotaId id, Mode keep) {
   co_await end_advances(id);
   ledger_.allow(id, {});
   trees_[id].share = share_min;
-  if (std::exchange(trees_[id].has_removed, false)) co_await free_orphans();
+  if (orphans_.trees().contains(id)) co_await free_orphans(id);
+  if (orphans_.trees().contains(id)) tasks_.spawn(hold_for_orphans(id));
   co_await accounts_.give_back(ledger_, id);
 }
 
@@ -163,6 +171,7 @@ void Shares::tend() {
     if (ledger_.take_was_used(id)) tree.used_at = now;
     if (!tree.is_returning) tasks_.spawn(return_excess(id, is_held(id) ? tree.share : Amount()));
   }
+  for (const QuotaId id : orphans_.trees()) tasks_.spawn(hold_for_orphans(id));
   for (const auto& [id, tree] : trees_) {
     if (now - tree.used_at >= share_idle_max) clerk_.give_back(share_lock(id));
   }

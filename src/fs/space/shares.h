@@ -3,7 +3,8 @@
 //
 // Invariant  This mount promises in a tree, or removes from it, only while it holds the tree's
 //            share lock. Before it releases that, it frees what it has removed, and returns what is
-//            spare. So an exclusive holder finds the usage in the account.
+//            spare. So an exclusive holder finds the usage in the account. While a removed file is
+//            still held, it takes the lock again, so that the next recall reaches it too.
 // Locks      Only pin_to_remove() may be called with pins. The others wait for an inode's lock only
 //            through Orphans and for a limited time, so a revoke may wait for their callers.
 // Threads    The executor's.
@@ -12,6 +13,7 @@
 
 #include <map>
 #include <memory>
+#include <set>
 #include <type_traits>
 #include <vector>
 
@@ -55,7 +57,7 @@ class Shares : private SharesUses {
   // For a call that lowers a charge, or makes an orphan. Outside trees the pin is empty.
   Task<Result<Pin>> pin_to_remove(QuotaId id) {
     if (id == QuotaId::none) return Task<Result<Pin>>::ready(Pin());
-    return pin(id, Mode::shared, /*removes=*/true);
+    return pin(id, Mode::shared);
   }
 
   // The exact usage of these trees. A read-only mount can recall nothing, and may get more.
@@ -80,20 +82,22 @@ class Shares : private SharesUses {
     Amount share = share_min;  // the next one
     TimePoint used_at{}, adopted_at{};
     std::uint64_t adopted_under = 0;  // the fence number of the share lock at that time
-    bool has_removed = false, is_returning = false;
+    bool is_returning = false;
     std::vector<Advance> advances;
   };
 
-  Task<Result<Pin>> pin(QuotaId id, Mode mode, bool removes = false);
+  Task<Result<Pin>> pin(QuotaId id, Mode mode);
   Task<Status> search(QuotaClaim& claim, Limit limit);
   Task<Result<bool>> take(QuotaClaim& claim, Mode mode, Limit limit);
   void give_advance(QuotaClaim& claim, QuotaPromise promise);
   Task<void> end_advances(QuotaId id);
   Task<void> adopt_unless_recent(QuotaId id);
-  Task<void> free_orphans();
+  Task<void> free_orphans(QuotaId id);
+  Task<void> hold_for_orphans(QuotaId id);
   Task<void> return_excess(QuotaId id, Amount keep);
 
   std::map<QuotaId, Tree> trees_;
+  std::set<QuotaId> awaited_;  // by hold_for_orphans()
 };
 
 }  // namespace plumeria::fs
