@@ -550,7 +550,8 @@ void ClerkCore::linger_tick(TimePoint now, Entry& entry, Effects& out) {
   CHECK(entry.stage == Entry::Stage::lingering);
   auto next = linger_.postponed(now, entry.name, entry.use);
   if (!next) next = linger_.look(now, entry.use, entry.held, entry.idle(), entry.linger_due);
-  if (next) {
+  // The holder of a share lock would go on refusing calls, and not ask the mount that wants it.
+  if (next && entry.name.lock_class != lock::LockClass::share) {
     set_linger(entry, *next);
   } else {
     end_linger(now, entry, out);
