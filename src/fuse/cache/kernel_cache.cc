@@ -57,6 +57,7 @@ void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
   kernel.retained.dropped(inode);
   sizes.forget(inode);
   gates.forget(inode);
+  pruner.forget(inode);
   kernel.operations.forget(inode);
 }
 

@@ -13,6 +13,44 @@ constexpr std::size_t names_pruned_together = 64;
 void Pruner::prune(fs::InodeNumber inode) {
   queued_.insert(inode);
   if (!std::exchange(is_pruning_, true)) kernel_.tasks.spawn(prune_queued());
+  if (!kernel_.inodes.contains(inode) || unwanted_.insert(inode).second) return;
+  overdue_.push_back(raw(inode));
+  if (!std::exchange(is_pruning_overdue_, true)) kernel_.tasks.spawn(prune_overdue());
+}
+
+// The request that has their directory locked may be waiting for the room that they take.
+Task<void> Pruner::prune_overdue() {
+  while (!overdue_.empty() && !kernel_.is_leaving && !kernel_.connection.has_ended()) {
+    const auto call = kernel_.connection.threads().start(
+        [&device = kernel_.connection.device(), inodes = std::exchange(overdue_, {})] {
+          return device.prune(inodes);
+        });
+    (void)co_await ThreadPool::finish(call);
+  }
+  is_pruning_overdue_ = false;
+}
+
+bool Pruner::prune_after_reply(const Request& request) {
+  std::vector<Name> names;
+  for (const fs::InodeNumber inode : unwanted_) {
+    if (kernel_.handles.is_open(inode)) continue;
+    for (const Name& name : kernel_.names.names_of(inode)) {
+      if (name.parent == request.inode) names.push_back(name);
+    }
+  }
+  if (names.empty() || kernel_.connection.is_frozen()) return false;
+  std::erase_if(awaited_, [](const auto& one) { return one.second->is_done(); });
+  awaited_[request.thread] = kernel_.invalidate_dentries(std::move(names));
+  kernel_.invalidate_attributes(request.inode);  // so that even a relative path needs a request
+  return true;
+}
+
+Task<void> Pruner::hold_back(const Request& request) {
+  const auto call = awaited_.extract(request.thread).mapped();
+  const TimePoint began = kernel_.now();
+  while (!call->is_done() && kernel_.now() - began < cache_timeout_max) {
+    co_await kernel_.connection.pause(began, &call->ended());
+  }
 }
 
 // An inode whose directory may be locked is left for the next prune(). Behind a thread that waits

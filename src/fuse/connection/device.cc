@@ -189,7 +189,7 @@ int Device::reply(std::span<const iovec> parts) const {
 }
 
 // A notification is a reply to no request, with its code where the error would be.
-int Device::notify(fuse_notify_code code, std::vector<iovec> parts, std::size_t announced) const {
+int Device::notify(std::int32_t code, std::vector<iovec> parts, std::size_t announced) const {
   fuse_out_header header{.len = sizeof header, .error = code};
   if (announced > 0) parts.push_back({unreadable_page(), announced});
   for (const iovec& part : parts) header.len += part.iov_len;
@@ -218,6 +218,13 @@ int Device::invalidate_dentry(std::uint64_t directory, std::string_view name,
                                          .flags = flags};
   return notify(FUSE_NOTIFY_INVAL_ENTRY, {bytes_at(&body, sizeof body),
                                           bytes_at(name.data(), name.size()), bytes_at("", 1)});
+}
+
+int Device::prune(std::vector<std::uint64_t> inodes) const {
+  for (std::uint64_t& inode : inodes) inode = swap_roots(inode);
+  const NotifyPruneOut body{.count = static_cast<std::uint32_t>(inodes.size())};
+  return notify(notify_prune, {bytes_at(&body, sizeof body),
+                               bytes_at(inodes.data(), std::span(inodes).size_bytes())});
 }
 
 // A STORE of the last byte, which the kernel fails to read after it has raised the size.

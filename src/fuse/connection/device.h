@@ -98,6 +98,8 @@ class Device {
   // With FUSE_EXPIRE_ONLY in `flags` it only ends the dentry's timeout.
   int invalidate_dentry(std::uint64_t directory, std::string_view name,
                         std::uint32_t flags = 0) const;
+  // Drops the unused dentries of these inodes, and locks no directory. EINVAL before Linux 6.18.
+  int prune(std::vector<std::uint64_t> inodes) const;
   // Raises the size that the kernel has for a file to `size`, which is not 0. No page changes.
   int extend(std::uint64_t inode, std::uint64_t size) const;
   // Puts the buffers, at most 1023, into the pages of a file, from its start on.
@@ -125,7 +127,7 @@ class Device {
   Device(MountedDevice mounted, os::FileDescriptor parent, std::string directory);
 
   // `announced`: bytes that the header counts beyond those of `parts`.
-  int notify(fuse_notify_code code, std::vector<iovec> parts, std::size_t announced = 0) const;
+  int notify(std::int32_t code, std::vector<iovec> parts, std::size_t announced = 0) const;
   // The number of the inode at this path, unless it belongs to another file system.
   std::optional<std::uint64_t> inode_at(int directory, const std::string& name) const;
   os::FileDescriptor open_if_root(int directory, const std::string& name) const;

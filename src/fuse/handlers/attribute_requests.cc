@@ -84,6 +84,7 @@ Task<void> AttributeRequests::catch_up(fs::InodeNumber inode) {
 Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
   const fs::InodeNumber inode = request.inode;
   const std::uint64_t version = kernel_.attribute_version;
+  if (cache_.pruner.must_hold_back(request)) co_await cache_.pruner.hold_back(request);
   for (bool is_repeated = false;; is_repeated = true) {
     Task<Status> wait = is_repeated ? cache_.dentries.wait_until_placed(request)
                                     : cache_.dentries.wait_until_passable(request);

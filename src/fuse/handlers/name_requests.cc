@@ -113,6 +113,7 @@ Task<void> NameRequests::repeat_what_is_held(Request request, std::string name) 
 }
 
 Task<void> NameRequests::lookup(Request request, std::string name) {
+  if (cache_.pruner.must_hold_back(request)) co_await cache_.pruner.hold_back(request);
   DentryCache& dentries = cache_.dentries;
   if (dentries.is_revalidation(request)) co_return co_await repeat_what_is_held(request, name);
   const fs::Dentry dentry{request.inode, name};
@@ -198,7 +199,7 @@ bool NameRequests::may_cache_name(const Request& request, std::string_view name,
 // The kernel takes the attributes of these replies even if they are invalidated before the caller
 // runs again. Those of a new inode are cached all the same, because opening it needs them.
 void NameRequests::reply_made(const Request& request, std::string_view name, const Made& made) {
-  if (!made) return replies_.failed(request, made.error());
+  if (!made) return refuse_creation(request, std::string(name), made.error());
   const bool is_new = request.opcode != FUSE_LINK;
   reply_entry(
       request, name, made->value,
@@ -234,6 +235,18 @@ bool NameRequests::is_second_create(const Request& request, const std::string& n
   return refused_creates_.contains({request.inode, name});
 }
 
+// The room may be taken by removed files that the kernel cannot drop while this request has their
+// directory locked. After ESTALE it unlocks that, and starts the call over.
+void NameRequests::refuse_creation(const Request& request, const std::string& name,
+                                   const Error& error) {
+  if (error.code != Errc::quota || is_second_create(request, name) ||
+      !cache_.pruner.prune_after_reply(request)) {
+    return replies_.failed(request, error);
+  }
+  refused_creates_[{request.inode, name}] = kernel_.now();
+  replies_.failed(request, ESTALE);
+}
+
 // Another mount may have made the file after the kernel had looked. Without O_EXCL the call is then
 // refused with ESTALE, so that the kernel looks again and opens the file with all its checks. But
 // it does so only once, and the second time the file system must open whatever it finds.
@@ -249,7 +262,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
     refused_creates_[{request.inode, name}] = kernel_.now();
     co_return replies_.failed(request, ESTALE);
   }
-  if (!made) co_return replies_.failed(request, made.error());
+  if (!made) co_return refuse_creation(request, name, made.error());
   const fs::InodeNumber inode = made->entry.value.inode;
   const std::vector<clerk::Pin>& pins = made->entry.pins;
   struct {

@@ -53,10 +53,11 @@ class NameRequests : public Handler {
   Task<void> repeat_what_is_held(Request request, std::string name);
   void reply_made(const Request& request, std::string_view name, const Made& made);
   bool is_beyond_root(std::string_view name, fs::InodeNumber inode) const;
+  void refuse_creation(const Request& request, const std::string& name, const Error& error);
   bool is_second_create(const Request& request, const std::string& name);
 
   Placeholders& placeholders_;
-  // The names whose CREATE was refused with ESTALE, and when.
+  // The names whose creation was refused with ESTALE, and when.
   std::map<std::pair<fs::InodeNumber, std::string>, TimePoint> refused_creates_;
 };
 

@@ -38,6 +38,13 @@ constexpr std::uint32_t minor_with_fuseblk_syncfs = 45;
 constexpr std::uint32_t minor_with_syncfs_flag = 47;
 constexpr std::uint32_t has_syncfs_2 = 1u << (44 - 32);
 
+// FUSE_NOTIFY_PRUNE, since 7.45 (Linux 6.18). The node ids follow the structure.
+constexpr std::int32_t notify_prune = 9;
+struct NotifyPruneOut {
+  std::uint32_t count, padding;
+  std::uint64_t spare;
+};
+
 // Plumeria's own ioctl(2), on any file or directory of a mount: what `plumeria sync` does.
 constexpr std::uint32_t ioctl_sync = _IO('P', 0xf1);
 

@@ -3,6 +3,7 @@
 import errno
 import json
 import os
+import pathlib
 import shlex
 import shutil
 import subprocess
@@ -195,6 +196,18 @@ class Shared(harness.Case):
         self.assertEqual(quota("set", self.mounts[2].path, "--bytes", 14 * PAGE)["path"], "/tree")
         self.assertEqual(df(self.mounts[2].path)[:2], (14 * PAGE, 3 * PAGE))
         self.assertEqual(fill(b / "second"), 3)
+        self.stop_and_check()
+
+    def test_a_removed_file_that_is_only_cached_takes_no_room(self):
+        """The creation locks the directory in which its kernel has to drop that file."""
+        a, b = self.start(2)
+        quota("set", a, "--inodes", 2)
+        os.mknod(b / "0")
+        for number in range(20):
+            with open(a / str(number)):
+                os.unlink(a / str(number))
+                self.assertFalse((b / str(number + 1)).exists())
+            (os.mknod, pathlib.Path.touch)[number % 2](b / str(number + 1))
         self.stop_and_check()
 
     @harness.slow
