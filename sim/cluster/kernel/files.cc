@@ -328,8 +328,9 @@ Task<Result<fs::WriteReply>> Kernel::write_once(File file, fuse::DataRequest req
     pending_writes_.add(request.unique, file.inode, request.range, bytes);
   }
   trace("sends WRITE", file.inode, request.range.begin);
-  auto reply = co_await operations_->write(file.inode, request.range.begin, bytes,
-                                           file.flags.append, &user_, file.flags.durable, access);
+  auto reply =
+      co_await operations_->write(file.inode, request.range.begin, bytes, file.flags.append, &user_,
+                                  file.flags.durable, access, request.unique);
   trace(access == fs::Access::normal ? "WRITE" : "WRITE under revoke", file.inode);
   if (!reply) pending_writes_.remove(request.unique);
   co_return reply;
@@ -376,7 +377,9 @@ Task<Status> Kernel::set_size(InodeNumber number, std::uint64_t size) {
   co_await request_time();
   Gate::Turn turn = new_turn(fuse::DataKind::truncate, {size, fuse::Range::no_end});
   const auto call = [&](fs::Access access) {
-    return operations_->setattr(number, {.size = size, .kill_suid = true}, caller(), access);
+    fs::Caller by = caller();
+    by.request = turn.request.unique;
+    return operations_->setattr(number, {.size = size, .kill_suid = true}, by, access);
   };
   const auto reply = co_await inode.gate.run(&turn, call);
   trace(turn.access == fs::Access::normal ? "truncate" : "truncate under revoke", number, size);
@@ -398,7 +401,8 @@ Task<Status> Kernel::change_space(InodeNumber number, std::uint64_t offset, std:
   const fuse::Range range = fuse::Range::of(offset, length);
   Gate::Turn turn = new_turn(fuse::DataKind::truncate, range);
   const auto call = [&](fs::Access access) {
-    return operations_->fallocate(number, offset, length, mode, &user_, access);
+    return operations_->fallocate(number, offset, length, mode, &user_, access,
+                                  turn.request.unique);
   };
   const Status done = co_await inode.gate.run(&turn, call);
   trace(turn.access == fs::Access::normal ? "fallocate" : "fallocate under revoke", number, offset);

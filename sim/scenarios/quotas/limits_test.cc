@@ -108,6 +108,18 @@ TEST_P(QuotaTest, TheLastCloseOfARemovedFileMakesRoomOnAllMounts) {
   }
 }
 
+// Each recall has the remover look at the file, which takes its lock from the writer.
+TEST_P(QuotaTest, TheGrowthOfAFileThatAnotherMountHasRemovedIsRefused) {
+  QuotaCluster cluster({.store = GetParam()});
+  cluster.set({.bytes = 10 * page});
+  const Descriptor file = cluster.open(1, "tree/removed");
+  cluster.must(0, cluster.kernel(0).unlink("tree/removed"));
+  Kernel& kernel = cluster.kernel(1);
+  EXPECT_EQ(error_of(cluster.run(1, kernel.pwrite(file, 20 * page, Bytes(1)))), Errc::quota);
+  EXPECT_EQ(error_of(cluster.run(1, kernel.ftruncate(file, 20 * page))), Errc::quota);
+  EXPECT_EQ(error_of(cluster.run(1, kernel.fallocate(file, 0, 20 * page, 0))), Errc::quota);
+}
+
 TEST_P(QuotaTest, EveryKindOfInodeCounts) {
   QuotaCluster cluster({.store = GetParam()});
   cluster.set({.inodes = 40});

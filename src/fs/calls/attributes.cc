@@ -116,7 +116,8 @@ Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode)
 Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
                                                            Caller caller, Access access,
                                                            Growth* growth) {
-  return shares_.with_claim([=, this, by = std::move(caller)](QuotaClaim& claim) {
+  const std::uint64_t request = caller.request;
+  return shares_.with_claim(request, [=, this, by = std::move(caller)](QuotaClaim& claim) {
     return try_setattr(inode, changes, by, access, claim, growth);
   });
 }

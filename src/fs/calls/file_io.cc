@@ -85,7 +85,7 @@ void FileIo::cut_to_promised_size(InodeNumber inode, std::uint64_t offset, Bytes
 // second one searches for space, which needs all mounts.
 Task<Result<WriteReply>> FileIo::write(Write call) {
   const InodeNumber inode = call.inode;
-  QuotaClaim claim = shares_.claim();
+  QuotaClaim claim = shares_.claim(call.request);
   for (bool searches = false;;) {
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     if (call.data.empty()) co_return WriteReply();
@@ -311,7 +311,7 @@ Task<Status> FileIo::make_write_durable(InodeNumber inode) {
 Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                                std::uint32_t mode, const Unprivileged* by, Access access,
                                std::uint64_t request) {
-  return shares_.with_claim([=, this](QuotaClaim& claim) {
+  return shares_.with_claim(request, [=, this](QuotaClaim& claim) {
     return try_fallocate(inode, offset, length, mode, by, access, request, claim);
   });
 }

@@ -11,9 +11,10 @@ namespace plumeria::fs {
 
 Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber parent,
                                               std::string name, std::uint64_t request) {
-  return shares_.with_claim([=, this, new_name = std::move(name)](QuotaClaim& claim) {
-    return try_link(inode, parent, new_name, request, claim);
-  });
+  return shares_.with_claim(/*request=*/0,
+                            [=, this, new_name = std::move(name)](QuotaClaim& claim) {
+                              return try_link(inode, parent, new_name, request, claim);
+                            });
 }
 
 Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber parent,

@@ -52,7 +52,8 @@ Task<Status> QuotaWalk::finish(InodeNumber top) {
     const ListedName entry = std::move(level.names.back());
     level.names.pop_back();
     const auto attempt = [&](QuotaClaim& claim) { return visit(level.directory, entry, claim); };
-    const Result<bool> descends = co_await shares_.with_claim(attempt, Shares::Limit::ignored);
+    const Result<bool> descends =
+        co_await shares_.with_claim(/*request=*/0, attempt, Shares::Limit::ignored);
     if (!descends && descends.error().code == Errc::quota) {
       co_return fail_because(Errc::overflow, "the sizes of its files add up to more than 1 EiB");
     }

@@ -100,7 +100,7 @@ class QuotaPromise {
 //     if (!claim.cover(id, need)) continue;
 class QuotaClaim {
  public:
-  explicit QuotaClaim(Ledger& ledger) : ledger_(ledger) {}
+  QuotaClaim(Ledger& ledger, std::uint64_t request) : ledger_(ledger), request_(request) {}
 
   // Makes the claim's promise exactly `need`. If the balance does not allow that, it notes the need
   // and returns false. Outside trees it always succeeds.
@@ -117,6 +117,7 @@ class QuotaClaim {
   using Need = std::pair<QuotaId, Amount>;
 
   Ledger& ledger_;
+  const std::uint64_t request_;
   QuotaPromise promise_;
   // What was obtained for the next cover(). Until then a recall may take it back.
   std::shared_ptr<QuotaPromise> advance_;

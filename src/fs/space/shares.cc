@@ -11,6 +11,7 @@ constexpr std::uint64_t share_divisor = 16;
 constexpr Duration freeing_for_quota_max = 10s;
 constexpr Duration adoption_pause = 1s;  // while calls are refused again and again
 constexpr Duration advance_timeout_max = 2s;
+constexpr Duration refusal_kept_for = 60s;  // if its request does not come back
 
 }  // namespace
 
@@ -23,6 +24,9 @@ Task<Result<Pin>> Shares::pin(QuotaId id, Mode mode) {
 // ---- Taking ----
 
 Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
+  if (const auto earlier = refusals_.extract(claim.request_)) {
+    claim.refused_ = earlier.mapped().need;
+  }
   if (claim.lacking_ == claim.refused_) co_return fail(Errc::quota);
   CO_TRY(bool is_taken, co_await take(claim, Mode::shared, limit));
   if (!is_taken) {
@@ -33,7 +37,10 @@ Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
     co_await free_orphans(claim.lacking_->first);
     CO_TRY(is_taken, co_await take(claim, Mode::exclusive, limit));
   }
-  if (!is_taken) claim.refused_ = claim.lacking_;
+  if (!is_taken) {
+    claim.refused_ = claim.lacking_;
+    if (claim.request_ != 0) refusals_[claim.request_] = {*claim.lacking_, world_.clock.now()};
+  }
   claim.lacking_.reset();
   co_return Status();
 }
@@ -166,6 +173,8 @@ void Shares::tend() {
                 [&](const auto& one) { return !is_held(one.first) && !one.second.is_returning; });
   ledger_.drop_empty_entries();
   const TimePoint now = world_.clock.now();
+  std::erase_if(refusals_,
+                [now](const auto& one) { return now - one.second.at > refusal_kept_for; });
   for (const QuotaId id : ledger_.ids()) {
     Tree& tree = trees_[id];
     if (ledger_.take_was_used(id)) tree.used_at = now;

@@ -38,7 +38,9 @@ class Shares : private SharesUses {
 
   explicit Shares(SharesUses uses) : SharesUses(uses) {}
 
-  QuotaClaim claim() const { return QuotaClaim(ledger_); }
+  // A call that can end with Errc::again names its request, so that a refusal holds for its
+  // repetition. The search may itself cause the revoke that turns the call away, each time.
+  QuotaClaim claim(std::uint64_t request = 0) const { return {ledger_, request}; }
   // Gives the claim what its last cover() has lacked, if anything. Errc::quota comes only when the
   // same is lacking again after a refusal, because another call may have made the need vanish.
   Task<Status> obtain(QuotaClaim& claim, Limit limit = Limit::obeyed) {
@@ -46,9 +48,9 @@ class Shares : private SharesUses {
   }
   // Repeats `attempt(claim)` until it has not failed to cover its claim.
   template <class Attempt>
-  std::invoke_result_t<Attempt, QuotaClaim&> with_claim(Attempt attempt,
+  std::invoke_result_t<Attempt, QuotaClaim&> with_claim(std::uint64_t request, Attempt attempt,
                                                         Limit limit = Limit::obeyed) {
-    for (QuotaClaim own = claim();;) {
+    for (QuotaClaim own = claim(request);;) {
       auto result = co_await attempt(own);
       if (!own.lacking_) co_return std::move(result);
       CO_TRY_STATUS(co_await search(own, limit));
@@ -77,6 +79,10 @@ class Shares : private SharesUses {
     std::weak_ptr<QuotaPromise> promise;  // It expires when its call uses it, or ends.
     TimePoint safe_until{};
   };
+  struct Refusal {
+    QuotaClaim::Need need;
+    TimePoint at{};
+  };
   // A reference to one is not kept across a wait.
   struct Tree {
     Amount share = share_min;  // the next one
@@ -97,7 +103,8 @@ class Shares : private SharesUses {
   Task<void> return_excess(QuotaId id, Amount keep);
 
   std::map<QuotaId, Tree> trees_;
-  std::set<QuotaId> awaited_;  // by hold_for_orphans()
+  std::map<std::uint64_t, Refusal> refusals_;  // by request
+  std::set<QuotaId> awaited_;                  // by hold_for_orphans()
 };
 
 }  // namespace plumeria::fs
