@@ -3,6 +3,7 @@
 #include <absl/cleanup/cleanup.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
+#include <grpc/support/log.h>
 #include <grpcpp/grpcpp.h>
 #include <sys/mount.h>
 
@@ -325,6 +326,9 @@ class Registration final : public registry::Registration::Service {
 }  // namespace
 
 Status serve_until_signal(const ServerOptions& options) {
+#if !defined(GRPC_CPP_VERSION_MINOR) || GRPC_CPP_VERSION_MINOR < 65  // Later ones log by Abseil.
+  gpr_set_log_function([](gpr_log_func_args* line) { log_warning(line->message); });
+#endif
   // gRPC would take the socket away from its listener.
   if (os::probe_socket(options.socket)) {
     return fail_because(Errc::in_use, options.socket + ": another process listens there");

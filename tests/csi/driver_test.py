@@ -160,7 +160,8 @@ class Calls(DriverCase):
                                       ((*start, self.driver.socket), 1, "another process")):
             done = run(DRIVER, *arguments, check=False)
             self.assertEqual((done.returncode, text in done.stderr), (code, True), done.stderr)
-            logged = json.loads(run(DRIVER, "--json", *arguments, check=False).stderr)
+            lines = run(DRIVER, "--json", *arguments, check=False).stderr.splitlines()
+            *_, logged = map(json.loads, lines)
             self.assertEqual((logged["level"], text in logged["message"]), ("error", True))
         self.assertEqual(self.driver.socket.stat().st_mode & 0o77, 0)
         with socket.socket(socket.AF_UNIX) as stranger:
