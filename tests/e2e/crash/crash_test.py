@@ -74,7 +74,11 @@ class Crash(harness.Case):
         def recovered():
             status = self.server.status()["server"]
             self.assertEqual(status["replay_errors"], 0)
-            return (status["expired"], status["recovered"]) == (1, 1)
+            # On a pool, b's provisional coordinator may have done it, and handed over since.
+            told = "\n".join(line for line in self.b.messages().splitlines()
+                             if f" lockd {self.server.store} " in line)
+            return (1, 1) in ((status["expired"], status["recovered"]),
+                              (told.count(") is ended: "), told.count(") is recovered")))
         self.eventually(recovered, TIMEOUT, "the log of the dead mount is replayed")
 
     def rounds(self, one_round, served=True):
