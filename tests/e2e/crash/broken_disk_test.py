@@ -123,6 +123,12 @@ class BrokenDisk(harness.Case):
         server = self.world.serve(store, lease=2)
         a, b = self.world.mount(server, "a"), self.world.mount(server, "b")
         kept = {}
+        # If the very first write of a page of the version table fails, ext4 cannot read it either.
+        for mount in (a, b) * 2:
+            write(mount / f"old-{mount.path.name}", b"old")
+            for other in a, b:
+                run("ls", "-l", other.path)
+        run("sync", "-f", disk.path)
         disk.fail()
 
         def work(mount):
