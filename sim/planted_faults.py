@@ -39,18 +39,18 @@ PLANTED = {
     "locked_out_of_order": (["--workload", "tree", "--fault", "none"], 16, 1),
     # broadcast_without_guard needs a given order of events: see
     # sim/scenarios/space/space_back_test.cc.
-    "discard_before_trim": (["--workload", "names", "--fault", "crash"], 16, 2),
+    "discard_before_trim": (["--workload", "names", "--fault", "crash"], 40, 2),
     # The other faults of dirty transfer need a given order too: see
     # sim/scenarios/sharing/transfer_test.cc.
     "transfer_base_not_checked": (["--workload", "files", "--fault", "none"], 6, 2),
-    "transfer_not_adopted_at_read": (["--workload", "files", "--fault", "crash"], 6, 2),
+    "transfer_not_adopted_at_read": (["--workload", "files", "--fault", "crash"], 12, 2),
     # images_fence_not_checked needs a late duplicate: see
     # src/lockd/table/lock_table_images_test.cc.
     "images_outlast_grant": (["--workload", "names", "--fault", "crash"], 10, 2),
     # The other faults of ranges need a crash at a given moment: see
     # sim/scenarios/sharing/ranges_test.cc.
     "range_size_not_reloaded": (PARTS, 20, 1),
-    "range_clean_data_survive": (PARTS, 4, 1),
+    "range_clean_data_survive": (PARTS, 10, 1),
     "range_times_not_logged": (PARTS, 30, 1),
     # The faults of the walk have a model of their own: see sim/scenarios/quotas/walk_test.cc.
     "quota_balance_in_own_record": ([*QUOTAS, "--fault", "none"], 2, 1),
