@@ -139,12 +139,16 @@ void SalvageTable::see_inode(BlockId id, ByteView block) {
 }
 
 // If two inodes claim a block or segment, the one that was changed last keeps it. When the end of a
-// log is lost, the other may be a file that had already freed it.
+// log is lost, the other may be a file that had already freed it. So may an inode that has lost a
+// write, whatever its mount's clock said.
 void SalvageTable::take_place(Places& places, std::uint64_t place, User user) {
   const auto [entry, is_new] = places.emplace(place, user);
   if (is_new) return;
   User loser = user;
-  if (user.ctime > entry->second.ctime) std::swap(loser, entry->second);
+  const auto rank = [this](const User& one) {
+    return std::pair(!is_old(format::inode_block(one.inode)), one.ctime);
+  };
+  if (rank(user) > rank(entry->second)) std::swap(loser, entry->second);
   const bool is_segment = loser.page == no_page;
   reporter_.lost(absl::StrCat(
       "inode ", loser.inode, ": ",
