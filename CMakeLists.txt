@@ -13,6 +13,7 @@ endif()
 # CHECK does not depend on NDEBUG. The assertions of libraries are for the builds with sanitizers.
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -DNDEBUG -fno-plt")
 set(CMAKE_CXX_FLAGS_DEBUG "-Og -g1")
+include(cmake/hardening.cmake)
 
 set(PLUMERIA_SANITIZE "" CACHE STRING "Sanitizers to build with, e.g. address,undefined")
 

@@ -32,7 +32,7 @@ endfunction()
 # runs_briefly(TARGET…): builds them unoptimized; optimizing takes longer than their tests run.
 function(runs_briefly)
   foreach(target ${ARGN})
-    target_compile_options(${target} PRIVATE -O0)
+    target_compile_options(${target} PRIVATE -O0 -U_FORTIFY_SOURCE)
   endforeach()
 endfunction()
 
