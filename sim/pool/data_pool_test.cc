@@ -59,22 +59,27 @@ TEST_F(DataPool, ASmallMainPoolLimitsTheSpaceOnlyWhenItIsNearlyFull) {
   EXPECT_EQ(disk::usage_of_both({20 * gib, gib}, data).available, gib);
 }
 
-// One maker gets the lower id of the main pool, but the higher one of the data pool.
+// In some rounds the first maker gets the lower id of the main pool, but the higher one of the data
+// pool.
 TEST_F(DataPool, IdsThatWereOvertakenInOnePoolAreNotUsed) {
-  Process& slow = add_process();
-  pool.after_requests(slow.node, 2, [&] { slow.node.pause(); });  // It reads the list twice.
-  std::optional<Status> prepared;
-  slow.start(slow.disk->prepare_snapshot(), prepared);
-  simulation.run_for(1s);
-  ASSERT_EQ(pool.snapshot_ids(), 1u);
-  ASSERT_TRUE(process.run(process.disk->prepare_snapshot()));
-  slow.node.resume();
-  simulation.run_for(1s);
-  slow.make_snapshot("first");
-  ASSERT_TRUE(process.write({file, 0}, 1));
-  const SnapshotId second = process.make_snapshot("second");
-  ASSERT_TRUE(process.write({file, 0}, 2));
-  EXPECT_EQ(slow.read({file, 0}, second), 1u);
+  Process& other = add_process();
+  SnapshotId newest = process.make_snapshot("start");
+  int overtaken = 0;
+  for (int round = 0; round < 30; ++round) {
+    std::optional<Status> prepared;
+    for (Process* maker : {&other, &process}) {
+      maker->start(maker->disk->prepare_snapshot(), prepared);
+    }
+    simulation.run_for(1s);
+    const SnapshotId first = other.make_snapshot(absl::StrCat("first", round));
+    ASSERT_TRUE(process.write({file, 0}, 1));
+    const SnapshotId second = process.make_snapshot(absl::StrCat("second", round));
+    ASSERT_TRUE(process.write({file, 0}, 2));
+    EXPECT_EQ(other.read({file, 0}, second), 1u);
+    overtaken += raw(first) == raw(newest) + 1 && raw(second) > raw(first) + 1;
+    newest = second;
+  }
+  EXPECT_GT(overtaken, 0);
 }
 
 TEST_F(DataPool, TheNamespaceOfAnotherOwnerIsNeitherEmptiedNorTaken) {

@@ -70,7 +70,8 @@ TEST(PoolFence, WritesLandAfterItIfOnlyOnePoolIsProbed) {
   EXPECT_GT(late, 0u);
 }
 
-// Fences a process that is cut off during a write, and overwrites the same place with 3.
+// Fences a process that is cut off during a write. Nobody else changes that object, so only the
+// blocklist can stop the write. sequence_test.cc has the other case.
 class ClearedBlocklist : public testing::Test {
  protected:
   ClearedBlocklist() {
@@ -79,7 +80,6 @@ class ClearedBlocklist : public testing::Test {
     victim.start(victim.writing({file, 0}, 2), late);
     store.simulation.run_for(10s);
     CHECK(fencer.run(fencer.disk->fence(victim.lease)));
-    CHECK(fencer.write({file, 0}, 3));
   }
   void heal() {
     store.pool.heal();
@@ -98,7 +98,7 @@ TEST_F(ClearedBlocklist, IsRestoredByAnyProcess) {
   EXPECT_EQ(successor.run(successor.disk->restore_blocklist())->size(), 1u);
   heal();
   EXPECT_EQ(error_of(late.value()), Errc::fenced);
-  EXPECT_EQ(fencer.read({file, 0}), 3u);
+  EXPECT_EQ(fencer.read({file, 0}), 1u);
 }
 
 TEST_F(ClearedBlocklist, WriteThatSlipsThroughIsReportedAndIsTheLast) {

@@ -14,8 +14,11 @@ constexpr FeatureBits feature_base = 1;
 constexpr FeatureBits feature_1_0 = 2;
 // Quotas: ids in inodes, accounts, ledgers, and their locks.
 constexpr FeatureBits feature_quotas = 4;
+// A fence on a pool raises the snapshot sequence, and lock messages count the recoveries.
+constexpr FeatureBits feature_fence_sequence = 8;
 
-constexpr FeatureBits own_features = feature_base | feature_1_0 | feature_quotas;
+constexpr FeatureBits own_features =
+    feature_base | feature_1_0 | feature_quotas | feature_fence_sequence;
 // The bits that `plumeria upgrade` makes a store require of its mounts and lock servers.
 constexpr FeatureBits store_features = feature_1_0 | feature_quotas;
 

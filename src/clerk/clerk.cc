@@ -8,6 +8,7 @@
 #include "base/coro/alarm.h"
 #include "base/log/log.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "base/testing/rare.h"
 #include "clerk/file_locks/file_lock_calls.h"
 #include "clerk/lease/lease_client.h"
@@ -45,6 +46,7 @@ struct Clerk::State {
 
   void receive(net::PeerId from, ByteView bytes);
   bool is_refused(const lock::Message& from_coordinator);
+  void note_recoveries(const lock::Header& header);
   void receive_of_lease(std::size_t server, const lock::Header& header, const lock::Item& item);
   void receive_of_epoch(std::size_t server, const lock::Item& item);
   void connected(net::PeerId peer);
@@ -66,6 +68,7 @@ struct Clerk::State {
   FileLockCalls file_locks;
   LeaseClient lease_client;
   std::uint64_t messages_received = 0;
+  std::pair<lock::Epoch, std::uint64_t> recoveries{};  // the newest count that a server has sent
 };
 
 // ---- Messages ----
@@ -82,6 +85,7 @@ void Clerk::State::receive(net::PeerId from, ByteView bytes) {
   ++messages_received;
   if (server == LockServers::coordinator && is_refused(*message)) return rearm();
   const lock::Header& header = message->header;
+  note_recoveries(header);
   for (const lock::Item& item : message->items) {
     if (server == LockServers::coordinator && lease_client.receive(header, item)) continue;
     if (!servers.is_at(server, header.server)) break;
@@ -106,6 +110,14 @@ bool Clerk::State::is_refused(const lock::Message& from_coordinator) {
   }
   seen.update(from_coordinator.header.position);
   return false;
+}
+
+// Each coordinator counts from zero, so a new epoch may hide a recovery by its predecessor.
+void Clerk::State::note_recoveries(const lock::Header& header) {
+  const std::pair announced(header.epoch, header.recoveries());
+  if (announced <= recoveries) return;
+  recoveries = announced;
+  if (options.on_fence && !planted(Fault::recovery_not_announced)) options.on_fence();
 }
 
 // An item about a lock is accepted from any epoch in which the sender has had that lock. All other

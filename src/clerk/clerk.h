@@ -155,6 +155,9 @@ struct ClerkOptions {
   // Called, perhaps repeatedly, with the features that the store has been upgraded to. May be
   // empty.
   std::function<void(FeatureBits)> on_store_features;
+  // Called when another lease of a store on a pool may have been fenced, before any of its locks is
+  // granted here. May be empty.
+  std::function<void()> on_fence;
 };
 
 // The result of a join.

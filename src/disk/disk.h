@@ -204,6 +204,10 @@ class VirtualDisk {
   // lease's changes that are already in progress have finished, so that none lands afterwards
   // (docs/design/leases.md, "Fence"). Fencing a lease that was never admitted is not an error.
   virtual Task<Status> fence(LeaseNumber lease) = 0;
+  // Announces that another process may have completed a fence(). A disk whose fence an operator can
+  // undo then protects all later changes from those of the fenced lease (docs/design/pool.md, "If
+  // the blocklist is cleared"). Never waits.
+  virtual void note_fence() {}
 
   // Announces that the caller has finished changing segments under `lease`, and waits for its
   // changes in flight. That makes a later fence() cheap. The lease stays admitted, and may write

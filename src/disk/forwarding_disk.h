@@ -55,6 +55,7 @@ class ForwardingDisk : public VirtualDisk {
   }
   Task<Status> admit(LeaseNumber lease) override { return below_.admit(lease); }
   Task<Status> fence(LeaseNumber lease) override { return below_.fence(lease); }
+  void note_fence() override { below_.note_fence(); }
   Task<Status> unbind(LeaseNumber lease) override { return below_.unbind(lease); }
   Task<Status> probe() override { return below_.probe(); }
   Task<Status> probe_fence() override { return below_.probe_fence(); }

@@ -561,6 +561,13 @@ struct Header {
   std::uint64_t server = 0;  // the instance of the lock server, whoever sends; 0: the coordinator
   // The coordinator sends the position of its store. Others send the newest that they have seen.
   StorePosition position{};
+
+  // A server that has no position, as on a pool, uses its place for the number of leases that the
+  // coordinator has recovered. The number never falls within an epoch. It is sent only to a peer
+  // with feature_fence_sequence (docs/design/pool.md, "If the blocklist is cleared").
+  std::uint64_t recoveries() const { return position.id == 0 ? position.count : 0; }
+  void set_recoveries(std::uint64_t count) { position = {.count = count}; }
+
   void fields(auto& wire) { wire(direction, epoch, lease, server, position); }
   friend bool operator==(const Header&, const Header&) = default;
 };

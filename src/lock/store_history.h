@@ -53,7 +53,7 @@ class SeenPosition {
   void update(const StorePosition& position) {
     const bool is_newer = position.id == newest_.id ? position.count > newest_.count
                                                     : position.incarnation > newest_.incarnation;
-    if (is_newer) newest_ = position;
+    if (is_newer && position.id != 0) newest_ = position;
   }
 
   // A server has refused the position. That is final; the handler is called the first time.

@@ -161,6 +161,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   clerk_options.presence = fs::presence_lock;
   clerk_options.monitor = options.monitor;
   clerk_options.on_evicted = [this](const std::string& why) { evicted(why); };
+  clerk_options.on_fence = [this] { disk.note_fence(); };
   clerk_options.on_store_features = [this](FeatureBits features) {
     superblock.features |= format::features_implied_by(features);
   };

@@ -169,6 +169,11 @@ class Replayer {
     report_.records += log->records;
     report_.bytes_read += log->bytes_read;
     logs_.emplace(slot, *log);
+    const bool owner_is_fenced = !only_look_ && std::ranges::count(options_.trim, slot) > 0;
+    if (owner_is_fenced && disk_.traits().is_write_through &&
+        !planted(Fault::log_end_not_rewritten)) {
+      co_return co_await wal::rewrite_log_end(disk_, *log, slot, options_.log_size, options_.lease);
+    }
     co_return Status{};
   }
 

@@ -302,6 +302,21 @@ Task<Result<std::optional<LogHeader>>> lost_first_header(disk::VirtualDisk& disk
   co_return header;
 }
 
+Task<Status> rewrite_log_end(disk::VirtualDisk& disk, LogContents read, std::uint32_t slot,
+                             std::uint64_t log_size, lock::LeaseNumber lease) {
+  const std::uint64_t ring = log_size - log_ring_start;
+  const std::uint64_t last = read.end + format::chunk_size_max - log_sector;
+  const std::uint64_t offsets[] = {log_ring_start + read.end % ring, log_ring_start + last % ring,
+                                   0};
+  for (const std::uint64_t offset : offsets) {
+    const disk::Address place = address(slot, offset);
+    CO_TRY(Bytes bytes, co_await disk.read(place, log_sector));
+    SharedBytes same(std::move(bytes));
+    CO_TRY_STATUS(co_await disk.write(place, std::move(same), lease, disk::Durability::retain));
+  }
+  co_return Status{};
+}
+
 Task<Status> mark_empty(disk::VirtualDisk& disk, LogContents read, lock::LeaseNumber lease) {
   LogHeader header = read.header;
   CO_TRY(const LogState now, co_await read_log_header(disk, header.slot));

@@ -72,6 +72,12 @@ Task<Result<std::optional<format::LogHeader>>> lost_first_header(disk::VirtualDi
                                                                  std::uint64_t log_size,
                                                                  lock::LeaseNumber lease);
 
+// Writes some sectors again without changing them: at the header, and where the chunk after `read`
+// would begin and end. On a pool the log then refuses its fenced owner even without the blocklist.
+// Requires: the disk is write-through, and nobody may write to the log.
+Task<Status> rewrite_log_end(disk::VirtualDisk& disk, LogContents read, std::uint32_t slot,
+                             std::uint64_t log_size, lock::LeaseNumber lease);
+
 // Marks the log as empty, which is durable only after a flush. Requires: the records in `read` are
 // in place, and a flush has returned since. Errc::mismatch if the log has changed since it was
 // read: somebody else has emptied it, and it may have a new owner.

@@ -83,6 +83,14 @@ enum class Fault {
   fence_without_barrier,
   // A fence reads no placement group of the data pool.
   fence_probes_one_pool,
+  // A fence does not raise the snapshot sequence.
+  fence_keeps_sequence,
+  // A writer reads the snapshot sequence although its lease is fenced.
+  fenced_writer_reads_sequence,
+  // A mount writes under a dead mount's locks with the sequence from before the fence.
+  recovery_not_announced,
+  // A replay does not raise the sequence of the objects in which the log would go on.
+  log_end_not_rewritten,
   // A snapshot of a pool is cut while writers go on.
   snapshot_without_freeze,
   // What holds without fsync (docs/guide/durability.md), shown by

@@ -2,5 +2,6 @@
 add_layer(object_disk
   SOURCES bindings.cc bound_writer.cc change_finder.cc control_object.cc lease_records.cc
     object_disk.cc object_id.cc pool_snapshots.cc registers.cc segment_reader.cc segment_writer.cc
-    snapshot_records.cc store_lifetime.cc usage_cache.cc write_joiner.cc
+    sequence_raiser.cc snapshot_records.cc store_lifetime.cc usage_cache.cc write_joiner.cc
+    writer_pause.cc
   LINKS base disk format absl::flat_hash_set absl::strings)

@@ -72,6 +72,22 @@ Task<void> Bindings::probe_instance(Binding* binding) {
   binding->is_probed = false;
 }
 
+void Bindings::refresh_contexts() {
+  for (const auto& [lease, binding] : bindings_) {
+    if (!binding->writer) continue;  // It is being bound, and has no context yet.
+    binding->writer->invalidate_context();
+    if (!binding->is_usable) continue;
+    ++binding->refreshes;
+    background_.spawn(refresh_context(binding.get()));
+  }
+}
+
+Task<void> Bindings::refresh_context(Binding* binding) {
+  (void)co_await binding->writer->load_context();  // If it fails, the next change tries again.
+  --binding->refreshes;
+  changed_.notify_all();
+}
+
 Task<Status> Bindings::bind(LeaseNumber lease) {
   const auto binding = bindings_[lease] = std::make_shared<Binding>();
   Result<std::unique_ptr<BoundWriter>> writer = co_await BoundWriter::bind(world_, control_, lease);
@@ -93,7 +109,7 @@ Task<Status> Bindings::unbind(LeaseNumber lease) {
   if (!bindings_.contains(lease)) co_return Status();
   Binding& binding = *bindings_.at(lease);
   binding.is_usable = false;
-  while (binding.users > 0) co_await changed_.next();
+  while (binding.users > 0 || binding.refreshes > 0) co_await changed_.next();
   const Status done = co_await binding.writer->unbind();
   bindings_.erase(lease);
   changed_.notify_all();

@@ -32,14 +32,18 @@ class Bindings {
   Task<void> probe();
 
   Task<Status> index(std::vector<ObjectId> objects, LeaseNumber lease);  // See SegmentWriter.
+  // Has each writer read its snapshot context before its next change. The reads begin at once, so
+  // that a change seldom waits for one.
+  void refresh_contexts();
   void unbind_in_background(LeaseNumber lease);
   // Unbinds all leases.
   Task<Status> close();
 
  private:
   struct Binding {
-    bool is_usable = false;  // not while it is being bound or unbound
-    std::size_t users = 0;   // writes and discards in flight
+    bool is_usable = false;     // not while it is being bound or unbound
+    std::size_t users = 0;      // writes and discards in flight
+    std::size_t refreshes = 0;  // of the snapshot context, in flight
     std::uint64_t answers = 0;
     bool is_probed = false;  // The probe counts as a user.
     Status failure;          // of the attempt to bind it
@@ -51,6 +55,7 @@ class Bindings {
   Task<Result<Binding*>> enter(LeaseNumber lease);
   void leave(Binding& binding);
   Task<void> probe_instance(Binding* binding);
+  Task<void> refresh_context(Binding* binding);
   Task<Status> bind(LeaseNumber lease);
   Task<void> unbind_unawaited(LeaseNumber lease);
 

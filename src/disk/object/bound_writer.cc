@@ -6,6 +6,7 @@
 
 #include "base/log/log.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "disk/object/object_id.h"
 
 namespace plumeria::disk::object {
@@ -21,6 +22,7 @@ BoundWriter::BoundWriter(World world, const ControlObject& control, LeaseNumber 
     : world_(world),
       leases_(control),
       snapshots_(world.clock, control),
+      sequence_(world, control),
       store_name_(control.store_name()),
       lease_(lease),
       key_(LeaseRecords::writer_key(lease, instance->address())),
@@ -60,23 +62,50 @@ Task<Status> BoundWriter::unbind() {
 }
 
 Task<Status> BoundWriter::change(ObjectName object, ObjectChange change) {
-  while (is_paused_) CO_TRY_STATUS(co_await resumption_.sync());
-  CO_TRY_STATUS(standing_);
-  const TimePoint sent = world_.clock.now();
-  change.context = contexts_[object.pool];
   change.checks_context = true;
-  ++in_flight_;
-  const Status done = co_await instance_->change(object, std::move(change));
-  if (--in_flight_ == 0) woken_.notify_all();
-  if (!done && done.error().code == Errc::stale) {
-    co_return fail(Errc::io,
-                   "object " + object.name + " is in a snapshot that this writer has missed");
+  for (bool was_refused = false;;) {
+    while (is_paused_) CO_TRY_STATUS(co_await resumption_.sync());
+    CO_TRY_STATUS(standing_);
+    if (was_refused && contexts_[object.pool].sequence == change.context.sequence) {
+      co_return fail(Errc::io,
+                     "object " + object.name + " has a higher snapshot sequence than its store");
+    }
+    change.context = contexts_[object.pool];
+    const TimePoint sent = world_.clock.now();
+    const std::uint64_t blocklisted_before = blocklisted_addresses_;
+    ++in_flight_;
+    const Status done = co_await instance_->change(object, change);
+    if (--in_flight_ == 0) woken_.notify_all();
+
+    was_refused = !done && done.error().code == Errc::stale;
+    if (was_refused) {
+      if (contexts_[object.pool].sequence == change.context.sequence) invalidate_context();
+      continue;
+    }
+    if (!done) co_return done;
+    // A copy of the change may still be on its way from the former address. Repeating the change
+    // with the raised sequence makes the object refuse that copy.
+    if (blocklisted_addresses_ != blocklisted_before) continue;
+    if (world_.clock.now() - sent >= late_answer) co_return co_await escape_check_.sync();
+    co_return done;
   }
-  if (done && world_.clock.now() - sent >= late_answer) co_return co_await escape_check_.sync();
-  co_return done;
 }
 
+void BoundWriter::invalidate_context() {
+  is_paused_ = true;
+  ++invalidations_;
+  woken_.notify_all();
+}
+
+Task<Status> BoundWriter::load_context() { return resumption_.sync(); }
+
 Task<Status> BoundWriter::record(std::string address, bool was_blocklisted) {
+  if (was_blocklisted) {
+    const Status raised = co_await sequence_.raise();
+    if (!raised) co_return as_error_of_change(raised.error());
+    ++blocklisted_addresses_;
+    invalidate_context();
+  }
   CO_TRY_STATUS(co_await leases_.move_writer(lease_, key_, address, was_blocklisted));
   key_ = LeaseRecords::writer_key(lease_, address);
   co_return Status();
@@ -99,21 +128,25 @@ Task<Status> BoundWriter::check_for_escape() {
 }
 
 Task<Bytes> BoundWriter::pause() {
-  is_paused_ = true;
-  ++notifications_;
-  woken_.notify_all();
+  invalidate_context();
+  ++unanswered_;
   while (in_flight_ > 0) co_await woken_.next();
+  --unanswered_;
   co_return to_bytes(as_bytes(key_));
 }
 
 Task<Status> BoundWriter::resume() {
-  // New changes could otherwise keep pause() from ever answering.
-  while (is_paused_ && in_flight_ > 0) co_await woken_.next();
+  // A fenced writer must never learn the sequence that its fence has set.
+  const LeaseNumber reader =
+      planted(Fault::fenced_writer_reads_sequence) ? LeaseNumber::none : lease_;
   while (is_paused_) {
-    const std::uint64_t notifications_before = notifications_;
-    const Result<std::optional<SnapshotList>> state = co_await snapshots_.read_unless_frozen();
+    // New changes could otherwise keep pause() from ever answering.
+    while (unanswered_ > 0 && in_flight_ > 0) co_await woken_.next();
+    const std::uint64_t invalidations_before = invalidations_;
+    const Result<std::optional<SnapshotList>> state =
+        co_await snapshots_.read_unless_frozen(reader);
     if (!state) co_return as_error_of_change(state.error());
-    if (notifications_ != notifications_before) continue;
+    if (invalidations_ != invalidations_before) continue;
     if (const std::optional<SnapshotList>& list = *state) {
       contexts_ = list->contexts();
       is_paused_ = false;

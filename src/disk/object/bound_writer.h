@@ -6,9 +6,12 @@
 // goes on when a read of `control` that began after the last notification shows no freeze, and
 // takes its snapshot context from that read. A new writer begins paused.
 //
+// A fence raises the sequence of that context without a pause. A change that is refused for its
+// sequence is repeated with the new one, which only an admitted lease can read.
+//
 // Ownership  Borrows the control object. It may be destroyed after unbind(), or when the executor
 //            has stopped.
-// Errors     Those of the instance; Errc::fenced once it is blocklisted.
+// Errors     Those of the instance; Errc::fenced once it is blocklisted or finds its lease gone.
 #pragma once
 
 #include <cstdint>
@@ -20,6 +23,7 @@
 #include "base/coro/shared_sync.h"
 #include "disk/object/control_object.h"
 #include "disk/object/lease_records.h"
+#include "disk/object/sequence_raiser.h"
 #include "disk/object/snapshot_records.h"
 
 namespace plumeria::disk::object {
@@ -35,6 +39,10 @@ class BoundWriter {
 
   // Waits while the writer is paused, and supplies the snapshot context of the object's pool.
   Task<Status> change(ObjectName object, ObjectChange change);
+  // No change is sent from now on before the snapshot context has been read again.
+  void invalidate_context();
+  // Reads the context unless it is valid. Waits while the writers are frozen.
+  Task<Status> load_context();
   // For reads that must fail once the lease is fenced.
   ObjectStore& instance() { return *instance_; }
 
@@ -49,13 +57,16 @@ class BoundWriter {
   World world_;
   const LeaseRecords leases_;
   SnapshotRecords snapshots_;
+  SequenceRaiser sequence_;
   const std::string& store_name_;
   const LeaseNumber lease_;
   std::string key_;
   Status standing_;  // An error once the instance has been answered in spite of its fence.
   bool is_paused_ = true;
-  std::uint64_t notifications_ = 0;
-  std::size_t in_flight_ = 0;  // changes
+  std::uint64_t invalidations_ = 0;
+  std::uint64_t blocklisted_addresses_ = 0;  // former ones of the instance
+  std::size_t unanswered_ = 0;               // notifications
+  std::size_t in_flight_ = 0;                // changes
   PerPool<SnapshotContext> contexts_;
   Event woken_;  // by a notification, by the alarm, or when the last change in flight ends
   Alarm poll_;

@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "base/coro/run_all.h"
+#include "base/features.h"
 #include "base/number.h"
-#include "base/testing/fault.h"
 #include "disk/admission.h"
 #include "disk/object/object_id.h"
 
@@ -24,6 +24,25 @@ constexpr std::size_t restored_together = 32;
 std::string address_in(const std::string& key) {
   const std::size_t slash = key.find('/', key.find('/') + 1);
   return slash == std::string::npos ? "" : key.substr(slash + 1);
+}
+
+// The number in a key with either prefix; 0 if it has none.
+std::uint64_t number_in(const std::string& key) {
+  std::uint64_t number = 0;
+  std::from_chars(key.data() + key.find('/') + 1, key.data() + key.size(), number, 16);
+  return number;
+}
+
+// The value of a writer's key has the feature bits of its program. It is empty before version 1.2.
+Bytes writer_record() {
+  Writer writer;
+  writer.put(own_features);
+  return writer.take();
+}
+
+bool is_of_legacy_writer(ByteView record) {
+  return record.size() < sizeof(FeatureBits) ||
+         !has_all(load<FeatureBits>(record.data()), feature_fence_sequence);
 }
 
 std::string lease_key(LeaseNumber lease) { return absl::StrCat("lease/", sortable(raw(lease))); }
@@ -73,10 +92,17 @@ Task<Status> LeaseRecords::admit(LeaseNumber lease) const {
 }
 
 Task<Status> LeaseRecords::check(LeaseNumber lease) const {
-  const Result<std::optional<Bytes>> record = co_await control_.read_one(lease_key(lease));
-  if (!record) co_return as_error_of_change(record.error());
-  if (!*record) co_return refused(lease);
+  CO_TRY_STATUS(co_await read_as(lease, std::vector<std::string>()));
   co_return Status();
+}
+
+Task<Result<ObjectKeys>> LeaseRecords::read_as(LeaseNumber lease,
+                                               std::vector<std::string> keys) const {
+  keys.push_back(lease_key(lease));
+  Result<ObjectKeys> values = co_await control_.read(std::move(keys));
+  if (!values) co_return as_error_of_change(values.error());
+  if (values->erase(lease_key(lease)) == 0) co_return refused(lease);
+  co_return values;
 }
 
 Task<Result<bool>> LeaseRecords::update_as(LeaseNumber lease, ControlUpdate update) const {
@@ -104,28 +130,23 @@ Task<Status> LeaseRecords::end_admission(std::vector<LeaseNumber> leases) const 
   }
 }
 
-Task<Result<std::vector<std::string>>> LeaseRecords::blocklist_writers(LeaseNumber lease) const {
-  return blocklist(writer_key(lease, ""));
-}
-
 Task<Status> LeaseRecords::shut_out_all_writers() const {
-  CO_TRY(std::vector<std::string> keys, co_await blocklist(writer_prefix));
+  CO_TRY(std::vector<std::string> keys, co_await writers());
   if (keys.empty()) co_return Status();
+  CO_TRY_STATUS(co_await blocklist(keys));
+  CO_TRY_STATUS(co_await control_.store().probe());
   co_return co_await retire(std::move(keys));
 }
 
-Task<Result<std::vector<std::string>>> LeaseRecords::blocklist(std::string prefix) const {
-  CO_TRY(const std::vector<std::string> keys, co_await control_.list(std::move(prefix)));
+Task<Status> LeaseRecords::blocklist(std::vector<std::string> keys) const {
   for (const std::string& key : keys) {
     if (address_in(key).empty()) co_return control_.damaged(key);
     CO_TRY_STATUS(co_await control_.store().blocklist(address_in(key)));
   }
-  co_return keys;
+  co_return Status();
 }
 
 Task<Status> LeaseRecords::retire(std::vector<std::string> keys) const {
-  // A placement group that has not heard of the entries yet would still accept the writes.
-  if (!planted(Fault::fence_without_barrier)) CO_TRY_STATUS(co_await control_.store().probe());
   CO_TRY(ControlUpdate update, co_await retirement_of(keys));
   // The update has no effect only if the store is being removed, and then so are the records.
   CO_TRY_STATUS(co_await control_.update(std::move(update)));
@@ -135,11 +156,7 @@ Task<Status> LeaseRecords::retire(std::vector<std::string> keys) const {
 // The numbers only tell which records are the oldest, so concurrent fences may choose the same.
 Task<Result<ControlUpdate>> LeaseRecords::retirement_of(std::vector<std::string> keys) const {
   CO_TRY(const std::vector<std::string> former, co_await control_.list(former_prefix));
-  std::uint64_t last = 0;
-  if (!former.empty()) {
-    const std::string rest = former.back().substr(std::string_view(former_prefix).size());
-    std::from_chars(rest.data(), rest.data() + rest.size(), last, 16);
-  }
+  const std::uint64_t last = former.empty() ? 0 : number_in(former.back());
   ControlUpdate update;
   for (const std::string& key : keys) {
     update.desired[key] = std::nullopt;
@@ -188,7 +205,7 @@ std::string LeaseRecords::writer_key(LeaseNumber lease, const std::string& addre
 
 Task<Status> LeaseRecords::add_writer(LeaseNumber lease, std::string address) const {
   ControlUpdate update;
-  update.desired[writer_key(lease, address)] = Bytes();
+  update.desired[writer_key(lease, address)] = writer_record();
   CO_TRY(const bool is_done, co_await update_as(lease, std::move(update)));
   if (!is_done) co_return refused(lease);  // It was admitted only afterwards.
   co_return Status();
@@ -202,7 +219,7 @@ Task<Status> LeaseRecords::move_writer(LeaseNumber lease, std::string key, std::
     CO_TRY(update, co_await retirement_of(std::move(only_this)));
   }
   update.desired[key] = std::nullopt;
-  update.desired[writer_key(lease, address)] = Bytes();
+  update.desired[writer_key(lease, address)] = writer_record();
   CO_TRY(const bool is_done, co_await update_as(lease, std::move(update)));
   if (!is_done) co_return refused(lease);
   co_return Status();
@@ -219,6 +236,26 @@ Task<Status> LeaseRecords::remove_writer(std::string key) const {
 
 Task<Result<std::vector<std::string>>> LeaseRecords::writers() const {
   return control_.list(writer_prefix);
+}
+
+Task<Result<std::vector<std::string>>> LeaseRecords::writers_of(LeaseNumber lease) const {
+  return control_.list(writer_key(lease, ""));
+}
+
+Task<Result<std::vector<std::string>>> LeaseRecords::legacy_writers() const {
+  const auto key_of_its_lease = [](const std::string& key) {
+    return lease_key(LeaseNumber{number_in(key)});
+  };
+  CO_TRY(std::vector<std::string> keys, co_await writers());
+  std::vector<std::string> wanted = keys;
+  for (const std::string& key : keys) wanted.push_back(key_of_its_lease(key));
+  CO_TRY(const ObjectKeys values, co_await control_.read(std::move(wanted)));
+  std::erase_if(keys, [&](const std::string& key) {
+    // A writer whose record has just gone counts as legacy, because it may have a new address.
+    return !values.contains(key_of_its_lease(key)) ||
+           !is_of_legacy_writer(value_in(values, key).value_or(Bytes()));
+  });
+  co_return keys;
 }
 
 }  // namespace plumeria::disk::object

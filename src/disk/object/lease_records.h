@@ -29,15 +29,17 @@ class LeaseRecords {
 
   Task<Status> admit(LeaseNumber lease) const;
   Task<Status> check(LeaseNumber lease) const;
-  // ControlObject::update(), but only while `lease` is admitted.
+  // ControlObject::read() and update(), but only while `lease` is admitted.
+  Task<Result<ObjectKeys>> read_as(LeaseNumber lease, std::vector<std::string> keys) const;
   Task<Result<bool>> update_as(LeaseNumber lease, ControlUpdate update) const;
 
-  // The three steps of a fence. The first ends the admission for ever, so that no writer is added.
-  // The second returns the keys of the lease's writers. The third takes those, and returns when
-  // none of their requests can land any more. Anybody may repeat the steps.
+  // The steps of a fence (fencer.h), which anybody may repeat. The first ends the admission for
+  // ever, so that no writer is added. The others take the keys of writers. retire() removes their
+  // records, and requires that an ObjectStore::probe() has followed blocklist().
   Task<Status> end_admission(std::vector<LeaseNumber> leases) const;
-  Task<Result<std::vector<std::string>>> blocklist_writers(LeaseNumber lease) const;
+  Task<Status> blocklist(std::vector<std::string> keys) const;
   Task<Status> retire(std::vector<std::string> keys) const;
+  // For a store that is being removed.
   Task<Status> shut_out_all_writers() const;
   // See ObjectDisk::restore_blocklist().
   Task<Result<std::vector<std::string>>> restore_blocklist(Executor& executor) const;
@@ -54,9 +56,12 @@ class LeaseRecords {
   // Requires: the writer has no request in flight, and will send none.
   Task<Status> remove_writer(std::string key) const;
   Task<Result<std::vector<std::string>>> writers() const;  // their keys
+  Task<Result<std::vector<std::string>>> writers_of(LeaseNumber lease) const;
+  // The writers of admitted leases whose program is older than version 1.2. They fail a change that
+  // is refused for its snapshot sequence, so they must be paused while the sequence is raised.
+  Task<Result<std::vector<std::string>>> legacy_writers() const;
 
  private:
-  Task<Result<std::vector<std::string>>> blocklist(std::string prefix) const;
   // The update that turns the records of writers into records of their blocklist entries.
   Task<Result<ControlUpdate>> retirement_of(std::vector<std::string> keys) const;
 

@@ -98,8 +98,11 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
   Task<Status> fence(LeaseNumber lease) override {
     CO_TRY_STATUS(co_await fencer_.end_admission(lease));
     CO_TRY_STATUS(co_await bindings_.unbind(lease));  // A writer of our own needs no blocklist.
-    co_return co_await fencer_.shut_out_writers(lease);
+    CO_TRY_STATUS(co_await fencer_.shut_out_writers(lease));
+    note_fence();
+    co_return Status();
   }
+  void note_fence() override { bindings_.refresh_contexts(); }
   Task<Result<std::vector<std::string>>> restore_blocklist() override {
     return leases_.restore_blocklist(world_.executor);
   }
@@ -195,7 +198,7 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
   const LeaseRecords leases_{control_};
   const Registers registers_{control_};
   const SegmentReader reader_{world_.executor, *store_};
-  Fencer fencer_{world_.executor, control_};
+  Fencer fencer_{world_, control_};
   Bindings bindings_{world_, control_};
   PoolSnapshots snapshots_{world_, control_};
   UsageCache usage_{world_, *store_};

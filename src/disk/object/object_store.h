@@ -18,7 +18,7 @@
 //             Errc::mismatch   a key does not have the expected value
 //             Errc::fenced     this instance is blocklisted; that refuses reads too
 //             Errc::no_space   the pool is full or over its quota
-//             Errc::stale      the object has a clone that is newer than the snapshot context
+//             Errc::stale      the object has been changed with a higher snapshot sequence
 //             Errc::access     a capability is missing; the message names it
 //             Errc::io         anything else, but Errc::not_a_store if the pool has been deleted;
 //                              a change may have taken effect, but will not do so later
@@ -70,8 +70,8 @@ enum class PoolSnapshot : std::uint64_t { head = 0 };
 // What one snapshot of a store is called in each pool.
 using SnapshotIds = PerPool<PoolSnapshot>;
 
-// Tells the OSD which snapshots exist. It clones an object at the first change whose `sequence` is
-// higher than that of the object's last change.
+// Tells the OSD which snapshots exist. It clones an object at the first change that lists a
+// snapshot above the highest `sequence` of the object's changes so far.
 struct SnapshotContext {
   PoolSnapshot sequence{};
   std::vector<PoolSnapshot> snapshots;  // newest first; none above `sequence`

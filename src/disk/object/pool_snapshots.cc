@@ -8,17 +8,13 @@
 #include "base/log/log.h"
 #include "base/number.h"
 #include "base/testing/fault.h"
-#include "disk/object/object_id.h"
+#include "disk/object/writer_pause.h"
 
 namespace plumeria::disk::object {
 namespace {
 
-constexpr Duration notify_timeout = 1s;
-// The maker gives a freeze up before the writers would, and lets them work for a while.
-constexpr Duration freeze_attempt = 3s;
-static_assert(freeze_attempt + notify_timeout < SnapshotRecords::freeze_timeout);
+// After a freeze that has failed, the writers may work for this long.
 constexpr Duration pause_between_attempts = 500ms;
-constexpr Duration pause_between_notifications = 10ms;
 
 tl::unexpected<Error> no_such_snapshot(SnapshotId id) {
   return fail(Errc::stale, absl::StrCat("snapshot ", raw(id)));
@@ -37,7 +33,7 @@ Task<Status> PoolSnapshots::prepare() {
   CO_TRY(const std::optional<SnapshotList> list, co_await records_.read_unless_frozen());
   if (list && list->can_add(prepared_)) co_return Status();
   CO_TRY_STATUS(co_await finish_deletions());
-  CO_TRY(prepared_, co_await create_snapshot_ids(control_.store()));
+  CO_TRY(prepared_, co_await create_snapshot_ids(world_.executor, control_.store()));
   co_return Status();
 }
 
@@ -76,47 +72,24 @@ Task<Result<bool>> PoolSnapshots::try_create(Snapshot snapshot, SnapshotIds ids,
                                              SnapshotList before, LeaseNumber lease) {
   const Bytes freeze =
       to_bytes(as_bytes(absl::StrCat(control_.store().address(), " ", ++freezes_)));
-  ControlUpdate begin;
-  begin.expected[SnapshotRecords::list_key] = before.encode();
-  begin.expected[SnapshotRecords::freeze_key] = std::nullopt;
-  begin.desired[SnapshotRecords::freeze_key] = freeze;
+  ControlUpdate begin = SnapshotRecords::freezing(before, freeze);
   Result<bool> goes_on = co_await leases_.update_as(lease, std::move(begin));
   if (!goes_on || !*goes_on) co_return goes_on;
 
-  if (!planted(Fault::snapshot_without_freeze)) goes_on = co_await pause_writers(freeze_attempt);
+  if (!planted(Fault::snapshot_without_freeze)) {
+    goes_on = co_await pause_writers(world_, control_, AwaitedWriters::all, freeze_attempt);
+  }
   if (goes_on && *goes_on) {
     SnapshotList after = before;
     after.add(std::move(snapshot), ids);
-    ControlUpdate commit = SnapshotRecords::replacement(before, after);
-    commit.expected[SnapshotRecords::freeze_key] = freeze;
-    commit.desired[SnapshotRecords::freeze_key] = std::nullopt;
+    ControlUpdate commit = SnapshotRecords::thawing(before, after, freeze);
     commit.context = after.contexts().main;  // The clone keeps the registers.
     goes_on = co_await leases_.update_as(lease, std::move(commit));
   }
   // If either of these two fails, the writers go on by themselves.
   if (!goes_on || !*goes_on) (void)co_await records_.end_freeze(freeze);
-  (void)co_await notify_writers();
+  (void)co_await notify_writers(control_);
   co_return goes_on;
-}
-
-// Returns true once each writer has answered a notification of this call, or is a writer no more.
-// Each has then no change in flight, and reads `control` before its next one. A timeout proves
-// nothing.
-Task<Result<bool>> PoolSnapshots::pause_writers(Duration timeout) {
-  const TimePoint deadline = world_.clock.now() + timeout;
-  std::set<std::string> paused;
-  for (bool is_first = true;; is_first = false) {
-    CO_TRY(const std::vector<std::string> writers, co_await leases_.writers());
-    if (std::ranges::includes(paused, writers)) co_return true;
-    if (world_.clock.now() >= deadline) co_return false;
-    if (!is_first) co_await sleep_for(world_, pause_between_notifications);
-    CO_TRY(const std::vector<Bytes> answers, co_await notify_writers());
-    for (const Bytes& answer : answers) paused.emplace(as_text(answer));
-  }
-}
-
-Task<Result<std::vector<Bytes>>> PoolSnapshots::notify_writers() {
-  return control_.store().notify(std::string(control_name), Bytes(), notify_timeout);
 }
 
 Task<Status> PoolSnapshots::remove(SnapshotId id, LeaseNumber lease) {
@@ -142,7 +115,8 @@ Task<Status> PoolSnapshots::finish_deletions() {
   const std::vector<PoolSnapshot> ids = list.deleted;
   if (ids.empty()) co_return Status();
   // A write that names a snapshot after the pool has removed it makes a clone that nobody frees.
-  CO_TRY(const bool have_all_paused, co_await pause_writers(writer_timeout));
+  CO_TRY(const bool have_all_paused,
+         co_await pause_writers(world_, control_, AwaitedWriters::all, writer_timeout));
   if (!have_all_paused) {
     log_warning(absl::StrCat("a mount of ", control_.store_name(),
                              " does not answer, so the space of deleted snapshots is freed only "

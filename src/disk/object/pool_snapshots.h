@@ -9,7 +9,6 @@
 #pragma once
 
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -42,8 +41,6 @@ class PoolSnapshots {
  private:
   Task<Result<bool>> try_create(Snapshot snapshot, SnapshotIds ids, SnapshotList before,
                                 LeaseNumber lease);
-  Task<Result<bool>> pause_writers(Duration timeout);
-  Task<Result<std::vector<Bytes>>> notify_writers();
   Task<Status> finish_deletions();
   Task<Status> refresh_list();
 

@@ -3,6 +3,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/coro/async.h"
+#include "disk/object/lease_records.h"
+
 namespace plumeria::disk::object {
 namespace {
 
@@ -29,9 +32,13 @@ bool SnapshotList::can_add(SnapshotIds ids) const {
 }
 
 void SnapshotList::add(Snapshot snapshot, SnapshotIds ids) {
+  raise_sequence(ids);
+  snapshots.push_back(std::move(snapshot));
+}
+
+void SnapshotList::raise_sequence(SnapshotIds ids) {
   CHECK(can_add(ids));
   sequence = ids.main;
-  snapshots.push_back(std::move(snapshot));
   if (!in_data_pool.empty()) in_data_pool[ids.main] = ids.data;
 }
 
@@ -83,13 +90,15 @@ std::optional<SnapshotList> SnapshotList::decode(ByteView bytes) {
   return list;
 }
 
-Task<Result<SnapshotIds>> create_snapshot_ids(ObjectStore& store) {
-  CO_TRY(const PoolSnapshot id, co_await store.create_snapshot_id(Pool::main));
-  SnapshotIds ids{id, id};
-  if (store.data_pool()) {
-    CO_TRY(ids.data, co_await store.create_snapshot_id(Pool::data));
+// The monitors commit about once a second, so the requests are sent together.
+Task<Result<SnapshotIds>> create_snapshot_ids(Executor& executor, ObjectStore& store) {
+  std::vector<Task<Result<PoolSnapshot>>> requests;
+  for (const Pool pool : store.pools()) requests.push_back(store.create_snapshot_id(pool));
+  const auto ids = co_await gather(executor, std::move(requests));
+  for (const Result<PoolSnapshot>& id : ids) {
+    if (!id) co_return fail(id.error());
   }
-  co_return ids;
+  co_return SnapshotIds{*ids.front(), *ids.back()};
 }
 
 Task<Status> remove_snapshot_ids(ObjectStore& store, SnapshotIds ids) {
@@ -105,15 +114,22 @@ Task<Result<SnapshotList>> SnapshotRecords::read() const {
   co_return list_in(values);
 }
 
-Task<Result<std::optional<SnapshotList>>> SnapshotRecords::read_unless_frozen() {
+Task<Result<SnapshotState>> SnapshotRecords::read_state(LeaseNumber reader) const {
   std::vector<std::string> keys(1, list_key);
   keys.emplace_back(freeze_key);
-  CO_TRY(const ObjectKeys values, co_await control_.read(std::move(keys)));
-  const std::optional<Bytes> freeze = value_in(values, freeze_key);
-  if (!freeze) {
-    CO_TRY(SnapshotList list, list_in(values));
-    co_return std::optional<SnapshotList>(std::move(list));
-  }
+  const LeaseRecords leases(control_);
+  auto reading = reader == LeaseNumber::none ? control_.read(keys) : leases.read_as(reader, keys);
+  CO_TRY(const ObjectKeys values, co_await reading);
+  SnapshotState state;
+  CO_TRY(state.list, list_in(values));
+  state.freeze = value_in(values, freeze_key);
+  co_return state;
+}
+
+Task<Result<std::optional<SnapshotList>>> SnapshotRecords::read_unless_frozen(LeaseNumber reader) {
+  CO_TRY(SnapshotState state, co_await read_state(reader));
+  const std::optional<Bytes>& freeze = state.freeze;
+  if (!freeze) co_return std::optional<SnapshotList>(std::move(state.list));
   if (std::exchange(seen_freeze_, *freeze) != *freeze) seen_since_ = clock_.now();
   if (clock_.now() - seen_since_ >= freeze_timeout) CO_TRY_STATUS(co_await end_freeze(*freeze));
   co_return std::nullopt;
@@ -132,6 +148,22 @@ ControlUpdate SnapshotRecords::replacement(const SnapshotList& before, const Sna
   ControlUpdate update;
   update.expected[list_key] = before.encode();
   update.desired[list_key] = after.encode();
+  return update;
+}
+
+ControlUpdate SnapshotRecords::freezing(const SnapshotList& list, const Bytes& freeze) {
+  ControlUpdate update;
+  update.expected[list_key] = list.encode();
+  update.expected[freeze_key] = std::nullopt;
+  update.desired[freeze_key] = freeze;
+  return update;
+}
+
+ControlUpdate SnapshotRecords::thawing(const SnapshotList& before, const SnapshotList& after,
+                                       const Bytes& freeze) {
+  ControlUpdate update = replacement(before, after);
+  update.expected[freeze_key] = freeze;
+  update.desired[freeze_key] = std::nullopt;
   return update;
 }
 

@@ -126,7 +126,7 @@ Task<Result<ControlObject>> create_store(World world, ObjectStore& store, std::s
   }
   // A removed store of this name may have had snapshots. An OSD remembers their sequence for a
   // while even for objects that it no longer lists, and refuses writes with an older one.
-  CO_TRY(const SnapshotIds first, co_await create_snapshot_ids(store));
+  CO_TRY(const SnapshotIds first, co_await create_snapshot_ids(world.executor, store));
   CO_TRY_STATUS(co_await remove_snapshot_ids(store, first));
   SnapshotList list{.sequence = first.main};
   if (store.data_pool()) list.in_data_pool[first.main] = first.data;

@@ -481,7 +481,7 @@ Task<void> Leases::bury(LeaseNumber lease) {
     co_await waiting;
     pause = std::min(pause * 2, retry_most);
   }
-  ++recovered_;
+  groups_.set_recoveries(++recovered_);
   const auto death = std::ranges::find(deaths_, lease, &stats::Death::lease);
   if (death != deaths_.end()) death->recovered_at = world_.clock.wall();
   log_info(absl::StrCat(who, " is recovered"));

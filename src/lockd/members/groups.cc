@@ -321,15 +321,20 @@ void Groups::send_to_all(const lock::Item& item) {
   for (const auto& [lease, link] : links_) send(lease, item);
 }
 
-lock::Header Groups::header_for(LeaseNumber lease) const {
-  return {lock::Direction::from_server, epoch_, lease, instance_,
-          history_ == nullptr ? lock::StorePosition() : history_->position()};
+lock::Header Groups::header_for(PeerId to, LeaseNumber lease) const {
+  lock::Header header{lock::Direction::from_server, epoch_, lease, instance_};
+  if (history_ != nullptr) {
+    header.position = history_->position();
+  } else if (recoveries_ > 0 && transport_.has_feature(to, feature_fence_sequence)) {
+    header.set_recoveries(recoveries_);
+  }
+  return header;
 }
 
 void Groups::send_to_peer(PeerId to, LeaseNumber lease, const lock::Item& item) {
   lock::Outbox outbox;
   outbox.add(item);
-  for (Bytes& bytes : outbox.take(header_for(lease))) {
+  for (Bytes& bytes : outbox.take(header_for(to, lease))) {
     transport_.send(to, net::Channel::lock, std::move(bytes));
   }
 }
@@ -341,7 +346,7 @@ void Groups::flush() {
     const auto found = links_.find(lease);
     if (found == links_.end()) continue;
     ClerkLink& link = found->second;
-    for (Bytes& bytes : link.outbox.take(header_for(lease))) {
+    for (Bytes& bytes : link.outbox.take(header_for(link.peer, lease))) {
       if (link.peer != PeerId::none && !silent_) {
         transport_.send(link.peer, net::Channel::lock, std::move(bytes));
       }

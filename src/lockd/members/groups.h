@@ -39,6 +39,9 @@ class Groups {
   void set_program_deadline(Duration deadline) { locks_.set_program_deadline(deadline); }
   // Only for the coordinator: sets the store whose position is sent with every message.
   void set_history(const lock::StoreHistory* history) { history_ = history; }
+  // Sets lock::Header::recoveries() of all further messages. A recovered lease must be counted
+  // before it is gone().
+  void set_recoveries(std::uint64_t count) { recoveries_ = count; }
   // Forgets all leases and locks, and the epoch, without sending a message.
   void reset();
 
@@ -105,7 +108,7 @@ class Groups {
   void send_images(const Decision& grant);
   void prove_open_lock(LockName name, Decisions& out);
   void finish_rebuild();
-  lock::Header header_for(LeaseNumber lease) const;
+  lock::Header header_for(net::PeerId to, LeaseNumber lease) const;
   std::string describe(LockName name) const;
   bool is_about_ours(Epoch epoch, LockName name) const;
   void carry_out(const Decisions& decisions);
@@ -116,6 +119,7 @@ class Groups {
   Evict evict_;
   const Duration revoke_deadline_;
   const lock::StoreHistory* history_ = nullptr;
+  std::uint64_t recoveries_ = 0;
   Epoch epoch_{};
   lock::Layout layout_;
   std::size_t own_ = 0;

@@ -57,8 +57,8 @@ struct Member::State {
   void receive(PeerId from, ByteView bytes);
   void receive_from_coordinator(const lock::Message& message);
   void receive_from_clerk(PeerId from, const lock::Message& message);
-  void turn_page(Epoch epoch, const lock::MembershipList& page);
-  void adopt(Epoch epoch);
+  void turn_page(const lock::Header& header, const lock::MembershipList& page);
+  void adopt(Epoch epoch, std::uint64_t recoveries);
   void install(Epoch epoch);
   void removed(const std::string& why);
   void start_over();
@@ -115,7 +115,7 @@ void Member::State::receive_from_coordinator(const lock::Message& message) {
     }
     seen.update(message.header.position);
     if (const auto* page = std::get_if<lock::MembershipList>(&item)) {
-      turn_page(message.header.epoch, *page);
+      turn_page(message.header, *page);
     } else if (const auto* removal = std::get_if<lock::Removed>(&item)) {
       if (removal->instance == instance) removed(removal->why);
     } else if (const auto* denial = std::get_if<lock::Denied>(&item)) {
@@ -144,7 +144,8 @@ void Member::State::receive_from_clerk(PeerId from, const lock::Message& message
 // ---- Messages from the coordinator ----
 
 // Collects the pages of a membership list in order. A different list must start at its first page.
-void Member::State::turn_page(Epoch epoch, const lock::MembershipList& page) {
+void Member::State::turn_page(const lock::Header& header, const lock::MembershipList& page) {
+  const Epoch epoch = header.epoch;
   const std::pair known(groups.epoch(), membership_version);
   if (std::pair(epoch, page.version) <= known) return;
   if (page.page == 0) {
@@ -159,10 +160,10 @@ void Member::State::turn_page(Epoch epoch, const lock::MembershipList& page) {
     membership_list.leases.insert(membership_list.leases.end(), page.leases.begin(),
                                   page.leases.end());
   }
-  if (membership_list.last) adopt(epoch);
+  if (membership_list.last) adopt(epoch, header.recoveries());
 }
 
-void Member::State::adopt(Epoch epoch) {
+void Member::State::adopt(Epoch epoch, std::uint64_t recoveries) {
   membership_version = membership_list.version;
   groups.set_program_deadline(membership_list.program_deadline);
   transport.set_revoked(membership_list.revoked);
@@ -190,6 +191,7 @@ void Member::State::adopt(Epoch epoch) {
   }
   // The layout comes first. A lock of a lease that is gone may have moved on at its new server.
   if (epoch != groups.epoch()) install(epoch);
+  groups.set_recoveries(recoveries);
   for (LeaseNumber lease : groups.reports().leases()) {
     if (!alive.contains(lease)) groups.gone(lease);
   }
