@@ -18,7 +18,8 @@ add_subdirectory(transcripts/fuse)
 # The disk on a pool (src/disk/object), on the simulated pool.
 add_unit_tests(object_disk
   SOURCES pool/data_pool_test.cc pool/fence_test.cc pool/index_test.cc pool/lifetime_test.cc
-    pool/pool_contract_test.cc pool/snapshots_test.cc pool/space_test.cc world/tell_run.cc
+    pool/pool_contract_test.cc pool/sequence_test.cc pool/snapshots_test.cc pool/space_test.cc
+    world/tell_run.cc
   LINKS sim)
 
 if(NOT PLUMERIA_VARIANT)
@@ -32,7 +33,8 @@ endif()
 add_layer(sim_cluster
   SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/quota_usage.cc
     checkers/reference.cc cluster/backends/disk_backend.cc cluster/backends/pool_backend.cc
-    cluster/cluster.cc cluster/faults/disk_nemesis.cc cluster/faults/lasting_faults.cc
+    cluster/cluster.cc cluster/faults/blocklist_gaps.cc
+    cluster/faults/disk_nemesis.cc cluster/faults/lasting_faults.cc
     cluster/faults/nemesis.cc cluster/faults/pool_nemesis.cc cluster/faults/trouble.cc
     cluster/kernel/dentries.cc cluster/kernel/files.cc cluster/kernel/gate.cc
     cluster/kernel/model.cc cluster/kernel/names.cc cluster/kernel/revokes.cc
@@ -144,6 +146,12 @@ add_program_test(NAME sim.pool_seeds_long COMMAND plumeria-sim --quiet --store p
   TIER long LABELS sim TIMEOUT 6000 COST 1000 BUILDS plumeria-sim)
 add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-10
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
+# Late writes of fenced mounts that the blocklist does not stop.
+set(cleared plumeria-sim --quiet --store pool --fault cleared_blocklist)
+add_program_test(NAME sim.cleared_blocklist COMMAND ${cleared} --seeds 1-6
+  VARIANTS release LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+add_program_test(NAME sim.cleared_blocklist_long COMMAND ${cleared} --seeds 7-400
+  TIER long LABELS sim TIMEOUT 6000 BUILDS plumeria-sim)
 # Links that stay broken, while the other machines must go on.
 set(lasting plumeria-sim --quiet --store pool --fault lasting)
 add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-30

@@ -29,6 +29,8 @@ class PoolWriters {
   // To be called after each change. Returns what it was.
   Kind changed(const AppliedChange& change);
 
+  // The leases of the writers that `control` records, by address.
+  const std::map<std::string, lock::LeaseNumber>& recorded() const { return writers_; }
   bool is_gone(lock::LeaseNumber lease) const {
     return lease < view_.next_lease && view_.find(lease) == nullptr;
   }

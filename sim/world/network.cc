@@ -20,6 +20,7 @@ void check_understood(ByteView lock_message, FeatureBits of_receiver) {
   for (const auto direction : {lock::Direction::from_clerk, lock::Direction::from_server}) {
     const auto message = lock::decode_message(lock_message, direction);
     if (!message) continue;
+    CHECK(message->header.recoveries() == 0 || has_all(of_receiver, feature_fence_sequence));
     for (const lock::Item& item : message->items)
       CHECK(has_all(of_receiver, type_of(item).feature));
   }

@@ -81,6 +81,14 @@ void SimPool::after_requests(const Node& node, std::uint64_t requests,
   plan_ = Plan{&node, requests, std::move(action)};
 }
 
+std::vector<Status> SimPool::deliver_strays() {
+  std::vector<Status> outcomes;
+  for (const Stray& stray : std::exchange(strays_, {})) {
+    outcomes.push_back(apply(stray.from, stray.object, stray.change));
+  }
+  return outcomes;
+}
+
 bool SimPool::call_plan_off() { return std::exchange(plan_, std::nullopt).has_value(); }
 
 // --- The ways of a request -----------------------------------------------------------------------
@@ -189,6 +197,13 @@ Status SimPool::apply(const Client& from, const disk::ObjectName& target,
   const std::string& object = target.name;
   const disk::Pool which = from.resolve(target.pool);
   CHECK(belongs_to(which, change.context.sequence));
+  const AppliedChange described{from.node, from.address, object, change.steps};
+  if (is_missed_by_blocklist_ && blocklist_.contains(from.address) &&
+      is_missed_by_blocklist_(described)) {
+    ++counts_.missed;
+  } else {
+    TRY_STATUS(check_blocklist(from, placement_group_of(object, from.space_in(which))));
+  }
   const auto entry = objects_.try_emplace({from.space_in(which), object}).first;
   StoredObject& stored = entry->second;
   const std::uint64_t used_before = stored.used_bytes();
@@ -202,7 +217,7 @@ Status SimPool::apply(const Client& from, const disk::ObjectName& target,
                                           done ? "done" : done.error().message()));
   }
   if (!done) return fail(done.error().code, absl::StrCat("object ", object));
-  if (on_change_) on_change_({from.node, from.address, object});
+  if (on_change_) on_change_(described);
   return {};
 }
 

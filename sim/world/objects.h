@@ -56,6 +56,7 @@ struct PoolCounts {
   std::uint64_t changes = 0;  // change()
   std::uint64_t others = 0;
   std::uint64_t refused = 0;  // because the sender was blocklisted; also counted above
+  std::uint64_t missed = 0;   // by the blocklist, because of clear_blocklist_for()
   std::uint64_t requests() const { return reads + changes + others; }
 };
 
@@ -64,6 +65,7 @@ struct AppliedChange {
   const Node& node;            // that sent it
   const std::string& address;  // of the instance that sent it
   const std::string& object;
+  const std::vector<disk::ObjectChange::Step>& steps;
 };
 
 class SimPool {
@@ -118,9 +120,20 @@ class SimPool {
   }
 
   void clear_blocklist() { blocklist_.clear(); }  // as an operator may
+  // A change of a blocklisted instance for which `is_missed` returns true finds the blocklist
+  // cleared. The entries are back for the next request.
+  void clear_blocklist_for(std::function<bool(const AppliedChange&)> is_missed) {
+    is_missed_by_blocklist_ = std::move(is_missed);
+  }
   // Each instance that has a recorder gets a new address before its next change. Requires: none
   // then has another call in flight.
-  void reconnect_writers() { ++reconnections_; }
+  // With `leaves_strays` the former address has sent that change too, and is blocklisted. Its copy
+  // arrives at deliver_strays(), which returns the outcomes.
+  void reconnect_writers(bool leaves_strays = false) {
+    ++reconnections_;
+    leaves_strays_ = leaves_strays;
+  }
+  std::vector<Status> deliver_strays();
 
   // For tests and checkers: outside of time, without effect on the trace.
   std::vector<std::string> objects(std::string_view space = default_namespace) const;  // sorted
@@ -171,6 +184,11 @@ class SimPool {
     const Node* node = nullptr;
     std::vector<Callback> waiting;  // requests and answers
   };
+  struct Stray {
+    Client from;
+    disk::ObjectName object;
+    disk::ObjectChange change;
+  };
   struct Plan {
     const Node* node = nullptr;
     std::uint64_t requests = 0;  // that still come before it
@@ -208,6 +226,8 @@ class SimPool {
   std::vector<PlacementGroup> placement_groups_;
   Epoch epoch_ = 0;
   std::uint64_t reconnections_ = 0;
+  bool leaves_strays_ = false;
+  std::vector<Stray> strays_;
   std::map<std::string, Epoch> blocklist_;                           // by address: since when
   std::map<std::string, std::shared_ptr<Client>> watches_;           // by address
   std::map<std::uint64_t, Cut> cut_off_;                             // by Node::index()
@@ -219,6 +239,7 @@ class SimPool {
   PoolCounts counts_;
   std::optional<Plan> plan_;
   std::function<void(const AppliedChange&)> on_change_;
+  std::function<bool(const AppliedChange&)> is_missed_by_blocklist_;
 };
 
 }  // namespace plumeria::sim

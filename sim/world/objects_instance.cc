@@ -241,7 +241,11 @@ class SimPool::Instance final : public disk::ObjectStore {
 
   Task<Status> change_from_new_address(disk::ObjectName object, disk::ObjectChange wanted) {
     const std::string next = absl::StrCat(client_->node.name(), ":", ++pool_.last_instance_);
-    CO_TRY_STATUS(co_await recorder_(next, /*was_blocklisted=*/false));
+    if (pool_.leaves_strays_) {
+      pool_.strays_.push_back({*client_, object, wanted});
+      pool_.blocklist_.emplace(client_->address, Epoch{0});  // Every placement group knows it.
+    }
+    CO_TRY_STATUS(co_await recorder_(next, /*was_blocklisted=*/pool_.leaves_strays_));
     if (pool_.watches_.erase(client_->address) > 0) pool_.watches_[next] = client_;
     client_->address = next;
     reconnections_ = pool_.reconnections_;
@@ -271,7 +275,8 @@ class SimPool::Instance final : public disk::ObjectStore {
     const Promise<Result<T>> promise(executor_);
     Callback arrive = [&pool = pool_, from = client_, group, written, promise,
                        serve = std::move(serve)]() mutable {
-      const Status allowed = group ? pool.check_blocklist(*from, *group) : Status();
+      // For a change, SimPool::apply() consults the blocklist.
+      const Status allowed = group && !written ? pool.check_blocklist(*from, *group) : Status();
       Result<T> result = allowed ? serve(pool, *from) : Result<T>(fail(allowed.error()));
       std::optional<Duration> takes;
       if (Hardware* hardware = pool.options_.hardware; hardware != nullptr && group) {

@@ -269,6 +269,7 @@ std::unique_ptr<StoreCopy> PoolBackend::copy_after_power_cut(Node& elsewhere) co
 
 void PoolBackend::changed(const AppliedChange& change) {
   const PoolWriters::Kind kind = writers_.changed(change);
+  if (gaps_) gaps_->changed(change);
   // A change of a pool is never torn, so the place makes no difference.
   if (kind == PoolWriters::Kind::segment_or_index && on_change_) on_change_(Place::anywhere);
   if (kind != PoolWriters::Kind::new_writer || !at_next_replay_) return;
@@ -280,6 +281,7 @@ void PoolBackend::changed(const AppliedChange& change) {
 void PoolBackend::add_marks(Marks& marks) {
   marks["world: write refused by a fence"] += pool_.counts().refused;
   marks["pool: blocklist entry"] += pool_.blocklist_entries();
+  marks["pool: late write misses the blocklist"] += pool_.counts().missed;
   marks["pool: request"] += pool_.counts().requests();
 }
 

@@ -18,6 +18,7 @@
 #include "sim/checkers/pool_writers.h"
 #include "sim/cluster/backends/backend.h"
 #include "sim/cluster/cluster_options.h"
+#include "sim/cluster/faults/blocklist_gaps.h"
 
 namespace plumeria::sim {
 
@@ -40,6 +41,7 @@ class PoolBackend final : public Backend {
   void add_marks(Marks& marks) override;
 
   SimPool& pool() { return pool_; }
+  void open_gaps_in_blocklist() { gaps_.emplace(pool_, writers_); }
 
   // The nodes of all candidates, whether they run or not. The permanent ones come first.
   std::vector<Node*> candidate_nodes() const;
@@ -80,6 +82,7 @@ class PoolBackend final : public Backend {
   RandomStream random_;
   SimPool pool_;
   PoolWriters writers_;
+  std::optional<BlocklistGaps> gaps_;
   std::unique_ptr<disk::ObjectDisk> inspection_;
   std::vector<Node*> mount_nodes_;
   std::vector<CandidateSlot> candidates_;  // never resized after the start

@@ -16,6 +16,7 @@ class PoolNemesis final : public Nemesis {
     for (std::size_t i = 0; i < cluster.options().lock_servers; ++i) {
       restart_after_each_crash(*candidates_[i]);
     }
+    if (trouble == Trouble::cleared_blocklist) backend_.open_gaps_in_blocklist();
   }
   ~PoolNemesis() override { call_plans_off(); }
 
@@ -34,6 +35,7 @@ class PoolNemesis final : public Nemesis {
   void strike_next_replay();
   void black_out();
   void isolate_mount(Duration time);
+  void provoke_late_writes();
   void stall(Duration time);
   void send_monitors_away(Duration time);
   void call_plans_off();
@@ -41,6 +43,7 @@ class PoolNemesis final : public Nemesis {
   PoolBackend& backend_;
   SimPool& pool_;
   const std::vector<Node*> candidates_;
+  Duration isolated_until_{};  // Until then provoke_late_writes() cuts off no further mount.
 };
 
 std::vector<Trouble> PoolNemesis::parts_of(Trouble mixture) const {
@@ -81,6 +84,8 @@ void PoolNemesis::strike_backend(Trouble trouble, bool is_short) {
       return black_out();
     case Trouble::mount_without_pool:
       return isolate_mount(time);
+    case Trouble::cleared_blocklist:
+      return provoke_late_writes();
     case Trouble::stall:
       return stall(time);
     case Trouble::monitors:
@@ -173,6 +178,30 @@ void PoolNemesis::isolate_mount(Duration time) {
   if (random_.with_probability(1, 3)) return;
   for (Node* candidate : candidates_) cluster_.network().cut_both(node.name(), candidate->name());
   heal_network_after(time);
+}
+
+// Mostly a mount is cut off while it sends, and for so long that others go on with its files. The
+// other faults disturb the way by which those hear of the fence.
+void PoolNemesis::provoke_late_writes() {
+  switch (random_.below(10)) {
+    case 0:
+      return strike_next_replay();
+    case 1:
+      return strike_backend(Trouble::coordinator_crash, /*is_short=*/true);
+    case 2:
+      return cut_from_pool(cluster_.node(any_mount()), short_time());
+    default:
+      break;
+  }
+  if (cluster_.simulation().now() < isolated_until_) return;
+  Node& node = cluster_.node(any_mount());
+  pool_.after_requests(node, random_.below(8), [this, &node] {
+    const Duration time = 3 * cluster_.options().lease / 2 + long_time();
+    isolated_until_ = cluster_.simulation().now() + time / 2;
+    cut_from_pool(node, time);
+    for (Node* candidate : candidates_) cluster_.network().cut_both(node.name(), candidate->name());
+    heal_network_after(time);
+  });
 }
 
 void PoolNemesis::stall(Duration time) {

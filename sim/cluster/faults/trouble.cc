@@ -42,6 +42,7 @@ constexpr TroubleFacts trouble_facts[] = {
     {Trouble::mount_without_pool, "mount_without_pool", Leases::may_be_lost, StoreKind::pool},
     {Trouble::stall, "stall", Leases::are_kept, StoreKind::pool},
     {Trouble::monitors, "monitors", Leases::are_kept, StoreKind::pool},
+    {Trouble::cleared_blocklist, "cleared_blocklist", Leases::may_be_lost, StoreKind::pool},
     {Trouble::lasting, "lasting", Leases::may_be_lost, StoreKind::pool},
 };
 

@@ -4,6 +4,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "base/testing/fault.h"
+
 namespace plumeria::sim::run_test {
 namespace {
 
@@ -48,6 +50,16 @@ INSTANTIATE_TEST_SUITE_P(Workloads, RunTest,
                                   (param_info.param.lock_servers > 0 ? "_lock_servers" : "") +
                                   (param_info.param.store == StoreKind::pool ? "_pool" : "");
                          });
+
+// This also shows that the late writes of these runs do meet newer data.
+TEST(ClearedBlocklistRuns, CatchAFenceThatKeepsTheSequence) {
+  plant(Fault::fence_keeps_sequence);
+  RunOptions options{.store = StoreKind::pool, .trouble = Trouble::cleared_blocklist};
+  std::string failure;
+  for (; options.seed <= 40 && failure.empty(); ++options.seed) failure = run(options).failure;
+  plant(Fault::none);
+  EXPECT_THAT(failure, testing::HasSubstr("though its instance is not recorded as a writer"));
+}
 
 }  // namespace
 }  // namespace plumeria::sim::run_test

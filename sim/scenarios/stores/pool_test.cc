@@ -254,11 +254,64 @@ void dead_mount_writes_late(Cluster& cluster) {
   cluster.simulation().run_for(100ms);
 }
 
+void isolate_first_mount(Cluster& cluster) {
+  PoolBackend& backend = cluster.pool_backend();
+  backend.pool().set_cut_off(cluster.node(0), true);
+  cluster.network().cut_both(cluster.node(0).name(), backend.coordinator()->name());
+  cluster.simulation().run_for(100ms);
+}
+
+// Mount 0 is cut off while it overwrites a file, and mount 1 overwrites that after the recovery.
+// Mount 0 reaches the pool again when the blocklist has been cleared.
+void overwrite_before_blocklist_is_cleared(Cluster& cluster) {
+  constexpr std::size_t size = 256u << 10;  // too much for the log
+  SimPool& pool = cluster.pool_backend().pool();
+  ASSERT_TRUE(put(cluster, 1, "own", filled(100, 'x')));  // Mount 1 knows the old sequence.
+  ASSERT_TRUE(put(cluster, 0, "file", filled(size, 'a')));
+  cluster.simulation().run_for(3s);
+  const auto overwrite = [&](std::size_t mount, char letter) {
+    Kernel& kernel = cluster.kernel(mount);
+    const Descriptor file = cluster.run(mount, kernel.open("file", losing::to_write(), 0)).value();
+    CHECK(cluster.run(mount, kernel.pwrite(file, 0, filled(size, letter))));
+    return file;
+  };
+  const Descriptor late = overwrite(0, 'b');
+  cluster.spawn(0, sync_data(&cluster.kernel(0), late));
+  isolate_first_mount(cluster);
+  const Descriptor newer = overwrite(1, 'c');
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).fsync(newer)));
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).close(newer)));
+  pool.clear_blocklist();
+  pool.heal();
+  cluster.simulation().run_for(1s);
+  cluster.crash_mount(0);
+}
+
+Task<void> create_one_file(Kernel* kernel) { (void)co_await create_files(kernel, 1); }
+
+// The log of mount 0 has grown beyond the object of its header, which every replay changes. Its
+// next chunk arrives after the replay, when the blocklist has been cleared.
+void log_chunk_misses_the_blocklist(Cluster& cluster) {
+  SimPool& pool = cluster.pool_backend().pool();
+  for (int i = 0; i < 100; ++i) {
+    ASSERT_TRUE(put(cluster, 0, absl::StrCat("logged", i), filled(60'000, 'a')));
+  }
+  cluster.simulation().run_for(3s);
+  cluster.spawn(0, create_one_file(&cluster.kernel(0)));
+  isolate_first_mount(cluster);
+  cluster.crash_mount(0);
+  EXPECT_TRUE(get(cluster, 1, "logged0") == filled(60'000, 'a'));
+  pool.clear_blocklist();
+  pool.heal();
+  cluster.simulation().run_for(1s);
+}
+
 class PoolAmbushTest : public testing::TestWithParam<Ambush> {
  protected:
   ~PoolAmbushTest() override { plant(Fault::none); }
   Cluster cluster_{{.store = StoreKind::pool,
                     .lock_servers = 1,
+                    .log_size = 16u << 20,
                     .pool = {.placement_groups = 500, .map_delay_max = 1000s}}};
 };
 
@@ -276,15 +329,22 @@ TEST_P(PoolAmbushTest, CatchesItsPlantedFault) {
   EXPECT_THAT(cluster_.simulation().violation(), HasSubstr(GetParam().caught_as));
 }
 
-INSTANTIATE_TEST_SUITE_P(Rules, PoolAmbushTest,
-                         testing::Values(Ambush{"renewal_answered_from_memory",
-                                                coordinator_goes_on_without_the_pool,
-                                                "but mount0 still has"},
-                                         Ambush{"replay_before_fence", replayer_writes_late,
-                                                "a former coordinator may still write"},
-                                         Ambush{"fence_without_barrier", dead_mount_writes_late,
-                                                "a change of mount0 lands"}),
-                         [](const auto& param_info) { return param_info.param.fault; });
+INSTANTIATE_TEST_SUITE_P(
+    Rules, PoolAmbushTest,
+    testing::Values(
+        Ambush{"renewal_answered_from_memory", coordinator_goes_on_without_the_pool,
+               "but mount0 still has"},
+        Ambush{"replay_before_fence", replayer_writes_late, "a former coordinator may still write"},
+        Ambush{"fence_without_barrier", dead_mount_writes_late, "a change of mount0 lands"},
+        Ambush{"fence_keeps_sequence", overwrite_before_blocklist_is_cleared,
+               "a change of mount0 lands"},
+        Ambush{"fenced_writer_reads_sequence", overwrite_before_blocklist_is_cleared,
+               "a change of mount0 lands"},
+        Ambush{"recovery_not_announced", overwrite_before_blocklist_is_cleared,
+               "a change of mount0 lands"},
+        Ambush{"log_end_not_rewritten", log_chunk_misses_the_blocklist,
+               "a change of mount0 lands"}),
+    [](const auto& param_info) { return param_info.param.fault; });
 
 }  // namespace
 }  // namespace plumeria::sim::pool_test
