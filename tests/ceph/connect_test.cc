@@ -1,4 +1,6 @@
 // How a store finds its cluster, and what it says to bad input. The cluster has one OSD.
+#include "disk/object/object_id.h"
+#include "disk/object/snapshot_records.h"
 #include "tests/ceph/test_cluster.h"
 
 namespace plumeria::stores {
@@ -69,6 +71,70 @@ TEST_F(Connect, DocumentedCapabilitiesSufficeAndTheirCheckLeavesNothing) {
   }
 }
 
+// The victim sends its write only after the blocklist has been cleared, with the sequence that it
+// had read before its fence.
+class ClearedBlocklist : public Connect {
+ protected:
+  void open(const CephOptions& user, const std::string& data_pool = "") {
+    victim = create_disk(data_pool);
+    survivor = must(wait(disk::ObjectDisk::open(world(), must(try_to_connect(user)), url.text())));
+    for (const disk::LeaseNumber lease : {fenced, living}) must(wait(survivor->admit(lease)));
+    must(write(*victim, fenced, "1"));
+  }
+  void TearDown() override {
+    (void)wait(victim->close());
+    (void)wait(survivor->close());
+  }
+  Status write(disk::ObjectDisk& disk, disk::LeaseNumber lease, std::string_view text) {
+    return wait(
+        disk.write(place, SharedBytes::copy_of(as_bytes(text)), lease, disk::Durability::retain));
+  }
+  // Returns what the place holds in the end: "3" of the survivor, or "4" of the victim.
+  std::string fence_and_clear() {
+    must(wait(survivor->fence(fenced)));
+    must(write(*survivor, living, "3"));
+    ceph_command("osd blocklist clear");
+    must(wait(open_disk()->probe()));  // It brings the new map to all OSDs.
+    (void)write(*victim, fenced, "4");
+    return std::string(as_text(must(wait(survivor->read(place, 1)))));
+  }
+  void check_between_snapshots() {
+    const disk::SnapshotId before = must(wait(survivor->create_snapshot("a", WallTime{1}, living)));
+    must(write(*victim, fenced, "2"));
+    EXPECT_EQ(fence_and_clear(), "3");
+    const disk::SnapshotId after = must(wait(survivor->create_snapshot("b", WallTime{2}, living)));
+    must(write(*survivor, living, "5"));
+    EXPECT_EQ(as_text(must(wait(survivor->read_snapshot(before, place, 1)))), "1");
+    EXPECT_EQ(as_text(must(wait(survivor->read_snapshot(after, place, 1)))), "3");
+  }
+
+  const disk::LeaseNumber fenced{1}, living{2};
+  const disk::Address place{disk::Segment{1ull << 63}, 0};
+  std::unique_ptr<disk::ObjectDisk> victim, survivor;
+};
+using ErasureClearedBlocklist = ClearedBlocklist;
+
+TEST_F(ClearedBlocklist, NewerDataStayWithTheDocumentedCapabilities) {
+  open(user_with(may_blocklist, only_this_store()));
+  check_between_snapshots();
+}
+
+TEST_F(ErasureClearedBlocklist, NewerDataStayWithTheDocumentedCapabilities) {
+  const std::string both = absl::StrCat(only_this_store(), ", allow rw pool=", erasure_coded_pool,
+                                        " namespace=", url.name);
+  open(user_with(may_blocklist, both), erasure_coded_pool);
+  check_between_snapshots();
+}
+
+// The monitors give snapshot ids only to a key whose capability names the pool. This also shows
+// that nothing but the sequence stops the victim in the tests above.
+TEST_F(ClearedBlocklist, KeyThatMayNotCreateSnapshotsStillFencesButWarns) {
+  open(user_with(may_blocklist, "allow rw namespace=" + url.name));
+  testing::internal::CaptureStderr();
+  EXPECT_EQ(fence_and_clear(), "4");
+  EXPECT_THAT(testing::internal::GetCapturedStderr(), testing::HasSubstr("only Ceph's blocklist"));
+}
+
 TEST_F(Connect, SettingsOfTheClusterOverrideOurTimeouts) {
   const CephOptions user = user_with("allow r", only_this_store());
   ceph_command(
@@ -131,6 +197,11 @@ class Rotation : public Connect {
 
 TEST_F(Rotation, WriteInFlightIsShutOutAndRepeated) {
   const std::string blocklist = ceph_command("osd blocklist ls");
+  const auto control = must(wait(disk::object::ControlObject::open(other->store(), url.text())));
+  const disk::object::SnapshotRecords records(executor, control);
+  disk::ObjectChange stray{.context = must(wait(records.read())).contexts().main,
+                           .checks_context = true};
+  stray.steps.emplace_back(disk::ObjectChange::Remove{});
   TaskScope writing;
   {
     const StoppedDaemon stopped("osd.0");
@@ -141,6 +212,9 @@ TEST_F(Rotation, WriteInFlightIsShutOutAndRepeated) {
     EXPECT_TRUE(eventually([&] { return ceph_command("osd blocklist ls") != blocklist; }));
   }
   ASSERT_TRUE(eventually([&] { return writing.running() == 0; }));
+  // The object refuses the sequence of the former instance, even from one that is not blocklisted.
+  const disk::ObjectName object = disk::object::ObjectId::data(place.segment, 0).full_name();
+  EXPECT_EQ(error_of(wait(other->store().change(object, stray))), Errc::stale);
   must(wait(other->create_snapshot("the-new-instance-pauses", WallTime{1}, lease)));
   must(wait(other->fence(lease)));
   EXPECT_THAT(must(wait(other->restore_blocklist())), testing::IsEmpty());

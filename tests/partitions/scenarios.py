@@ -9,9 +9,11 @@ import re
 import shutil
 import signal
 import struct
+import subprocess
 import time
 
 import harness
+from harness import earlier
 from trial import Mount
 
 Scenario = collections.namedtuple("Scenario", "run ceph is_outage is_random")
@@ -21,6 +23,7 @@ SMALL_CEPH = "--no-manager"
 TWO_OSDS = f"{SMALL_CEPH} --osds 2"
 DURABLE_CEPH = f"{SMALL_CEPH} --bluestore"
 TICKET_SECONDS = 20
+VERSION_1_1 = "13a8a35316efe7b66f989317dcafacba6baccee1"
 
 STORE_UNREACHABLE = "store-unreachable"
 STORE_DOWN = "store-down"
@@ -708,6 +711,57 @@ def blocklist_cleared(t):
     t.wait(lambda: entries <= t.ceph.blocklist(), "the blocklist is restored", pause=4)
     t.wait(lambda: "blocklist" in t.messages(t.b)[known:], "the coordinator reports it")
     t.heal()
+
+
+def clear_blocklist_for_good(t):
+    """Also removes the records from which the coordinator would restore the entries."""
+    rados = ("rados", "--pool", "plumeria", "--namespace", t.store.rpartition("/")[2])
+    for key in t.ceph.host.run(*rados, "listomapkeys", "control").split():
+        if key.startswith("was-writer/"):
+            t.ceph.host.run(*rados, "rmomapkey", "control", key)
+    t.ceph.command("osd blocklist clear")
+
+
+@scenario(SMALL_CEPH)
+def late_write(t):
+    """the last write of an idle machine arrives after newer data and a cleared blocklist"""
+    def overwrite(mount, source):
+        return ("dd", f"if={t.directory / source}", f"of={mount.path / 'contested'}", "bs=2M",
+                "conv=notrunc,fdatasync")
+
+    for source in ("first", "late", "newer"):
+        (t.directory / source).write_bytes(os.urandom(2 << 20))
+    t.start(coordinator=t.b)
+    # If a created the file, all others might have to wait for its lock of the directory.
+    t.b.run(*overwrite(t.mounts["b"], "first"))
+    t.b.plumeria("snapshot", "create", t.mounts["b"].path, "before")
+    victim = t.retire(t.a)
+    t.a.run(*overwrite(victim, "first"))
+    t.a.plumeria("sync", victim.path)
+    t.declare_healthy((t.b, t.c))
+    # Small requests still pass, so that the mount gets as far as sending the data.
+    t.switch.drop(t.a, t.ceph, match="meta length > 1200")
+    late = t.a.start(*overwrite(victim, "late"), output=subprocess.DEVNULL)
+    t.wait(lambda: any(int(line.split()[2]) > 10_000
+                       for line in t.a.run("ss", "-Htn", "dst", t.ceph.address).splitlines()),
+           "the late write is on its way")
+    t.switch.isolate(t.a)
+    t.c.run(*overwrite(t.mounts["c"], "newer"))
+    clear_blocklist_for_good(t)
+    t.heal()
+    t.wait(lambda: late.poll() is not None, "the late write has ended")
+    t.check(late.returncode != 0, "the late write has passed for a success")
+    t.wait(lambda: victim.lease() not in (None, 0, victim.first_lease), "a has a new lease")
+    t.result.lost_leases.add("a")
+    t.a.plumeria("umount", victim.path, check=False)  # It may report the loss.
+    t.b.run("cmp", t.directory / "newer", t.mounts["b"].path / "contested")
+
+
+@scenario(SMALL_CEPH)
+def late_write_beside_1_1(t):
+    """such a late write and the newer data both come from mounts of version 1.1"""
+    t.a.program = t.c.program = earlier.program(VERSION_1_1)
+    late_write(t)
 
 
 @scenario("--osds 2 --set target_max_misplaced_ratio=1")
