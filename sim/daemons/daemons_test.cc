@@ -234,7 +234,7 @@ TEST_P(ServedDaemons, TheEndOfAMountIsConfirmedOnlyWhenTheServerIsBack) {
   server_node.crash();
   SimInquiry command(a.node, a.socket());
   EXPECT_TRUE(command.ask("", admin::AskEnd(), 1s).value().is_waiting);
-  ASSERT_TRUE(a.abort());
+  a.abort();
   EXPECT_TRUE(command.ask("beside", admin::AskSync(), 1s).value().is_ending);
   EXPECT_FALSE(command.next_answer("", 5s));
   restart_server();

@@ -213,9 +213,8 @@ class MountProcess final : public SimProcess, public daemon::MountHost {
   }
 
   std::size_t running() const override { return calls_.size(); }
-  Status abort() override {
+  void abort() override {
     if (ended_) std::exchange(ended_, nullptr)();
-    return {};
   }
 
   bool has_open_files = false;
@@ -249,7 +248,8 @@ class MountProcess final : public SimProcess, public daemon::MountHost {
   }
   Task<Status> sync(bool) override { return operations_->sync_everything(); }
   Task<Status> unmount(bool lazily) override {
-    return Task<Status>::ready(!has_open_files ? abort() : lazily ? Status() : fail(Errc::busy));
+    if (!has_open_files) abort();
+    return Task<Status>::ready(!has_open_files || lazily ? Status() : fail(Errc::busy));
   }
   Task<void> flush_mappings() override { co_return; }
   bool is_connected() override { return ended_ != nullptr; }

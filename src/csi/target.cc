@@ -13,6 +13,7 @@
 #include "access/local/sockets.h"
 #include "admin/questions.h"
 #include "base/log/log.h"
+#include "fuse/mounting/control_files.h"
 #include "fuse/mounting/mount_flags.h"
 #include "os/file/host_path.h"
 
@@ -103,6 +104,7 @@ std::optional<fuse::MountEntry> Target::find() const {
 Status Target::cover_if_dead(const fuse::MountEntry& entry) const {
   // A daemon that listens is alive. If it hangs, statvfs() would too.
   if (access::may_ask(access::admin_address(entry.connection))) return {};
+  fuse::abort_abandoned_connections();
   struct statvfs unused{};
   if (::statvfs(path_.c_str(), &unused) == 0 || errno != ENOTCONN) return {};
   if (!is_in_its_place(entry)) return fail_because(Errc::no_entry, "the volume was deleted");

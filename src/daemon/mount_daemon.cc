@@ -207,8 +207,7 @@ Task<void> MountDaemon::unmount_when_asked() {
   phase_ = Phase::flushing_mappings;
   co_await host_.flush_mappings();
   if (phase_ >= Phase::unmounted) co_return;
-  const Status aborted = host_.abort();
-  if (!aborted) log_error(aborted.error().message());
+  host_.abort();
 }
 
 // Requires: everything is durable, so that exiting loses nothing. The others then treat the mount

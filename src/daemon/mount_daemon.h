@@ -35,7 +35,7 @@ class MountHost : public observe::CallSource {
   virtual Task<Status> sync(bool is_for_root) = 0;
   virtual Task<Status> unmount(bool lazily) = 0;
   virtual Task<void> flush_mappings() = 0;
-  virtual Status abort() = 0;
+  virtual void abort() = 0;
   virtual bool is_connected() = 0;
   virtual std::size_t running() const = 0;
 

@@ -12,11 +12,12 @@ add_layer(fuse
     handlers/placeholders.cc handlers/statfs_requests.cc handlers/status_request.cc
     handlers/sync_requests.cc handlers/xattr_requests.cc mounting/control_files.cc
     mounting/fusermount.cc mounting/mount_device.cc mounting/mount_flags.cc mounting/mount_table.cc
-    mounting/outer_root.cc mounting/syncfs_route.cc mounting/watchdog.cc protocol/call_kinds.cc
-    protocol/encode.cc protocol/errno.cc takeover/pause.cc
+    mounting/outer_root.cc mounting/syncfs_route.cc protocol/call_kinds.cc
+    protocol/encode.cc protocol/errno.cc takeover/pause.cc watchdog/cache_register.cc
+    watchdog/purge.cc watchdog/watchdog.cc
   LINKS base fuse_policy lock mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse
   SOURCES connection/kernel_locks_test.cc connection/thread_pool_test.cc
     connection/write_buffer_test.cc mounting/syncfs_route_test.cc protocol/encode_test.cc
-    protocol/request_test.cc)
+    protocol/request_test.cc watchdog/cache_register_test.cc)

@@ -13,6 +13,7 @@
 #include "fuse/timeouts.h"
 #include "mount/subdirectory.h"
 #include "os/loop/try_thread.h"
+#include "os/process/descriptor_table.h"
 #include "snapdir/router.h"
 
 namespace plumeria::fuse {
@@ -32,17 +33,33 @@ bool can_expire_any_dentry(const fuse_init_out& init) {
   return (init.flags2 & has_expire_only_2) != 0 && may_open_by_handle();
 }
 
+// A thread that waits in umount(2) cannot be killed, so it must not keep the device open. The
+// calling thread keeps its descriptors, and can be killed while it waits for that one.
+Status unmount_without_descriptors(const Device& device, bool lazily) {
+  Status done;
+  TRY(std::thread thread, os::try_thread([&] {
+        os::keep_only_descriptors({});
+        done = device.unmount(lazily);
+      }));
+  thread.join();
+  return done;
+}
+
 }  // namespace
 
-Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor, SessionOptions options) {
+Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor,
+                                               CacheRegister& cache_register,
+                                               SessionOptions options) {
   TRY(std::unique_ptr<Device> device, options.inherited
                                           ? Device::inherit(options.mount_point, *options.inherited)
                                           : Device::open(options.mount_point, options.is_alone));
-  return std::unique_ptr<Session>(new Session(executor, std::move(device), std::move(options)));
+  return std::unique_ptr<Session>(
+      new Session(executor, std::move(device), cache_register, std::move(options)));
 }
 
-Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device, SessionOptions options)
-    : options_(std::move(options)), connection_(executor, std::move(device)) {}
+Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device,
+                 CacheRegister& cache_register, SessionOptions options)
+    : options_(std::move(options)), connection_(executor, std::move(device), cache_register) {}
 
 Session::~Session() { connection_.close(); }
 
@@ -143,7 +160,7 @@ Task<Status> Session::unmount(bool lazily) {
   Promise<Status> promise(executor);
   auto future = promise.future();
   auto thread = os::try_thread([&executor, &device = connection_.device(), promise, lazily] {
-    Status done = device.unmount(lazily);
+    Status done = unmount_without_descriptors(device, lazily);
     executor.post_from_any_thread([promise, done]() mutable { promise.set(std::move(done)); });
   });
   if (!thread) co_return fail(std::move(thread).error());
@@ -184,9 +201,18 @@ Task<void> Session::restore(fs::Operations& operations, Duration lease_margin,
                             const SavedSession* saved) {
   connection_.freeze();
   initialize(operations, lease_margin);
+  register_inherited(*saved);
   dispatcher_->restore(*saved);
   if (snapshots_) snapshots_->continue_with(saved->next_snapshot_handle);
   return cache_.parts()->restore(saved);
+}
+
+void Session::register_inherited(const SavedSession& saved) {
+  CacheRegister& shared = connection_.cache_register();
+  for (const SavedInode& one : saved.inodes) {
+    shared.add_lookups(device().swap_roots(raw(one.inode)), one.lookups);
+  }
+  for (const SavedHandle& one : saved.handles) shared.add_handle(raw(one.inode));
 }
 
 }  // namespace plumeria::fuse

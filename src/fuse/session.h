@@ -1,18 +1,19 @@
 // One mount as the kernel sees it: requests of /dev/fuse become calls of fs::Operations, and their
 // results become replies. docs/design/kernel.md has the rules.
 //
-//   mounting/    mounting and unmounting, the mount table, the watchdog
+//   mounting/    mounting and unmounting, the mount table
 //   protocol/    the encoding of requests and replies
 //   connection/  the device, replies in flight, threads
 //   handlers/    one class for each group of requests
 //   cache/       what the kernel caches, and its invalidation
 //   takeover/    the pause in which another daemon takes over, and what it is told
+//   watchdog/    the process that acts for a dead or stopped daemon, and what it knows
 //
 // Life       open() mounts, and requests queue in the kernel. start() serves them until the file
 //            system is unmounted or abort() ends it; then `ended` is called once. Destroy it only
 //            when no operation runs any more, or with the executor stopped.
 // Threads    The executor's.
-// Ownership  Borrows the executor and the operations.
+// Ownership  Borrows the executor, the register and the operations.
 #pragma once
 
 #include <functional>
@@ -59,7 +60,9 @@ struct SessionStatistics {
 
 class Session {
  public:
-  static Result<std::unique_ptr<Session>> open(os::RealExecutor& executor, SessionOptions options);
+  static Result<std::unique_ptr<Session>> open(os::RealExecutor& executor,
+                                               CacheRegister& cache_register,
+                                               SessionOptions options);
   ~Session();
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
@@ -87,8 +90,9 @@ class Session {
   bool receives_syncfs() { return connection_.device().syncfs_route() != SyncfsRoute::none; }
   // Whether MountPoint::wants_idmap was granted. Requires: start().
   bool allows_idmap() const;
-  // Ends the connection at once; whatever the applications wait for fails.
-  Status abort() { return connection_.device().abort(); }
+  // Ends the connection, and `ended` follows. Whatever the applications wait for fails, and so do
+  // their later calls, even for what the kernel has cached.
+  void abort() { tasks_.spawn(connection_.purge_and_close()); }
 
   std::uint32_t connection() { return connection_.device().connection(); }
   fs::InodeNumber root() const { return connection_.root(); }
@@ -113,16 +117,18 @@ class Session {
   // The new daemon. `saved` outlives the task. Revokes wait from then on, until own() and start()
   // have followed, or else disown().
   Task<void> restore(fs::Operations& operations, Duration lease_margin, const SavedSession* saved);
-  void own(os::FileDescriptor device, std::vector<Bytes> requests) {
-    connection_.device().own(std::move(device), std::move(requests));
+  Status own(os::FileDescriptor device, std::vector<Bytes> requests) {
+    return connection_.device().own(std::move(device), std::move(requests));
   }
   void disown() { connection_.disown(); }
 
  private:
-  Session(os::RealExecutor& executor, std::unique_ptr<Device> device, SessionOptions options);
+  Session(os::RealExecutor& executor, std::unique_ptr<Device> device, CacheRegister& cache_register,
+          SessionOptions options);
 
   void initialize(fs::Operations& operations, Duration lease_margin);
   void hold_subdirectory(KernelState& kernel);
+  void register_inherited(const SavedSession& saved);
   void end();
 
   const SessionOptions options_;
@@ -136,6 +142,7 @@ class Session {
   Callback ended_;
   bool is_handed_over_ = false;
   os::HugeHeap heap_;
+  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

@@ -25,8 +25,6 @@ constexpr Duration watchdog_interval = 500ms;
 constexpr Duration stalled_call_timeout = 500ms;
 // How long a revoke waits for a thread to take its reply.
 constexpr Duration reply_timeout = 200ms;
-// How long an old file keeps the long timeout of its attributes after it was opened for reading.
-constexpr Duration brief_open_max = 100ms;
 // How long a call waits for the kernel to follow a directory that another mount has renamed.
 constexpr Duration follow_timeout = 100ms;
 // How often a waiting caller that has got a signal is looked at, to see whether it is being killed.

@@ -779,6 +779,10 @@ void Mount::check_invariants() {
   if (state_->scope && state_->scope->file_system) state_->scope->file_system->check_invariants();
 }
 
+Duration Mount::lease_left() const {
+  return state_->scope == nullptr ? Duration() : state_->scope->clerk->status().lease_left;
+}
+
 MountStatus Mount::status() const {
   MountStatus status;
   status.label = state_->options.label;

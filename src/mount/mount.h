@@ -152,6 +152,8 @@ class Mount {
 
   fs::Operations& operations();
   MountStatus status() const;
+  // The time until the deadline of the lease; zero if there is none.
+  Duration lease_left() const;
   // What a name leads to, if anything. Takes the directory's lock, but not that of the entry.
   Task<Result<std::optional<Entry>>> find_entry(fs::InodeNumber directory, std::string name);
   // These two are as in clerk::Clerk.

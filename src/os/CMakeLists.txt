@@ -5,8 +5,9 @@ add_layer(os
     net/asio_transport.cc net/certificates.cc net/connection.cc net/frame.cc net/local_sockets.cc
     net/packet_socket.cc
     net/peer_user.cc net/pending_connections.cc net/tls.cc net/transfer_meter.cc
-    process/child_call.cc process/child_command.cc process/detached_process.cc process/huge_heap.cc
-    process/life_note.cc process/process_tree.cc process/screen.cc process/signals.cc
+    process/child_call.cc process/child_command.cc process/descriptor_table.cc
+    process/detached_process.cc process/huge_heap.cc process/life_note.cc process/process_tree.cc
+    process/screen.cc process/shared_memory.cc process/signals.cc
     process/standard_streams.cc process/this_process.cc process/users.cc
   LINKS base net absl::flat_hash_map absl::strings OpenSSL::SSL Threads::Threads)
 # Asio looks for aligned_alloc in what was included before it, so files might disagree.

@@ -8,6 +8,7 @@ set -u
 directory=$1
 pid_file=/tmp/daemon.pid
 successor_seconds=30
+watchdog_seconds=30
 idle_seconds=20  # less, so that this container can be the successor of its successor
 
 start_daemon() {
@@ -25,6 +26,7 @@ mkdir "$directory" 2>/dev/null
 # Ceph would each find the directory free, so they take turns.
 (flock 9 && { start_daemon --take-over || start_daemon; }) 9>"$directory.lock" || exit
 read -r daemon <$pid_file || exit
+read -r watchdog _ <"/proc/$daemon/task/$daemon/children"
 touch /tmp/mounted
 
 while is_running; do
@@ -36,6 +38,8 @@ while is_running; do
 done
 if [ -e $pid_file ]; then
   echo "$directory: its daemon has died" >&2
+  # The end of the container would kill the watchdog before it has emptied the kernel's caches.
+  timeout $watchdog_seconds tail --pid "${watchdog:-$daemon}" -s 0.1 -f /dev/null
   exit 1
 fi
 

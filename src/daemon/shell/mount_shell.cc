@@ -19,9 +19,10 @@
 #include "daemon/shell/successor.h"
 #include "fuse/connection/thread_state.h"
 #include "fuse/mounting/mount_flags.h"
-#include "fuse/mounting/watchdog.h"
 #include "fuse/protocol/wire.h"
 #include "fuse/session.h"
+#include "fuse/timeouts.h"
+#include "fuse/watchdog/watchdog.h"
 #include "mount/kernel_cache.h"
 #include "os/net/transfer_meter.h"
 #include "os/process/life_note.h"
@@ -37,7 +38,6 @@ using As = access::JoinOptions::As;
 
 // For the watchdog of a daemon that has ended, which also bounds the time.
 [[noreturn]] void abandon_leases_and_exit(access::Store& store, const DaemonName& dead) {
-  set_log_sink([](Severity, std::string_view) {});
   store.context().tell = [](std::string_view) {};
   store.context().set_timeout(abandon_timeout);
   access::Runtime runtime;
@@ -55,6 +55,8 @@ class MountShell final : public MountHost {
   MountShell(Launch& launch, fuse::Watchdog& watchdog, access::Store& store,
              const MountSettings& settings, const std::optional<take_over::Offer>& offer)
       : launch_(launch), watchdog_(watchdog), store_(store), settings_(settings), offer_(offer) {}
+  // The session may have to unmount, which could wait for a connection that the watchdog keeps open.
+  ~MountShell() { watchdog_.release(); }
 
   Status run() {
     const Status has_port = process_.listen_for_metrics();
@@ -71,8 +73,9 @@ class MountShell final : public MountHost {
       return fail_because(Errc::mismatch,
                           settings_.point.directory + " is a mount of another store or snapshot");
     }
-    TRY(session_, fuse::Session::open(runtime_.executor, session_options()));
-    if (!offer_) watchdog_.watch(session_->connection());
+    TRY(session_,
+        fuse::Session::open(runtime_.executor, watchdog_.cache_register(), session_options()));
+    if (!offer_) watchdog_.watch(session_->device());
     MountDaemonOptions options{.store = store_.name(),
                                .directory = settings_.point.directory,
                                .snapshot = settings_.snapshot,
@@ -110,7 +113,35 @@ class MountShell final : public MountHost {
     DaemonName dead;
     if (space == std::string::npos || !absl::SimpleAtoi(left.substr(0, space), &dead.id)) return;
     dead.label = left.substr(space + 1);
-    tasks_.spawn(abandon_leases(runtime_.world(), *link_, dead, runtime_.executor.now()));
+    tasks_.spawn(abandon_after_purge(dead));
+  }
+
+  // If the dead daemon's watchdog lives, it may still be invalidating the kernel's caches.
+  Task<void> abandon_after_purge(DaemonName dead) {
+    const TimePoint dead_since = runtime_.executor.now();
+    while (fuse::has_watchdog(dead.id))
+      co_await sleep_for(runtime_.world(), fuse::watchdog_interval);
+    co_await abandon_leases(runtime_.world(), *link_, dead, dead_since);
+  }
+
+  // Keeps the watchdog's deadline at the time at which the mount would be suspended. A daemon that
+  // runs then invalidates the kernel's caches by itself, so it goes on postponing the deadline.
+  Task<void> feed_watchdog(Duration lease_margin) {
+    fuse::CacheRegister& shared = watchdog_.cache_register();
+    for (;;) {
+      const TimePoint now = runtime_.executor.now();
+      const Duration usable_for = daemon_->mount().lease_left() - lease_margin;
+      const bool was_stalled = shared.deadline() <= now;
+      shared.set_deadline(now + std::max(usable_for, lease_margin / 2));
+      if (was_stalled && usable_for > Duration()) tasks_.spawn(repeat_purge(now + lease_margin));
+      co_await sleep_for(runtime_.world(), lease_margin / 4);
+    }
+  }
+
+  // The daemon's records of the kernel must reflect what the watchdog has invalidated. Usually a
+  // suspension sees to that, but after a short stall there is none.
+  Task<void> repeat_purge(TimePoint deadline) {
+    (void)co_await kernel_cache().invalidate_all(deadline);
   }
 
   fuse::SessionOptions session_options() {
@@ -231,6 +262,7 @@ class MountShell final : public MountHost {
   }
   void start(fs::Operations& operations, Duration lease_margin, Callback ended) override {
     session_->start(operations, lease_margin, std::move(ended));
+    if (link_->traits().is_shared) tasks_.spawn(feed_watchdog(lease_margin));
     const std::string warning = fuse::request_timeout_warning();
     if (!warning.empty()) launch_.still_waits(warning);
     if (settings_.point.wants_idmap && !session_->allows_idmap()) {
@@ -242,7 +274,7 @@ class MountShell final : public MountHost {
   }
   Task<Status> unmount(bool lazily) override { return session_->unmount(lazily); }
   Task<void> flush_mappings() override { return session_->flush_mappings(); }
-  Status abort() override { return session_->abort(); }
+  void abort() override { session_->abort(); }
   bool is_connected() override { return session_->is_connected(); }
   std::size_t running() const override { return session_->running(); }
   void arm_watchdog(Duration timeout) override {
@@ -306,6 +338,7 @@ Status check_place(const std::string& target, access::Store& store, MountSetting
 
 Result<int> become_mount(std::string target, access::Context context, MountSettings settings,
                          LaunchOptions options) {
+  fuse::abort_abandoned_connections();
   std::optional<take_over::Offer> offer;
   if (settings.takes_over) {
     TRY(offer, take_over::inherit_settings(!target.empty(), settings, options, context));
@@ -325,7 +358,7 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
   }
   Launch launch(options, "mount " + settings.point.directory, store->context());
   auto watchdog = fuse::Watchdog::start(
-      [&] { abandon_leases_and_exit(*store, {mount.label, mount.daemon_id}); });
+      mount.daemon_id, [&] { abandon_leases_and_exit(*store, {mount.label, mount.daemon_id}); });
   if (!watchdog) return launch.finish(fail(watchdog.error()));
   MountShell shell(launch, *watchdog, *store, settings, offer);
   const Status ended = shell.run();

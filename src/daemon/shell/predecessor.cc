@@ -121,12 +121,16 @@ Task<Status> Predecessor::supervise(std::shared_ptr<Attempt> attempt) {
   if (!attempt->offered || !daemon_.mount().may_hand_over(*attempt->offered)) {
     co_return fail_because(Errc::busy, "the mount has changed during the pause; try again");
   }
-  co_return send(attempt->socket, Go(), session_.device().fd());
+  // If this daemon died just after Go, its watchdog would end the successor's connection. It is not
+  // needed until then, because the pause has left nothing in the kernel that could become stale.
+  watchdog_.release();
+  const Status sent = send(attempt->socket, Go(), session_.device().fd());
+  if (!sent) watchdog_.watch(session_.device());
+  co_return sent;
 }
 
 // If the successor dies now, the mount is dead as after any crash, and this daemon leaves too.
 Task<void> Predecessor::leave(std::shared_ptr<Attempt> attempt) {
-  watchdog_.watch(0);
   session_.handed_over();
   free_resources_();
   co_await daemon_.mount().hand_over();

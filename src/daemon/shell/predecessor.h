@@ -13,8 +13,8 @@
 #include "access/runtime.h"
 #include "daemon/mount_daemon.h"
 #include "daemon/shell/take_over_messages.h"
-#include "fuse/mounting/watchdog.h"
 #include "fuse/session.h"
+#include "fuse/watchdog/watchdog.h"
 
 namespace plumeria::daemon::take_over {
 

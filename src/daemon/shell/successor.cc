@@ -155,8 +155,8 @@ Task<Status> Successor::negotiate(mount::Mount& mount, Duration lease_margin) {
   Result<os::Packet> go = co_await socket_->receive(executor_, 24h);
   CO_TRY_STATUS(expect<Go>(go));
   if (!go->attached) co_return fail(Errc::corrupt, "a message without the device");
-  session_.own(std::move(go->attached), std::move(state.requests));
-  watchdog_.watch(session_.connection());
+  CO_TRY_STATUS(session_.own(std::move(go->attached), std::move(state.requests)));
+  watchdog_.watch(session_.device());
   launch_.take_pid_file();
   co_return Status();
 }

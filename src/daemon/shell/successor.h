@@ -9,8 +9,8 @@
 
 #include "daemon/shell/launch.h"
 #include "daemon/shell/take_over_messages.h"
-#include "fuse/mounting/watchdog.h"
 #include "fuse/session.h"
+#include "fuse/watchdog/watchdog.h"
 
 namespace plumeria::daemon::take_over {
 

@@ -22,7 +22,6 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
     kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::creates, inode);
   }
   if (effect == Effect::creates || !kernel_.is_old(attributes)) return timeout;
-  if (kernel_.handles.is_open(inode) && !old_.contains(inode)) return timeout;
   old_.insert(inode);
   kernel_.once_old.insert(inode);
   return long_timeout;
@@ -48,20 +47,7 @@ void AttributeCache::changed(fs::InodeNumber inode) {
 }
 
 void AttributeCache::opened(fs::InodeNumber inode) {
-  if (!old_.contains(inode)) return;
-  if (kernel_.handles.has_writer(inode)) return end_long_timeout(inode);
-  opened_.push_back(inode);
-  next_check_.set(kernel_.now() + brief_open_max);
-}
-
-// To do this at the OPEN would cost a further request for each file that a program reads.
-void AttributeCache::check_readers() {
-  for (const fs::InodeNumber inode : std::exchange(opened_, {})) {
-    if (old_.contains(inode) && kernel_.handles.is_open(inode)) end_long_timeout(inode);
-  }
-}
-
-void AttributeCache::end_long_timeout(fs::InodeNumber inode) {
+  if (!old_.contains(inode) || !kernel_.handles.has_writer(inode)) return;
   old_.erase(inode);
   kernel_.invalidate_attributes(inode);
 }

@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "base/containers/number_set.h"
-#include "base/coro/alarm.h"
 #include "fuse/cache/kernel_state.h"
 
 namespace plumeria::fuse {
@@ -30,7 +29,6 @@ class AttributeCache {
   // expires its copy, but would still take an older reply that is in flight.
   void changed(fs::InodeNumber inode);
   // Before the reply to an OPEN. Writers change attributes in too many ways for a long timeout.
-  // A reader that stays must go on asking, or it would never notice that the daemon has died.
   void opened(fs::InodeNumber inode);
   // A removal has left the file with other links. removal_replied() follows.
   void lost_link(fs::InodeNumber inode) { lost_links_.push_back(inode); }
@@ -49,16 +47,12 @@ class AttributeCache {
   void forget(fs::InodeNumber inode);
 
  private:
-  void end_long_timeout(fs::InodeNumber inode);
-  void check_readers();
   bool try_to_invalidate(fs::InodeNumber inode);
   Task<void> invalidate_late(fs::InodeNumber inode);
 
   KernelState& kernel_;
   NumberSet<fs::InodeNumber> cached_;
-  NumberSet<fs::InodeNumber> old_;       // Their attributes may have long_timeout.
-  std::vector<fs::InodeNumber> opened_;  // old ones, since check_readers()
-  Alarm next_check_{kernel_.connection.executor(), [this] { check_readers(); }};
+  NumberSet<fs::InodeNumber> old_;  // Their attributes may have long_timeout.
   std::vector<fs::InodeNumber> lost_links_;
   bool has_told_root_ = false;
 };

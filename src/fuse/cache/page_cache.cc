@@ -47,6 +47,9 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   }
   // Under a shared lock a file that may be mapped has no pages, and no READ may bring one.
   const bool has_pages = what.pages && (what.is_exclusive || !kernel_.handles.may_be_mapped(inode));
+  const auto may_have_pages = [&] {
+    return has_pages && (gate.may_have_pages() || kernel_.handles.has_cached_writer(inode));
+  };
   gates_.answer(
       inode, is_revoke ? gate.begin_drop(has_pages, what.is_exclusive) : gate.begin_forgetting());
   co_await gates_.wait_for_replies(inode);
@@ -55,9 +58,9 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   // Otherwise a reader on a busy machine could lose its page each time before it has run.
   const auto has_read = [&] { return !kernel_.is_in_flight(Effect::fills_pages, inode); };
   if (gate.was_read_late()) (void)co_await connection.poll(reader_timeout, has_read);
+  if (!is_revoke && may_have_pages()) co_await wait_for_running_reads(inode);
   if (!is_revoke) co_await wait_for_revoke(inode);
-  const bool everything =
-      has_pages && (gate.may_have_pages() || kernel_.handles.has_cached_writer(inode));
+  const bool everything = may_have_pages();
   if (is_revoke && everything) note_contention(inode);
   const bool has_invalidated =
       co_await invalidate_in_rounds(inode, gate.begin_invalidation(everything), is_revoke);
@@ -97,6 +100,22 @@ void PageCache::note_contention(fs::InodeNumber inode) {
 Task<void> PageCache::wait_for_revoke(fs::InodeNumber inode) {
   const auto is_over = [this, inode] { return !gates_[inode].dropping_for_revoke(); };
   (void)co_await kernel_.connection.poll(for_ever, is_over);
+}
+
+// These READs have pages locked, and may wait for the store throughout an outage. An invalidation
+// would sleep behind them all that time, on a thread that cannot be killed. So it does not begin
+// yet, and kept requests are answered as if it were blocked.
+Task<void> PageCache::wait_for_running_reads(fs::InodeNumber inode) {
+  Connection& connection = kernel_.connection;
+  std::vector<DataRequest> reads = gates_[inode].reads();
+  for (const TimePoint began = kernel_.now(); !connection.has_ended();) {
+    std::erase_if(reads, [&](const DataRequest& read) {
+      return gates_.keeps(read.unique) || !connection.replies().unanswered().contains(read.unique);
+    });
+    if (reads.empty()) break;
+    if (!gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked());
+    co_await connection.pause(began);
+  }
 }
 
 Task<bool> PageCache::invalidate_in_rounds(fs::InodeNumber inode, std::vector<Range> ranges,

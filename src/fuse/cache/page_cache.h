@@ -83,6 +83,7 @@ class PageCache {
   Task<void> unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCall> call);
   std::shared_ptr<BlockingCall> start_invalidation(fs::InodeNumber inode,
                                                    std::vector<Range> ranges);
+  Task<void> wait_for_running_reads(fs::InodeNumber inode);
   Task<void> wait_for_revoke(fs::InodeNumber inode);
   Task<void> invalidate_own(fs::InodeNumber inode, std::vector<PageGate::OwnRange> ranges);
   void note_contention(fs::InodeNumber inode);

@@ -8,6 +8,7 @@
 #include "base/log/log.h"
 #include "fuse/mounting/outer_root.h"
 #include "fuse/timeouts.h"
+#include "fuse/watchdog/purge.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -22,11 +23,16 @@ constexpr Duration batch_time_max = 250us;
 
 }  // namespace
 
-Connection::Connection(os::RealExecutor& executor, std::unique_ptr<Device> device)
+Connection::Connection(os::RealExecutor& executor, std::unique_ptr<Device> device,
+                       CacheRegister& cache_register)
     : executor_(executor),
       device_(std::move(device)),
-      threads_(executor, pool_threads_kept),
-      replies_(executor, *device_, threads_) {}
+      register_(cache_register),
+      threads_(executor, pool_threads_kept, device_->descriptors_to_notify()),
+      reply_threads_(executor, pool_threads_kept, device_->descriptors_to_reply()),
+      replies_(executor, *device_, reply_threads_, register_) {
+  register_.add_lookups(device_->root_node(), 1);
+}
 
 void Connection::serve(Listener listener, bool polls) {
   CHECK(!is_served_ && !has_ended_);
@@ -50,6 +56,7 @@ void Connection::freeze() {
 }
 
 void Connection::thaw() {
+  if (is_purging_ && !has_ended_) return;
   if (std::exchange(is_frozen_, false) && is_served_) watch();
   thawed_.notify_all();
 }
@@ -61,12 +68,26 @@ Task<void> Connection::until_thawed() {
 void Connection::disown() {
   replies_.disown_all();
   end();
+  threads_.close_descriptors();
+  reply_threads_.close_descriptors();
   device_->disown();
 }
 
 void Connection::close() {
   if (!is_served_) return;
   const Status aborted = device_->abort();
+  if (!aborted) log_warning(aborted.error().message());
+  end();
+}
+
+// If the abort is not permitted, the connection ends when the process closes the device.
+Task<void> Connection::purge_and_close() {
+  if (!is_served_ || std::exchange(is_purging_, true)) co_return;
+  freeze();
+  replies_.refuse_all();
+  Purge purge({executor_, threads_, register_, device_->clone_fd()});
+  Task<Status> purging = purge.and_abort(device_->control(), [this] { return are_threads_idle(); });
+  const Status aborted = co_await purging;
   if (!aborted) log_warning(aborted.error().message());
   end();
 }
@@ -133,6 +154,7 @@ void Connection::handle(MutableByteView bytes) {
     ++requests_;
     return answer_for_outer_root(device_->fd(), header);
   }
+  register_.heard(header.opcode, header.nodeid, arguments);
   Request request;
   request.unique = request.caller.request = header.unique;
   request.opcode = header.opcode;
@@ -143,8 +165,7 @@ void Connection::handle(MutableByteView bytes) {
   if (header.opcode == FUSE_RENAME || header.opcode == FUSE_RENAME2) {
     request.new_parent = inode_of_node(Arguments(arguments).get<fuse_rename_in>().newdir);
   }
-  if (header.opcode != FUSE_FORGET && header.opcode != FUSE_BATCH_FORGET &&
-      header.opcode != FUSE_INTERRUPT) {
+  if (needs_reply(header.opcode)) {
     ++requests_;
     replies_.expect(request);
   }

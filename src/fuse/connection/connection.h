@@ -4,7 +4,7 @@
 // Life       Requests queue in the kernel until serve(). The connection ends when the file system
 //            is unmounted or aborted; every wait of this class returns then.
 // Threads    The executor's.
-// Ownership  Owns the device. Borrows the executor.
+// Ownership  Owns the device. Borrows the executor and the register.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -30,12 +30,16 @@ class Connection {
     Callback on_end;
   };
 
-  Connection(os::RealExecutor& executor, std::unique_ptr<Device> device);
+  Connection(os::RealExecutor& executor, std::unique_ptr<Device> device,
+             CacheRegister& cache_register);
 
   // `polls`: the executor asks the device before it sleeps, which one connection at most may do.
   void serve(Listener listener, bool polls);
   // Aborts the connection if it is being served, so that no thread of the pool stays blocked.
   void close();
+  // Ends a connection whose files may still be open. Their calls fail, and what the kernel has
+  // cached of them is invalidated before the abort. Revokes wait meanwhile.
+  Task<void> purge_and_close();
   bool has_ended() const { return has_ended_; }
 
   // For a take-over. A frozen connection reads no request. It thaws also when it is first served,
@@ -75,6 +79,10 @@ class Connection {
     return fs::InodeNumber{device_->swap_roots(node)};
   }
   ThreadPool& threads() { return threads_; }
+  // The threads of Replies::send_from_pool(), which alone have the descriptor for replies.
+  ThreadPool& reply_threads() { return reply_threads_; }
+  bool are_threads_idle() const { return threads_.is_idle() && reply_threads_.is_idle(); }
+  CacheRegister& cache_register() { return register_; }
   Replies& replies() { return replies_; }
   std::uint64_t requests() const { return requests_; }
 
@@ -85,10 +93,12 @@ class Connection {
 
   os::RealExecutor& executor_;
   std::unique_ptr<Device> device_;
-  ThreadPool threads_;
+  CacheRegister& register_;
+  ThreadPool threads_, reply_threads_;
   Replies replies_;
   Listener listener_;
   bool is_served_ = false, polls_ = false, has_ended_ = false, is_frozen_ = false;
+  bool is_purging_ = false;  // It stays frozen until its end.
   Event thawed_{executor_};
   int nested_drains_ = 0;
   std::vector<Bytes> spare_buffers_;

@@ -7,6 +7,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -44,8 +45,11 @@ Result<os::FileDescriptor> open_parent(const std::string& directory) {
   return parent;
 }
 
-os::FileDescriptor open_mount_namespace() {
-  return os::FileDescriptor(::open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC));
+int write_to_device(int device, std::span<const iovec> parts) {
+  for (;;) {
+    if (::writev(device, parts.data(), static_cast<int>(parts.size())) >= 0) return 0;
+    if (errno != EINTR) return errno;
+  }
 }
 
 // The mount table tells. A stat(2) of the mount point would wait for the daemon.
@@ -66,11 +70,14 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where, bool kerne
     return fail(Errc::not_directory, absl::StrCat("mount point ", where.directory));
   }
   TRY(os::FileDescriptor parent, open_parent(resolved));
-  os::FileDescriptor mount_namespace = open_mount_namespace();
+  os::FileDescriptor mount_namespace = hold_mount_namespace();
+  TRY(os::FileDescriptor clone, open_fuse_device());
   TRY(MountedDevice mounted, mount_device(where, resolved, kernel_keeps_locks));
   std::unique_ptr<Device> device(new Device(std::move(mounted), std::move(parent), resolved));
   device->mount_namespace_ = std::move(mount_namespace);
   device->selinux_options_ = where.selinux_options;
+  device->clone_ = std::move(clone);
+  TRY_STATUS(device->attach_clone());
   return device;
 }
 
@@ -90,7 +97,9 @@ Result<std::unique_ptr<Device>> Device::inherit(const MountPoint& where, const S
   if (device->connection_ != saved.connection) {
     return fail_because(Errc::no_entry, where.directory + ": it has been unmounted meanwhile");
   }
-  device->mount_namespace_ = open_mount_namespace();
+  device->mount_namespace_ = hold_mount_namespace();
+  TRY(device->fd_, open_fuse_device());
+  TRY(device->clone_, open_fuse_device());
   device->set_root(saved.root, saved.root_path);
   device->selinux_options_ = saved.selinux_options;
   return device;
@@ -102,9 +111,34 @@ SavedDevice Device::save() const {
           has_loop_device, root_node_,  root_,       root_path_,   selinux_options_};
 }
 
-void Device::own(os::FileDescriptor fd, std::vector<Bytes> requests) {
-  fd_ = std::move(fd);
+// The device takes the number of the unconnected descriptor, which descriptors_to_reply() has named.
+Status Device::own(os::FileDescriptor fd, std::vector<Bytes> requests) {
+  CHECK(::dup3(fd.get(), fd_.get(), O_CLOEXEC) >= 0);
   std::ranges::move(requests, std::back_inserter(early_requests_));
+  return attach_clone();
+}
+
+Status Device::attach_clone() {
+  is_owned_ = true;
+  control_.attend(/*daemon_id=*/0);
+  auto original = static_cast<std::uint32_t>(fd());
+  if (::ioctl(clone_fd(), FUSE_DEV_IOC_CLONE, &original) == 0) return {};
+  return fail(system_error(absl::StrCat("cannot clone /dev/fuse for ", directory_), errno));
+}
+
+void Device::disown() {
+  is_owned_ = false;
+  control_.leave();
+  fd_.reset();
+  clone_.reset();
+}
+
+std::vector<int> Device::descriptors_to_notify() const {
+  return {clone_fd(), parent_.get(), control_.sleepers_mark(), mount_namespace_.get()};
+}
+
+std::vector<int> Device::descriptors_to_reply() const {
+  return {fd(), control_.sleepers_mark(), mount_namespace_.get()};
 }
 
 Device::Device(MountedDevice mounted, os::FileDescriptor parent, std::string directory)
@@ -133,8 +167,8 @@ std::uint64_t Device::swap_roots(std::uint64_t number) const {
 // Somebody may have unmounted the file system and mounted another one in its place, and that one
 // may have the same connection number. It is left alone.
 Device::~Device() {
-  if (!fd_) return;
-  fd_.reset();  // This comes first, because unmounting may wait for replies that nobody would send.
+  if (!is_owned_) return;
+  disown();  // This comes first, because unmounting may wait for replies that nobody would send.
   const std::optional<MountEntry> there = find_mount(directory_);
   if (there && there->connection == connection_ && (!has_ended_ || is_dead_mount(directory_))) {
     fuse::unmount(directory_, /*lazily=*/true);
@@ -175,18 +209,9 @@ Result<std::size_t> Device::read(std::span<const iovec> parts) {
   }
 }
 
-bool Device::is_connected() const {
-  if (!fd_) return false;
-  pollfd state{fd(), POLLIN, 0};
-  return ::poll(&state, 1, 0) <= 0 || (state.revents & POLLERR) == 0;
-}
+bool Device::is_connected() const { return is_owned_ && is_device_connected(clone_fd()); }
 
-int Device::reply(std::span<const iovec> parts) const {
-  for (;;) {
-    if (::writev(fd(), parts.data(), static_cast<int>(parts.size())) >= 0) return 0;
-    if (errno != EINTR) return errno;
-  }
-}
+int Device::reply(std::span<const iovec> parts) const { return write_to_device(fd(), parts); }
 
 // A notification is a reply to no request, with its code where the error would be.
 int Device::notify(std::int32_t code, std::vector<iovec> parts, std::size_t announced) const {
@@ -194,7 +219,7 @@ int Device::notify(std::int32_t code, std::vector<iovec> parts, std::size_t anno
   if (announced > 0) parts.push_back({unreadable_page(), announced});
   for (const iovec& part : parts) header.len += part.iov_len;
   parts.insert(parts.begin(), bytes_at(&header, sizeof header));
-  const int error = reply(parts);
+  const int error = write_to_device(clone_fd(), parts);
   return announced > 0 && error == EFAULT ? 0 : error;
 }
 
@@ -265,7 +290,7 @@ os::FileDescriptor Device::open_if_root(int directory, const std::string& name) 
 }
 
 os::FileDescriptor Device::open_root() const {
-  if (!fd_) return {};
+  if (!is_owned_) return {};
   const std::string name = directory_.substr(directory_.rfind('/') + 1);
   os::FileDescriptor root = open_if_root(parent_.get(), name.empty() ? "." : name);
   if (root) return root;
@@ -276,7 +301,7 @@ os::FileDescriptor Device::open_root() const {
   root = syncfs_route_ == SyncfsRoute::block_device
              ? mount_again_on_loop_device(makedev(connection_ >> 20, connection_ & 0xfffff),
                                           selinux_options_)
-             : mount_again(fd(), selinux_options_);
+             : mount_again(clone_fd(), selinux_options_);
   // Once the file system has ended, its loop device may belong to another.
   if (!is_connected()) return {};
   return root_node_ == FUSE_ROOT_ID ? std::move(root) : open_inner_root(root);
@@ -302,6 +327,15 @@ Status Device::unmount(bool lazily) const {
     }
   }
   return {};
+}
+
+bool is_device_connected(int device) {
+  pollfd state{device, POLLIN, 0};
+  return ::poll(&state, 1, 0) <= 0 || (state.revents & POLLERR) == 0;
+}
+
+os::FileDescriptor hold_mount_namespace() {
+  return os::FileDescriptor(::open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC));
 }
 
 // See Documentation/admin-guide/sysctl/fs.rst of Linux. Either limit applies to a daemon that has

@@ -1,10 +1,14 @@
 // The device of one FUSE connection: it opens /dev/fuse and mounts it, reads requests, and writes
 // replies and notifications.
 //
+// It has two descriptors. Requests are read from the first, and must be answered there. The second,
+// a *clone* (FUSE_DEV_IOC_CLONE), serves for all else. Threads that can block have only the clone.
+// So the daemon's death closes the first, which ends the requests that those threads wait for.
+//
 // Threads     read() belongs to the executor's thread. Replies and notifications may come from any.
 // Danger      A thread that is blocked in a notification cannot be killed, and neither can its
 //             process. abort() is the only way out: every request and notification then fails.
-// Ownership   Owns the file descriptor and the mount.
+// Ownership   Owns the file descriptors and the mount.
 #pragma once
 
 #include <sys/types.h>
@@ -59,12 +63,17 @@ class Device {
 
   SavedDevice save() const;
   // `requests` were read by the other daemon, and read() returns them first.
-  void own(os::FileDescriptor fd, std::vector<Bytes> requests);
+  Status own(os::FileDescriptor fd, std::vector<Bytes> requests);
   bool has_early_requests() const { return !early_requests_.empty(); }
-  // Closes the descriptor, and leaves the mount alone from now on.
-  void disown() { fd_.reset(); }
+  // Closes the descriptors, and leaves the mount alone from now on.
+  void disown();
 
   int fd() const { return fd_.get(); }
+  int clone_fd() const { return clone_.get(); }
+  // The descriptors that a thread with a table of its own needs: for notifications and open_root(),
+  // and for reply(). They are valid even before own().
+  std::vector<int> descriptors_to_notify() const;
+  std::vector<int> descriptors_to_reply() const;
   SyncfsRoute syncfs_route() const { return syncfs_route_; }
   const fuse_init_out& init() const { return init_; }  // the reply to INIT
 
@@ -116,6 +125,7 @@ class Device {
   // See ControlFiles.
   std::optional<std::uint64_t> unanswered() const { return control_.unanswered(); }
   Status abort() const { return control_.abort(); }
+  const ControlFiles& control() const { return control_; }
 
   // The name of the connection in /sys/fs/fuse/connections.
   std::uint32_t connection() const { return connection_; }
@@ -125,6 +135,7 @@ class Device {
 
  private:
   Device(MountedDevice mounted, os::FileDescriptor parent, std::string directory);
+  Status attach_clone();
 
   // `announced`: bytes that the header counts beyond those of `parts`.
   int notify(std::int32_t code, std::vector<iovec> parts, std::size_t announced = 0) const;
@@ -132,11 +143,12 @@ class Device {
   std::optional<std::uint64_t> inode_at(int directory, const std::string& name) const;
   os::FileDescriptor open_if_root(int directory, const std::string& name) const;
 
-  os::FileDescriptor fd_;
+  os::FileDescriptor fd_, clone_;
+  bool is_owned_ = false;            // Until then the two descriptors belong to no connection.
   const os::FileDescriptor parent_;  // the directory that the mount point is in
   const std::string directory_;
   const std::uint32_t connection_;
-  const ControlFiles control_;
+  ControlFiles control_;
   std::uint64_t root_;
   std::string root_path_;
   std::string selinux_options_;
@@ -145,11 +157,17 @@ class Device {
   const SyncfsRoute syncfs_route_;
   std::deque<Bytes> early_requests_;  // They were read already, and read() returns them first.
   bool has_ended_ = false;
-  // Unmounting fuseblk waits for the reply to FUSE_DESTROY. A killed daemon that is the last
-  // process of its mount namespace would wait for itself on kernels that take the namespace down
-  // before they release /dev/fuse. This reference delays that until all files are released.
-  os::FileDescriptor mount_namespace_;
+  os::FileDescriptor mount_namespace_;  // see hold_mount_namespace()
 };
+
+// Whether the connection of this descriptor of /dev/fuse is neither unmounted nor aborted.
+bool is_device_connected(int device);
+
+// A reference to the caller's mount namespace, which whoever has the device must keep. Unmounting
+// fuseblk waits for the reply to FUSE_DESTROY. A killed process that is the last of its namespace
+// would wait for itself on kernels that take the namespace down before they release /dev/fuse. The
+// reference delays that until all files are released.
+os::FileDescriptor hold_mount_namespace();
 
 // Empty, unless this machine is set to abort a connection whose requests take too long. A mount
 // could then not wait for a server that is away.

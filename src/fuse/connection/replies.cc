@@ -110,6 +110,10 @@ void Replies::disown_all() {
   for (const auto& [unique, request] : std::exchange(unanswered_, {})) killed_.insert(unique);
 }
 
+void Replies::refuse_all() {
+  for (const auto& [unique, request] : unanswered_) write_reply(device_, unique, ECONNABORTED, {});
+}
+
 std::vector<stats::PendingCall> Replies::pending_calls() const {
   std::vector<stats::PendingCall> calls;
   for (const auto& [unique, request] : unanswered_) {
@@ -181,6 +185,7 @@ bool Replies::may_take_effect(std::uint64_t unique) {
 
 int Replies::transmit(const Request& request, int error, ByteView body) {
   if (!killed_.empty() && killed_.erase(request.unique) > 0) return ENOENT;
+  if (error == 0) register_.replying(request.opcode, device_.swap_roots(raw(request.inode)), body);
   const int refusal = write_reply(device_, request.unique, error, body);
   finish(request.unique, error, body);  // after the reply, so that the caller does not wait for it
   executor_.expect_work();

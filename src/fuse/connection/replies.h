@@ -18,6 +18,7 @@
 #include "fuse/connection/device.h"
 #include "fuse/connection/thread_pool.h"
 #include "fuse/protocol/request.h"
+#include "fuse/watchdog/cache_register.h"
 #include "stats/meters.h"
 #include "stats/pending_calls.h"
 
@@ -59,8 +60,9 @@ class Replies {
     }
   };
 
-  Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads)
-      : executor_(executor), device_(device), threads_(threads) {}
+  Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads,
+          CacheRegister& cache_register)
+      : executor_(executor), device_(device), threads_(threads), register_(cache_register) {}
 
   // To be called for each request that is going to be answered.
   void expect(const Request& request);
@@ -75,6 +77,8 @@ class Replies {
   std::vector<Bytes> save() const;
   // Another daemon answers them. For their handlers here they count as killed.
   void disown_all();
+  // Fails them as an abort would. The kernel then refuses the replies of their handlers.
+  void refuse_all();
   // The unanswered requests, the oldest first, without `named_inode`.
   std::vector<stats::PendingCall> pending_calls() const;
   // Whether an unanswered request other than a GETATTR is about this directory. Its caller may have
@@ -129,6 +133,7 @@ class Replies {
   os::RealExecutor& executor_;
   const Device& device_;
   ThreadPool& threads_;
+  CacheRegister& register_;
   absl::flat_hash_map<std::uint64_t, Unanswered> unanswered_;  // by Request::unique
   absl::flat_hash_set<std::uint64_t> killed_;
   std::uint64_t sent_ = 0, errors_ = 0;

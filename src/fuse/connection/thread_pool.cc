@@ -2,6 +2,8 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -11,6 +13,7 @@
 #include "fuse/connection/thread_state.h"
 #include "fuse/timeouts.h"
 #include "os/loop/try_thread.h"
+#include "os/process/descriptor_table.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -40,20 +43,37 @@ Duration BlockingCall::blocked_for(TimePoint now) {
   return awaits_reply_ ? Duration() : asleep;
 }
 
-ThreadPool::ThreadPool(os::RealExecutor& executor, std::size_t threads_kept)
+ThreadPool::ThreadPool(os::RealExecutor& executor, std::size_t threads_kept,
+                       std::vector<int> descriptors)
     : executor_(executor),
       threads_kept_(threads_kept),
+      wake_executor_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
+      descriptors_(std::move(descriptors)),
       next_look_(executor, [this] { look_at_queue(); }) {
   CHECK(threads_kept > 0);
+  descriptors_.push_back(wake_executor_.get());
+  const Status watched = executor_.watch(wake_executor_.get(), EPOLLIN, [this] {
+    eventfd_t count = 0;
+    ::eventfd_read(wake_executor_.get(), &count);
+  });
+  CHECK(watched.has_value());
 }
 
 ThreadPool::~ThreadPool() {
+  close_descriptors();
+  executor_.unwatch(wake_executor_.get());
+}
+
+void ThreadPool::close_descriptors() {
   {
     const std::lock_guard lock(mutex_);
     stopping_ = true;
   }
   wake_.notify_all();
   for (auto& worker : workers_) worker->thread.join();
+  workers_.clear();
+  stopping_ = false;
+  descriptors_ = {wake_executor_.get()};
 }
 
 std::shared_ptr<BlockingCall> ThreadPool::start(BlockingCall::Work work) {
@@ -124,6 +144,7 @@ void ThreadPool::serve(Worker& worker) {
   sigfillset(&all);
   pthread_sigmask(SIG_BLOCK, &all, nullptr);
   pthread_setname_np(pthread_self(), "notify");
+  os::keep_only_descriptors(descriptors_);
   const auto id = static_cast<std::uint32_t>(::gettid());
   const auto is_wanted = [this] { return stopping_ || !queue_.empty(); };
   std::unique_lock lock(mutex_);
@@ -143,14 +164,20 @@ void ThreadPool::serve(Worker& worker) {
     call->thread_ = id;
     call->error_ = call->work_();
     call->thread_ = 0;  // The next requests of this thread belong to another call.
-    executor_.post_from_any_thread([this, call = std::move(call)] {
-      unfinished_.erase(call->place_);
-      call->is_done_ = true;
-      call->work_ = nullptr;
-      call->ended_.notify_all();
-    });
+    report_end(std::move(call));
     lock.lock();
   }
+}
+
+void ThreadPool::report_end(std::shared_ptr<BlockingCall> call) {
+  Callback report = [this, guard = std::weak_ptr(alive_), ended = std::move(call)] {
+    if (guard.expired()) return;
+    unfinished_.erase(ended->place_);
+    ended->is_done_ = true;
+    ended->work_ = nullptr;
+    ended->ended_.notify_all();
+  };
+  if (executor_.post_without_waking(std::move(report))) ::eventfd_write(wake_executor_.get(), 1);
 }
 
 }  // namespace plumeria::fuse

@@ -8,6 +8,9 @@
 //            calls are queued and no thread takes any, one more is started every millisecond; those
 //            end after a second without work. Everything but the calls themselves happens on the
 //            executor's thread.
+// Files      Each thread has its own table of file descriptors (os/process/descriptor_table.h), so
+//            that a blocked thread does not keep the files of a dead process open. A call may use
+//            only the `descriptors` of the constructor and those that it opens, and must not log.
 // Ownership  Borrows the executor. The destructor waits for running calls, and a blocked thread
 //            cannot be killed: abort the connection first (fuse/connection/device.h).
 #pragma once
@@ -25,6 +28,7 @@
 
 #include "base/coro/alarm.h"
 #include "base/coro/async.h"
+#include "os/file/host_file.h"
 #include "os/loop/real_world.h"
 
 namespace plumeria::fuse {
@@ -60,7 +64,7 @@ class BlockingCall {
 
 class ThreadPool {
  public:
-  ThreadPool(os::RealExecutor& executor, std::size_t threads_kept);
+  ThreadPool(os::RealExecutor& executor, std::size_t threads_kept, std::vector<int> descriptors);
   ~ThreadPool();
   ThreadPool(const ThreadPool&) = delete;
   ThreadPool& operator=(const ThreadPool&) = delete;
@@ -68,6 +72,9 @@ class ThreadPool {
   std::shared_ptr<BlockingCall> start(BlockingCall::Work work);
   // Returns the call's error() when it is done.
   static Task<int> finish(std::shared_ptr<BlockingCall> call);
+  // Waits for the running calls and ends all threads, which closes their descriptors. Threads that
+  // are started afterwards get none of the constructor's.
+  void close_descriptors();
 
   std::uint64_t started() const { return started_; }  // calls, since the beginning
   bool is_idle() const { return unfinished_.empty(); }
@@ -84,9 +91,14 @@ class ThreadPool {
   void look_at_queue();
   void add_worker();  // Requires: `mutex_` is held.
   void serve(Worker& worker);
+  void report_end(std::shared_ptr<BlockingCall> call);
 
   os::RealExecutor& executor_;
   const std::size_t threads_kept_;
+  const os::FileDescriptor wake_executor_;  // an eventfd
+  std::vector<int> descriptors_;            // It changes only while there is no thread.
+  // Ends of calls that the executor gets after the destructor find it expired.
+  const std::shared_ptr<bool> alive_ = std::make_shared<bool>();
   bool has_lacked_thread_ = false;
   Alarm next_look_;
   std::uint64_t started_ = 0;

@@ -31,7 +31,7 @@ std::set<std::uint32_t> run_calls_that_wait_for_the_last(os::RealExecutor& execu
 
 TEST(ThreadPoolTest, ABlockedCallIsSeenToSleep) {
   os::RealExecutor executor;
-  ThreadPool pool(executor, threads_kept);
+  ThreadPool pool(executor, threads_kept, {});
   std::latch released(1);
   const auto call = pool.start([&released] {
     released.wait();
@@ -45,13 +45,13 @@ TEST(ThreadPoolTest, ABlockedCallIsSeenToSleep) {
 
 TEST(ThreadPoolTest, ACallRunsAlthoughAllThreadsAreBlocked) {
   os::RealExecutor executor;
-  ThreadPool pool(executor, threads_kept);
+  ThreadPool pool(executor, threads_kept, {});
   EXPECT_EQ(run_calls_that_wait_for_the_last(executor, pool).size(), many);
 }
 
 TEST(ThreadPoolTest, ExtraThreadsEndWhenIdleAndComeBackWhenNeeded) {
   os::RealExecutor executor;
-  ThreadPool pool(executor, threads_kept);
+  ThreadPool pool(executor, threads_kept, {});
   std::set<std::uint32_t> threads = run_calls_that_wait_for_the_last(executor, pool);
   while (threads.size() > threads_kept) {
     std::this_thread::sleep_for(10ms);

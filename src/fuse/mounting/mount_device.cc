@@ -59,11 +59,8 @@ class MountAttempt {
 
  private:
   Status open_device() {
-    device_.fd = os::FileDescriptor(::open("/dev/fuse", O_RDWR | O_CLOEXEC | O_NONBLOCK));
-    if (device_.fd) return {};
-    const char* const remedy =
-        errno == EACCES ? "which users need with the mode 0666" : "which a container must be given";
-    return fail(system_error(absl::StrCat("cannot open /dev/fuse (", remedy, ")"), errno));
+    TRY(device_.fd, open_fuse_device());
+    return {};
   }
 
   // `mount(type, target, options)` returns whether it has mounted.
@@ -148,6 +145,14 @@ Result<MountedDevice> mount_device(const MountPoint& where, const std::string& d
     if (device) return std::move(*device);
   }
   return MountAttempt(where, directory, route, kernel_keeps_locks).with_plain_root();
+}
+
+Result<os::FileDescriptor> open_fuse_device() {
+  os::FileDescriptor device(::open("/dev/fuse", O_RDWR | O_CLOEXEC | O_NONBLOCK));
+  if (device) return device;
+  const char* const remedy =
+      errno == EACCES ? "which users need with the mode 0666" : "which a container must be given";
+  return fail(system_error(absl::StrCat("cannot open /dev/fuse (", remedy, ")"), errno));
 }
 
 Error system_error(const std::string& what, int error) {

@@ -42,4 +42,7 @@ Result<MountedDevice> mount_device(const MountPoint& where, const std::string& d
 // The error of a system call on a mount or its device: `what`, and the text of the errno.
 Error system_error(const std::string& what, int error);
 
+// Opens /dev/fuse. The descriptor does not block, and belongs to no connection yet.
+Result<os::FileDescriptor> open_fuse_device();
+
 }  // namespace plumeria::fuse

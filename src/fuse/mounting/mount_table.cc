@@ -27,6 +27,7 @@
 #include <fstream>
 #include <vector>
 
+#include "fuse/mounting/control_files.h"
 #include "fuse/mounting/fusermount.h"
 #include "fuse/mounting/outer_root.h"
 #include "fuse/protocol/wire.h"
@@ -173,6 +174,7 @@ std::string mount_point_above(std::string path) {
 }
 
 bool is_dead_mount(const std::string& path) {
+  abort_abandoned_connections();
   // A child process asks, because a request to a daemon that hangs never returns.
   constexpr int answers = 0, dead = 1;
   const pid_t child = ::fork();
@@ -180,7 +182,8 @@ bool is_dead_mount(const std::string& path) {
   if (child == 0) {
     // Unlike stat(2), statfs(2) is never answered from the kernel's cache.
     struct statfs what{};
-    ::_exit(::statfs(path.c_str(), &what) != 0 && errno == ENOTCONN ? dead : answers);
+    const int error = ::statfs(path.c_str(), &what) == 0 ? 0 : errno;
+    ::_exit(error == ENOTCONN || error == ECONNABORTED ? dead : answers);
   }
   for (int look = 0; look < 100; ++look) {
     int status = 0;

@@ -146,7 +146,7 @@ os::FileDescriptor mount_again(int fuse_device, const std::string& selinux_optio
 os::FileDescriptor mount_again_on_loop_device(dev_t loop_device,
                                               const std::string& selinux_options) {
   const os::FileDescriptor tree = make_tree_with_node("loop", loop_device);
-  const std::string source = absl::StrCat("/proc/self/fd/", tree.get(), "/loop");
+  const std::string source = absl::StrCat("/proc/thread-self/fd/", tree.get(), "/loop");
   os::FileDescriptor root = mount_nowhere(source, "fuseblk", 0, "rw" + selinux_options);
   return root ? std::move(root) : mount_nowhere(source, "fuseblk", 0, "ro" + selinux_options);
 }

@@ -82,4 +82,8 @@ struct StatxOut {
 };
 static_assert(sizeof(StatxOut) == 32 + 256);
 
+constexpr bool needs_reply(std::uint32_t opcode) {
+  return opcode != FUSE_FORGET && opcode != FUSE_BATCH_FORGET && opcode != FUSE_INTERRUPT;
+}
+
 }  // namespace plumeria::fuse

@@ -143,7 +143,9 @@ void Pause::open_gate(fs::InodeNumber inode) {
 // which one, so they go on in turn. The threads of a revoke mostly wait for the store instead.
 void Pause::unblock() {
   const Duration timeout = kernel_.drops > 0 ? reply_timeout : stuck_timeout;
-  if (!connection_.threads().is_any_blocked(timeout) && !cache_.dentries.is_any_move_blocked()) {
+  if (!connection_.threads().is_any_blocked(timeout) &&
+      !connection_.reply_threads().is_any_blocked(timeout) &&
+      !cache_.dentries.is_any_move_blocked()) {
     return;
   }
   std::pair<std::uint64_t, fs::InodeNumber> oldest{UINT64_MAX, no_inode};
@@ -177,7 +179,7 @@ bool Pause::advance() {
   }
   const bool has_no_pages = close_gates(in_use);
   unblock();
-  if (running > 0 || !has_no_pages || kernel_.drops > 0 || !connection_.threads().is_idle() ||
+  if (running > 0 || !has_no_pages || kernel_.drops > 0 || !connection_.are_threads_idle() ||
       kernel_.in_flight.any_sent_by(now, TimePoint::max()) || !is_intact()) {
     return false;
   }

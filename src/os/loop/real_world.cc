@@ -281,13 +281,15 @@ void RealExecutor::stop() {
 }
 
 void RealExecutor::post_from_any_thread(Callback callback) {
-  {
-    const std::lock_guard lock(inbox_mutex_);
-    inbox_.push_back(std::move(callback));
-    inbox_filled_ = true;
-    if (notify_) notify_();
-  }
-  wake();
+  if (post_without_waking(std::move(callback))) wake();
+}
+
+bool RealExecutor::post_without_waking(Callback callback) {
+  const std::lock_guard lock(inbox_mutex_);
+  inbox_.push_back(std::move(callback));
+  inbox_filled_ = true;
+  if (notify_) notify_();
+  return asleep_;
 }
 
 void RealExecutor::on_post_from_any_thread(Callback notify) {

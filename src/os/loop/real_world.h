@@ -64,6 +64,9 @@ class RealExecutor final : public Executor, public Clock {
 
   // Like post(), from any thread.
   void post_from_any_thread(Callback callback);
+  // Like post_from_any_thread(), for a thread that lacks the executor's file descriptors. If it
+  // returns true, the loop is asleep, and the caller must make a descriptor ready that is watched.
+  [[nodiscard]] bool post_without_waking(Callback callback);
 
   // Calls `ready` whenever `fd` has one of `events` (EPOLLIN, EPOLLOUT; errors and hang-ups count
   // as both). Level-triggered: data that `ready` leaves unread are reported again. The caller still

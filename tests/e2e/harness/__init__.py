@@ -192,8 +192,8 @@ def mount_table():
 
 def abort_connection(connection):
     if not (FUSE_CONNECTIONS / str(connection)).exists():
-        subprocess.run(["mount", "-t", "fusectl", "fusectl", FUSE_CONNECTIONS], check=False,
-                       capture_output=True)
+        # A child process would hang when it closes its copies of the mount's descriptors.
+        ctypes.CDLL(None).mount(b"fusectl", bytes(FUSE_CONNECTIONS), b"fusectl", 0, None)
     try:
         (FUSE_CONNECTIONS / str(connection) / "abort").write_text("1")
     except OSError:
@@ -406,6 +406,7 @@ class Mount(Process):
         second, because the daemon may need it in order to end."""
         super().kill()
         self.kill_watchdog()
+        self.abort()  # The watchdog may have been killed in the middle of an invalidation.
         while self.life_notes:
             self.life_notes.pop().unlink(missing_ok=True)
 

@@ -11,6 +11,7 @@ import stat
 
 import harness
 from harness import NOBODY, PLUMERIA, run
+from harness.cached import CachedFiles
 from harness.confined import Coherence, ConfinedMount
 
 AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
@@ -91,6 +92,17 @@ class Unprivileged(Coherence, harness.Case):
         os.setgroups([])
         os.setgid(NOBODY)
         os.setuid(NOBODY)
+
+    def test_a_dead_daemon_leaves_no_pages_although_it_cannot_abort(self):
+        (self.home / "fuse.conf").write_text("user_allow_other\n")
+        self.cover(harness.FUSE_CONNECTIONS, self.point("empty"))
+        self.world.mount_options = ("-o", "allow_other")
+        a, b = self.pair()
+        files = CachedFiles(a, b)
+        self.addCleanup(files.close)
+        a.signal(signal.SIGKILL)
+        files.change()
+        self.assertEqual(files.stale(), [])
 
     def test_every_command_works_without_an_option_or_a_warning(self):
         """The daemons end with the PID namespace."""

@@ -140,6 +140,7 @@ class PageGate {
   // Whether a write(2) has put bytes into pages that the file does not have yet.
   bool writing() const { return !writes_.empty(); }
   bool reading() const { return !reads_.empty(); }
+  const std::vector<DataRequest>& reads() const { return reads_; }  // kept or running
   bool may_have_cached(Range range = Range()) const { return cached_.overlaps(range); }
   // Whether pages may be cached, or be on their way to or from the kernel.
   bool may_have_pages() const { return !cached_.empty() || paged_under_way_ > 0; }
