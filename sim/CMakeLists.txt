@@ -94,7 +94,8 @@ endforeach()
 
 add_unit_tests(sim_cluster
   SOURCES checkers/lock_order_test.cc cluster/runs/run_test.cc scenarios/crashes/ace_test.cc
-    scenarios/crashes/alone_test.cc scenarios/crashes/logged_data_test.cc
+    scenarios/crashes/alone_test.cc scenarios/crashes/authors_test.cc
+    scenarios/crashes/logged_data_test.cc
     scenarios/crashes/loss_test.cc scenarios/crashes/power_cut_test.cc
     scenarios/crashes/sync_test.cc scenarios/damage/damage_test.cc
     scenarios/damage/disk_error_test.cc scenarios/damage/repair_test.cc

@@ -6,8 +6,8 @@ packages_build="g++ ccache cmake ninja-build pkg-config git ca-certificates liba
   libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3 procps"
 packages_build+=" libavahi-client-dev libmicrohttpd-dev prometheus-cpp-dev"
 packages_test="clang-format-19 dpkg-dev e2fsprogs file fio gcc gcc-multilib iproute2 libeatmydata1
-  libsqlite3-dev make man-db mount openssl psmisc python3 spin sqlite3 strace stress-ng systemd tar
-  util-linux xz-utils"
+  libsqlite3-dev make man-db mount openssl psmisc python3 rsync spin sqlite3 strace stress-ng
+  systemd tar util-linux xz-utils"
 
 # For plumeria-csi, and for the client of its tests.
 packages_csi="libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc"

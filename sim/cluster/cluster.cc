@@ -214,6 +214,8 @@ Task<Status> Cluster::bring_up(std::size_t mount, MountProcess* process) {
   options.trim_log_above = options_.trim_log_above;
   options.discards_eagerly = options_.discards_eagerly;
   options.syncs_names = options_.syncs_names;
+  options.fails_after_loss = options_.fails_after_loss;
+  if (mount == 0) options.callers = options_.callers;
   options.transfers = mount >= options_.mounts_without_transfer;
   options.join_timeout = 20s;
   options.write_back_interval = options_.write_back_interval;

@@ -4,6 +4,7 @@
 #include <cstdint>
 
 #include "format/geometry.h"
+#include "mount/callers.h"
 #include "sim/cluster/kernel/model.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"
@@ -34,9 +35,11 @@ struct ClusterOptions {
   double trim_log_above = wal::trim_above_default;
   bool discards_eagerly = false;
   Duration write_back_interval = 500ms;
-  bool checks_locks = true;  // Each grant then costs a look at every mount.
-  bool syncs_names = false;  // -o dirsync
-  bool is_upgraded = false;  // The store has all store features from the start.
+  bool checks_locks = true;           // Each grant then costs a look at every mount.
+  bool syncs_names = false;           // -o dirsync
+  bool fails_after_loss = false;      // -o onloss=fail
+  mount::Callers* callers = nullptr;  // of the first mount; outlives the cluster
+  bool is_upgraded = false;           // The store has all store features from the start.
   std::uint64_t event_budget = 50'000'000;
   SimulationOptions simulation;  // its seed and event budget are those above
   NetworkOptions network;

@@ -70,6 +70,7 @@ void code(Coder coder, mount::MountStatus& value) {
   coder.field("log", value.log);
   coder.field("rejoins", value.rejoins);
   coder.field("rolled_back", value.rolled_back);
+  coder.field("failed_after_loss", value.failed_after_loss);
   coder.field("refused_writes", value.fenced_writes);
   coder.field("read_only", value.is_read_only);
   const Coder lease = coder.member("lease");

@@ -11,6 +11,7 @@
 
 #include <cstdint>
 #include <string>
+#include <type_traits>
 
 #include "base/codec.h"
 #include "base/result.h"
@@ -20,6 +21,13 @@ namespace plumeria::codec {
 struct SectionDialect : DefaultDialect {
   using ListCount = std::uint32_t;
 };
+
+// Whether the argument of sections() belongs to the decoder. A type that writes a section only when
+// it is needed must always list it for the decoder. Unlike the encoder, that takes no temporaries.
+template <class Section>
+constexpr bool is_decoding(const Section&) {
+  return !std::is_invocable_v<Section, std::uint16_t, bool&&>;
+}
 
 template <class T>
 Bytes encode_sections(const T& value) {

@@ -4,7 +4,7 @@ add_layer(fs
     calls/file_locks.cc calls/open_files.cc calls/xattrs.cc data/blocks/data_writer.cc
     data/blocks/extents.cc data/blocks/new_blocks.cc data/blocks/refusals.cc
     data/blocks/write_behind.cc data/commit/change_gate.cc data/commit/committer.cc
-    data/commit/flusher.cc data/commit/write_back.cc data/file/data_cache.cc
+    data/commit/flusher.cc data/commit/write_back.cc data/file/authors.cc data/file/data_cache.cc
     data/file/data_cache_prefetch.cc data/file/data_holds.cc data/file/deltas.cc data/file/file.cc
     data/file/file_table.cc data/file/file_view.cc data/file/logged_data.cc data/file/lost_data.cc
     data/ranges/range_choice.cc data/ranges/ranged_file.cc data/ranges/ranged_files.cc

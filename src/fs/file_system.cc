@@ -37,7 +37,7 @@ struct FileSystem::Parts {
   DirtyBudget budget{world, options.dirty_data_max};
   FileTable files{{world, log, clerk, lease, budget}};
   Inodes inodes{cache};
-  LostData lost_data{{log, cache, clerk, upcalls, files, inodes}};
+  LostData lost_data{{log, cache, clerk, upcalls, files, inodes, options.on_authors_loss}};
   DataHolds holds{{world, clerk, lease, tasks, files}};
   DataCache data_cache{{world, disk, cache, clerk, upcalls, lease, tasks, budget, files, inodes,
       options.cache_size}};
@@ -309,6 +309,25 @@ Task<Status> FileSystem::protect_held() {
 void FileSystem::stop_reclaiming() { parts_->orphans.stop(); }
 
 void FileSystem::note_lost(InodeNumber inode) { parts_->lost_data.note_lost(inode); }
+
+Status FileSystem::check_lost(InodeNumber inode) { return parts_->lost_data.check_lost(inode); }
+
+void FileSystem::note_author(const Author& author, ChangeKind kind, InodeNumber inode) {
+  if (kind == ChangeKind::durable_write) return;
+  if (kind == ChangeKind::names && parts_->options.syncs_names) return;
+  FileTable& files = parts_->files;
+  const bool is_of_data = kind != ChangeKind::names && kind != ChangeKind::attributes;
+  // A commit comes later in the log than any record that the call has made itself.
+  if (is_of_data && (files.needs_commit(inode) || files[inode].promised_size())) {
+    files.authors().deferred(inode, author);
+  } else {
+    files.authors().logged(author);
+  }
+}
+
+std::vector<Author> FileSystem::authors_at_risk() const {
+  return parts_->files.authors().at_risk();
+}
 
 std::uint64_t FileSystem::dirty_bytes() const { return parts_->budget.bytes(); }
 

@@ -57,6 +57,7 @@ struct FileSystemOptions {
   bool syncs_names = false;       // a change of a directory is durable when its call returns
   bool transfers = true;          // small changes of files travel with their locks
   OnLoss on_loss;                 // may be empty
+  OnAuthorsLoss on_authors_loss;  // may be empty
 };
 
 class FileSystem : public Operations {
@@ -193,6 +194,12 @@ class FileSystem : public Operations {
   // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then
   // fail.
   void note_lost(InodeNumber inode);
+  // Fails if the file is open and has lost changes or file locks, which then counts as reported.
+  Status check_lost(InodeNumber inode);
+  // To be called as soon as a call has made a change. `inode` matters only for a change of data.
+  void note_author(const Author& author, ChangeKind kind, InodeNumber inode);
+  // The authors of the changes that are lost if the lease ends now.
+  std::vector<Author> authors_at_risk() const;
   // To be called when the lease is lost. Ends every wait inside this file system.
   void lose();
   // Waits for the background tasks to end. Requires: lose() was called, and no operation runs.

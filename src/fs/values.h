@@ -3,7 +3,9 @@
 
 #include <cstdint>
 #include <functional>
+#include <vector>
 
+#include "fs/author.h"
 #include "fs/operations.h"
 
 namespace plumeria::fs {
@@ -40,6 +42,9 @@ struct Loss {
 
 // Called when the disk has refused a file's dirty data for good, so that people can be told.
 using OnLoss = std::function<void(InodeNumber inode, const Error& why)>;
+
+// Called when changes are lost although the lease lasts, with their authors if those are known.
+using OnAuthorsLoss = std::function<void(const std::vector<Author>& authors)>;
 
 // What a directory entry leads to.
 struct FoundName {

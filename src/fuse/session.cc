@@ -59,7 +59,12 @@ Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor,
 
 Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device,
                  CacheRegister& cache_register, SessionOptions options)
-    : options_(std::move(options)), connection_(executor, std::move(device), cache_register) {}
+    : options_(std::move(options)),
+      connection_(executor, std::move(device), cache_register),
+      losses_(executor, connection_.replies(),
+              /*knows_users=*/(connection_.device().init().flags2 & allow_idmap_2) == 0) {
+  connection_.replies().set_filter(std::bind_front(&LossReporter::replying, &losses_));
+}
 
 Session::~Session() { connection_.close(); }
 
@@ -186,6 +191,7 @@ SavedSession Session::save() {
   SavedSession saved{.requests = connection_.replies().save()};
   cache_.parts()->save(saved);
   dispatcher_->save(saved);
+  losses_.save(saved);
   if (snapshots_) saved.next_snapshot_handle = snapshots_->next_handle();
   return saved;
 }
@@ -203,6 +209,7 @@ Task<void> Session::restore(fs::Operations& operations, Duration lease_margin,
   initialize(operations, lease_margin);
   register_inherited(*saved);
   dispatcher_->restore(*saved);
+  losses_.restore(*saved);
   if (snapshots_) snapshots_->continue_with(saved->next_snapshot_handle);
   return cache_.parts()->restore(saved);
 }

@@ -6,6 +6,7 @@
 //   connection/  the device, replies in flight, threads
 //   handlers/    one class for each group of requests
 //   cache/       what the kernel caches, and its invalidation
+//   losses/      the errors by which a process hears that its change was lost
 //   takeover/    the pause in which another daemon takes over, and what it is told
 //   watchdog/    the process that acts for a dead or stopped daemon, and what it knows
 //
@@ -26,6 +27,7 @@
 #include "fs/operations.h"
 #include "fuse/cache/kernel_cache.h"
 #include "fuse/connection/connection.h"
+#include "fuse/losses/loss_reporter.h"
 #include "fuse/takeover/pause.h"
 #include "os/loop/real_world.h"
 #include "os/process/huge_heap.h"
@@ -68,6 +70,7 @@ class Session {
   Session& operator=(const Session&) = delete;
 
   mount::KernelCache& kernel_cache() { return cache_; }
+  mount::Callers& callers() { return losses_; }
 
   // Makes a directory of the store the root of the mount. `path` is a normal_subdirectory() that
   // is not empty. start() must follow at once, because the directory's lock is pinned until then.
@@ -133,6 +136,7 @@ class Session {
 
   const SessionOptions options_;
   Connection connection_;
+  LossReporter losses_;
   std::optional<snapdir::Directory> snapshots_;
   std::unique_ptr<fs::Operations> router_;  // to snapshots_ and the live files
   KernelCache cache_;

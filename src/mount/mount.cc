@@ -65,7 +65,8 @@ struct Mount::State : clerk::RevokeHandler {
         kernel(k),
         options(std::move(o)),
         lost_paths(k, options.label),
-        proxy(w.executor, k, lost_paths) {
+        proxy(w.executor, k, lost_paths, options.callers,
+              std::bind_front(&State::changes_lost, this)) {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
     disk.on_failure([this](const Error& error) { cannot_write(error); });
     if (options.seen_position != nullptr) {
@@ -97,6 +98,7 @@ struct Mount::State : clerk::RevokeHandler {
   bool stopping = false, leaving = false;
   std::optional<Error> disk_error;  // why the lease was abandoned or denied; until one serves
   bool is_store_gone = false;
+  bool has_failed = false;              // see MountOptions::fails_after_loss
   std::uint64_t restore_version = 0;    // of disk::restore_register, when the mount started
   bool was_restored = false;            // since then
   std::optional<std::string> eviction;  // why the present lease was evicted
@@ -115,7 +117,9 @@ struct Mount::State : clerk::RevokeHandler {
   void evicted(const std::string& why);
   Task<void> end_evicted_lease();
   void give_up(std::string why);
-  bool has_given_up() const { return is_store_gone || is_rolled_back(); }
+  void changes_lost(const std::vector<fs::Author>& authors);
+  Task<void> end_failed_lease();
+  bool has_given_up() const { return is_store_gone || is_rolled_back() || has_failed; }
   bool is_rolled_back() const {
     if (was_restored) return true;
     return options.seen_position != nullptr && options.seen_position->is_rolled_back();
@@ -202,6 +206,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   fs_options.on_loss = [this](fs::InodeNumber inode, const Error& why) {
     lost_paths.report(inode, "its data could not be written and are lost: " + why.message());
   };
+  fs_options.on_authors_loss = std::bind_front(&State::changes_lost, this);
   fresh->file_system = std::make_unique<fs::FileSystem>(
       world, disk, *fresh->log, *fresh->cache, *fresh->clerk, superblock, kernel, fs_options);
   co_return fresh;
@@ -400,11 +405,30 @@ void Mount::State::give_up(std::string why) {
   if (knows_file_system()) scope->clerk->declare_lost(std::move(why));
 }
 
+// For every loss, even if none of its authors is known.
+void Mount::State::changes_lost(const std::vector<fs::Author>& authors) {
+  if (options.callers != nullptr) options.callers->changes_lost(authors);
+  if (!options.fails_after_loss || has_given_up()) return;
+  log_error(absl::StrCat(options.label, ": ", failed_after_loss_text));
+  has_failed = true;
+  disk_error = fail_because(Errc::io, failed_after_loss_text).value();
+  proxy.refuse_all(*disk_error);
+  if (serving) tasks.spawn(end_failed_lease());
+}
+
+// The changes of other files can still be saved. The end of the lease then empties the kernel's
+// caches, so that reads fail too.
+Task<void> Mount::State::end_failed_lease() {
+  co_await yield_to(world.executor);  // The loss was reported from within the file system.
+  if (!stopping) (void)co_await proxy.pause_and_commit();
+  if (serving && !stopping) scope->clerk->declare_lost("the mount has failed after a loss");
+}
+
 // Asks the lock server to fence the lease and replay its log now, so that other mounts need not
 // wait for it to expire. If the message is lost, the lease expires as usual. Requires: nothing that
 // was cached under the lease is served any more.
 void Mount::State::abandon(lock::LeaseNumber lease, const Error& why) {
-  if (has_given_up()) return;
+  if (is_store_gone || is_rolled_back()) return;
   lock::Header header{.lease = lease};
   if (options.seen_position != nullptr) header.position = options.seen_position->get();
   lock::Outbox outbox;
@@ -447,6 +471,8 @@ Task<void> Mount::State::rejoin() {
                              " lost its file locks, or had lost changes before"));
     }
   }
+  const std::vector<fs::Author> authors = scope->file_system->authors_at_risk();
+  if (!lost_files.empty() || !authors.empty()) changes_lost(authors);
   co_await scope->file_system->wait_for_tasks();
   co_await scope->clerk->wait_for_handler();
   // Invalidate again: the replies to the last calls have entered the kernel's cache since.
@@ -632,7 +658,8 @@ Task<Status> Mount::make_durable() { return state_->proxy.commit_everything(); }
 // ---- Take-over ----
 
 Status Mount::State::check_usable() const {
-  if (serving && !rejoining && !stopping && !eviction && scope->clerk->usable()) return {};
+  if (serving && !rejoining && !stopping && !eviction && !has_failed && scope->clerk->usable())
+    return {};
   return fail_because(Errc::unavailable, "the mount has no usable lease; see `plumeria status`");
 }
 
@@ -796,6 +823,7 @@ MountStatus Mount::status() const {
   status.lost_paths = state_->lost_paths.last();
   status.rejoining = state_->rejoining;
   status.rolled_back = state_->is_rolled_back();
+  status.failed_after_loss = state_->has_failed;
   status.store_silence = state_->disk.watch().silence();
   status.fenced_writes = state_->disk.fenced();
   status.clerk.lost = state_->rejoining;  // Between two leases there is no clerk to ask.

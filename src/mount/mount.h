@@ -7,7 +7,10 @@
 // Lost lease What was dirty is gone. Operations on those files fail with Errc::io until their last
 //            handle is closed, and so do handles that held file locks (docs/design/leases.md, "A
 //            lost lease"). The mount joins again by itself, with a new lease and a new slot. Clean
-//            files remain usable.
+//            files remain usable. The authors of the lost changes are told (mount/callers.h).
+// Failed     With MountOptions::fails_after_loss, a mount that has lost a change or a file lock
+//            writes back what it still can, gives its lease up, and does not join again. Every call
+//            fails with Errc::io until it is unmounted.
 // Read-only  A read-only mount has no slot, writes nothing, and takes only shared locks. Calls that
 //            would change something fail with Errc::read_only.
 // Denied     While the lock service denies it a new lease, as after the revocation of its
@@ -37,6 +40,7 @@
 #include "disk/disk.h"
 #include "format/geometry.h"
 #include "fs/operations.h"
+#include "mount/callers.h"
 #include "mount/inheritance.h"
 #include "mount/kernel_cache.h"
 #include "mount/snapshot.h"
@@ -56,6 +60,8 @@ struct MountOptions {
   bool syncs_names = false;                      // likewise
   bool transfers = true;                         // see fs::FileSystemOptions
   bool is_read_only = false;                     // all that a read-only certificate allows
+  bool fails_after_loss = false;                 // -o onloss=fail
+  Callers* callers = nullptr;                    // null: authors are not told of losses
   clerk::LockObserver* lock_observer = nullptr;  // outlives the mount
   clerk::Monitor* monitor = nullptr;             // for the clerks of all its leases
   // The newest position in the store's history that was seen, if another process serves the disk
@@ -77,6 +83,7 @@ struct MountStatus {
   bool rejoining = false;               // a lease was lost, and its cleanup has not finished
   std::uint64_t fenced_writes = 0;      // writes that the disk refused because the lease was over
   bool rolled_back = false;  // the store has gone back in time, and nothing is served any more
+  bool failed_after_loss = false;  // see MountOptions::fails_after_loss
   bool is_read_only = false;
   bool has_quotas = false;          // The mount has heard that the store may have them.
   bool upgrades_on_demand = false;  // as in format::Superblock
@@ -172,6 +179,10 @@ class Mount {
 // What to do about a mount whose store has gone back in time, for messages to people.
 constexpr const char* rolled_back_advice =
     "this mount writes nothing to it and fails every call; unmount it and mount it again";
+
+constexpr const char* failed_after_loss_text =
+    "changes or file locks were lost, so every call fails (onloss=fail); unmount it and mount it "
+    "again";
 
 // The parameters of a new store. `label` is shown to people.
 struct FormatOptions {

@@ -14,6 +14,7 @@ namespace plumeria::mount {
 using fs::Access;
 using fs::Attributes;
 using fs::Caller;
+using fs::ChangeKind;
 using fs::Covered;
 using fs::FileSystem;
 using fs::InodeNumber;
@@ -33,9 +34,12 @@ bool has_lost_changes(const FileSystem& file_system) {
 
 }  // namespace
 
-ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths)
+ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
+                                     Callers* callers, fs::OnAuthorsLoss on_loss)
     : kernel_(kernel),
       lost_paths_(lost_paths),
+      callers_(callers),
+      on_loss_(std::move(on_loss)),
       changed_(executor),
       file_lock_gate_(executor),
       mapped_writes_(executor, [this](InodeNumber inode, bool is_lost) {
@@ -90,7 +94,8 @@ void ReconnectingProxy::revoke_waits(InodeNumber inode, bool waits) {
 // Errc::lost if it is already being answered under the revoke.
 template <class Call>
 std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
-    Call call, std::optional<BlockingRequest> request, const bool* is_interrupted) {
+    Call call, std::optional<BlockingRequest> request, const bool* is_interrupted,
+    std::optional<Change> change) {
   const auto is_called_off = [=] { return is_interrupted != nullptr && *is_interrupted; };
   const auto must_leave = [&] {
     return is_called_off() || (request && revokes_.contains(request->inode));
@@ -110,10 +115,15 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
     }
     if (is_called_off()) co_return leaving();
     if (ended_) co_return fail(Errc::shut_down);
-    if (file_system_ == nullptr) co_return fail(*refusal_);
+    if (refusal_) co_return fail(*refusal_);
+    std::optional<fs::Author> author;
+    if (change && callers_ != nullptr) {
+      CO_TRY(author, begin_change(*change));
+    }
     FileSystem* const before = file_system_;
     ++running_;
     auto result = co_await call(*before);
+    if (result && author) before->note_author(*author, change->kind, change->inode);
     --running_;
     if (running_ == 0) changed_.notify_all();
     if (result || result.error().code != Errc::lost) co_return result;
@@ -122,6 +132,18 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
       co_await changed_.next();
     }
   }
+}
+
+// If the call would fail for its own file anyway, one error serves for the file and for the author.
+Result<fs::Author> ReconnectingProxy::begin_change(const Change& change) {
+  Result<fs::Author> author = callers_->begin_change(change.request, change.kind);
+  if (!author && author.error().code == Errc::io)
+    TRY_STATUS(file_system_->check_lost(change.inode));
+  return author;
+}
+
+std::vector<fs::Author> ReconnectingProxy::mappers_of(InodeNumber inode) const {
+  return callers_ != nullptr ? callers_->mappers_of(inode) : std::vector<fs::Author>();
 }
 
 template <class R>
@@ -159,9 +181,12 @@ Task<Result<Covered<Attributes>>> ReconnectingProxy::setattr(InodeNumber inode, 
                                                              Caller caller, Access access) {
   if (!changes.size) {
     return after_late_writes(
-        inode, run([=](FileSystem& f) { return f.setattr(inode, changes, caller, access); }));
+        inode, run_change({ChangeKind::attributes, caller.request}, [=](FileSystem& f) {
+          return f.setattr(inode, changes, caller, access);
+        }));
   }
-  return run(
+  return run_change(
+      {ChangeKind::truncation, caller.request, inode},
       [=, this](FileSystem& f) {
         return mapped_writes_.truncate(&f, inode, changes, caller, access);
       },
@@ -173,35 +198,43 @@ Task<Result<std::string>> ReconnectingProxy::readlink(InodeNumber inode) {
 Task<Result<Covered<Attributes>>> ReconnectingProxy::mknod(InodeNumber parent, std::string name,
                                                            std::uint32_t mode, std::uint32_t rdev,
                                                            Caller caller) {
-  return run([=](FileSystem& f) { return f.mknod(parent, name, mode, rdev, caller); });
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.mknod(parent, name, mode, rdev, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::mkdir(InodeNumber parent, std::string name,
                                                            std::uint32_t mode, Caller caller) {
-  return run([=](FileSystem& f) { return f.mkdir(parent, name, mode, caller); });
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.mkdir(parent, name, mode, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::symlink(InodeNumber parent, std::string name,
                                                              std::string target, Caller caller) {
-  return run([=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::link(InodeNumber inode, InodeNumber parent,
                                                           std::string name, std::uint64_t request) {
-  return run([=](FileSystem& f) { return f.link(inode, parent, name, request); });
+  return run_change({ChangeKind::names, request},
+                    [=](FileSystem& f) { return f.link(inode, parent, name, request); });
 }
 Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::Caller caller) {
-  return run([=](FileSystem& f) { return f.unlink(parent, name, caller); });
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.unlink(parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::rmdir(InodeNumber parent, std::string name, fs::Caller caller) {
-  return run([=](FileSystem& f) { return f.rmdir(parent, name, caller); });
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.rmdir(parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                                        std::string new_name, std::uint32_t flags,
                                        fs::Caller caller) {
-  return run(
-      [=](FileSystem& f) { return f.rename(parent, name, new_parent, new_name, flags, caller); });
+  return run_change({ChangeKind::names, caller.request}, [=](FileSystem& f) {
+    return f.rename(parent, name, new_parent, new_name, flags, caller);
+  });
 }
 Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
     InodeNumber parent, std::string name, std::uint32_t mode, std::uint32_t flags, Caller caller) {
-  return run([=](FileSystem& f) { return f.create(parent, name, mode, flags, caller); });
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.create(parent, name, mode, flags, caller); });
 }
 Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint32_t flags) {
   return run([=](FileSystem& f) { return f.open(inode, flags); });
@@ -240,6 +273,7 @@ Result<fs::WriteReply> ReconnectingProxy::refuse(InodeNumber inode) {
   } else {
     refused_.insert(inode);
   }
+  on_loss_(mappers_of(inode));
   return fail(Errc::io, absl::StrCat("inode ", raw(inode),
                                      ": a page that was changed under a lease that is lost"));
 }
@@ -250,16 +284,28 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
                                                              Access access) {
   if (ended_) co_return fail(Errc::shut_down);
   if (refusing_mapped_ || file_system_ == nullptr) co_return refuse(inode);
-  auto written =
-      co_await mapped_writes_.write(file_system_, inode, offset, std::move(data), access);
-  if (!written && written.error().code == Errc::lost) co_return refuse(inode);
+  FileSystem* const file_system = file_system_;
+  ++running_;
+  auto written = co_await mapped_writes_.write(file_system, inode, offset, std::move(data), access);
+  if (--running_ == 0) changed_.notify_all();
+  if (written) {
+    for (const fs::Author& author : mappers_of(inode)) {
+      file_system->note_author(author, ChangeKind::write, inode);
+    }
+  } else if (written.error().code == Errc::lost) {
+    co_return refuse(inode);
+  } else if (written.error().code != Errc::again) {
+    on_loss_(mappers_of(inode));
+  }
   co_return written;
 }
 Task<Result<fs::WriteReply>> ReconnectingProxy::write(InodeNumber inode, std::uint64_t offset,
                                                       SharedBytes data, bool append,
                                                       const fs::Unprivileged* by, bool durable,
                                                       Access access, std::uint64_t request) {
-  return after_late_writes(inode, run(
+  const ChangeKind kind = durable ? ChangeKind::durable_write : ChangeKind::write;
+  return after_late_writes(inode, run_change(
+                                      {kind, request, inode},
                                       [=](FileSystem& f) {
                                         return f.write(inode, offset, data, append, by, durable,
                                                        access, request);
@@ -270,7 +316,8 @@ Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offse
                                           std::uint64_t length, std::uint32_t mode,
                                           const fs::Unprivileged* by, Access access,
                                           std::uint64_t request) {
-  return after_late_writes(inode, run(
+  return after_late_writes(inode, run_change(
+                                      {ChangeKind::allocation, request, inode},
                                       [=](FileSystem& f) {
                                         return f.fallocate(inode, offset, length, mode, by, access,
                                                            request);
@@ -367,12 +414,14 @@ Task<Result<std::vector<std::string>>> ReconnectingProxy::listxattr(InodeNumber 
 }
 Task<Status> ReconnectingProxy::setxattr(InodeNumber inode, std::string name, Bytes value,
                                          std::uint32_t flags, bool kill_sgid, fs::Caller caller) {
-  return run(
-      [=](FileSystem& f) { return f.setxattr(inode, name, value, flags, kill_sgid, caller); });
+  return run_change({ChangeKind::attributes, caller.request}, [=](FileSystem& f) {
+    return f.setxattr(inode, name, value, flags, kill_sgid, caller);
+  });
 }
 Task<Status> ReconnectingProxy::removexattr(InodeNumber inode, std::string name,
                                             fs::Caller caller) {
-  return run([=](FileSystem& f) { return f.removexattr(inode, name, caller); });
+  return run_change({ChangeKind::attributes, caller.request},
+                    [=](FileSystem& f) { return f.removexattr(inode, name, caller); });
 }
 Task<Status> ReconnectingProxy::set_file_lock(clerk::FileLock lock, bool wait,
                                               std::uint64_t request) {

@@ -7,7 +7,8 @@
 // Ownership  Borrows the kernel cache, which outlives it, and each file system until it has been
 //            withdrawn and drained() has returned.
 // Threads    The executor's.
-// Errors     Those of the file system; that of refuse_all(); Errc::shut_down after end().
+// Errors     Those of the file system; that of refuse_all(); that of Callers::begin_change();
+//            Errc::shut_down after end().
 #pragma once
 
 #include <map>
@@ -20,6 +21,7 @@
 #include "base/coro/async.h"
 #include "fs/file_system.h"
 #include "fs/operations.h"
+#include "mount/callers.h"
 #include "mount/kernel_cache.h"
 #include "mount/lost_paths.h"
 #include "mount/mapped_writes.h"
@@ -28,14 +30,16 @@ namespace plumeria::mount {
 
 class ReconnectingProxy : public fs::Operations {
  public:
-  // `kernel` and `lost_paths` outlive it.
-  ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths);
+  // `kernel`, `lost_paths` and `callers` outlive it; the last may be null. `on_loss` is called when
+  // a page of a mapping is lost.
+  ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
+                    Callers* callers, fs::OnAuthorsLoss on_loss);
   ~ReconnectingProxy() override;
 
   // Sets the file system that serves from now on. Null withdraws the present one, and calls wait.
   // Requires, unless null: none serves, and the previous one is drained.
   void serve_from(fs::FileSystem* file_system);
-  // Until a file system serves again, calls fail with `error` instead of waiting.
+  // Until the next file system serves, calls fail with `error` instead of waiting or running.
   void refuse_all(Error error);
   // From now on calls fail with Errc::shut_down.
   void end();
@@ -149,10 +153,23 @@ class ReconnectingProxy : public fs::Operations {
     fs::InodeNumber inode{};
     fs::Access access = fs::Access::normal;
   };
+  // Describes a call that changes something, whose author has to be checked and noted.
+  struct Change {
+    fs::ChangeKind kind{};
+    std::uint64_t request = 0;
+    fs::InodeNumber inode{};  // only for a change of data
+  };
   template <class Call>
   std::invoke_result_t<Call, fs::FileSystem&> run(Call call,
                                                   std::optional<BlockingRequest> request = {},
-                                                  const bool* is_interrupted = nullptr);
+                                                  const bool* is_interrupted = nullptr,
+                                                  std::optional<Change> change = {});
+  template <class Call>
+  auto run_change(Change change, Call call, std::optional<BlockingRequest> request = {}) {
+    return run(std::move(call), request, nullptr, change);
+  }
+  Result<fs::Author> begin_change(const Change& change);
+  std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const;
   // Runs `call` after the late writes (mount/mapped_writes.h) of this file, or of all files.
   template <class R>
   Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);
@@ -160,6 +177,8 @@ class ReconnectingProxy : public fs::Operations {
 
   KernelCache& kernel_;
   LostPaths& lost_paths_;
+  Callers* const callers_;
+  const fs::OnAuthorsLoss on_loss_;
   fs::FileSystem* file_system_ = nullptr;
   // While nothing serves: the file system that served last, until drained(). From then on only the
   // fact whether it lost changes is kept.
@@ -169,7 +188,7 @@ class ReconnectingProxy : public fs::Operations {
   std::uint64_t losses_synced_ = 0;
   bool paused_ = false;  // by pause_and_commit()
   bool ended_ = false;
-  std::optional<Error> refusal_;  // the result of all calls while nothing serves
+  std::optional<Error> refusal_;  // see refuse_all()
   std::set<fs::HandleId> released_;
   std::set<fs::InodeNumber> revokes_;         // see revoke_waits()
   std::map<std::uint64_t, bool> lock_calls_;  // under way, by request: whether it was cancelled

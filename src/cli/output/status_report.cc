@@ -108,6 +108,7 @@ class StatusText {
     for (const std::string& path : mount.lost_paths) line("lost", path);
     line("fence", mount.fenced_writes, " writes refused, ", mount.rejoins, " leases lost");
     if (mount.rolled_back) line("ERROR", lock::rolled_back_text, "; ", mount::rolled_back_advice);
+    if (mount.failed_after_loss) line("ERROR", mount::failed_after_loss_text);
   }
 
   void add_kernel(const admin::StatusReport& report) {

@@ -55,7 +55,7 @@ class MountShell final : public MountHost {
   MountShell(Launch& launch, fuse::Watchdog& watchdog, access::Store& store,
              const MountSettings& settings, const std::optional<take_over::Offer>& offer)
       : launch_(launch), watchdog_(watchdog), store_(store), settings_(settings), offer_(offer) {}
-  // The session may have to unmount, which could wait for a connection that the watchdog keeps open.
+  // The session may have to unmount, which can wait for as long as the watchdog has the device.
   ~MountShell() { watchdog_.release(); }
 
   Status run() {
@@ -83,6 +83,7 @@ class MountShell final : public MountHost {
                                .mount = settings_.mount,
                                .ceph = access::describe_ceph_access(store_.context().ceph),
                                .takes_over = offer_.has_value()};
+    options.mount.callers = &session_->callers();
     options.mount.is_transferring = [meter = os::TransferMeter()](TimePoint now) mutable {
       return meter.is_transferring(now);
     };
@@ -199,7 +200,8 @@ class MountShell final : public MountHost {
             .log = launch_.log_for_another(),
             .pid_file = launch_.pid_file(),
             .metrics = launch_.metrics_address(),
-            .nice = launch_.nice()};
+            .nice = launch_.nice(),
+            .fails_after_loss = settings_.mount.fails_after_loss};
   }
 
   Task<Status> take_device(Duration lease_margin) override {
@@ -349,6 +351,7 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
   TRY_STATUS(check_place(target, *store, settings));
   mount::MountOptions& mount = settings.mount;
   mount.cache_size = settings.cache_size.value_or(mount.cache_size);
+  mount.fails_after_loss = settings.fails_after_loss.value_or(mount.fails_after_loss);
   mount.label = absl::StrCat(os::host_name(), ":", settings.point.directory);
   mount.daemon_id = static_cast<std::uint32_t>(os::RealRandom().next() | 1);
   mount.is_read_only = settings.snapshot.empty() && store->traits().is_read_only;

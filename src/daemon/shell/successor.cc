@@ -83,6 +83,7 @@ void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   settings.mount.syncs_names |= old.syncs_names;
   settings.mount.transfers &= old.transfers;
   settings.mount.cache_size = old.cache_size;
+  settings.mount.fails_after_loss = old.fails_after_loss;
   inherit(settings.coordinator_listen, old.coordinator_listen);
   inherit(launch.log, old.log);
   inherit(launch.pid_file, old.pid_file);

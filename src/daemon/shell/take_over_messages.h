@@ -28,11 +28,14 @@ struct Offer {
   std::uint64_t cache_size = 0;
   std::string coordinator_listen, log, pid_file, metrics;
   std::optional<int> nice;
+  bool fails_after_loss = false;
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
     section(4, allows_others, wants_idmap, has_snapshot_directory, syncs_names, transfers);
     section(5, cache_size, coordinator_listen, log, pid_file, metrics, nice);
+    // A successor that lacks the option must refuse, but only if the mount has it.
+    if (fails_after_loss || codec::is_decoding(section)) section(50, fails_after_loss);
   }
 };
 

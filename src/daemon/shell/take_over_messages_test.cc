@@ -45,6 +45,8 @@ State sample_state() {
   state.failed_writes = {{36, 37, Duration(38)}};
   state.sync_loss = Errc::io;
   state.users_told = {39};
+  state.loss_notices = {{{40, 41, 42}, true, false}};
+  state.mappers = {{file, fs::HandleId{43}, {44}}};
   return state;
 }
 
@@ -88,13 +90,22 @@ TEST(TakeOverMessages, KeepTheirBytes) {
                "0e006e00000000000000010000002000000000000000020000000000000002000000000000000100"
                "00006e03000000000000002100000000000000220000002300000000000000010000000200000000"
                "000000010000006e0300000000000000010000002400000025000000000000002600000000000000"
-               "10000d0000000000000001090000000100000027000000");
+               "10000d0000000000000001090000000100000027000000"
+               "33003a000000000000000100000028000000290000002a0000000000000001000100000003000000"
+               "000000002b000000000000002c000000000000000000000000000000");
   expect_bytes(Bye{{fs::InodeNumber{2}}}, 'b', "01000c00000000000000010000000200000000000000");
   expect_bytes(Refusal{true, "a"}, 'n', "02000600000000000000010100000061");
   expect_bytes(Ready(), 'r', "");
   expect_bytes(Go(), 'g', "");
   expect_bytes(Freed(), 'f', "");
   expect_bytes(Protected(), 'p', "");
+}
+
+TEST(TakeOverMessages, AnOfferHasTheSectionOfOnlossOnlyIfTheMountHasThatOption) {
+  const Bytes bytes = codec::encode_sections(Offer{.fails_after_loss = true});
+  const ByteView section = ByteView(bytes).subspan(codec::encode_sections(Offer()).size());
+  EXPECT_EQ(absl::BytesToHexString(std::string(as_text(section))), "3200010000000000000001");
+  EXPECT_TRUE(codec::decode_sections<Offer>(bytes).value().fails_after_loss);
 }
 
 TEST(TakeOverMessages, OnlyOddSectionsAreSkipped) {

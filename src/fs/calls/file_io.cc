@@ -420,6 +420,7 @@ Task<Status> FileIo::write_for_fsync(InodeNumber inode, bool data_only) {
 }
 
 Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
+  const std::uint64_t deferrals = files_.authors().deferrals();
   CO_TRY_STATUS(lost_data_.report_loss(inode));
   CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
   // Another mount may have changed the file. It makes that durable before it releases the lock, or
@@ -438,10 +439,15 @@ Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
   }
   // The lease may have gone meanwhile, and the data with it.
   CO_TRY_STATUS(lost_data_.check_lost(inode));
-  if (!data_only || log_.durable() < log_.end()) co_return co_await log_.sync_all();
-  // Writes that the disk client kept for a retry are gone if the lease has ended.
-  CO_TRY_STATUS(co_await disk_.flush_retained());
-  co_return lease_.is_lost() ? fail(Errc::lost) : Status();
+  if (!data_only || log_.durable() < log_.end()) {
+    CO_TRY_STATUS(co_await log_.sync_all());
+  } else {
+    // Writes that the disk client kept for a retry are gone if the lease has ended.
+    CO_TRY_STATUS(co_await disk_.flush_retained());
+    if (lease_.is_lost()) co_return fail(Errc::lost);
+  }
+  files_.authors().synced(inode, deferrals);
+  co_return Status();
 }
 
 }  // namespace plumeria::fs

@@ -21,6 +21,33 @@ constexpr int nested_drains_max = 8;
 constexpr std::size_t batch_requests_max = 64;
 constexpr Duration batch_time_max = 250us;
 
+// Fills in the members that only requests about a handle have.
+void describe_handle(Request& request, Arguments arguments) {
+  switch (request.opcode) {
+    case FUSE_OPEN:
+      request.open_flags = arguments.get<fuse_open_in>().flags;
+      break;
+    case FUSE_CREATE:
+    case FUSE_TMPFILE:
+      request.open_flags = arguments.get<fuse_create_in>().flags;
+      break;
+    case FUSE_WRITE:
+      request.lock_owner = arguments.get<fuse_write_in>().lock_owner;
+      break;
+    case FUSE_FLUSH: {
+      const auto in = arguments.get<fuse_flush_in>();
+      request.handle = fs::HandleId{in.fh};
+      request.lock_owner = in.lock_owner;
+      break;
+    }
+    case FUSE_RELEASE:
+      request.handle = fs::HandleId{arguments.get<fuse_release_in>().fh};
+      break;
+    default:
+      break;
+  }
+}
+
 }  // namespace
 
 Connection::Connection(os::RealExecutor& executor, std::unique_ptr<Device> device,
@@ -165,6 +192,7 @@ void Connection::handle(MutableByteView bytes) {
   if (header.opcode == FUSE_RENAME || header.opcode == FUSE_RENAME2) {
     request.new_parent = inode_of_node(Arguments(arguments).get<fuse_rename_in>().newdir);
   }
+  describe_handle(request, arguments);
   if (needs_reply(header.opcode)) {
     ++requests_;
     replies_.expect(request);

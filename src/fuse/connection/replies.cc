@@ -66,6 +66,7 @@ void Replies::expect(const Request& request) {
                                                      .inode = request.inode,
                                                      .new_parent = request.new_parent,
                                                      .uid = request.caller.uid,
+                                                     .lock_owner = request.lock_owner,
                                                      .since = now()});
 }
 
@@ -185,6 +186,7 @@ bool Replies::may_take_effect(std::uint64_t unique) {
 
 int Replies::transmit(const Request& request, int error, ByteView body) {
   if (!killed_.empty() && killed_.erase(request.unique) > 0) return ENOENT;
+  if (filter_) error = filter_(request, error, body);
   if (error == 0) register_.replying(request.opcode, device_.swap_roots(raw(request.inode)), body);
   const int refusal = write_reply(device_, request.unique, error, body);
   finish(request.unique, error, body);  // after the reply, so that the caller does not wait for it

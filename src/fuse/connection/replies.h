@@ -48,6 +48,7 @@ class Replies {
     bool is_killable = true;
     std::optional<std::uint32_t> owner_checked;
     std::uint32_t uid = 0;
+    std::uint64_t lock_owner = 0;
     TimePoint since{};
     bool is_interrupted = false;
     // See describe().
@@ -63,6 +64,11 @@ class Replies {
   Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads,
           CacheRegister& cache_register)
       : executor_(executor), device_(device), threads_(threads), register_(cache_register) {}
+
+  // The filter sees each reply that the executor's thread sends for a handler, and returns the
+  // errno that it is to have. It may turn only a reply without a body into an error.
+  using Filter = absl::AnyInvocable<int(const Request&, int error, ByteView body)>;
+  void set_filter(Filter filter) { filter_ = std::move(filter); }
 
   // To be called for each request that is going to be answered.
   void expect(const Request& request);
@@ -134,6 +140,7 @@ class Replies {
   const Device& device_;
   ThreadPool& threads_;
   CacheRegister& register_;
+  Filter filter_;
   absl::flat_hash_map<std::uint64_t, Unanswered> unanswered_;  // by Request::unique
   absl::flat_hash_set<std::uint64_t> killed_;
   std::uint64_t sent_ = 0, errors_ = 0;

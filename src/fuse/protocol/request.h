@@ -18,6 +18,9 @@ struct Request {
   fs::Caller caller;
   std::uint32_t thread = 0;      // 0: the caller is outside the daemon's PID namespace
   fs::InodeNumber new_parent{};  // of a RENAME
+  std::uint32_t open_flags = 0;  // of an OPEN, CREATE or TMPFILE
+  fs::HandleId handle{};         // of a FLUSH or RELEASE
+  std::uint64_t lock_owner = 0;  // of a FLUSH or a direct WRITE
 };
 
 // The bytes of a request behind its header, taken apart without reading past their end.

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "fuse/cache/policy/saved_records.h"
+#include "fuse/losses/loss_notices.h"
 #include "lock/file_locks.h"
 #include "mount/inheritance.h"
 
@@ -45,6 +46,14 @@ struct SavedFailedWrite {
   void fields(auto& wire) { wire(thread, handle, age); }
 };
 
+// Who has opened a handle that can be mapped for writing.
+struct SavedMapper {
+  fs::InodeNumber inode{};
+  fs::HandleId handle{};
+  fs::Author author;
+  void fields(auto& wire) { wire(inode, handle, author); }
+};
+
 struct SavedSession {
   mount::Inheritance mount;
   // Those that were read and not answered, as the kernel has sent them, the oldest first.
@@ -71,6 +80,8 @@ struct SavedSession {
   // The loss that syncfs(2) reports to all but these users.
   std::optional<Errc> sync_loss;
   std::vector<std::uint32_t> users_told;
+  std::vector<LossNotice> loss_notices;
+  std::vector<SavedMapper> mappers;
 
   void sections(auto&& section) {
     section(2, mount);
@@ -82,6 +93,7 @@ struct SavedSession {
     section(13, lock_users);
     section(14, placeholders, placeholders_given, refused_creates, failed_writes);
     section(16, sync_loss, users_told);
+    section(51, loss_notices, mappers);
   }
 };
 

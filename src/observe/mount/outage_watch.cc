@@ -9,7 +9,7 @@ namespace plumeria::observe {
 
 // A renewal is due after a quarter of the lease. A mount refuses a rolled-back store by itself.
 bool OutageWatch::misses_coordinator(const mount::MountStatus& status) const {
-  if (!lock_service_.is_remote() || status.rolled_back) return false;
+  if (!lock_service_.is_remote() || status.rolled_back || status.failed_after_loss) return false;
   return !link_.is_connected() ||
          status.clerk.lease_left < status.clerk.join_result.lease_duration * 2 / 3;
 }
@@ -41,7 +41,7 @@ Task<void> OutageWatch::ask_coordinator() {
 
 std::optional<stats::Outage> OutageWatch::outage() const {
   const mount::MountStatus status = mount_.status();
-  if (is_stopped_ || status.rolled_back) return std::nullopt;
+  if (is_stopped_ || status.rolled_back || status.failed_after_loss) return std::nullopt;
   if (lock_service_.is_remote() && !answer_) return std::nullopt;
   stats::Symptoms seen{.is_on_pool = link_.traits().is_on_pool,
                        .coordinator = asked_,

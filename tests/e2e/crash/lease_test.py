@@ -170,7 +170,7 @@ class Dirty:
         main.do(os.pwrite, self.fd["data"], b"dirty" * 20_000, 1000)
         main.do(os.mkdir, self.mount / "directory/made")
         main.do(os.rename, self.mount / "renamed", self.mount / "directory/moved")
-        (self.mount / "directory/new").write_bytes(b"dirty")
+        main.do((self.mount / "directory/new").write_bytes, b"dirty")
 
     def mapped(self):
         content = bytearray(b"o" * MAPPED)
@@ -540,8 +540,9 @@ class Lease(harness.Case):
             with open(frozen / "f", "wb", buffering=0) as file:
                 file.write(b"durable %d" % i)
                 fsync_again(file.fileno())
-            (frozen / "f").write_bytes(b"dirty %d" % i)
-            (frozen / f"dirty{i}").write_bytes(b"dirty")
+            author = self.hands()  # Its next change would fail.
+            author.do((frozen / "f").write_bytes, b"dirty %d" % i)
+            author.do((frozen / f"dirty{i}").write_bytes, b"dirty")
             frozen.signal(signal.SIGSTOP)
             began = time.monotonic()
             self.assertIn((other / "f").read_bytes(), (b"durable %d" % i, b"dirty %d" % i, b""))

@@ -56,8 +56,8 @@ class Base(harness.Case):
         files.change()
         self.assertEqual(files.stale(), [])
 
-    def is_stopped(self):
-        return all(state in "TD" for _, state in thread_states(self.a.popen.pid))
+    def has_only_states(self, letters):
+        return all(state in letters for _, state in thread_states(self.a.popen.pid))
 
 
 class DeadDaemon(Base):
@@ -90,7 +90,11 @@ class DeadDaemon(Base):
     @harness.slow
     def test_the_next_daemon_does_not_end_the_lease_before_the_watchdog_is_done(self):
         self.start()
-        files = self.cached()
+        (self.b / "file").write_bytes(OLD)
+        reader = self.hands()  # This process could not start another while it has the file open.
+        fd = reader.do(os.open, self.a / "file", os.O_RDONLY)
+        reader.do(os.pread, fd, 1, 0)
+        os.listdir(self.b.path)  # A new mount needs the root's lock shared.
         watchdog, = self.a.watchdogs
         signal.pidfd_send_signal(watchdog, signal.SIGSTOP)
         harness.Process.kill(self.a)
@@ -99,7 +103,8 @@ class DeadDaemon(Base):
         time.sleep(2.5)
         self.assertNotIn("its daemon has died", self.server.messages())
         signal.pidfd_send_signal(watchdog, signal.SIGCONT)
-        self.assert_nothing_is_stale(files)
+        (self.b / "file").write_bytes(NEW)
+        self.assertRaises(OSError, reader.do, os.pread, fd, 1, 0)
 
     @harness.slow
     def test_no_attributes_of_old_files_outlast_the_lease(self):
@@ -138,7 +143,7 @@ class StoppedDaemon(Base):
         with concurrent.futures.ThreadPoolExecutor(len(probes) + 1) as threads:
             self.a.signal(signal.SIGSTOP)
             try:
-                self.eventually(self.is_stopped, 30, "the daemon has stopped")
+                self.eventually(lambda: self.has_only_states("TD"), 30, "the daemon has stopped")
                 waiting = threads.submit(os.pread, large, 4, 30 << 20)
                 files.change()
                 with open(self.b / "large", "r+b") as file:
@@ -166,7 +171,8 @@ class BlockedThreads(Base):
             time.sleep(0.01)
             self.a.signal(signal.SIGSTOP)
             time.sleep(0.05)
-            return self.is_stopped() and ("notify", "D") in thread_states(self.a.popen.pid)
+            return (self.has_only_states("TD") and
+                    ("notify", "D") in thread_states(self.a.popen.pid))
         self.eventually(is_caught, 60, "a thread sleeps in an invalidation")
 
     def test_the_watchdog_frees_it(self):
@@ -182,8 +188,7 @@ class BlockedThreads(Base):
         self.world.mount(self.server, "other")
         self.assertIn(("notify", "D"), thread_states(self.a.popen.pid), "it was only stopped")
         self.a.signal(signal.SIGKILL)
-        self.eventually(lambda: {state for _, state in thread_states(self.a.popen.pid)} <= set("ZD"),
-                        30, "all other threads have ended")
+        self.eventually(lambda: self.has_only_states("ZD"), 30, "all other threads have ended")
         successor = self.world.mount(self.server, "a")
         self.a.wait()
         self.assertEqual(os.listdir(successor.path), ["file"])

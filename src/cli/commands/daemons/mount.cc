@@ -95,6 +95,9 @@ Status apply_option(const fuse::MountOption& option, MountArguments& arguments) 
     const Result<std::string> normal = mount::normal_subdirectory(value);
     if (!normal) return wrong_option(normal.error().message());
     arguments.settings.subdirectory = *normal;
+  } else if (name == "onloss") {
+    if (value != "report" && value != "fail") return wrong_option("onloss= needs report or fail");
+    arguments.settings.fails_after_loss = value == "fail";
   } else if (fuse::is_selinux_option(name)) {
     if (value.empty() || value.find('"') != value.npos) {
       return wrong_option(name + "= needs a security context of SELinux");
@@ -181,6 +184,7 @@ void add_mount(Command parent) {
       "subdir=PATH mounts only that directory of the store. With dirsync, a change of a directory\n"
       "is durable when its call returns. plainroot keeps the NFS handles of earlier versions.\n"
       "Snapshots appear in the hidden directory DIR/.snapshots, unless nosnapdir is given.\n"
+      "With onloss=fail, all calls fail after a loss of changes, until it is mounted again.\n"
       "context=LABEL is for SELinux. Every --NAME VALUE above can be given as -o NAME=VALUE.\n"
       "  plumeria mount /srv/store /mnt\n"
       "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"

@@ -78,6 +78,7 @@ Task<Status> Refusals::lose(File& file, BlockRef block) {
   rarely<"fs: changes that the disk refuses are given up">();
   const Error why = file.refusal()->why;
   if (on_loss_) on_loss_(file.inode(), why);
+  lost_data_.tell_authors(file.inode());
   discard(file);
   lost_data_.note_lost(file.inode(), cause_of(why));
   if (block) lost_data_.note_reported(block);

@@ -28,7 +28,9 @@ void Adoption::adopt(const cache::Block& block) {
     rarely<"fs: a delta turns out to be void">();
     if (view.generation() == delta.generation && view.refusals() > 0) {
       lost_data_.count_loss(cause_of(view));
+      lost_data_.tell_authors(inode);
     }
+    if (!files_[inode].is_dirty()) files_.authors().committed(inode);
     return clerk_.deltas().drop(name);
   }
   rarely<"fs: a delta is adopted">();

@@ -237,6 +237,8 @@ DeferredChanges File::become_clean() {
   state_ = State::clean;
   is_overdue_ = false;
   end_refusal();
+  // Changes that have travelled with the lock are at risk until their delta turns out to be void.
+  if (!table_.keeps_delta(inode_)) table_.authors_.committed(inode_);
   return std::exchange(changes_, {});
 }
 

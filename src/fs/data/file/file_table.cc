@@ -93,6 +93,7 @@ void FileTable::freed(InodeNumber inode) {
   never_shared_.erase(inode);
   clean_tails_.erase(inode);
   clerk_.deltas().drop(inode_lock(inode));
+  authors_.committed(inode);
   if (const FileRef file = find(inode)) file->forget_changes();
 }
 

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "base/containers/number_set.h"
+#include "fs/data/file/authors.h"
 #include "fs/data/file/dirty_budget.h"
 #include "fs/data/file/file_view.h"
 
@@ -83,6 +84,8 @@ class FileTable : private FileTableUses {
   // Files that were truncated to nothing since the last call count as having entered at `time`.
   void backdate_emptied(TimePoint time);
 
+  Authors& authors() { return authors_; }
+
   void created(InodeNumber inode);
   void freed(InodeNumber inode);
   // Whether the inode was made here and its lock was never released. No other mount can hold it.
@@ -114,6 +117,7 @@ class FileTable : private FileTableUses {
 
   absl::flat_hash_map<InodeNumber, std::unique_ptr<File>> by_inode_;
   const File absent_{*this, InodeNumber{}};
+  Authors authors_{log_};
   std::deque<Queued> queue_;
   std::vector<InodeNumber> emptied_;
   std::set<InodeNumber> refused_;  // files that stayed refused after their turn in the queue

@@ -85,6 +85,11 @@ void LostData::count_loss(Errc cause) {
   last_cause_ = cause;
 }
 
+void LostData::tell_authors(InodeNumber inode) {
+  const std::vector<Author> authors = files_.authors().take(inode);
+  if (on_authors_loss_) on_authors_loss_(authors);
+}
+
 void LostData::note(const Loss& loss) {
   without_space_.erase(loss.inode);
   if (loss.cause == Errc::no_space) without_space_.insert(loss.inode);

@@ -27,6 +27,7 @@ struct LostDataUses {
   Upcalls& upcalls_;
   FileTable& files_;
   Inodes& inodes_;
+  const OnAuthorsLoss& on_authors_loss_;
 };
 
 class LostData : private LostDataUses {
@@ -46,6 +47,8 @@ class LostData : private LostDataUses {
   void note_lost(InodeNumber inode, Errc cause = Errc::io);
   // Records a loss only for the next sync of the mount, and for the status.
   void count_loss(Errc cause);
+  // The deferred changes of the file are lost, although the lease lasts.
+  void tell_authors(InodeNumber inode);
   // Drops an unreported loss that no longer matters: the file was emptied, or its number reused.
   void forget(InodeNumber inode) {
     unreported_.erase(inode);
