@@ -1,12 +1,23 @@
 """Mounts whose daemon lacks privileges, and the tests of coherence that each kind has to pass."""
+import json
 import os
 import random
+import stat
 import time
 
 import harness
+from harness import NOBODY, PLUMERIA, run
 
 PAGE = os.sysconf("SC_PAGESIZE")
 ROUNDS = 1000 if harness.LONG else 60
+AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
+DOCKERS_DEFAULT = ("audit_write chown dac_override fowner fsetid kill mknod net_bind_service "
+                   "net_raw setfcap setgid setpcap setuid sys_chroot").split()
+FURNISH = """
+    mount -t sysfs -o ro sysfs /sys
+    if [ -e /dev/loop-control ]; then mount --bind /dev/null /dev/loop-control; fi
+    exec "$@"
+"""
 
 
 class ConfinedMount(harness.Mount):
@@ -23,6 +34,69 @@ class ConfinedMount(harness.Mount):
             return "info mounted " in self.messages()
         harness.wait_until(usable, 60, f"mount at {self.path}")
         self.connection = harness.mount_table()[str(self.path)]
+
+
+def container(*capabilities):
+    """The command that runs plumeria as the first process of a container."""
+    kept = ",".join(f"+{name}" for name in (*DOCKERS_DEFAULT, *capabilities))
+    return ["unshare", "--mount", "--propagation=unchanged", "--pid", "--fork", "--kill-child",
+            "--mount-proc", "sh", "-ec", FURNISH, "sh",
+            "setpriv", f"--bounding-set=-all,{kept}", "--inh-caps=-all", PLUMERIA]
+
+
+def mount_in_container(world, target, name):
+    point = world.directory / name
+    point.mkdir()
+    run("mount", "--bind", "--make-shared", point, point)  # as Docker's option rshared
+    return ConfinedMount(container("sys_admin"), world, target, name)
+
+
+class UserMount(ConfinedMount):
+    def status(self):
+        return json.loads(run(*self.command, "status", self.path, "--json").stdout)
+
+
+class UserCase(harness.Case):
+    """The user nobody has a store in `home`, and may open /dev/fuse."""
+
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(os.umask, os.umask(0o022))
+        self.home = self.world.directory
+        self.home.parent.chmod(0o755)
+        self.home.chmod(0o755)
+        os.chown(self.home, NOBODY, NOBODY)
+        for name in ("bin", "dev"):
+            (self.home / name).mkdir()
+        (self.home / "bin/plumeria").touch()
+        run("mount", "--bind", PLUMERIA, self.home / "bin/plumeria")  # Its directory may be closed.
+        run("mount", "-t", "tmpfs", "tmpfs", self.home / "dev")
+        os.mknod(self.home / "dev/fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
+        (self.home / "dev/fuse").chmod(0o666)
+        self.cover("/dev/fuse", self.home / "dev/fuse")
+        (self.home / "fuse.conf").touch()
+        self.cover("/etc/fuse.conf", self.home / "fuse.conf")
+        self.plumeria = [*AS_NOBODY, self.home / "bin/plumeria"]
+        self.store = self.home / "store"
+        run(*self.plumeria, "mkfs", self.store)
+
+    def cover(self, path, source):
+        run("mount", "--bind", source, path)
+        self.addCleanup(run, "umount", "-l", path)
+
+    def point(self, name):
+        run(*AS_NOBODY, "mkdir", "-p", self.home / name)
+        return self.home / name
+
+    def mount(self, target, name, *options):
+        self.point(name)
+        return UserMount(self.plumeria, self.world, target, name, *options)
+
+    def pair(self, *options):
+        address = f"unix:{self.home}/socket"
+        server = type("UserServer", (harness.Process,), {"command": self.plumeria})
+        server(self.world, "serve", "serve", self.store, "--foreground", "--listen", address)
+        return self.mount(address, "a", *options), self.mount(address, "b", *options)
 
 
 class Coherence:

@@ -12,28 +12,13 @@ import time
 import unittest
 
 import harness
-from harness import NOBODY, PLUMERIA, run
-from harness.confined import Coherence, ConfinedMount
+from harness import NOBODY, run
+from harness.confined import Coherence, ConfinedMount, container, mount_in_container
 
-DOCKERS_DEFAULT = ("audit_write chown dac_override fowner fsetid kill mknod net_bind_service "
-                   "net_raw setfcap setgid setpcap setuid sys_chroot").split()
-FURNISH = """
-    mount -t sysfs -o ro sysfs /sys
-    if [ -e /dev/loop-control ]; then mount --bind /dev/null /dev/loop-control; fi
-    exec "$@"
-"""
 # <linux/mount.h>, <fcntl.h>
 OPEN_TREE_CLONE, MOUNT_ATTR_IDMAP, AT_FDCWD, AT_EMPTY_PATH = 1, 0x100000, -100, 0x1000
 FIRST_MAPPED = 100_000
 libc = ctypes.CDLL(None, use_errno=True)
-
-
-def container(*capabilities):
-    """The command that runs plumeria as the first process of a container."""
-    kept = ",".join(f"+{name}" for name in (*DOCKERS_DEFAULT, *capabilities))
-    return ["unshare", "--mount", "--propagation=unchanged", "--pid", "--fork", "--kill-child",
-            "--mount-proc", "sh", "-ec", FURNISH, "sh",
-            "setpriv", f"--bounding-set=-all,{kept}", "--inh-caps=-all", PLUMERIA]
 
 
 def idmapped(path):
@@ -55,10 +40,7 @@ class DaemonInAContainer(Coherence, harness.Case):
     """The test's processes are outside the daemon's PID namespace, so they arrive as thread 0."""
 
     def mount(self, target, name):
-        point = self.world.directory / name
-        point.mkdir()
-        run("mount", "--bind", "--make-shared", point, point)  # as Docker's option rshared
-        return ConfinedMount(container("sys_admin"), self.world, target, name)
+        return mount_in_container(self.world, target, name)
 
     def pair(self):
         server = self.world.serve(self.world.mkfs())

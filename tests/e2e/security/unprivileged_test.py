@@ -3,18 +3,15 @@
 
 Distributions let users open /dev/fuse. These tests bind such a node in their own mount namespace.
 """
-import json
 import os
 import pathlib
 import signal
-import stat
 
 import harness
 from harness import NOBODY, PLUMERIA, run
 from harness.cached import CachedFiles
-from harness.confined import Coherence, ConfinedMount
+from harness.confined import AS_NOBODY, Coherence, UserCase
 
-AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
 EVERY_COMMAND = """
     plumeria mkfs 'my,store' >/dev/null
     mkdir a b past
@@ -38,55 +35,11 @@ EVERY_COMMAND = """
 """
 
 
-class UserMount(ConfinedMount):
-    def status(self):
-        return json.loads(run(*self.command, "status", self.path, "--json").stdout)
-
-
-class Unprivileged(Coherence, harness.Case):
-    def setUp(self):
-        super().setUp()
-        self.addCleanup(os.umask, os.umask(0o022))
-        self.home = self.world.directory
-        self.home.parent.chmod(0o755)
-        self.home.chmod(0o755)
-        os.chown(self.home, NOBODY, NOBODY)
-        for name in ("bin", "dev"):
-            (self.home / name).mkdir()
-        (self.home / "bin/plumeria").touch()
-        run("mount", "--bind", PLUMERIA, self.home / "bin/plumeria")  # Its directory may be closed.
-        run("mount", "-t", "tmpfs", "tmpfs", self.home / "dev")
-        os.mknod(self.home / "dev/fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
-        (self.home / "dev/fuse").chmod(0o666)
-        self.cover("/dev/fuse", self.home / "dev/fuse")
-        (self.home / "fuse.conf").touch()
-        self.cover("/etc/fuse.conf", self.home / "fuse.conf")
-        self.plumeria = [*AS_NOBODY, self.home / "bin/plumeria"]
-        self.store = self.home / "store"
-        run(*self.plumeria, "mkfs", self.store)
-
-    def cover(self, path, source):
-        run("mount", "--bind", source, path)
-        self.addCleanup(run, "umount", "-l", path)
-
-    def point(self, name):
-        run(*AS_NOBODY, "mkdir", "-p", self.home / name)
-        return self.home / name
-
-    def mount(self, target, name, *options):
-        self.point(name)
-        return UserMount(self.plumeria, self.world, target, name, *options)
-
+class Unprivileged(Coherence, UserCase):
     def refusal(self, *arguments):
         done = run(*self.plumeria, *arguments, check=False)
         self.assertNotEqual(done.returncode, 0)
         return done.stderr
-
-    def pair(self):
-        address = f"unix:{self.home}/socket"
-        server = type("UserServer", (harness.Process,), {"command": self.plumeria})
-        server(self.world, "serve", "serve", self.store, "--foreground", "--listen", address)
-        return self.mount(address, "a"), self.mount(address, "b")
 
     def become_caller(self):
         os.setgroups([])
