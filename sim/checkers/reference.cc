@@ -205,7 +205,7 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::symlink(InodeNumber paren
 }
 
 Task<Result<Covered<Attributes>>> ReferenceFileSystem::link(InodeNumber inode, InodeNumber parent,
-                                                            std::string name, std::uint64_t) {
+                                                            std::string name, fs::Caller) {
   auto in = directory(parent);
   if (!in) co_return fail(in.error());
   Node* node = find(inode);

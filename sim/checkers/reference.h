@@ -45,7 +45,7 @@ class ReferenceFileSystem final : public fs::Operations {
   Task<Result<fs::Covered<fs::Attributes>>> symlink(fs::InodeNumber parent, std::string name,
                                                     std::string target, fs::Caller caller) override;
   Task<Result<fs::Covered<fs::Attributes>>> link(fs::InodeNumber inode, fs::InodeNumber parent,
-                                                 std::string name, std::uint64_t request) override;
+                                                 std::string name, fs::Caller caller) override;
   Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rename(fs::InodeNumber parent, std::string name, fs::InodeNumber new_parent,

@@ -184,8 +184,9 @@ class KernelWithoutCache final : public mount::KernelCache {
   void attributes_changed(fs::InodeNumber) override {}
   void lost_data(fs::InodeNumber) override {}
   std::uint64_t cached_generation(fs::InodeNumber) const override { return 0; }
-  bool acts_as_owner(const fs::Caller&, std::uint32_t) const override { return false; }
-  bool acts_in_group(const fs::Caller&, std::uint32_t) const override { return false; }
+  fs::Credentials credentials_of(const fs::Caller&, const fs::Permissions&) const override {
+    return {};
+  }
   bool may_take_effect(std::uint64_t) override { return true; }
   bool is_rename_source(fs::Dentry, fs::InodeNumber) const override { return false; }
 };

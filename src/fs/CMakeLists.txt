@@ -15,6 +15,7 @@ add_layer(fs
     namespace/lookup.cc namespace/quota_trees.cc namespace/quota_walk.cc namespace/rename.cc
     orphans/held_inodes.cc orphans/orphans.cc quota/accounts.cc quota/ledger.cc
     quota/stored_accounts.cc space/free_space.cc space/shares.cc space/space_search.cc xattr/acl.cc
+    xattr/owner_checks.cc
     xattr/permissions.cc xattr/xattr_blocks.cc
   LINKS base cache clerk disk format lock wal absl::btree absl::flat_hash_map absl::flat_hash_set)
 add_unit_tests(fs

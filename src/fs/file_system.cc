@@ -102,7 +102,8 @@ struct FileSystem::Parts {
       xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
       attributes, lookup, shares}};
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,
-      loader, orphans, change_gate, committer, free_space, related_locks, lookup, shares}};
+      loader, orphans, change_gate, committer, free_space, related_locks, lookup, shares,
+      xattr_store}};
   Rename rename{{cache, clerk, upcalls, lease, files, inodes, lost_data, allocator, directories,
       loader, orphans, change_gate, committer, free_space, related_locks, directory_renames,
       creation, links, shares}};
@@ -352,6 +353,10 @@ void FileSystem::forget(InodeNumber inode) {
   parts_->orphans.use_ended(inode);
 }
 
+bool FileSystem::has_lock(InodeNumber inode) const {
+  return parts_->clerk.usable() && parts_->clerk.held(inode_lock(inode)) != Mode::none;
+}
+
 void FileSystem::postpone_revoke(InodeNumber inode, Duration time) {
   parts_->clerk.postpone_revoke(inode_lock(inode), time);
 }
@@ -378,7 +383,14 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber
 Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes changes,
                                                       Caller caller, Access access) {
   if (!changes.size) parts_->look_ahead.will_change(inode);
-  return parts_->attributes.setattr(inode, changes, std::move(caller), access);
+  bool has_new_owners = false;
+  auto done = co_await parts_->attributes.setattr(inode, changes, std::move(caller), access,
+                                                  /*growth=*/nullptr, &has_new_owners);
+  DirectoryRenames& others = parts_->directory_renames;
+  if (!done || !has_new_owners || !others.may_be_known_elsewhere(inode)) co_return done;
+  done->pins.clear();
+  co_await others.announce(std::vector(1, inode), DirectoryRenames::timeout_for_owners);
+  co_return co_await parts_->attributes.getattr(inode);
 }
 
 Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
@@ -402,8 +414,8 @@ Task<Result<Covered<Attributes>>> FileSystem::symlink(InodeNumber parent, std::s
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumber parent,
-                                                   std::string name, std::uint64_t request) {
-  return parts_->links.link(inode, parent, std::move(name), request);
+                                                   std::string name, Caller caller) {
+  return parts_->links.link(inode, parent, std::move(name), caller);
 }
 
 Task<Status> FileSystem::unlink(InodeNumber parent, std::string name, Caller caller) {

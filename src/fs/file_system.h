@@ -77,6 +77,7 @@ class FileSystem : public Operations {
   Task<Result<LookupReply>> lookup(InodeNumber parent, std::string name) override;
   void forget(InodeNumber inode) override;
   void postpone_revoke(InodeNumber inode, Duration time) override;
+  bool has_lock(InodeNumber inode) const override;
   Task<Result<Covered<std::vector<InodeNumber>>>> find_names(
       InodeNumber directory, std::vector<std::string> names) override;
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode) override;
@@ -93,7 +94,7 @@ class FileSystem : public Operations {
   Task<Result<Covered<Attributes>>> symlink(InodeNumber parent, std::string name,
                                             std::string target, Caller caller) override;
   Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent, std::string name,
-                                         std::uint64_t request) override;
+                                         Caller caller) override;
   Task<Status> unlink(InodeNumber parent, std::string name, Caller caller) override;
   Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller) override;
   Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,

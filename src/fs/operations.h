@@ -52,6 +52,16 @@ constexpr std::size_t symlink_max = 4095;  // bytes; what the kernel can ask for
 constexpr std::uint64_t file_size_max = (1ull << 63) - 1;
 constexpr std::size_t io_size_max = 1u << 20;  // longest read or write the kernel sends
 
+// What decides who may use a file, apart from its access control list.
+struct Permissions {
+  std::uint32_t mode = 0;  // type and permission bits, as in st_mode
+  std::uint32_t uid = 0, gid = 0;
+
+  // Whether the file runs with the rights of its owner or of its group.
+  bool raises_privileges() const { return (mode & 04000) != 0 || (mode & 02010) == 02010; }
+  bool operator==(const Permissions&) const = default;
+};
+
 struct Attributes {
   InodeNumber inode{};
   std::uint64_t generation = 0;
@@ -65,6 +75,8 @@ struct Attributes {
   WallTime atime{}, mtime{}, ctime{}, btime{};
   // false: `blocks` is a guess and must not be cached; getattr() makes it exact
   bool is_lasting = true;
+
+  Permissions permissions() const { return {mode, uid, gid}; }
 };
 
 // The process on whose behalf an operation runs. The default is root.
@@ -74,6 +86,9 @@ struct Caller {
   std::vector<std::uint32_t> groups;  // supplementary; filled only where an operation says so
   std::uint32_t thread = 0;           // its id, for fs::Upcalls; 0: unknown
   std::uint64_t request = 0;          // names the call for fs::Upcalls; 0: it cannot be killed
+  // What the kernel had cached of the file when it checked this caller as its owner, if that is
+  // known (fs/xattr/owner_checks.h).
+  std::optional<Permissions> checked;
 };
 
 // A caller whose changes to a file's data clear the file's set-id bits: set-user-id always, and
@@ -190,6 +205,8 @@ class Operations {
   // A hint that a call will need the inode's lock again, and fails if that was away in between. See
   // Clerk::postpone_revoke().
   virtual void postpone_revoke(InodeNumber, Duration) {}
+  // Whether the inode's lock is at this mount. It may be revoked at any time.
+  virtual bool has_lock(InodeNumber) const { return true; }
   // The inodes that these names lead to, in their order; 0 for one that does not exist. It takes
   // only the directory's lock. A directory that has been removed has no names.
   virtual Task<Result<Covered<std::vector<InodeNumber>>>> find_names(
@@ -219,7 +236,7 @@ class Operations {
   virtual Task<Result<Covered<Attributes>>> symlink(InodeNumber parent, std::string name,
                                                     std::string target, Caller caller) = 0;
   virtual Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent,
-                                                 std::string name, std::uint64_t request = 0) = 0;
+                                                 std::string name, Caller caller) = 0;
   virtual Task<Status> unlink(InodeNumber parent, std::string name, Caller caller) = 0;
   virtual Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller) = 0;
   // flags: RENAME_NOREPLACE, RENAME_EXCHANGE or RENAME_WHITEOUT of <linux/fs.h>; others give

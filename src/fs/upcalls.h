@@ -3,7 +3,7 @@
 // (What a mount asks of the kernel during a revoke is in mount/kernel_cache.h.)
 //
 // Invariant  A call may come while locks are pinned or a transaction is open. So no method but
-//            follow_rename() may suspend, or call back into the file system.
+//            follow_directory() may suspend, or call back into the file system.
 // Ownership  FileSystem borrows the object, which outlives it.
 // Threads    The executor's.
 // Errors     None. The defaults suit a kernel that caches nothing. No check has a default.
@@ -15,6 +15,20 @@
 #include "fs/operations.h"
 
 namespace plumeria::fs {
+
+// A caller's supplementary groups, and its privileges over one file (capabilities(7)).
+struct Credentials {
+  // False if the caller cannot be identified, and may have more than is listed here.
+  bool is_complete = true;
+  bool acts_as_owner = false;   // CAP_FOWNER
+  bool changes_owners = false;  // CAP_CHOWN
+  bool keeps_set_id = false;    // CAP_FSETID
+  bool overrides_mode = false;  // CAP_DAC_OVERRIDE
+  bool links_any_file = false;  // CAP_FOWNER, or the sysctl fs.protected_hardlinks is off
+  std::vector<std::uint32_t> groups;
+
+  static Credentials of_root() { return {true, true, true, true, true, true}; }
+};
 
 class Upcalls {
  public:
@@ -37,10 +51,10 @@ class Upcalls {
   // The inode has no link left. The kernel is to drop its dentries in the background, so that it
   // forgets the inode as soon as no process holds it.
   virtual void prune(InodeNumber) {}
-  // Another mount has renamed a directory that the kernel has. Makes the kernel move it, for which
-  // it uses Operations. Returns when that is done, or after 100 ms; it then goes on in the
-  // background. The caller has no pins.
-  virtual Task<void> follow_rename(InodeNumber /*directory*/) { co_return; }
+  // Another mount has renamed a directory that the kernel has, or has changed its owner. Makes the
+  // kernel move it and take its permissions, for which it uses Operations. A move that takes more
+  // than 100 ms goes on in the background. The caller has no pins.
+  virtual Task<void> follow_directory(InodeNumber /*directory*/) { co_return; }
 
   // Whether write(2) puts the file's data into the kernel's page cache. The file system then keeps
   // no copy of its own after write-back.
@@ -48,14 +62,11 @@ class Upcalls {
   // Whether the kernel may have valid pages of the file.
   virtual bool may_have_pages(InodeNumber) const { return false; }
 
-  // The kernel has checked permissions against the file as it had cached it, but another mount may
-  // have changed the file since. These two repeat the check under the lock. They may be slow, so
-  // they are called only when the answer matters.
-  //
-  // Whether the caller is this user, or has the privilege to act as the owner of that user's files.
-  virtual bool acts_as_owner(const Caller&, std::uint32_t uid) const = 0;
-  // Whether the caller is in this group, or has the privilege to act as if it were.
-  virtual bool acts_in_group(const Caller&, std::uint32_t gid) const = 0;
+  // For repeating a check that the kernel has made against a file as it had cached it
+  // (fs/xattr/owner_checks.h). It may be slow, so it is called only when the answer matters.
+  virtual Credentials credentials_of(const Caller&, const Permissions& file) const = 0;
+  // Whether the kernel has this very file under the name, and with this owner.
+  virtual bool has_cached_owner(Dentry, InodeNumber, std::uint32_t /*uid*/) const { return false; }
 
   // An operation is about to make its first change. False if its caller has been killed, and then
   // it changes nothing. After true, the caller stays until the operation has ended.

@@ -3,6 +3,7 @@ add_subdirectory(cache/policy)
 add_layer(fuse
   SOURCES page_size.cc session.cc cache/attribute_cache.cc cache/dentry_cache.cc
     cache/directory_checks.cc cache/directory_moves.cc cache/former_names.cc cache/kernel_cache.cc
+    cache/kernel_permissions.cc
     cache/kernel_sizes.cc cache/kernel_state.cc cache/lease_invalidation.cc cache/page_cache.cc
     cache/pruner.cc cache/reloader.cc cache/request_gates.cc connection/connection.cc
     connection/device.cc connection/kernel_locks.cc connection/replies.cc connection/self_calls.cc

@@ -29,10 +29,6 @@ bool invalidates_negative_dentries() {
          (version < std::pair(6, 19) || version >= std::pair(7, 3));
 }
 
-bool can_expire_any_dentry(const fuse_init_out& init) {
-  return (init.flags2 & has_expire_only_2) != 0 && may_open_by_handle();
-}
-
 // A thread that waits in umount(2) cannot be killed, so it must not keep the device open. The
 // calling thread keeps its descriptors, and can be killed while it waits for that one.
 Status unmount_without_descriptors(const Device& device, bool lazily) {
@@ -115,7 +111,8 @@ void Session::initialize(fs::Operations& operations, Duration lease_margin) {
       .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,
       .caches_absence = invalidates_negative_dentries(),
       .allows_idmap = (out.flags2 & allow_idmap_2) != 0,
-      .keeps_old_files = !options_.is_alone && can_expire_any_dentry(out)};
+      .expires_dentries = (out.flags2 & has_expire_only_2) != 0,
+      .opens_by_handle = may_open_by_handle()};
   dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out);
   if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);
   cache_.parts()->kernel.names.set_root(root(), device.root_path());

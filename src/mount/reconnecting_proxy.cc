@@ -159,6 +159,9 @@ Task<Result<ReconnectingProxy::LookupReply>> ReconnectingProxy::lookup(InodeNumb
 void ReconnectingProxy::forget(InodeNumber inode) {
   if (file_system_ != nullptr) file_system_->forget(inode);
 }
+bool ReconnectingProxy::has_lock(InodeNumber inode) const {
+  return file_system_ != nullptr && file_system_->has_lock(inode);
+}
 void ReconnectingProxy::postpone_revoke(InodeNumber inode, Duration time) {
   if (file_system_ != nullptr) file_system_->postpone_revoke(inode, time);
 }
@@ -212,9 +215,9 @@ Task<Result<Covered<Attributes>>> ReconnectingProxy::symlink(InodeNumber parent,
                     [=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::link(InodeNumber inode, InodeNumber parent,
-                                                          std::string name, std::uint64_t request) {
-  return run_change({ChangeKind::names, request},
-                    [=](FileSystem& f) { return f.link(inode, parent, name, request); });
+                                                          std::string name, Caller caller) {
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.link(inode, parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::Caller caller) {
   return run_change({ChangeKind::names, caller.request},

@@ -82,6 +82,7 @@ class ReconnectingProxy : public fs::Operations {
   Task<Result<LookupReply>> lookup(fs::InodeNumber parent, std::string name) override;
   void forget(fs::InodeNumber inode) override;
   void postpone_revoke(fs::InodeNumber inode, Duration time) override;
+  bool has_lock(fs::InodeNumber inode) const override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<std::vector<fs::InodeNumber>>>> find_names(
       fs::InodeNumber directory, std::vector<std::string> names) override;
@@ -99,7 +100,7 @@ class ReconnectingProxy : public fs::Operations {
   Task<Result<fs::Covered<fs::Attributes>>> symlink(fs::InodeNumber parent, std::string name,
                                                     std::string target, fs::Caller caller) override;
   Task<Result<fs::Covered<fs::Attributes>>> link(fs::InodeNumber inode, fs::InodeNumber parent,
-                                                 std::string name, std::uint64_t request) override;
+                                                 std::string name, fs::Caller caller) override;
   Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rename(fs::InodeNumber parent, std::string name, fs::InodeNumber new_parent,

@@ -31,8 +31,9 @@ class NothingToInvalidate final : public mount::KernelCache {
   void lost_data(fs::InodeNumber) override {}
   // No number is reused, and nobody may change anything.
   std::uint64_t cached_generation(fs::InodeNumber) const override { return 0; }
-  bool acts_as_owner(const fs::Caller&, std::uint32_t) const override { return false; }
-  bool acts_in_group(const fs::Caller&, std::uint32_t) const override { return false; }
+  fs::Credentials credentials_of(const fs::Caller&, const fs::Permissions&) const override {
+    return {};
+  }
   bool may_take_effect(std::uint64_t) override { return false; }
   bool is_rename_source(fs::Dentry, fs::InodeNumber) const override { return false; }
 };

@@ -115,11 +115,11 @@ class Router final : public fs::Operations {
     return live_.symlink(parent, std::move(name), std::move(target), std::move(caller));
   }
   Task<Found> link(InodeNumber inode, InodeNumber parent, std::string name,
-                   std::uint64_t request) override {
+                   fs::Caller caller) override {
     if (is_in_snapshots(parent)) return Refused{Errc::read_only};
     // After EXDEV, a program that wanted a hard link to an old file makes a copy.
     if (is_in_snapshots(inode)) return Refused{Errc::cross_device};
-    return live_.link(inode, parent, std::move(name), request);
+    return live_.link(inode, parent, std::move(name), caller);
   }
   Task<Status> unlink(InodeNumber parent, std::string name, fs::Caller caller) override {
     if (is_in_snapshots(parent)) return Refused{Errc::read_only};
@@ -170,6 +170,7 @@ class Router final : public fs::Operations {
 
   // Calls that only the live file system answers. Nothing in a snapshot is revoked or revalidated,
   // and a file lock needs no more of its file than the number.
+  bool has_lock(InodeNumber inode) const override { return live_.has_lock(inode); }
   void postpone_revoke(InodeNumber inode, Duration time) override {
     live_.postpone_revoke(inode, time);
   }

@@ -10,7 +10,7 @@ set(quick applications/git applications/sqlite applications/tools coherence/dele
   crash/killed_calls security/containers security/local_users security/security
   security/rights security/unprivileged)
 list(APPEND quick commands/snapshot_directory)
-list(APPEND quick posix/root posix/space_back)
+list(APPEND quick coherence/ext4 coherence/links posix/root posix/space_back)
 list(APPEND quick commands/manners commands/manuals commands/subdir)
 list(APPEND quick commands/observe commands/scrub)
 list(APPEND quick commands/backup commands/versions crash/dead_daemon crash/watchdog)

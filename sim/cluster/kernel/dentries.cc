@@ -154,7 +154,7 @@ void Kernel::expire_old_names(InodeNumber directory) {
 // --- Renames by other mounts ---------------------------------------------------------------------
 
 // The lookups may wait for the next lease, which does not begin before this has returned.
-Task<void> Kernel::follow_rename(InodeNumber directory) {
+Task<void> Kernel::follow_directory(InodeNumber directory) {
   const auto is_done = std::make_shared<bool>(false);
   const TimePoint deadline = now() + fuse::follow_timeout;
   tasks_.spawn(look_up_new_path(directory, is_done));

@@ -200,12 +200,13 @@ class Kernel final : public mount::KernelCache {
   bool is_directory(InodeNumber inode) const override { return known_.is_directory(inode); }
   InodeNumber directory_of(InodeNumber inode) const override { return names_.last_parent(inode); }
   void prune(InodeNumber inode) override;
-  Task<void> follow_rename(InodeNumber directory) override;
+  Task<void> follow_directory(InodeNumber directory) override;
   bool caches_writes(InodeNumber inode) const override { return handles_.has_cached_writer(inode); }
   bool may_have_pages(InodeNumber inode) const override;
   // The model's callers have every capability, and none is killed.
-  bool acts_as_owner(const fs::Caller&, std::uint32_t) const override { return true; }
-  bool acts_in_group(const fs::Caller&, std::uint32_t) const override { return true; }
+  fs::Credentials credentials_of(const fs::Caller&, const fs::Permissions&) const override {
+    return fs::Credentials::of_root();
+  }
   bool may_take_effect(std::uint64_t) override { return true; }
   bool is_rename_source(fs::Dentry dentry, InodeNumber file) const override;
   void renamed(fs::Dentry from, fs::Dentry to, InodeNumber moved, InodeNumber exchanged) override;

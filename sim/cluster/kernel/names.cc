@@ -119,7 +119,7 @@ Task<Status> Kernel::link_inode(InodeNumber inode, std::string to) {
   if (!found) co_return fail(std::move(found).error());
   if (found->inode) co_return fail(Errc::exist);
   co_await request_time();
-  auto made = co_await operations_->link(inode, at->parent, at->name);
+  auto made = co_await operations_->link(inode, at->parent, at->name, fs::Caller());
   if (!made) co_return fail(std::move(made).error());
   entry_made({at->parent, at->name}, *made);
   co_return Status{};

@@ -31,7 +31,7 @@ class NamelessTest : public testing::Test {
                                                    false, fs::Access::normal)));
   }
   Result<fs::Attributes> link(const char* name) {
-    auto linked = cluster_.run(0, operations().link(inode_, fs::root_inode, name));
+    auto linked = cluster_.run(0, operations().link(inode_, fs::root_inode, name, fs::Caller()));
     if (!linked) return fail(std::move(linked).error());
     return linked->value;
   }

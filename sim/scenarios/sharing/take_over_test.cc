@@ -230,7 +230,8 @@ TEST_P(TakeOverTest, FilesWithoutNamesLastUntilTheyAreClosed) {
   take_over();
   ASSERT_TRUE(cluster_.run(rival, files(rival).unlink(fs::root_inode, "later", {})));
   wait(adoption);
-  ASSERT_TRUE(cluster_.run(serving_, files(serving_).link(nameless.inode, fs::root_inode, "new")));
+  ASSERT_TRUE(cluster_.run(
+      serving_, files(serving_).link(nameless.inode, fs::root_inode, "new", fs::Caller())));
   for (const fs::Opened file : {nameless, removed, removed_later}) {
     EXPECT_TRUE(has_bytes(file.inode, 100'000));
     close(file);

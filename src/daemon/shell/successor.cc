@@ -184,7 +184,7 @@ Task<void> Successor::relieve() {
     if (!packet) break;
     const Bye bye = expect<Bye>(packet).value_or(Bye());
     for (const fs::InodeNumber directory : bye.missed_renames) {
-      co_await session_.kernel_cache().follow_rename(directory);
+      co_await session_.kernel_cache().follow_directory(directory);
     }
   }
   socket_.reset();

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "fs/xattr/owner_checks.h"
 #include "fs/xattr/permissions.h"
 
 namespace plumeria::fs {
@@ -35,22 +36,6 @@ std::uint32_t without_suid(std::uint32_t mode) {
 bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
   if (view.is_directory() || (without_suid(view.mode()) & S_ISGID) == 0) return false;
   return !UnprivilegedCaller(caller).is_in_group(view.gid());
-}
-
-// As setattr_prepare() in Linux's fs/attr.c, by the owner and the group that the file has now.
-Status check_mode_and_owner(const Upcalls& upcalls, const InodeView& view, const Caller& caller,
-                            Changes& changes) {
-  const bool is_for_owner = changes.mode || changes.uid || changes.gid;
-  if (is_for_owner && !upcalls.acts_as_owner(caller, view.uid())) return fail(Errc::not_permitted);
-  const std::uint32_t gid = changes.gid.value_or(view.gid());
-  if (gid != view.gid() && !upcalls.acts_in_group(caller, gid)) {
-    return fail(Errc::not_permitted);
-  }
-  const bool sets_sgid = (changes.mode.value_or(0) & S_ISGID) != 0;
-  if (sets_sgid && !upcalls.acts_in_group(caller, gid)) {
-    *changes.mode &= ~std::uint32_t{S_ISGID};
-  }
-  return {};
 }
 
 }  // namespace
@@ -115,16 +100,17 @@ Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode)
 
 Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
                                                            Caller caller, Access access,
-                                                           Growth* growth) {
+                                                           Growth* growth, bool* has_new_owners) {
   const std::uint64_t request = caller.request;
   return shares_.with_claim(request, [=, this, by = std::move(caller)](QuotaClaim& claim) {
-    return try_setattr(inode, changes, by, access, claim, growth);
+    return try_setattr(inode, changes, by, access, claim, growth, has_new_owners);
   });
 }
 
 Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode, Changes changes,
                                                                const Caller& caller, Access access,
-                                                               QuotaClaim& claim, Growth* growth) {
+                                                               QuotaClaim& claim, Growth* growth,
+                                                               bool* has_new_owners) {
   CO_TRY_STATUS(changes.size ? lost_data_.check_lost(inode)
                              : lost_data_.check_lost_if_same_file(inode));
   if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
@@ -145,7 +131,13 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   }
   CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
   const InodeView view(block.bytes());
-  CO_TRY_STATUS(check_mode_and_owner(upcalls_, view, caller, changes));
+  OwnerChecks checks(upcalls_, caller, view);
+  CO_TRY_STATUS(co_await checks.check_setattr(xattr_store_, block, changes));
+  if (has_new_owners != nullptr && view.is_directory()) {
+    *has_new_owners = changes.uid.value_or(view.uid()) != view.uid() ||
+                      changes.gid.value_or(view.gid()) != view.gid() ||
+                      ((changes.mode.value_or(view.mode()) ^ view.mode()) & S_ISVTX) != 0;
+  }
   if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
   // A bare kill_suid comes either ahead of a write(2), which clears the bits itself, or from a
   // chown(2) that changes nothing. Only the owner may clear them that way.

@@ -40,8 +40,10 @@ class InodeAttributes : private InodeAttributesUses {
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode);
   Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode);
   Task<Result<Covered<Attributes>>> getattr_unless_revoked(InodeNumber inode, Mode mode);
+  // `has_new_owners` is set if a directory gets another owner, group or sticky bit.
   Task<Result<Covered<Attributes>>> setattr(InodeNumber inode, Changes changes, Caller caller,
-                                            Access access, Growth* growth = nullptr);
+                                            Access access, Growth* growth = nullptr,
+                                            bool* has_new_owners = nullptr);
   Task<Result<std::string>> readlink(InodeNumber inode);
   // See FileSystem::promise_size().
   std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
@@ -61,7 +63,8 @@ class InodeAttributes : private InodeAttributesUses {
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // Requires: its lock is held.
   Task<Result<Covered<Attributes>>> try_setattr(InodeNumber inode, Changes changes,
                                                 const Caller& caller, Access access,
-                                                QuotaClaim& claim, Growth* growth);
+                                                QuotaClaim& claim, Growth* growth,
+                                                bool* has_new_owners);
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
                               wal::Reservation& reservation);
 };

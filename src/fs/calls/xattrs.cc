@@ -4,6 +4,7 @@
 #include <sys/xattr.h>
 
 #include "fs/xattr/acl.h"
+#include "fs/xattr/owner_checks.h"
 
 namespace plumeria::fs {
 namespace {
@@ -109,7 +110,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
   CO_TRY(XattrBlocks all, co_await xattr_store_.load_xattrs(block));
   std::uint32_t mode = InodeView(block.bytes()).mode();
-  CO_TRY_STATUS((*edit)(all.xattrs, mode, InodeView(block.bytes()).uid()));
+  CO_TRY_STATUS((*edit)(all.xattrs, mode, InodeView(block.bytes())));
   if (!xattr_store_.may_have(all.xattrs)) co_return fail(Errc::no_space);
   const Needs needs{.directory_blocks = all.blocks_missing()};
   if (needs.directory_blocks > blocks_promised) co_return needs.directory_blocks;
@@ -138,10 +139,9 @@ Task<Status> ExtendedAttributes::setxattr(InodeNumber inode, std::string name, B
   if ((flags & ~std::uint32_t{XATTR_CREATE | XATTR_REPLACE}) != 0) co_return fail(Errc::invalid);
   const std::size_t longest = is_acl_name(name) ? acl_bytes_max : format::xattr_value_max;
   if (value.size() > longest) co_return fail(Errc::no_space);
-  XattrEdit edit = [=, this](Xattrs& xattrs, std::uint32_t& mode, std::uint32_t owner) -> Status {
-    if (is_acl_name(name) && !upcalls_.acts_as_owner(caller, owner)) {
-      return fail(Errc::not_permitted);
-    }
+  XattrEdit edit = [=, this](Xattrs& xattrs, std::uint32_t& mode, const InodeView& file) -> Status {
+    OwnerChecks checks(upcalls_, caller, file);
+    TRY_STATUS(checks.check_xattr_change(name));
     const bool exists = xattrs.contains(name);
     if ((flags & XATTR_CREATE) != 0 && exists) return fail(Errc::exist);
     if ((flags & XATTR_REPLACE) != 0 && !exists) return fail(Errc::no_data);
@@ -152,7 +152,11 @@ Task<Status> ExtendedAttributes::setxattr(InodeNumber inode, std::string name, B
       if (S_ISLNK(mode)) return fail(Errc::not_supported);
       TRY(AccessList list, as_access_list(value));
       mode = (mode & ~std::uint32_t{0777}) | list.permissions;
-      if (kill_sgid) mode &= ~std::uint32_t{S_ISGID};
+      bool keeps_sgid = !kill_sgid;
+      if ((mode & S_ISGID) != 0 && !checks.knew_group()) {
+        TRY(keeps_sgid, checks.may_set_gid(file.gid()));
+      }
+      if (!keeps_sgid) mode &= ~std::uint32_t{S_ISGID};
       if (!list.value) {
         xattrs.erase(name);
         return {};
@@ -166,10 +170,8 @@ Task<Status> ExtendedAttributes::setxattr(InodeNumber inode, std::string name, B
 
 Task<Status> ExtendedAttributes::removexattr(InodeNumber inode, std::string name, Caller caller) {
   CO_TRY_STATUS(check_xattr_name(name));
-  XattrEdit edit = [=, this](Xattrs& xattrs, std::uint32_t&, std::uint32_t owner) -> Status {
-    if (is_acl_name(name) && !upcalls_.acts_as_owner(caller, owner)) {
-      return fail(Errc::not_permitted);
-    }
+  XattrEdit edit = [=, this](Xattrs& xattrs, std::uint32_t&, const InodeView& file) -> Status {
+    TRY_STATUS(OwnerChecks(upcalls_, caller, file).check_xattr_change(name));
     if (xattrs.erase(name) == 0) return fail(Errc::no_data);
     return {};
   };

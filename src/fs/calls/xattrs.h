@@ -47,7 +47,7 @@ class ExtendedAttributes : private ExtendedAttributesUses {
   Task<Result<std::optional<Bytes>>> find_xattr(InodeNumber inode, std::string name);
   // An edit may change the attributes and the mode. If it fails, nothing is changed.
   using XattrEdit =
-      std::function<Status(format::Xattrs&, std::uint32_t& mode, std::uint32_t owner)>;
+      std::function<Status(format::Xattrs&, std::uint32_t& mode, const InodeView& file)>;
   Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit, std::uint64_t request);
   // Returns 0 if the change is made, or else the number of new blocks that it needs, which is more
   // than `blocks_promised`.

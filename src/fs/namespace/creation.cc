@@ -9,6 +9,7 @@
 
 #include "base/log/log.h"
 #include "fs/namespace/names.h"
+#include "fs/xattr/owner_checks.h"
 #include "fs/xattr/permissions.h"
 
 namespace plumeria::fs {
@@ -40,7 +41,9 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
   std::uint32_t mode = kind.mode;
   if (inherits_group && directory) mode |= S_ISGID;
   const bool runs_as_group = !directory && (mode & S_ISGID) != 0 && (mode & S_IXGRP) != 0;
-  if (inherits_group && runs_as_group && !upcalls_.acts_in_group(kind.caller, parent.gid())) {
+  // The kernel has refreshed the directory for its own check, which does for an unknown caller.
+  if (inherits_group && runs_as_group &&
+      !OwnerChecks(upcalls_, kind.caller, parent).may_set_gid(parent.gid()).value_or(true)) {
     mode &= ~std::uint32_t{S_ISGID};
   }
   const std::int64_t now = lease_.store_time();
@@ -233,8 +236,9 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
     if (!view.is_regular()) co_return fail(Errc::stale, absl::StrCat("inode ", raw(inode)));
     const bool reads = (flags & O_ACCMODE) != O_WRONLY;
     const bool writes = (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC) != 0;
-    CO_TRY(const bool may, co_await may_open(xattr_store_, existing.child, caller, reads, writes));
-    if (!may) co_return fail(Errc::access);
+    CO_TRY(const bool may,
+           co_await is_granted(xattr_store_, existing.child, caller, reads, writes));
+    if (!may && caller.uid != 0) co_return fail(Errc::access);
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     CO_TRY_STATUS(files_.check_handles(existing.child));
     if ((flags & O_TRUNC) != 0) {

@@ -17,8 +17,8 @@ bool DirectoryRenames::may_be_known_elsewhere(InodeNumber directory) const {
   return !files_.is_never_shared(directory) && clerk_.held(presence_lock) != Mode::exclusive;
 }
 
-Task<void> DirectoryRenames::announce(std::vector<InodeNumber> directories) {
-  const TimePoint deadline = world_.clock.now() + timeout;
+Task<void> DirectoryRenames::announce(std::vector<InodeNumber> directories, Duration wait_max) {
+  const TimePoint deadline = world_.clock.now() + wait_max;
   std::vector<Task<bool>> waits;
   for (const InodeNumber directory : directories) {
     if (may_be_known_elsewhere(directory)) waits.push_back(wait_for_holders(directory, deadline));
@@ -42,7 +42,7 @@ Task<bool> DirectoryRenames::wait_for_holders(InodeNumber directory, TimePoint d
   }
   // A try releases this mount's own shared lock first. If the inode's lock was away meanwhile,
   // another mount may have renamed the directory unnoticed.
-  if ((!grant || grant_of(directory) != grant) && held_.is_held(directory)) {
+  if ((!grant || grant_of(directory) != grant) && held_.needs_location_lock(directory)) {
     start_following(directory);
   }
   co_return have_followed;
@@ -59,7 +59,7 @@ Task<Result<Pin>> DirectoryRenames::try_location_lock(InodeNumber directory, Tim
 }
 
 bool DirectoryRenames::may_take(InodeNumber directory) {
-  if (!held_.is_held(directory)) return true;
+  if (!held_.needs_location_lock(directory)) return true;
   start_following(directory);
   return false;
 }
@@ -78,7 +78,7 @@ Task<void> DirectoryRenames::follow(InodeNumber directory) {
     if (!pin) break;
     const std::optional<std::uint64_t> grant = grant_of(directory);
     pin->drop();
-    co_await upcalls_.follow_rename(directory);
+    co_await upcalls_.follow_directory(directory);
     if (grant && grant_of(directory) == grant) {
       clerk_.give_back(location_lock(directory));
       break;

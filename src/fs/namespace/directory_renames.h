@@ -1,6 +1,7 @@
 // Tells the other mounts that a directory has been renamed, and follows their renames
 // (docs/design/namespace.md, "Renamed directories"). getcwd(2) and ".." send no request, so a
-// kernel has to learn of the rename before rename(2) returns.
+// kernel has to learn of the rename before rename(2) returns. A change of a directory's owner is
+// told in the same way, because a kernel that has the old one refuses the new one without asking.
 //
 // A mount that holds a directory without its inode lock has its location lock (HeldInodes). The
 // renamer tries that lock exclusively, again and again. A holder refuses, makes its kernel follow,
@@ -35,17 +36,19 @@ class DirectoryRenames : private DirectoryRenamesUses {
  public:
   // How long a rename waits for the other mounts.
   static constexpr Duration timeout = 100ms;
+  // How long a change of the owner does. That is rare, and no later lookup may repair a miss.
+  static constexpr Duration timeout_for_owners = 2s;
 
   explicit DirectoryRenames(DirectoryRenamesUses uses) : DirectoryRenamesUses(uses) {}
 
   // Waits until the other mounts have followed these directories, which this mount has just
-  // renamed. Requires: the caller has no pins, because the others need the directories' locks.
-  Task<void> announce(std::vector<InodeNumber> directories);
+  // changed. Requires: the caller has no pins, because the others need the directories' locks.
+  Task<void> announce(std::vector<InodeNumber> directories, Duration wait_max = timeout);
+  bool may_be_known_elsewhere(InodeNumber directory) const;
   // Answers another mount's try of the location lock. If it refuses, the kernel follows.
   bool may_take(InodeNumber directory);
 
  private:
-  bool may_be_known_elsewhere(InodeNumber directory) const;
   Task<bool> wait_for_holders(InodeNumber directory, TimePoint deadline);
   Task<Result<Pin>> try_location_lock(InodeNumber directory, TimePoint deadline);
   void start_following(InodeNumber directory);

@@ -10,15 +10,15 @@
 namespace plumeria::fs {
 
 Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber parent,
-                                              std::string name, std::uint64_t request) {
+                                              std::string name, Caller caller) {
   return shares_.with_claim(/*request=*/0,
                             [=, this, new_name = std::move(name)](QuotaClaim& claim) {
-                              return try_link(inode, parent, new_name, request, claim);
+                              return try_link(inode, parent, new_name, caller, claim);
                             });
 }
 
 Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber parent,
-                                                  const std::string& name, std::uint64_t request,
+                                                  const std::string& name, const Caller& caller,
                                                   QuotaClaim& claim) {
   CO_TRY_STATUS(check_name(name));
   CO_TRY_STATUS(co_await free_space_.wait_for_space(format::block_size));
@@ -35,6 +35,8 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   CO_TRY(const BlockRef target, co_await loader_.load_named(inode));
   const InodeView view(target.bytes());
   if (view.is_directory()) co_return fail(Errc::not_permitted);
+  OwnerChecks checks(upcalls_, caller, view);
+  CO_TRY_STATUS(co_await checks.check_link(xattr_store_, target));
   const bool gets_first =
       view.links() == 0 && files_[inode].handles().may_be_linked && files_.check_handles(target);
   if (view.links() == 0 && !gets_first) co_return fail(Errc::no_entry);
@@ -51,7 +53,7 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   needs.directory_blocks = insert_blocks_max;
   CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(left));
-  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
+  if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   const std::int64_t now = lease_.store_time();
   Transaction transaction(cache_);
   CO_TRY_STATUS(directories_.insert_name(transaction, place.path, alloc_group, name, inode,
@@ -76,7 +78,7 @@ Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory,
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
   CO_TRY(auto child, co_await lookup_.pin_child(parent, name, Mode::exclusive));
   if (!child.child) co_return fail(Errc::no_entry);
-  CO_TRY_STATUS(check_sticky(child.directory, child.child, caller));
+  CO_TRY_STATUS(check_sticky(child.directory, name, child.child, caller));
   const InodeView view(child.child.bytes());
   if (directory && !view.is_directory()) co_return fail(Errc::not_directory);
   if (!directory && view.is_directory()) co_return fail(Errc::is_directory);
@@ -111,13 +113,16 @@ Task<Status> Links::rmdir(InodeNumber parent, std::string name, Caller caller) {
 
 // The kernel has checked the file that it had looked up, if any. But another mount may since have
 // given the name to another user's file.
-Status Links::check_sticky(const BlockRef& directory, const BlockRef& child,
+Status Links::check_sticky(const BlockRef& directory, std::string_view name, const BlockRef& child,
                            const Caller& caller) const {
   const InodeView view(directory.bytes());
   if ((view.mode() & S_ISVTX) == 0) return {};
-  if (upcalls_.acts_as_owner(caller, InodeView(child.bytes()).uid())) return {};
-  if (upcalls_.acts_as_owner(caller, view.uid())) return {};
-  return fail(Errc::not_permitted);
+  const InodeView file(child.bytes());
+  const Status checked = OwnerChecks(upcalls_, caller, file).check_sticky(view.uid());
+  if (checked || checked.error().code != Errc::stale) return checked;
+  const Dentry dentry{InodeNumber{view.number()}, name};
+  return upcalls_.has_cached_owner(dentry, InodeNumber{file.number()}, file.uid()) ? Status()
+                                                                                   : checked;
 }
 
 void Links::drop_link(Transaction& transaction, const EditableInode& child, std::int64_t now) {

@@ -10,6 +10,7 @@
 
 #include "fs/namespace/lookup.h"
 #include "fs/space/free_space.h"
+#include "fs/xattr/owner_checks.h"
 
 namespace plumeria::fs {
 
@@ -31,6 +32,7 @@ struct LinksUses {
   RelatedLocks& related_locks_;
   NameLookup& lookup_;
   Shares& shares_;
+  XattrStore& xattr_store_;
 };
 
 class Links : private LinksUses {
@@ -38,12 +40,13 @@ class Links : private LinksUses {
   explicit Links(LinksUses uses) : LinksUses(uses) {}
 
   Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent, std::string name,
-                                         std::uint64_t request);
+                                         Caller caller);
   Task<Status> unlink(InodeNumber parent, std::string name, Caller caller);
   Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller);
 
   // Errc::not_permitted if the directory's sticky bit forbids the caller to remove the child.
-  Status check_sticky(const BlockRef& directory, const BlockRef& child, const Caller& caller) const;
+  Status check_sticky(const BlockRef& directory, std::string_view name, const BlockRef& child,
+                      const Caller& caller) const;
 
   // Removing a link takes two steps, which rename uses too: drop_link() in the transaction, and
   // after_link_drop() after its commit. Requires: the orphan list has a free entry.
@@ -52,7 +55,7 @@ class Links : private LinksUses {
 
  private:
   Task<Result<Covered<Attributes>>> try_link(InodeNumber inode, InodeNumber parent,
-                                             const std::string& name, std::uint64_t request,
+                                             const std::string& name, const Caller& caller,
                                              QuotaClaim& claim);
   Task<Status> remove(InodeNumber parent, std::string name, bool directory, Caller caller);
 };

@@ -264,14 +264,14 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
     return lost_data_.report_loss(number_of(moved.bytes()));
   };
   CO_TRY(const BlockRef source, co_await inodes_.load(move.old_place.found->inode));
-  CO_TRY_STATUS(links_.check_sticky(move.from, source, request.caller));
+  CO_TRY_STATUS(links_.check_sticky(move.from, request.name, source, request.caller));
   CO_TRY_STATUS(report_loss(source));
   if (!move.new_place.found) {
     CO_TRY(move.source, co_await committer_.make_editable(source));
     co_return Status();
   }
   CO_TRY(const BlockRef target, co_await inodes_.load(move.new_place.found->inode));
-  CO_TRY_STATUS(links_.check_sticky(move.to, target, request.caller));
+  CO_TRY_STATUS(links_.check_sticky(move.to, request.new_name, target, request.caller));
   CO_TRY_STATUS(exchange ? report_loss(target) : check_replaceable(source, target));
   // A program that replaces a file must find either the old or the new data after a crash.
   CO_TRY_STATUS(lost_data_.check_whole(source));

@@ -19,11 +19,15 @@ bool HeldInodes::is_held(InodeNumber inode) const {
   return files_[inode].is_open() || (!is_unmounted_ && upcalls_.may_hold(inode));
 }
 
+bool HeldInodes::needs_location_lock(InodeNumber inode) const {
+  return inode == root_inode ? !is_unmounted_ : is_held(inode) && upcalls_.is_directory(inode);
+}
+
 // A lock that is held exclusively counts as missing, because it is to become shared.
 std::vector<LockName> HeldInodes::missing_locks(InodeNumber inode) const {
-  if (inode == root_inode || !is_held(inode)) return {};
-  std::vector<LockName> names{open_lock(inode)};
-  if (upcalls_.is_directory(inode)) names.push_back(location_lock(inode));
+  std::vector<LockName> names;
+  if (inode != root_inode && is_held(inode)) names.push_back(open_lock(inode));
+  if (needs_location_lock(inode)) names.push_back(location_lock(inode));
   std::erase_if(names, [this](LockName name) {
     return clerk_.held(name) == Mode::shared && !clerk_.revoking(name);
   });
@@ -52,6 +56,7 @@ Task<void> HeldInodes::fetch(std::vector<LockName> names) {
 Task<void> HeldInodes::protect_all() {
   std::vector<InodeNumber> inodes = files_.select([](const File&) { return true; });
   for (const InodeNumber inode : upcalls_.cached_inodes()) inodes.push_back(inode);
+  inodes.push_back(root_inode);
   for (std::size_t next = 0; next < inodes.size() && !lease_.is_stopping();) {
     const std::size_t first = next;
     std::vector<LockName> names;
@@ -65,7 +70,7 @@ Task<void> HeldInodes::protect_all() {
 }
 
 void HeldInodes::release_unless_held(InodeNumber inode) {
-  if (files_.is_never_shared(inode) || is_held(inode)) return;
+  if (inode == root_inode || files_.is_never_shared(inode) || is_held(inode)) return;
   clerk_.give_back(open_lock(inode));
   clerk_.give_back(location_lock(inode));
 }

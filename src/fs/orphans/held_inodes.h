@@ -29,6 +29,8 @@ class HeldInodes : private HeldInodesUses {
   explicit HeldInodes(HeldInodesUses uses) : HeldInodesUses(uses) {}
 
   bool is_held(InodeNumber inode) const;
+  // Whether the inode is a directory that this mount holds, or the root.
+  bool needs_location_lock(InodeNumber inode) const;
 
   // Takes the open lock of a held inode, and the location lock too if it is a directory. To be
   // called last before the inode's lock is released.

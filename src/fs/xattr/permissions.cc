@@ -44,9 +44,8 @@ Task<Result<Inheritance>> inheritance(XattrStore& store, BlockRef parent, std::u
   co_return result;
 }
 
-Task<Result<bool>> may_open(XattrStore& store, BlockRef inode, Caller caller, bool read,
-                            bool write) {
-  if (caller.uid == 0) co_return true;
+Task<Result<bool>> is_granted(XattrStore& store, BlockRef inode, Caller caller, bool read,
+                              bool write) {
   const std::uint32_t wanted = (read ? 4u : 0u) | (write ? 2u : 0u);
   const InodeView view(inode.bytes());
   CO_TRY(const auto list, co_await store.load_xattr(inode, std::string(access_acl_name)));

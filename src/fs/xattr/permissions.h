@@ -21,7 +21,8 @@ Task<Result<Inheritance>> inheritance(XattrStore& store, BlockRef parent, std::u
                                       std::uint32_t umask);
 
 // Whether the access list, or else the permission bits, let the caller open the inode, as on Linux.
-Task<Result<bool>> may_open(XattrStore& store, BlockRef inode, Caller caller, bool read,
-                            bool write);
+// Root gets no privilege here.
+Task<Result<bool>> is_granted(XattrStore& store, BlockRef inode, Caller caller, bool read,
+                              bool write);
 
 }  // namespace plumeria::fs

@@ -85,8 +85,17 @@ Task<void> AttributeCache::revoke(fs::InodeNumber inode, bool is_done) {
 }
 
 void AttributeCache::revoke_names(fs::InodeNumber file, bool with_lease) {
-  for (const fs::InodeNumber directory :
-       kernel_.old_files.revoked(kernel_.now(), file, with_lease)) {
+  invalidate_directories(kernel_.old_files.revoked(kernel_.now(), file, with_lease));
+}
+
+bool AttributeCache::expire_short_names(fs::InodeNumber inode) {
+  const auto directories = kernel_.old_files.expire_short_names(kernel_.now(), inode);
+  invalidate_directories(directories);
+  return !directories.empty();
+}
+
+void AttributeCache::invalidate_directories(const std::vector<fs::InodeNumber>& directories) {
+  for (const fs::InodeNumber directory : directories) {
     if (cached_.contains(directory) && kernel_.invalidate_attributes(directory)) {
       cached_.erase(directory);
     }

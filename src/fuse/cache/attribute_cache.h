@@ -44,9 +44,12 @@ class AttributeCache {
   // Makes every path to a name of the file that has a long timeout begin with a GETATTR of its
   // directory. See OldFiles::revoked().
   void revoke_names(fs::InodeNumber file, bool with_lease);
+  // The same for the names with a short timeout. Returns whether there are any.
+  bool expire_short_names(fs::InodeNumber inode);
   void forget(fs::InodeNumber inode);
 
  private:
+  void invalidate_directories(const std::vector<fs::InodeNumber>& directories);
   bool try_to_invalidate(fs::InodeNumber inode);
   Task<void> invalidate_late(fs::InodeNumber inode);
 

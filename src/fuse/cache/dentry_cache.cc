@@ -254,7 +254,7 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
   }
   const bool is_move = moves_.is_moved_by_reply(request.thread, inode);
   const Duration timeout =
-      table_.replied(now, dentry, inode, is_covered && !is_move,
+      table_.replied(now, dentry, inode, is_covered && !is_move && !is_moving(inode),
                      /*is_new=*/!is_lookup && request.opcode != FUSE_READDIRPLUS);
   const bool is_cached = timeout > Duration();
   if (is_lookup && is_cached && file != nullptr && kernel_.names.inode_at(dentry) == inode) {
@@ -334,13 +334,27 @@ void DentryCache::revoked(fs::InodeNumber inode) {
   former_names_.doubt(inode);
 }
 
+void DentryCache::names_expire(fs::InodeNumber file) {
+  if (is_moving(file)) return;
+  moving_files_.insert(file);
+  moving_until_.emplace_back(kernel_.now() + kernel_.options.timeout, file);
+}
+
+bool DentryCache::is_moving(fs::InodeNumber file) {
+  while (!moving_until_.empty() && moving_until_.front().first <= kernel_.now()) {
+    moving_files_.erase(moving_until_.front().second);
+    moving_until_.pop_front();
+  }
+  return moving_files_.contains(file);
+}
+
 void DentryCache::revoke_all() {
   table_.revoke_all();
   kernel_.names.revoke_all();
   former_names_.doubt_all();
 }
 
-Task<void> DentryCache::follow_rename(fs::InodeNumber directory) {
+Task<void> DentryCache::follow_directory(fs::InodeNumber directory) {
   moves_.start(directory);
   const auto is_over = [this, directory] { return !moves_.is_following(directory); };
   const bool has_ended = co_await kernel_.connection.poll(follow_timeout, is_over, &settled_);
@@ -349,6 +363,7 @@ Task<void> DentryCache::follow_rename(fs::InodeNumber directory) {
 
 void DentryCache::forget(fs::InodeNumber inode) {
   table_.forgotten(inode);
+  moving_files_.erase(inode);
   kernel_.old_files.forgotten(inode);
   former_names_.doubt(inode);
   if (const std::optional<Name> name = kernel_.names.last_name(inode)) {

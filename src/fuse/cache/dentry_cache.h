@@ -10,6 +10,8 @@
 // Ownership  Borrows the KernelState.
 #pragma once
 
+#include <deque>
+
 #include "fuse/cache/directory_checks.h"
 #include "fuse/cache/directory_moves.h"
 #include "fuse/cache/former_names.h"
@@ -78,8 +80,11 @@ class DentryCache {
   // The caller invalidates the attributes of the inode, or of all, next.
   void revoked(fs::InodeNumber inode);
   void revoke_all();
+  // A revoke has had to expire names of the file. Until their timeout would have passed, none of
+  // its names is cached, so that further revokes cost nothing.
+  void names_expire(fs::InodeNumber file);
   // See fs::Upcalls.
-  Task<void> follow_rename(fs::InodeNumber directory);
+  Task<void> follow_directory(fs::InodeNumber directory);
   void forget(fs::InodeNumber inode);
 
   // For a take-over.
@@ -98,6 +103,7 @@ class DentryCache {
   };
 
   void place(fs::InodeNumber inode, fs::Dentry dentry, bool is_cached);
+  bool is_moving(fs::InodeNumber file);
   void locked(fs::InodeNumber directory, fs::InodeNumber other);
   Task<Status> make_way_and_check(Request request);
   Task<void> pass_barrier(fs::InodeNumber directory);
@@ -111,6 +117,9 @@ class DentryCache {
   FormerNames former_names_;
   DirectoryMoves moves_;
   DirectoryChecks checks_;
+  // The files of names_expire(), and when each may have cached names again, in that order.
+  NumberSet<fs::InodeNumber> moving_files_;
+  std::deque<std::pair<TimePoint, fs::InodeNumber>> moving_until_;
   std::set<fs::InodeNumber> barriers_;  // the directories for which pass_barrier() runs
   std::map<std::uint32_t, fs::InodeNumber> listings_;  // by thread, until its next request
   std::map<std::uint32_t, Restart> restarts_;          // by thread

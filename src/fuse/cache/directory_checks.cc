@@ -139,10 +139,18 @@ Task<Status> DirectoryChecks::expire_old_names(fs::InodeNumber directory) {
   };
   for (TimePoint advanced = began;
        kernel_.old_files.due_at(directory) <= began && !connection.has_ended();) {
+    kernel_.old_files.drop_timed_out(kernel_.now(), directory);
+    if (kernel_.old_files.due_at(directory) > began) break;
+    // A reply that is taken after the expiry would give the dentry its timeout back.
+    const auto may_be_renewed = [this](const Name& name) {
+      return kernel_.is_in_flight(Effect::renews_name, kernel_.names.inode_at(name.dentry()));
+    };
+    const auto are_taken = [&] { return std::ranges::none_of(due(), may_be_renewed); };
+    (void)co_await connection.poll(reply_timeout, are_taken);
     bool has_advanced = false;
     const bool is_free = co_await wait_until_free(directory);
     if (kernel_.old_files.due_at(directory) > began) break;
-    if (is_free && (call == nullptr || call->is_done())) {
+    if (is_free && kernel_.options.expires_dentries && (call == nullptr || call->is_done())) {
       call = kernel_.invalidate_dentries(due(), FUSE_EXPIRE_ONLY);
       (void)co_await connection.poll(for_ever, is_over, &call->ended());
       has_advanced = call->is_done() && call->error() == 0;
@@ -207,16 +215,7 @@ DirectoryChecks::Revalidators DirectoryChecks::start_revalidation(fs::InodeNumbe
 }
 
 void DirectoryChecks::start(const std::shared_ptr<Revalidator>& one) {
-  Route route{raw(one->directory), kernel_.inodes.generation(one->directory)};
-  std::vector<PathStep> path;
-  fs::InodeNumber inode = one->directory;
-  while (inode != kernel_.connection.root()) {
-    std::optional<Name> name = kernel_.names.last_name(inode);
-    if (!name || std::ranges::count(path, raw(inode), &PathStep::inode) > 0) break;
-    path.insert(path.begin(), {raw(name->parent), raw(inode), std::move(name->text)});
-    inode = name->parent;
-  }
-  if (inode == kernel_.connection.root()) route.path = std::move(path);
+  const Route route = kernel_.route_to(one->directory);
   std::erase_if(revalidators_, [](const auto& other) { return other->call->is_done(); });
   one->follows_replies = !may_get_dentry(one->directory);
   one->call =

@@ -288,7 +288,8 @@ Task<int> DirectoryMoves::take_out_of_the_tree(fs::InodeNumber directory) {
     co_return error;
   }
   const std::uint64_t failures = kernel_.statistics.failed_invalidations;
-  const auto moved = co_await reloader_.reload(directory, ReloadBy::lookup);
+  const Reloader::Outcome outcome = co_await reloader_.reload(directory, ReloadBy::lookup);
+  const bool moved = outcome.size.has_value();
   if (!moved && kernel_.statistics.failed_invalidations == failures) co_return ESTALE;
   if (!kernel_.inodes.is_directory(directory)) co_return 0;
   for (const Name& name : kernel_.names.active_names(directory, nowhere)) {

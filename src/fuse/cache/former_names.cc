@@ -25,17 +25,57 @@ bool FormerNames::are_gone(fs::Dentry dentry, const fs::Attributes& file, bool i
   return has_none || confirmed_.contains(inode);
 }
 
+Task<bool> FormerNames::leads_to(fs::InodeNumber inode, Name name) {
+  const std::vector<std::string> text(1, name.text);
+  const auto found = co_await kernel_.operations.find_names(name.parent, text);
+  co_return found && found->value.front() == inode;
+}
+
+// Gives up when the kernel has had a directory locked for a while, perhaps for the waiting caller.
+Task<void> FormerNames::expire(fs::InodeNumber inode, std::vector<Name> names) {
+  Connection& connection = kernel_.connection;
+  const auto is_taken = [this, inode] {
+    return !kernel_.in_flight.any(kernel_.now(), Effect::renews_name, inode, Range(),
+                                  reply_timeout);
+  };
+  (void)co_await connection.poll(reply_timeout, is_taken);
+  const auto pinned = co_await kernel_.operations.getattr(inode);  // so that no mount interrupts
+  const TimePoint began = kernel_.now();
+  const auto call = kernel_.invalidate_dentries(names, FUSE_EXPIRE_ONLY);
+  const auto is_over = [&] {
+    return call->is_done() || call->blocked_for(kernel_.now()) >= holder_timeout;
+  };
+  (void)co_await connection.poll(for_ever, is_over, &call->ended());
+  if (!call->is_done() || call->error() != 0) co_return;
+  co_await yield_to(connection.executor());  // KernelState records the expiry meanwhile.
+  for (const Name& name : names) kernel_.names.expired(began, inode, name.dentry());
+}
+
+// Nothing is pinned while a directory is read, because that may be out of the order of locks.
+Task<std::vector<Name>> FormerNames::find_former_links(fs::InodeNumber inode,
+                                                       std::vector<Name> names) {
+  std::vector<Name> former, unverified;
+  for (Name& name : names) {
+    if (!kernel_.operations.has_lock(name.parent)) {
+      unverified.push_back(std::move(name));
+      continue;
+    }
+    const bool is_true = co_await leads_to(inode, name);
+    if (!is_true) former.push_back(std::move(name));
+  }
+  if (!unverified.empty() && kernel_.options.expires_dentries) co_await expire(inode, unverified);
+  for (Name& name : unverified) {
+    if (!kernel_.names.is_active(inode, name.dentry())) continue;
+    const bool is_true = co_await leads_to(inode, name);
+    if (!is_true) former.push_back(std::move(name));
+  }
+  co_return former;
+}
+
 Task<void> FormerNames::retire(fs::InodeNumber inode, std::vector<Name> names, bool may_be_links) {
   Job& job = jobs_.at(inode);
-  std::vector<Name> former;
-  for (Name& name : names) {
-    if (may_be_links) {
-      const std::vector<std::string> text(1, name.text);
-      const auto found = co_await kernel_.operations.find_names(name.parent, text);
-      if (found && found->value.front() == inode) continue;
-    }
-    former.push_back(std::move(name));
-  }
+  std::vector<Name> former = std::move(names);
+  if (may_be_links) former = co_await find_former_links(inode, former);
   if (!former.empty()) {
     // What the kernel has under such a name by now may have mounts on it. A barrier is enough.
     std::vector<Name> dentries = former;

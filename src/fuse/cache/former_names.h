@@ -2,6 +2,10 @@
 // given under its present one (docs/design/kernel.md, "Two renames"). DirectoryMoves does the same
 // for directories.
 //
+// The other names of a file with several links are mostly true, and must not be dropped, because
+// something may be mounted on them. They are verified if their directory's lock is here. Otherwise
+// they are expired, which needs no other mount.
+//
 // Threads    The executor's. Invalidations sleep in the kernel on threads of the pool.
 // Ownership  Borrows everything that it is made with.
 // Errors     A name that cannot be checked counts as a former one. One that cannot be invalidated
@@ -39,6 +43,9 @@ class FormerNames {
     bool has_kept_lock = false;
   };
 
+  Task<std::vector<Name>> find_former_links(fs::InodeNumber inode, std::vector<Name> names);
+  Task<bool> leads_to(fs::InodeNumber inode, Name name);
+  Task<void> expire(fs::InodeNumber inode, std::vector<Name> names);
   Task<void> retire(fs::InodeNumber inode, std::vector<Name> names, bool may_be_links);
 
   KernelState& kernel_;

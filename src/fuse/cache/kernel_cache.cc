@@ -22,18 +22,13 @@ Task<void> restore_each(CacheParts* cache, const std::vector<Record>* records, R
 
 }  // namespace
 
-void CacheParts::heard_from(const Request& request) {
+void CacheParts::heard_from(Request& request) {
   kernel.in_flight.heard_from(request.thread);
   sizes.heard_from(request);
   dentries.heard_from(request);
   const bool is_for_owner = request.opcode == FUSE_SETATTR || request.opcode == FUSE_SETXATTR ||
                             request.opcode == FUSE_REMOVEXATTR;
-  const bool is_unseen =
-      kernel.options.allows_idmap || (request.thread == 0 && request.caller.uid != 0);
-  if (is_for_owner && is_unseen && !kernel.is_alone()) {
-    kernel.connection.replies().set_owner_checked(request.unique,
-                                                  kernel.inodes.owner(request.inode));
-  }
+  if (is_for_owner) permissions.locked_by(request, request.inode);
 }
 
 bool CacheParts::must_be_ignored(const fs::Attributes& file) {
@@ -75,7 +70,7 @@ void CacheParts::pack() {
 
 void CacheParts::save(SavedSession& saved) {
   sizes.reloader().save(saved);
-  saved.inodes = kernel.inodes.save();
+  kernel.inodes.save(saved.inodes, saved.permissions);
   saved.sizes = sizes.save();
   saved.closed_with_pages = gates.closed_files_with_pages();
   saved.names = kernel.names.save();
@@ -86,7 +81,7 @@ void CacheParts::save(SavedSession& saved) {
 
 Task<void> CacheParts::restore(const SavedSession* saved) {
   const TimePoint now = kernel.now();
-  const auto of_inode = [this](const SavedInode& inode) { kernel.inodes.restore(inode); };
+  const auto of_inode = [this](const auto& inode) { kernel.inodes.restore(inode); };
   const auto of_size = [this](const SavedSize& size) { sizes.restore(size); };
   const auto of_name = [&](const SavedName& name) { kernel.names.restore(now, name); };
   const auto of_old_name = [&](const SavedLink& name) {
@@ -98,18 +93,26 @@ Task<void> CacheParts::restore(const SavedSession* saved) {
     kernel.retained.distrust(inode);
   };
   co_await restore_each(this, &saved->inodes, of_inode);
+  kernel.inodes.restore(SavedPermissions{.inode = fs::root_inode, .mode = S_IFDIR});
+  co_await restore_each(this, &saved->permissions, of_inode);
   co_await restore_each(this, &saved->sizes, of_size);
   co_await restore_each(this, &saved->names, of_name);
   co_await restore_each(this, &saved->old_names, of_old_name);
   co_await restore_each(this, &saved->closed_with_pages, of_pages);
-  for (const SavedDentry& dentry : saved->dentries) dentries.restore(dentry);
+  NumberSet<fs::InodeNumber> files;
+  for (const SavedDentry& dentry : saved->dentries) {
+    dentries.restore(dentry);
+    const fs::InodeNumber inode = dentry.link.inode;
+    if (kernel.inodes.is_directory(inode) || files.contains(inode)) continue;
+    files.insert(inode);
+    attributes.expire_short_names(inode);
+  }
   for (const SavedHandle& handle : saved->handles) {
     kernel.handles.opening(handle.inode);
     kernel.handles.opened(handle.inode, handle.handle, handle.flags);
     gates.disturb(handle.inode);
   }
   sizes.reloader().restore(*saved);
-  kernel.inodes.set_owner(saved->root);
 }
 
 CacheParts& KernelCache::begin(Connection& connection, fs::Operations& operations,
@@ -145,7 +148,15 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
   if (what.attributes || what.names) parts_->dentries.revoked(inode);
   if (what.attributes) {
     parts_->attributes.revoke_names(inode, /*with_lease=*/false);
+    KernelState& kernel = parts_->kernel;
+    if (!kernel.is_alone() && kernel.inodes.contains(inode) && !kernel.inodes.is_directory(inode)) {
+      if (parts_->attributes.expire_short_names(inode)) parts_->dentries.names_expire(inode);
+      parts_->sizes.reloader().prepare();
+    }
     co_await parts_->attributes.revoke(inode, has_invalidated);
+    // KernelPermissions::rely_on_reply() must see which requests this invalidation has overtaken.
+    if (!kernel.options.opens_by_handle) kernel.connection.drain_waiting();
+    ++kernel.invalidations_of(inode);
   }
   --parts_->kernel.drops;
 }
@@ -185,10 +196,13 @@ std::string KernelCache::root_path() const {
   return parts_ != nullptr ? parts_->kernel.connection.device().root_path() : "";
 }
 
-Task<void> KernelCache::follow_rename(fs::InodeNumber directory) {
+Task<void> KernelCache::follow_directory(fs::InodeNumber directory) {
   co_await until_thawed();
   if (is_handed_over_) missed_renames_.push_back(directory);
-  if (is_serving()) co_await parts_->dentries.follow_rename(directory);
+  if (!is_serving()) co_return;
+  co_await parts_->dentries.follow_directory(directory);
+  const bool is_correct = co_await parts_->permissions.correct_directory(directory);
+  if (!is_correct) parts_->attributes.expire_short_names(directory);
 }
 
 std::uint64_t KernelCache::cached_generation(fs::InodeNumber inode) const {
@@ -224,24 +238,17 @@ void KernelCache::prune(fs::InodeNumber inode) {
   if (is_serving() && !parts_->kernel.connection.is_frozen()) parts_->pruner.prune(inode);
 }
 
-// The kernel's own checks have to do for a caller that cannot be seen, or whose ids may be mapped.
-// They are enough for root, and if no other mount can change a file.
-bool KernelCache::trusts_kernel_about(const fs::Caller& caller) const {
+fs::Credentials KernelCache::credentials_of(const fs::Caller& caller,
+                                            const fs::Permissions& file) const {
+  return fuse::credentials_of(caller, file);
+}
+
+// If no other mount can change a file, the kernel always has the truth.
+bool KernelCache::has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode,
+                                   std::uint32_t uid) const {
   const KernelState& kernel = parts_->kernel;
-  return caller.uid == 0 || caller.thread == 0 || kernel.options.allows_idmap || kernel.is_alone();
-}
-
-bool KernelCache::acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const {
-  // The kernel's check says nothing if another mount has changed the owner since it was told.
-  const auto checked = parts_->kernel.connection.replies().owner_checked(caller.request);
-  if (checked) return *checked == uid;
-  return trusts_kernel_about(caller) || uid == caller.uid || overrides_owner(caller.thread, uid);
-}
-
-bool KernelCache::acts_in_group(const fs::Caller& caller, std::uint32_t gid) const {
-  return trusts_kernel_about(caller) || gid == caller.gid ||
-         std::ranges::count(groups_of(caller.thread), gid) > 0 ||
-         overrides_group(caller.thread, gid);
+  return kernel.is_alone() ||
+         (kernel.names.inode_at(dentry) == inode && kernel.inodes.permissions(inode).uid == uid);
 }
 
 bool KernelCache::may_take_effect(std::uint64_t request) {
@@ -261,6 +268,8 @@ void KernelCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
 
 void KernelCache::lost_link(fs::Dentry dentry, fs::InodeNumber inode, bool has_links) {
   parts_->dentries.changes(dentry, inode);
+  KernelState& kernel = parts_->kernel;
+  kernel.inodes.will_drop_link(kernel.is_alone() ? inode : kernel.names.inode_at(dentry));
   if (has_links) parts_->attributes.lost_link(inode);
 }
 

@@ -11,6 +11,7 @@
 //   ContendedFiles
 //   RetainedPages
 //   SizeBelief              KernelSizes, Reloader
+//   KnownInodes             KernelPermissions
 //
 // Threads    The executor's.
 // Ownership  Borrows the connection and the operations, which outlive it.
@@ -21,6 +22,7 @@
 
 #include "fuse/cache/attribute_cache.h"
 #include "fuse/cache/dentry_cache.h"
+#include "fuse/cache/kernel_permissions.h"
 #include "fuse/cache/kernel_sizes.h"
 #include "fuse/cache/kernel_state.h"
 #include "fuse/cache/lease_invalidation.h"
@@ -37,7 +39,7 @@ struct CacheParts {
       : kernel(connection, operations, options) {}
 
   // For every request, when it arrives.
-  void heard_from(const Request& request);
+  void heard_from(Request& request);
   // Whether the kernel must be kept from taking these attributes from a GETATTR or a LOOKUP. It
   // keeps no writer out while it cuts pages off, and a WRITE may still be invalidating its own.
   bool must_be_ignored(const fs::Attributes& file);
@@ -58,6 +60,7 @@ struct CacheParts {
   KernelState kernel;
   RequestGates gates{kernel};
   KernelSizes sizes{kernel, gates};
+  KernelPermissions permissions{kernel, sizes};
   PageCache pages{kernel, gates, sizes};
   LeaseInvalidation lease{kernel, gates, sizes, pages};
   AttributeCache attributes{kernel};
@@ -93,11 +96,12 @@ class KernelCache final : public mount::KernelCache {
   bool is_directory(fs::InodeNumber inode) const override;
   fs::InodeNumber directory_of(fs::InodeNumber inode) const override;
   void prune(fs::InodeNumber inode) override;
-  Task<void> follow_rename(fs::InodeNumber directory) override;
+  Task<void> follow_directory(fs::InodeNumber directory) override;
   bool caches_writes(fs::InodeNumber inode) const override;
   bool may_have_pages(fs::InodeNumber inode) const override;
-  bool acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const override;
-  bool acts_in_group(const fs::Caller& caller, std::uint32_t gid) const override;
+  fs::Credentials credentials_of(const fs::Caller& caller,
+                                 const fs::Permissions& file) const override;
+  bool has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode, std::uint32_t uid) const override;
   bool may_take_effect(std::uint64_t request) override;
   bool is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const override;
   void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
@@ -109,7 +113,6 @@ class KernelCache final : public mount::KernelCache {
   bool is_serving() const { return parts_ != nullptr && !parts_->kernel.connection.has_ended(); }
   bool is_mounted() const { return is_serving() || is_handed_over_; }
   Task<void> until_thawed() const;
-  bool trusts_kernel_about(const fs::Caller& caller) const;
 
   std::unique_ptr<CacheParts> parts_;
   std::multiset<fs::InodeNumber> held_before_begin_;

@@ -73,8 +73,9 @@ bool KernelSizes::awaits_appender(fs::InodeNumber inode) const {
 // The next writer may have passed the queued thread, and be waiting for a READ.
 Task<void> KernelSizes::look_for_overshoot(fs::InodeNumber inode) {
   if (!awaits_appender(inode) || overshooting_.contains(inode)) co_return;
-  const std::optional<std::uint64_t> size = co_await reloader_.reload(inode, ReloadBy::peek);
-  if (awaits_appender(inode) && !overshooting_.contains(inode) && size >= overshot_.at(inode)) {
+  const Reloader::Outcome seen = co_await reloader_.reload(inode, ReloadBy::peek);
+  if (awaits_appender(inode) && !overshooting_.contains(inode) &&
+      seen.size >= overshot_.at(inode)) {
     is_settled(inode);
   }
 }
@@ -138,26 +139,18 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
   co_await wait_for_setter(inode);
   co_await wait_for_reload(inode);
   co_await look_for_overshoot(inode);
-  bool is_reloaded = false;
   if (may_be_more(inode, attributes.size)) {
     const PageGate* gate = gates_.find(inode);
     if (!may_be_raised(inode, attributes.size) && !awaits_appender(inode) &&
         (!kernel_.handles.has_cached_writer(inode) || insists)) {
       if (gate == nullptr || !gate->writing()) {
-        is_reloaded = co_await reload(inode, ReloadBy::lookup);
+        (void)co_await reload(inode, reloader_.best_way_to(inode));
       }
     } else if (!reloader_.is_kept_out(inode)) {
-      is_reloaded = co_await reload(inode, ReloadBy::setattr);
+      (void)co_await reload(inode, ReloadBy::setattr);
     }
   }
   if (extends && may_be_less(inode, attributes.size)) co_await extend(inode, attributes.size);
-  // Either of these makes the kernel ignore the reply that it was done for, with its mode and
-  // owner.
-  if (!is_reloaded && is_exact(inode, attributes.size) &&
-      kernel_.inodes.has_other_permissions(attributes)) {
-    is_reloaded = co_await reload(inode, ReloadBy::lookup);
-  }
-  if (is_reloaded) kernel_.inodes.set_permissions(attributes);
 }
 
 Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t size) {
@@ -168,7 +161,7 @@ Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t size)
 // The kernel raises the size before it locks the last page, which an unanswered request may hold.
 Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
   Connection& connection = kernel_.connection;
-  ++kernel_.attribute_version;
+  ++kernel_.invalidations_of(inode);
   const SizeBelief::Growth growth = sizes_.find(inode)->begins_to_grow(size);
   const auto call = connection.threads().start(
       [&device = connection.device(), inode, size] { return device.extend(raw(inode), size); });
@@ -183,15 +176,16 @@ Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
   }
 }
 
-Task<bool> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) {
+Task<Reloader::Outcome> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) {
   gates_.disturb(inode);
-  const std::optional<std::uint64_t> size = co_await reloader_.reload(inode, by);
+  const Reloader::Outcome outcome = co_await reloader_.reload(inode, by);
+  const std::optional<std::uint64_t> size = outcome.size;
   gates_.disturb(inode);
   // A SETATTR comes after everybody who was changing the size.
   if (size && by == ReloadBy::setattr) is_settled(inode);
   SizeBelief* belief = sizes_.find(inode);
   if (size && belief != nullptr && !overshooting_.contains(inode)) belief->is(*size);
-  co_return size.has_value();
+  co_return outcome;
 }
 
 Task<void> KernelSizes::wait_for_reload(fs::InodeNumber inode) {
@@ -212,14 +206,29 @@ Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
   if (!has_ended) kernel_.report_expired_wait(inode, "pages beyond the end to be cut off");
 }
 
+void KernelSizes::is_up_to_date(fs::InodeNumber inode) {
+  outdated_.erase(inode);
+  grown_.erase(inode);
+}
+
+Task<void> KernelSizes::catch_up(fs::InodeNumber inode, std::uint64_t size) {
+  if (may_have_grown(inode) && may_be_less(inode, size)) co_await make_at_least(inode, size);
+  grown_.erase(inode);
+}
+
 void KernelSizes::revoked(fs::InodeNumber inode) {
+  misplaced_append(inode);
+  if (sizes_.contains(inode)) grown_.insert(inode);
+}
+
+void KernelSizes::misplaced_append(fs::InodeNumber inode) {
   ++revokes_;
   if (sizes_.contains(inode)) outdated_.insert(inode);
 }
 
 void KernelSizes::forget(fs::InodeNumber inode) {
   sizes_.erase(inode);
-  outdated_.erase(inode);
+  is_up_to_date(inode);
   overshot_.erase(inode);
 }
 
@@ -235,7 +244,7 @@ void KernelSizes::restore(const SavedSize& saved) {
   SizeBelief belief(saved.least);
   belief.told(saved.most);
   sizes_.put(saved.inode, belief);
-  outdated_.insert(saved.inode);
+  revoked(saved.inode);
 }
 
 }  // namespace plumeria::fuse

@@ -49,14 +49,14 @@ class KernelSizes {
   bool awaits_appender(fs::InodeNumber inode) const;
   bool may_be_believed(fs::InodeNumber inode, std::uint64_t size) const;
 
-  // One attempt to make the kernel believe the size of these attributes, and take their mode and
-  // owner. `insists`: pages are cut off although a write(2) may be copying into them. Without
-  // `extends` a size that is too small is left.
+  // One attempt to make the kernel believe the size of these attributes. `insists`: pages are cut
+  // off although a write(2) may be copying into them. Without `extends` a size that is too small is
+  // left.
   // Requires: the lock stays held, in a mode that allows RequestGates::may_cut_pages().
   Task<void> try_to_make_exact(fs::Attributes attributes, bool insists, bool extends);
   Task<void> make_at_least(fs::InodeNumber inode, std::uint64_t size);
-  // See Reloader::reload(). Returns whether the kernel has taken the attributes.
-  Task<bool> reload(fs::InodeNumber inode, ReloadBy by);
+  // See Reloader::reload().
+  Task<Reloader::Outcome> reload(fs::InodeNumber inode, ReloadBy by);
   // Before a reply that changes the size: no reload may be taken after it.
   Task<void> wait_for_reload(fs::InodeNumber inode);
 
@@ -68,7 +68,14 @@ class KernelSizes {
   std::uint64_t revokes() const { return revokes_; }  // of all files
   // Whether that has happened since the kernel was last known to have the true size.
   bool may_be_outdated(fs::InodeNumber inode) const { return outdated_.contains(inode); }
-  void is_up_to_date(fs::InodeNumber inode) { outdated_.erase(inode); }
+  void is_up_to_date(fs::InodeNumber inode);
+  // An append has landed elsewhere than the kernel expected, so the size is outdated.
+  void misplaced_append(fs::InodeNumber inode);
+  // Whether another mount may have made the file longer than the kernel knows. The kernel has no
+  // pages of such a file, because each READ ends this state first.
+  bool may_have_grown(fs::InodeNumber inode) const { return grown_.contains(inode); }
+  // Ends that state. Requires: the lock stays held, and `size` is the true one.
+  Task<void> catch_up(fs::InodeNumber inode, std::uint64_t size);
 
   Reloader& reloader() { return reloader_; }
   void forget(fs::InodeNumber inode);
@@ -101,7 +108,7 @@ class KernelSizes {
   RequestGates& gates_;
   Reloader reloader_;
   PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
-  NumberSet<fs::InodeNumber> outdated_, overshooting_;
+  NumberSet<fs::InodeNumber> outdated_, grown_, overshooting_;
   std::map<fs::InodeNumber, std::uint64_t> overshot_;  // the ends, until is_settled()
   std::uint64_t revokes_ = 0;
 };

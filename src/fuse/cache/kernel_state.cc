@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "base/number.h"
+#include "fuse/protocol/encode.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
@@ -17,7 +18,7 @@ KernelState::KernelState(Connection& its_connection, fs::Operations& its_operati
       operations(its_operations),
       options(its_options),
       old_files(
-          {options.timeout, options.keeps_old_files ? std::optional(old_file_age) : std::nullopt},
+          {options.timeout, options.keeps_old_files() ? std::optional(old_file_age) : std::nullopt},
           names),
       handles({.is_alone = is_alone(), .direct_may_map = options.direct_may_map}) {}
 
@@ -30,7 +31,7 @@ bool KernelState::is_old(const fs::Attributes& file) const {
 
 bool KernelState::invalidate_attributes(fs::InodeNumber inode) {
   if (connection.has_ended()) return true;
-  ++attribute_version;
+  ++invalidations_of(inode);
   const int error = connection.device().invalidate_attributes(raw(inode));
   if (error != 0 && error != ENOENT) report_failure(inode, "invalidate the attributes", error);
   if (error == ENOENT) invalidate_when_made(inode);
@@ -49,7 +50,7 @@ Task<void> KernelState::invalidate_unmade() {
     co_await connection.pause(began);
     const auto missing = std::make_shared<std::vector<fs::InodeNumber>>(unmade_);
     const auto tried = std::ssize(unmade_);
-    ++attribute_version;
+    for (const fs::InodeNumber inode : unmade_) ++invalidations_of(inode);
     const auto call = connection.threads().start([&device = connection.device(), missing] {
       std::erase_if(*missing,
                     [&](auto inode) { return device.invalidate_attributes(raw(inode)) == 0; });
@@ -83,17 +84,68 @@ Task<void> KernelState::record_invalidation(std::shared_ptr<BlockingCall> call,
                                             std::vector<Name> dentries, std::uint32_t flags) {
   const TimePoint began = now();
   const OldFiles::Stamp stamp = old_files.stamp();
+  NumberSet<fs::InodeNumber> renewed;
+  for (const Name& name : dentries) {
+    const fs::InodeNumber inode = names.inode_at(name.dentry());
+    if (flags == FUSE_EXPIRE_ONLY &&
+        in_flight.any(began, Effect::renews_name, inode, Range(), reply_timeout)) {
+      renewed.insert(inode);
+    }
+  }
   const int error = co_await ThreadPool::finish(call);
   if (error != 0) co_return report_failure(dentries.front().parent, "invalidate dentries", error);
   for (const Name& name : dentries) {
     if (flags == FUSE_EXPIRE_ONLY) {
       old_files.expired(began, name.dentry(), stamp);
+      // The reply to a revalidation takes no lock, and would give the dentry its timeout back.
+      const fs::InodeNumber inode = names.inode_at(name.dentry());
+      if (!renewed.contains(inode)) names.expired(began, inode, name.dentry());
     } else {
       old_files.removed(began, name.dentry(), stamp);
       names.remove(began, names.inode_at(name.dentry()), name.dentry());
     }
     names.passed_barrier(began, name.parent);
   }
+}
+
+void KernelState::passed_barrier(fs::InodeNumber inode) {
+  inodes.passed_barrier(inode);
+  in_flight.taken(Effect::sets_attributes, inode);
+}
+
+bool KernelState::reply_without_lock(const Request& request, fs::InodeNumber inode) {
+  if (!invalidate_attributes(inode)) return false;
+  const fs::Permissions known = inodes.permissions(inode);
+  const std::uint32_t type = inodes.is_directory(inode) ? S_IFDIR : S_IFREG;
+  const fs::Attributes file{.inode = inode,
+                            .generation = inodes.generation(inode),
+                            .mode = known.mode != 0 ? known.mode : type,
+                            .links = 1,
+                            .uid = known.uid,
+                            .gid = known.gid};
+  if (request.opcode != FUSE_LOOKUP) {
+    connection.replies().with(request, encode_attributes(file, {}));
+  } else if (connection.replies().with(request, encode_entry(file, {})) == 0) {
+    inodes.add(file);
+  }
+  return true;
+}
+
+Route KernelState::route_to(fs::InodeNumber inode) const {
+  Route route{raw(inode), inodes.generation(inode)};
+  if (!inodes.is_directory(inode)) return route;
+  std::vector<PathStep> path;
+  // Last names were recorded at different times, and may form a cycle.
+  for (NumberSet<fs::InodeNumber> passed; inode != connection.root();) {
+    std::optional<Name> name = names.last_name(inode);
+    if (!name || passed.contains(inode)) return route;
+    passed.insert(inode);
+    path.push_back({raw(name->parent), raw(inode), std::move(name->text)});
+    inode = name->parent;
+  }
+  std::ranges::reverse(path);
+  route.path = std::move(path);
+  return route;
 }
 
 Task<bool> KernelState::wait_until_taken(Effect effect, fs::InodeNumber inode) {

@@ -18,16 +18,23 @@
 #include "fuse/cache/policy/replies_in_flight.h"
 #include "fuse/cache/policy/retained_pages.h"
 #include "fuse/connection/connection.h"
+#include "fuse/connection/self_calls.h"
 
 namespace plumeria::fuse {
 
 struct CacheOptions {
   // Of dentries and attributes. It is for_ever if no other mount can change the files.
   Duration timeout{};
-  bool direct_may_map = false;   // The kernel is Linux 6.6 or later.
-  bool caches_absence = true;    // It can invalidate negative dentries.
-  bool allows_idmap = false;     // The ids in requests are unknown, or are those of a mapping.
-  bool keeps_old_files = false;  // They get long_timeout.
+  bool direct_may_map = false;    // The kernel is Linux 6.6 or later.
+  bool caches_absence = true;     // It can invalidate negative dentries.
+  bool allows_idmap = false;      // The ids in requests are unknown, or are those of a mapping.
+  bool expires_dentries = false;  // The kernel knows FUSE_EXPIRE_ONLY.
+  bool opens_by_handle = false;   // See may_open_by_handle().
+
+  // Whether old files get long_timeout.
+  bool keeps_old_files() const {
+    return timeout != for_ever && expires_dentries && opens_by_handle;
+  }
 };
 
 struct CacheStatistics {
@@ -68,6 +75,20 @@ class KernelState {
   // With FUSE_EXPIRE_ONLY in `flags` the dentries stay, and only lose their timeouts.
   std::shared_ptr<BlockingCall> invalidate_dentries(std::vector<Name> dentries,
                                                     std::uint32_t flags = 0);
+  // Counts what can make the kernel ignore the attributes in a reply about the inode. Some inodes
+  // share their counter.
+  std::uint32_t& invalidations_of(fs::InodeNumber inode) {
+    return invalidations_[raw(inode) % invalidations_.size()];
+  }
+  // A caller that has the inode locked in the kernel is waiting for its reply.
+  void passed_barrier(fs::InodeNumber inode);
+  // Answers a LOOKUP or GETATTR of the daemon's own thread without the inode's lock, which may be
+  // at a mount that is busy or dead. The kernel is made to ignore the attributes. Returns false,
+  // without a reply, if the kernel does not have the inode.
+  bool reply_without_lock(const Request& request, fs::InodeNumber inode);
+  // How a thread of the daemon gets to an inode that the kernel has. Only a directory has a path.
+  Route route_to(fs::InodeNumber inode) const;
+
   // Whether there is such a reply in flight.
   bool is_in_flight(Effect effect, fs::InodeNumber inode, Range pages = Range()) {
     return in_flight.any(now(), effect, inode, pages);
@@ -97,8 +118,6 @@ class KernelState {
   RetainedPages retained;
   RepliesInFlight in_flight{state_of};
   CacheStatistics statistics;
-  // Grows with everything that can make the kernel ignore the attributes in a reply, of any inode.
-  std::uint64_t attribute_version = 0;
   TaskScope tasks;        // the background work of all parts
   std::size_t drops = 0;  // the running calls of KernelCache::drop()
   // Another daemon is about to take over. No attributes are cached, and no inodes are pruned.
@@ -111,6 +130,7 @@ class KernelState {
   Task<void> invalidate_unmade();
 
   std::vector<fs::InodeNumber> unmade_;  // invalidate_unmade() runs while there are any.
+  std::array<std::uint32_t, 4093> invalidations_{};
   ThrottledLog log_;
 };
 

@@ -30,6 +30,7 @@ bool LeaseInvalidation::is_in_use(fs::InodeNumber inode) {
 
 Task<void> LeaseInvalidation::invalidate_unused(std::vector<Unused> batch) {
   const fs::InodeNumber first = batch.front().inode;
+  for (const Unused& one : batch) ++kernel_.invalidations_of(one.inode);
   const auto missing = std::make_shared<std::vector<fs::InodeNumber>>();
   const auto call = kernel_.connection.threads().start(
       [&device = kernel_.connection.device(), all = std::move(batch), missing] {
@@ -127,7 +128,6 @@ void LeaseInvalidation::force(const std::vector<fs::InodeNumber>& in_use,
 Task<void> LeaseInvalidation::invalidate_attributes(std::vector<fs::InodeNumber> inodes) {
   std::vector<Unused> batch;
   for (const fs::InodeNumber inode : inodes) batch.push_back({inode, /*keeps_pages=*/true});
-  ++kernel_.attribute_version;
   if (!batch.empty()) co_await invalidate_unused(std::move(batch));
 }
 

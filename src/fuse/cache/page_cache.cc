@@ -148,7 +148,7 @@ Task<bool> PageCache::invalidate_in_rounds(fs::InodeNumber inode, std::vector<Ra
 
 std::shared_ptr<BlockingCall> PageCache::start_invalidation(fs::InodeNumber inode,
                                                             std::vector<Range> ranges) {
-  ++kernel_.attribute_version;
+  ++kernel_.invalidations_of(inode);
   return kernel_.connection.threads().start(
       [&device = kernel_.connection.device(), inode, all = std::move(ranges)] {
         int error = 0;

@@ -154,11 +154,6 @@ bool Replies::may_lock(fs::InodeNumber directory) const {
   });
 }
 
-std::optional<std::uint32_t> Replies::owner_checked(std::uint64_t unique) const {
-  const auto found = unanswered_.find(unique);
-  return found == unanswered_.end() ? std::nullopt : found->second.owner_checked;
-}
-
 const Replies::Unanswered* Replies::find_killable(std::uint64_t unique) const {
   const auto found = unanswered_.find(unique);
   return found != unanswered_.end() && found->second.is_killable ? &found->second : nullptr;

@@ -46,7 +46,6 @@ class Replies {
     std::uint32_t opcode = 0, thread = 0;
     fs::InodeNumber inode{}, new_parent{};
     bool is_killable = true;
-    std::optional<std::uint32_t> owner_checked;
     std::uint32_t uid = 0;
     std::uint64_t lock_owner = 0;
     TimePoint since{};
@@ -92,12 +91,6 @@ class Replies {
   bool may_lock(fs::InodeNumber directory) const;
   // Whether a request that changes a name or looks one up has been waiting since before then.
   bool has_name_request_since(TimePoint then) const;
-
-  // For a caller whose privileges cannot be seen: the owner that the kernel has checked it against.
-  void set_owner_checked(std::uint64_t unique, std::uint32_t owner) {
-    unanswered_.at(unique).owner_checked = owner;
-  }
-  std::optional<std::uint32_t> owner_checked(std::uint64_t unique) const;
 
   // Null if the request is answered, or must not be killed. Valid until the next call.
   const Unanswered* find_killable(std::uint64_t unique) const;

@@ -22,22 +22,34 @@ os::FileDescriptor open_path(const os::FileDescriptor& directory, const std::str
 // What the kernel has, without a request.
 int cached_status(const os::FileDescriptor& file, struct statx& status) {
   constexpr int flags = AT_EMPTY_PATH | AT_STATX_DONT_SYNC;
-  return ::statx(file.get(), "", flags, STATX_SIZE | STATX_INO, &status) == 0 ? 0 : errno;
+  return ::statx(file.get(), "", flags, STATX_BASIC_STATS, &status) == 0 ? 0 : errno;
 }
 
-int reload_once(const os::FileDescriptor& root, const std::string& path, ReloadBy by,
-                std::atomic<std::int64_t>& size) {
-  const os::FileDescriptor file = open_path(root, path);
+int reload(os::FileDescriptor file, ReloadBy by, ReloadProgress& progress) {
   if (!file) return errno;
+  progress.has_file = true;
   // chown(2) without an owner and a group changes nothing, and inotify does not report it.
-  if (by == ReloadBy::setattr &&
+  if ((by == ReloadBy::setattr || by == ReloadBy::barrier) &&
       ::fchownat(file.get(), "", uid_t(-1), gid_t(-1), AT_EMPTY_PATH) != 0) {
     return errno;
   }
+  // This call returns what the reply had, even if the kernel has ignored it.
   struct statx status{};
-  const int error = cached_status(file, status);
-  if (error == 0) size = static_cast<std::int64_t>(status.stx_size);
-  return error;
+  if (by == ReloadBy::getattr &&
+      ::statx(file.get(), "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_MODE, &status) != 0) {
+    return errno;
+  }
+  if (const int error = cached_status(file, status)) return error;
+  file.reset();
+  const std::int64_t ctime = status.stx_ctime.tv_sec * 1'000'000'000 + status.stx_ctime.tv_nsec;
+  progress.result = {.mode = status.stx_mode,
+                     .links = status.stx_nlink,
+                     .uid = status.stx_uid,
+                     .gid = status.stx_gid,
+                     .size = status.stx_size,
+                     .ctime = WallTime{ctime}};
+  progress.has_result = true;
+  return 0;
 }
 
 // Takes `directory` from the root to the end of the path. EXDEV: a mount covers a step.
@@ -100,14 +112,21 @@ bool may_open_by_handle() {
   return !open_by_handle(any, Route()) && errno == ESTALE;
 }
 
-int reload_attributes(const Device& device, const std::string& directory, ReloadBy by,
-                      std::atomic<std::int64_t>& size) {
+int reload_by_name(const Device& device, const std::string& directory, ReloadBy by,
+                   ReloadProgress& progress) {
   const os::FileDescriptor root = device.open_root();
   if (!root) return ENXIO;
   const std::string path = absl::StrCat(directory, "/", ::gettid());
-  const int error = reload_once(root, path, by, size);
+  const int error = reload(open_path(root, path), by, progress);
   open_path(root, path);
   return error;
+}
+
+int reload_by_route(const Device& device, const Route& route, ReloadBy by,
+                    ReloadProgress& progress) {
+  os::FileDescriptor file;
+  if (const int error = reach(device, route, file)) return error;
+  return reload(std::move(file), by, progress);
 }
 
 int walk_path(const Device& device, const std::vector<PathStep>& path) {

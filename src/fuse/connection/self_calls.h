@@ -1,5 +1,5 @@
 // System calls that the daemon makes on its own mount, to have the kernel do what no notification
-// asks for: take a smaller size, move a directory, or revalidate a dentry.
+// asks for: take attributes, move a directory, or revalidate a dentry.
 //
 // Each sends requests to the daemon and sleeps until they are answered. So they run on a thread of
 // the ThreadPool, never on the executor's. They need no capability, only the permission to search
@@ -12,21 +12,10 @@
 #include <string>
 #include <vector>
 
+#include "fs/operations.h"
 #include "fuse/connection/device.h"
 
 namespace plumeria::fuse {
-
-enum class ReloadBy : std::uint8_t {
-  lookup,   // The kernel takes the attributes of a LOOKUP, and keeps no writer out meanwhile.
-  setattr,  // It takes those of an empty SETATTR, for which it waits until nobody writes.
-  peek,     // It takes none, and only shows the size that it has.
-};
-
-// Looks a name up in `directory`, which is in the root. The daemon answers with the file that it
-// wants the kernel to reload. Stores the size that the kernel has afterwards, and then looks the
-// name up once more, so that the daemon can make the kernel drop the dentry.
-int reload_attributes(const Device& device, const std::string& directory, ReloadBy by,
-                      std::atomic<std::int64_t>& size);
 
 struct PathStep {
   std::uint64_t parent = 0, inode = 0;
@@ -43,11 +32,36 @@ int walk_path(const Device& device, const std::vector<PathStep>& path);
 // This call sends no request.
 bool may_open_by_handle();
 
-// The ways to a directory that the kernel has: by its file handle if possible, else by its path.
+// The ways to an inode that the kernel has: by its file handle if possible, else by its path.
 struct Route {
   std::uint64_t inode = 0, generation = 0;
   std::optional<std::vector<PathStep>> path;
 };
+
+enum class ReloadBy : std::uint8_t {
+  lookup,   // The kernel takes the attributes of a LOOKUP, and keeps no writer out meanwhile.
+  getattr,  // The same with a GETATTR.
+  setattr,  // It takes those of an empty SETATTR, for which it waits until nobody writes.
+  peek,     // It takes none, and only shows those that it has.
+  barrier,  // It locks the inode for an empty SETATTR, which the daemon refuses.
+};
+
+// What the thread of a reload tells the executor's thread.
+struct ReloadProgress {
+  std::atomic<bool> has_file = false;
+  std::atomic<bool> has_result = false;
+  // What the kernel has afterwards: size, permissions, links and ctime. Requires: `has_result`.
+  fs::Attributes result;
+};
+
+// Looks a name up in `directory`, which is in the root. The daemon answers with the file that it
+// wants the kernel to reload. At the end the name is looked up once more, so that the daemon can
+// make the kernel drop the dentry.
+int reload_by_name(const Device& device, const std::string& directory, ReloadBy by,
+                   ReloadProgress& progress);
+// The same for an inode that is reached by its route. Requires: `by` is not `lookup`.
+int reload_by_route(const Device& device, const Route& route, ReloadBy by,
+                    ReloadProgress& progress);
 
 // How far revalidate() is with a name. The daemon makes each step but the first.
 enum class Revalidation : std::uint8_t { none, wants_estale, restarted, looks_up };

@@ -10,6 +10,7 @@
 #include <array>
 #include <cerrno>
 #include <cstdlib>
+#include <fstream>
 #include <iterator>
 #include <sstream>
 #include <string>
@@ -57,13 +58,12 @@ std::vector<std::uint32_t> status_ids(std::uint32_t thread, const char* name) {
   return {std::istream_iterator<std::uint32_t>(ids), std::istream_iterator<std::uint32_t>()};
 }
 
-// Whether one of these capabilities, which are among the first 32, is in effect for the id. The
-// map of the daemon's own namespace has its ids inside, that of any other outside.
-bool is_capable(std::uint32_t thread, std::uint32_t any_of, const char* map_name,
-                std::uint32_t id) {
-  if ((status_mask(thread, "CapEff") & any_of) == 0) return false;
+// Whether the thread's user namespace maps the id. The map of the daemon's own namespace has its
+// ids inside, that of any other outside. An idmapped mount shifts ids in an unknown way.
+bool maps_id(std::uint32_t thread, const char* map_name, std::uint32_t id, bool may_be_shifted) {
   const std::string text = read_proc(thread, map_name);
   if (text == read_proc(::getpid(), map_name)) return true;
+  if (may_be_shifted) return false;
   std::istringstream map(text);
   for (std::uint64_t inside = 0, outside = 0, count = 0; map >> inside >> outside >> count;) {
     if (outside <= id && id < outside + count) return true;
@@ -156,12 +156,29 @@ void identify(fs::Caller& caller) {
 
 std::vector<std::uint32_t> groups_of(std::uint32_t thread) { return status_ids(thread, "Groups"); }
 
-bool overrides_owner(std::uint32_t thread, std::uint32_t uid) {
-  return is_capable(thread, 1u << CAP_FOWNER | 1u << CAP_CHOWN, "uid_map", uid);
-}
+fs::Credentials credentials_of(const fs::Caller& caller, const fs::Permissions& file) {
+  const std::uint32_t thread = caller.thread;
+  const std::vector<std::uint32_t> users = status_ids(thread, "Uid");
+  fs::Credentials found{.is_complete = !users.empty() && users.back() == caller.uid};
+  if (!found.is_complete && caller.uid == 0) return fs::Credentials::of_root();
+  if (found.is_complete) found.groups = groups_of(thread);
 
-bool overrides_group(std::uint32_t thread, std::uint32_t gid) {
-  return is_capable(thread, 1u << CAP_FSETID | 1u << CAP_CHOWN, "gid_map", gid);
+  // A thread of the kernel, such as nfsd, has all capabilities while it acts for any user.
+  const bool lacks_ids = caller.uid == unknown_id;
+  const bool are_its_own =
+      found.is_complete || (lacks_ids && status_field(thread, "Kthread") == "0");
+  const std::uint64_t capabilities = are_its_own ? status_mask(thread, "CapEff") : 0;
+  if (capabilities != 0 && maps_id(thread, "uid_map", file.uid, lacks_ids)) {
+    const auto has = [capabilities](int one) { return (capabilities >> one & 1) != 0; };
+    const bool maps_group = maps_id(thread, "gid_map", file.gid, lacks_ids);
+    found.acts_as_owner = has(CAP_FOWNER);
+    found.changes_owners = maps_group && has(CAP_CHOWN);
+    found.keeps_set_id = maps_group && has(CAP_FSETID);
+    found.overrides_mode = maps_group && has(CAP_DAC_OVERRIDE);
+  }
+  found.links_any_file =
+      found.acts_as_owner || std::ifstream("/proc/sys/fs/protected_hardlinks").get() == '0';
+  return found;
 }
 
 }  // namespace plumeria::fuse

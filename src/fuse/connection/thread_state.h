@@ -12,7 +12,7 @@
 
 #include "base/result.h"
 #include "base/time.h"
-#include "fs/operations.h"
+#include "fs/upcalls.h"
 
 namespace plumeria::fuse {
 
@@ -56,9 +56,10 @@ Status check_successor(std::uint32_t process, std::uint32_t uid);
 void identify(fs::Caller& caller);
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);
-// Whether it has CAP_CHOWN, or else CAP_FOWNER (for a group CAP_FSETID), in a user namespace that
-// maps this id (user_namespaces(7)). Requires: `thread` is not 0.
-bool overrides_owner(std::uint32_t thread, std::uint32_t uid);
-bool overrides_group(std::uint32_t thread, std::uint32_t gid);
+// The caller's groups, and its capabilities in a user namespace that maps the ids of the file
+// (user_namespaces(7)). They are incomplete if /proc does not show the thread with the request's
+// user, as for a caller in another PID namespace, below overlayfs or nfsd, or with -o idmap. Root
+// counts as privileged then.
+fs::Credentials credentials_of(const fs::Caller& caller, const fs::Permissions& file);
 
 }  // namespace plumeria::fuse

@@ -8,7 +8,7 @@
 namespace plumeria::fuse {
 namespace {
 
-constexpr std::uint32_t size_attempts_min = 3;
+constexpr std::uint32_t attempts_min = 3;
 
 }  // namespace
 
@@ -20,7 +20,7 @@ Task<AttributeRequests::Found> AttributeRequests::get(Turn& turn, lock::Mode mod
 }
 
 // Between two attempts nothing is pinned, because the caller that is in the way may need the lock.
-Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn) {
+Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
   const fs::InodeNumber inode = turn.inode();
   KernelSizes& sizes = cache_.sizes;
   // A READ cannot wait for a WRITE's invalidation, which may be waiting for the READ's pages. So it
@@ -40,18 +40,26 @@ Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn
       continue;
     }
     bool is_last = false;
-    if (!is_settling() && (!sizes.is_exact(inode, attributes.size) ||
-                           kernel_.inodes.has_other_permissions(attributes))) {
+    if (!is_settling() && !sizes.is_exact(inode, attributes.size)) {
       if (!first_attempt) first_attempt = kernel_.now();
-      is_last = ++attempts >= size_attempts_min &&
-                kernel_.now() - *first_attempt >= stuck_timeout &&
+      is_last = ++attempts >= attempts_min && kernel_.now() - *first_attempt >= stuck_timeout &&
                 !(sizes.may_be_more(inode, attributes.size) &&
                   sizes.may_be_raised(inode, attributes.size));
       co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last, /*extends=*/!is_read);
     }
     if (is_read && !sizes.may_be_more(inode, attributes.size)) co_return found;
     const bool is_exact = sizes.is_exact(inode, attributes.size);
-    const bool is_known = is_exact && !kernel_.inodes.has_other_permissions(attributes);
+    bool is_known = is_exact;
+    if (is_exact && !is_read && !is_settling() && cache_.permissions.need_correction(attributes)) {
+      if (!first_attempt) first_attempt = kernel_.now();
+      using enum KernelPermissions::Outcome;
+      const auto outcome = co_await cache_.permissions.try_to_correct(attributes);
+      is_known = outcome == corrected;
+      is_last = outcome == unreachable || (outcome == ignored && ++attempts >= attempts_min &&
+                                           kernel_.now() - *first_attempt >= cache_timeout_max);
+      // What is in the way may be a truncation that waits for the end of a revoke.
+      if (!is_known && !is_last) turn.wait_for_next_lock();
+    }
     if (!is_settling() && (is_known || is_last)) {
       if (!is_exact) kernel_.report_expired_wait(inode, "the kernel to take the file's size");
       co_return found;
@@ -66,10 +74,20 @@ Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn
 }
 
 Task<void> AttributeRequests::revalidate_size(Request request) {
-  const fs::InodeNumber inode = request.inode;
-  if (!cache_.sizes.may_be_outdated(inode)) co_return;
+  if (cache_.sizes.may_be_outdated(request.inode)) co_await correct(request, request.inode);
+}
+
+Task<void> AttributeRequests::refuse(Request request, fs::InodeNumber inode, Error error) {
+  if (error.code == Errc::stale && !is_killed(request)) {
+    co_await correct(request, inode);
+    if (!is_killed(request)) kernel_.passed_barrier(inode);
+  }
+  replies_.failed(request, error);
+}
+
+Task<void> AttributeRequests::correct(Request request, fs::InodeNumber inode) {
   Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
-  const Found found = co_await get_with_exact_size(turn);
+  const Found found = co_await get_corrected(turn);
   if (found && covers(found->pins, inode) && cache_.sizes.is_exact(inode, found->value.size)) {
     cache_.sizes.is_up_to_date(inode);
   }
@@ -83,7 +101,7 @@ Task<void> AttributeRequests::catch_up(fs::InodeNumber inode) {
 
 Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
   const fs::InodeNumber inode = request.inode;
-  const std::uint64_t version = kernel_.attribute_version;
+  const std::uint32_t invalidations = kernel_.invalidations_of(inode);
   if (cache_.pruner.must_hold_back(request)) co_await cache_.pruner.hold_back(request);
   for (bool is_repeated = false;; is_repeated = true) {
     Task<Status> wait = is_repeated ? cache_.dentries.wait_until_placed(request)
@@ -91,7 +109,7 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
     const Status passable = co_await wait;
     if (!passable) co_return replies_.failed(request, passable.error());
     Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
-    const Found found = co_await get_with_exact_size(turn);
+    const Found found = co_await get_corrected(turn);
     if (!found) co_return replies_.failed(request, found.error());
     if (is_killed(request)) co_return replies_.done(request);
     const fs::Attributes& attributes = found->value;
@@ -100,19 +118,15 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
     const bool is_covered = covers(found->pins, inode);
     const bool is_exact = cache_.sizes.is_exact(inode, attributes.size);
     if (is_exact && is_covered) cache_.sizes.is_up_to_date(inode);
-    if (cache_.must_be_ignored(attributes)) {
-      kernel_.invalidate_attributes(inode);
-    } else {
-      kernel_.inodes.set_owner(attributes);
-    }
-    // The reload has failed. If the kernel ignores this reply too, it would check the caller
-    // against a former mode. After ESTALE it starts the call over.
-    if (kernel_.inodes.has_other_permissions(attributes) && !is_for_handle &&
-        kernel_.attribute_version != version) {
+    if (cache_.must_be_ignored(attributes)) kernel_.invalidate_attributes(inode);
+    // The correction has failed. If the kernel ignored this reply too, it would check the caller
+    // against former permissions. After ESTALE it starts the call over.
+    if (kernel_.inodes.may_have_other_permissions(attributes) && !is_for_handle &&
+        !cache_.permissions.rely_on_reply(request, attributes, invalidations)) {
       co_return replies_.failed(request, ESTALE);
     }
+    kernel_.inodes.replied(attributes);
     cache_.sizes.size_replied(inode, attributes.size);
-    if (inode == kernel_.connection.root()) cache_.sizes.reloader().remember_root(attributes);
     const Duration timeout = cache_.attributes.grant(
         request, attributes, is_covered && cache_.dentries.lets_paths_pass(attributes),
         Effect::caches_attributes);
@@ -182,19 +196,13 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
   const Found done = co_await call;
   failed_writes_.erase(request.thread);
-  // The kernel has checked against a former owner. It looks the path up again, and checks once
-  // more.
-  if (!done && done.error().code == Errc::not_permitted && replies_.owner_checked(request.unique)) {
-    co_return replies_.failed(request, ESTALE);
-  }
+  if (!done && !changes.size) co_return co_await refuse(request, inode, done.error());
   if (!done) co_return replies_.failed(request, done.error());
   if (cache_.sizes.may_be_outdated(inode)) {
     co_await cache_.sizes.make_at_least(inode, done->value.size);
   }
   if (covers(done->pins, inode)) cache_.sizes.is_up_to_date(inode);
-  kernel_.inodes.set_permissions(done->value);
-  kernel_.inodes.set_owner(done->value);
-  if (inode == kernel_.connection.root()) cache_.sizes.reloader().remember_root(done->value);
+  cache_.permissions.will_take(request, done->value);
   cache_.sizes.will_be(request, done->value.size);
   // The kernel takes these attributes even if they are invalidated before the caller runs again. So
   // they get no timeout.

@@ -1,5 +1,5 @@
-// GETATTR, STATX and SETATTR. A reply tells the kernel only a size that it is sure to
-// believe (docs/design/kernel.md, "Sizes").
+// GETATTR, STATX and SETATTR. The kernel is made to take a new size and new permissions before a
+// reply names them (docs/design/kernel.md, "Sizes" and "Permissions").
 #pragma once
 
 #include <map>
@@ -21,11 +21,17 @@ class AttributeRequests : public Handler {
 
   // The attributes of the turn's file, under a lock of at least `mode`.
   Task<Found> get(Turn& turn, lock::Mode mode);
-  // The same, after the kernel was made to believe their size. That can fail for as long as another
-  // caller is changing the file; KernelSizes::is_exact() tells. For a READ it is not raised.
-  Task<Found> get_with_exact_size(Turn& turn);
+  // The same, after the kernel was made to take their size and permissions. That can fail, which
+  // KernelSizes and KernelPermissions tell. For a READ only a size that is too large is corrected.
+  Task<Found> get_corrected(Turn& turn);
+  // Corrects an inode for a request that has no Turn, and nothing pinned. The caller's next use of
+  // the file reports any error.
+  Task<void> correct(Request request, fs::InodeNumber inode);
+  // Fails a request whose caller has the inode locked. After Errc::stale the kernel checks the
+  // caller again, so it gets the true owner first.
+  Task<void> refuse(Request request, fs::InodeNumber inode, Error error);
   // Before a file lock is granted: the kernel uses its own size for the position after an append,
-  // for RWF_APPEND, mappings and sendfile(2). The caller's next use of the file reports any error.
+  // for RWF_APPEND, mappings and sendfile(2).
   Task<void> revalidate_size(Request request);
   // After an operation for which the kernel zeroes pages from the end that it knows: lets it know
   // what other mounts have added.

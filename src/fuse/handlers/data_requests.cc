@@ -28,13 +28,15 @@ bool zeroes(const fuse_fallocate_in& in) {
 
 class Sender final : public fs::Unprivileged {
  public:
-  explicit Sender(const Request& request) : gid_(request.caller.gid), thread_(request.thread) {}
+  explicit Sender(const Request& request) : request_(request) {}
   bool is_in_group(std::uint32_t gid) const override {
-    return gid == gid_ || std::ranges::count(groups_of(thread_), gid) > 0;
+    fs::Caller caller = request_.caller;
+    identify(caller);
+    return gid == caller.gid || std::ranges::count(groups_of(request_.thread), gid) > 0;
   }
 
  private:
-  std::uint32_t gid_, thread_;
+  const Request& request_;
 };
 
 }  // namespace
@@ -70,6 +72,7 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
   const fs::HandleId handle{in.fh};
   co_await cache_.pages.wait_until_discarded(request.inode);
   cache_.pages.closed(request.inode, handle);
+  if (!kernel_.handles.is_open(request.inode)) read_by_pages_.erase(request.inode);
   co_await locks_.released(request.inode, in);
   const Status done = co_await operations_.release(handle);
   replies_.status(request, done);
@@ -84,6 +87,12 @@ Task<void> DataRequests::read(Request request, fuse_read_in in) {
 // mapping of this mount, their holder may be waiting for a reply.
 Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   Result<Bytes> bytes = co_await operations_.read_direct(request.inode, in.offset, in.size);
+  // These bytes may tell their reader that the file has grown. A reader that has locked only a
+  // range takes the whole lock for that only if the file is read through pages too.
+  if (bytes && cache_.sizes.may_have_grown(request.inode) &&
+      (operations_.has_lock(request.inode) || read_by_pages_.contains(request.inode))) {
+    co_await attributes_.correct(request, request.inode);
+  }
   if (is_direct(in) && kernel_.handles.may_have_mapped_pages()) {
     replies_.send_from_pool(request, std::move(bytes));
   } else if (bytes) {
@@ -100,13 +109,24 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
   const Range range = Range::of(in.offset, in.size);
   KernelSizes& sizes = cache_.sizes;
   cache_.pages.new_files().forget(inode);
+  read_by_pages_.insert(inode);
   Turn turn(cache_.gates, inode, {request.unique, DataKind::read, range});
   const auto call = [&](fs::Access access) {
     return operations_.read(inode, in.offset, in.size, access);
   };
   for (std::uint32_t rereads_left = rereads_max;;) {
+    // The bytes may tell their reader that the file has grown. A fault or sendfile(2) beyond the
+    // size that the kernel knows would then fail without a request.
+    if (sizes.may_have_grown(inode)) {
+      const bool is_exclusive = kernel_.handles.may_be_mapped(inode);  // as the read itself needs
+      const auto found =
+          co_await attributes_.get(turn, is_exclusive ? lock::Mode::exclusive : lock::Mode::shared);
+      if (!found) co_return replies_.failed(request, found.error());
+      co_await sizes.catch_up(inode, found->value.size);
+    }
     Result<Bytes> bytes = co_await turn.run(call);
     if (!bytes) co_return replies_.failed(request, bytes.error());
+    if (sizes.may_have_grown(inode)) continue;
     const std::uint64_t end = in.offset + bytes->size();
     // The kernel would zero what the page has beyond the end that it knows. While a WRITE settles,
     // its reply brings the size, and these pages are invalidated before that.
@@ -123,7 +143,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       --rereads_left;
       co_await sizes.make_at_least(inode, end);
     } else if (rereads_left > 0 && is_too_long) {
-      const auto found = co_await attributes_.get_with_exact_size(turn);
+      const auto found = co_await attributes_.get_corrected(turn);
       rereads_left = found && !sizes.may_be_more(inode, found->value.size) ? rereads_left - 1 : 0;
     } else if (is_too_long && sizes.awaits_appender(inode)) {
       // The appender waits for this very page, and would then make its zeros part of the file.
@@ -260,7 +280,7 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   cache_.pages.pending_writes().remove(request.unique);
   const bool may_overshoot = written->offset < in.offset || cache_.sizes.revokes() != revokes;
   if (may_overshoot && is_direct(in) && appends(in)) co_await before_overshoot(turn);
-  if (written->offset != in.offset) cache_.sizes.revoked(inode);
+  if (written->offset != in.offset) cache_.sizes.misplaced_append(inode);
   cache_.sizes.will_be_at_least(request, in.offset + written->written);
   replies_.with(request, fuse_write_out{.size = static_cast<std::uint32_t>(written->written)});
 }

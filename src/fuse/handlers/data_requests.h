@@ -36,6 +36,7 @@ class DataRequests : public Handler {
 
   AttributeRequests& attributes_;
   LockRequests& locks_;
+  NumberSet<fs::InodeNumber> read_by_pages_;  // open files for whose pages a READ has come
 };
 
 }  // namespace plumeria::fuse

@@ -56,8 +56,8 @@ class Dispatcher : public Handler {
   LockRequests locks_{kernel_.connection.executor(), operations_, replies_, attributes_};
   DataRequests data_{cache_, attributes_, locks_};
   Placeholders placeholders_{cache_};
-  NameRequests names_{cache_, placeholders_};
-  XattrRequests xattrs_{cache_};
+  NameRequests names_{cache_, attributes_, placeholders_};
+  XattrRequests xattrs_{cache_, attributes_};
   SyncRequests syncs_{cache_};
   StatfsRequests statfs_{cache_};
   KilledCallers killed_callers_{cache_};

@@ -14,6 +14,8 @@ namespace {
 
 // How often a LOOKUP waits for former names that another mount keeps making.
 constexpr int lookup_waits_max = 3;
+// How often it corrects permissions that another mount keeps changing.
+constexpr int lookup_corrections_max = 2;
 
 absl::flat_hash_set<fs::InodeNumber> covered_by(const std::vector<clerk::Pin>& pins) {
   absl::flat_hash_set<fs::InodeNumber> covered(pins.size());
@@ -39,7 +41,8 @@ fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view 
   if (is_new && kernel_.inodes.is_reused(attributes.inode))
     cache_.dentries.forget(attributes.inode);
   cache_.sizes.entry_replied(attributes, is_new);
-  if (covered.attributes) kernel_.inodes.set_owner(attributes);
+  if (!is_found && !is_new) cache_.permissions.will_take(request, attributes);
+  if (!is_new && kernel_.inodes.may_have_other_permissions(attributes)) covered = {};
   const bool is_old = is_found && covered.attributes && kernel_.is_old(attributes);
   Timeouts timeouts;
   timeouts.name =
@@ -83,26 +86,23 @@ void NameRequests::reply_found(const Request& request, std::string_view name,
   reply_entry(request, name, attributes, covered);
 }
 
-// The file's lock is not taken back from a mount that is using it, or is dead. The kernel is made
-// to ignore the attributes instead.
-void NameRequests::repeat_old_file(const Request& request, std::string_view name,
-                                   fs::InodeNumber inode) {
-  if (!kernel_.invalidate_attributes(inode)) return replies_.failed(request, ENOENT);
-  const fs::Attributes file{.inode = inode,
-                            .generation = kernel_.inodes.generation(inode),
-                            .mode = S_IFREG,
-                            .links = 1,
-                            .uid = kernel_.inodes.owner(inode)};
-  cache_.dentries.replied(request, {request.inode, name}, &file, /*is_covered=*/false);
-  if (replies_.with(request, encode_entry(file, {})) == 0) kernel_.inodes.add(file);
+// Calls such as chmod(2) check their caller right after the LOOKUP. A directory needs no correction
+// for them, because its new owner is announced (fs/namespace/directory_renames.h).
+bool NameRequests::needs_correction(const fs::Attributes& file) {
+  return !S_ISDIR(file.mode) && cache_.permissions.need_correction(file);
 }
 
 Task<void> NameRequests::repeat_what_is_held(Request request, std::string name) {
   const fs::Dentry dentry{request.inode, name};
   for (fs::InodeNumber held; (held = kernel_.names.inode_at(dentry)) != no_inode;) {
-    if (kernel_.old_files.expiring_at(dentry) == held && kernel_.once_old.contains(held) &&
+    const bool has_known_type =
+        kernel_.once_old.contains(held) || kernel_.inodes.permissions(held).mode != 0;
+    if (kernel_.old_files.expiring_at(dentry) == held && has_known_type &&
         !kernel_.inodes.is_reused(held)) {
-      co_return repeat_old_file(request, name, held);
+      if (!kernel_.reply_without_lock(request, held)) break;
+      const fs::Attributes file{.inode = held};
+      cache_.dentries.replied(request, dentry, &file, /*is_covered=*/false);
+      co_return;
     }
     const Made found = co_await operations_.getattr(held);
     if (!found) break;
@@ -119,8 +119,17 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   const fs::Dentry dentry{request.inode, name};
   const bool is_own = dentries.is_own(request);
   auto found = co_await operations_.lookup(request.inode, name);
+  const TimePoint began = kernel_.now();
+  int corrections_left = is_own ? 0 : lookup_corrections_max;
   for (int waits_left = is_own ? 0 : lookup_waits_max; found && !is_killed(request);) {
     const std::optional<fs::Attributes> file = found->attributes;
+    if (file && corrections_left > 0 && needs_correction(*file)) {
+      --corrections_left;
+      found->pins.clear();
+      co_await attributes_.correct(request, file->inode);
+      found = co_await operations_.lookup(request.inode, name);
+      continue;
+    }
     fs::InodeNumber awaited = file ? file->inode : no_inode;
     if (!file || dentries.may_give(request, dentry, *file, covers(found->pins, awaited))) {
       awaited = waits_left == lookup_waits_max ? dentries.displaced(dentry, awaited) : no_inode;
@@ -131,8 +140,19 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
       co_return placeholders_.reply(request, name, *file);
     }
     found->pins.clear();
-    const bool is_settled = co_await dentries.settle(awaited, holder_timeout);
-    waits_left = is_settled ? waits_left - 1 : 0;
+    // A placeholder would make the kernel drop a true dentry, with what is mounted on it. So a link
+    // that the kernel has gets one only if the work on the file's other names stays blocked.
+    const bool is_known_link = file && !S_ISDIR(file->mode) && awaited == file->inode &&
+                               kernel_.names.inode_at(dentry) == awaited;
+    const bool has_links =
+        file && !S_ISDIR(file->mode) && awaited == file->inode && file->links > 1;
+    const bool is_settled =
+        co_await dentries.settle(awaited, is_known_link ? reply_timeout : holder_timeout);
+    if (!is_settled || kernel_.now() - began > history_timeout) {
+      waits_left = 0;
+    } else if (!is_known_link && !has_links) {
+      --waits_left;
+    }
     found = co_await operations_.lookup(request.inode, name);
   }
   if (!found) co_return replies_.failed(request, found.error());
@@ -169,6 +189,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in) {
     fuse_entry_out head{};  // Without an inode, the kernel only passes the name on.
     if (entry.attributes && !is_beyond_root(entry.name, entry.inode) &&
         !cache_.must_be_ignored_in_entry(*entry.attributes) &&
+        !needs_correction(*entry.attributes) &&
         cache_.dentries.may_give(request, {request.inode, entry.name}, *entry.attributes,
                                  covered.contains(entry.inode))) {
       head = add_entry(request, entry.name, *entry.attributes,
@@ -221,8 +242,17 @@ Task<void> NameRequests::symlink(Request request, std::string name, std::string 
   reply_made(request, name, made);
 }
 
+// The kernel looks at a file's set-id bits, then refreshes the inode, and only then locks it. So
+// its check of those bits counts only in the second try of a call.
 Task<void> NameRequests::link(Request request, fs::InodeNumber inode, std::string name) {
-  const Made made = co_await operations_.link(inode, request.inode, name, request.unique);
+  cache_.permissions.locked_by(request, inode);
+  std::optional<fs::Permissions>& checked = request.caller.checked;
+  if (checked && checked->raises_privileges() && !is_second_create(request, name)) checked.reset();
+  const Made made = co_await operations_.link(inode, request.inode, name, request.caller);
+  if (!made && made.error().code == Errc::stale) {
+    refused_creates_[{request.inode, name}] = kernel_.now();
+    co_return co_await attributes_.refuse(request, inode, made.error());
+  }
   reply_made(request, name, made);
 }
 

@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "fuse/handlers/attribute_requests.h"
 #include "fuse/handlers/handler.h"
 #include "fuse/handlers/placeholders.h"
 #include "fuse/takeover/saved_session.h"
@@ -14,8 +15,8 @@ namespace plumeria::fuse {
 
 class NameRequests : public Handler {
  public:
-  NameRequests(CacheParts& cache, Placeholders& placeholders)
-      : Handler(cache), placeholders_(placeholders) {}
+  NameRequests(CacheParts& cache, AttributeRequests& attributes, Placeholders& placeholders)
+      : Handler(cache), attributes_(attributes), placeholders_(placeholders) {}
 
   Task<void> lookup(Request request, std::string name);
   Task<void> readdir(Request request, fuse_read_in in);
@@ -49,13 +50,14 @@ class NameRequests : public Handler {
                    Covered covered);
   bool may_cache_name(const Request& request, std::string_view name,
                       const fs::Covered<fs::Attributes>& made);
-  void repeat_old_file(const Request& request, std::string_view name, fs::InodeNumber inode);
+  bool needs_correction(const fs::Attributes& file);
   Task<void> repeat_what_is_held(Request request, std::string name);
   void reply_made(const Request& request, std::string_view name, const Made& made);
   bool is_beyond_root(std::string_view name, fs::InodeNumber inode) const;
   void refuse_creation(const Request& request, const std::string& name, const Error& error);
   bool is_second_create(const Request& request, const std::string& name);
 
+  AttributeRequests& attributes_;
   Placeholders& placeholders_;
   // The names whose creation was refused with ESTALE, and when.
   std::map<std::pair<fs::InodeNumber, std::string>, TimePoint> refused_creates_;

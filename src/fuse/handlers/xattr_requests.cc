@@ -93,7 +93,8 @@ Task<void> XattrRequests::list(Request request, std::uint32_t size) {
 Task<void> XattrRequests::change(Request request, Task<Status> operation) {
   const Status done = co_await operation;
   if (!is_killed(request)) cache_.attributes.changed(request.inode);
-  replies_.status(request, done);
+  if (!done) co_return co_await attributes_.refuse(request, request.inode, done.error());
+  replies_.done(request);
 }
 
 Task<void> XattrRequests::set(Request request, fuse_setxattr_in in, std::string name, Bytes value) {

@@ -4,13 +4,15 @@
 #include <optional>
 #include <string>
 
+#include "fuse/handlers/attribute_requests.h"
 #include "fuse/handlers/handler.h"
 
 namespace plumeria::fuse {
 
 class XattrRequests : public Handler {
  public:
-  using Handler::Handler;
+  XattrRequests(CacheParts& cache, AttributeRequests& attributes)
+      : Handler(cache), attributes_(attributes) {}
 
   // `size`: the bytes that the caller's buffer holds; 0: it asks for the length.
   Task<void> get(Request request, std::uint32_t size, std::string name);
@@ -23,6 +25,8 @@ class XattrRequests : public Handler {
   Task<void> get_quota(Request request, std::uint32_t size);
   Task<void> get_other(Request request, std::uint32_t size, std::string name);
   Task<void> change(Request request, Task<Status> operation);
+
+  AttributeRequests& attributes_;
 };
 
 // The reply to GETXATTR. `size` is as above.

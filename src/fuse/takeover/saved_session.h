@@ -62,6 +62,7 @@ struct SavedSession {
   fs::Attributes root;  // as the kernel has them, without size and times
   std::string private_directory;
   std::vector<SavedInode> inodes;
+  std::vector<SavedPermissions> permissions;
   std::vector<SavedSize> sizes;
   std::vector<fs::InodeNumber> closed_with_pages;  // Open files have none.
   std::vector<SavedName> names;
@@ -93,6 +94,7 @@ struct SavedSession {
     section(13, lock_users);
     section(14, placeholders, placeholders_given, refused_creates, failed_writes);
     section(16, sync_loss, users_told);
+    section(17, permissions);
     section(51, loss_notices, mappers);
   }
 };

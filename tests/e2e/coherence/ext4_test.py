@@ -7,8 +7,8 @@ import os
 import unittest
 
 import harness
-from harness import run
-from harness.comparison import CACHE_TIMEOUT, OLD_AGE, Comparison
+from harness import NOBODY, run
+from harness.comparison import CACHE_TIMEOUT, OLD_AGE, Comparison, User
 from harness.confined import UserCase, mount_in_container
 from harness.host_disk import HostDisk
 
@@ -80,8 +80,8 @@ class DaemonsOfAUser(UserCase):
 
     def compare(self, **options):
         (self.home / "fuse.conf").write_text("user_allow_other\n")
-        compare(self.world, self.pair("-o", "allow_other"), "noatime,nosuid", keeps_top_open=True,
-                **options)
+        compare(self.world, self.pair("-o", "allow_other"), "noatime,nosuid",
+                daemon=User(NOBODY, NOBODY, ()), **options)
 
     def test_quiet(self):
         self.compare()

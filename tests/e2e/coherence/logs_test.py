@@ -32,6 +32,21 @@ class Logs(harness.SharedCase):
 
         harness.together(work, count=len(steps), seconds=self.seconds)
 
+    def test_who_reads_in_a_header_that_the_file_has_grown_finds_its_new_end(self):
+        """As the readers of LMDB do. Neither a mapping nor sendfile(2) asks for the size."""
+        writer = self.open(self.a / "base", os.O_CREAT | os.O_RDWR)
+        os.ftruncate(writer, mmap.PAGESIZE)
+        reader, direct = self.open(self.b / "base", os.O_RDONLY), self.open(self.b / "base")
+        sink = self.open("/dev/null", os.O_WRONLY)
+        with mmap.mmap(reader, mmap.PAGESIZE, prot=mmap.PROT_READ) as header:
+            ways = (lambda: header[:8], lambda: os.pread(reader, 8, 0),
+                    lambda: os.pread(direct, 8, 0))
+            for number, read_header in enumerate(sorted(ways * 20, key=ways.index), start=1):
+                os.pwrite(writer, b"record", number * 20_000)
+                os.pwrite(writer, b"%8d" % (number * 20_000), 0)
+                self.assertEqual(int(read_header()), number * 20_000)
+                self.assertEqual(os.sendfile(sink, reader, number * 20_000, 100), 6, number)
+
     def test_a_log_that_is_truncated_elsewhere_shows_no_zeros(self):
         self.follow_a_log_beside((0.1, lambda: os.truncate(self.a / "log", 0)))
 

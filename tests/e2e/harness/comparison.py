@@ -4,7 +4,7 @@ Each call goes to one of the mounts and then to a local ext4, and both results m
 calls do not overlap, so there is only one right result. They come in bursts on one file, and often
 repeat an earlier change, because a stale cache shows when a file changes back and forth.
 
-EXCEPTIONS names the only differences that are accepted. All of them refuse what ext4 allows.
+EXCEPTIONS names the only differences that are accepted. None of them grants more than ext4.
 """
 import collections
 import contextlib
@@ -34,6 +34,12 @@ EXCEPTIONS = {
     "descriptor of an unidentified caller":
         "A daemon in a container or with -o idmap cannot repeat the kernel's check against an "
         "outdated owner or group. It gives ESTALE, and the next try must have the right result.",
+    "set-group-id and invisible groups":
+        "FUSE does not tell a caller's supplementary groups. So a change by a caller that the "
+        "daemon cannot see clears a set-group-id bit that has no effect, and that ext4 would keep.",
+    "directory that is closed to the daemon":
+        "The daemon of a user cannot correct the kernel's inode below a directory that it may not "
+        "search. The new owner can get EPERM, and anybody ESTALE. A later try must be right.",
 }
 
 User = collections.namedtuple("User", "uid gid groups")
@@ -187,6 +193,7 @@ def symlink(file, target):
 
 # Linux decides about these by the owner that it has cached.
 OWNERS_CALLS = (os.chmod, os.chown, set_times, set_list, os.removexattr, link)
+CLEARING_CALLS = (append, install, allocate, os.truncate, os.chown, os.lchown)  # of set-id bits
 WITH_TWO_NAMES = (link, exchange, os.rename)
 
 
@@ -213,14 +220,14 @@ def permissions_of(fd):
 class Comparison:
     """One run. `tops` are the empty roots of the mounts, and `local` is an empty directory of ext4.
 
-    is_busy:        jobs on all mounts keep changing the directories, and looking at the files
-    identifies:     the daemons see their callers' groups and privileges
-    keeps_top_open: everybody may always search the root, as the daemon of a user requires
+    is_busy:    jobs on all mounts keep changing the directories, and looking at the files
+    identifies: the daemons see their callers' groups and privileges
+    daemon:     the User who has mounted, and who may always search the root
     """
 
-    def __init__(self, tops, local, seed, is_busy=False, identifies=True, keeps_top_open=False):
+    def __init__(self, tops, local, seed, is_busy=False, identifies=True, daemon=ROOT):
         self.tops, self.local, self.seed = [str(top) for top in tops], str(local), seed
-        self.is_busy, self.identifies, self.keeps_top_open = is_busy, identifies, keeps_top_open
+        self.is_busy, self.identifies, self.daemon = is_busy, identifies, daemon
         self.random = random.Random(seed)
         self.held, self.history = [], []
         self.changes = collections.defaultdict(lambda: collections.deque(maxlen=4))
@@ -235,28 +242,56 @@ class Comparison:
             except OSError as error:
                 return errno.errorcode[error.errno]
 
+    def is_closed_to_daemon(self, file):
+        """Whether the way to the file, or the file itself, has a directory that it cannot reach."""
+        if self.daemon == ROOT:
+            return False
+        path = os.path.realpath(path_of(file.local) if isinstance(file, Held)
+                                else f"{self.local}/{file}")
+        found = self.local_status(file)
+        directory = path if found and stat.S_ISDIR(found.st_mode) else os.path.dirname(path)
+        with acting_as(self.daemon):
+            return not os.path.exists(directory)
+
+    def exception_for(self, refusal, call, file, is_closed):
+        """The name of the exception that explains a wrong refusal, if there is one."""
+        by_descriptor = isinstance(file, Held) and call in OWNERS_CALLS
+        if refusal == "ESTALE" and by_descriptor and not self.identifies:
+            return "descriptor of an unidentified caller"
+        if refusal == "EPERM" and by_descriptor and file.is_outdated:
+            return "descriptor of the new owner"
+        if refusal in ("EPERM", "ESTALE") and is_closed:
+            return "directory that is closed to the daemon"
+        return None
+
+    def both_results(self, mount, user, call, file, arguments):
+        """Makes one call on a mount and on ext4, and makes up for the EXCEPTIONS."""
+        here, local = (file.here, file.local) if isinstance(file, Held) else (file, file)
+        top, before = self.tops[mount], self.local_status(file)
+        is_closed = any(map(self.is_closed_to_daemon, (file, *arguments[:call in WITH_TWO_NAMES])))
+        if (call is os.chmod and arguments[0] & stat.S_ISGID and before and
+                before.st_gid in (user.gid, *user.groups) and
+                self.exception_for("EPERM", call, file, is_closed)):
+            self.exceptions["set-group-id through a descriptor"] += 1
+            self.attempt(ROOT, top, os.stat, here, ())
+        found = self.attempt(user, top, call, here, arguments)
+        wanted = self.attempt(user, self.local, call, local, arguments)
+        if found != wanted and (exception := self.exception_for(found, call, file, is_closed)):
+            self.exceptions[exception] += 1
+            while self.attempt(ROOT, top, os.stat, here, ()) == "ESTALE":
+                time.sleep(0.001)
+            found = self.attempt(user, top, call, here, arguments)
+        if not self.identifies and call in CLEARING_CALLS and before and (
+                before.st_mode & 0o42010 == stat.S_ISGID and before.st_gid in user.groups):
+            self.exceptions["set-group-id and invisible groups"] += 1
+            self.attempt(ROOT, top, os.chmod, here, (self.local_status(file).st_mode & 0o7777,))
+        return found, wanted
+
     def compare(self, mount, user, call, file, *arguments):
-        """Makes one call on a mount and on ext4. `file` is a name or a Held."""
+        """Demands the same result from a mount and from ext4. `file` is a name or a Held."""
         held = file if isinstance(file, Held) else None
         mount = held.mount if held else mount
-        may_lag = held and held.is_outdated and call in OWNERS_CALLS
-        if may_lag and call is os.chmod and arguments[0] & stat.S_ISGID and (
-                held.seen[2] in (user.gid, *user.groups)):
-            self.exceptions["set-group-id through a descriptor"] += 1
-            os.stat(held.here)
-
-        def here():
-            return self.attempt(user, self.tops[mount], call, held.here if held else file, arguments)
-
-        found = here()
-        wanted = self.attempt(user, self.local, call, held.local if held else file, arguments)
-        if found == "ESTALE" and held and call in OWNERS_CALLS and not self.identifies:
-            self.exceptions["descriptor of an unidentified caller"] += 1
-            found = here()
-        elif found == "EPERM" != wanted and may_lag:
-            self.exceptions["descriptor of the new owner"] += 1
-            os.stat(held.here)
-            found = here()
+        found, wanted = self.both_results(mount, user, call, file, arguments)
         if call is os.open and isinstance(found, int) and isinstance(wanted, int):
             self.held.append(Held(file, mount, arguments[0], found, wanted))
             found = wanted = f"fd{found}"
@@ -275,8 +310,9 @@ class Comparison:
     def follow_held_files(self, mount):
         for held in self.held:
             before, held.seen = held.seen, permissions_of(held.local)
-            if before not in (None, held.seen) and stat.S_ISREG(before[0]) and mount != held.mount:
-                held.is_outdated = True
+            if before not in (None, held.seen) and mount != held.mount:
+                # The new owner of a directory is announced to all mounts that have it.
+                held.is_outdated |= stat.S_ISREG(before[0]) or self.is_closed_to_daemon(held)
 
     def local_status(self, file):
         with contextlib.suppress(OSError):
@@ -295,7 +331,7 @@ class Comparison:
         is_directory = found and stat.S_ISDIR(found.st_mode)
         mode = pick(DIRECTORY_MODES if is_directory else FILE_MODES)
         permissions = "7" + "".join(pick("057777" if is_directory else "04567") for _ in range(5))
-        if self.keeps_top_open and found and os.path.samestat(found, os.stat(self.local)):
+        if self.daemon != ROOT and found and os.path.samestat(found, os.stat(self.local)):
             mode, permissions = mode | stat.S_IXOTH, permissions[:5] + "5"
         which = pick((ACCESS_LIST, ACCESS_LIST, DEFAULT_LIST)) if is_directory else ACCESS_LIST
         uid, gid = pick(USERS).uid, pick(USERS).gid

@@ -28,8 +28,8 @@ add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_moun
 
 add_on_a_pool(memstore monitoring/dashboard TIER full SAMPLE)
 add_on_a_pool(memstore monitoring/metrics TIER full SAMPLE)
-foreach(program coherence/model coherence/names coherence/order crash/crash crash/lease posix/basic
-    posix/posix posix/space posix/xattrs)
+foreach(program coherence/ext4 coherence/model coherence/names coherence/order crash/crash
+    crash/lease posix/basic posix/posix posix/space posix/xattrs)
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()
 add_on_a_pool(memstore commands/snapshot_directory TIER full SAMPLE)
@@ -51,6 +51,7 @@ foreach(program coherence/claims coherence/data coherence/locks coherence/model
   add_on_a_pool(bluestore ${program} TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
 endforeach()
 add_on_a_pool(memstore commands/take_over TIER long)
+add_on_a_pool(bluestore coherence/ext4 TIER long ENVIRONMENT PLUMERIA_CALLS=20000)
 add_on_a_pool(memstore commands/upgrading TIER long)
 foreach(program commands/earlier_version commands/previous_release commands/quota commands/scrub
     pool/faults pool/outages pool/snapshot)

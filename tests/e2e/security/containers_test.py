@@ -151,7 +151,7 @@ def read_as_nobody(path):
 class RootOutOfReach(harness.Case):
     """The daemon makes calls on its own mount, which begin at the root directory."""
 
-    def assert_private_at_once(self, reader, there, errors=(errno.EACCES,)):
+    def assert_private_at_once(self, reader, there):
         """The new size makes the kernel ignore the reply that has the new mode."""
         for name in sorted(os.listdir(there))[:3]:
             self.assertEqual(reader.do(read_as_nobody, name), b"public")
@@ -159,7 +159,7 @@ class RootOutOfReach(harness.Case):
             (there / name).write_text("a longer secret")
             with self.assertRaises(OSError) as refused:
                 reader.do(read_as_nobody, name)
-            self.assertIn(refused.exception.errno, errors)
+            self.assertEqual(refused.exception.errno, errno.EACCES)
 
     def public_files(self, *options):
         """A server and two mounts, which have `files` and `work` in the directory `part`."""
@@ -205,8 +205,8 @@ class RootOutOfReach(harness.Case):
         stopped.signal(signal.SIGSTOP)
         remover.begin(os.unlink, a / "victim")
         self.assertFalse(remover.is_done(0.3))
-        self.assert_private_at_once(reader, there, (errno.EACCES, errno.ESTALE))
-        self.assertIn("gave up waiting for the root directory", a.messages())
+        self.assert_private_at_once(reader, there)
+        self.assertNotIn("gave up waiting for the root directory", a.messages())
         stopped.signal(signal.SIGCONT)
         remover.result()
 

@@ -65,6 +65,11 @@ void InodeNames::timed_out(TimePoint when, fs::InodeNumber inode, fs::Dentry den
   found->second.usable_until = std::max(found->second.usable_until, when);
 }
 
+void InodeNames::expired(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry) {
+  const auto found = by_inode_.find({inode, hash_of(dentry)});
+  if (found != by_inode_.end() && found->second.given <= when) found->second.usable_until = {};
+}
+
 void InodeNames::remove(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry) {
   const auto found = by_inode_.find({inode, hash_of(dentry)});
   if (found == by_inode_.end() || found->second.given > when) return;

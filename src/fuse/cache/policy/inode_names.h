@@ -53,6 +53,9 @@ class InodeNames {
   // The name has a long timeout, so no barrier counts for it until timed_out() or remove().
   void keep_active(fs::InodeNumber inode, fs::Dentry dentry);
   void timed_out(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
+  // The kernel has ended the dentry's timeout under its directory's lock, at `when` or later. Does
+  // nothing if a reply has given it since.
+  void expired(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
   // The kernel has dropped or moved the dentry under its directory's lock, at `when` or later. Does
   // nothing if a reply has given it since.
   void remove(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
@@ -67,9 +70,18 @@ class InodeNames {
   std::vector<Name> names_of(fs::InodeNumber inode) const;
   // The active names of the inode other than `but`.
   std::vector<Name> active_names(fs::InodeNumber inode, fs::Dentry but) const;
+  bool is_active(fs::InodeNumber inode, fs::Dentry dentry) const {
+    const auto found = by_inode_.find({inode, hash_of(dentry)});
+    return found != by_inode_.end() && is_active(found->second);
+  }
   // When a reply last gave this name. Requires: it is among names_of().
   TimePoint given_at(fs::InodeNumber inode, fs::Dentry dentry) const {
     return by_inode_.at({inode, hash_of(dentry)}).given;
+  }
+  // Until when the kernel may use this name without a LOOKUP, unless it has a long timeout.
+  // Requires: it is among names_of().
+  TimePoint usable_until(fs::InodeNumber inode, fs::Dentry dentry) const {
+    return by_inode_.at({inode, hash_of(dentry)}).usable_until;
   }
   // Whether the inode was given under another name than `but` after `when`.
   bool is_given_since(TimePoint when, fs::InodeNumber inode, fs::Dentry but) const;

@@ -1,8 +1,15 @@
-// The inodes that the kernel has. Each reply that names an inode adds a lookup, and FORGET takes
-// lookups away. Does no I/O.
+// The inodes that the kernel has, and the mode, owner, group and link count that it has for each
+// (docs/design/kernel.md, "Permissions"). Each reply that names an inode adds a lookup, and FORGET
+// takes lookups away. Does no I/O.
 //
-// Invariant  An inode is here exactly as long as it has lookups. The root has none of its own.
-// Memory     24 bytes for an inode to which nothing happens.
+// The kernel may ignore the attributes of most replies. So a reply with new permissions makes the
+// record uncertain, until a thread of the daemon has seen them in the kernel:
+//
+//   certain ── replied() with other permissions ──► uncertain ── confirm(), will_take() ──► certain
+//
+// Invariant  An inode is here exactly as long as it has lookups. The root has none of its own, but
+//            always has a record of its permissions.
+// Memory     32 bytes for an inode to which nothing happens.
 #pragma once
 
 #include <cstdint>
@@ -17,18 +24,33 @@ namespace plumeria::fuse {
 
 class KnownInodes {
  public:
-  // A reply names the file. Returns whether the kernel did not have it before.
+  // A reply names the file, as in replied(). Returns whether the kernel did not have it before.
   bool add(const fs::Attributes& attributes);
   // Returns whether these were its last lookups.
   bool remove(fs::InodeNumber inode, std::uint64_t count);
 
-  // The kernel is sure to take the mode, owner and group of these attributes.
-  void set_permissions(const fs::Attributes& attributes);
-  // The kernel is given this owner, unless it ignores the reply.
-  void set_owner(const fs::Attributes& attributes);
-  std::uint32_t owner(fs::InodeNumber inode) const;
-  // Whether it may have another mode, owner or group for this regular file.
-  bool has_other_permissions(const fs::Attributes& attributes) const;
+  // A reply has these attributes, and the kernel may take or ignore them.
+  void replied(const fs::Attributes& attributes);
+  // The reply to a SETATTR or LINK has them. The kernel takes them before it unlocks the inode.
+  void will_take(const fs::Attributes& attributes);
+  // The kernel was seen to have them. Does nothing if a reply has had other permissions since.
+  void confirm(const fs::Attributes& attributes);
+  // The kernel is going to take one off its link count.
+  void will_drop_link(fs::InodeNumber inode);
+  // A caller that has the inode locked in the kernel is waiting for its reply. So no other call is
+  // between its check of the owner and its request.
+  void passed_barrier(fs::InodeNumber inode);
+
+  // Whether the kernel may have another mode, owner or group for this file.
+  bool may_have_other_permissions(const fs::Attributes& attributes) const;
+  // Whether it may count fewer links. It would then take the file for removed too early.
+  bool may_have_fewer_links(const fs::Attributes& attributes) const;
+  // The permissions of the last reply. The mode is 0 if they are not known.
+  fs::Permissions permissions(fs::InodeNumber inode) const;
+  // The owner, group and special mode bits against which the kernel has checked a request that
+  // arrives now, and whose caller has the inode locked. Nothing if they have changed since the last
+  // barrier, because the check may have come before the change.
+  std::optional<fs::Permissions> checked_against(fs::InodeNumber inode) const;
 
   bool contains(fs::InodeNumber inode) const { return inodes_.contains(inode); }
   bool is_directory(fs::InodeNumber inode) const;
@@ -37,33 +59,46 @@ class KnownInodes {
   // to that one, so the count does not show that the kernel has the present file.
   bool is_reused(fs::InodeNumber inode) const;
   std::vector<fs::InodeNumber> all() const;
-
   // Packs idle entries. To be called now and then.
   void pack() { inodes_.pack(); }
 
-  // For a take-over.
-  std::vector<SavedInode> save() const;
+  // For a take-over. Daemons before 1.2 save no permissions, which are then uncertain.
+  void save(std::vector<SavedInode>& inodes, std::vector<SavedPermissions>& permissions) const;
   void restore(const SavedInode& saved);
+  void restore(const SavedPermissions& saved);
 
  private:
+  struct Record {
+    std::uint32_t uid = 0, gid = 0, links_min = 0;
+    std::uint16_t mode = 0;
+    bool is_certain : 1 = true;
+    bool needs_barrier : 1 = false;
+    bool is_reused : 1 = false;
+
+    fs::Permissions permissions() const { return {mode, uid, gid}; }
+    void set(fs::Permissions permissions);
+  };
   struct Known {
     std::uint64_t count = 0, generation = 0;
-    std::uint32_t owner = 0;
-    std::uint16_t permissions = 0;  // a checksum
-    bool is_directory = false, is_reused = false;
+    Record record;
   };
   struct Packed {
     fs::InodeNumber inode{};
-    std::uint32_t count = 0, generation = 0, owner = 0;
-    std::uint16_t permissions = 0;
-    bool is_directory = false, is_reused = false;
+    std::uint32_t count = 0, generation = 0;
+    Record record;
 
     static std::optional<Packed> of(fs::InodeNumber inode, const Known& known);
     fs::InodeNumber key() const { return inode; }
-    Known value() const { return {count, generation, owner, permissions, is_directory, is_reused}; }
+    Known value() const { return {count, generation, record}; }
   };
+  static_assert(sizeof(Packed) == 32);
+
+  // Null if the kernel does not have the inode, or has another generation than the one given.
+  const Record* find(fs::InodeNumber inode, std::optional<std::uint64_t> generation = {}) const;
+  Record* edit(fs::InodeNumber inode, std::optional<std::uint64_t> generation = {});
+
   PackedMap<fs::InodeNumber, Known, Packed> inodes_;
-  std::uint32_t owner_of_root_ = 0;
+  Record root_;
 };
 
 }  // namespace plumeria::fuse

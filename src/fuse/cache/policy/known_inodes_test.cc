@@ -53,11 +53,51 @@ TEST(KnownInodesTest, TheRootIsADirectoryWithoutAnyLookup) {
 TEST(KnownInodesTest, ALaterLookupDoesNotSettleThePermissions) {
   KnownInodes known;
   known.add(attributes_of(S_IFREG | 0644));
-  EXPECT_FALSE(known.has_other_permissions(attributes_of(S_IFREG | 0644)));
+  EXPECT_FALSE(known.may_have_other_permissions(attributes_of(S_IFREG | 0644)));
   known.add(attributes_of(S_IFREG | 0600));
-  EXPECT_TRUE(known.has_other_permissions(attributes_of(S_IFREG | 0600)));
-  known.set_permissions(attributes_of(S_IFREG | 0600));
-  EXPECT_FALSE(known.has_other_permissions(attributes_of(S_IFREG | 0600)));
+  EXPECT_TRUE(known.may_have_other_permissions(attributes_of(S_IFREG | 0600)));
+  known.confirm(attributes_of(S_IFREG | 0600));
+  EXPECT_FALSE(known.may_have_other_permissions(attributes_of(S_IFREG | 0600)));
+}
+
+TEST(KnownInodesTest, AChangeBackIsAChange) {
+  for (const fs::InodeNumber which : {inode, fs::root_inode}) {
+    const fs::Attributes closed{.inode = which, .mode = S_IFDIR | 0700};
+    const fs::Attributes open{.inode = which, .mode = S_IFDIR | 0755};
+    KnownInodes known;
+    known.add(closed);
+    known.replied(open);
+    EXPECT_TRUE(known.may_have_other_permissions(closed));
+    known.confirm(closed);  // It was seen before the last reply was taken.
+    EXPECT_TRUE(known.may_have_other_permissions(closed));
+  }
+}
+
+TEST(KnownInodesTest, ANewOwnerCountsForChecksOnlyAfterABarrier) {
+  KnownInodes known;
+  fs::Attributes file = attributes_of(S_IFREG);
+  known.add(file);
+  file.uid = 7;
+  known.replied(file);
+  known.passed_barrier(inode);
+  known.confirm(file);
+  EXPECT_FALSE(known.checked_against(inode));
+  known.passed_barrier(inode);
+  EXPECT_EQ(known.checked_against(inode), file.permissions());
+}
+
+TEST(KnownInodesTest, AReplyThatMayBeIgnoredAddsNoLink) {
+  KnownInodes known;
+  fs::Attributes file = attributes_of(S_IFREG);
+  file.links = 1;
+  known.add(file);
+  file.links = 2;
+  known.replied(file);
+  EXPECT_TRUE(known.may_have_fewer_links(file));
+  known.will_take(file);
+  EXPECT_FALSE(known.may_have_fewer_links(file));
+  known.will_drop_link(inode);
+  EXPECT_TRUE(known.may_have_fewer_links(file));
 }
 
 TEST(KnownInodesTest, PackingLosesNothing) {

@@ -66,10 +66,37 @@ std::vector<fs::InodeNumber> OldFiles::revoked(TimePoint now, fs::InodeNumber fi
   return directories;
 }
 
+std::vector<fs::InodeNumber> OldFiles::expire_short_names(TimePoint now, fs::InodeNumber inode) {
+  std::vector<fs::InodeNumber> directories;
+  for (const Name& name : names_.names_of(inode)) {
+    const TimePoint times_out = names_.usable_until(inode, name.dentry());
+    if (times_out <= now || uncovered_at(name.dentry()) != no_inode) continue;
+    Entry entry{.since = now, .due = now, .is_uncovered = false, .times_out = times_out};
+    if (const auto earlier = take(now, name.dentry(), stamp_)) {
+      entry.since = earlier->since;
+      entry.due = std::min(now, earlier->due);
+      entry.times_out = std::max(times_out, earlier->times_out);
+    }
+    entry.file = inode;
+    entry.stamp = ++stamp_;
+    put(name.dentry(), entry);
+    directories.push_back(name.parent);
+  }
+  return directories;
+}
+
+void OldFiles::drop_timed_out(TimePoint now, fs::InodeNumber directory) {
+  while (due_at(directory) <= now) {
+    const Name first = due(now, directory, 1).front();
+    if (find(first.dentry())->times_out > now) return;
+    take(now, first.dentry(), stamp_);
+  }
+}
+
 bool OldFiles::renamed(TimePoint now, fs::Dentry from, fs::Dentry to, bool is_exchange) {
   const auto move = [&](const Entry& entry, fs::Dentry dentry) {
     const TimePoint since = entry.is_uncovered ? now : entry.since;
-    put(dentry, {entry.file, since, entry.due, ++stamp_, entry.is_uncovered});
+    put(dentry, {entry.file, since, entry.due, ++stamp_, entry.is_uncovered, entry.times_out});
   };
   const std::optional<Entry> source = take(now, from, stamp_), target = take(now, to, stamp_);
   if (source) move(*source, to);
@@ -120,7 +147,8 @@ fs::InodeNumber OldFiles::uncovered_at(fs::Dentry dentry) const {
 // The pauses double, so a stalled thread leaves a name stale for no longer than it was stalled.
 void OldFiles::expired(TimePoint when, fs::Dentry dentry, Stamp stamp) {
   const std::optional<Entry> entry = take(when, dentry, stamp);
-  if (!entry || (!entry->is_uncovered && when - entry->since >= stall_max)) return;
+  if (!entry || entry->times_out != TimePoint::max()) return;
+  if (!entry->is_uncovered && when - entry->since >= stall_max) return;
   Duration pause = options_.timeout;
   while (!entry->is_uncovered && 2 * pause <= when - entry->since) pause *= 2;
   put(dentry, {entry->file, entry->since, when + pause, ++stamp_, /*is_uncovered=*/false});
@@ -133,7 +161,9 @@ void OldFiles::removed(TimePoint when, fs::Dentry dentry, Stamp stamp) {
 std::vector<SavedLink> OldFiles::save(const std::vector<SavedName>& names) const {
   std::vector<SavedLink> all;
   for (const auto& [parent, directory] : directories_) {
-    for (const auto& [name, entry] : directory.entries) all.push_back({parent, name, entry.file});
+    for (const auto& [name, entry] : directory.entries) {
+      if (entry.times_out == TimePoint::max()) all.push_back({parent, name, entry.file});
+    }
   }
   for (const SavedName& name : names) {
     if (name.is_current && covered_.contains(name.link.inode)) all.push_back(name.link);

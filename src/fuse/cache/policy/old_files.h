@@ -9,6 +9,9 @@
 // The caller lets no path through a directory while a name in it is due. Expiry is repeated because
 // a reply in flight can give the name its timeout back.
 //
+// The names of other files are expired at a revoke too, so that a call by path learns the file's
+// new owner from a LOOKUP. They soon time out anyway, so they are expired only once.
+//
 // Ownership  Borrows the InodeNames, in which it keeps uncovered names active.
 // Memory     A few bits for a file whose lock is held, and about 150 bytes for a name to expire.
 #pragma once
@@ -46,6 +49,11 @@ class OldFiles {
   // The file's lock is revoked. Returns the directories whose attributes must be invalidated.
   // `with_lease`: all locks may be lost.
   std::vector<fs::InodeNumber> revoked(TimePoint now, fs::InodeNumber file, bool with_lease);
+  // Makes those names of the inode due whose short timeout may still be running. Returns the
+  // directories whose attributes must be invalidated.
+  std::vector<fs::InodeNumber> expire_short_names(TimePoint now, fs::InodeNumber inode);
+  // Forgets the names of the directory that are due, but have timed out by themselves.
+  void drop_timed_out(TimePoint now, fs::InodeNumber directory);
   // This mount has renamed, and InodeNames knows. The kernel moves dentries with their timeouts.
   // Returns whether a name to expire has moved, so that both directories must be invalidated.
   bool renamed(TimePoint now, fs::Dentry from, fs::Dentry to, bool is_exchange);
@@ -84,6 +92,7 @@ class OldFiles {
     TimePoint due{};
     Stamp stamp = 0;
     bool is_uncovered = true;
+    TimePoint times_out = TimePoint::max();  // for a name with a short timeout
   };
   struct Directory {
     absl::btree_map<std::string, Entry> entries;

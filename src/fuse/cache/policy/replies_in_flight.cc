@@ -9,9 +9,13 @@ void RepliesInFlight::sent(TimePoint now, std::uint32_t thread, Effect effect,
   if (now >= next_sweep_) {  // Nothing tells that a thread has ended.
     next_sweep_ = now + reply_timeout;
     const TimePoint old = now - cache_timeout_max;
-    absl::erase_if(callers_, [now](const auto& entry) {
-      return now - entry.second.answered >= entry.second.kept_for;
-    });
+    for (auto at = callers_.begin(); at != callers_.end();) {
+      const auto entry = at++;
+      if (entry->second.answered <= old &&
+          progress_of(now, entry->first, entry->second, cache_timeout_max) == Progress::taken) {
+        callers_.erase(entry);
+      }
+    }
     absl::erase_if(unseen_, [old](const auto& entry) { return entry.second.first <= old; });
   }
   if (thread == 0) {
@@ -23,7 +27,8 @@ void RepliesInFlight::sent(TimePoint now, std::uint32_t thread, Effect effect,
   Caller& caller = callers_[thread];
   caller.replies.push_back({effect, inode, pages});
   caller.answered = now;
-  if (effect == Effect::pads_page) caller.kept_for = stall_max;  // No timeout would heal this.
+  // No timeout would heal these.
+  if (effect == Effect::pads_page || effect == Effect::sets_attributes) caller.kept_for = stall_max;
   caller.cpu_time.reset();
 }
 

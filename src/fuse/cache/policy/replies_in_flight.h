@@ -31,6 +31,7 @@ enum class Effect : std::uint8_t {
   raises_size,        // It would raise a size that has been made smaller meanwhile.
   fills_pages,        // It unlocks pages that have been read.
   pads_page,          // It fills the last page up with zeros, and only then looks at the size.
+  sets_attributes,    // It overwrites the attributes of an inode, even if it has newer ones.
 };
 
 class RepliesInFlight {

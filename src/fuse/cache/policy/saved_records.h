@@ -14,11 +14,21 @@ struct SavedInode {
   fs::InodeNumber inode{};
   std::uint64_t lookups = 0, generation = 0;
   std::uint32_t owner = 0;
-  std::uint16_t permissions = 0;  // a checksum of mode, owner and group
+  std::uint16_t permissions = 0;  // a checksum of mode, owner and group, for daemons before 1.2
   bool is_directory = false, is_reused = false;
   void fields(auto& wire) {
     wire(inode, lookups, generation, owner, permissions, is_directory, is_reused);
   }
+};
+
+// The record of an inode's permissions in KnownInodes.
+struct SavedPermissions {
+  fs::InodeNumber inode{};
+  std::uint32_t uid = 0, gid = 0, links_min = 0;
+  std::uint16_t mode = 0;
+  bool is_certain = false, needs_barrier = true;
+
+  void fields(auto& wire) { wire(inode, uid, gid, links_min, mode, is_certain, needs_barrier); }
 };
 
 // The bounds of the size that the kernel believes a regular file to have.
