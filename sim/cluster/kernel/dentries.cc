@@ -175,11 +175,17 @@ Task<Result<std::string>> Kernel::true_path_of(InodeNumber directory) {
     CO_TRY(auto found, co_await operations_->getattr(inode));
     found.pins.clear();
     const InodeNumber parent = found.value.parent;
-    CO_TRY(const auto listing, co_await operations_->readdir(parent, 0, 1u << 20, false));
-    const auto entry = std::ranges::find(listing.value, inode, &fs::DirectoryEntry::inode);
-    if (entry == listing.value.end() || entry->name == "." || entry->name == "..")
-      co_return fail(Errc::stale);
-    path = path.empty() ? entry->name : entry->name + "/" + path;
+    std::vector<std::string> name(1, names_.last_name(inode).value_or(fuse::Name()).text);
+    CO_TRY(auto known, co_await operations_->find_names(parent, name));
+    known.pins.clear();
+    if (known.value.front() != inode) {
+      CO_TRY(const auto listing, co_await operations_->readdir(parent, 0, 1u << 20, false));
+      const auto entry = std::ranges::find(listing.value, inode, &fs::DirectoryEntry::inode);
+      if (entry == listing.value.end() || entry->name == "." || entry->name == "..")
+        co_return fail(Errc::stale);
+      name.front() = entry->name;
+    }
+    path = path.empty() ? name.front() : name.front() + "/" + path;
     inode = parent;
   }
   co_return path;
