@@ -285,6 +285,7 @@ class Locks(harness.Case):
         self.assertEqual(holder.wait(LEASE + 10), 0)
         self.assertEqual(self.state_of(left), "S")
 
+    @harness.timed
     def test_a_command_stands_still_while_its_lease_is_not_renewed(self):
         holder = self.holder("exclusive", "n", "sh -c 'echo $$; exec sleep 100'")
         command = int(holder.stdout.readline())

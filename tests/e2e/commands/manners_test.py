@@ -159,6 +159,7 @@ class Outage(harness.Case):
                         codes += (1,)
                     self.assertIn(process.returncode, (-number, 128 + number, *codes), message)
 
+    @harness.timed
     def test_a_background_job_of_a_script_ends_on_sigint(self):
         self.stop_server()
         waiting = self.start("snapshot", "list", self.server.address, "--timeout", "1h",
@@ -167,6 +168,7 @@ class Outage(harness.Case):
         waiting.send_signal(signal.SIGINT)
         self.assertEqual(waiting.wait(harness.limit(2)), -signal.SIGINT)
 
+    @harness.timed
     def test_a_lock_is_not_kept_for_want_of_a_server(self):
         self.server.stop()
         self.server = self.world.serve(self.server.store, lease=600, port=self.server.port)
@@ -178,6 +180,7 @@ class Outage(harness.Case):
         holder.terminate()
         self.assertEqual(holder.wait(harness.limit(5)), -signal.SIGTERM)
 
+    @harness.timed
     def test_a_mount_ends_unless_that_would_lose_changes(self):
         clean = self.world.mount(self.server, "clean")
         (clean / "synced").write_text("synced")

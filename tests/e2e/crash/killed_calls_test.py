@@ -191,6 +191,7 @@ class KilledCalls(harness.Case):
         self.assertEqual((os.listdir(self.b / "lives"), os.listdir(self.b / "dies")), (["new"], []))
 
     @harness.not_on_a_pool("needs `serve`")
+    @harness.timed
     def test_df_gives_the_last_figures_until_the_server_is_back(self):
         self.pair(lease=120)
         asking = self.hands()

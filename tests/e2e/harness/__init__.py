@@ -14,6 +14,7 @@ Environment:
   PLUMERIA_QUICK=1     The first tier of ./test: no slow tests, shorter loads, and time limits that
                        only catch hangs.
   PLUMERIA_TIMED       1: only the tests that need an idle machine. 0: only the others.
+  PLUMERIA_ALONE=1     Nothing else runs on the machine, so time limits are tight (see limit()).
   PLUMERIA_LONG=1      Longer loads, and different seeds each time.
   PLUMERIA_SEED        Repeats the run with this seed.
   PLUMERIA_POOL        memstore, bluestore or erasure: the stores are on a Ceph cluster of that
@@ -46,6 +47,7 @@ TREE = pathlib.Path(__file__).resolve().parents[3]
 PLUMERIA = os.environ.get("PLUMERIA", str(TREE / "build/release/plumeria"))
 LONG = os.environ.get("PLUMERIA_LONG") == "1"
 QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
+ALONE = os.environ.get("PLUMERIA_ALONE") == "1"
 CONTAINED = os.environ.get("PLUMERIA_CONTAINED") == "1"
 BUSY = int(os.environ.get("PLUMERIA_BUSY", 0))
 CLONE_NEWPID = 0x20000000
@@ -77,8 +79,8 @@ def slow(test):
 
 
 def timed(test):
-    """Marks a test, or a class of tests, with a tight limit(). Where limits count, nothing else
-    runs beside it."""
+    """Marks a test, or a class of tests, whose limit() is a promise of the product. From the full
+    tier on it runs alone, so that the limit is tight."""
     test.is_timed = True
     return test
 
@@ -99,9 +101,9 @@ def short_lease(seconds):
 
 
 def limit(seconds):
-    """How long something may take. The first tier must not fail on a busy machine, so it only
-    looks for hangs."""
-    return max(seconds, HANG_SECONDS) if QUICK else seconds
+    """How long something may take. Only a test that has the machine to itself is held to `seconds`.
+    Any other must not fail because the machine is busy, so it only looks for hangs."""
+    return seconds if ALONE and not QUICK else max(seconds, HANG_SECONDS)
 
 
 def wait_until(condition, seconds, what):

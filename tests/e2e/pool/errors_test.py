@@ -65,6 +65,7 @@ class Errors(PoolCase):
             "-o", keyring)
         return "--ceph-user", name, "--ceph-keyring", keyring
 
+    @harness.timed
     def test_no_monitor(self):
         conf = self.world.directory / "ceph.conf"
         address = f"127.0.0.1:{harness.free_port()}"

@@ -42,7 +42,7 @@ class Tutorial(harness.Case):
         for title, pattern in PRINTED.items():
             self.assertRegex(said[title], f"(?ms){pattern}", title)
         minutes, seconds = re.search(r"real\s+(\d+)m([\d.]+)s", said["Kill a mount"]).groups()
-        self.assertLess(int(minutes) * 60 + float(seconds), LEASE + REPLAY)
+        self.assertLess(int(minutes) * 60 + float(seconds), harness.limit(LEASE + REPLAY))
         self.eventually(lambda: not machine.processes(), 30, "all daemons have ended")
 
 
