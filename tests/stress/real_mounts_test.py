@@ -134,6 +134,7 @@ os.posix_spawn("/bin/true", ["true"], {{}},
                            "it has forked")
         return sleeper.pid, lambda: fifo.write_bytes(b"")
 
+    @harness.timed
     def test_a_thread_that_stays_asleep_is_named(self):
         pid, wake = self.start_sleeper()
         try:

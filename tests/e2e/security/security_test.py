@@ -70,6 +70,7 @@ class Security(harness.Case):
                         raise ConnectionError("closed")
         harness.wait_until(lambda: server.messages().count("TLS: ") > before, 10, "a line about it")
 
+    @harness.timed
     def test_a_certificate_that_is_missing_is_told(self):
         """At once, by every command, on whichever side it is missing."""
         clear = self.world.serve(self.world.mkfs("clear"))
@@ -85,7 +86,7 @@ class Security(harness.Case):
                             ["lock", "shared", "n", "--store", server.address]):
                 rest = ["--", "true"] if command[0] == "lock" else []
                 done = run(PLUMERIA, *command, *identity, *rest, env=without, check=False,
-                           timeout=8)
+                           timeout=harness.limit(8))
                 self.assertEqual(done.returncode, 5, done.stderr)
                 for word in (server.address, *words):
                     self.assertIn(word, done.stderr, command)
