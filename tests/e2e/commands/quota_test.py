@@ -213,13 +213,20 @@ class Shared(harness.Case):
     @harness.slow
     def test_a_tree_in_use_is_counted_although_the_walker_dies(self):
         a, b = self.start(2, harness.short_lease(3))
-        for number in range(500):
-            os.makedirs(b / f"old/{number % 20}/{number}")
         loads = self.start_loads(b)
-        with subprocess.Popen([PLUMERIA, "quota", "set", a, "--bytes", "1G"]):
-            self.eventually(lambda: run(PLUMERIA, "quota", "show", b, check=False).stdout, 60,
-                            "the walk has begun")
-            self.crash_and_mount_again()
+        # If the walk ends before the kill, the next attempt has a larger tree.
+        for size in (500 << attempt for attempt in range(7)):
+            for number in range(size):
+                os.makedirs(b / f"old{size}/{number % 20}/{number}")
+            with subprocess.Popen([PLUMERIA, "quota", "set", a, "--bytes", "1G"]):
+                self.eventually(lambda: run(PLUMERIA, "quota", "show", b, check=False).stdout, 60,
+                                "the walk has begun")
+                self.crash_and_mount_again()
+            if quota("show", b).get("unfinished"):
+                break
+            quota("remove", b)
+        else:
+            self.fail("no walk was interrupted")
         self.assertNotIn("unfinished", quota("set", a, "--bytes", "1G"))
         go_on(*loads)
         for load in loads:
