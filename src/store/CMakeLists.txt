@@ -3,7 +3,7 @@ add_layer(store
   SOURCES directory/control_files.cc directory/directory_store.cc
     directory/directory_store_changes.cc directory/directory_store_opening.cc
     directory/directory_store_overflow.cc directory/directory_store_records.cc
-    directory/directory_store_snapshots.cc
+    directory/directory_store_snapshots.cc directory/failed_blocks.cc
     directory/history_file.cc directory/overflow_files.cc directory/segment_files.cc
     directory/segment_index.cc directory/slot_file.cc directory/snapshots/cow_extents.cc
     directory/snapshots/snapshot_files.cc directory/snapshots/stored_snapshot.cc

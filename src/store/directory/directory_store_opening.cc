@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "store/directory/directory_store_state.h"
+#include "store/directory/failed_blocks.h"
 
 namespace plumeria::stores {
 namespace {
@@ -14,14 +15,15 @@ namespace {
 // Drops the cached pages of the files in `dir`. After a breakdown each file is first synced on its
 // own, because syncing a whole file system whose disk still fails can make it read-only for good.
 // Pages that cannot be written are dropped anyway.
-Status drop_cached_in(const std::string& dir, bool had_broken) {
+Status drop_cached_in(const std::string& dir, const DirectoryStore::Options& options) {
   TRY(const std::vector<std::string> names, os::names_in(dir));
   for (const std::string& name : names) {
     const std::string path = absl::StrCat(dir, "/", name);
-    if (had_broken) {
+    if (options.had_broken) {
       if (const auto file = os::open_file(path, O_RDONLY)) (void)os::sync_data(file->get(), path);
     }
     os::drop_cached(path);
+    if (!options.read_only) discard_failed_blocks(path);
   }
   return {};
 }
@@ -35,10 +37,10 @@ Status sync_and_drop_cache(const std::string& store, const ControlFiles& directo
   if (!options.read_only && !options.had_broken && !directory.sync_host_file_system()) {
     TRY_STATUS(directory.sync_host_file_system());
   }
-  TRY_STATUS(drop_cached_in(segment_directory(store, regions_directory), options.had_broken));
+  TRY_STATUS(drop_cached_in(segment_directory(store, regions_directory), options));
   const std::string snapshots = store + "/snapshots/";
   for (const std::string& name : os::names_in(snapshots).value_or(std::vector<std::string>())) {
-    (void)drop_cached_in(snapshots + name, options.had_broken);
+    (void)drop_cached_in(snapshots + name, options);
   }
   return {};
 }
@@ -91,7 +93,7 @@ Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
     // There may be many data segments, so this is done only now that the disk has accepted a write,
     // and not at every attempt to reopen.
     for (int dir = 0; options.had_broken && dir < regions_directory; ++dir) {
-      (void)drop_cached_in(segment_directory(path, dir), true);
+      (void)drop_cached_in(segment_directory(path, dir), options);
     }
     TRY_STATUS(snapshots.tidy(directory.was_clean()));
     if (!snapshots.any()) TRY_STATUS(directory.set_format(store_format_plain));

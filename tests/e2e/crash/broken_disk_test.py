@@ -77,8 +77,6 @@ class BrokenDisk(harness.Case):
         mount = self.world.mount(store, "m")
         kept = {"old": b"old" * MIB}
         write(mount / "old", kept["old"])
-        # If the very first write of the log's second header fails, ext4 cannot read it afterwards.
-        write(mount / "old", kept["old"])
         for _ in range(2):
             disk.fail()
             self.write_until_it_fails(mount, kept)
@@ -116,42 +114,71 @@ class BrokenDisk(harness.Case):
         mount.umount()
         self.world.fsck(store)
 
-    def test_a_server_begins_anew_and_its_mounts_lose_nothing(self):
+    def serve_two_mounts(self):
         disk = ThinDisk(self.world)
         store = disk.path / "store"
         run(PLUMERIA, "mkfs", store, "--log-size", "4M")
         server = self.world.serve(store, lease=2)
-        a, b = self.world.mount(server, "a"), self.world.mount(server, "b")
-        kept = {}
-        # If the very first write of a page of the version table fails, ext4 cannot read it either.
-        for mount in (a, b) * 2:
-            write(mount / f"old-{mount.path.name}", b"old")
-            for other in a, b:
-                run("ls", "-l", other.path)
-        run("sync", "-f", disk.path)
-        disk.fail()
+        return disk, server, [self.world.mount(server, name) for name in "ab"]
+
+    def write_across_a_failure(self, disk, server, mounts, restarts=1):
+        """Returns the files that were synced, and the errors of the others."""
+        kept, errors = {}, []
 
         def work(mount):
             for i in range(60):
                 name, content = f"{mount.path.name}{i}", os.urandom(MIB // 2)
-                write(mount / name, content)
-                kept[name] = content
+                try:
+                    write(mount / name, content)
+                    kept[name] = content
+                except OSError as error:
+                    errors.append(error.errno)
 
-        workers = [threading.Thread(target=work, args=(mount,)) for mount in (a, b)]
+        disk.fail()
+        workers = [threading.Thread(target=work, args=(mount,)) for mount in mounts]
         for worker in workers:
             worker.start()
-        self.eventually(lambda: "beginning anew" in server.messages(), 30, "the disk fails")
+        self.eventually(lambda: server.messages().count("beginning anew") >= restarts, 60,
+                        "the disk fails")
         disk.work_again()
         for worker in workers:
             worker.join(60)
-        self.assertEqual(len(kept), 120, "a mount has lost something")
-        for mount in (a, b):
+        self.assertEqual(len(kept) + len(errors), 120, "a call hangs")
+        return kept, errors
+
+    def check_and_stop(self, server, mounts, kept):
+        for mount in mounts:
             self.check_kept(mount, kept)
             self.assertEqual(mount.status()["mount"]["rejoins"], 0)
             mount.umount()
         self.assertTrue(server.alive())
         server.stop()
-        self.world.fsck(store)
+        self.world.fsck(server.store)
+
+    def test_a_server_begins_anew_and_its_mounts_lose_nothing(self):
+        disk, server, mounts = self.serve_two_mounts()
+        # These hand-overs write the pages of the version table. The next test does without them.
+        for mount in mounts * 2:
+            write(mount / f"old-{mount.path.name}", b"old")
+            for other in mounts:
+                run("ls", "-l", other.path)
+        run("sync", "-f", disk.path)
+        kept, errors = self.write_across_a_failure(disk, server, mounts)
+        self.assertEqual(errors, [])
+        self.check_and_stop(server, mounts, kept)
+
+    def test_on_a_new_store_calls_may_fail_but_nothing_synced_is_lost(self):
+        """Here the writes that fail are the first ones of their pages, of the version table and of
+        what the server's replays write. ext4 then cannot read those pages either, until the server
+        has discarded them (src/store/directory/failed_blocks.h). Meanwhile a call may get EIO."""
+        disk, server, mounts = self.serve_two_mounts()
+        kept, errors = self.write_across_a_failure(disk, server, mounts, restarts=3)
+        print(f"{len(errors)} of 120 files have failed")
+        self.assertLessEqual(set(errors), {errno.EIO})
+        for mount in mounts:
+            kept[mount.path.name] = os.urandom(MIB)
+            write(mount / mount.path.name, kept[mount.path.name])
+        self.check_and_stop(server, mounts, kept)
 
     def test_a_host_file_system_that_gives_up(self):
         """It is read-only from one moment to the next, for good."""
