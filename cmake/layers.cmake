@@ -4,6 +4,7 @@
 # that needs no kernel, and tsan those of the layers with threads.
 set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan or tsan")
 set(PLUMERIA_LAYERS_WITH_THREADS os http store bench disk diskd fuse access shell cli)
+set(PLUMERIA_MARKS_DIRECTORY ${CMAKE_BINARY_DIR}/marks)
 
 # Everything that the tests of this build directory run, and what those of the first tier do.
 add_custom_target(test_programs)
@@ -78,6 +79,14 @@ function(add_program_test)
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON ENVIRONMENT PLUMERIA_ALONE=1)
   elseif(NOT ARG_WAITS)
     set_tests_properties(${name} PROPERTIES PROCESSORS 2)
+  endif()
+  # For tests/marks. Paths that only a planted fault or the timing of real mounts leads to do not
+  # count as reached.
+  if(variant STREQUAL release AND NOT ARG_TIER STREQUAL long
+      AND ARG_LABELS MATCHES "^(unit|sim|lock)$")
+    set_property(TEST ${name} APPEND PROPERTY
+      ENVIRONMENT PLUMERIA_MARKS=${PLUMERIA_MARKS_DIRECTORY}/${name})
+    set_property(GLOBAL APPEND PROPERTY PLUMERIA_RECORDED_TESTS ${name})
   endif()
   # What takes longest begins first, so that no CPU is idle at the end.
   if(ARG_COST)
