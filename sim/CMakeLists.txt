@@ -124,6 +124,8 @@ add_unit_tests(sim_cluster NAME sim_fsync
   SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
     world/tell_run.cc
   SANITIZER_TIER full)
+add_unit_tests(sim_cluster NAME sim_ending
+  SOURCES scenarios/crashes/ending_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_quotas
   SOURCES scenarios/quotas/limits_test.cc scenarios/quotas/recovery_test.cc
     scenarios/quotas/walk_test.cc world/tell_run.cc
@@ -161,10 +163,6 @@ add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-5
   VARIANTS asan LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
 add_program_test(NAME sim.lasting_long COMMAND ${lasting} --seeds 31-2000
   TIER long LABELS sim TIMEOUT 6000 COST 500 BUILDS plumeria-sim)
-# A mount is destroyed while a revoke waits for a pin of its write-back.
-add_program_test(NAME sim.seed_1543
-  COMMAND plumeria-sim --quiet --seed 1543 --workload files --fault all --lock-servers 2
-  VARIANTS asan LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
 # Thousands of calls for each seed, every answer compared with the reference.
 add_program_test(NAME sim.long_histories
   COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-200

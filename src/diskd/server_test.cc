@@ -6,6 +6,7 @@
 
 #include <list>
 
+#include "base/testing/test_marks.h"
 #include "disk/remote_disk.h"
 #include "disk/test_contract.h"
 #include "disk/wire.h"
@@ -441,6 +442,22 @@ TEST_P(FactTest, GarbageEndsTheConnectionAndNothingElse) {
   simulation.run_for(1s);
   EXPECT_GT(network.count().breaks, 50u);
   EXPECT_TRUE(wait(remote->usage()));
+}
+
+TEST_P(FactTest, AClientWhoseSessionWasEvictedOpensAnotherAndLosesNothing) {
+  crash_server(Unflushed::kept);
+  start_server({.sessions_max = 1});
+  auto remote = connect();
+  ASSERT_TRUE(wait(direct->admit(me)));
+  ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
+  const auto rival = connect();
+  const char* const mark = "remote disk: the server does not know the session";
+  const std::uint64_t before = times_reached(mark);
+  ASSERT_TRUE(write(*remote, {segment, 512}, bytes(1)));
+  EXPECT_GT(times_reached(mark), before);
+  restart_server(Unflushed::dropped);
+  ASSERT_TRUE(wait(remote->flush()));
+  EXPECT_EQ(medium.peek_durable({segment, 0}, 1024), bytes(1, 1024));
 }
 
 TEST_P(FactTest, IdleSessionsOfGoneClientsAreDropped) {

@@ -8,20 +8,13 @@
 #include "base/coro/async.h"
 #include "base/number.h"
 #include "base/testing/fault.h"
-#include "base/testing/rare.h"
+#include "base/testing/test_marks.h"
 #include "lock/layout.h"
 #include "lockd/members/groups.h"
 #include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::servers_test {
 namespace {
-
-std::uint64_t times(std::string_view text) {
-  for (const RareMark* mark = rare_marks(); mark != nullptr; mark = mark->next()) {
-    if (mark->text() == text) return mark->times();
-  }
-  return 0;
-}
 
 Task<void> take_one(clerk::Clerk* clerk, LockName name, std::vector<clerk::Pin>* pins,
                     std::size_t* taken) {
@@ -149,9 +142,9 @@ std::size_t ServersTest::claimed_twice(std::uint64_t seed) {
 
 TEST_F(ServersTest, TwoServersClaimOneGroup) {
   const std::string_view mark = "clerk: a message of a server that does not have this lock";
-  const std::uint64_t ignored = times(mark);
+  const std::uint64_t ignored = times_reached(mark);
   for (std::uint64_t seed = 1; seed <= 10; ++seed) EXPECT_EQ(claimed_twice(seed), 0u);
-  EXPECT_GT(times(mark), ignored);
+  EXPECT_GT(times_reached(mark), ignored);
 }
 
 using PlantedServersDeathTest = ServersTest;

@@ -279,6 +279,7 @@ void Locks::carry_out(const Effect& effect) {
       handler_->revoke_begins(effect.name, effect.mode);
       break;
     case Effect::Kind::prepare_release:
+      CHECK(!is_abandoned_);
       calls_->spawn(prepare_release(effect.name, effect.mode));
       break;
     case Effect::Kind::revoke_ended:
