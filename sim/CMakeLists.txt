@@ -200,9 +200,13 @@ foreach(store disk pool)
   add_program_test(NAME sim.mixed_${store}_long COMMAND ${mixed} --seeds 11-1000
     TIER long LABELS sim TIMEOUT 6000 COST 400 BUILDS plumeria-sim)
 endforeach()
-# A disk that fails for a while. Histories of files take the judge long.
+# A disk that fails for a while. At full speed the judge gives up on a third of the histories of
+# names, so most of those are short ones.
 add_program_test(NAME sim.disk_errors_names
-  COMMAND plumeria-sim --quiet --fault disk --workload names --seeds 2-7
+  COMMAND plumeria-sim --quiet --fault disk --workload names --mounts 2 --slowness 64 --seeds 1-60
+  TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+add_program_test(NAME sim.disk_errors_names_busy
+  COMMAND plumeria-sim --quiet --fault disk --workload names --mounts 3 --seed 1
   TIER full LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
 add_program_test(NAME sim.disk_errors_files
   COMMAND plumeria-sim --quiet --fault disk --workload files --seeds 1-4

@@ -6,6 +6,7 @@
 //   --workload NAME                           of sim/cluster/runs/run.h; default: by the seed
 //   --fault NAME                              of sim/cluster/faults/trouble.h; default: by the seed
 //   --calls N                                 of the workload tree; default: 400
+//   --slowness N                              clients pause N times as long: shorter histories
 //   --features A,B|none                       of the workload mixed; default: by the seed
 //   --quota                                   all files count for a quota; not for mixed
 //   --lock-servers N                          processes of `lockd`; default: by the seed
@@ -47,6 +48,7 @@ struct Arguments {
   std::string workload, fault, plant, trim_above;
   bool twice = false, trace = false, quiet = false, embedded = false, quota = false;
   std::size_t mounts = 0;
+  int slowness = 1;
   std::optional<std::size_t> lock_servers;
   std::optional<std::uint64_t> calls;
   std::optional<std::vector<std::string>> features;
@@ -78,6 +80,7 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   const std::vector<Trouble> troubles = drawn_troubles(options.store);
   options.trouble = troubles[random.below(troubles.size())];
   options.mounts = arguments.mounts;
+  options.slowness = arguments.slowness;
   options.calls = arguments.calls;
   options.has_quota = arguments.quota;
   if (!arguments.trim_above.empty()) {
@@ -121,6 +124,7 @@ std::string hint_for(const RunOptions& options, const Arguments& arguments) {
   if (options.embedded) hint += " --embedded";
   if (options.has_quota) hint += " --quota";
   if (options.mounts != 0) absl::StrAppend(&hint, " --mounts ", options.mounts);
+  if (options.slowness != 1) absl::StrAppend(&hint, " --slowness ", options.slowness);
   if (options.calls) absl::StrAppend(&hint, " --calls ", *options.calls);
   absl::StrAppend(&hint, " --lock-servers ", options.lock_servers);
   if (!arguments.trim_above.empty()) {
@@ -262,6 +266,9 @@ int main(const std::vector<std::string>& words) {
       if (!trouble_of(arguments.fault)) return complain("no fault: " + words[i]);
     } else if (word == "--calls") {
       arguments.calls = std::strtoull(words[++i].c_str(), nullptr, 10);
+    } else if (word == "--slowness") {
+      arguments.slowness = std::atoi(words[++i].c_str());
+      if (arguments.slowness < 1) return complain("no slowness: " + words[i]);
     } else if (word == "--mounts") {
       arguments.mounts = std::strtoull(words[++i].c_str(), nullptr, 10);
     } else if (word == "--lock-servers") {

@@ -322,10 +322,10 @@ RunReport run_at_pace(const RunOptions& options, int slowness) {
 
 RunReport run(const RunOptions& options) {
   constexpr int slowness_max = 256;
-  for (int slowness = 1;; slowness *= 4) {
+  for (int slowness = options.slowness;; slowness *= 4) {
     RunReport report = run_at_pace(options, slowness);
-    if (!report.failure.starts_with(too_tangled) || slowness == slowness_max) return report;
-    if (slowness == 1) rarely<"judge: a run is made smaller">();
+    if (!report.failure.starts_with(too_tangled) || slowness >= slowness_max) return report;
+    if (slowness == options.slowness) rarely<"judge: a run is made smaller">();
   }
 }
 
