@@ -6,8 +6,9 @@ set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan 
 set(PLUMERIA_LAYERS_WITH_THREADS os http store bench disk diskd fuse access shell cli)
 set(PLUMERIA_MARKS_DIRECTORY ${CMAKE_BINARY_DIR}/marks)
 
-# Everything that the tests of this build directory run, and what those of the first tier do.
+# Everything that the tests of this build directory run, and what those up to each tier do.
 add_custom_target(test_programs)
+add_custom_target(full_test_programs)
 add_custom_target(quick_test_programs)
 
 # add_layer(NAME [SOURCES file…] [LINKS library…]): the static library `NAME` of this directory.
@@ -94,6 +95,9 @@ function(add_program_test)
   endif()
   if(ARG_BUILDS)
     add_dependencies(test_programs ${ARG_BUILDS})
+    if(NOT ARG_TIER STREQUAL long)
+      add_dependencies(full_test_programs ${ARG_BUILDS})
+    endif()
     if(ARG_TIER STREQUAL quick)
       add_dependencies(quick_test_programs ${ARG_BUILDS})
     endif()

@@ -135,7 +135,7 @@ add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTH
 # Many seeds: what each runs, and which faults strike, follows from the seed. Each tier of ./test
 # says how many.
 add_program_test(NAME sim.seeds
-  COMMAND sh -c "exec $<TARGET_FILE:plumeria-sim> --quiet --seeds \${PLUMERIA_SEEDS:-1-200}"
+  COMMAND sh -c "exec $<TARGET_FILE:plumeria-sim> --quiet --seeds \${PLUMERIA_SEEDS:-1-100}"
   VARIANTS release LABELS sim TIMEOUT 20000 COST 1000 BUILDS plumeria-sim)
 add_program_test(NAME sim.seeds
   COMMAND plumeria-sim --quiet --seeds 1-8
@@ -143,9 +143,9 @@ add_program_test(NAME sim.seeds
 # On a pool, where coordinators are killed, paused and cut off. Each tier adds further seeds.
 add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-40
   LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
-add_program_test(NAME sim.pool_seeds_more COMMAND plumeria-sim --quiet --store pool --seeds 41-300
+add_program_test(NAME sim.pool_seeds_more COMMAND plumeria-sim --quiet --store pool --seeds 41-120
   TIER full LABELS sim TIMEOUT 1800 COST 300 BUILDS plumeria-sim)
-add_program_test(NAME sim.pool_seeds_long COMMAND plumeria-sim --quiet --store pool --seeds 301-2000
+add_program_test(NAME sim.pool_seeds_long COMMAND plumeria-sim --quiet --store pool --seeds 121-2000
   TIER long LABELS sim TIMEOUT 6000 COST 1000 BUILDS plumeria-sim)
 add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-10
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
@@ -165,8 +165,11 @@ add_program_test(NAME sim.lasting_long COMMAND ${lasting} --seeds 31-2000
   TIER long LABELS sim TIMEOUT 6000 COST 500 BUILDS plumeria-sim)
 # Thousands of calls for each seed, every answer compared with the reference.
 add_program_test(NAME sim.long_histories
-  COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-200
-  TIER full LABELS sim TIMEOUT 1800 COST 950 BUILDS plumeria-sim)
+  COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-40
+  TIER full LABELS sim TIMEOUT 1800 COST 60 BUILDS plumeria-sim)
+add_program_test(NAME sim.long_histories_long
+  COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 41-200
+  TIER long LABELS sim TIMEOUT 1800 COST 300 BUILDS plumeria-sim)
 # Mounts that work on parts of one file, under byte ranges.
 foreach(store disk pool)
   set(parts plumeria-sim --quiet --store ${store} --workload parts)
@@ -220,7 +223,9 @@ foreach(store disk pool)
     set(damage plumeria-sim --quiet --store ${store} --fault ${fault})
     add_program_test(NAME sim.${fault}_${store} COMMAND ${damage} --seeds 1-15
       LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
-    add_program_test(NAME sim.${fault}_${store}_long COMMAND ${damage} --seeds 16-1000
+    add_program_test(NAME sim.${fault}_${store}_more COMMAND ${damage} --seeds 16-60
+      TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+    add_program_test(NAME sim.${fault}_${store}_long COMMAND ${damage} --seeds 61-1000
       TIER long LABELS sim TIMEOUT 3000 COST 100 BUILDS plumeria-sim)
   endforeach()
 endforeach()

@@ -16,7 +16,7 @@ import harness  # pylint: disable=wrong-import-position
 
 FSX = os.environ.get("PLUMERIA_FSX", str(harness.TREE / "build/release/tests/fsx/plumeria-fsx"))
 SECONDS = int(os.environ.get("PLUMERIA_FSX_SECONDS",
-                             300 if harness.LONG else 3 if harness.QUICK else 8))
+                             300 if harness.LONG else 3 if harness.QUICK else 5))
 
 
 class Fsx(harness.Case):

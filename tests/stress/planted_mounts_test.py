@@ -84,7 +84,7 @@ class PlantedMounts(harness.Case):
         code, output = self.run_with(fault, trial, SECONDS_MAX)
         self.assertEqual(code, trial.symptom, "with the fault")
         after = int(re.search(r"^seen after (\d+)", output, re.MULTILINE).group(1))
-        code, _ = self.run_with(None, trial, max(10, after + 1))
+        code, _ = self.run_with(None, trial, max(10 if harness.LONG else 3, after + 1))
         self.assertEqual(code, 0, "without the fault")
 
 

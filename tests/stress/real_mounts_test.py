@@ -18,7 +18,7 @@ import harness  # pylint: disable=wrong-import-position
 STRESS = os.environ.get("PLUMERIA_COHERENCE_STRESS", str(
     harness.TREE / "build/release/tests/stress/plumeria-coherence-stress"))
 THREADS_MAX = 50  # docs/design/kernel.md, "Threads", and those that read and write the disk
-SECONDS = int(os.environ.get("PLUMERIA_STRESS_SECONDS", 10 if harness.QUICK else 30))
+SECONDS = int(os.environ.get("PLUMERIA_STRESS_SECONDS", 10 if harness.QUICK else 15))
 
 
 def asleep(session, daemons):

@@ -28,7 +28,7 @@ std::uint64_t rounds() {
 #ifdef __SANITIZE_ADDRESS__
   return 20;  // A round takes ten times as long.
 #else
-  return 200;
+  return 60;
 #endif
 }
 

@@ -15,7 +15,7 @@ from harness.loads import FsyncLoad, read_all, start_loads, write_synced
 UNTAR_SOURCE = pathlib.Path("/usr/include")
 LEASE = harness.short_lease(2.0)  # seconds
 DEFAULT_LEASE = 10.0
-ROUNDS = 50 if harness.LONG else 1 if harness.QUICK else 3
+ROUNDS = 50 if harness.LONG else 1 if harness.QUICK or harness.ALONE else 3
 # What the others may wait is the lease of the dead from its death on, the replay of its log, and
 # this for everything else: finding out, locks, their own work.
 REACTION = 1.0

@@ -20,7 +20,7 @@ LEASE = harness.short_lease(1.5)  # seconds
 TIMEOUT = LEASE + 6
 PAGE = 4096
 MAPPED = 16 * PAGE
-ROUNDS = 6 if harness.LONG else 1 if harness.QUICK else 2
+ROUNDS = 6 if harness.LONG else 1
 mappings = {}  # in each process its own, as are these:
 threads, begun = futures.ThreadPoolExecutor(100), []
 

@@ -78,6 +78,12 @@ def slow(test):
     return test
 
 
+def long_only(test):
+    """Marks a test that only ./test --long runs, because it takes long and a shorter one is much
+    like it."""
+    return unittest.skipUnless(LONG, "it is for --long")(test)
+
+
 def timed(test):
     """Marks a test, or a class of tests, whose limit() is a promise of the product. From the full
     tier on it runs alone, so that the limit is tight."""

@@ -26,11 +26,13 @@ add_mount_test(NAME e2e.memstore.posix.sample SCRIPT ../posix/posix_test.py LABE
   Posix.test_files_without_names Posix.test_links Posix.test_locks Posix.test_opening)
 add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_mount_has_synced)
 
-add_on_a_pool(memstore monitoring/dashboard TIER full SAMPLE)
-add_on_a_pool(memstore monitoring/metrics TIER full SAMPLE)
-foreach(program coherence/ext4 coherence/model coherence/names coherence/order crash/crash
-    crash/lease posix/basic posix/posix posix/space posix/xattrs)
+foreach(program coherence/ext4 coherence/model coherence/order crash/crash crash/lease
+    monitoring/metrics posix/basic posix/space)
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
+endforeach()
+# These depend little on the kind of store.
+foreach(program coherence/names monitoring/dashboard posix/posix posix/xattrs)
+  add_on_a_pool(memstore ${program} TIER long SAMPLE)
 endforeach()
 add_on_a_pool(memstore commands/snapshot_directory TIER full SAMPLE)
 add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE
