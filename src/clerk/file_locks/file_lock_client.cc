@@ -18,6 +18,16 @@ constexpr Duration delegation_idle_max = 10s;
 constexpr Duration delegation_idle_with_waiter_max = 500ms;
 constexpr Duration delegation_sweep_interval = 500ms;
 
+// The server reports a lock with the process ID that it has on its holder's machine. Here that
+// number is an unrelated process. So the ID comes from this client's own records, and is 0 for
+// anybody else's lock. The owner tells whose lock it is, since each FUSE connection encrypts those
+// 64 bits with a random key. The lease would not: two leases hold a lock during a take-over.
+FileLock with_local_pid(FileLock lock, const lock::FileLockArbiter& local) {
+  const FileLock* const own = local.own(this_client, lock);
+  lock.pid = own != nullptr ? own->pid : 0;
+  return lock;
+}
+
 }  // namespace
 
 // ---- Calls ----
@@ -127,6 +137,8 @@ void FileLockClient::answered(const lock::FileLockAnswer& answer, Step& step) {
   record(*call, answer);
   if (answer.result == FileLockResult::interrupted && !calls_.at(call->call).is_cancelled) {
     to_place_.insert(call->call);
+  } else if (call->kind == FileLockKind::test) {
+    end({call->call, answer.result, with_local_pid(answer.lock, arbiter_)}, step);
   } else {
     end({call->call, answer.result, answer.lock}, step);
   }

@@ -14,6 +14,7 @@ import threading
 import time
 
 import harness
+from harness.file_locks import holder_of
 
 SECONDS = 10 if harness.LONG else 1
 LOCKS = 16  # records of one file, each with a lock of its own
@@ -71,6 +72,18 @@ class Locks(harness.SharedCase):
         except OSError as error:
             self.assertIn(error.errno, (errno.EAGAIN, errno.EACCES))
             return True
+
+    def test_a_holder_is_named_only_on_its_own_mount(self):
+        """The first mount is alone at first, and so gets the file's delegation."""
+        askers, holders = [self.open(side / "f") for side in self.sides], []
+        for byte, side in enumerate(self.sides):
+            hands, fd = self.worker(side)
+            holders.append(hands.process.pid)
+            for kind in (UNLOCK, EXCLUSIVE) * 5:
+                hands.do(fcntl.lockf, fd, kind, 1, byte)
+            for mount, asker in enumerate(askers):
+                self.assertEqual([holder_of(asker, at) for at in range(byte + 1)],
+                                 [pid if at == mount else 0 for at, pid in enumerate(holders)])
 
     def test_a_lock_that_was_waited_for_while_another_descriptor_was_closed_goes_with_its_own(self):
         other, theirs = self.worker(self.b)

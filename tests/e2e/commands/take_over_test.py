@@ -17,6 +17,7 @@ import time
 
 import harness
 from harness import PLUMERIA, run
+from harness.file_locks import holder_of
 from harness.loads import AppendLoad, Load, go_on
 
 CONTENT = b"0123456789" * 10_000
@@ -223,6 +224,7 @@ class Survivors(Pair):
         self.a.take_over()
         self.a.take_over()
         others = [self.open(mount / "file") for mount in (self.a, self.b)]
+        self.assertEqual(list(map(holder_of, others)), [holder.process.pid, 0])
         for lock, *arguments in locks:
             for other in others:
                 self.assertFalse(is_granted(lock, other, *arguments))
