@@ -32,4 +32,4 @@ add_unit_tests(csi SOURCES arguments_test.cc)
 add_executable(plumeria-csi main.cc)
 target_link_libraries(plumeria-csi PRIVATE csi)
 set_target_properties(plumeria-csi PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
-runs_briefly(csi csi_generated plumeria-csi)
+optimize_less(csi csi_generated plumeria-csi)  # Unoptimized code cannot be fortified.

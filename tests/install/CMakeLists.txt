@@ -2,6 +2,11 @@
 add_program_test(NAME install.completion LABELS install BUILDS plumeria
   COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/completion_test.py)
+if(TARGET plumeria-csi)
+  set(driver plumeria-csi)
+endif()
+add_program_test(NAME install.hardening LABELS install BUILDS plumeria plumeria-lock ${driver}
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/hardening_test.py ${CMAKE_BINARY_DIR})
 add_program_test(NAME install.image TIER long LABELS install TIMEOUT 1800
   BUILDS plumeria plumeria-lock
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/image_test.py ${CMAKE_BINARY_DIR})
