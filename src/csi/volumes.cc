@@ -2,7 +2,10 @@
 
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
+#include <sys/xattr.h>
 #include <unistd.h>
+
+#include <cerrno>
 
 #include "access/local/quotas.h"
 #include "access/local/sockets.h"
@@ -11,6 +14,8 @@
 
 namespace plumeria::csi {
 namespace {
+
+constexpr const char* volume_mark = "user.plumeria.csi";
 
 bool is_missing(const Result<Directory>& opened) {
   return !opened && opened.error().code == Errc::no_entry;
@@ -30,8 +35,36 @@ Status set_capacity(const Directory& volume, std::int64_t bytes) {
   return {};
 }
 
+// Two kinds of the driver's directories lack the mark, and are known by their exact shape: an empty
+// one whose creation was killed, and a volume of version 1.1.
+Result<bool> is_made_by_driver(const Directory& volume) {
+  if (::fgetxattr(volume.fd(), volume_mark, nullptr, 0) >= 0) return true;
+  if (errno != ENODATA) return fail(os::host_error(errno, "read its mark", volume.path()));
+  TRY(const auto attributes, volume.attributes());
+  if ((attributes.st_mode & ACCESSPERMS) != S_IRWXU || attributes.st_uid != ::geteuid()) {
+    return false;
+  }
+  TRY(const auto names, os::names_in(volume.path_in_proc()));
+  if (names.empty()) return true;
+  if (names.size() > 1 || (names[0] != "data" && names[0] != "new")) return false;
+  TRY(const std::int64_t capacity, capacity_of(volume));
+  return capacity > 0;
+}
+
+Status check_made_by_driver(const Directory& volume) {
+  TRY(const bool is_ours, is_made_by_driver(volume));
+  if (is_ours) return {};
+  return fail_because(
+      Errc::not_permitted,
+      absl::StrCat(volume.path(),
+                   " was not made by this driver; move it away, or hand it over with "
+                   "`setfattr -n ",
+                   volume_mark, "`"));
+}
+
 // Pods of any user can write to a new volume. The directories above keep other users out.
 Status make_data(const Directory& volume) {
+  TRY_STATUS(volume.check(::fsetxattr(volume.fd(), volume_mark, "", 0, 0), "mark it"));
   TRY(const Directory data, volume.open_or_make("new"));
   TRY_STATUS(data.check(::fchmod(data.fd(), 0777), "set the mode"));
   return volume.rename("new", volume, "data");
@@ -50,6 +83,7 @@ Result<std::int64_t> Volumes::create(const VolumeId& id, CapacityRange range) co
   TRY_STATUS(root.open_or_make("trash"));  // The store may be full when it is needed.
   TRY(const Directory all, root.open_or_make("volumes"));
   TRY(const Directory volume, all.open_or_make(id.text()));
+  TRY_STATUS(check_made_by_driver(volume));
   if (const auto data = volume.open("data"); is_missing(data)) {
     if (const Status set = set_capacity(volume, capacity); !set) {
       ::unlinkat(all.fd(), id.text().c_str(), AT_REMOVEDIR);  // Nobody deletes what was refused.
@@ -86,6 +120,7 @@ Status Volumes::remove(const VolumeId& id) const {
   TRY(const Directory all, root.open_or_make("volumes"));
   if (const auto volume = all.open(id.text()); !is_missing(volume)) {
     if (!volume) return fail(volume.error());
+    TRY_STATUS(check_made_by_driver(*volume));
     TRY(const auto attributes, volume->attributes());
     TRY(const Directory trash, root.open_or_make("trash"));
     TRY_STATUS(all.rename(id.text(), trash, absl::StrCat(attributes.st_ino)));
@@ -107,6 +142,18 @@ Result<Directory> Volumes::open_data(const VolumeId& id) const {
 Result<Directory> Volumes::open_trash() const {
   TRY(const Directory root, Directory::open_root(root_));
   return root.open("trash");
+}
+
+Result<Directory> Volumes::open_deleted(const Directory& trash, const std::string& name) {
+  if (name.find_first_not_of("0123456789") != name.npos) return fail(Errc::no_entry);
+  Result<Directory> volume = trash.open(name);
+  if (!volume)
+    return volume.error().code == Errc::not_directory ? fail(Errc::no_entry) : fail(volume.error());
+  TRY(const auto attributes, volume->attributes());
+  if (name != absl::StrCat(attributes.st_ino)) return fail(Errc::no_entry);
+  TRY(const bool is_ours, is_made_by_driver(*volume));
+  if (!is_ours) return fail(Errc::no_entry);
+  return volume;
 }
 
 }  // namespace plumeria::csi

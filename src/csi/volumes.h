@@ -2,13 +2,17 @@
 //
 //   volumes/ID        has the quota, whose limit is the volume's capacity
 //   volumes/ID/data   is what pods see
-//   trash/NUMBER      was a volumes/ID, and is being removed
+//   trash/NUMBER      was the volumes/ID with this inode number, and is being removed
+//
+// Others may use directories called `volumes` and `trash` too. So the driver marks each volumes/ID
+// with an extended attribute, and neither adopts nor deletes what it has not made.
 //
 // Invariant  A volume exists if and only if its `data` does. One rename makes it appear, with its
 //            quota, and one makes it vanish. So a call may be killed anywhere, and then repeated.
 //            What a call reports is durable. No state is kept, and nothing stays open.
 // Threads    Any, but one at a time for each volume. Calls wait for as long as the store is away.
-// Errors     Errc::no_entry: there is no such volume. Otherwise those of csi/directory.h.
+// Errors     Errc::no_entry: there is no such volume. Errc::not_permitted: the directory is
+//            somebody else's. Otherwise those of csi/directory.h.
 #pragma once
 
 #include <cstdint>
@@ -34,6 +38,8 @@ class Volumes {
 
   Result<Directory> open_data(const VolumeId& id) const;
   Result<Directory> open_trash() const;
+  // Opens an entry of the trash. Errc::no_entry unless remove() has put it there.
+  static Result<Directory> open_deleted(const Directory& trash, const std::string& name);
 
  private:
   Result<Directory> open_volume(const VolumeId& id) const;

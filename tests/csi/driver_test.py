@@ -15,6 +15,7 @@ from harness import PLUMERIA, TREE, csi, run
 
 DRIVER = os.environ.get("PLUMERIA_CSI", pathlib.Path(PLUMERIA).with_name("plumeria-csi"))
 MIB, OVERHEAD = 1 << 20, 8192
+MARK = "user.plumeria.csi"
 
 
 class Driver(harness.Process):
@@ -192,6 +193,7 @@ class Confinement(DriverCase):
             self.assertRefused(code, self.client.create, name, MIB)
             self.assertRefused(code, self.client.expand, name, 2 * MIB)
             self.assertRefused(code, self.client.publish, name, self.a)
+        os.setxattr(self.root / "volumes/inner", MARK, b"")
         for name in (*malformed, "inner"):
             self.client.delete(name)
         self.wait_for_empty_trash()
@@ -214,6 +216,41 @@ class Confinement(DriverCase):
         self.assertEqual(harness.mounts_below("/"), before)
         self.assertFalse((self.a / ".snapshots").exists())
         self.client.unpublish(other, self.a)
+
+    def make_by_hand(self, path, mode, has_quota, entries):
+        path.mkdir(mode)
+        for entry in entries:
+            (path / entry).mkdir()
+        if has_quota:
+            run(PLUMERIA, "quota", "set", path, "--bytes", MIB)
+        return path
+
+    def test_only_what_the_driver_has_made_is_deleted(self):
+        trash, volumes = self.root / "trash", self.root / "volumes"
+        self.client.create("rescued", MIB)
+        (volumes / "rescued").rename(trash / "1")
+        (trash / "2").write_text("a file")
+        (trash / "3").symlink_to(self.outside)
+        (trash / "thesis/draft").mkdir(parents=True)
+        # Each lacks one trait of a volume of version 1.1.
+        for shape in ((0o755, True, ["data"]), (0o700, False, ["data"]), (0o700, True, ["photos"]),
+                      (0o700, True, ["data", "photos"])):
+            foreign = self.make_by_hand(volumes / "foreign", *shape)
+            self.assertRefused("FAILED_PRECONDITION", self.client.create, "foreign", MIB)
+            self.assertRefused("FAILED_PRECONDITION", self.client.delete, "foreign")
+            self.assertCountEqual(os.listdir(foreign), shape[2])
+            foreign.rename(trash / str(foreign.stat().st_ino))
+        before = sorted(trash.rglob("*"))
+
+        self.make_by_hand(volumes / "old", 0o700, True, ["data"])
+        (volumes / "v").chmod(0o755)
+        run(PLUMERIA, "quota", "remove", volumes / "v")
+        # The second deletion is carried out only after the first pass through the trash has ended.
+        for name in "old", "v":
+            deleted = trash / str((volumes / name).stat().st_ino)
+            self.client.delete(name)
+            self.eventually(lambda: not deleted.exists(), 50, f"{name} is removed")
+        self.assertEqual((sorted(trash.rglob("*")), os.listdir(volumes)), (before, []))
 
     def test_a_deep_tree_with_links_is_deleted(self):
         self.client.expand("v", 10 * MIB)
@@ -252,7 +289,7 @@ class Failures(DriverCase):
 
     def test_a_killed_creation_leaves_a_whole_volume_or_none(self):
         data = self.root / "volumes/w/data"
-        for _ in self.kill_at_each(("mkdirat", "fchmod", "renameat2", "fsync"),
+        for _ in self.kill_at_each(("mkdirat", "fsetxattr", "fchmod", "renameat2", "fsync"),
                                    lambda: self.client.create("w", MIB)):
             if not data.exists():
                 self.assertRefused("NOT_FOUND", self.client.publish, "w", self.a)
