@@ -31,6 +31,20 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> checked_for_new_store(
   co_return connection;
 }
 
+// A removal fences, lists and removes objects in each pool, and removes snapshots. Ceph tells
+// whether the last is allowed only by doing it, so it is tried with snapshot ids that nothing uses.
+Task<Status> try_steps_of_removal(std::unique_ptr<disk::ObjectStore> connection,
+                                  std::optional<disk::PoolId> data_pool) {
+  if (data_pool) CO_TRY_STATUS(co_await connection->use_data_pool(*data_pool));
+  CO_TRY_STATUS(co_await stores::check_may_fence(*connection));
+  CO_TRY_STATUS(co_await connection->probe());
+  for (const disk::Pool pool : connection->pools()) {
+    CO_TRY(const disk::PoolSnapshot id, co_await connection->create_snapshot_id(pool));
+    CO_TRY_STATUS(co_await connection->remove_snapshot_id(pool, id));
+  }
+  co_return Status();
+}
+
 Task<Result<bool>> look_for_removal(std::unique_ptr<disk::ObjectStore> connection,
                                     std::string name) {
   co_return co_await disk::ObjectDisk::is_partly_removed(*connection, name);
@@ -149,6 +163,12 @@ Task<Status> OpenPool::close(bool /*has_failed*/) {
   const Status closed = co_await within(pool_close_timeout, disk_->close());
   if (!closed) log_info("not closed: " + closed.error().message());
   co_return Status();
+}
+
+Status OpenPool::check_may_remove() {
+  TRY(Connection connection, connect(/*encrypts=*/false));
+  const auto data_pool = is_open_ ? disk_->store().data_pool() : std::nullopt;
+  return run_in_time(try_steps_of_removal(std::move(connection), data_pool));
 }
 
 Result<bool> OpenPool::is_partly_removed() {

@@ -62,8 +62,10 @@ class OpenPool final : public OpenStore {
   // interrupted. Requires: nobody uses the store.
   Status replace_authority();
 
-  // These three may also follow an open() that has failed. See disk::ObjectDisk for the last two.
+  // These four may also follow an open() that has failed. See disk::ObjectDisk for the last two.
   bool is_open() const { return is_open_; }
+  // Errc::access unless the user may take every step of a removal. The store stays as it is.
+  Status check_may_remove();
   Result<bool> is_partly_removed();
   Status finish_removal();  // closes the disk first, and has no timeout
 

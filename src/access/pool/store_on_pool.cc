@@ -23,8 +23,12 @@ Status claim_and_begin_removal(Runtime& runtime, OpenPool& store, fsck::StoreUse
   return fail(Errc::in_use, store.name() + " (somebody has just begun to use it)");
 }
 
-// Asks the user, and makes the store unusable unless it is so already.
-Status begin_removal(Runtime& runtime, OpenPool& store, const Store::Confirm& confirm) {
+// Checks the rights, asks the user, and makes the store unusable unless it is so already.
+Status begin_removal(Runtime& runtime, OpenPool& store, const Store::Confirm& ask_user) {
+  const auto confirm = [&](const std::string& what) -> Status {
+    TRY_STATUS(store.check_may_remove());
+    return ask_user(what);
+  };
   const std::string damaged = "the damaged store " + store.name();
   if (Status opened = store.open(); !opened) {
     if (opened.error().code == Errc::corrupt) return confirm(damaged);

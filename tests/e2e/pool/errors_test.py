@@ -155,6 +155,24 @@ class Errors(PoolCase):
                 ("elsewhere", BLOCKLIST, f"allow rw pool={POOL} namespace=other", "allow rw")):
             self.refused(writers, f"(?s)ceph auth.*{pattern}", *self.user(name, mon, osd))
 
+    @harness.slow
+    def test_destroy_harms_nothing_unless_it_may_do_everything(self):
+        self.make_pool("bulk")
+        store = self.world.mkfs("store", "--data-pool", "bulk")
+        run(PLUMERIA, "snapshot", "create", store, "monday")
+        self.eventually(lambda: not harness.processes_of(self.world.directory), 60, "it is unused")
+        main, data, only = f"allow rw pool={POOL}", "pool=bulk", f"namespace={namespace_of(store)}"
+        for name, mon, osd in (("no-fence", "allow r", f"{main}, allow rw {data}"),
+                               ("no-data", BLOCKLIST, main),
+                               ("reads-data", BLOCKLIST, f"{main}, allow r {data}"),
+                               ("writes-data", BLOCKLIST, f"{main}, allow w {data}"),
+                               ("no-snapshots", BLOCKLIST, f"allow rw {only}")):
+            with self.subTest(user=name):
+                self.refused([["destroy", "--yes", store]], "ceph auth", *self.user(name, mon, osd))
+        self.world.fsck(store)
+        run(PLUMERIA, "destroy", "--yes", store,
+            *self.user("enough", BLOCKLIST, f"{main}, allow rw {data}"))
+
 
 if __name__ == "__main__":
     harness.main()
