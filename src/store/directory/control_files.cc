@@ -113,7 +113,6 @@ std::string register_name(std::string_view file_name) {
 namespace {
 
 Status make_files(const std::string& path) {
-  TRY_STATUS(os::make_directory(path + "/segments"));
   for (int dir = 0; dir < segment_directories; ++dir) {
     TRY_STATUS(os::make_directory(segment_directory(path, dir)));
   }
@@ -178,11 +177,14 @@ Status ControlFiles::make(const std::string& path) {
   for (const std::string& name : names) {
     if (name != "lost+found") return fail(Errc::not_empty, absl::StrCat(path, " (has ", name, ")"));
   }
-  Status status = make_files(path);
-  if (!status) {
-    unmake(path);
-    if (made) (void)::rmdir(path.c_str());
+  // If several processes have found the directory empty, only one gets past this step. The others
+  // must not clean up, because the files are not theirs.
+  Status status = os::make_directory(path + "/segments");
+  if (status) {
+    status = make_files(path);
+    if (!status) unmake(path);
   }
+  if (!status && made) (void)::rmdir(path.c_str());
   return status;
 }
 
