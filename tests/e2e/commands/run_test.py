@@ -134,6 +134,13 @@ END
                 self.assertIn("set PLUMERIA_DEMO", said)
             self.assertEqual(self.machine.sh(f"ls {DEMO}/ && rm -d {DEMO}"), "")
 
+    def test_it_removes_and_ends_only_what_it_has_made(self):
+        self.machine.sh(f"mkdir {DEMO}; touch {DEMO}/precious")
+        self.assertIn("set PLUMERIA_DEMO", self.machine.sh(f"! {TREE}/run --clean 2>&1"))
+        self.assertEqual(self.machine.sh(f"""
+            cd {DEMO}; mv precious mount-a.log; echo $$ | tee serve.pid >dashboard.pid
+            {TREE}/run --stop; echo alive"""), "stopped\nalive\n")
+
     def test_it_needs_nothing_that_only_tests_do(self):
         self.machine.sh("rm -f $(which -a clang++-19 python3)")
         self.machine.sh("! which clang++-19 python3")
