@@ -136,6 +136,8 @@ std::string Command::set_option(const std::string& name, const std::optional<std
 Parser::Parser(const char* summary, const std::string& version, Invocation& invocation)
     : app_(std::make_unique<CLI::App>(summary, "plumeria")), invocation_(invocation) {
   app_->set_version_flag("--version", version, "Print the versions and exit");
+  // Otherwise an argument that is named like a command, such as a snapshot, would start that one.
+  app_->require_subcommand(0, 1);
 #if CLI11_VERSION_MAJOR * 100 + CLI11_VERSION_MINOR >= 206
   // These versions would wrap the footers anew, and so break the examples in them.
   app_->get_formatter()->enable_footer_formatting(false);

@@ -66,6 +66,13 @@ class Words(harness.Case):
                    '"$0" who name --store $1; ! "$0" lockd $1 --log log', PLUMERIA, at, cwd=gone)
         self.assertIn("deleted-working-directory/log", done.stderr)
 
+    def test_an_argument_may_be_named_like_a_command(self):
+        store, names = self.world.mkfs(), ["upgrade", "version", "list"]
+        for name in names:
+            run(PLUMERIA, "snapshot", "create", store, name)
+        listed = run(PLUMERIA, "snapshot", "list", store).stdout.splitlines()
+        self.assertEqual([line.split()[-1] for line in listed], names)
+
     def test_an_address_does_not_become_a_directory(self):
         done = run(PLUMERIA, "mkfs", "disk1:7411", cwd=self.world.directory, check=False)
         self.assertEqual(done.returncode, 2)
