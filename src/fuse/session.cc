@@ -98,8 +98,8 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
 
 void Session::initialize(fs::Operations& operations, Duration lease_margin) {
   if (options_.snapshots != nullptr) {
-    const snapdir::Directory::Options place{root(), connection_.device().root_path(), ::geteuid(),
-                                            ::getegid()};
+    const auto generation = [this] { return cache_.cached_generation(root()); };
+    const snapdir::Directory::Options place{root(), generation, ::geteuid(), ::getegid()};
     snapshots_.emplace(connection_.executor(), connection_.executor(), *options_.snapshots, place);
     router_ = std::make_unique<snapdir::Router>(operations, *snapshots_);
   }

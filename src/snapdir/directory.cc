@@ -3,8 +3,6 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
-#include "mount/subdirectory.h"
-
 namespace plumeria::snapdir {
 
 using fs::InodeNumber;
@@ -45,17 +43,29 @@ Task<Result<Directory::LookupReply>> Directory::lookup_snapshot(std::string name
   if (name == "..") co_return fail(Errc::stale);
   CO_TRY(const std::optional<disk::SnapshotId> id, co_await names_.find(std::move(name)));
   if (!id) co_return LookupReply();
-  const auto find_root = [this](OpenSnapshot& snapshot) {
-    return mount::find_subdirectory(snapshot.operations(), options_.parent_path);
-  };
-  CO_TRY(const auto root, co_await snapshots_.run(*id, find_root));
-  co_return LookupReply{renumbered(*id, root.value)};
+  const auto find_root = [this](OpenSnapshot& snapshot) { return find_parent_in(snapshot); };
+  CO_TRY(const LookupReply root, co_await snapshots_.run(*id, find_root));
+  if (!root.attributes) co_return fail(Errc::no_entry);
+  co_return LookupReply{renumbered(*id, *root.attributes)};
+}
+
+// Finds nothing if the directory had not been made at the time of the snapshot, or was removed.
+Task<Result<Directory::LookupReply>> Directory::find_parent_in(OpenSnapshot& snapshot) const {
+  const auto found = co_await snapshot.operations().getattr(options_.parent);
+  if (options_.parent != fs::root_inode) {
+    const bool is_absent =
+        found ? found->value.generation != options_.parent_generation() || found->value.links == 0
+              : found.error().code == Errc::stale;
+    if (is_absent) co_return LookupReply();
+  }
+  if (!found) co_return fail(found.error());
+  co_return LookupReply{found->value};
 }
 
 Task<Result<Directory::LookupReply>> Directory::lookup(InodeNumber parent, std::string name) {
   if (parent == snapshot_directory) co_return co_await lookup_snapshot(std::move(name));
   const SnapshotInode place = SnapshotInode::of(parent);
-  if (place.inode == fs::root_inode && name == "..") co_return co_await lookup_self();
+  if (place.inode == options_.parent && name == "..") co_return co_await lookup_self();
   CO_TRY(const LookupReply found, co_await in_snapshot(&Operations::lookup, parent, name));
   if (!found.attributes) co_return LookupReply();
   co_return LookupReply{renumbered(place.snapshot, *found.attributes)};

@@ -9,6 +9,7 @@
 #pragma once
 
 #include <algorithm>
+#include <functional>
 #include <optional>
 #include <string>
 #include <utility>
@@ -29,7 +30,9 @@ class Directory {
   using Listing = fs::Covered<std::vector<fs::DirectoryEntry>>;
   struct Options {
     fs::InodeNumber parent = fs::root_inode;  // the live directory that has .snapshots
-    std::string parent_path;         // Each snapshot shows the directory that had this path.
+    // Each snapshot shows that very directory, wherever it was then. Its generation tells it from
+    // others that have had its number. This is not called for the root of the store.
+    std::function<std::uint64_t()> parent_generation;
     std::uint32_t uid = 0, gid = 0;  // the owner of .snapshots
   };
 
@@ -73,6 +76,7 @@ class Directory {
   Task<Reply> in_snapshot(Task<Reply> (fs::Operations::*operation)(fs::InodeNumber, Parameters...),
                           fs::InodeNumber inode, Arguments... arguments);
   Task<Result<LookupReply>> lookup_snapshot(std::string name);
+  Task<Result<LookupReply>> find_parent_in(OpenSnapshot& snapshot) const;
   fs::Attributes own_attributes() const;
 
   const Clock& clock_;
