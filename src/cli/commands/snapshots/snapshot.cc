@@ -28,9 +28,6 @@ std::string made_text(const admin::NewSnapshot& made) {
 
 // Nothing is deleted unless the new snapshot has been made.
 Result<Exit> create_and_prune(const SnapshotArguments& arguments, Invocation& invocation) {
-  if (arguments.name == disk::scrub_series) {
-    return fail(Errc::invalid, "`plumeria scrub` deletes snapshots of that name; choose another");
-  }
   TRY(const auto series,
       access::SnapshotSeries::of(arguments.name.empty() ? "auto" : arguments.name));
   TRY(const auto store, arguments.store(invocation));
@@ -49,6 +46,12 @@ Result<Exit> create_and_prune(const SnapshotArguments& arguments, Invocation& in
 }
 
 Result<Exit> run_create(SnapshotArguments& arguments, Invocation& invocation) {
+  const std::string_view name = arguments.name;
+  if (disk::is_series_of_scrubs(arguments.keep > 0 ? name : disk::series_of(name))) {
+    return fail(Errc::invalid, arguments.name +
+                                   " is reserved for the temporary snapshots of "
+                                   "`plumeria scrub`; choose another name");
+  }
   if (arguments.keep > 0) return create_and_prune(arguments, invocation);
   if (arguments.name.empty())
     return fail(Errc::invalid, "NAME is required, unless --keep is given");
