@@ -54,16 +54,12 @@ Result<Location> parse(const std::string& text, Naming naming) {
   return Location{Kind::served, text, text};
 }
 
-Result<Location> store_of_mount(const fuse::MountEntry& mount, Context& context) {
+Result<Location> source_of(const fuse::MountEntry& mount, const admin::StatusReport& status,
+                           Context& context) {
   const std::string daemon = admin_address(mount.connection);
-  const auto status = ask_daemon(daemon, admin::AskStatus(), holder_answer_timeout);
-  if (!status) {
-    const bool is_silent = status.error().code == Errc::unavailable;
-    return fail(is_silent ? no_answer_of_mount(mount.directory) : status.error());
-  }
   // The source comes from the mount table, because JSON cannot carry a path that is not UTF-8.
   const std::string& source = mount.source;
-  if (status->snapshot) return fail(Errc::invalid, mount.directory + " is a snapshot itself");
+  if (status.snapshot) return fail(Errc::invalid, mount.directory + " is a snapshot itself");
   if (is_url(source)) {
     // Ceph's options can name files to write and code to load, so no stranger's are taken.
     if (os::is_socket_directory_trusted()) {
@@ -72,14 +68,28 @@ Result<Location> store_of_mount(const fuse::MountEntry& mount, Context& context)
     }
     return parse_url(source);
   }
-  if (status->is_unchangeable) return Location{Kind::directory, source};
-  if (status->store) return Location{Kind::mounted, source, admin_address(source)};
+  if (status.is_unchangeable) return Location{Kind::directory, source};
+  if (status.store) return Location{Kind::mounted, source, admin_address(source)};
   TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
   return Location{Kind::served, source, source};
 }
 
+Result<Location> store_of_mount(const fuse::MountEntry& mount, bool is_inside, Context& context) {
+  const auto status =
+      ask_daemon(admin_address(mount.connection), admin::AskStatus(), holder_answer_timeout);
+  if (!status) {
+    const bool is_silent = status.error().code == Errc::unavailable;
+    return fail(is_silent ? no_answer_of_mount(mount.directory) : status.error());
+  }
+  TRY(Location location, source_of(mount, *status, context));
+  location.is_named_by_part = is_inside || !mount.is_whole || !status->subdirectory.empty();
+  return location;
+}
+
 Result<Location> follow_path(const std::string& path, Context& context) {
-  if (const auto mount = fuse::find_mount(path)) return store_of_mount(*mount, context);
+  if (const auto mount = fuse::find_mount(path)) {
+    return store_of_mount(*mount, /*is_inside=*/false, context);
+  }
   const std::string holder = admin_address(path);
   const auto status = ask_daemon(holder, admin::AskStatus(), holder_answer_timeout);
   if (status) return Location{status->mount ? Kind::mounted : Kind::served, path, holder};
@@ -88,7 +98,7 @@ Result<Location> follow_path(const std::string& path, Context& context) {
   // A store that is kept in a mount stands for itself, and not for the store around it.
   const bool is_store = os::length_of(path + "/store") && os::length_of(path + "/registers");
   const auto around = fuse::mount_containing(path);
-  if (around && !is_store) return store_of_mount(*around, context);
+  if (around && !is_store) return store_of_mount(*around, /*is_inside=*/true, context);
   return Location{Kind::directory, path};
 }
 

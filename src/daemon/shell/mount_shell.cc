@@ -348,6 +348,11 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
   }
   const auto naming = settings.snapshot.empty() ? access::Naming::server : access::Naming::mount;
   TRY(const auto store, access::find_store(target, naming, std::move(context)));
+  if (store->location().is_named_by_part && settings.subdirectory.empty()) {
+    options.complain("warning: " + target +
+                     " is only a part of its store, but the whole snapshot is "
+                     "mounted; -o subdir=PATH mounts one directory");
+  }
   TRY_STATUS(check_place(target, *store, settings));
   mount::MountOptions& mount = settings.mount;
   mount.cache_size = settings.cache_size.value_or(mount.cache_size);

@@ -79,6 +79,17 @@ class Scrub(ScrubCase):
         self.assertAlmostEqual(web.metrics(address)["last_scrub_timestamp_seconds"], finished, 1)
         self.check_by_each_name(server.address, mount.path, store)
 
+    def test_no_user_gets_a_snapshot_that_a_scrub_would_delete(self):
+        mount = self.world.mount(self.world.mkfs("store", *MKFS), "m")
+        scrub = self.start_slow(mount)
+        [name] = self.snapshots(mount.path)
+        scrub.kill()
+        series, date = name[:-18], "-2001-02-03-040506"
+        for verb, *words in (("send", name), ("create", series + date), ("create", "scrub" + date),
+                             ("create", series, "--keep", 1), ("create", "scrub", "--keep", 1)):
+            done = run(PLUMERIA, "snapshot", verb, mount.path, *words, check=False)
+            self.assertEqual((done.returncode, "plumeria scrub" in done.stderr), (2, True), done)
+
     @harness.slow
     def test_one_runs_at_a_time_and_the_next_cleans_up_after_a_killed_one(self):
         store = self.world.mkfs("store", *MKFS)

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """-o subdir=PATH: a mount whose root is a directory of the store."""
 import errno
+import itertools
 import os
 import stat
 
@@ -101,6 +102,41 @@ class Subdirectory(harness.Case):
         later.umount()
         self.assert_sound()
 
+    def test_snapshots_follow_the_directory_and_not_its_name(self):
+        moved = self.whole / "moved"
+        run(PLUMERIA, "snapshot", "create", self.whole.path, "before")
+        os.rename(self.home, moved)
+        os.makedirs(self.home / "secret")
+        run(PLUMERIA, "snapshot", "create", self.whole.path, "after")
+        renamed = self.world.mount(self.server, "renamed", "-o", "subdir=moved")
+        self.part.take_over()
+        for mount, name in itertools.product((self.part, renamed), ("before", "after")):
+            self.assertCountEqual(os.listdir(mount / ".snapshots" / name), ["note", "work"])
+        heir = self.world.mount(self.server, "heir", "-o", "subdir=home/ada")
+        self.assertEqual(os.listdir(heir / ".snapshots/after"), ["secret"])
+        self.assertErrno(errno.ENOENT, os.listdir, heir / ".snapshots/before")
+        run("rm", "-r", moved)
+        run(PLUMERIA, "snapshot", "create", self.whole.path, "removed")
+        self.assertErrno(errno.ENOENT, os.listdir, self.part / ".snapshots/removed")
+
+    def test_a_part_does_not_stand_for_all_files_of_a_snapshot(self):
+        run(PLUMERIA, "snapshot", "create", self.whole.path, "monday")
+        bound, link, point = (self.world.directory / name for name in ("bound", "link", "point"))
+        point.mkdir()
+        link.symlink_to(self.home)
+        run("mount", "--bind", "--mkdir", self.home, bound)
+        for part in (self.home, self.home / "note", self.part.path, bound, link, ".",
+                     self.whole / ".snapshots/monday/home"):
+            done = run(PLUMERIA, "snapshot", "send", part, "monday", check=False, cwd=self.home)
+            self.assertEqual((done.returncode, done.stdout), (2, ""), part)
+            self.assertRegex(done.stderr, f"only a part.*{self.server.address}")
+        past = self.world.mount(self.home, "past", "-o", "snapshot=monday")
+        self.assertIn("the whole snapshot is mounted", past.messages())
+        run("mount", "--bind", self.whole.path, point)
+        for root in f"{self.whole.path}/", "../..", point:
+            sent = run(PLUMERIA, "snapshot", "send", root, "monday", cwd=self.home, errors="ignore")
+            self.assertIn("outside", sent.stdout)
+
     def test_a_wrong_path_is_named_and_leaves_no_lease(self):
         os.symlink("home", self.whole / "link")
         point = self.world.directory / "wrong"
@@ -119,8 +155,8 @@ class Subdirectory(harness.Case):
         self.assertEqual(self.server.status()["server"]["expired"], 0)
 
 
+@harness.not_on_a_pool("an embedded mount")
 class Embedded(harness.Case):
-    @harness.not_on_a_pool("an embedded mount")
     def test_a_store_of_this_machine(self):
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
@@ -132,6 +168,21 @@ class Embedded(harness.Case):
         (mount / "f").write_text("x")
         mount.umount()
         self.assertEqual((self.world.mount(store, "m") / "d/f").read_text(), "x")
+
+    def test_snapshots_do_not_show_a_former_owner_of_the_inode_number(self):
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        os.makedirs(mount / "d/secret")
+        number = os.stat(mount / "d").st_ino
+        run(PLUMERIA, "snapshot", "create", mount.path, "monday")
+        run("rm", "-r", mount / "d")
+        mount.umount()
+        mount = self.world.mount(store, "m")
+        os.mkdir(mount / "d")
+        self.assertEqual(os.stat(mount / "d").st_ino, number)
+        mount.umount()
+        mount = self.world.mount(store, "m", "-o", "subdir=d")
+        self.assertErrno(errno.ENOENT, os.listdir, mount / ".snapshots/monday")
 
 
 if __name__ == "__main__":

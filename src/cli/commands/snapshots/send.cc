@@ -1,10 +1,13 @@
 // plumeria snapshot send STORE NAME [--since OLDER]
 #include "backup/send.h"
 
+#include <absl/strings/str_cat.h>
+
 #include "access/open_store.h"
 #include "backup/stream_io.h"
 #include "cli/commands/commands.h"
 #include "cli/output/byte_meter.h"
+#include "disk/snapshot_name.h"
 #include "os/process/standard_streams.h"
 #include "os/process/this_process.h"
 
@@ -35,9 +38,21 @@ Result<Exit> send_snapshot(SendArguments& arguments, Invocation& invocation) {
     return fail_because(Errc::invalid,
                         "the stream is not for a terminal; redirect it into a file or a pipe");
   }
+  if (disk::series_of(arguments.name) == disk::scrub_series) {
+    return fail(Errc::invalid, arguments.name +
+                                   " belongs to `plumeria scrub`, which would delete its "
+                                   "copy too; make a snapshot of your own");
+  }
   os::enlarge_standard_pipes();
   invocation.context.set_timeout(arguments.timeout);
   TRY(const auto found, invocation.store(arguments.store, access::Naming::mount));
+  if (found->location().is_named_by_part) {
+    return fail_because(
+        Errc::invalid,
+        absl::StrCat(arguments.store, " is only a part of its store, but a stream has all files; ",
+                     "to send them all, name ", found->name(), " or the root of a mount of it; ",
+                     "to copy one directory, take it from .snapshots"));
+  }
   access::Runtime runtime;
   TRY(const auto store, found->open(runtime, access::Purpose::read_snapshots));
 
@@ -71,7 +86,8 @@ void add_snapshot_send(Command parent) {
       "  plumeria snapshot send /mnt monday | plumeria snapshot receive /srv/copy\n"
       "  plumeria snapshot send /mnt tuesday --since monday >tuesday.stream\n");
   auto& arguments = command.runs(send_snapshot);
-  add_any_store(command, "STORE", arguments.store);
+  command.argument("STORE", arguments.store,
+                   "a store, the root of a mount of all of it, or HOST[:PORT] of `plumeria serve`");
   command.argument("NAME", arguments.name, "of the snapshot");
   command
       .option("--since", "OLDER", arguments.since,
