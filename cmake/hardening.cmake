@@ -2,7 +2,8 @@
 # protections of Debian's own packages (dpkg-buildflags(1), "hardening=+all").
 # tests/install/hardening_test.py looks for them in the programs.
 
-set(hardening -fstack-protector-strong -fstack-clash-protection -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
+set(hardening -fstack-protector-strong -fstack-clash-protection
+  -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
 if(CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
   list(APPEND hardening -fcf-protection)
 elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL aarch64)

@@ -124,7 +124,8 @@ RETIRED = {
     "he|him|his|himself": "it, or the caller",
 }
 ANY_RETIRED = re.compile(rf"\b({'|'.join(RETIRED)})\b")
-OTHERS_WORDS = re.compile(r"\bPROCESSORS\b|_SC_NPROCESSORS_ONLN")  # of ctest and the C library
+# These names are those of ctest, CMake and the C library.
+OTHERS_WORDS = re.compile(r"\bPROCESSORS\b|CMAKE_SYSTEM_PROCESSOR|_SC_NPROCESSORS_ONLN")
 # These files have to name the retired words.
 NAMES_RETIRED_WORDS = ("CHANGELOG.md", "tests/lint/lint_test.py")
 SOURCE = {".cc", ".h"}
