@@ -73,6 +73,23 @@ class Words(harness.Case):
         listed = run(PLUMERIA, "snapshot", "list", store).stdout.splitlines()
         self.assertEqual([line.split()[-1] for line in listed], names)
 
+    @harness.slow
+    @harness.not_on_a_pool("a directory")
+    def test_the_loser_of_two_mkfs_leaves_the_store_alone(self):
+        """The loser is stopped when it has found the directory empty."""
+        store, trace = self.world.directory / "store", self.world.directory / "trace"
+        trace.touch()
+        with subprocess.Popen(["strace", "-o", trace, "-P", store, "-e", "trace=close",
+                               "--inject=close:signal=STOP:when=1", PLUMERIA, "mkfs", store],
+                              stderr=subprocess.PIPE, text=True, start_new_session=True) as loser:
+            try:
+                self.eventually(lambda: "stopped by" in trace.read_text(), 30, "it is stopped")
+                self.world.mkfs()
+            finally:
+                os.killpg(loser.pid, signal.SIGCONT)
+            self.assertIn("segments", loser.communicate()[1])
+        self.world.fsck(store)
+
     def test_an_address_does_not_become_a_directory(self):
         done = run(PLUMERIA, "mkfs", "disk1:7411", cwd=self.world.directory, check=False)
         self.assertEqual(done.returncode, 2)

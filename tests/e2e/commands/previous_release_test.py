@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """The real program of version 1.0 works beside this one until the store is upgraded."""
+import fcntl
 import os
 
 import harness
 from harness import PLUMERIA, earlier, run
+from harness.file_locks import holder_of
 from harness.loads import FsyncLoad, go_on, start_loads
 from harness.quotas import PAGE, counted, fill, quota, usage
 
@@ -92,6 +94,21 @@ class PreviousRelease(harness.Case):
         self.assertNoQuota(3, "too old: the mount .*/old")
         self.old.take_over()
         self.check_quotas_work_and_shut_it_out()
+
+    def test_its_coordinator_brings_no_foreign_process_id(self):
+        with earlier.running(self.previous):
+            server = self.world.serve(self.world.mkfs())
+        a, b = (self.world.mount(server, name) for name in "ab")
+        holder = self.hands()
+        holder.do(fcntl.lockf, holder.do(os.open, a / "f", os.O_RDWR | os.O_CREAT), fcntl.LOCK_EX)
+        self.assertEqual([holder_of(self.open(mount / "f")) for mount in (b, a)],
+                         [0, holder.process.pid])
+
+    def test_a_scrub_keeps_a_snapshot_that_it_has_let_a_user_make(self):
+        store, name = self.world.mkfs(), "scrub-2001-02-03-040506"
+        run(self.previous, "snapshot", "create", store, name)
+        run(PLUMERIA, "scrub", store)
+        self.assertIn(name, run(PLUMERIA, "snapshot", "list", store).stdout)
 
     def test_it_replays_the_log_of_this_version(self):
         self.start(maker=PLUMERIA)
