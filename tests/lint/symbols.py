@@ -77,6 +77,8 @@ def compiled(build):
 
 
 def is_breach(file, symbol, told):
+    if fortified := re.fullmatch(r"__(\w+)_chk", symbol):  # It does what the plain function does.
+        symbol = told = fortified[1]
     if any(file.startswith(where) and re.fullmatch(what, told) for where, what in ALLOWED):
         return False
     return WORLDLY.search(told) if symbol.startswith("_Z") else not HARMLESS.fullmatch(symbol)
