@@ -105,6 +105,7 @@ Result<std::int64_t> Volumes::expand(const VolumeId& id, CapacityRange range) co
   TRY(const std::int64_t wanted, range.choose());
   TRY(const Directory volume, open_volume(id));
   TRY_STATUS(volume.open("data"));
+  TRY_STATUS(check_made_by_driver(volume));
   TRY(const std::int64_t present, capacity_of(volume));
   const std::int64_t capacity = std::max(present, wanted);
   if (!range.admits(capacity)) {

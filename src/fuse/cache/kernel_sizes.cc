@@ -105,6 +105,11 @@ const SizeBelief* KernelSizes::belief_about(fs::InodeNumber inode) const {
   return is_off ? nullptr : sizes_.find(inode);
 }
 
+std::uint64_t KernelSizes::least(fs::InodeNumber inode) const {
+  const SizeBelief* belief = sizes_.find(inode);
+  return belief == nullptr ? 0 : belief->least();
+}
+
 bool KernelSizes::may_be_more(fs::InodeNumber inode, std::uint64_t size) const {
   const SizeBelief* belief = belief_about(inode);
   return belief != nullptr && belief->may_be_more_than(size);

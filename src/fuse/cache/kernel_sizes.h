@@ -38,6 +38,7 @@ class KernelSizes {
   // The kernel has let the next caller in, so no earlier one is still changing the size.
   void is_settled(fs::InodeNumber inode);
 
+  std::uint64_t least(fs::InodeNumber inode) const;  // the smallest size that the kernel may have
   bool may_be_more(fs::InodeNumber inode, std::uint64_t size) const;
   bool may_be_less(fs::InodeNumber inode, std::uint64_t size) const;
   bool is_exact(fs::InodeNumber inode, std::uint64_t size) const {

@@ -72,7 +72,6 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
   const fs::HandleId handle{in.fh};
   co_await cache_.pages.wait_until_discarded(request.inode);
   cache_.pages.closed(request.inode, handle);
-  if (!kernel_.handles.is_open(request.inode)) read_by_pages_.erase(request.inode);
   co_await locks_.released(request.inode, in);
   const Status done = co_await operations_.release(handle);
   replies_.status(request, done);
@@ -87,12 +86,8 @@ Task<void> DataRequests::read(Request request, fuse_read_in in) {
 // mapping of this mount, their holder may be waiting for a reply.
 Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   Result<Bytes> bytes = co_await operations_.read_direct(request.inode, in.offset, in.size);
-  // These bytes may tell their reader that the file has grown. A reader that has locked only a
-  // range takes the whole lock for that only if the file is read through pages too.
-  if (bytes && cache_.sizes.may_have_grown(request.inode) &&
-      (operations_.has_lock(request.inode) || read_by_pages_.contains(request.inode))) {
-    co_await attributes_.correct(request, request.inode);
-  }
+  // These bytes may tell their reader that the file has grown.
+  if (bytes && cache_.sizes.may_have_grown(request.inode)) co_await follow_growth(request);
   if (is_direct(in) && kernel_.handles.may_have_mapped_pages()) {
     replies_.send_from_pool(request, std::move(bytes));
   } else if (bytes) {
@@ -103,13 +98,24 @@ Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   }
 }
 
+// A correction takes the whole lock, and with it the byte ranges of all other mounts. So a reader
+// that has locked only a range first looks for a byte beyond the size that the kernel knows.
+Task<void> DataRequests::follow_growth(Request request) {
+  const fs::InodeNumber inode = request.inode;
+  if (!operations_.has_lock(inode)) {
+    const Result<Bytes> beyond =
+        co_await operations_.read_direct(inode, cache_.sizes.least(inode), 1);
+    if (beyond && beyond->empty()) co_return;
+  }
+  co_await attributes_.correct(request, inode);
+}
+
 // No pin outlasts the read, so it is repeated after each wait.
 Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
   const fs::InodeNumber inode = request.inode;
   const Range range = Range::of(in.offset, in.size);
   KernelSizes& sizes = cache_.sizes;
   cache_.pages.new_files().forget(inode);
-  read_by_pages_.insert(inode);
   Turn turn(cache_.gates, inode, {request.unique, DataKind::read, range});
   const auto call = [&](fs::Access access) {
     return operations_.read(inode, in.offset, in.size, access);

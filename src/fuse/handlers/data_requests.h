@@ -24,6 +24,7 @@ class DataRequests : public Handler {
 
  private:
   Task<void> read_directly(Request request, fuse_read_in in);
+  Task<void> follow_growth(Request request);
   Task<void> read_pages(Request request, fuse_read_in in);
   Task<void> write_pages_back(Request request, fuse_write_in in, SharedBytes bytes);
   Task<void> write_for_caller(Request request, fuse_write_in in, SharedBytes bytes);
@@ -36,7 +37,6 @@ class DataRequests : public Handler {
 
   AttributeRequests& attributes_;
   LockRequests& locks_;
-  NumberSet<fs::InodeNumber> read_by_pages_;  // open files for whose pages a READ has come
 };
 
 }  // namespace plumeria::fuse

@@ -47,6 +47,18 @@ class Logs(harness.SharedCase):
                 self.assertEqual(int(read_header()), number * 20_000)
                 self.assertEqual(os.sendfile(sink, reader, number * 20_000, 100), 6, number)
 
+    def test_a_reader_of_byte_ranges_finds_the_new_end_too(self):
+        """It has never read through the page cache, and soon locks only the header."""
+        writer = self.open(self.a / "base", os.O_CREAT | os.O_RDWR)
+        os.pwrite(writer, b"x" * (1 << 20), 0)
+        os.fsync(writer)
+        reader, sink = self.open(self.b / "base"), self.open("/dev/null", os.O_WRONLY)
+        for end in range(2 << 20, 42 << 20, 1 << 20):
+            os.pwrite(writer, b"record", end)
+            os.pwrite(writer, b"%8d" % end, 0)
+            self.assertEqual(int(os.pread(reader, 8, 0)), end)
+        self.assertEqual(os.sendfile(sink, reader, end, 100), 6)
+
     def test_a_log_that_is_truncated_elsewhere_shows_no_zeros(self):
         self.follow_a_log_beside((0.1, lambda: os.truncate(self.a / "log", 0)))
 

@@ -16,6 +16,7 @@ import os
 import pathlib
 import random
 import shutil
+import signal
 import stat
 import struct
 import time
@@ -27,7 +28,8 @@ EXCEPTIONS = {
     "descriptor of the new owner":
         "Linux compares a caller with the owner, group and set-id bits that it has cached, and "
         "refuses without a request. No path is looked up for a descriptor, so nothing refreshes "
-        "them after another mount has changed a file. The call must succeed after fstat(2).",
+        "them after another mount has changed a file. The call must succeed after fstat(2). "
+        "The path of a single file that is bind-mounted counts as a descriptor.",
     "set-group-id through a descriptor":
         "For the same reason, fchmod(2) drops the set-group-id bit of a caller who is in the "
         "file's new group only. Such a caller makes an fstat(2) first.",
@@ -467,10 +469,16 @@ class Comparison:
 
     def run(self, count, pauses=(), seconds=600):
         """Compares `count` calls in a child process, with these pauses spread among them."""
+        def time_is_up(*_):
+            raise harness.Hung("the calls did not end in time")
+
         def work(_):
+            print(f"PLUMERIA_SEED={self.seed}", flush=True)  # A hung call may ignore the alarm.
+            signal.signal(signal.SIGALRM, time_is_up)
+            signal.alarm(seconds - 10)
             try:
                 self.compare_calls(count, pauses)
-            except AssertionError:
+            except Exception:
                 print("\n".join(self.history), f"\nPLUMERIA_SEED={self.seed}", flush=True)
                 raise
             for call in "chmod", "chown", "read", "execute", "set_times":
