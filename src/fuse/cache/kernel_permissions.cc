@@ -10,6 +10,8 @@ namespace plumeria::fuse {
 bool KernelPermissions::need_correction(const fs::Attributes& file) {
   if (kernel_.connection.has_ended()) return false;
   return kernel_.inodes.may_have_other_permissions(file) ||
+         (kernel_.inodes.depends_on_reply(file.inode) &&
+          may_be_overwritten(file.inode, cache_timeout_max)) ||
          (kernel_.inodes.may_have_fewer_links(file) &&
           !kernel_.is_in_flight(Effect::drops_link, file.inode));
 }

@@ -39,6 +39,14 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
       if (!is_read) turn.wait_for_next_lock();
       continue;
     }
+    // A reload would bring the new link count, and the caller of unlink(2) would then take one off.
+    if (cache_.attributes.awaits_link_drop(inode) &&
+        (sizes.may_be_more(inode, attributes.size) ||
+         (!is_read && cache_.permissions.need_correction(attributes)))) {
+      found->pins.clear();
+      co_await kernel_.connection.pause(kernel_.now());
+      continue;
+    }
     bool is_last = false;
     if (!is_settling() && !sizes.is_exact(inode, attributes.size)) {
       if (!first_attempt) first_attempt = kernel_.now();

@@ -16,6 +16,9 @@ namespace {
 constexpr int lookup_waits_max = 3;
 // How often it corrects permissions that another mount keeps changing.
 constexpr int lookup_corrections_max = 2;
+// The LOOKUPs of a file's links give up waiting so far apart, in at most so many turns.
+constexpr Duration turn_length = 50ms;
+constexpr std::size_t turns_max = 16;
 
 absl::flat_hash_set<fs::InodeNumber> covered_by(const std::vector<clerk::Pin>& pins) {
   absl::flat_hash_set<fs::InodeNumber> covered(pins.size());
@@ -146,8 +149,14 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
                                kernel_.names.inode_at(dentry) == awaited;
     const bool has_links =
         file && !S_ISDIR(file->mode) && awaited == file->inode && file->links > 1;
-    const bool is_settled =
+    bool is_settled =
         co_await dentries.settle(awaited, is_known_link ? reply_timeout : holder_timeout);
+    // Only the caller that blocks that work has to give way. So the waiting ones do so in turns,
+    // beginning with the youngest name, which is the most likely to be in a rename or a removal.
+    if (!is_settled && is_known_link) {
+      const std::size_t turn = std::min(kernel_.names.count_younger(awaited, dentry), turns_max);
+      is_settled = co_await dentries.settle(awaited, reply_timeout + turn * turn_length);
+    }
     if (!is_settled || kernel_.now() - began > history_timeout) {
       waits_left = 0;
     } else if (!is_known_link && !has_links) {

@@ -1,5 +1,7 @@
 #include "fuse/watchdog/cache_register.h"
 
+#include <fcntl.h>
+
 #include <algorithm>
 
 #include "fuse/protocol/wire.h"
@@ -38,7 +40,10 @@ void CacheRegister::heard(std::uint32_t opcode, std::uint64_t node, Arguments ar
     }
   } else if (opcode == FUSE_RELEASE) {
     Inode* const inode = inodes_.find(node);
-    if (inode != nullptr && inode->handles > 0) --inode->handles;
+    if (inode != nullptr && inode->handles > 0 && --inode->handles == 0)
+      inode->may_be_dirty = false;
+  } else if (opcode == FUSE_OPEN && (arguments.get<fuse_open_in>().flags & O_ACCMODE) == O_RDWR) {
+    note_writer(node);
   }
 }
 
@@ -54,6 +59,7 @@ void CacheRegister::replying(std::uint32_t opcode, std::uint64_t node, ByteView 
     case FUSE_CREATE:
     case FUSE_TMPFILE:
       add_lookups(entry(), 1);
+      note_writer(entry());
       return add_handle(entry());
     case FUSE_OPEN:
       return add_handle(node);
@@ -62,6 +68,10 @@ void CacheRegister::replying(std::uint32_t opcode, std::uint64_t node, ByteView 
     default:
       return;
   }
+}
+
+void CacheRegister::note_writer(std::uint64_t node) {
+  if (Inode* const inode = inodes_.find(node)) inode->may_be_dirty = true;
 }
 
 void CacheRegister::add_listing(ByteView entries) {
@@ -93,13 +103,15 @@ void CacheRegister::forget(std::uint64_t node, std::uint64_t count) {
 }
 
 std::vector<CachedNode> CacheRegister::nodes() const {
-  std::vector<CachedNode> all;
+  std::vector<CachedNode> all, dirty;
   std::size_t open_files = 0;
   inodes_.for_each([&](std::uint64_t node, const Inode& inode) {
     const std::int32_t handles = inode.handles;
+    if (handles > 0 && inode.may_be_dirty) return dirty.push_back({node});
     all.push_back({node, handles != 0});
     if (handles > 0) std::swap(all[open_files++], all.back());
   });
+  all.insert(all.end(), dirty.begin(), dirty.end());
   return all;
 }
 

@@ -42,7 +42,7 @@ class CacheRegister {
   void add_lookups(std::uint64_t node, std::uint64_t count);
   void add_handle(std::uint64_t node);
 
-  // The open files come first.
+  // The open files come first, but last if they may have dirty pages, at which a purge is slow.
   std::vector<CachedNode> nodes() const;
 
   // The time at which the watchdog invalidates the kernel's caches, unless the daemon has set
@@ -57,14 +57,18 @@ class CacheRegister {
     // Modulo 2^32. That suffices, because only the lookups in flight remain after a FORGET.
     std::uint32_t lookups;
     std::atomic<std::int32_t> handles;
+    std::atomic<bool>
+        may_be_dirty;  // It has been created, or opened with O_RDWR, since it was closed.
 
     void clear() {
       lookups = 0;
       handles = never_opened;
+      may_be_dirty = false;
     }
   };
 
   CacheRegister(os::SharedMemory memory, SharedTable<Inode> inodes);
+  void note_writer(std::uint64_t node);
   void add_listing(ByteView entries);
   void forget(std::uint64_t node, std::uint64_t count);
 

@@ -13,16 +13,21 @@ namespace {
 
 ByteView view_of(const auto& value) { return std::as_bytes(std::span(&value, 1)); }
 
-TEST(CacheRegisterTest, OpenFilesComeFirstAndClosedOnesShowNoPages) {
+TEST(CacheRegisterTest, OpenFilesComeFirstUnlessTheyMayBeDirtyAndClosedOnesShowNoPages) {
   CacheRegister shared = CacheRegister::map().value();
   shared.replying(FUSE_CREATE, 1, view_of(fuse_entry_out{.nodeid = 2}));
   shared.replying(FUSE_SYMLINK, 1, view_of(fuse_entry_out{.nodeid = 3}));
   shared.replying(FUSE_TMPFILE, 1, view_of(fuse_entry_out{.nodeid = 4}));
   shared.replying(FUSE_OPEN, 4, view_of(fuse_open_out{}));
   for (const std::uint64_t node : {2, 4}) shared.heard(FUSE_RELEASE, node, Arguments(ByteView()));
-  EXPECT_EQ(shared.nodes().front().node, 4u);
-  EXPECT_THAT(shared.nodes(), testing::UnorderedElementsAre(
-                                  CachedNode{2, false}, CachedNode{3, true}, CachedNode{4, true}));
+  shared.replying(FUSE_LOOKUP, 1, view_of(fuse_entry_out{.nodeid = 5}));
+  shared.heard(FUSE_OPEN, 5, Arguments(view_of(fuse_open_in{})));
+  shared.replying(FUSE_OPEN, 5, view_of(fuse_open_out{}));
+  EXPECT_EQ(shared.nodes().front().node, 5u);
+  EXPECT_EQ(shared.nodes().back().node, 4u);
+  EXPECT_THAT(shared.nodes(),
+              testing::UnorderedElementsAre(CachedNode{2, false}, CachedNode{3, true},
+                                            CachedNode{4, true}, CachedNode{5, true}));
 }
 
 TEST(CacheRegisterTest, ItHasTheInodesThatHaveLookups) {

@@ -50,10 +50,11 @@ struct Purge::Pass {
   std::atomic<std::size_t> next = 0;
 };
 
-Task<void> Purge::beside_stalled_daemon(TimePoint deadline) {
+Task<void> Purge::beside_stalled_daemon(TimePoint deadline, std::function<bool()> is_dying) {
+  must_end_ = [=, this] { return register_.deadline() != deadline || is_dying(); };
   const auto pass = std::make_shared<Pass>(register_.nodes(), deadline);
   const std::vector<std::uint64_t> blocked = co_await invalidate(pass);
-  for (const std::uint64_t node : blocked) co_await invalidate_behind_blocked_pages(node, deadline);
+  for (const std::uint64_t node : blocked) co_await invalidate_behind_blocked_pages(node);
 }
 
 // The kernel accepts no new notification after an abort. But those that are blocked go on then,
@@ -85,7 +86,7 @@ Task<Status> Purge::and_abort(const ControlFiles& control, std::function<bool()>
 // Returns the inodes at which a thread was left behind.
 Task<std::vector<std::uint64_t>> Purge::invalidate(std::shared_ptr<Pass> pass) {
   std::vector<std::uint64_t> blocked;
-  while (pass->next < pass->nodes.size()) {
+  while (pass->next < pass->nodes.size() && !must_end_()) {
     // The node id that the thread is at. It is set to 0 when the thread is left behind, which then
     // takes no further inode, so that none is under way unnoticed when this function returns.
     const auto current = std::make_shared<std::atomic<std::uint64_t>>(FUSE_ROOT_ID);
@@ -109,9 +110,9 @@ Task<std::vector<std::uint64_t>> Purge::invalidate(std::shared_ptr<Pass> pass) {
 
 // The thread that was left behind has invalidated the pages up to the first one that blocks. A
 // binary search finds the last such page, and thereby invalidates all that follow it.
-Task<void> Purge::invalidate_behind_blocked_pages(std::uint64_t node, TimePoint deadline) {
+Task<void> Purge::invalidate_behind_blocked_pages(std::uint64_t node) {
   std::uint64_t blocks_from = 0, is_clear_from = fs::file_size_max / page_size;  // page numbers
-  while (blocks_from + 1 < is_clear_from && register_.deadline() == deadline) {
+  while (blocks_from + 1 < is_clear_from && !must_end_()) {
     const std::uint64_t middle = (blocks_from + is_clear_from) / 2;
     Task<bool> running = run_unless_blocked([device = clone_, node, middle] {
       return invalidate_node(device, node, static_cast<std::int64_t>(middle * page_size));
@@ -122,6 +123,7 @@ Task<void> Purge::invalidate_behind_blocked_pages(std::uint64_t node, TimePoint 
 }
 
 // Returns false if the call has fallen asleep in the kernel. It goes on when it is woken.
+// The system may refuse further threads until a daemon answers, so that wait ends with the purge.
 Task<bool> Purge::run_unless_blocked(BlockingCall::Work work) {
   const std::shared_ptr<BlockingCall> call = threads_.start(std::move(work));
   Alarm next_look(executor_, [&call] { call->ended().notify_all(); });
@@ -129,7 +131,7 @@ Task<bool> Purge::run_unless_blocked(BlockingCall::Work work) {
     next_look.set(executor_.now() + purge_look_interval);
     co_await call->ended().next();
     if (call->is_done()) co_return true;
-  } while (call->thread() == 0 || call->asleep_for(executor_.now()) == Duration());
+  } while (call->thread() == 0 ? !must_end_() : call->asleep_for(executor_.now()) == Duration());
   blocked_calls_.push_back(call);
   co_return false;
 }

@@ -31,8 +31,9 @@ class Purge : private PurgeUses {
   explicit Purge(PurgeUses uses) : PurgeUses(uses) {}
 
   // For a daemon that has let the register's `deadline` pass, but may run again. It leaves all
-  // requests to that daemon, and ends early when the register has another deadline.
-  Task<void> beside_stalled_daemon(TimePoint deadline);
+  // requests to that daemon, and ends early when the register has another deadline, or when
+  // `is_dying()` returns true.
+  Task<void> beside_stalled_daemon(TimePoint deadline, std::function<bool()> is_dying);
 
   // For a connection that will never be served again. Refuses its requests with ENOTCONN, purges,
   // and aborts it. If the abort fails, it goes on refusing until `may_leave()`, and returns the
@@ -43,10 +44,11 @@ class Purge : private PurgeUses {
   struct Pass;
 
   Task<std::vector<std::uint64_t>> invalidate(std::shared_ptr<Pass> pass);
-  Task<void> invalidate_behind_blocked_pages(std::uint64_t node, TimePoint deadline);
+  Task<void> invalidate_behind_blocked_pages(std::uint64_t node);
   Task<bool> run_unless_blocked(BlockingCall::Work work);
   void refuse_request();
 
+  std::function<bool()> must_end_ = [] { return false; };
   std::vector<std::shared_ptr<BlockingCall>> blocked_calls_;
   Bytes request_;
 };

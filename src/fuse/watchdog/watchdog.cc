@@ -101,13 +101,14 @@ class Watchdog::Child {
     Alarm next_look(executor_, wake);
     for (TimePoint purged_for = TimePoint::max();;) {
       // This comes first, so that no order of a dying daemon is missed.
-      const bool is_dying = has_daemon_ended() || is_stuck(daemon_.pid);
+      const bool is_dying = is_daemon_dying();
       if (!obey_orders() || is_dying) co_return;
       const TimePoint deadline = register_.deadline();
       if (watched_ && deadline != purged_for) {
         if (deadline <= executor_.now()) {
           Purge stalled = purge();
-          co_await stalled.beside_stalled_daemon(deadline);
+          std::function<bool()> is_over = [this] { return is_daemon_dying(); };
+          co_await stalled.beside_stalled_daemon(deadline, std::move(is_over));
           purged_for = deadline;
         }
         next_look.set(deadline);
@@ -148,6 +149,7 @@ class Watchdog::Child {
   }
 
   bool has_daemon_ended() const { return os::wait_for_end(daemon_.pidfd, Duration()); }
+  bool is_daemon_dying() const { return has_daemon_ended() || is_stuck(daemon_.pid); }
   Purge purge() { return Purge({executor_, watched_->threads, register_, watched_->clone.get()}); }
 
   const Daemon daemon_;

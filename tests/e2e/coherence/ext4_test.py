@@ -4,6 +4,8 @@
 PLUMERIA_CALLS sets the number of calls in each test.
 """
 import os
+import signal
+import time
 import unittest
 
 import harness
@@ -32,6 +34,20 @@ def compare(world, mounts, local_options="noatime", **options):
         comparison.run(CALLS, PAUSES, SECONDS)
 
 
+def touch_on(cpu, path):
+    os.sched_setaffinity(0, [cpu])
+    os.utime(path)
+
+
+def occupy(cpu, seconds):
+    os.sched_setaffinity(0, [cpu])
+    os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        pass
+    os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+
+
 class RootsDaemons(harness.Case):
     seconds = SECONDS
 
@@ -44,6 +60,35 @@ class RootsDaemons(harness.Case):
 
     def test_busy(self):
         compare(self.world, self.mounts("ab"), is_busy=True)
+
+    @harness.stops_daemons
+    @harness.not_on_a_pool("it stops the server")
+    def test_a_stalled_caller_keeps_no_file_open_to_others(self):
+        """The reply to its SETATTR has the new mode, but the kernel has not taken that reply."""
+        server, a, b = self.world.served_pair()
+        for directory in self.world.directory, self.world.directory.parent:
+            directory.chmod(0o755)
+        *_, cpu = cpus = sorted(os.sched_getaffinity(0))
+        self.addCleanup(os.sched_setaffinity, 0, cpus)
+        os.sched_setaffinity(0, cpus[:1])
+        toucher, spinner = self.hands(), self.hands()
+        for name in "01234":
+            (b / name).write_text("public")
+            file = self.open(a / name, os.O_RDONLY)
+            (b / name).chmod(0o600)
+            server.signal(signal.SIGSTOP)
+            toucher.begin(touch_on, cpu, f"/proc/{os.getpid()}/fd/{file}")
+            time.sleep(0.05)
+            spinner.begin(occupy, cpu, 0.3)
+            time.sleep(0.02)
+            server.signal(signal.SIGCONT)
+            time.sleep(0.02)
+            with open(b / name, "a") as grown:
+                grown.write("secret")
+            with harness.nobody():
+                self.assertRaises(PermissionError, (a / name).read_text)
+            self.eventually(lambda: toucher.is_done() and spinner.is_done(), 30, "both have ended")
+            toucher.result(), spinner.result()
 
     @harness.slow
     def test_a_subdirectory_as_the_root(self):

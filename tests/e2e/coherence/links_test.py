@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Hard links stay true while other mounts link the same file, and change the links' directories."""
 import os
+import random
 import signal
 import time
 
@@ -16,6 +17,18 @@ def keep_linking(top, directories):
             os.link(top / "0/file", top / directory / "another")
             os.unlink(top / directory / "another")
             time.sleep(0.001)
+
+
+def keep_moving(here, there):
+    while True:
+        first, second = (f"{random.randrange(3)}/{here.name}{step}" for step in (1, 2))
+        os.link(here / f"{random.randrange(2)}/file", here / first)
+        os.stat(there / first)
+        os.rename(here / first, here / second)
+        assert not os.path.exists(there / first)
+        os.stat(there / second)
+        os.unlink(here / second)
+        assert not os.path.exists(there / second)
 
 
 def keep_creating(directory):
@@ -64,6 +77,20 @@ class Links(harness.Case):
         harness.together(look, count=2)
         self.assertFalse(any(job.is_done() for job in jobs))
 
+    def test_a_link_keeps_its_mount_while_both_machines_move_other_links(self):
+        _, a, b = self.world.served_pair()
+        *_, covered = self.linked_file(b, 3)
+        (cover := self.world.directory / "cover").write_text("above")
+        run("mount", "--bind", cover, a / covered)
+        os.stat(a / "0/file")
+        jobs = [self.hands() for _ in range(2)]
+        for job, here, there in zip(jobs, (a, b), (b, a)):
+            job.begin(keep_moving, here.path, there.path)
+        for _ in range(SECONDS * 500):
+            self.assertEqual((a / covered).read_text(), "above")
+            time.sleep(0.001)
+        self.assertFalse(any(job.is_done() for job in jobs))
+
     @harness.stops_daemons
     def test_a_link_does_not_wait_for_the_mount_that_has_another_directory(self):
         server, a, b = self.world.served_pair(lease=100)
@@ -76,6 +103,28 @@ class Links(harness.Case):
         (b / first).write_text("changed")
         time.sleep(1.1)  # The name times out, so that it is surely looked up.
         self.assertEqual(self.hands().do((a / first).read_text), "changed")
+
+    def test_a_file_can_be_linked_while_its_mode_changes_and_callers_stall(self):
+        """The kernel refuses a link with ENOENT if its count of links has reached 0."""
+        _, a, b = self.world.served_pair()
+        file, = self.linked_file(b, 1)
+        end = time.monotonic() + 2 * SECONDS
+
+        def work(who):
+            if who > 2:
+                os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+            while time.monotonic() < end:
+                if who == 0:
+                    os.chmod(b / file, random.choice((0o600, 0o644)))
+                elif who <= 2:
+                    os.close(os.open(a / file, os.O_RDONLY))
+                    continue
+                else:
+                    os.link(a / file, a / str(who))
+                    os.unlink(a / str(who))
+                time.sleep(0.001)
+
+        harness.together(work, count=6, seconds=self.seconds)
 
     def test_an_open_file_keeps_the_links_that_another_mount_has_added(self):
         _, a, b = self.world.served_pair()

@@ -31,7 +31,8 @@ void InodeNames::set_root(fs::InodeNumber inode, std::string path) {
 void InodeNames::add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs::Dentry dentry,
                      bool is_cached) {
   const std::uint64_t hash = hash_of(dentry);
-  if (std::exchange(by_name_[hash], inode) != inode) {
+  const bool is_young = std::exchange(by_name_[hash], inode) != inode;
+  if (is_young) {
     // Records that mean nothing any more go now. The search ends at the first live one of a file,
     // which may have thousands.
     for (auto at = by_inode_.lower_bound({inode, 0});
@@ -47,6 +48,7 @@ void InodeNames::add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs
   const auto [at, is_new] = by_inode_.try_emplace({inode, hash});
   Record& record = at->second;
   if (is_new) record.name = Name(dentry);
+  if (is_young) record.serial = ++last_serial_;
   record.given = now + Duration(1);  // A barrier of this very instant may have come first.
   record.usable_until =
       std::max(record.usable_until, is_cached ? now + cached_name_lifetime : record.given);
@@ -133,6 +135,15 @@ std::vector<Name> InodeNames::active_names(fs::InodeNumber inode, fs::Dentry but
     if (!record.name.is(but) && is_active(record)) names.push_back(record.name);
   }
   return names;
+}
+
+std::size_t InodeNames::count_younger(fs::InodeNumber inode, fs::Dentry dentry) const {
+  const auto found = by_inode_.find({inode, hash_of(dentry)});
+  if (found == by_inode_.end()) return 0;
+  return std::ranges::count_if(records_of(inode), [&](const auto& entry) {
+    return entry.second.serial > found->second.serial &&
+           inode_at(entry.second.name.dentry()) == inode;
+  });
 }
 
 bool InodeNames::is_given_since(TimePoint when, fs::InodeNumber inode, fs::Dentry but) const {

@@ -83,6 +83,8 @@ class InodeNames {
   TimePoint usable_until(fs::InodeNumber inode, fs::Dentry dentry) const {
     return by_inode_.at({inode, hash_of(dentry)}).usable_until;
   }
+  // How many of the inode's names the kernel has got later than this one.
+  std::size_t count_younger(fs::InodeNumber inode, fs::Dentry dentry) const;
   // Whether the inode was given under another name than `but` after `when`.
   bool is_given_since(TimePoint when, fs::InodeNumber inode, fs::Dentry but) const;
   // Whether a reply that gave this name may not have been taken by a caller that locks its parent.
@@ -109,6 +111,7 @@ class InodeNames {
     Name name;
     TimePoint given{}, usable_until{};
     bool is_kept_active = false;
+    std::uint32_t serial = 0;  // orders the names by when they began to lead to their inodes
   };
   struct Directory {
     TimePoint barrier{}, usable_until{};  // the latest of each
@@ -131,6 +134,7 @@ class InodeNames {
   absl::flat_hash_map<fs::InodeNumber, Directory> directories_;
   fs::InodeNumber root_ = fs::root_inode;
   std::string root_path_;
+  std::uint32_t last_serial_ = 0;
 };
 
 }  // namespace plumeria::fuse

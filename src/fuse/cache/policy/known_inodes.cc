@@ -89,7 +89,9 @@ void KnownInodes::replied(const fs::Attributes& attributes) {
 void KnownInodes::will_take(const fs::Attributes& attributes) {
   Record* record = edit(attributes.inode, attributes.generation);
   if (record == nullptr) return;
-  *record = {.links_min = attributes.links, .is_reused = record->is_reused};
+  *record = {.links_min = attributes.links,
+             .is_reused = record->is_reused,
+             .depends_on_reply = may_have_other_permissions(attributes)};
   record->set(attributes.permissions());
 }
 
@@ -97,6 +99,7 @@ void KnownInodes::confirm(const fs::Attributes& attributes) {
   Record* record = edit(attributes.inode, attributes.generation);
   if (record == nullptr || record->permissions() != attributes.permissions()) return;
   record->is_certain = true;
+  record->depends_on_reply = false;
   record->links_min = attributes.links;
 }
 
@@ -116,6 +119,11 @@ bool KnownInodes::may_have_other_permissions(const fs::Attributes& attributes) c
   return record != nullptr &&
          (!record->is_certain ||
           (record->mode != 0 && record->permissions() != attributes.permissions()));
+}
+
+bool KnownInodes::depends_on_reply(fs::InodeNumber inode) const {
+  const Record* record = find(inode);
+  return record != nullptr && record->depends_on_reply;
 }
 
 // The kernel never counts the links of a directory down.

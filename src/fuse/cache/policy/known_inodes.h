@@ -43,6 +43,8 @@ class KnownInodes {
 
   // Whether the kernel may have another mode, owner or group for this file.
   bool may_have_other_permissions(const fs::Attributes& attributes) const;
+  // Whether it has the recorded ones only once the reply of the last will_take() has been taken.
+  bool depends_on_reply(fs::InodeNumber inode) const;
   // Whether it may count fewer links. It would then take the file for removed too early.
   bool may_have_fewer_links(const fs::Attributes& attributes) const;
   // The permissions of the last reply. The mode is 0 if they are not known.
@@ -74,6 +76,7 @@ class KnownInodes {
     bool is_certain : 1 = true;
     bool needs_barrier : 1 = false;
     bool is_reused : 1 = false;
+    bool depends_on_reply : 1 = false;
 
     fs::Permissions permissions() const { return {mode, uid, gid}; }
     void set(fs::Permissions permissions);
