@@ -49,7 +49,8 @@ Task<Result<bool>> is_granted(XattrStore& store, BlockRef inode, Caller caller, 
   const std::uint32_t wanted = (read ? 4u : 0u) | (write ? 2u : 0u);
   const InodeView view(inode.bytes());
   CO_TRY(const auto list, co_await store.load_xattr(inode, std::string(access_acl_name)));
-  if (list) {
+  // Linux ignores a list whose mask is empty (acl_permission_check() in fs/namei.c).
+  if (list && (view.mode() & S_IRWXG) != 0) {
     CO_TRY(const Acl acl, decode_acl(*list));
     co_return grants(acl, view.uid(), view.gid(), caller.uid, caller.gid, caller.groups, wanted);
   }

@@ -247,9 +247,8 @@ fs::Credentials KernelCache::credentials_of(const fs::Caller& caller,
 bool KernelCache::has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode,
                                    std::uint32_t uid) const {
   const KernelState& kernel = parts_->kernel;
-  const std::optional<fs::Permissions> checked = kernel.inodes.checked_against(inode);
   return kernel.is_alone() ||
-         (kernel.names.inode_at(dentry) == inode && checked && checked->uid == uid);
+         (kernel.names.inode_at(dentry) == inode && kernel.inodes.checked_owner(inode) == uid);
 }
 
 bool KernelCache::may_take_effect(std::uint64_t request) {

@@ -260,9 +260,11 @@ class Comparison:
         by_descriptor = isinstance(file, Held) and call in OWNERS_CALLS
         if refusal == "ESTALE" and by_descriptor and not self.identifies:
             return "descriptor of an unidentified caller"
-        if refusal == "EPERM" and by_descriptor and file.is_outdated:
+        # Who is not the owner needs the permission to write for setting the times to the present.
+        is_for_owners = refusal == "EPERM" or refusal == "EACCES" and call is set_times
+        if is_for_owners and by_descriptor and file.is_outdated:
             return "descriptor of the new owner"
-        if refusal in ("EPERM", "ESTALE") and is_closed:
+        if (is_for_owners or refusal == "ESTALE") and is_closed:
             return "directory that is closed to the daemon"
         return None
 

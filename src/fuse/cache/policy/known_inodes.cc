@@ -81,6 +81,7 @@ void KnownInodes::replied(const fs::Attributes& attributes) {
   if (may_have_other_permissions(attributes)) {
     record->is_certain = false;
     record->needs_barrier |= differ_for_owners(record->permissions(), attributes.permissions());
+    record->has_new_owner |= record->uid != attributes.uid;
   }
   record->set(attributes.permissions());
   record->links_min = std::min(record->links_min, attributes.links);
@@ -110,7 +111,8 @@ void KnownInodes::will_drop_link(fs::InodeNumber inode) {
 
 void KnownInodes::passed_barrier(fs::InodeNumber inode) {
   Record* record = edit(inode);
-  if (record != nullptr && record->is_certain) record->needs_barrier = false;
+  if (record != nullptr && record->is_certain)
+    record->needs_barrier = record->has_new_owner = false;
 }
 
 // Until the first reply about the root, the kernel grants no permission on it.
@@ -141,6 +143,12 @@ std::optional<fs::Permissions> KnownInodes::checked_against(fs::InodeNumber inod
   const Record* record = find(inode);
   if (record == nullptr || record->needs_barrier) return {};
   return record->permissions();
+}
+
+std::optional<std::uint32_t> KnownInodes::checked_owner(fs::InodeNumber inode) const {
+  const Record* record = find(inode);
+  if (record == nullptr || record->has_new_owner) return {};
+  return record->uid;
 }
 
 bool KnownInodes::is_directory(fs::InodeNumber inode) const {

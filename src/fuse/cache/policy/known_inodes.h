@@ -54,6 +54,9 @@ class KnownInodes {
   // barrier, because the check may have come before the change.
   std::optional<fs::Permissions> checked_against(fs::InodeNumber inode) const;
 
+  // Like checked_against(), but only a change of the owner makes it unknown.
+  std::optional<std::uint32_t> checked_owner(fs::InodeNumber inode) const;
+
   bool contains(fs::InodeNumber inode) const { return inodes_.contains(inode); }
   bool is_directory(fs::InodeNumber inode) const;
   std::uint64_t generation(fs::InodeNumber inode) const;  // 0: the inode is not known
@@ -75,6 +78,7 @@ class KnownInodes {
     std::uint16_t mode = 0;
     bool is_certain : 1 = true;
     bool needs_barrier : 1 = false;
+    bool has_new_owner : 1 = false;  // since the last barrier
     bool is_reused : 1 = false;
     bool depends_on_reply : 1 = false;
 
