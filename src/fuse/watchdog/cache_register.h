@@ -57,8 +57,8 @@ class CacheRegister {
     // Modulo 2^32. That suffices, because only the lookups in flight remain after a FORGET.
     std::uint32_t lookups;
     std::atomic<std::int32_t> handles;
-    std::atomic<bool>
-        may_be_dirty;  // It has been created, or opened with O_RDWR, since it was closed.
+    // The file has been created, or opened with O_RDWR, since it was last closed.
+    std::atomic<bool> may_be_dirty;
 
     void clear() {
       lookups = 0;
