@@ -56,7 +56,7 @@ class MountShell final : public MountHost {
              const MountSettings& settings, const std::optional<take_over::Offer>& offer)
       : launch_(launch), watchdog_(watchdog), store_(store), settings_(settings), offer_(offer) {}
   // The session may have to unmount, which can wait for as long as the watchdog has the device.
-  ~MountShell() { watchdog_.release(); }
+  ~MountShell() override { watchdog_.release(); }
 
   Status run() {
     const Status has_port = process_.listen_for_metrics();

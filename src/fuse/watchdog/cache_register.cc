@@ -40,8 +40,8 @@ void CacheRegister::heard(std::uint32_t opcode, std::uint64_t node, Arguments ar
     }
   } else if (opcode == FUSE_RELEASE) {
     Inode* const inode = inodes_.find(node);
-    if (inode != nullptr && inode->handles > 0 && --inode->handles == 0)
-      inode->may_be_dirty = false;
+    if (inode == nullptr || inode->handles <= 0) return;
+    if (--inode->handles == 0) inode->may_be_dirty = false;
   } else if (opcode == FUSE_OPEN && (arguments.get<fuse_open_in>().flags & O_ACCMODE) == O_RDWR) {
     note_writer(node);
   }

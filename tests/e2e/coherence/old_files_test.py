@@ -207,7 +207,7 @@ class Leases(harness.Case):
         file = os.open(a / "log", os.O_RDONLY)
         time.sleep(TIMEOUT)
         os.fstat(file)
-        a.kill()
+        harness.Process.kill(a)  # The watchdog lives, and invalidates the attributes.
         time.sleep(TIMEOUT)
         self.assertErrno(errno.ENOTCONN, os.read, file, 1)
         self.assertErrno(errno.ENOTCONN, os.close, file)
