@@ -13,6 +13,7 @@
 #include "base/log/limited_log.h"
 #include "base/log/log.h"
 #include "base/number.h"
+#include "disk/scrub_register.h"
 #include "disk/wire.h"
 #include "disk/write_and_flush.h"
 #include "diskd/operation_rights.h"
@@ -108,8 +109,11 @@ std::uint64_t memory_needed(const Request& request, std::size_t payload) {
   return 1024 + payload + (is_read ? request.length : 0);
 }
 
-// Whoever may look at snapshots may also ask for the space, as the dashboard does.
-bool looks_at_snapshots(Operation operation) {
+// Whoever may look at snapshots may also ask for the space and for the result of the last scrub, as
+// the dashboard does.
+bool looks_at_snapshots(const Request& request) {
+  const Operation operation = request.operation;
+  if (operation == Operation::read_register) return request.name == disk::scrub_register;
   return operation == Operation::usage || operation == Operation::list_snapshots ||
          (operation >= Operation::read_snapshot && operation <= Operation::list_changes);
 }
@@ -368,7 +372,7 @@ Task<std::string> DiskServer::State::name_of(disk::SnapshotId id) {
 
 // Requires: `request` outlives the task.
 Task<Answer> DiskServer::State::perform(const Request& request, SharedBytes payload) {
-  if (options.snapshots_only && !looks_at_snapshots(request.operation)) {
+  if (options.snapshots_only && !looks_at_snapshots(request)) {
     return refusal(Errc::not_permitted, "only snapshots are shared here");
   }
   const disk::Address at = request.address;

@@ -57,6 +57,14 @@ void check_losses(const stats::ClientView& mount, Findings& findings) {
       {Level::warning, absl::StrCat("Mount ", mount.label, " has lost unsynced changes")});
 }
 
+// A doubt may be about a sound file, so it is only a warning.
+void check_scrub(const admin::ScrubResult& scrub, Findings& findings) {
+  const bool is_damaged = scrub.unreadable + scrub.damaged > 0;
+  if (!is_damaged && scrub.doubtful == 0) return;
+  findings.push_back({is_damaged ? Level::critical : Level::warning,
+                      "The last scrub has found: " + scrub.verdict()});
+}
+
 // Causes come before their effects, so that the first of the worst findings explains the most.
 Findings find_trouble(const stats::ClusterView& view, const std::optional<disk::Space>& space) {
   Findings findings;
@@ -82,8 +90,10 @@ Findings find_trouble(const stats::ClusterView& view, const std::optional<disk::
 
 }  // namespace
 
-Health assess(const stats::ClusterView& view, const std::optional<disk::Space>& space) {
-  const Findings findings = find_trouble(view, space);
+Health assess(const stats::ClusterView& view, const std::optional<disk::Space>& space,
+              const std::optional<admin::ScrubResult>& scrub) {
+  Findings findings = find_trouble(view, space);
+  if (scrub) check_scrub(*scrub, findings);
   if (!findings.empty()) {
     Health worst = *std::ranges::max_element(findings, {}, &Health::level);
     if (findings.size() > 1) {

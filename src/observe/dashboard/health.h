@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "admin/scrub_result.h"
 #include "disk/space.h"
 #include "stats/cluster_view.h"
 
@@ -19,6 +20,8 @@ struct Health {
   std::string text;  // the worst finding; it may have names from the store, unescaped
 };
 
-Health assess(const stats::ClusterView& view, const std::optional<disk::Space>& space);
+// `space` and `scrub`, the last one, are empty if they are not known.
+Health assess(const stats::ClusterView& view, const std::optional<disk::Space>& space,
+              const std::optional<admin::ScrubResult>& scrub = {});
 
 }  // namespace plumeria::observe

@@ -38,6 +38,15 @@ TEST_F(HealthTest, ItFollowsAMountFromSilenceToAFailedRecovery) {
   expect(Level::critical, "A dead mount cannot be recovered: log 1: damaged (and 1 more problem)");
 }
 
+TEST_F(HealthTest, ItIsNotHealthyUntilAScrubIsCleanAgain) {
+  const Health damaged = assess(view_, space_, admin::ScrubResult{.unreadable = 2, .doubtful = 1});
+  EXPECT_EQ(damaged.level, Level::critical);
+  EXPECT_EQ(damaged.text, "The last scrub has found: 2 unreadable, 1 doubtful");
+  EXPECT_EQ(assess(view_, space_, admin::ScrubResult{.damaged = 1}).level, Level::critical);
+  EXPECT_EQ(assess(view_, space_, admin::ScrubResult{.doubtful = 1}).level, Level::warning);
+  EXPECT_EQ(assess(view_, space_, admin::ScrubResult()).level, Level::ok);
+}
+
 TEST_F(HealthTest, AnOutageIsCriticalIfItHitsAll) {
   view_.is_on_pool = true;
   view_.clients[1].store_silence = 7s;

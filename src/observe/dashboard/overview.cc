@@ -158,7 +158,7 @@ bool Overview::is_stale(TimePoint now) const {
 }
 
 Health Overview::health(TimePoint now) const {
-  if (!is_stale(now)) return assess(view_, space_);
+  if (!is_stale(now)) return assess(view_, space_, scrub_);
   if (is_pool_silent(now)) {
     static_assert(view_fresh_for >= stats::outage_from);
     const bool has_view =
@@ -188,6 +188,7 @@ std::string Overview::to_json_text(TimePoint now, WallTime wall) const {
     to.put("stale", is_stale(now));
     to.put("space_error", space_error_);
     to.put("snapshots_error", snapshots_error_);
+    to.put("scrub", scrub_);
     to.member("health").put("level", level_name(present.level));
     to.member("health").put("text", present.text);
     to.member("history").put_each(history_, put_point);

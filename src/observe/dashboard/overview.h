@@ -36,6 +36,10 @@ class Overview {
   void saw_label(std::string label) { label_ = std::move(label); }
   void saw_space(Result<disk::Usage> usage);
   void saw_snapshots(Result<std::vector<disk::Snapshot>> snapshots);
+  // `scrub` is empty if there has been none. After an error the result before stays.
+  void saw_scrub(const Result<std::optional<admin::ScrubResult>>& scrub) {
+    if (scrub) scrub_ = *scrub;
+  }
 
   Health health(TimePoint now) const;
   // The members are listed in plumeria-dashboard(1). `wall` is the same moment as `now`. The text
@@ -61,6 +65,7 @@ class Overview {
   std::optional<disk::Space> space_;
   std::optional<std::vector<disk::Snapshot>> snapshots_;
   std::string space_error_, snapshots_error_;
+  std::optional<admin::ScrubResult> scrub_;
 };
 
 }  // namespace plumeria::observe

@@ -46,6 +46,8 @@ Task<void> Poller::watch_pool() {
 Task<void> Poller::ask_disk() {
   Result<disk::Usage> usage = co_await disk_.usage();
   overview_->saw_space(std::move(usage));
+  const auto scrub = co_await admin::read_scrub_result(disk_);
+  overview_->saw_scrub(scrub);
   const TimePoint began = world_.clock.now();
   Result<std::vector<disk::Snapshot>> snapshots = co_await disk_.list_snapshots();
   listing_took_ = world_.clock.now() - began;

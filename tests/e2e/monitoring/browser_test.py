@@ -81,6 +81,7 @@ class Page(harness.Case):
         self.wait_for("#contended tbody tr", "/logs/shared.log")
         self.wait_for("#quotas tbody tr", "/logs", "1 GiB", "0 %", "none")
         self.wait_for("#snapshots tbody tr", "monday")
+        self.wait_for("#scrub .note", "No scrub is known")
         self.wait_for("#latency .figure", "s")
         self.assertNotEqual(self.browser.texts("#operations .figure"), ["0 /s"])
         for graph in ("#operations-graph", "#latency-graph"):

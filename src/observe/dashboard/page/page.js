@@ -294,6 +294,18 @@ function showSnapshots({snapshots, snapshots_error, store, now}) {
   setTable("snapshots", columns, snapshots.slice(0, SNAPSHOTS_SHOWN), note);
 }
 
+function showScrub({scrub, now}) {
+  const found = (number, level) => badge(number ? level : "ok", count(number));
+  setTable("scrub", [
+    ["Ended", "", (one) => `${dateAndTime(one.finished_ms)}, ${age(one.finished_ms, now)} ago`],
+    ["Files", "number", (one) => count(one.files)],
+    ["Data read", "number", (one) => (one.bytes === null ? "none" : size(one.bytes))],
+    ["Unreadable", "number", (one) => found(one.unreadable, "critical")],
+    ["Damaged", "number", (one) => found(one.damaged, "critical")],
+    ["Doubtful", "number", (one) => found(one.doubtful, "warning")],
+  ], scrub ? [scrub] : [], scrub ? "" : "No scrub is known.");
+}
+
 function showDeaths({deaths, now}) {
   const recovery = (death) => (death.recovered_at === null
     ? badge("critical", "not yet")
@@ -316,6 +328,7 @@ function show(state) {
   showConflicts(state);
   showQuotas(state);
   showSnapshots(state);
+  showScrub(state);
   showDeaths(state);
 }
 
