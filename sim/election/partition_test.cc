@@ -68,6 +68,13 @@ TEST_F(Machines, Rule11_OnATieTheCoordinatorStays) {
   expect_calm_on("a");
 }
 
+TEST_F(Machines, Rule11_AThirdMachineThatBothSidesReachBreaksATie) {
+  add("c");
+  cluster.cut_machines("a", "b");
+  cluster.acquire(b, contested, 2 * lease_time);
+  expect_calm_on("c");
+}
+
 TEST_F(Machines, Rule11_ReadersHaveNoVote) {
   Identity reader = Identity::trusted();
   reader.role = PeerRole::read_only;

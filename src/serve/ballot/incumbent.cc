@@ -13,6 +13,8 @@ namespace plumeria::serve {
 namespace {
 
 constexpr Duration next_invitation_after = 1500ms;  // about the start of a process and a ballot
+// Each machine that is asked prolongs the challenges, so their number has a bound.
+constexpr std::size_t third_machines_max = 3;
 
 }  // namespace
 
@@ -24,6 +26,7 @@ void Incumbent::tick() {
     electorate_.poll();
   }
   if (options_.is_provisional) leave_machine_if_unused();
+  ask_third_machine();
   const bool is_contested = !challengers_.empty() || is_handing_over();
   const bool was_stopped = now() - std::exchange(ticked_at_, now()) > lease_ / 5;
   polling_since_ = is_contested && !was_stopped ? std::min(polling_since_, now()) : never;
@@ -44,8 +47,9 @@ lock::Poll Incumbent::poll_for(const lock::Vote& vote) {
     leave_machine();
   }
   lock::Poll poll{.is_coordinator = true, .misses_disk = server_.view().coordinator.misses_disk};
-  poll.is_invitation =
-      !vote.label.empty() && std::ranges::count(invited(), lock::invitee_name(vote.machine)) > 0;
+  const bool is_asked = !asked_.empty() && asked_.back() == vote.machine && now() < asks_until_;
+  const bool is_invited = std::ranges::count(invited(), lock::invitee_name(vote.machine)) > 0;
+  poll.is_invitation = !vote.label.empty() && (is_asked || is_invited);
   poll.needs_machine = is_neighbour && (!vote.is_leaving || is_handing_over());
   for (const auto& [address, seen_at] : challengers_) poll.challengers.push_back(address);
   return poll;
@@ -68,6 +72,32 @@ Task<void> Incumbent::update_ballot() {
     }
   }
   updated_.notify_all();
+}
+
+// A challenger that does not win stands for a clerk that is cut off, and a third machine may be
+// within reach of both sides. So other machines are asked to challenge too. Unlike a successor they
+// are not in Ballot::invited, and win only with more machines, so the elections still end.
+// Where there are members, a mount's challenger would only get ahead of them at the next vacancy.
+void Incumbent::ask_third_machine() {
+  if (challengers_.empty() || !members().empty()) return;
+  if (std::exchange(challenged_at_, now()) < now() - 2 * lease_) {
+    asked_.clear();
+    asks_next_at_ = now() + lease_ / 4;
+  }
+  if (now() < asks_next_at_ || asked_.size() == third_machines_max || is_handing_over()) return;
+  for (const auto& [peer, elector] : electorate_.electors()) {
+    const lock::Vote& vote = elector.vote;
+    const bool can_stand = !vote.label.empty() && !vote.is_leaving &&
+                           elector.voted_at >= now() - vote_lifetime(lease_);
+    if (!can_stand || vote.machine == options_.machine) continue;
+    if (std::ranges::count(asked_, vote.machine) > 0) continue;
+    log_info(absl::StrCat("coordinator: some machine cannot reach this one, so ", vote.label,
+                          " is asked to stand too"));
+    asked_.push_back(vote.machine);
+    asks_until_ = now() + lease_ / 8;
+    asks_next_at_ = now() + lease_ / 2;
+    return;
+  }
 }
 
 // A challenger that is still there after a lease duration enters its address again.

@@ -47,6 +47,7 @@ class Incumbent {
   std::vector<Successor> members() const;
   std::vector<Successor> mounts() const;
   bool has_neighbour() const;
+  void ask_third_machine();
   void leave_machine_if_unused();
   void invite(std::vector<Successor> successors, Duration timeout);
   std::vector<std::string> invited() const;
@@ -64,6 +65,9 @@ class Incumbent {
   TimePoint stays_until_ = now() + lease_;  // on a machine without clerks
   std::vector<Successor> successors_;       // in the order of their invitation
   TimePoint invited_at_{}, invited_until_{};
+  // The machines that were asked to challenge too, in their order, since the challenges began.
+  std::vector<lock::MachineId> asked_;
+  TimePoint challenged_at_ = TimePoint::min(), asks_next_at_ = never, asks_until_{};
   Event updated_{world_.executor};
   TaskScope tasks_;
 };
