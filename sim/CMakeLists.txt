@@ -124,6 +124,9 @@ add_unit_tests(sim_cluster NAME sim_fsync
   SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
     world/tell_run.cc
   SANITIZER_TIER full)
+add_unit_tests(sim_cluster NAME sim_unreadable
+  SOURCES scenarios/damage/unreadable_test.cc world/tell_run.cc
+  LINKS backup SANITIZER_TIER long)
 add_unit_tests(sim_cluster NAME sim_ending
   SOURCES scenarios/crashes/ending_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_quotas

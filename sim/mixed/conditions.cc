@@ -60,7 +60,8 @@ class ReturnOfSpace final : public Feature {
       const std::uint64_t next = format::AllocGroupView(block).next_segment();
       if (raw(segment) < format::make_data_segment(group, next)) co_return false;
     }
-    const auto report = co_await fsck::run(cluster->inspector().world(), disk, {});
+    const fsck::Options defaults;
+    const auto report = co_await fsck::run(cluster->inspector().world(), disk, defaults);
     co_return report && report->leaks.size() == left.size();
   }
   static Task<Status> remove_files(Kernel* kernel, std::string directory) {

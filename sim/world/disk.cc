@@ -383,6 +383,28 @@ Bytes SimDisk::peek(Address from, std::uint64_t length) const {
 Bytes SimDisk::peek_durable(Address from, std::uint64_t length) const {
   return durable_.read(from, length);
 }
+void SimDisk::decay(Address in_block) {
+  for (auto& [id, snapshot] : snapshots_) {
+    if (snapshot.image.shares_block(current_, in_block)) snapshot.image.decay(in_block);
+  }
+  current_.decay(in_block);
+  durable_.decay(in_block);
+  recount_blocks();
+}
+
+Result<Bytes> SimDisk::read_from(const DiskImage& image, Address from, std::uint64_t length) const {
+  if (!image.has_decayed(from, length)) return image.read(from, length);
+  return fail(Errc::io, absl::StrCat(name_, ": a decayed block at or after ", to_string(from)));
+}
+
+Status SimDisk::check_partial_blocks(Address to, std::uint64_t length) const {
+  const Address end{to.segment, to.offset + length};
+  const bool is_log = format::is_log_segment(static_cast<std::uint64_t>(to.segment));
+  if (to.offset % block_size != 0) TRY_STATUS(read_from(current_, to, 1));
+  if (end.offset % block_size != 0 && !is_log) TRY_STATUS(read_from(current_, end, 1));
+  return {};
+}
+
 void SimDisk::poke(Address to, ByteView data) {
   current_.write(to, data);
   durable_.write(to, data);

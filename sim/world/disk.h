@@ -115,6 +115,10 @@ class SimDisk {
   Bytes peek_durable(Address from, std::uint64_t length) const;  // what every power cut leaves
   void poke(Address to, ByteView data);                          // damage; durable at once
   void flip(Address at, std::byte bits);  // likewise, by inverting these bits of one byte
+  // Makes the block unreadable, also for the snapshots that share it, as on a host with checksums.
+  // A write of all of it ends that for the live disk. A write of a part fails, except where a
+  // directory store replaces the page: in a log, if the write covers the page's beginning.
+  void decay(Address in_block);
   const DiskImage& image() const { return current_; }
   void set_image(DiskImage image);  // Replaces all blocks durably; registers and leases stay.
   // Holds what `other` holds, durably: blocks, registers, leases. Requires: nothing is under way.
@@ -183,6 +187,8 @@ class SimDisk {
   Status admission(std::uint64_t operation, LeaseNumber lease, Address at, std::uint64_t length,
                    bool takes_space);
   Status by_plan_or_at_random(DiskOperation kind);
+  Result<Bytes> read_from(const DiskImage& image, Address from, std::uint64_t length) const;
+  Status check_partial_blocks(Address to, std::uint64_t length) const;
   // Applies a change, or cuts the power at it: then it may or may not have been applied.
   void apply_change(LeaseNumber lease, std::optional<Address> at,
                     const std::function<void()>& apply);

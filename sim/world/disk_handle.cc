@@ -22,7 +22,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     Operation<Result<Bytes>> operation(*this);
     operation.answer([from, length](SimDisk& disk) -> Result<Bytes> {
       TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::read));
-      return disk.current_.read(from, length);
+      return disk.read_from(disk.current_, from, length);
     });
     return run(DiskOperation::read, std::move(operation), length);
   }
@@ -31,6 +31,10 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     CHECK(!data.empty() && data.size() <= disk::transfer_max);
     Operation<Status> operation(*this);
     const std::uint64_t length = data.size();
+    if (Status possible = disk_.check_partial_blocks(to, length); !possible) {
+      operation.answer([possible](SimDisk&) { return possible; });
+      return run(DiskOperation::write, std::move(operation), length);
+    }
     operation.if_admitted(lease, to, length, /*takes_space=*/true);
     // What is longer than a block becomes visible in two steps.
     std::uint64_t half = length;
@@ -182,8 +186,9 @@ class SimDisk::Handle final : public disk::VirtualDisk {
   Task<Result<Bytes>> read_snapshot(disk::SnapshotId id, Address from,
                                     std::uint64_t length) override {
     CHECK(length > 0 && length <= disk::transfer_max);
-    return look_at<Bytes>(
-        id, [from, length](const StoredSnapshot& kept) { return kept.image.read(from, length); });
+    return look_at<Bytes>(id, [medium = &disk_, from, length](const StoredSnapshot& kept) {
+      return medium->read_from(kept.image, from, length);
+    });
   }
   Task<Result<std::optional<disk::Extent>>> next_snapshot_extent(disk::SnapshotId id,
                                                                  Segment segment,

@@ -56,6 +56,8 @@ void DiskImage::clear(Address from, std::uint64_t length) {
     const std::uint64_t last = std::min(end - start, block_size);
     if (first == 0 && last == block_size) {
       block = all.erase(block);
+    } else if (block->second == decayed()) {
+      ++block;
     } else {
       std::byte* bytes = own(block->second);
       std::fill(bytes + first, bytes + last, std::byte{0});
@@ -67,6 +69,30 @@ void DiskImage::clear(Address from, std::uint64_t length) {
 
 void DiskImage::flip(Address at, std::byte bits) {
   own(segments_[at.segment][at.offset / block_size])[at.offset % block_size] ^= bits;
+}
+
+const DiskImage::Block& DiskImage::decayed() {
+  static const Block block = std::make_shared<Block::element_type>();
+  return block;
+}
+
+void DiskImage::decay(Address in_block) {
+  segments_[in_block.segment][in_block.offset / block_size] = decayed();
+}
+
+bool DiskImage::has_decayed(Address from, std::uint64_t length) const {
+  const Blocks& all = blocks_of(from.segment);
+  for (auto block = all.lower_bound(from.offset / block_size);
+       block != all.end() && block->first * block_size < from.offset + length; ++block) {
+    if (block->second == decayed()) return true;
+  }
+  return false;
+}
+
+bool DiskImage::shares_block(const DiskImage& other, Address in_block) const {
+  const Blocks &ours = blocks_of(in_block.segment), &theirs = other.blocks_of(in_block.segment);
+  const std::uint64_t number = in_block.offset / block_size;
+  return ours.contains(number) && theirs.contains(number) && ours.at(number) == theirs.at(number);
 }
 
 std::optional<disk::Extent> DiskImage::next_extent(Segment segment, std::uint64_t from) const {

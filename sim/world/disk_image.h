@@ -30,6 +30,12 @@ class DiskImage {
   void clear(Address from, std::uint64_t length);        // Whole blocks go, parts become zeros.
   void flip(Address at, std::byte bits = std::byte{1});  // Inverts these bits of one byte.
 
+  // Makes the block unreadable, until it is written or cleared. read() does not check that.
+  void decay(Address in_block);
+  bool has_decayed(Address from, std::uint64_t length) const;  // in any block of these bytes
+  // Whether neither image has changed the block since one was copied from the other.
+  bool shares_block(const DiskImage& other, Address in_block) const;
+
   // As those of disk::VirtualDisk.
   std::optional<disk::Extent> next_extent(Segment segment, std::uint64_t from) const;
   std::vector<Segment> list_segments(Segment first, std::size_t limit) const;
@@ -49,6 +55,7 @@ class DiskImage {
   using Blocks = std::map<std::uint64_t, Block>;  // by number
 
   static std::byte* own(Block& block);
+  static const Block& decayed();  // stands for every unreadable block
   const Blocks& blocks_of(Segment segment) const;
 
   std::map<Segment, Blocks> segments_;  // none is empty

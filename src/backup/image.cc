@@ -7,7 +7,9 @@
 
 #include "base/number.h"
 #include "disk/keeps_index.h"
+#include "format/inode.h"
 #include "fsck/scan/superblocks.h"
+#include "lock/view.h"
 #include "lockd/election/term.h"
 #include "recovery/replay.h"
 
@@ -65,15 +67,49 @@ Task<Status> Image::recover(World world) {
   co_return Status();
 }
 
+Task<Status> Image::spoil_inode(std::uint64_t inode) {
+  const format::BlockId id = format::inode_block(inode);
+  const disk::Address at{Segment{id.segment}, superblock_.geometry.offset(id)};
+  const SharedBytes noise(disk::filler(superblock_.geometry.inode_size));
+  CO_TRY_STATUS(
+      co_await recovered_.write(at, noise, lock::LeaseNumber::none, disk::Durability::retain));
+  replayed_.push_back({at.segment, at.offset, at.offset + noise.size()});
+  replayed_ = joined(std::move(replayed_));
+  co_return Status();
+}
+
+// Every read of a snapshot that has been deleted fails with Errc::io too.
+Task<bool> Image::is_damage(Error error) {
+  if (error.code != Errc::io) co_return false;
+  if (is_live()) co_return true;
+  const std::string name(lock::view_register);
+  const Result<disk::Register> view = co_await disk_.read_snapshot_register(id_, name);
+  co_return view.has_value();
+}
+
 Task<Result<Bytes>> Image::read(SegmentRange range) {
-  return recovered_.read(range.start(), range.length());
+  Result<Bytes> bytes = co_await recovered_.read(range.start(), range.length());
+  if (bytes || tolerance_ == Tolerance::none) co_return bytes;
+  const bool is_tolerated = co_await is_damage(bytes.error());
+  if (!is_tolerated) co_return bytes;
+  co_return co_await disk::read_past_errors(recovered_, range.start(), range.length(), failures_);
+}
+
+Task<Result<std::optional<disk::Extent>>> Image::next_extent(Segment segment, std::uint64_t from) {
+  const Result<std::optional<disk::Extent>> extent = co_await stored_.next_extent(segment, from);
+  if (extent || tolerance_ != Tolerance::segments || !format::is_data_segment(raw(segment))) {
+    co_return extent;
+  }
+  const bool is_tolerated = co_await is_damage(extent.error());
+  if (!is_tolerated) co_return extent;
+  disk::note_failure(failures_, {segment, from, disk::segment_limit}, extent.error());
+  co_return std::nullopt;
 }
 
 Task<Result<std::vector<SegmentRange>>> Image::extents(SegmentRange range) {
   std::vector<SegmentRange> found = clipped(replayed_, range);
   for (std::uint64_t at = range.offset; at < range.end;) {
-    CO_TRY(const std::optional<disk::Extent> extent,
-           co_await stored_.next_extent(range.segment, at));
+    CO_TRY(const std::optional<disk::Extent> extent, co_await next_extent(range.segment, at));
     if (!extent || extent->offset >= range.end) break;
     const std::uint64_t begin = std::max(at, extent->offset);
     at = std::min(extent->offset + extent->length, range.end);
@@ -85,7 +121,7 @@ Task<Result<std::vector<SegmentRange>>> Image::extents(SegmentRange range) {
 Task<Result<bool>> Image::has_extents(Segment segment) {
   const SegmentRange whole{segment, 0, disk::segment_limit};
   if (!clipped(replayed_, whole).empty()) co_return true;
-  CO_TRY(const std::optional<disk::Extent> extent, co_await stored_.next_extent(segment, 0));
+  CO_TRY(const std::optional<disk::Extent> extent, co_await next_extent(segment, 0));
   co_return extent.has_value();
 }
 

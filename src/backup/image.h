@@ -16,6 +16,7 @@
 
 #include "base/world.h"
 #include "disk/snapshot_view.h"
+#include "disk/unreadable.h"
 #include "format/superblock.h"
 
 namespace plumeria::backup {
@@ -35,8 +36,20 @@ class Image {
   disk::VirtualDisk& recovered() { return recovered_; }
   disk::SnapshotId id() const { return id_; }
   bool is_live() const { return id_ == disk::SnapshotId::none; }
-  // Where the replay has changed the image, in ascending order.
+  // Where the replay or spoil_inode() has changed the image, in ascending order.
   const std::vector<disk::SegmentRange>& replayed() const { return replayed_; }
+
+  // What the image does from now on where the disk fails with Errc::io.
+  enum class Tolerance : std::uint8_t {
+    none,      // The call fails.
+    pages,     // An unreadable page reads as disk::filler(), and is added to failures().
+    segments,  // A data segment whose extents cannot be found also seems to end, and is added too.
+  };
+  void tolerate(Tolerance tolerance) { tolerance_ = tolerance; }
+  const disk::ReadFailures& failures() const { return failures_; }
+  // Replaces the inode by noise, in memory, so that a copy of the image gives EIO for that file.
+  // Requires: recover().
+  Task<Status> spoil_inode(std::uint64_t inode);
 
   // Requires: the range is not empty, and not longer than disk::transfer_max.
   Task<Result<Bytes>> read(disk::SegmentRange range);
@@ -47,6 +60,9 @@ class Image {
   Task<Result<std::vector<disk::SegmentRange>>> whole_segments();
 
  private:
+  Task<bool> is_damage(Error error);
+  Task<Result<std::optional<disk::Extent>>> next_extent(disk::Segment segment, std::uint64_t from);
+
   disk::VirtualDisk& disk_;
   const disk::SnapshotId id_;
   // The first stays empty. The second would report each replayed block as an extent of its own, and
@@ -54,6 +70,8 @@ class Image {
   disk::SnapshotView stored_, recovered_;
   format::Superblock superblock_;
   std::vector<disk::SegmentRange> replayed_;
+  Tolerance tolerance_ = Tolerance::none;
+  disk::ReadFailures failures_;
 };
 
 // Rounds the ranges out to whole blocks, sorts them, and merges those that overlap or touch.

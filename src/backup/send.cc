@@ -8,6 +8,8 @@
 #include "backup/compare.h"
 #include "backup/pipeline.h"
 #include "backup/source_check.h"
+#include "backup/unreadable_files.h"
+#include "base/number.h"
 
 namespace plumeria::backup {
 namespace {
@@ -33,7 +35,8 @@ class Sender {
   }
 
   Task<Status> send_differences(StreamHeader header, Image& base, Image& image) {
-    CO_TRY(const std::vector<Difference> all, co_await list_differences(executor_, base, image));
+    CO_TRY(std::vector<Difference> all, co_await list_differences(executor_, base, image));
+    CO_TRY_STATUS(co_await add_new_small_blocks(executor_, base, image, all));
     for (const Difference& one : all) {
       if (!one.is_hole) header.data.add(one.range.segment, one.range.length());
     }
@@ -76,6 +79,16 @@ class Sender {
   StreamEncoder encoder_;
 };
 
+// Reads all that the stream will have, and spoils the inodes of the files that lack data. That has
+// to come first, because the inodes precede the data in a stream.
+Task<Result<Unreadable>> spoil_unreadable_files(World world, Image* base, Image& image) {
+  ChangeConsumer ignore = [](std::vector<Change>) { return Task<Status>::ready(); };
+  CO_TRY_STATUS(co_await compare(world.executor, base, image, std::move(ignore)));
+  CO_TRY(const Unreadable unreadable, co_await find_unreadable(world, image));
+  for (const auto& file : unreadable.files) CO_TRY_STATUS(co_await image.spoil_inode(file.first));
+  co_return unreadable;
+}
+
 }  // namespace
 
 Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOptions options) {
@@ -92,17 +105,30 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
     header.base = SnapshotName{older.name, older.created};
     base.emplace(disk, older.id);
     CO_TRY_STATUS(co_await base->recover(world));
+    base->tolerate(Image::Tolerance::pages);  // They count as changed.
   }
   Image image(disk, snapshot.id);
   CO_TRY_STATUS(co_await image.recover(world));
+  image.tolerate(Image::Tolerance::segments);
   header.superblock = image.superblock();
+  Unreadable spoiled;
+  if (options.is_forced) {
+    CO_TRY(spoiled, co_await spoil_unreadable_files(world, base ? &*base : nullptr, image));
+  }
+  // The copy will differ from this snapshot, so it must not pass for it as the base of a stream.
+  if (spoiled.any()) header.snapshot.created = WallTime{raw(snapshot.created) + 1};
 
   SourceCheck check(world, image);
   Sender sender(world.executor, sink, check, std::move(options.progress));
   Task<Status> sending =
       base ? sender.send_differences(header, *base, image) : sender.send_all(header, image);
   CO_TRY_STATUS(co_await sending);
+  CO_TRY(const Unreadable unreadable, co_await find_unreadable(world, image));
+  if (options.is_forced && unreadable != spoiled) {
+    co_return fail_because(Errc::io, "further pages became unreadable meanwhile; send it again");
+  }
   if (options.is_forced) CO_TRY_STATUS(co_await sender.end());
+  if (unreadable.any()) co_return fail(report_unreadable(unreadable, image));
   CO_TRY(const std::string doubt, co_await check.conclude());
   if (!doubt.empty()) CO_TRY_STATUS(options.on_doubt(doubt));
   if (!options.is_forced) CO_TRY_STATUS(co_await sender.end());

@@ -59,6 +59,10 @@ Task<Result<Bytes>> SnapshotView::read_below(Address from, std::uint64_t length)
 }
 
 Task<Result<Bytes>> SnapshotView::read(Address from, std::uint64_t length) {
+  // A block that has been written here does not depend on the one below, which may be unreadable.
+  if (from.offset % block_size == 0 && length == block_size) {
+    co_return co_await block(from.segment, from.offset / block_size);
+  }
   CO_TRY(Bytes bytes, co_await read_below(from, length));
   const auto changed = changed_.find(from.segment);
   if (changed == changed_.end()) co_return bytes;

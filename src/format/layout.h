@@ -32,6 +32,9 @@ constexpr std::uint64_t data_segment_bit = 1ull << 63;
 constexpr std::uint64_t log_segment(std::uint32_t slot) { return log_segment_base + slot; }
 constexpr std::uint64_t orphan_segment(std::uint32_t slot) { return orphan_segment_base + slot; }
 constexpr std::uint64_t ledger_segment(std::uint32_t slot) { return ledger_segment_base + slot; }
+constexpr bool is_log_segment(std::uint64_t segment) {
+  return segment >= log_segment_base && segment < log_segment_base + slot_limit;
+}
 constexpr bool is_ledger_segment(std::uint64_t segment) {
   return segment >= ledger_segment_base && segment < ledger_segment_base + slot_limit;
 }

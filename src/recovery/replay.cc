@@ -13,6 +13,7 @@
 #include "base/coro/run_all.h"
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
+#include "disk/unreadable.h"
 #include "format/block.h"
 #include "format/log_record.h"
 #include "wal/log_reader.h"
@@ -134,7 +135,10 @@ class Replayer {
     for (const std::uint32_t slot : slots) {
       const Status read = co_await read_log(slot);
       if (read) continue;
-      if (!options_.salvage || read.error().code != Errc::corrupt) co_return read;
+      const bool is_damage =
+          read.error().code == Errc::corrupt ||
+          (read.error().code == Errc::io && options_.unreadable_logs.contains(slot));
+      if (!options_.salvage || !is_damage) co_return read;
       report_.skipped.push_back(read.error().message());
       if (data_dropped_ > 0) {
         report_.skipped.push_back(absl::StrCat("the data of ", data_dropped_,
@@ -303,15 +307,18 @@ class Replayer {
 
   Task<Status> replay_batch(Batch batch) {
     const std::uint64_t segment = batch.blocks.front().id.segment;
-    CO_TRY(Bytes bytes, co_await disk_.read(address_of(batch.blocks.front().id),
-                                            batch.count() * options_.geometry.stride(segment)));
+    const disk::Address from = address_of(batch.blocks.front().id);
+    const std::uint64_t length = batch.count() * options_.geometry.stride(segment);
+    disk::ReadFailures failures;
+    CO_TRY(Bytes bytes, co_await disk::read_past_errors(disk_, from, length, failures));
     report_.bytes_read += bytes.size();
     bytes = options_.geometry.unpack(segment, std::move(bytes));
     std::vector<std::uint64_t> changed;  // block numbers, ascending
     for (const BlockChanges& block : batch.blocks) {
       const std::uint64_t at = (block.id.number - batch.first()) * format::block_size;
       const MutableByteView place = MutableByteView(bytes).subspan(at, format::block_size);
-      const auto written = bring_up_to_date(place, block);
+      const Result<bool> written =
+          check_known(block, failures).and_then([&] { return bring_up_to_date(place, block); });
       if (!written) {
         note_error(block.id, written.error());
         std::ranges::fill(place, std::byte{0});  // It is packed with the others, but not written.
@@ -324,6 +331,21 @@ class Replayer {
     bytes = options_.geometry.pack(segment, std::move(bytes));
     CO_TRY_STATUS(co_await write_back(batch, SharedBytes(std::move(bytes)), std::move(changed)));
     co_return Status{};
+  }
+
+  // Fails if the result of the changes depends on bytes that could not be read.
+  Status check_known(const BlockChanges& block, const disk::ReadFailures& failures) const {
+    const disk::Address at = address_of(block.id);
+    const std::uint64_t end = at.offset + options_.geometry.stride(block.id.segment);
+    const Status readable = disk::check_readable(failures, {at.segment, at.offset, end});
+    const auto is_page = [](const LoggedChange& one) {
+      return one.change.kind == ChangeKind::data;
+    };
+    if (readable || std::ranges::any_of(block.changes, is_page)) return {};
+    const bool is_given_up = options_.salvage && format::holds_file_data(block.id.segment);
+    return fail_because(
+        is_given_up ? Errc::corrupt : Errc::io,
+        absl::StrCat(format::to_string(block.id), " (", readable.error().what, ")"));
   }
 
   // Whether the block has changed and is sealed.

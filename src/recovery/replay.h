@@ -10,6 +10,10 @@
 // was then torn by the power cut, since every unflushed write in place has its record in one of the
 // logs. In a replay of one log such a block is damage.
 //
+// A block that the disk refuses to read matters only if a log changes it. Even then a page of a
+// file is written if the log has all of it. Any other such block fails the replay with Errc::io,
+// because it may be newer than the log, and the error may be temporary.
+//
 // File data have no versions. They are written again in the order of their records,
 // except for those that the log declares to be in place (docs/design/log.md, "Data in the log").
 //
@@ -71,6 +75,9 @@ struct ReplayOptions {
   // the log is not trimmed. A block whose changes do not fit stays as it is. A block that does not
   // decode is replaced by an image even if it claims to be newer.
   bool salvage = false;
+  // For repair: the slots whose logs are known to have unreadable pages. Errc::io from one of these
+  // logs counts as damage.
+  std::set<std::uint32_t> unreadable_logs;
   // Otherwise damage is looked for only near the end of each log (wal::DamageCheck::near_end).
   bool searches_whole_logs = true;
 };

@@ -7,7 +7,7 @@ add_layer(store
     directory/history_file.cc directory/overflow_files.cc directory/segment_files.cc
     directory/segment_index.cc directory/slot_file.cc directory/snapshots/cow_extents.cc
     directory/snapshots/snapshot_files.cc directory/snapshots/stored_snapshot.cc
-  LINKS base disk os absl::btree absl::flat_hash_map absl::strings)
+  LINKS base disk format os absl::btree absl::flat_hash_map absl::strings)
 add_unit_tests(store
   SOURCES directory/directory_store_test.cc directory/shared_syncs_test.cc
     directory/snapshots/cow_extents_test.cc directory/snapshots/snapshots_test.cc)

@@ -12,6 +12,7 @@
 #include "base/coro/async.h"
 #include "base/log/log.h"
 #include "base/testing/rare.h"
+#include "disk/unreadable.h"
 #include "disk/write_and_flush.h"
 #include "format/log_chunk.h"
 #include "wal/log_reader.h"
@@ -90,6 +91,7 @@ struct Log::State : std::enable_shared_from_this<State> {
   void seal(Error error);
 
   Task<Status> take_over();
+  Task<Status> replace_page_if_unreadable(std::uint64_t position);
   Task<Status> record_version(std::uint64_t version);
   void trim(LogPosition last);
 
@@ -387,6 +389,7 @@ Task<Status> Log::State::take_over() {
       co_return fail(std::move(error));
     }
   }
+  CO_TRY_STATUS(co_await replace_page_if_unreadable(found.end));
   if (!is_newest) CO_TRY_STATUS(co_await record_version(0));
   // One header must be durable before the other one is overwritten.
   CO_TRY_STATUS(co_await disk.flush());
@@ -408,6 +411,21 @@ Task<Status> Log::State::take_over() {
   closed_end = durable_end = marked_durable = header.start;
   last_checksum = header.predecessor;
   co_return Status{};
+}
+
+// The first chunk may begin in the middle of a page, and a disk cannot change a part of a page that
+// it cannot read. Requires: the log holds no records.
+Task<Status> Log::State::replace_page_if_unreadable(std::uint64_t position) {
+  const std::uint64_t place = position % (header.log_size - format::log_ring_start);
+  if (place % disk::failing_unit == 0) co_return Status{};
+  const disk::Address page{disk::Segment{format::log_segment(slot)},
+                           format::log_ring_start + place - place % disk::failing_unit};
+  disk::ReadFailures failures;
+  CO_TRY(Bytes bytes, co_await disk::read_past_errors(disk, page, disk::failing_unit, failures));
+  if (failures.empty()) co_return Status{};
+  log_warning(failures.begin()->second + ": a spent page of a log is replaced; check the disk");
+  SharedBytes filler(std::move(bytes));
+  co_return co_await disk.write(page, std::move(filler), lease, disk::Durability::retain);
 }
 
 // Requires: a header of that version is durable.

@@ -6,6 +6,8 @@
 #include <optional>
 #include <utility>
 
+#include "disk/unreadable.h"
+
 namespace plumeria::wal {
 namespace {
 
@@ -19,7 +21,7 @@ disk::Address address(std::uint32_t slot, std::uint64_t offset) {
   return disk::Address{disk::Segment{format::log_segment(slot)}, offset};
 }
 
-// Reads the stream of a log by position, many bytes at a time.
+// Reads the stream of a log by position, many bytes at a time. Unreadable pages look like noise.
 class Window {
  public:
   Window(disk::VirtualDisk& disk, std::uint32_t slot, std::uint64_t ring, std::uint64_t end)
@@ -50,6 +52,15 @@ class Window {
     }
     co_return position;
   }
+  // Errc::io if one of these bytes was asked for, and could not be read.
+  Status check_readable(std::uint64_t position, std::uint64_t length) const {
+    for (const std::uint64_t end = position + length; position < end; position += log_sector) {
+      const disk::Address at = address(slot_, log_ring_start + position % ring_);
+      TRY_STATUS(disk::check_readable(failures_, {at.segment, at.offset, at.offset + log_sector}));
+    }
+    return {};
+  }
+
   std::uint64_t end() const { return end_; }
   std::uint64_t bytes_read() const { return bytes_read_; }
 
@@ -65,17 +76,21 @@ class Window {
     co_return position + (hole - hole % log_sector);
   }
 
+  Task<Result<Bytes>> read(std::uint64_t place, std::uint64_t length) {
+    return disk::read_past_errors(disk_, address(slot_, log_ring_start + place), length, failures_);
+  }
+
   // Most logs are short, so the first reads are small.
   Task<Status> fill(std::uint64_t position, std::uint64_t needed) {
     const std::uint64_t place = position % ring_;
     const std::uint64_t step =
         std::min(std::max(first_step + bytes_read_, needed), disk::transfer_max);
     const std::uint64_t length = std::min({step, end_ - position, ring_ - place});
-    auto head = co_await disk_.read(address(slot_, log_ring_start + place), length);
+    auto head = co_await read(place, length);
     if (!head) co_return fail(std::move(head).error());
     bytes_read_ += length;
     if (length < needed) {  // It goes round the ring's end.
-      auto rest = co_await disk_.read(address(slot_, log_ring_start), needed - length);
+      auto rest = co_await read(0, needed - length);
       if (!rest) co_return fail(std::move(rest).error());
       bytes_read_ += needed - length;
       head->insert(head->end(), rest->begin(), rest->end());
@@ -91,6 +106,7 @@ class Window {
   std::uint64_t position_ = 0;
   SharedBytes bytes_;
   std::uint64_t bytes_read_ = 0;
+  disk::ReadFailures failures_;
 };
 
 struct FoundChunk {
@@ -131,13 +147,19 @@ Status visit_records(const FoundChunk& chunk, RecordVisitor& visitor) {
   return {};
 }
 
-// Whether a chunk of the header's lease was begun where the chain ends; it is not whole.
+// Whether a chunk of the header's lease was begun where the chain ends; it is not whole. Fails if
+// the chain may end only because a chunk cannot be read.
 Task<Result<bool>> is_torn_at_end(Window& window, const LogContents& contents) {
   if (contents.end + log_sector > window.end()) co_return false;
   CO_TRY(const SharedBytes bytes, co_await window.at(contents.end, log_sector));
   const std::optional<ChunkHeader> claim = format::peek_chunk(bytes.view());
-  co_return claim && claim->slot == contents.header.slot && claim->lease == contents.header.lease &&
-      claim->position == contents.end;
+  const bool is_torn = claim && claim->slot == contents.header.slot &&
+                       claim->lease == contents.header.lease && claim->position == contents.end;
+  const Status readable = window.check_readable(contents.end, is_torn ? claim->size() : log_sector);
+  if (readable) co_return is_torn;
+  co_return fail_because(
+      Errc::io, absl::StrCat("log of slot ", contents.header.slot, " cannot be read from position ",
+                             contents.end, " on (", readable.error().what, ")"));
 }
 
 // Follows the chain from the header's start on.
@@ -310,7 +332,9 @@ Task<Status> rewrite_log_end(disk::VirtualDisk& disk, LogContents read, std::uin
                                    0};
   for (const std::uint64_t offset : offsets) {
     const disk::Address place = address(slot, offset);
-    CO_TRY(Bytes bytes, co_await disk.read(place, log_sector));
+    disk::ReadFailures failures;
+    CO_TRY(Bytes bytes, co_await disk::read_past_errors(disk, place, log_sector, failures));
+    if (!failures.empty()) continue;
     SharedBytes same(std::move(bytes));
     CO_TRY_STATUS(co_await disk.write(place, std::move(same), lease, disk::Durability::retain));
   }

@@ -6,7 +6,8 @@
 //
 // Threads    The executor's.
 // Errors     Errc::corrupt names the damaged log or chunk. A torn end, as a crash leaves it, is no
-//            error: the log ends before it.
+//            error: the log ends before it. Nor is an unreadable page outside the live part.
+//            Errc::io: a header, a chunk or the place of the next chunk cannot be read.
 #pragma once
 
 #include <absl/functional/any_invocable.h>

@@ -7,6 +7,7 @@
 
 #include "base/checksum.h"
 #include "base/coro/run_all.h"
+#include "disk/unreadable.h"
 #include "format/alloc_group.h"
 #include "format/quota.h"
 
@@ -96,9 +97,11 @@ Task<Result<std::vector<std::uint64_t>>> read_versions(disk::VirtualDisk& disk, 
     const std::uint64_t some =
         std::min(count - done, versions_per_page - number % versions_per_page);
     const disk::Address from{version_table_segment, *offset};
-    CO_TRY(const Bytes entries, co_await disk.read(from, some * entry_size));
+    disk::ReadFailures failures;
+    CO_TRY(const Bytes entries,
+           co_await disk::read_past_errors(disk, from, some * entry_size, failures));
     for (std::uint64_t at = 0; at < entries.size(); at += entry_size) {
-      versions[done++] = decode_entry(from.offset + at, &entries[at]);
+      versions[done++] = failures.empty() ? decode_entry(from.offset + at, &entries[at]) : 0;
     }
   }
   co_return versions;

@@ -5,8 +5,8 @@
 // header is recorded as the version of its block 0.
 //
 // Invariant  An entry is a lower bound: a version is recorded only when no crash can take it back.
-//            An entry that is missing, old or damaged therefore never makes a good block look bad,
-//            and the table needs neither a lock nor a log.
+//            An entry that is missing, old, damaged or unreadable therefore never makes a good
+//            block look bad, and the table needs neither a lock nor a log.
 // Threads    The executor's.
 // Errors     Those of the disk.
 #pragma once
@@ -28,7 +28,8 @@ constexpr std::uint64_t versions_per_page = 512;
 
 using Versions = absl::btree_map<format::BlockId, std::uint64_t>;
 
-// Returns the entries of `count` consecutive blocks, with 0 where there is none.
+// Returns the entries of `count` consecutive blocks, with 0 where there is none, or where the disk
+// refuses to read it.
 Task<Result<std::vector<std::uint64_t>>> read_versions(disk::VirtualDisk& disk,
                                                        format::BlockId first, std::uint64_t count);
 Task<Result<Versions>> read_all_versions(disk::VirtualDisk& disk);

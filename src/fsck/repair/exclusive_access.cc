@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/number.h"
 #include "format/layout.h"
+#include "fsck/repair/unreadable_pages.h"
 #include "fsck/scan/flipped_bit.h"
 #include "fsck/scan/store_reader.h"
 #include "lock/server_end.h"
@@ -185,9 +186,12 @@ Task<Status> ExclusiveAccess::replay(std::vector<std::uint32_t> slots, std::uint
   // may turn out to be newer once its flipped bit is corrected.
   options.all_logs = false;
   options.salvage = true;
+  options.unreadable_logs = unreadable_logs_;
   CO_TRY(const recovery::ReplayReport first,
          co_await recovery::replay(world_, disk_, slots, options));
-  for (const BlockId id : first.damaged_blocks) CO_TRY_STATUS(co_await put_flipped_bit_right(id));
+  for (const BlockId id : first.damaged_blocks) {
+    if (!format::holds_file_data(id.segment)) CO_TRY_STATUS(co_await put_flipped_bit_right(id));
+  }
   options.all_logs = true;
   options.trim = slots;
   CO_TRY(const recovery::ReplayReport second,
@@ -215,7 +219,7 @@ Task<Status> ExclusiveAccess::discard_damaged(const std::vector<std::uint32_t>& 
     const auto log = co_await wal::read_log_header(disk_, slot);
     const bool told =
         std::find(damaged_logs_.begin(), damaged_logs_.end(), slot) != damaged_logs_.end();
-    if (log && !log->other_damaged && !told) continue;
+    if (log && !log->other_damaged && !told && !unreadable_logs_.contains(slot)) continue;
     // An empty log must not look like a lost write. A full disk refuses only an entry that is new.
     wal::Versions none;
     none[{format::log_segment(slot), 0}] = 0;
@@ -228,6 +232,7 @@ Task<Status> ExclusiveAccess::discard_damaged(const std::vector<std::uint32_t>& 
 }
 
 Task<Status> ExclusiveAccess::take_over_logs(std::uint64_t log_size) {
+  CO_TRY(unreadable_logs_, co_await give_up_unreadable_pages(world_, disk_, lease_, reporter_));
   StoreReader reader(world_, disk_, geometry_, {});
   CO_TRY(const auto segments,
          co_await reader.segments(format::log_segment_base,

@@ -12,6 +12,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -39,8 +40,8 @@ class ExclusiveAccess {
   // Takes a lease and fences all others. Mounts that are waiting for their server to come back lose
   // what they have not yet written. Errc::in_use if a shared store is in use.
   Task<Status> claim();
-  // Replays all logs. Damaged parts are skipped and reported. A block with one flipped bit is
-  // corrected on the way if a log has changes for it.
+  // Gives up the metadata that cannot be read, and replays all logs. Damaged parts are skipped and
+  // reported. A block with one flipped bit is corrected on the way if a log has changes for it.
   Task<Status> take_over_logs(std::uint64_t log_size);
   // Leaves the store as a clean shutdown would: everything is in place and the log is trimmed.
   Task<Status> leave();
@@ -80,6 +81,7 @@ class ExclusiveAccess {
   lock::LeaseNumber lease_{};
   std::optional<wal::Log> log_;
   std::vector<std::uint32_t> damaged_logs_;
+  std::set<std::uint32_t> unreadable_logs_;  // They have bad pages, maybe only in spent parts.
   std::vector<recovery::DoubtfulData> doubtful_data_;
   std::uint64_t replayed_blocks_ = 0;
 };

@@ -22,9 +22,9 @@
 //             as used before anything refers to them, and freed only when nothing does, because a
 //             half-repaired store may get mounted. A torn write never loses an intact block
 //             (block_writer.h).
-// Limits      It cannot repair the registers, a block that the disk refuses to read, or file data,
-//             which have no checksums. A superblock with more than one flipped bit needs an intact
-//             spare.
+// Limits      It cannot repair the registers, or file data, which have no checksums. Metadata that
+//             the disk refuses to read count as damaged (unreadable_pages.h). A superblock with
+//             more than one flipped bit needs an intact spare.
 // Ownership   Borrows the disk, which no other process has open unless RepairOptions::is_shared.
 // Memory      That of salvage_table.h, plus twice the entries of the largest directory, or about
 //             three times if it is rebuilt.

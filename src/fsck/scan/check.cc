@@ -40,7 +40,7 @@ class Checker {
         store_(disk),
         snapshot_(options.snapshot),
         scrub_(options.scrub),
-        scrub_disk_(world, disk, scrub_ ? scrub_->rate : 0),
+        scrub_disk_(world, disk, scrub_ ? scrub_->rate : 0, std::move(options.known_failures)),
         source_(scrub_ ? scrub_disk_ : disk),
         snapshot_view_(source_, snapshot_),
         disk_(snapshot_ == disk::SnapshotId::none ? source_ : snapshot_view_),

@@ -31,6 +31,7 @@
 #include "base/result.h"
 #include "base/world.h"
 #include "disk/disk.h"
+#include "disk/unreadable.h"
 #include "fsck/scan/observer.h"
 
 namespace plumeria::fsck {
@@ -45,6 +46,8 @@ struct Options {
   Observer* observer = nullptr;    // sees the progress
   disk::SnapshotId snapshot{};     // to be checked instead of the live disk
   std::optional<ScrubOptions> scrub;
+  // Reads that have failed for the caller. A scrub names their files even if it can read them.
+  disk::ReadFailures known_failures;
 };
 
 // A file or directory on which some calls fail with EIO.

@@ -98,8 +98,9 @@ Task<Status> DataScan::read_ranges() {
   co_return Status();
 }
 
-std::map<std::uint64_t, UnreadableFile> DataScan::files_of(const ReadFailures& failures) {
+std::map<std::uint64_t, UnreadableFile> DataScan::files_of(const disk::ReadFailures& failures) {
   std::map<std::uint64_t, UnreadableFile> files;
+  std::ranges::sort(small_blocks_, {}, &SmallBlock::number);
   std::ranges::sort(large_files_, {}, &LargeFile::segment);
   for (const auto& failure : failures) {
     const disk::SegmentRange range = failure.first;

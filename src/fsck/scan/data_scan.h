@@ -28,7 +28,7 @@ class DataScan {
   // Returns the bytes that were read.
   Task<Result<std::uint64_t>> read_all();
   // By inode, and without their paths.
-  std::map<std::uint64_t, UnreadableFile> files_of(const ReadFailures& failures);
+  std::map<std::uint64_t, UnreadableFile> files_of(const disk::ReadFailures& failures);
 
  private:
   struct SmallBlock {

@@ -24,44 +24,10 @@ Task<void> ScrubDisk::pace(std::uint64_t bytes) {
   co_await sleep_until(world_.executor, paid_until_);
 }
 
-Task<Result<Bytes>> ScrubDisk::read_below(disk::SnapshotId id, disk::Address from,
-                                          std::uint64_t length) {
-  return id == live ? below().read(from, length) : below().read_snapshot(id, from, length);
-}
-
-// Extends the range before it if that touches, so that a long loss takes little memory.
-void ScrubDisk::note(disk::SegmentRange range, const Error& error) {
-  const auto after = failures_.lower_bound(range);
-  const auto before = after == failures_.begin() ? after : std::prev(after);
-  if (before != after && before->first.segment == range.segment &&
-      before->first.end == range.offset) {
-    range.offset = before->first.offset;
-    failures_.erase(before);
-  }
-  failures_.emplace(range, error.message());
-}
-
 Task<Result<Bytes>> ScrubDisk::read_snapshot(disk::SnapshotId id, disk::Address from,
                                              std::uint64_t length) {
   co_await pace(length);
-  Result<Bytes> whole = co_await read_below(id, from, length);
-  if (whole || whole.error().code != Errc::io) co_return whole;
-  Bytes bytes(length, std::byte{0xff});
-  for (std::uint64_t done = 0; done < length;) {
-    const disk::Address at{from.segment, from.offset + done};
-    const std::uint64_t size =
-        std::min(length - done, format::block_size - at.offset % format::block_size);
-    const Result<Bytes> page = co_await read_below(id, at, size);
-    if (page) {
-      std::ranges::copy(*page, bytes.data() + done);
-    } else if (page.error().code == Errc::io) {
-      note({at.segment, at.offset, at.offset + size}, page.error());
-    } else {
-      co_return page;
-    }
-    done += size;
-  }
-  co_return bytes;
+  co_return co_await disk::read_past_errors(below(), from, length, failures_, id);
 }
 
 Task<Result<std::optional<disk::Extent>>> ScrubDisk::next_snapshot_extent(disk::SnapshotId id,
@@ -74,7 +40,7 @@ Task<Result<std::optional<disk::Extent>>> ScrubDisk::next_snapshot_extent(disk::
   if (extent || extent.error().code != Errc::io || !format::is_data_segment(raw(segment))) {
     co_return extent;
   }
-  note({segment, from, disk::segment_limit}, extent.error());
+  disk::note_failure(failures_, {segment, from, disk::segment_limit}, extent.error());
   co_return std::nullopt;
 }
 

@@ -1,8 +1,8 @@
 // The disk as a scrub reads it: at a limited rate, and past what cannot be read.
 //
-// A read that fails with Errc::io is repeated page by page. The pages that fail again are noted,
-// and filled with bytes that pass no checksum, so that the check treats them as damaged and goes
-// on. If the extents of a file cannot be found, the rest of its segment is noted.
+// Unreadable pages are noted, and filled with bytes that pass no checksum (disk/unreadable.h), so
+// that the check treats them as damaged and goes on. If the extents of a file cannot be found, the
+// rest of its segment is noted.
 //
 // Ownership  Borrows the disk below.
 // Threads    The executor's.
@@ -10,25 +10,26 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <optional>
-#include <string>
+#include <utility>
 
 #include "base/world.h"
 #include "disk/forwarding_disk.h"
+#include "disk/unreadable.h"
 
 namespace plumeria::fsck {
 
-// What could not be read, and why. The ranges may touch or overlap.
-using ReadFailures = std::map<disk::SegmentRange, std::string>;
-
 class ScrubDisk final : public disk::ForwardingDisk {
  public:
-  // `rate` is in bytes a second; 0 is no limit.
-  ScrubDisk(World world, disk::VirtualDisk& disk, std::uint64_t rate)
-      : ForwardingDisk(disk), world_(world), rate_(rate), paid_until_(world.clock.now()) {}
+  // `rate` is in bytes a second; 0 is no limit. `known` are failures that others have met.
+  ScrubDisk(World world, disk::VirtualDisk& disk, std::uint64_t rate, disk::ReadFailures known)
+      : ForwardingDisk(disk),
+        world_(world),
+        rate_(rate),
+        paid_until_(world.clock.now()),
+        failures_(std::move(known)) {}
 
-  const ReadFailures& failures() const { return failures_; }
+  const disk::ReadFailures& failures() const { return failures_; }
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
     return read_snapshot(live, from, length);
@@ -47,13 +48,11 @@ class ScrubDisk final : public disk::ForwardingDisk {
   static constexpr disk::SnapshotId live = disk::SnapshotId::none;
 
   Task<void> pace(std::uint64_t bytes);
-  Task<Result<Bytes>> read_below(disk::SnapshotId id, disk::Address from, std::uint64_t length);
-  void note(disk::SegmentRange range, const Error& error);
 
   const World world_;
   const std::uint64_t rate_;
   TimePoint paid_until_;  // when the reads so far are within the rate
-  ReadFailures failures_;
+  disk::ReadFailures failures_;
 };
 
 }  // namespace plumeria::fsck

@@ -284,10 +284,21 @@ Status ControlFiles::read_identity() {
 }
 
 Status ControlFiles::set_format(std::uint32_t format) {
-  if (format == format_ || format_ == store_format_overflow) return {};
+  if (format == format_ || (format < format_ && format_ >= store_format_overflow)) return {};
   TRY_STATUS(os::replace_file(path_, "store", as_bytes(identity_text(identity_, format))));
   format_ = format;
   return {};
+}
+
+Status ControlFiles::rewrite_if_damaged() {
+  const std::string path = path_ + "/store", text = identity_text(identity_, format_);
+  os::drop_cached(path);
+  const Result<Bytes> found = os::read_file(path, 4096);
+  if (!found || as_text(*found) != text) {
+    log_warning(path + " is damaged, and is written again; check the host's disk");
+    TRY_STATUS(os::replace_file(path_, "store", as_bytes(text)));
+  }
+  return state_->rewrite_if_damaged(encode_state(incarnation_, false));
 }
 
 Status ControlFiles::lock(bool read_only) {

@@ -35,7 +35,10 @@ constexpr std::uint32_t store_format_plain = 1;
 constexpr std::uint32_t store_format_snapshots = 2;
 // Set with the first overflow file (overflow_files.h) and kept for ever, with or without snapshots.
 constexpr std::uint32_t store_format_overflow = 3;
-constexpr std::uint32_t store_format = store_format_overflow;  // the latest
+// Set before a snapshot first records an unreadable extent. It includes the one before, and is kept
+// for ever too.
+constexpr std::uint32_t store_format_unreadable = 4;
+constexpr std::uint32_t store_format = store_format_unreadable;  // the latest
 constexpr int regions_directory = 256;  // after the 256 directories of data segments
 constexpr int segment_directories = 257;
 
@@ -91,8 +94,11 @@ class ControlFiles {
   void release() { lock_.reset(); }
   // Closes the files for good, after release(). Requires: none of them is being written.
   void close_files();
-  // Durable on return. A store that has store_format_overflow keeps it.
+  // Durable on return. From store_format_overflow on, the format is never lowered.
   Status set_format(std::uint32_t format);
+  // Reads `store` and `state` from the device, and writes each anew if it is damaged. Requires:
+  // begin_incarnation().
+  Status rewrite_if_damaged();
 
   disk::Admission admission;  // as it was when the store was opened
   std::map<std::string, StoredRegister, std::less<>> registers;

@@ -19,7 +19,10 @@
 #include "base/check.h"
 #include "base/coro/run_all.h"
 #include "base/log/log.h"
+#include "base/number.h"
 #include "disk/lacking.h"
+#include "disk/unreadable.h"
+#include "format/layout.h"
 #include "store/directory/directory_store_state.h"
 
 namespace plumeria::stores {
@@ -61,6 +64,22 @@ Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data
     data = data.subspan(length);
   }
   return {};
+}
+
+// The host refuses to change a part of a page that it cannot read. So a bad page in the spent part
+// of a log would stop its writer when the ring comes round to it. The writer goes forwards, so the
+// page in which a write ends has nothing of use if that write also covers its beginning. Returns
+// whether there was such a page, which was unreadable and has been replaced.
+bool replace_bad_log_page(const SegmentFile& file, Range write) {
+  const std::uint64_t page = write.end / os::host_block * os::host_block;
+  if (!format::is_log_segment(raw(file.segment)) || page < write.from || page == write.end) {
+    return false;
+  }
+  Bytes probe(os::host_block);
+  if (os::read_at(file.file.get(), file.path, page, probe)) return false;
+  if (!os::write_at(file.file.get(), file.path, page, disk::filler(os::host_block))) return false;
+  log_warning(place_in(file, page) + ": a spent page of a log was unreadable; check the disk");
+  return true;
 }
 
 // Asks the host to start writing a file out. File data are flushed within seconds anyway, and
@@ -262,6 +281,9 @@ Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lea
   do {
     written = write_cached(*file, to.offset, data.view());
   } while (durability == disk::Durability::logged && state.ballast.makes_room_for(written));
+  if (!written && replace_bad_log_page(*file, {to.offset, end})) {
+    written = write_cached(*file, to.offset, data.view());
+  }
   CO_TRY_STATUS(written);
   if (!is_region) write_behind(state.pool, state.writes_behind, file, data.size());
   co_return Status();

@@ -26,9 +26,7 @@ Task<Status> DirectoryStore::State::save_overflow_files(DirectoryStore& store, O
   if (encoded.size() > disk::register_size_max) {
     co_return fail(Errc::no_space, absl::StrCat(path, ": too many overflow files"));
   }
-  Task<Status> marking =
-      pool.run([files = &directory] { return files->set_format(store_format_overflow); });
-  CO_TRY_STATUS(co_await marking);
+  CO_TRY_STATUS(co_await set_format(store_format_overflow));
   CO_TRY(const disk::Register before, co_await store.read_register(overflow_register));
   CO_TRY_STATUS(
       co_await store.write_register(overflow_register, before.version, std::move(encoded), lease));

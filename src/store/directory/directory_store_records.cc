@@ -74,6 +74,32 @@ Task<Status> DirectoryStore::State::persist_fences() {
   co_return Status();
 }
 
+Task<Status> DirectoryStore::State::set_format(std::uint32_t format) {
+  const Mutex::Guard guard = co_await identity_mutex.lock();
+  Task<Status> marking =
+      pool.run([files = &directory, format] { return files->set_format(format); });
+  co_return co_await marking;
+}
+
+Task<Status> DirectoryStore::State::rewrite_damaged_control_files(LeaseNumber lease) {
+  // The leases come first, because reopen() holds their mutex while it waits for changes.
+  const Mutex::Guard of_leases = co_await leases_mutex.lock();
+  CO_TRY_STATUS(may_change(lease));
+  const UnderWay guard(*this, lease);
+  const Mutex::Guard of_registers = co_await registers_mutex.lock();
+  const Mutex::Guard of_identity = co_await identity_mutex.lock();
+  CO_TRY_STATUS(check_path());
+  const auto leases = std::make_shared<const Bytes>(directory.admission.encode());
+  Task<Status> rewriting = pool.run([files = &directory, leases]() -> Status {
+    TRY_STATUS(files->rewrite_if_damaged());
+    for (auto& [name, stored] : files->registers) {
+      TRY_STATUS(stored.file.rewrite_if_damaged(stored.content.value));
+    }
+    return files->leases().rewrite_if_damaged(*leases);
+  });
+  co_return co_await rewriting;
+}
+
 Task<Status> DirectoryStore::admit(LeaseNumber lease) {
   State& state = *state_;
   if (state.options.read_only) co_return fail(Errc::read_only, state.path);

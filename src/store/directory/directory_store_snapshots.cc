@@ -11,6 +11,8 @@
 
 #include "base/buffer_pool.h"
 #include "base/check.h"
+#include "base/log/log.h"
+#include "disk/snapshot_name.h"
 #include "disk/space.h"
 #include "store/directory/directory_store_state.h"
 
@@ -125,9 +127,15 @@ Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Ra
   }
   if (round.empty()) co_return Status();
   const StoredSnapshotPointer to = snapshots.newest();
-  Task<Result<std::vector<NowKept>>> copying =
-      pool.run([to, round = std::move(round)] { return copy_away(*to, round); });
-  const Result<std::vector<NowKept>> done = co_await copying;
+  const auto copy = [this, to, &round](UnreadablePages unreadable) {
+    return pool.run([to, round, unreadable] { return copy_away(*to, round, unreadable); });
+  };
+  Result<std::vector<NowKept>> done = co_await copy(UnreadablePages::fail);
+  // Only a page that is really about to change is given up, and only when it has failed again.
+  if (!done && done.error().code == Errc::corrupt && !looks_ahead) {
+    CO_TRY_STATUS(co_await set_format(store_format_unreadable));
+    done = co_await copy(UnreadablePages::record);
+  }
   if (!done && done.error().code == Errc::io) co_return break_down(done.error());
   if (!done && done.error().code == Errc::corrupt) co_return fail(Errc::io, done.error().what);
   if (!done) co_return fail(done.error());
@@ -239,9 +247,7 @@ Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name,
                                 " MiB of its disk to begin with"));
   }
   // Lock out older programs, which would change data without copying them.
-  Task<Status> marking = state.pool.run(
-      [directory = &state.directory] { return directory->set_format(store_format_snapshots); });
-  CO_TRY_STATUS(co_await marking);
+  CO_TRY_STATUS(co_await state.set_format(store_format_snapshots));
   CO_TRY_STATUS(co_await state.make_snapshot(std::move(name), created));
   co_return state.snapshots.newest()->id;
 }
@@ -279,6 +285,13 @@ Task<Status> DirectoryStore::State::make_snapshot(std::string name, WallTime cre
 
 Task<Status> DirectoryStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) {
   State& state = *state_;
+  // A scrub sees only its snapshot. The rest is checked at its end, when no writer has to wait.
+  const StoredSnapshotPointer named = state.snapshots.find(id);
+  if (named && disk::is_series_of_scrubs(disk::series_of(named->name))) {
+    const Status mended = co_await state.rewrite_damaged_control_files(lease);
+    if (!mended)
+      log_error("the store's control files were not checked: " + mended.error().message());
+  }
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay guard(state, lease);
   const Mutex::Guard locked = co_await state.snapshots_mutex.lock();
@@ -303,15 +316,15 @@ Task<Status> DirectoryStore::State::free_unneeded(StoredSnapshotPointer deleted)
     Bytes list = snapshots.encode_list();
     CO_TRY_STATUS(co_await write_snapshot_list(std::move(list)));
   }
-  const bool none_left = !snapshots.any();
-  Task<Status> freeing = pool.run([directory = &directory, gone, parts, none_left]() -> Status {
+  Task<Status> freeing = pool.run([gone, parts] {
     for (const StoredSnapshotPointer& one : gone) remove_snapshot_files(*one);
     for (const Unneeded& one : parts) give_back(one);
-    if (none_left) TRY_STATUS(directory->set_format(store_format_plain));
-    return {};
+    return Status();
   });
   gone.clear();
-  co_return co_await freeing;
+  CO_TRY_STATUS(co_await freeing);
+  if (!snapshots.any()) CO_TRY_STATUS(co_await set_format(store_format_plain));
+  co_return Status();
 }
 
 Task<Result<std::vector<disk::Snapshot>>> DirectoryStore::list_snapshots() {
@@ -343,6 +356,11 @@ Result<std::vector<DirectoryStore::State::Part>> DirectoryStore::State::parts_of
     part.source = snapshots.where(id, from.segment, at);
     part.at = at - from.offset;
     part.length = std::min(part.source.end, end) - at;
+    if (part.source.kind == Kind::unreadable) {
+      return fail_because(
+          Errc::io, absl::StrCat(segment_path(path, from.segment), " could not be read at ", at,
+                                 " when it was copied for a snapshot"));
+    }
     if (part.source.kind == Kind::present) {
       TRY(part.present, find(from.segment));
     }
@@ -402,7 +420,7 @@ Task<Result<std::optional<Extent>>> DirectoryStore::next_snapshot_extent(disk::S
     if (!state.snapshots.find(id)) co_return fail(state.no_snapshot(id));
     const SnapshotFiles::Source source = state.snapshots.where(id, segment, at);
     const std::uint64_t end = std::min(source.end, disk::segment_limit);
-    if (source.kind == Kind::data) {
+    if (source.kind == Kind::data || source.kind == Kind::unreadable) {
       extent = Extent{at, end - at};
       break;
     }

@@ -138,6 +138,10 @@ struct DirectoryStore::State {
   Task<Status> sync_file(Segment segment);
   Task<Status> sync_segment_directory(int dir);
   Task<Status> persist_fences();
+  Task<Status> set_format(std::uint32_t format);
+  // Writes anew those control files that have been damaged since the store was opened. Only the
+  // next open() would read them, and this process alone still knows what they said.
+  Task<Status> rewrite_damaged_control_files(LeaseNumber lease);
 
   // Copies what snapshots need of the range, before it is changed. A new snapshot may appear before
   // the caller resumes, so the caller must check again.
@@ -217,6 +221,7 @@ struct DirectoryStore::State {
   std::vector<LeaseNumber> to_admit;
   std::uint64_t fences_begun = 0, fences_durable = 0;
   Mutex registers_mutex{executor};
+  Mutex identity_mutex{executor};  // for the files `store` and `state`
 
   Mutex snapshots_mutex{executor};  // one is made or deleted at a time
   Mutex discard_mutex{executor};    // one step of keep_and_discard_some() at a time

@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "base/checksum.h"
+#include "base/log/log.h"
 
 namespace plumeria::stores {
 
@@ -90,15 +91,25 @@ Result<SlotFile> SlotFile::open(std::string directory, std::string name, bool re
   return file;
 }
 
+Status SlotFile::replace(ByteView value, std::uint64_t sequence) {
+  slot_size_ = 0;  // If create() fails, it may already have replaced the file that is open here.
+  TRY(SlotFile made, create(directory_, name_, value, sequence));
+  *this = std::move(made);
+  return {};
+}
+
+Status SlotFile::rewrite_if_damaged(ByteView value) {
+  if (file_.get() < 0) return fail(Errc::io, path_);
+  const Result<SlotFile> found = open(directory_, name_, /*read_only=*/true);
+  if (found && !found->one_slot_damaged_ && found->sequence_ == sequence_) return {};
+  log_warning(path_ + " is damaged, and is written again; check the host's disk");
+  return replace(value, sequence_);
+}
+
 Status SlotFile::write(ByteView value) {
   // The file is closed. Growing it now could replace the file of the store's next user.
   if (file_.get() < 0) return fail(Errc::io, path_);
-  if (header_size + value.size() > slot_size_) {
-    slot_size_ = 0;  // If create() fails, it may already have replaced the file that is open here.
-    TRY(SlotFile larger, create(directory_, name_, value, sequence_ + 1));
-    *this = std::move(larger);
-    return {};
-  }
+  if (header_size + value.size() > slot_size_) return replace(value, sequence_ + 1);
   const int slot = 1 - current_slot_;
   TRY_STATUS(os::write_at(file_.get(), path_, static_cast<std::uint64_t>(slot) * slot_size_,
                           encode(sequence_ + 1, value)));

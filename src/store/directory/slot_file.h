@@ -44,11 +44,16 @@ class SlotFile {
   // Durable when it returns; the sequence number is one higher. After an error either value may be
   // found by the next open().
   Status write(ByteView value);
+  // Reads the file from the device. If it is damaged or missing, logs that, and durably makes it
+  // anew with `value`, which must be the present one. The sequence number stays.
+  Status rewrite_if_damaged(ByteView value);
   void close() { file_.reset(); }  // Writes fail from then on.
 
  private:
   SlotFile(std::string directory, std::string name)
       : directory_(std::move(directory)), name_(std::move(name)), path_(directory_ + "/" + name_) {}
+
+  Status replace(ByteView value, std::uint64_t sequence);
 
   std::string directory_, name_, path_;
   os::FileDescriptor file_;

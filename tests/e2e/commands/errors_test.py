@@ -215,7 +215,7 @@ class Errors(harness.Case):
                     copy.write_bytes(whole)
         (store / "store").write_bytes(identity.replace(b"format 1", b"format 7"))
         for command in commands:
-            self.fails(4, f"{store}|format 7|up to 3", *command)
+            self.fails(4, f"{store}|format 7|up to 4", *command)
         (store / "store").write_bytes(identity)
         for name in ("state", "leases", "registers", "registers/view", "segments"):
             os.rename(store / name, self.world.directory / "aside")

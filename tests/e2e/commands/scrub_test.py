@@ -196,6 +196,29 @@ class Host(ScrubCase):
         mount = self.world.mount(store, "m")
         self.assertEqual(self.unreadable(mount.path), [("/large", (0, MIB))])
         self.assertEqual(mount.status()["scrub"]["unreadable"], 1)
+        state = web.Dashboard(self.world, mount.path).state()
+        self.assertEqual((state["health"]["level"], state["scrub"]),
+                         ("critical", mount.status()["scrub"]))
+        run(PLUMERIA, "snapshot", "create", mount.path, "night")
+        copy = self.world.directory / "copy.store"
+        pipe = '"$0" snapshot send "$1" night --force | "$0" snapshot receive "$2"'
+        self.assertIn("(/large)", run("bash", "-c", pipe, PLUMERIA, mount.path, copy).stderr)
+        self.assertErrno(errno.EIO, (self.world.mount(copy, "copy") / "large").read_bytes)
+
+    def test_the_server_writes_its_damaged_control_files_again(self):
+        store = self.world.mkfs("store", *MKFS)
+        server = self.world.serve(store)
+        mount = self.world.mount(server, "m")
+        (mount / "file").write_text("kept")
+        mount.umount()
+        for name in ("store", "state", "registers/server"):
+            with open(store / name, "r+b") as file:
+                file.write(os.urandom((store / name).stat().st_size))
+        for name in ("leases", "registers/view"):
+            (store / name).unlink()
+        self.scrub(server.address)
+        server.kill()
+        self.assertEqual((self.world.mount(store, "m") / "file").read_text(), "kept")
 
     def test_it_gives_way_before_a_writer_fails(self):
         run("mount", "-t", "tmpfs", "-o", "size=130m", "none", self.host)

@@ -93,8 +93,7 @@ void add_snapshot_send(Command parent) {
       .option("--since", "OLDER", arguments.since,
               "send only what has changed since this snapshot, which the receiver has")
       .not_empty();
-  command.flag("--force", arguments.force,
-               "complete the stream even if the snapshot seems to lack data");
+  command.flag("--force", arguments.force, "complete the stream even if the snapshot is damaged");
   command
       .option("--timeout", "DURATION", arguments.timeout,
               "how long to wait until a server or Ceph can be reached")

@@ -15,7 +15,7 @@ CowExtents::Found CowExtents::find(std::uint64_t offset) const {
   if (kept.end <= offset) return found;
   found.is_kept = true;
   found.end = kept.end;
-  found.place = kept.place == zeros ? zeros : kept.place + (offset - from);
+  found.place = is_in_data_file(kept.place) ? kept.place + (offset - from) : kept.place;
   return found;
 }
 
@@ -35,7 +35,7 @@ void CowExtents::insert(Range range, std::uint64_t place) {
   auto next = ranges_.lower_bound(range.from);
   CHECK(next == ranges_.end() || next->first >= range.end);
   const auto follows = [](std::uint64_t before, std::uint64_t length, std::uint64_t after) {
-    return before == zeros || after == zeros ? before == after : before + length == after;
+    return is_in_data_file(before) ? before + length == after : before == after;
   };
   if (next != ranges_.end() && next->first == range.end && next->second.end != no_end &&
       follows(place, range.end - range.from, next->second.place)) {

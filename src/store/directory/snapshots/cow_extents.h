@@ -24,12 +24,14 @@ struct Range {
 
 class CowExtents {
  public:
-  static constexpr std::uint64_t zeros = no_end;  // the place of bytes that were zeros
+  static constexpr std::uint64_t zeros = no_end;           // the place of bytes that were zeros
+  static constexpr std::uint64_t unreadable = no_end - 1;  // that of bytes that could not be copied
+  static constexpr bool is_in_data_file(std::uint64_t place) { return place < unreadable; }
 
   struct Found {
     bool is_kept = false;
     std::uint64_t end = no_end;  // where the extent, or the gap, ends
-    std::uint64_t place = 0;     // of the byte asked for; or `zeros`
+    std::uint64_t place = 0;     // of the byte asked for; or `zeros`, or `unreadable`
   };
   Found find(std::uint64_t offset) const;
   // Returns the parts of [from, end) that no extent covers.

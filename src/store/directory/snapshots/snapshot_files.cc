@@ -74,7 +74,7 @@ Unneeded trim_rest(RestWalk& walk, const StoredSnapshotPointer& rest, bool forge
     for (const auto& [range, place] : ranges.all()) {
       const std::vector<Range> needed = walk.pass(segment, range);
       if (!needed.empty()) left[segment].insert(range, place);
-      if (place == CowExtents::zeros) continue;
+      if (!CowExtents::is_in_data_file(place)) continue;
       for (const Range& part : all_but(range, needed)) {
         const std::uint64_t from = place + (part.from - range.from);
         unneeded.of_data.push_back({from, from + (part.end - part.from)});
@@ -239,7 +239,8 @@ SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
       const CowExtents::Found found = ranges->second.find(offset);
       source.end = std::min(source.end, found.end);
       if (found.is_kept) {
-        if (found.place == CowExtents::zeros) return source;
+        if (found.place == CowExtents::unreadable) source.kind = Source::Kind::unreadable;
+        if (!CowExtents::is_in_data_file(found.place)) return source;
         source.kind = Source::Kind::data;
         source.place = found.place;
         source.snapshot = snapshot;

@@ -74,7 +74,7 @@ class SnapshotFiles {
 
   // Where a snapshot's byte is stored, along with the bytes that follow it up to `end`.
   struct Source {
-    enum class Kind : std::uint8_t { zeros, data, whole, present };
+    enum class Kind : std::uint8_t { zeros, unreadable, data, whole, present };
     Kind kind = Kind::zeros;
     StoredSnapshotPointer snapshot;  // of `data` and `whole`
     std::uint64_t place = 0;         // in that file

@@ -506,7 +506,7 @@ TEST_F(SnapshotsTest, OneIsDeletedWhileAFileGoesToIt) {
   EXPECT_EQ(directories(), 0u);
 }
 
-TEST_F(SnapshotsTest, WhatCannotBeReadFailsOnlyTheChangeThatNeedsIt) {
+TEST_F(SnapshotsTest, WhatCannotBeReadCanBeReplacedAndStaysUnreadableInTheSnapshot) {
   for (const Segment segment : {region, file, gone}) write({segment, 0}, filled(4096, 1));
   const SnapshotId id = make("a");
   make_unreadable(gone);
@@ -516,12 +516,19 @@ TEST_F(SnapshotsTest, WhatCannotBeReadFailsOnlyTheChangeThatNeedsIt) {
         store->write({segment, 0}, SharedBytes(filled(4096, 2)), me, disk::Durability::retain));
   }
   const std::vector<Status> done = wait(gather(executor, std::move(writes)));
-  EXPECT_TRUE(done[0] && done[1]);
-  ASSERT_FALSE(done[2]);
-  EXPECT_EQ(done[2].error().code, Errc::io);
-  ASSERT_TRUE(reopen(true));
-  for (const Segment segment : {region, file, gone}) {
-    EXPECT_EQ(read(id, {segment, 0}, 4096), filled(4096, 1));
+  EXPECT_TRUE(done[0] && done[1] && done[2]);
+  for (const bool clean : {false, true}) {
+    ASSERT_TRUE(wait(store->flush()));
+    ASSERT_TRUE(reopen(clean));
+    for (const Segment segment : {region, file}) {
+      EXPECT_EQ(read(id, {segment, 0}, 4096), filled(4096, 1));
+    }
+    const Result<Bytes> kept = wait(store->read_snapshot(id, {gone, 100}, 1));
+    ASSERT_FALSE(kept);
+    EXPECT_EQ(kept.error().code, Errc::io);
+    EXPECT_EQ(wait(store->next_snapshot_extent(id, gone, 0)).value(), (disk::Extent{0, 4096}));
+    EXPECT_EQ(read(id, {gone, 4096}, 4096), Bytes(4096));
+    EXPECT_EQ(wait(store->read({gone, 0}, 4096)).value(), filled(4096, 2));
   }
 }
 

@@ -12,6 +12,7 @@
 
 #include "base/check.h"
 #include "base/checksum.h"
+#include "base/log/log.h"
 #include "base/number.h"
 #include "store/directory/control_files.h"
 
@@ -117,7 +118,7 @@ Status read_index(StoredSnapshot& snapshot, bool was_clean) {
       return fail(Errc::corrupt, path);
     }
     snapshot.kept[kept.segment].insert(kept.range, kept.place);
-    if (kept.place != CowExtents::zeros) {
+    if (CowExtents::is_in_data_file(kept.place)) {
       snapshot.data_length =
           std::max(snapshot.data_length, kept.place + (kept.range.end - kept.range.from));
     }
@@ -151,6 +152,7 @@ struct DataFile {
   std::string path;
   os::FileDescriptor file;
   std::uint64_t end = 0;
+  UnreadablePages pages{};
 };
 
 // Marks a failure to read live data, as opposed to one of the snapshot's files (see copy_away()).
@@ -168,6 +170,29 @@ Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t
     at += part;
   }
   return {};
+}
+
+// Copies a run to the end of the data file. If it cannot be read, and unreadable pages are to be
+// recorded, each half is tried by itself.
+Status append_run(DataFile& data, const ToKeep& part, Range run, std::vector<NowKept>& kept) {
+  const std::uint64_t place =
+      (data.end + os::host_block - 1) / os::host_block * os::host_block + run.from % os::host_block;
+  const Status copied = copy_run(data, part, run, place);
+  if (copied) {
+    data.end = place + (run.end - run.from);
+    kept.push_back({part.segment, run, place});
+    return {};
+  }
+  if (copied.error().code != Errc::corrupt || data.pages == UnreadablePages::fail) return copied;
+  const std::uint64_t first = run.from / os::host_block, last = (run.end - 1) / os::host_block;
+  if (first == last) {
+    log_warning(copied.error().what + "; the snapshots that have this page cannot read it either");
+    kept.push_back({part.segment, run, CowExtents::unreadable});
+    return {};
+  }
+  const std::uint64_t middle = (first + last + 1) / 2 * os::host_block;
+  TRY_STATUS(append_run(data, part, {run.from, middle}, kept));
+  return append_run(data, part, {middle, run.end}, kept);
 }
 
 // Copies one range. Holes are recorded as zeros and take no space.
@@ -193,11 +218,7 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
                                    : ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
     if (hole < 0) return fail(unreadable(os::host_error(errno, "seek", part.file->path)));
     const Range run{begin, std::min(static_cast<std::uint64_t>(hole), stored)};
-    const std::uint64_t place = (data.end + os::host_block - 1) / os::host_block * os::host_block +
-                                run.from % os::host_block;
-    TRY_STATUS(copy_run(data, part, run, place));
-    data.end = place + (run.end - run.from);
-    kept.push_back({part.segment, run, place});
+    TRY_STATUS(append_run(data, part, run, kept));
     at = run.end;
   }
   are_zeros(part.range.end);
@@ -219,9 +240,10 @@ Status write_index(StoredSnapshot& snapshot, const std::vector<NowKept>& kept) {
   return {};
 }
 
-Result<std::vector<NowKept>> copy_round(StoredSnapshot& snapshot, const std::vector<ToKeep>& all) {
+Result<std::vector<NowKept>> copy_round(StoredSnapshot& snapshot, const std::vector<ToKeep>& all,
+                                        UnreadablePages pages) {
   std::vector<NowKept> kept;
-  DataFile data{snapshot.data_path(), {}, snapshot.data_length};
+  DataFile data{snapshot.data_path(), {}, snapshot.data_length, pages};
   TRY(data.file, os::open_file(data.path, O_WRONLY));
   for (const ToKeep& part : all) TRY_STATUS(copy_part(data, part, kept));
   // Sync the data first, so that no index record is ever durable without its bytes.
@@ -289,8 +311,9 @@ Status read_registers(StoredSnapshot& snapshot) {
   return {};
 }
 
-Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vector<ToKeep>& all) {
-  Result<std::vector<NowKept>> kept = copy_round(snapshot, all);
+Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vector<ToKeep>& all,
+                                       UnreadablePages pages) {
+  Result<std::vector<NowKept>> kept = copy_round(snapshot, all, pages);
   if (kept) return kept;
   const Status cut = cut_off_unfinished(snapshot);
   if (!cut) return fail(Errc::io, cut.error().what);  // Errc::io breaks the store.

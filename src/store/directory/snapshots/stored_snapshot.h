@@ -73,10 +73,15 @@ Status read_registers(StoredSnapshot& snapshot);
 // valid. Blocks.
 Status cut_off_unfinished(const StoredSnapshot& snapshot);
 
+// What copy_away() does with a page of live data that the host refuses to read: fail, or keep it as
+// CowExtents::unreadable. That requires store_format_unreadable.
+enum class UnreadablePages : std::uint8_t { fail, record };
+
 // Copies all the ranges into the snapshot, durably. After an error none of them is kept.
 // Errc::corrupt: the live data cannot be read, and the snapshot is unharmed. Errc::io: the state of
 // the snapshot's files is unknown. Blocks.
-Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vector<ToKeep>& all);
+Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vector<ToKeep>& all,
+                                       UnreadablePages pages);
 // Durably creates the files of a new snapshot, without adding it to the list. Blocks.
 Result<StoredSnapshotPointer> make_snapshot_files(const std::string& store, disk::SnapshotId id,
                                                   std::string name, WallTime created,

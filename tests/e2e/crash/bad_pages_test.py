@@ -1,0 +1,155 @@
+#!/usr/bin/env python3
+"""A bit decays below Btrfs, so that one page of a store cannot be read. That costs only what was in
+the page. sim/scenarios/damage/unreadable_test.cc tries the other places."""
+import errno
+import mmap
+import os
+import subprocess
+
+import harness
+from harness import PLUMERIA, run
+from harness.loads import write_synced
+
+KIB, PAGE = 1 << 10, 4096
+REGIONS = "segments/regions"
+INODES, FIRST_LOG = f"{REGIONS}/{2:016x}", f"{REGIONS}/{1 << 32:016x}"
+
+
+@harness.not_on_a_pool("the host's file system")
+class BadPages(harness.Case):
+    seconds = 180
+
+    def setUp(self):
+        super().setUp()
+        self.image, self.host = self.world.directory / "image", self.world.directory / "host"
+        self.host.mkdir()
+        run("truncate", "-s", "400M", self.image)
+        run("mkfs.btrfs", "-q", self.image)
+        run("mount", "-o", "loop", self.image, self.host)
+        self.store = self.host / "store"
+        run(PLUMERIA, "mkfs", self.store, "--log-size", "1M")
+        self.mount = self.world.mount(self.store, "m")
+        self.files = {}
+
+    def write(self, name, size=9000):
+        self.files[name] = os.urandom(size)
+        write_synced(self.mount / name, self.files[name])
+
+    def decay(self, page):
+        """Changes a bit in each page of the device that has this content. Needs no mount."""
+        run("umount", self.host)
+        with open(self.image, "r+b") as file, mmap.mmap(file.fileno(), 0) as device:
+            at, changed = -1, 0
+            while (at := device.find(page, at + 1)) >= 0:
+                if at % PAGE == 0:
+                    device[at] ^= 1
+                    changed += 1
+        self.assertGreater(changed, 0)
+        run("mount", "-o", "loop", self.image, self.host)
+
+    def decay_in(self, name, offset):
+        """Makes the page at this offset of one of the store's files unreadable."""
+        def read():
+            with open(self.store / name, "rb", buffering=0) as file:
+                return os.pread(file.fileno(), PAGE, offset)
+        self.decay(read())
+        self.assertErrno(errno.EIO, read)
+
+    def assert_has_files(self, directory, *failing):
+        for name, content in self.files.items():
+            if name in failing:
+                self.assertErrno(errno.EIO, (directory / name).read_bytes)
+            else:
+                self.assertEqual((directory / name).read_bytes(), content, name)
+
+    def send(self, snapshot, *options):
+        """Returns the sender's exit code and messages, and the mounted copy if there is one."""
+        sent = subprocess.run([PLUMERIA, "snapshot", "send", self.store, snapshot, *options],
+                              capture_output=True, check=False)
+        name = snapshot + "".join(options)
+        copy = self.world.directory / f"{name}.store"
+        received = subprocess.run([PLUMERIA, "snapshot", "receive", copy], input=sent.stdout,
+                                  capture_output=True, check=False)
+        mounted = self.world.mount(copy, name).path if received.returncode == 0 else None
+        return sent.returncode, sent.stderr.decode(), mounted
+
+    def test_a_page_of_a_file_under_a_snapshot(self):
+        for name in ("before", "victim", "after"):
+            self.write(name)
+        self.write("large", 300 * KIB)
+        self.mount.umount()
+        run(PLUMERIA, "snapshot", "create", self.store, "old")
+        self.decay(self.files["victim"][PAGE:2 * PAGE])
+        self.decay(self.files["large"][50 * PAGE:51 * PAGE])
+        in_old = dict(self.files)
+
+        self.mount = self.world.mount(self.store, "m")
+        self.assert_has_files(self.mount.path, "victim", "large")
+        for name in ("victim", "large"):
+            (self.mount / name).unlink()
+            del self.files[name]
+        self.mount.umount()
+        run(PLUMERIA, "snapshot", "create", self.store, "free")
+        code, said, copy = self.send("free")
+        self.assertEqual(code, 0, said)
+        self.assert_has_files(copy)
+
+        self.mount = self.world.mount(self.store, "m")
+        for number in range(10):
+            self.write(f"new{number}")
+        self.mount.umount()
+        self.assertIn("format 4", (self.store / "store").read_text())  # One has got the bad page.
+        self.mount = self.world.mount(self.store, "m")
+        self.assert_has_files(self.mount.path)
+        run(PLUMERIA, "scrub", self.mount.path)
+
+        self.files = in_old
+        run(PLUMERIA, "snapshot", "delete", self.mount.path, "free")
+        self.assert_has_files(self.mount / ".snapshots/old", "victim", "large")
+        for options in ((), ("--force",)):
+            code, said, copy = self.send("old", *options)
+            self.assertEqual((code, copy is not None), (4, bool(options)), said)
+            self.assertEqual([name for name in self.files if f"(/{name})" in said],
+                             ["victim", "large"])
+        self.assert_has_files(copy, "victim", "large")
+
+    def test_a_spent_page_of_a_log_stops_neither_its_replay_nor_its_writer(self):
+        for number in range(20):
+            self.write(f"old{number}")
+        self.mount.umount()
+        self.decay_in(FIRST_LOG, 20 * PAGE)
+        self.mount = self.world.mount(self.store, "m")
+        self.write("logged")
+        self.mount.kill()
+        self.mount.detach()
+        self.mount = self.world.mount(self.store, "m")
+        # Small records, so that one ends inside the bad page.
+        file = self.open(self.mount / "synced", os.O_WRONLY | os.O_CREAT | os.O_SYNC)
+        for number in range(2500):
+            os.pwrite(file, b"%8d" % number, 0)
+        with open(self.store / FIRST_LOG, "rb") as log:
+            log.read()
+        self.assert_has_files(self.mount.path)
+
+    def test_a_repair_gives_up_an_inode(self):
+        for name in ("before", "victim", "after"):
+            self.write(name)
+        inode = (self.mount / "victim").stat().st_ino
+        self.mount.umount()
+        run(PLUMERIA, "snapshot", "create", self.store, "old")
+        self.decay_in(INODES, inode * PAGE)
+        self.assertIn("(/victim)", run(PLUMERIA, "scrub", self.store, check=False).stdout)
+        repaired = run(PLUMERIA, "fsck", "--repair", self.store, check=False)
+        self.assertEqual(repaired.returncode, 6, repaired)
+        self.assertRegex(repaired.stdout, "(?m)^lost: .*victim")
+        run(PLUMERIA, "scrub", self.store)
+        self.mount = self.world.mount(self.store, "m")
+        self.assert_has_files(self.mount / ".snapshots/old", "victim")
+        del self.files["victim"]
+        self.write("new")
+        self.assert_has_files(self.mount.path)
+        self.assertFalse((self.mount / "victim").exists())
+
+
+if __name__ == "__main__":
+    harness.main()
