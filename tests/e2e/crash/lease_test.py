@@ -103,14 +103,17 @@ def write_synced(path, content):
         os.fsync(file.fileno())
 
 
-def fsync_again(fd):
-    """Of a file that was closed when it lost something the next fsync says so, once."""
-    try:
-        os.fsync(fd)
-    except OSError as error:
-        if error.errno != errno.EIO:
-            raise
-        os.fsync(fd)
+def fsync_again(fd, was_mapped=False):
+    """The daemon fails the next fsync of a file that has lost changes, once. If it has refused a
+    page of a mapping, the kernel fails one before that, without a request (fuse_fsync() returns the
+    result of file_write_and_wait_range())."""
+    for _ in range(2 if was_mapped else 1):
+        try:
+            return os.fsync(fd)
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+    return os.fsync(fd)
 
 
 def tree(root):
@@ -340,7 +343,7 @@ class Lease(harness.Case):
                 with open(self.a / name, "r+b") as file:
                     file.write(b"of a")
                     file.flush()
-                    fsync_again(file.fileno())
+                    fsync_again(file.fileno(), was_mapped=name.startswith("mapped-"))
                 self.assertEqual((self.b / name).read_bytes()[:4], b"of a")
         again = open_and_map(self.a / "mapped-stays")
         poke(again, 2 * PAGE, b"new")
