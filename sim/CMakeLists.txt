@@ -127,6 +127,9 @@ add_unit_tests(sim_cluster NAME sim_fsync
 add_unit_tests(sim_cluster NAME sim_unreadable
   SOURCES scenarios/damage/unreadable_test.cc world/tell_run.cc
   LINKS backup SANITIZER_TIER long)
+add_unit_tests(sim_cluster NAME sim_sweep
+  SOURCES scenarios/damage/sweep_test.cc world/tell_run.cc
+  LINKS backup SANITIZER_TIER long)
 add_unit_tests(sim_cluster NAME sim_ending
   SOURCES scenarios/crashes/ending_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_quotas

@@ -40,8 +40,6 @@ inline Result<Bytes> stream_from(Node& node, disk::VirtualDisk& disk, std::strin
                                  std::string since) {
   MemorySink sink;
   backup::SendOptions options{.name = std::move(name), .since = std::move(since)};
-  // Crashes leave false doubts, and so does preallocated space on the simulated disk.
-  options.on_doubt = [](const std::string&) { return Status(); };
   TRY_STATUS(node.simulation().run(node, backup::send(node.world(), disk, sink, options)));
   return sink.writer.take();
 }

@@ -44,7 +44,7 @@ class LossyStore {
     const fsck::Report report = run(fsck::run(world(), cluster.inspection(), {})).value();
     std::string text;
     for (const std::string& one : report.problems) text += "damaged: " + one + "\n";
-    for (const std::string& one : report.doubts) text += "doubtful: " + one + "\n";
+    for (const auto& [inode, file] : report.unreadable) text += "unreadable: " + file.path + "\n";
     return text;
   }
   void expect_sends_to_fail(const std::string& why) {
@@ -53,6 +53,14 @@ class LossyStore {
     EXPECT_THAT(complaint(send("damaged", "empty")), HasSubstr(why));
   }
   void lose(ObjectId object) { *cluster.pool_backend().pool().peek(object.name()) = {}; }
+
+  void lose_last_data() {
+    if (cluster.options().store == StoreKind::pool)
+      return lose(ObjectId::data(first_data_segment, 4));
+    DiskImage image = cluster.disk().image();
+    image.cut({first_data_segment, 4 * object_size});
+    cluster.disk().set_image(std::move(image));
+  }
 
   World world() { return cluster.inspector().world(); }
   template <class T>
@@ -102,17 +110,38 @@ TEST(MissingData, LostIndexObjectStopsSendsUntilItIsRepaired) {
   }
 }
 
-TEST(MissingData, LostDataObjectIsADoubt) {
+TEST(MissingData, ALostDataObjectIsNamed) {
   for (const std::uint64_t number : {0, 2, 4}) {
     LossyStore store(StoreKind::pool);
     store.lose(ObjectId::data(first_data_segment, number));
-    EXPECT_THAT(store.findings(), testing::StartsWith("doubtful: inode 3 (/d/large)"));
-    store.expect_sends_to_fail("inode 3");
+    EXPECT_EQ(store.findings(), "unreadable: /d/large\n");
+    store.expect_sends_to_fail("1 file that cannot be read");
   }
   LossyStore store(StoreKind::pool);
   store.lose(ObjectId::data(disk::Segment{format::small_segment}, 0));
-  EXPECT_THAT(store.findings(), HasSubstr("doubtful: inode 5 (/d/small)"));
-  store.expect_sends_to_fail("inode 5");
+  EXPECT_EQ(store.findings(), "unreadable: /d/small\n");
+  store.expect_sends_to_fail("1 file that cannot be read");
+}
+
+TEST(MissingData, AWriteDoesNotTurnLostDataIntoZeros) {
+  for (const StoreKind kind : {StoreKind::disk, StoreKind::pool}) {
+    LossyStore store(kind);
+    store.lose_last_data();
+    store.cluster.start();
+    for (const std::uint64_t offset : {4 * object_size + 69'999, 4 * object_size + 70'000}) {
+      Task<Status> writing = write_file(&store.cluster.kernel(0), "d/large", filled(1, 3), offset);
+      EXPECT_THAT(complaint(store.cluster.run(0, std::move(writing))), HasSubstr("has lost data"));
+    }
+  }
+}
+
+// The stream would carry a hole for a file whose inode it does not have.
+TEST(MissingData, AnIncrementalSendReportsALossSinceItsBase) {
+  LossyStore store(StoreKind::disk);
+  store.snapshot("sound");
+  store.lose_last_data();
+  store.snapshot("damaged");
+  EXPECT_THAT(complaint(store.send("damaged", "sound")), HasSubstr("1 file that cannot be read"));
 }
 
 TEST(MissingData, SendReportsALostObjectOfInodes) {
@@ -122,14 +151,14 @@ TEST(MissingData, SendReportsALostObjectOfInodes) {
   EXPECT_THAT(complaint(store.send("night")), HasSubstr("inode 1 is missing"));
 }
 
-TEST(MissingData, LostSegmentIsADoubt) {
+TEST(MissingData, ALostSegmentIsNamed) {
   LossyStore store(StoreKind::disk);
   disk::VirtualDisk& disk = store.cluster.inspection();
   const LeaseNumber lease{1000};
   ASSERT_TRUE(store.run(disk.admit(lease)));
   ASSERT_TRUE(store.run(disk.discard({first_data_segment, 0}, ~std::uint64_t{0}, lease)));
-  EXPECT_THAT(store.findings(), testing::StartsWith("doubtful: inode 3 (/d/large)"));
-  store.expect_sends_to_fail("inode 3");
+  EXPECT_EQ(store.findings(), "unreadable: /d/large\n");
+  store.expect_sends_to_fail("1 file that cannot be read");
 }
 
 TEST(MissingData, SendReportsALostWrite) {

@@ -27,6 +27,27 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     return run(DiskOperation::read, std::move(operation), length);
   }
 
+  Task<Result<Bytes>> read_stored(disk::SnapshotId id, Address from,
+                                  std::uint64_t length) override {
+    CHECK(length > 0 && length <= disk::transfer_max);
+    const auto read_image = [medium = &disk_, from, length](const DiskImage& image) {
+      const std::uint64_t left = std::max(image.length(from.segment), from.offset) - from.offset;
+      return left == 0 ? Bytes() : medium->read_from(image, from, std::min(length, left));
+    };
+    if (id != disk::SnapshotId::none) {
+      return look_at<Bytes>(
+          id, [read_image](const StoredSnapshot& kept) { return read_image(kept.image); });
+    }
+    ++disk_.reads_;
+    disk_.bytes_read_ += length;
+    Operation<Result<Bytes>> operation(*this);
+    operation.answer([read_image](SimDisk& disk) -> Result<Bytes> {
+      TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::read));
+      return read_image(disk.current_);
+    });
+    return run(DiskOperation::read, std::move(operation), length);
+  }
+
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease, disk::Durability) override {
     CHECK(!data.empty() && data.size() <= disk::transfer_max);
     Operation<Status> operation(*this);

@@ -34,7 +34,18 @@ Bytes DiskImage::read(Address from, std::uint64_t length) const {
   return bytes;
 }
 
+std::uint64_t DiskImage::length(Segment segment) const {
+  const auto found = lengths_.find(segment);
+  return found == lengths_.end() ? 0 : found->second;
+}
+
+void DiskImage::cut(Address end) {
+  clear(end, ~0ull);
+  if (end.offset < length(end.segment)) lengths_[end.segment] = end.offset;
+}
+
 void DiskImage::write(Address to, ByteView data) {
+  lengths_[to.segment] = std::max(length(to.segment), to.offset + data.size());
   for (std::uint64_t offset = to.offset; !data.empty();) {
     const std::uint64_t inside = offset % block_size;
     const std::size_t part = std::min<std::uint64_t>(data.size(), block_size - inside);
@@ -45,6 +56,7 @@ void DiskImage::write(Address to, ByteView data) {
 }
 
 void DiskImage::clear(Address from, std::uint64_t length) {
+  if (from.offset == 0 && length == ~0ull) lengths_.erase(from.segment);
   const auto segment = segments_.find(from.segment);
   if (segment == segments_.end()) return;
   Blocks& all = segment->second;

@@ -29,6 +29,9 @@ class DiskImage {
   void write(Address to, ByteView data);
   void clear(Address from, std::uint64_t length);        // Whole blocks go, parts become zeros.
   void flip(Address at, std::byte bits = std::byte{1});  // Inverts these bits of one byte.
+  // A segment has a length, like a host file. Only this call and clearing all of it lower that.
+  void cut(Address end);
+  std::uint64_t length(Segment segment) const;
 
   // Makes the block unreadable, until it is written or cleared. read() does not check that.
   void decay(Address in_block);
@@ -59,6 +62,7 @@ class DiskImage {
   const Blocks& blocks_of(Segment segment) const;
 
   std::map<Segment, Blocks> segments_;  // none is empty
+  std::map<Segment, std::uint64_t> lengths_;
 };
 
 }  // namespace plumeria::sim

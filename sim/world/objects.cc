@@ -245,6 +245,13 @@ ObjectState* SimPool::peek(std::string_view object, std::string_view space) {
   return found == objects_.end() ? nullptr : found->second.head();
 }
 
+void SimPool::lose(std::string_view object, std::string_view space) {
+  for (const std::string& in : {std::string(space), in_data_pool(space)}) {
+    const auto lost = objects_.extract({in, std::string(object)});
+    if (lost) used_bytes_ -= lost.mapped().used_bytes();
+  }
+}
+
 void SimPool::become_copy_of(const SimPool& other) {
   objects_ = other.objects_;
   used_bytes_ = other.used_bytes_;

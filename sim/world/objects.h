@@ -139,6 +139,8 @@ class SimPool {
   std::vector<std::string> objects(std::string_view space = default_namespace) const;  // sorted
   // Null if neither pool has the object. Changing it is damage.
   ObjectState* peek(std::string_view object, std::string_view space = default_namespace);
+  // Loses the object with all its clones, as an OSD may.
+  void lose(std::string_view object, std::string_view space = default_namespace);
   // Holds the objects and snapshots that `other` holds. Requires: nothing is under way here.
   void become_copy_of(const SimPool& other);
   std::uint64_t used_bytes() const { return used_bytes_; }  // without clones

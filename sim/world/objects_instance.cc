@@ -78,6 +78,9 @@ class SimPool::Instance final : public disk::ObjectStore {
         [object, question](SimPool& pool, Client& from) -> Result<disk::ObjectContent> {
           const ObjectState* state = pool.find(from, object, question.snapshot);
           if (state == nullptr) return fail(Errc::no_entry, object.name);
+          if (question.data && state->has_decayed(*question.data)) {
+            return fail(Errc::io, object.name + " has a decayed block");
+          }
           return state->read(question);
         });
   }

@@ -65,11 +65,17 @@ std::vector<disk::Extent> ObjectState::extents(disk::Extent range, bool reports_
   return found;
 }
 
+bool ObjectState::has_decayed(disk::Extent range) const {
+  const auto first = decayed_.lower_bound(range.offset / block_size);
+  return first != decayed_.end() && *first * block_size < range.offset + range.length;
+}
+
 void ObjectState::write(std::uint64_t offset, ByteView data) {
   size_ = std::max(size_, offset + data.size());
   while (!data.empty()) {
     const std::uint64_t length = std::min(data.size(), block_size - offset % block_size);
     std::memcpy(&own_block(offset / block_size)[offset % block_size], data.data(), length);
+    if (length == block_size) decayed_.erase(offset / block_size);
     data = data.subspan(length);
     offset += length;
   }
@@ -82,6 +88,7 @@ void ObjectState::zero(disk::Extent range) {
     const std::uint64_t from = std::max(range.offset, at->first * block_size);
     const std::uint64_t to = std::min(end, (at->first + 1) * block_size);
     if (to - from == block_size) {
+      decayed_.erase(at->first);
       at = blocks_.erase(at);
     } else {
       std::memset(&own_block(at->first)[from % block_size], 0, to - from);
@@ -166,7 +173,10 @@ void StoredObject::apply_step(const ObjectChange::Step& step) {
   } else if (const auto* set = std::get_if<ObjectChange::SetKeys>(&step)) {
     for (const auto& [key, value] : set->keys) head_->keys[key] = value;
   } else if (const auto* zero = std::get_if<ObjectChange::Zero>(&step)) {
-    head_->zero(zero->range);
+    // An OSD turns a hole at the end into a truncation (PrimaryLogPG::do_osd_ops()).
+    const auto [offset, length] = zero->range;
+    const bool cuts = offset < head_->size() && offset + length >= head_->size();
+    cuts ? head_->truncate(offset) : head_->zero(zero->range);
   } else if (const auto* truncate = std::get_if<ObjectChange::Truncate>(&step)) {
     head_->truncate(truncate->size);
   } else if (const auto* removed = std::get_if<ObjectChange::RemoveKeys>(&step)) {

@@ -27,12 +27,16 @@ class ObjectState {
   void write(std::uint64_t offset, ByteView data);
   void zero(disk::Extent range);
   void truncate(std::uint64_t size);
+  // Makes a block unreadable until all of it is written or freed. read() does not check that.
+  void decay(std::uint64_t offset) { decayed_.insert(offset / block_size); }
+  bool has_decayed(disk::Extent range) const;
 
  private:
   MutableByteView own_block(std::uint64_t number);
 
   std::uint64_t size_ = 0;
   std::map<std::uint64_t, std::shared_ptr<Bytes>> blocks_;
+  std::set<std::uint64_t> decayed_;
 };
 
 class StoredObject {

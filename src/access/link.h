@@ -87,6 +87,8 @@ class Seat {
   virtual std::string address() const = 0;
   // Whether this machine has lost that address, although the user had not named it.
   virtual bool has_moved() = 0;
+  // Errc::access if this process may not write to the store, or may not fence a dead mount.
+  virtual Task<Status> check_rights() { return Task<Status>::ready(); }
   // See disk::ObjectDisk::restore_blocklist().
   virtual Task<Result<std::vector<std::string>>> restore_blocklist() = 0;
   virtual Task<Status> close() = 0;

@@ -108,8 +108,7 @@ class ScrubRun {
                               .duration = runtime_.executor.now() - begun,
                               .files = report->files,
                               .unreadable = report->unreadable.size(),
-                              .damaged = report->problem_count,
-                              .doubtful = report->lacks_exemptions ? 0 : report->doubt_count};
+                              .damaged = report->problem_count};
     if (options.scrub->reads_data) result.bytes = report->data_bytes;
     (void)runtime_.run(open_->close(/*has_failed=*/false));
     return ScrubOutcome{*std::move(report), result};

@@ -9,6 +9,8 @@
 #include "access/local/mounts.h"
 #include "access/local/sockets.h"
 #include "clerk/clerk.h"
+#include "fsck/scan/superblocks.h"
+#include "mount/mount.h"
 #include "os/file/host_path.h"
 #include "os/net/address.h"
 #include "os/process/this_process.h"
@@ -79,6 +81,14 @@ Status act_under_lease(Store& store, const Act& act) {
   const Status stopped = runtime.run(link->stop());
   runtime.signals.let_through();  // Further acts may follow.
   return !done ? done : !left ? left : stopped;
+}
+
+Result<format::Superblock> superblock_of(Store& store) {
+  Runtime runtime;
+  TRY(const std::unique_ptr<OpenStore> open, store.open(runtime, Purpose::read_snapshots));
+  auto superblock = runtime.run(fsck::read_superblock(open->disk()));
+  (void)runtime.run(open->close(!superblock));
+  return superblock;
 }
 
 tl::unexpected<Error> not_on_a_pool(const std::string& name) {
@@ -219,6 +229,26 @@ Status Store::record_scrub(const admin::ScrubResult& result) {
 
 Result<os::Authority> Store::authority() {
   return fail(Errc::invalid, name() + " is no authority; `plumeria cert init` makes one");
+}
+
+Status Store::upgrade_files() {
+  TRY(const format::Superblock superblock, superblock_of(*this));
+  if ((superblock.features & format::feature_expected_data) != 0) return {};
+  Runtime runtime;
+  TRY(const std::unique_ptr<Link> link, join(runtime, {}));
+  mount::NothingToInvalidate kernel;
+  mount::MountOptions options;
+  options.label = os::process_label("upgrade");
+  options.seen_position = link->seen_position();
+  mount::Mount walker(runtime.world(), link->disk(), link->transport(), link->lock_server(), kernel,
+                      std::move(options));
+  Status done = runtime.run(walker.start());
+  if (done) done = runtime.run(walker.upgrade_files());
+  link->ending();
+  const Status left = runtime.run(walker.stop());
+  if (done) done = left;
+  const Status stopped = runtime.run(link->stop());
+  return done ? stopped : done;
 }
 
 Result<Upgrade> Store::upgrade_from(Result<lockd::UpgradeReport> answer, std::string coordinator) {

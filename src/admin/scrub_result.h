@@ -19,7 +19,8 @@ struct ScrubResult {
   Duration duration{};
   std::uint64_t files = 0;
   std::optional<std::uint64_t> bytes;  // of file data; nothing if it has read only metadata
-  std::uint64_t unreadable = 0, damaged = 0, doubtful = 0;
+  std::uint64_t unreadable = 0, damaged = 0;
+  std::uint64_t doubtful = 0;  // files that seemed to lack data to a scrub of version 1.1
 
   // "clean", or "2 unreadable, 1 doubtful".
   std::string verdict() const;

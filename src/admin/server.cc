@@ -32,6 +32,11 @@ void Server::receive(net::PeerId from, ByteView message) {
     refusals_.line(world_.clock.now(), Severity::warning,
                    absl::StrCat("refused to ", asker.description, ": ", why));
     send_message(transport_, from, {.id = asked.id, .denied = why});
+  } else if (knows_revocations_ && !knows_revocations_()) {
+    send_message(transport_, from,
+                 {.id = asked.id,
+                  .denied = "this lock server does not know yet which certificates are revoked; "
+                            "it answers when it has reached its server"});
   } else if (known != known_.end()) {
     tasks_.spawn(reply(from, known->second, text, asked.id.value_or(0)));
   } else if (asked.ask == AskEnd::kind.name) {

@@ -44,6 +44,11 @@ class Server {
         [handler](Question question) { return await_body(handler(std::move(question))); });
   }
 
+  // Every question gets an error until `knows_revocations` is true, since its asker may be revoked.
+  void wait_for_revocations(std::function<bool()> knows_revocations) {
+    knows_revocations_ = std::move(knows_revocations);
+  }
+
   // Sends `outcome` to the clients that have put AskEnd, and waits up to 2 s for it to go out.
   Task<void> ended(Status outcome);
 
@@ -85,6 +90,7 @@ class Server {
   const World world_;
   net::Transport& transport_;
   std::map<std::string, Known> known_;
+  std::function<bool()> knows_revocations_;  // empty: always
   LimitedLog refusals_;
   std::vector<net::PeerId> waiting_for_end_;
   TaskScope tasks_;

@@ -72,6 +72,7 @@ void code(Coder coder, mount::MountStatus& value) {
   coder.field("rolled_back", value.rolled_back);
   coder.field("failed_after_loss", value.failed_after_loss);
   coder.field("refused_writes", value.fenced_writes);
+  coder.sparse("pool_answer_age_ms", value.pool_answer_age);
   coder.field("read_only", value.is_read_only);
   const Coder lease = coder.member("lease");
   lease.field("number", value.clerk.join_result.lease);

@@ -47,6 +47,7 @@ class Image {
   };
   void tolerate(Tolerance tolerance) { tolerance_ = tolerance; }
   const disk::ReadFailures& failures() const { return failures_; }
+  void add_failure(disk::SegmentRange range, std::string why) { failures_.emplace(range, why); }
   // Replaces the inode by noise, in memory, so that a copy of the image gives EIO for that file.
   // Requires: recover().
   Task<Status> spoil_inode(std::uint64_t inode);

@@ -7,11 +7,10 @@
 #include <utility>
 
 #include "backup/compare.h"
-#include "backup/exemptions.h"
+#include "backup/missing_data.h"
 #include "base/checksum.h"
 #include "base/log/log.h"
 #include "disk/keeps_index.h"
-#include "fsck/scan/missing_data.h"
 #include "fsck/scan/superblocks.h"
 #include "lockd/election/term.h"
 
@@ -83,8 +82,7 @@ Task<Status> Restore::begin(disk::RestoreMark mark) {
   }
   // A server looks for a forgotten reserve only if the register exists.
   CO_TRY(const disk::Register before, co_await disk_.read_register(disk::restore_register));
-  is_first_ = before.version == 0;
-  if (is_first_) {
+  if (before.version == 0) {
     CO_TRY_STATUS(co_await disk::write_restore_mark(disk_, std::nullopt, claim_.lease()));
   }
   reserve_.emplace(disk_, claim_.lease());
@@ -221,8 +219,7 @@ Task<Status> Restore::finish() {
     if (mark_.arrival->holes_size > 0) CO_TRY_STATUS(co_await make_saved_holes());
   }
   CO_TRY_STATUS(co_await make_holes(std::vector(1, hole_list)));
-  CO_TRY_STATUS(co_await ensure_small_region());
-  CO_TRY_STATUS(co_await write_exemptions());
+  CO_TRY_STATUS(co_await write_missing_ends());
   CO_TRY_STATUS(co_await disk_.flush());
   if (mark_.arrival) {
     Attempt create = [this] { return create_snapshot(); };
@@ -231,35 +228,19 @@ Task<Status> Restore::finish() {
   co_return co_await disk::write_restore_mark(disk_, std::nullopt, claim_.lease());
 }
 
-// A false doubt is better than a store that stays half restored.
-Task<Status> Restore::write_exemptions() {
-  const Result<std::vector<Change>> entries =
-      co_await find_exemptions(world_, disk_, goal_.snapshot, is_first_);
-  if (!entries) {
-    log_warning("fsck may doubt files that consist of zeros: " + entries.error().message());
-    co_return Status();
+Task<Status> Restore::write_missing_ends() {
+  CO_TRY(const std::vector<Change> ends, co_await find_missing_ends(world_, disk_, goal_.snapshot));
+  Status status;
+  for (auto end = ends.begin(); status && end != ends.end(); ++end) {
+    status = co_await push(write_reserved(*end));
   }
-  for (const Change& entry : *entries) {
-    const Status written = co_await write_reserved(entry);
-    if (!written) co_return written.error().code == Errc::no_space ? Status() : written;
-  }
-  co_return Status();
+  co_return co_await writes_.finish(status);
 }
 
 Task<Status> Restore::create_snapshot() {
   CO_TRY_STATUS(
       co_await disk_.create_snapshot(mark_.target, mark_.arrival->created, claim_.lease()));
   co_return Status();
-}
-
-// Blocks of zeros have become holes. If all small blocks are zeros, their region would be missing,
-// which fsck takes for damage. So its block 0, which no file uses, is written then.
-Task<Status> Restore::ensure_small_region() {
-  const disk::Address first{disk::Segment{format::small_segment}, 0};
-  CO_TRY(const std::optional<disk::Extent> extent, co_await disk_.next_extent(first.segment, 0));
-  if (extent) co_return Status();
-  const SharedBytes zeros{Bytes(format::block_size)};
-  co_return co_await write_reserved(data_at(first, zeros));
 }
 
 Task<Status> Restore::release(Status outcome) {
@@ -305,7 +286,7 @@ Task<Status> Restore::write(Change change, disk::Durability durability) {
                              ? disk_.discard(range.start(), length, claim_.lease())
                              : disk_.write(range.start(), change.data, claim_.lease(), durability);
   CO_TRY_STATUS(co_await writing);
-  if (range.segment != fsck::exemption_of(0).segment) bytes_written_ += change.data.size();
+  bytes_written_ += change.data.size();
   if (options_.progress) options_.progress(bytes_written_);
   co_return Status();
 }

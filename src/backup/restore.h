@@ -74,8 +74,7 @@ class Restore {
   Task<Status> save_holes(std::vector<disk::SegmentRange> holes);
   Task<Status> make_saved_holes();
   Task<Status> make_holes(std::vector<disk::SegmentRange> holes);
-  Task<Status> ensure_small_region();
-  Task<Status> write_exemptions();
+  Task<Status> write_missing_ends();
   Task<Status> create_snapshot();
   Task<Status> push_rest_of(StreamReader& stream, std::vector<disk::SegmentRange>& holes);
   Task<Status> copy(Plan::Write planned);
@@ -91,7 +90,6 @@ class Restore {
   Goal goal_;
   Plan plan_;
   bool is_repair_ = true;
-  bool is_first_ = false;  // restore of this store
   disk::RestoreMark mark_;
   std::optional<Reserve> reserve_;   // from begin() on
   Pipeline<std::monostate> writes_;  // empty between the calls

@@ -6,10 +6,12 @@
 #include <utility>
 
 #include "backup/compare.h"
+#include "backup/missing_data.h"
 #include "backup/pipeline.h"
 #include "backup/source_check.h"
 #include "backup/unreadable_files.h"
 #include "base/number.h"
+#include "fsck/scan/data_scan.h"
 
 namespace plumeria::backup {
 namespace {
@@ -111,6 +113,13 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   CO_TRY_STATUS(co_await image.recover(world));
   image.tolerate(Image::Tolerance::segments);
   header.superblock = image.superblock();
+  CO_TRY(const auto missing, co_await find_missing_data(world, base ? &*base : nullptr, image));
+  for (const disk::SegmentRange& range : missing)
+    image.add_failure(range, fsck::missing_data_reason);
+  if (!missing.empty() && !options.is_forced) {
+    CO_TRY(const Unreadable lost, co_await find_unreadable(world, image));
+    if (lost.any()) co_return fail(report_unreadable(lost, image));
+  }
   Unreadable spoiled;
   if (options.is_forced) {
     CO_TRY(spoiled, co_await spoil_unreadable_files(world, base ? &*base : nullptr, image));
@@ -118,7 +127,7 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   // The copy will differ from this snapshot, so it must not pass for it as the base of a stream.
   if (spoiled.any()) header.snapshot.created = WallTime{raw(snapshot.created) + 1};
 
-  SourceCheck check(world, image);
+  SourceCheck check(image);
   Sender sender(world.executor, sink, check, std::move(options.progress));
   Task<Status> sending =
       base ? sender.send_differences(header, *base, image) : sender.send_all(header, image);
@@ -129,8 +138,7 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   }
   if (options.is_forced) CO_TRY_STATUS(co_await sender.end());
   if (unreadable.any()) co_return fail(report_unreadable(unreadable, image));
-  CO_TRY(const std::string doubt, co_await check.conclude());
-  if (!doubt.empty()) CO_TRY_STATUS(options.on_doubt(doubt));
+  CO_TRY_STATUS(check.conclude());
   if (!options.is_forced) CO_TRY_STATUS(co_await sender.end());
   co_return Status();
 }

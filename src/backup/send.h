@@ -5,8 +5,8 @@
 // Ownership   Borrows the disk and the sink until the call returns.
 // Threads     The executor's.
 // Errors      After an error the stream lacks its end, so no receiver accepts it. That includes
-//             the damage that source_check.h finds, and pages that cannot be read, unless no file
-//             has them (unreadable_files.h).
+//             the damage that source_check.h finds, missing data (missing_data.h), and pages that
+//             cannot be read, unless no file has them (unreadable_files.h).
 #pragma once
 
 #include <cstdint>
@@ -21,14 +21,9 @@ struct SendOptions {
   std::string name;
   std::string since;  // empty: a full stream
   Progress progress;  // counts the bytes of the stream
-  // Gets a message if the stream may have zeros in place of data that the store has lost. Its
-  // result is that of the send.
-  std::function<Status(const std::string&)> on_doubt = [](const std::string& text) -> Status {
-    return fail_because(Errc::corrupt, text);
-  };
   // Damage is still an error, but the stream gets its end, so that the rest can be saved. Files
-  // with unreadable pages have damaged inodes in the stream, which then cannot be the base of an
-  // incremental one. To find them in time, the snapshot is read twice.
+  // with unreadable or missing data have damaged inodes in the stream, which then cannot be the base
+  // of an incremental one. To find them in time, the snapshot is read twice.
   bool is_forced = false;
 };
 

@@ -5,11 +5,6 @@
 
 namespace plumeria::backup {
 
-SourceCheck::SourceCheck(World world, Image& image)
-    : image_(image),
-      reader_(world, image.recovered(), image.superblock().geometry, {}),
-      missing_(world.executor, image.recovered(), reader_, image.disk().traits()) {}
-
 Task<Status> SourceCheck::see(std::vector<Change> changes) {
   const format::Geometry geometry = image_.superblock().geometry;
   for (const Change& change : changes) {
@@ -27,7 +22,6 @@ Task<Status> SourceCheck::see(std::vector<Change> changes) {
                co_await wal::read_versions(image_.recovered(), first, wal::versions_per_page));
       }
       if (metadata_) metadata_ = wal::check_version(id, format::version_of(block), page_[within]);
-      if (segment == format::inode_segment) missing_.see(id, block);
       if (segment != format::alloc_group_segment || !format::verify(block, id)) continue;
       const format::AllocGroupView group(block, id.number);
       CO_TRY_STATUS(co_await check_present(group, format::Unit::inode, format::inode_segment));
@@ -56,21 +50,13 @@ Task<Status> SourceCheck::check_present(format::AllocGroupView group, format::Un
   co_return Status();
 }
 
-Task<Result<std::string>> SourceCheck::conclude() {
-  const auto message = [](const std::string& finding) {
-    return absl::StrCat(
-        "the snapshot seems damaged: ", finding,
-        "; see `plumeria fsck --snapshot`; only with --force is such a stream complete");
-  };
-  if (!metadata_) co_return fail_because(Errc::corrupt, message(metadata_.error().what));
-  CO_TRY(const fsck::MissingData::Doubts doubts, co_await missing_.find());
-  if (doubts.empty()) co_return "";
-  const std::string text =
-      absl::StrCat("inode ", doubts.begin()->first, ": ", doubts.begin()->second);
-  CO_TRY(const bool is_expected, co_await fsck::lacks_exemptions(image_.disk(), image_.id()));
-  if (!is_expected) co_return message(text);
-  log_warning(text + "; an earlier restore may have turned its zeros into holes");
-  co_return "";
+Status SourceCheck::conclude() const {
+  if (metadata_) return {};
+  return fail_because(
+      Errc::corrupt,
+      absl::StrCat(
+          "the snapshot seems damaged: ", metadata_.error().what,
+          "; see `plumeria fsck --snapshot`; only with --force is such a stream complete"));
 }
 
 }  // namespace plumeria::backup

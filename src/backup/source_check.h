@@ -1,5 +1,5 @@
-// Looks for damage that a stream would hide: lost data become zeros, and a block that has lost a
-// write looks good in the copy. Only what the stream carries is examined.
+// Looks for damage to metadata that a stream would hide: a missing block becomes a free one, and a
+// block that has lost a write looks good in the copy. Only what the stream carries is examined.
 //
 // Ownership  Borrows the image.
 // Threads    The executor's.
@@ -10,28 +10,24 @@
 #include "backup/change.h"
 #include "backup/image.h"
 #include "format/alloc_group.h"
-#include "fsck/scan/missing_data.h"
 
 namespace plumeria::backup {
 
 class SourceCheck {
  public:
   // Requires: the image is recovered.
-  SourceCheck(World world, Image& image);
+  explicit SourceCheck(Image& image) : image_(image) {}
 
   // To be called for all changes of the stream. Fails only if the disk does.
   Task<Status> see(std::vector<Change> changes);
-  // Errc::corrupt if a block is missing or has lost a write. Otherwise returns a message about the
-  // first file that seems to lack data, or an empty one.
-  Task<Result<std::string>> conclude();
+  // Errc::corrupt if a block is missing or has lost a write.
+  Status conclude() const;
 
  private:
   Task<Status> check_present(format::AllocGroupView group, format::Unit unit,
                              std::uint64_t segment);
 
   Image& image_;
-  fsck::StoreReader reader_;
-  fsck::MissingData missing_;
   Status metadata_;  // the first damage
   // The page of the version table that was read last, and its first block.
   std::vector<std::uint64_t> page_;

@@ -17,10 +17,12 @@ constexpr FeatureBits feature_quotas = 4;
 // A fence on a pool raises the snapshot sequence, and lock messages count the recoveries.
 constexpr FeatureBits feature_fence_sequence = 8;
 
+// Missing data are noticed: inodes have expected data, and the disk has read_stored().
+constexpr FeatureBits feature_missing_data = 16;
 constexpr FeatureBits own_features =
-    feature_base | feature_1_0 | feature_quotas | feature_fence_sequence;
+    feature_base | feature_1_0 | feature_quotas | feature_fence_sequence | feature_missing_data;
 // The bits that `plumeria upgrade` makes a store require of its mounts and lock servers.
-constexpr FeatureBits store_features = feature_1_0 | feature_quotas;
+constexpr FeatureBits store_features = feature_1_0 | feature_quotas | feature_missing_data;
 
 constexpr bool has_all(FeatureBits bits, FeatureBits wanted) { return (bits & wanted) == wanted; }
 static_assert(has_all(own_features, store_features));

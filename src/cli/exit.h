@@ -19,7 +19,7 @@ enum class Exit : int {
   unreachable = 5,  // nobody answers at that address
   repaired = 6,     // the store was damaged, and is not any more (fsck --repair)
   lost = 7,         // the lease was lost, and the command under its lock ended (lock)
-  doubtful = 8,     // data of some files seem to be missing (fsck, snapshot send)
+  missing = 8,      // data of some files are missing, and nothing else is damaged (fsck)
   late = 8,         // the lock was not free in time (lock)
 };
 

@@ -35,6 +35,7 @@ Task<Status> CandidateDaemon::run() {
   tasks_.spawn(announce());
   tasks_.spawn(guard_blocklist());
   tasks_.spawn(follow_address());
+  if (!is_provisional()) tasks_.spawn(follow_rights());
   const Status ended = co_await candidate_.run();
   is_ending_ = true;
   if (space_watch_) space_watch_->stop();
@@ -105,6 +106,22 @@ Task<void> CandidateDaemon::guard_blocklist() {
       log_warning("Ceph's blocklist cannot be checked: " + problem);
     }
     co_await sleep_for(world_, blocklist_look_again);
+  }
+}
+
+// A coordinator that may not fence could recover no dead mount. The check runs ahead of any
+// election, which must not wait for the monitors.
+Task<void> CandidateDaemon::follow_rights() {
+  for (bool had_rights = true;;) {
+    co_await sleep_for(world_, blocklist_look_again);
+    if (is_ending_) co_return;
+    if (candidate_.role() == Role::coordinator) continue;
+    const Status rights = co_await seat_.check_rights();
+    if (!rights && rights.error().code != Errc::access) continue;
+    if (std::exchange(had_rights, rights.has_value()) == rights.has_value()) continue;
+    candidate_.set_eligible(had_rights);
+    if (rights) log_info("this process has its rights back, and stands for election again");
+    if (!rights) log_error("this process does not stand for election: " + rights.error().message());
   }
 }
 

@@ -42,6 +42,7 @@ class CandidateDaemon {
   bool is_provisional() const { return options_.candidate.is_provisional; }
   Task<void> announce();
   Task<void> guard_blocklist();
+  Task<void> follow_rights();
   Task<void> follow_address();
   Result<admin::Nothing> hand_over(const std::string& to);
   std::string description() const;

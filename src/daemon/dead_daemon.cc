@@ -40,11 +40,13 @@ Task<Result<std::vector<lock::LeaseNumber>>> live_leases_of(access::Link& link, 
   co_return leases;
 }
 
-Task<void> abandon_leases(World world, access::Link& link, DaemonName dead, TimePoint dead_since) {
+Task<void> abandon_leases(World world, access::Link& link, DaemonName dead, TimePoint dead_since,
+                          const bool* is_link_stopped) {
+  const auto has_link = [=] { return is_link_stopped == nullptr || !*is_link_stopped; };
   co_await sleep_until(world.executor, dead_since + dead_mount_cache_time);
-  while (world.clock.now() < dead_since + abandon_timeout) {
+  while (has_link() && world.clock.now() < dead_since + abandon_timeout) {
     const auto leases = co_await live_leases_of(link, dead);
-    if (!leases || leases->empty()) co_return;
+    if (!leases || leases->empty() || !has_link()) co_return;
     for (const lock::LeaseNumber lease : *leases) send_abandon(link, lease);
     co_await sleep_for(world, abandon_again_after);
   }

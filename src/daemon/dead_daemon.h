@@ -25,8 +25,9 @@ Task<Result<std::vector<lock::LeaseNumber>>> live_leases_of(access::Link& link, 
 
 constexpr Duration abandon_timeout = 60s;
 
-// Returns when no lease of the daemon is live, or `abandon_timeout` after its death. The link
-// outlives the task.
-Task<void> abandon_leases(World world, access::Link& link, DaemonName dead, TimePoint dead_since);
+// Returns when no lease of the daemon is live, or `abandon_timeout` after its death. It begins no
+// request once `*is_link_stopped` is true. The link and that flag, if any, outlive the task.
+Task<void> abandon_leases(World world, access::Link& link, DaemonName dead, TimePoint dead_since,
+                          const bool* is_link_stopped = nullptr);
 
 }  // namespace plumeria::daemon

@@ -15,6 +15,7 @@ MemberDaemon::MemberDaemon(Process& process, net::Transport& transport, std::str
       coordinator_(transport.connect(server_)),
       member_(process.world(), transport, coordinator_, {.address = address_}),
       admin_(process.world(), transport) {
+  admin_.wait_for_revocations([this] { return member_.knows_revocations(); });
   admin_.answer<admin::AskStatus>([this](auto) { return status(); });
   observe::answer_about_cluster(admin_, process.world(), [this] { return role_; });
   member_.start();

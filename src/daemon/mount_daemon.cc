@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include "base/log/log.h"
+#include "fsck/scan/superblocks.h"
 #include "lock/lease_clock.h"
 #include "stats/mount_figures.h"
 
@@ -82,6 +83,7 @@ Task<Status> MountDaemon::leave_unless(Task<Status> step) {
   const Status left = co_await mount_->stop();
   if (!left) co_return done;
   host_.arm_watchdog({});
+  host_.leave_link();
   (void)co_await link_.stop();
   co_return done;
 }
@@ -96,8 +98,7 @@ void MountDaemon::answer_questions() {
       [this](auto asked) { return as_answer(host_.sync(asked.is_root)); });
   quota_answers_.emplace(world_, *mount_, link_, observer_.lock_service(), admin_);
   if (!link_.traits().holds_store) return;
-  admin_.answer_later<admin::AskUpgrade>(
-      [this](auto asked) { return link_.upgrade(asked.features); });
+  admin_.answer_later<admin::AskUpgrade>([this](auto asked) { return upgrade(asked.features); });
   // The process that holds the store also creates, deletes and serves its snapshots.
   admin_.answer_later<admin::AskCreateSnapshot>(
       [this](const auto& asked) { return create_snapshot(asked.name); });
@@ -114,6 +115,17 @@ Task<admin::AnswerTo<admin::AskSync>> MountDaemon::answer_sync() {
   const admin::AskSync::Answer answer{.is_ending = !host_.is_connected()};
   if (!answer.is_ending) CO_TRY_STATUS(synced);
   co_return answer;
+}
+
+// No command can mount a store that this process holds, so the files are upgraded here.
+Task<Result<lockd::UpgradeReport>> MountDaemon::upgrade(FeatureBits wanted) {
+  CO_TRY(const lockd::UpgradeReport report, co_await link_.upgrade(wanted));
+  CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(link_.disk()));
+  if (!report.is_refused() && has_all(wanted, feature_missing_data) &&
+      (superblock.features & format::feature_expected_data) == 0) {
+    CO_TRY_STATUS(co_await mount_->upgrade_files());
+  }
+  co_return report;
 }
 
 Task<Result<admin::NewSnapshot>> MountDaemon::create_snapshot(std::string name) {
@@ -210,12 +222,15 @@ Task<void> MountDaemon::unmount_when_asked() {
   host_.abort();
 }
 
-// Requires: everything is durable, so that exiting loses nothing. The others then treat the mount
-// as dead, and wait for its lease to expire. So it stays for as long as the server answers.
+// Every step of the end can wait for the server. If it is away, and exiting loses nothing that could
+// still be written, the daemon exits. The others then treat the mount as dead, and wait for its
+// lease to expire. So it stays for as long as the server answers.
 Task<void> MountDaemon::exit_if_server_is_away() {
   co_await sleep_for(world_, leave_timeout);
   while (phase_ != Phase::left) {
-    if (!link_.is_connected() || mount_->status().clerk.suspended) {
+    const bool is_away = !link_.is_connected() || mount_->status().clerk.suspended;
+    if (is_away && (has_synced_at_end_ || !mount_->has_changes_at_risk())) {
+      if (const Status kept = check_nothing_lost(); !kept) co_return give_up(kept.error());
       const char* const why = " does not answer; all is durable, and the lease is left to expire";
       co_return give_up(Error(Errc::unavailable, what() + why));
     }
@@ -229,21 +244,28 @@ Task<Status> MountDaemon::write_back() {
   scrub_watch_.stop();
   quota_watch_.stop();
   process_.stop_metrics();
+  const bool has_deadline = is_stop_asked_ && link_.traits().is_shared;
+  if (has_deadline) tasks_.spawn(exit_if_server_is_away());
   while (host_.running() > 0) co_await sleep_for(world_, 1ms);
-  if (is_stop_asked_ && link_.traits().is_shared) {
+  if (has_deadline) {
     const Status synced = co_await mount_->operations().sync_everything();
-    if (synced) tasks_.spawn(exit_if_server_is_away());
+    has_synced_at_end_ = synced.has_value();
   }
   const Status left = co_await mount_->stop();
   phase_ = Phase::left;
   host_.arm_watchdog({});
   observer_.mount_has_left();
   CO_TRY_STATUS(left);
-  const std::uint64_t losses = mount_->status().losses_of_changes;
+  const Status kept = check_nothing_lost();
+  host_.leave_link();
   CO_TRY_STATUS(co_await link_.stop());
-  if (losses <= losses_before_end_.value_or(losses)) co_return Status();
-  co_return fail_because(Errc::io,
-                         "changes were lost while the mount ended; its log names the files");
+  co_return kept;
+}
+
+Status MountDaemon::check_nothing_lost() const {
+  const std::uint64_t losses = mount_->status().losses_of_changes;
+  if (losses <= losses_before_end_.value_or(losses)) return {};
+  return fail_because(Errc::io, "changes were lost while the mount ended; its log names the files");
 }
 
 }  // namespace plumeria::daemon

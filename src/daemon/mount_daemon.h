@@ -52,6 +52,8 @@ class MountHost : public observe::CallSource {
   }
   // The last step before the daemon is ready.
   virtual Task<void> finish_start() { co_return; }
+  // The link is about to be stopped, so the host's tasks must not use it any more.
+  virtual void leave_link() {}
 };
 
 struct MountDaemonOptions {
@@ -87,6 +89,7 @@ class MountDaemon {
   void has_no_kernel();
   void answer_questions();
   Task<admin::AnswerTo<admin::AskSync>> answer_sync();
+  Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits wanted);
   Task<Result<admin::NewSnapshot>> create_snapshot(std::string name);
   observe::DaemonSample metrics_sample();
   std::string what() const;
@@ -95,6 +98,7 @@ class MountDaemon {
   Task<void> unmount_when_asked();
   Task<Status> write_back();
   Task<void> exit_if_server_is_away();
+  Status check_nothing_lost() const;  // since the mount began to end
   void give_up(const Error& error);
 
   Process& process_;
@@ -113,6 +117,7 @@ class MountDaemon {
   enum class Phase { mounted, flushing_mappings, unmounted, left };
   Phase phase_ = Phase::mounted;
   bool is_stop_asked_ = false, is_grace_over_ = false;
+  bool has_synced_at_end_ = false;
   int demands_ = 0, demands_in_write_back_ = 0;     // calls of insist_on_stop()
   std::optional<std::uint64_t> losses_before_end_;  // MountStatus::losses_of_changes
   Event changed_{world_.executor};

@@ -60,9 +60,9 @@ Task<Result<bool>> QuotaAnswers::turn_quotas_on() {
     co_return needs_upgrade(Errc::version,
                             "shuts version 1.0 out; run it when every machine has this version");
   }
-  Task<Result<lockd::UpgradeReport>> upgrading = lock_service_.is_remote()
-                                                     ? lock_service_.upgrade(store_features)
-                                                     : link_.upgrade(store_features);
+  constexpr FeatureBits wanted = feature_1_0 | feature_quotas;  // Version 1.1 may stay.
+  Task<Result<lockd::UpgradeReport>> upgrading =
+      lock_service_.is_remote() ? lock_service_.upgrade(wanted) : link_.upgrade(wanted);
   const Result<lockd::UpgradeReport> report = co_await upgrading;
   if (!report && report.error().code == Errc::not_permitted) {
     co_return needs_upgrade(Errc::not_permitted, "takes an administrator's certificate");

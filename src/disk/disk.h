@@ -156,6 +156,13 @@ class VirtualDisk {
 
   // Returns exactly `length` bytes. Requires: 0 < length <= transfer_max.
   virtual Task<Result<Bytes>> read(Address from, std::uint64_t length) = 0;
+
+  // Like read(), or read_snapshot() unless `id` is none, but the result ends where the host file or
+  // object does, and may be empty. So it tells lost data from zeros (format/expected_data.h). A
+  // write makes its bytes stored, and all before them in their format::expected_unit. A discard can
+  // shorten only those units whose last stored byte it covers, and only back to its own beginning.
+  // A disk may count any further bytes as stored.
+  virtual Task<Result<Bytes>> read_stored(SnapshotId id, Address from, std::uint64_t length) = 0;
   // Writes all of `data`, which is visible on return but not durable before a flush.
   // Requires: 0 < data.size() <= transfer_max.
   virtual Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,

@@ -21,6 +21,9 @@ class ForwardingDisk : public VirtualDisk {
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override {
     return below_.read(from, length);
   }
+  Task<Result<Bytes>> read_stored(SnapshotId id, Address from, std::uint64_t length) override {
+    return below_.read_stored(id, from, length);
+  }
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
                      Durability durability) override {
     return below_.write(to, std::move(data), lease, durability);

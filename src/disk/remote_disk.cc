@@ -93,9 +93,7 @@ Task<Status> RemoteDisk::wait_until_connected(Duration timeout) {
 // ---- calls
 
 Task<RemoteDisk::State::Answer> RemoteDisk::State::call(Request request, SharedBytes payload) {
-  const bool is_read =
-      request.operation == Operation::read || request.operation == Operation::read_snapshot;
-  const std::uint64_t reads = is_read ? request.length : 0;
+  const std::uint64_t reads = wire::reads_bytes(request.operation) ? request.length : 0;
   const std::uint64_t cost = cost_min + payload.size() + reads;
   co_await window.acquire(cost);
   if (seen.is_rolled_back()) {
@@ -190,10 +188,11 @@ Task<Result<std::uint64_t>> RemoteDisk::State::update_register(Request request, 
 // ---- answers
 
 Task<Result<Bytes>> RemoteDisk::State::read(Request request) {
-  const std::uint64_t length = request.length;
+  const std::uint64_t most = request.length;
+  const std::uint64_t least = request.operation == Operation::read_stored ? 0 : most;
   Answer answer = co_await call(std::move(request));
   if (answer.reply.error) co_return error_of<Bytes>(answer);
-  if (answer.payload.size() != length) co_return fail(unreadable());
+  if (answer.payload.size() < least || answer.payload.size() > most) co_return fail(unreadable());
   co_return std::move(answer.payload);
 }
 
@@ -269,6 +268,16 @@ Task<Result<Bytes>> RemoteDisk::read(Address from, std::uint64_t length) {
   CHECK(length > 0 && length <= transfer_max);
   Request request;
   request.operation = Operation::read;
+  request.address = from;
+  request.length = length;
+  return state_->read(std::move(request));
+}
+
+Task<Result<Bytes>> RemoteDisk::read_stored(SnapshotId id, Address from, std::uint64_t length) {
+  CHECK(length > 0 && length <= transfer_max);
+  Request request;
+  request.operation = Operation::read_stored;
+  request.snapshot = id;
   request.address = from;
   request.length = length;
   return state_->read(std::move(request));

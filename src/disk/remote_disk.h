@@ -75,6 +75,8 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
   lock::SeenPosition& seen_position();
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override;
+  // Requires: the store may have expected data, which an older server would not have opened.
+  Task<Result<Bytes>> read_stored(SnapshotId id, Address from, std::uint64_t length) override;
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
                      Durability durability) override;
   Task<Status> discard(Address from, std::uint64_t length, LeaseNumber lease) override;

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/number.h"
 #include "disk/restore_mark.h"
+#include "format/expected_data.h"
 
 namespace plumeria::disk {
 
@@ -81,6 +82,28 @@ Task<Result<Bytes>> SnapshotView::read(Address from, std::uint64_t length) {
     }
   }
   co_return bytes;
+}
+
+// A block of the overlay makes its unit reach that far, as it would if it were written below.
+Task<Result<Bytes>> SnapshotView::read_stored(SnapshotId id, Address from, std::uint64_t length) {
+  if (id != SnapshotId::none) co_return co_await read_snapshot(id, from, length);
+  std::uint64_t stored = 0;
+  while (stored < length) {
+    const Address rest{from.segment, from.offset + stored};
+    auto reading = below_.read_stored(id_.value_or(SnapshotId::none), rest, length - stored);
+    CO_TRY(Bytes bytes, co_await from_below(std::move(reading)));
+    const auto changed = changed_.find(from.segment);
+    if (changed == changed_.end()) co_return bytes;
+    stored += bytes.size();
+    const std::uint64_t at = from.offset + stored;
+    const Blocks& blocks = changed->second.blocks;
+    const auto after =
+        blocks.lower_bound((format::unit_start(at) + format::expected_unit) / block_size);
+    if (after == blocks.begin() || std::prev(after)->first < at / block_size) break;
+    stored = std::min(length, (std::prev(after)->first + 1) * block_size - from.offset);
+  }
+  if (stored == 0) co_return Bytes();
+  co_return co_await read(from, stored);
 }
 
 Task<Result<Bytes>> SnapshotView::block(Segment segment, std::uint64_t number) {

@@ -37,6 +37,7 @@ class SnapshotView final : public VirtualDisk {
 
   Traits traits() const override { return {.frees_space = false}; }
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override;
+  Task<Result<Bytes>> read_stored(SnapshotId id, Address from, std::uint64_t length) override;
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
                      Durability durability) override;
   Task<Status> discard(Address from, std::uint64_t length, LeaseNumber lease) override;

@@ -61,7 +61,14 @@ enum class Operation : std::uint8_t {
   read_snapshot_register = 21,
   list_changes = 22,
   write_batch = 23,
+  read_stored = 24,  // only to a server with feature_missing_data
 };
+
+// Whether the reply's payload is up to Request::length bytes of a segment.
+constexpr bool reads_bytes(Operation operation) {
+  return operation == Operation::read || operation == Operation::read_snapshot ||
+         operation == Operation::read_stored;
+}
 
 constexpr std::size_t register_name_max = 256;
 constexpr std::uint64_t segments_listed_max = 1u << 18;
@@ -121,7 +128,7 @@ struct Request {
     wire(name);
     wire.blob(flushed);
     wire.require(number != 0 && answered_below <= number);
-    wire.require(operation >= Operation::read && operation <= Operation::write_batch);
+    wire.require(operation >= Operation::read && operation <= Operation::read_stored);
     wire.require(durability <= Durability::logged);
     wire.require(name.size() <= register_name_max && flushed.size() <= flushed_singly_max);
   }

@@ -17,6 +17,7 @@ inline OperationRight right_for(const disk::wire::Request& request) {
   using disk::wire::Operation;
   switch (request.operation) {
     case Operation::read:
+    case Operation::read_stored:
     case Operation::next_extent:
     case Operation::list_segments:
     case Operation::usage:

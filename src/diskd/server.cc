@@ -88,6 +88,7 @@ bool makes_sense(const Request& request, std::size_t payload) {
   switch (request.operation) {
     case Operation::read:
     case Operation::read_snapshot:
+    case Operation::read_stored:
       return request.length > 0 && request.length <= disk::transfer_max && payload == 0;
     case Operation::write:
     case Operation::write_and_flush:
@@ -104,9 +105,7 @@ bool makes_sense(const Request& request, std::size_t payload) {
 }
 
 std::uint64_t memory_needed(const Request& request, std::size_t payload) {
-  const bool is_read =
-      request.operation == Operation::read || request.operation == Operation::read_snapshot;
-  return 1024 + payload + (is_read ? request.length : 0);
+  return 1024 + payload + (reads_bytes(request.operation) ? request.length : 0);
 }
 
 // Whoever may look at snapshots may also ask for the space and for the result of the last scrub, as
@@ -114,6 +113,7 @@ std::uint64_t memory_needed(const Request& request, std::size_t payload) {
 bool looks_at_snapshots(const Request& request) {
   const Operation operation = request.operation;
   if (operation == Operation::read_register) return request.name == disk::scrub_register;
+  if (operation == Operation::read_stored) return request.snapshot != disk::SnapshotId::none;
   return operation == Operation::usage || operation == Operation::list_snapshots ||
          (operation >= Operation::read_snapshot && operation <= Operation::list_changes);
 }
@@ -330,8 +330,7 @@ Task<void> DiskServer::State::execute(PeerId from, Request request, SharedBytes 
   Client& client = clients.at(session);
   Bytes head = encode(answer.reply);
   // Replies with data are not kept, because repeating a read is harmless.
-  if (operation == Operation::read || operation == Operation::read_snapshot ||
-      !answer.payload.empty()) {
+  if (reads_bytes(operation) || !answer.payload.empty()) {
     client.session.forget(number);
   } else {
     client.session.answered(number, head);
@@ -383,6 +382,9 @@ Task<Answer> DiskServer::State::perform(const Request& request, SharedBytes payl
     case Operation::read:
       counters.bytes_read += length;
       return answer_to(disk.read(at, length));
+    case Operation::read_stored:
+      counters.bytes_read += length;
+      return answer_to(disk.read_stored(request.snapshot, at, length));
     case Operation::write:
       counters.bytes_written += payload.size();
       return answer_to(disk.write(at, std::move(payload), lease, request.durability));

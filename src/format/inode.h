@@ -25,8 +25,10 @@
 // 301  u8  is_unfinished       1: a directory whose entries may not have its quota id yet
 // 304  u64 quota_id            the account that it is charged to; 0: none
 // 312  u32 quota_epoch         counts the changes of a directory's quota id
-// 316  reserved to 320
-// 320  inline area, up to the inode's size
+// 316  u8  expected_flags      of format/expected_data.h
+// 317  reserved to 320
+// 320  inline area, up to the inode's size; a regular file without inline data has its expected
+//      data there
 //
 // A page (4 KiB) of a regular file is in the inline area if inline_length > 0 or nothing else holds
 // data; else in small[page] if that is not 0; else in the data segment at the file's own offset if
@@ -55,6 +57,7 @@ constexpr BlockId inode_block(std::uint64_t number) { return {inode_segment, num
 class InodeView {
  public:
   explicit InodeView(ByteView block) : block_(block) {}
+  ByteView block() const { return block_; }
   std::uint64_t number() const { return owner_of(block_); }
   std::uint64_t generation() const { return at<std::uint64_t>(32); }
   std::uint32_t mode() const { return at<std::uint32_t>(40); }

@@ -39,14 +39,17 @@ constexpr std::uint64_t feature_xattr_chains = 8;
 constexpr std::uint64_t feature_data_ranges = 16;
 // Inodes may be charged to the accounts of quotas.
 constexpr std::uint64_t feature_accounts = 32;
-constexpr std::uint64_t known_features = feature_long_links | feature_logged_data |
-                                         feature_small_inodes | feature_xattr_chains |
-                                         feature_data_ranges | feature_accounts;
+// Inodes may say which of their data are on the disk, so every writer has to keep that true.
+constexpr std::uint64_t feature_expected_data = 64;
+constexpr std::uint64_t known_features =
+    feature_long_links | feature_logged_data | feature_small_inodes | feature_xattr_chains |
+    feature_data_ranges | feature_accounts | feature_expected_data;
 // What a store with these lock::View::features may contain, whatever its superblock says.
 constexpr std::uint64_t features_implied_by(FeatureBits of_view) {
   if (!has_all(of_view, feature_1_0)) return 0;
   return feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges |
-         (has_all(of_view, feature_quotas) ? feature_accounts : 0);
+         (has_all(of_view, feature_quotas) ? feature_accounts : 0) |
+         (has_all(of_view, feature_missing_data) ? feature_expected_data : 0);
 }
 constexpr std::size_t label_max = 63;
 

@@ -2,7 +2,8 @@ add_layer(fs
   SOURCES broadcast.cc file_system.cc alloc/allocator.cc alloc/discarder.cc alloc/freed_blocks.cc
     alloc/inode_count.cc alloc/stored_alloc_groups.cc calls/attributes.cc calls/file_io.cc
     calls/file_locks.cc calls/open_files.cc calls/xattrs.cc data/blocks/data_writer.cc
-    data/blocks/extents.cc data/blocks/new_blocks.cc data/blocks/refusals.cc
+    data/blocks/expectations.cc data/blocks/extents.cc data/blocks/new_blocks.cc
+    data/blocks/refusals.cc
     data/blocks/write_behind.cc data/commit/change_gate.cc data/commit/committer.cc
     data/commit/flusher.cc data/commit/write_back.cc data/file/authors.cc data/file/data_cache.cc
     data/file/data_cache_prefetch.cc data/file/data_holds.cc data/file/deltas.cc data/file/file.cc
@@ -13,7 +14,8 @@ add_layer(fs
     directory/inode_loader.cc directory/look_ahead.cc directory/offsets.cc directory/sweeps.cc
     directory/walk.cc namespace/creation.cc namespace/directory_renames.cc namespace/links.cc
     namespace/lookup.cc namespace/quota_trees.cc namespace/quota_walk.cc namespace/rename.cc
-    orphans/held_inodes.cc orphans/orphans.cc quota/accounts.cc quota/ledger.cc
+    namespace/upgrade_walk.cc orphans/held_inodes.cc orphans/orphans.cc quota/accounts.cc
+    quota/ledger.cc
     quota/stored_accounts.cc space/free_space.cc space/shares.cc space/space_search.cc xattr/acl.cc
     xattr/owner_checks.cc
     xattr/permissions.cc xattr/xattr_blocks.cc

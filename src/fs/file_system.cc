@@ -8,6 +8,7 @@
 #include "fs/data/sharing/hand_over.h"
 #include "fs/namespace/quota_trees.h"
 #include "fs/namespace/rename.h"
+#include "fs/namespace/upgrade_walk.h"
 
 namespace plumeria::fs {
 namespace {
@@ -61,19 +62,21 @@ struct FileSystem::Parts {
   NewBlocks new_blocks{{world, disk, lease}};
   Refusals refusals{{world, disk, log, cache, upcalls, lease, files, inodes, lost_data, data_cache,
       orphans, options.on_loss}};
+  Expectations expectations{{disk, log, cache, superblock, files}};
   DataWriter writer{{world, disk, log, cache, superblock, lease, files, inodes, data_cache,
-      logged_data, adoption, allocator, orphans, new_blocks, options.disk_is_remote}};
+      logged_data, adoption, allocator, orphans, new_blocks, expectations, options.disk_is_remote}};
   WriteBehind write_behind{{world, disk, lease, budget, writer}};
-  Extents extents{{disk, log, cache, lease, files, inodes, data_cache, allocator, orphans, writer}};
+  Extents extents{{disk, log, cache, lease, files, inodes, data_cache, allocator, orphans,
+      expectations, writer}};
   RangedFiles ranged_files{{world, clerk, upcalls, lease, tasks, files, inodes, lost_data,
       data_cache, loader, {world, disk, log, cache, clerk, lease, files, inodes, xattr_store,
-      refusals, writer, write_behind}}};
+      refusals, expectations, writer, write_behind}}};
   ChangeGate change_gate{{world, log, cache, clerk, lease, tasks, budget, files,
       options.syncs_names}};
   Committer committer{{disk, clerk, files, refusals, writer, ranged_files, change_gate}};
   WriteBack write_back{{world, log, clerk, lease, tasks, files, lost_data, orphans, refusals,
       committer}};
-  Flusher flusher{{world, log, cache, lease, tasks, budget, files, allocator, inode_count,
+  Flusher flusher{{world, log, cache, upcalls, lease, tasks, budget, files, allocator, inode_count,
       discarder, writer, change_gate, write_back, options.write_back_interval}};
   SpaceSearch space_search{{world, disk, clerk, lease, tasks, discarder, orphans}};
   FreeSpace free_space{{world, disk, cache, superblock, lease, tasks, budget, inode_count,
@@ -93,8 +96,8 @@ struct FileSystem::Parts {
   ExtendedAttributes xattrs{{cache, clerk, upcalls, lease, files, lost_data, holds, allocator,
       xattr_store, loader, change_gate, committer, free_space}};
   FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
-      holds, data_cache, adoption, loader, refusals, writer, write_behind, extents, ranged_files,
-      change_gate, committer, free_space, open_files, attributes, shares}};
+      holds, data_cache, adoption, loader, refusals, expectations, writer, write_behind, extents,
+      ranged_files, change_gate, committer, free_space, open_files, attributes, shares}};
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader,
       related_locks, attributes}};
@@ -111,6 +114,8 @@ struct FileSystem::Parts {
       committer, shares}};
   QuotaTrees quotas{{disk, log, cache, clerk, lease, accounts, inodes, directories, shares,
       quota_walk}};
+  UpgradeWalk upgrade_walk{{world, clerk, inodes, directories, expectations, change_gate,
+      committer}};
   // clang-format on
 
   // The background tasks of all parts. Last, so that they are destroyed before anything they use.
@@ -183,7 +188,7 @@ Task<Status> FileSystem::stop() {
   while (status && !parts_->lease.is_read_only()) {
     status = co_await parts_->write_back.make_durable();
     // A revoke after this point must not find anything to log.
-    if (status) status = co_await parts_->logged_data.retire();
+    if (status) status = co_await parts_->logged_data.retire_all();
     if (status) status = co_await parts_->cache.checkpoint();
     if (!status || parts_->log.trimmed() == parts_->log.end()) break;
     // A revoke is under way, and not all that it writes is in place yet.
@@ -512,7 +517,12 @@ Task<Result<std::optional<Quota>>> FileSystem::find_quota(InodeNumber inode) {
 
 Task<Result<std::vector<Quota>>> FileSystem::list_quotas() { return parts_->quotas.list(); }
 
-void FileSystem::stop_walks() { parts_->quota_walk.stop(); }
+Task<Status> FileSystem::upgrade_files() { return parts_->upgrade_walk.run(); }
+
+void FileSystem::stop_walks() {
+  parts_->quota_walk.stop();
+  parts_->upgrade_walk.stop();
+}
 
 Task<Result<Covered<std::optional<Bytes>>>> FileSystem::getxattr(InodeNumber inode,
                                                                  std::string name) {

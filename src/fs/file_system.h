@@ -144,12 +144,13 @@ class FileSystem : public Operations {
   // What a name leads to. It leaves the lock of that inode alone, for those who ask who holds it.
   Task<Result<std::optional<FoundName>>> find_entry(InodeNumber directory, std::string name);
 
-  // These four are as in mount/mount.h.
+  // These five are as in mount/mount.h.
   Task<Result<Quota>> set_quota(InodeNumber directory, QuotaLimits limits);
   Task<Status> remove_quota(InodeNumber directory);
   Task<Result<std::optional<Quota>>> find_quota(InodeNumber inode);
   Task<Result<std::vector<Quota>>> list_quotas();
-  // Makes the first two fail soon, because they can take minutes.
+  Task<Status> upgrade_files();
+  // Makes those that walk a tree fail soon, because they can take minutes.
   void stop_walks();
 
   // The file system's step of a revoke (clerk/clerk.h), after the kernel's cache is invalidated.

@@ -82,6 +82,9 @@ class Upcalls {
                        InodeNumber /*exchanged*/) {}
   virtual void lost_link(Dentry, InodeNumber, bool /*has_links*/) {}
 
+  // No loss of the lease can undo a change of names any more that was answered before this time.
+  virtual void names_are_durable(TimePoint /*until*/) {}
+
   // The disk has refused the file's dirty data for good, and the kernel still shows them. Its pages
   // and attributes are to be invalidated in the background. That must not depend on a revoke, which
   // a full disk may prevent.

@@ -4,7 +4,7 @@ add_layer(fsck
     repair/quota_repair.cc repair/repair.cc repair/salvage_table.cc repair/space_repair.cc
     repair/store_claim.cc repair/tree_plan.cc repair/unreadable_pages.cc scan/check.cc
     scan/data_scan.cc scan/directory_walk.cc scan/entry_checker.cc scan/flipped_bit.cc
-    scan/inode_scan.cc scan/missing_data.cc scan/quota_scan.cc scan/scrub_disk.cc
+    scan/inode_scan.cc scan/quota_scan.cc scan/scrub_disk.cc
     scan/store_reader.cc scan/superblocks.cc scan/version_check.cc
   LINKS absl::any_invocable absl::flat_hash_map absl::flat_hash_set absl::strings base disk format
     lock lockd recovery wal)

@@ -34,16 +34,21 @@ class CountingDisk : public disk::ForwardingDisk, public disk::FlushesWrites {
   void log_is(disk::Segment segment) { log_ = segment; }
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
-    return watch_.watched(below().read(from, length));
+    return watch_.watched(below().read(from, length), length);
+  }
+  Task<Result<Bytes>> read_stored(disk::SnapshotId id, disk::Address from,
+                                  std::uint64_t length) override {
+    return watch_.watched(below().read_stored(id, from, length), length);
   }
   Task<Status> write(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
                      disk::Durability durability) override {
+    const std::uint64_t bytes = data.size();
     Task<Status> writing = below().write(to, std::move(data), lease, durability);
     if (durability == disk::Durability::logged) {
       return in_place(counted(std::move(writing), lease), to);
     }
     if (durability == disk::Durability::in_log) return counted(std::move(writing), lease);
-    writing = noted(std::move(writing), to.segment, lease);
+    writing = noted(std::move(writing), to.segment, lease, bytes);
     return to.segment == log_ ? needed(std::move(writing)) : std::move(writing);
   }
   Task<Status> discard(disk::Address from, std::uint64_t length, disk::LeaseNumber lease) override {
@@ -133,14 +138,16 @@ class CountingDisk : public disk::ForwardingDisk, public disk::FlushesWrites {
     co_return status;
   }
   // The change is noted even if it fails, because it may have happened in part.
-  Task<Status> noted(Task<Status> change, disk::Segment segment, disk::LeaseNumber lease) {
-    Status status = co_await counted(std::move(change), lease);
+  Task<Status> noted(Task<Status> change, disk::Segment segment, disk::LeaseNumber lease,
+                     std::uint64_t bytes = 0) {
+    Status status = co_await counted(std::move(change), lease, bytes);
     unflushed_.changed(segment);
     co_return status;
   }
   template <class T>
-  Task<Result<T>> counted(Task<Result<T>> change, disk::LeaseNumber lease) {
-    Result<T> status = co_await watch_.watched(std::move(change));
+  Task<Result<T>> counted(Task<Result<T>> change, disk::LeaseNumber lease,
+                          std::uint64_t bytes = 0) {
+    Result<T> status = co_await watch_.watched(std::move(change), bytes);
     if (!status && status.error().code == Errc::fenced) {
       ++fenced_;
       if (on_fenced_) on_fenced_(lease);

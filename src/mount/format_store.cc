@@ -63,7 +63,7 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
                                      root_directory(options), options));
   CO_TRY_STATUS(co_await disk.flush());
   format::Superblock superblock;
-  // Version 1.0 can mount the store until it is upgraded.
+  // Quotas also need the store feature, which the first one turns on.
   superblock.features = format::known_features & ~format::feature_accounts;
   superblock.upgrades_on_demand = true;
   if (inode_size == format::block_size) superblock.features &= ~format::feature_small_inodes;

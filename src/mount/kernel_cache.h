@@ -76,4 +76,23 @@ class KernelCache : public fs::Upcalls {
   }
 };
 
+// For a mount that has no kernel above it, or one whose cache never becomes stale. It lets no
+// call of a user take effect.
+class NothingToInvalidate final : public KernelCache {
+ public:
+  void hold(fs::InodeNumber) override {}
+  Task<void> drop(fs::InodeNumber, Invalidation) override { co_return; }
+  void release(fs::InodeNumber) override {}
+  Task<bool> invalidate_all(TimePoint) override { co_return true; }
+  void on_held_up(HeldUp) override {}
+  void attributes_changed(fs::InodeNumber) override {}
+  void lost_data(fs::InodeNumber) override {}
+  std::uint64_t cached_generation(fs::InodeNumber) const override { return 0; }
+  fs::Credentials credentials_of(const fs::Caller&, const fs::Permissions&) const override {
+    return {};
+  }
+  bool may_take_effect(std::uint64_t) override { return false; }
+  bool is_rename_source(fs::Dentry, fs::InodeNumber) const override { return false; }
+};
+
 }  // namespace plumeria::mount

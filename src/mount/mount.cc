@@ -653,6 +653,17 @@ Task<Result<std::optional<fs::Quota>>> Mount::find_quota(fs::InodeNumber inode) 
 
 Task<Result<std::vector<fs::Quota>>> Mount::list_quotas() { return state_->proxy.list_quotas(); }
 
+bool Mount::has_changes_at_risk() const {
+  if (!state_->serving || !state_->knows_file_system()) return false;
+  return std::ranges::any_of(state_->scope->file_system->losses(), &fs::Loss::of_changes) ||
+         state_->scope->log->durable() < state_->scope->log->end();
+}
+
+Task<Status> Mount::upgrade_files() {
+  CO_TRY_STATUS(co_await state_->proxy.upgrade_files());
+  co_return co_await make_durable();
+}
+
 Task<Status> Mount::make_durable() { return state_->proxy.commit_everything(); }
 
 // ---- Take-over ----
@@ -825,6 +836,7 @@ MountStatus Mount::status() const {
   status.rolled_back = state_->is_rolled_back();
   status.failed_after_loss = state_->has_failed;
   status.store_silence = state_->disk.watch().silence();
+  status.pool_answer_age = state_->disk.watch().pool_answer_age();
   status.fenced_writes = state_->disk.fenced();
   status.clerk.lost = state_->rejoining;  // Between two leases there is no clerk to ask.
   if (!state_->knows_file_system()) return status;

@@ -24,7 +24,8 @@ add_unit_tests(os
   LINKS daemonize)
 # Apart from `os`, because nothing else needs spdlog.
 find_package(spdlog REQUIRED)
-add_layer(daemonize SOURCES process/daemon.cc LINKS base os absl::strings spdlog::spdlog)
+add_layer(daemonize SOURCES process/daemon.cc process/log_writer.cc
+  LINKS base os absl::strings spdlog::spdlog)
 # Apart from `os`, so that libplumeria-lock does not need Avahi and D-Bus.
 pkg_check_modules(AVAHI REQUIRED IMPORTED_TARGET avahi-client)
 add_layer(dns_sd SOURCES net/dns_sd.cc LINKS base os absl::strings PkgConfig::AVAHI)

@@ -155,11 +155,13 @@ class Replayer {
   }
 
   Task<Status> read_log(std::uint32_t slot) {
-    auto visitor = [this, slot](const wal::LogRecord& record) { return collect(slot, record); };
+    CO_TRY(const bool is_spent, co_await check_header(slot));
+    auto visitor = [this, slot, is_spent](const wal::LogRecord& record) {
+      return is_spent ? Status() : collect(slot, record);
+    };
     data_in_place_ = 0;
     data_dropped_ = 0;
     const auto before = static_cast<std::ptrdiff_t>(changes_.size());
-    CO_TRY_STATUS(co_await check_header(slot));
     const auto check =
         options_.searches_whole_logs ? wal::DamageCheck::whole_ring : wal::DamageCheck::near_end;
     auto log = co_await wal::read_log(disk_, slot, options_.log_size, check, std::move(visitor));
@@ -181,13 +183,17 @@ class Replayer {
     co_return Status{};
   }
 
-  // An old header would hide the owner's records, or bring back those of a former owner.
-  Task<Status> check_header(std::uint32_t slot) {
+  // An old header would hide the owner's records, or bring back those of a former owner. Returns
+  // true if the header that has emptied the log is damaged. The other one then still shows records,
+  // which would revive inodes whose blocks have been discarded since.
+  Task<Result<bool>> check_header(std::uint32_t slot) {
     const BlockId id{format::log_segment(slot), 0};
     CO_TRY(const auto recorded, co_await wal::read_versions(disk_, id, 1));
     CO_TRY(const wal::LogState log, co_await wal::read_log_header(disk_, slot));
-    if (log.other_damaged) co_return Status{};
-    co_return wal::check_version(id, wal::log_version(log.header), recorded.front());
+    const std::uint64_t version = wal::log_version(log.header);
+    if (log.other_damaged) co_return recorded.front() > version&& wal::is_emptied(recorded.front());
+    CO_TRY_STATUS(wal::check_version(id, version, recorded.front()));
+    co_return false;
   }
 
   void note_doubtful_data(std::ptrdiff_t first) {

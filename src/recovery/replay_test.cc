@@ -310,6 +310,18 @@ TEST_F(ReplayTest, ALogThatHasLostAllItsWritesIsNotTakenForEmpty) {
   EXPECT_NE(replayed.error().what.find("a write was lost"), std::string::npos);
 }
 
+TEST_F(ReplayTest, NothingComesBackIfTheHeaderThatHasEmptiedALogIsDamaged) {
+  Writer(*this, 3, LeaseNumber{7}).image(inode_17, 1).sync();
+  ASSERT_TRUE(replay_logs({3}));
+  ASSERT_TRUE(wait_for(disk.discard(address_of(inode_17), block_size, LeaseNumber{1})));
+  const std::uint64_t generation = wait_for(wal::read_log_header(disk, 3))->header.generation;
+  damage(format::log_header_block(3, generation), 100);
+  ASSERT_FALSE(is_empty(3));
+  ASSERT_TRUE(replay_logs({3}));
+  EXPECT_EQ(medium.peek(address_of(inode_17), block_size), Bytes(block_size));
+  EXPECT_TRUE(is_empty(3));
+}
+
 TEST_F(ReplayTest, AFailedWriteTrimsNothing) {
   Writer(*this, 3, LeaseNumber{7}).image(inode_17, 1).sync();
   medium.fail_next(sim::DiskOperation::write, Errc::io);

@@ -104,7 +104,7 @@ struct Candidate::State : lockd::Recoverer {
   std::optional<Membership> membership;
   std::unique_ptr<lockd::LockServer> lock_server;  // from a won claim to the end of that term
   std::optional<Incumbent> incumbent;              // for as long as `lock_server`
-  bool is_serving = false, is_stopping = false;
+  bool is_serving = false, is_stopping = false, is_eligible = true;
   // It was asked to hand over, or could not fence. So it replaces no coordinator that it reaches.
   bool has_stepped_aside = false;
   // See docs/design/versions.md, "Programs that cannot talk".
@@ -177,6 +177,7 @@ Task<Election::Verdict> Candidate::State::judge(Election& election, const lockd:
   if (may_replace) prober.start(options.lease_duration / 4);
   const bool can_fence = prober.reached_at() >= now() - options.lease_duration / 2;
   const Election::Verdict verdict = election.saw(now(), seen, may_replace && can_fence);
+  if (!is_eligible) co_return Election::Verdict::wait;
   // A mount that lives starts a coordinator of its own version well within its lease.
   if (!mismatch.empty() && seen.view.has_live_clerk() &&
       election.stillness() < seen.view.lease_duration) {
@@ -320,6 +321,8 @@ void Candidate::stop() {
   state_->is_stopping = true;
   state_->woken.notify_all();
 }
+
+void Candidate::set_eligible(bool is_eligible) { state_->is_eligible = is_eligible; }
 
 Status Candidate::hand_over(const std::string& to) {
   CHECK(state_->is_serving);

@@ -12,6 +12,7 @@
 #include "base/number.h"
 #include "disk/prober.h"
 #include "lock/messages.h"
+#include "lock/store_history.h"
 #include "lockd/election/election.h"
 #include "lockd/election/term.h"
 #include "serve/ballot/voter.h"
@@ -26,6 +27,9 @@ using net::PeerId;
 
 // No transport counts its peers so far.
 constexpr PeerId any_coordinator{~std::uint64_t{0}};
+// A mount that hears its coordinator still reads the view once in so many lease durations. It then
+// notices if the pool is restored to a state from before that.
+constexpr int leases_between_history_checks = 30;
 
 class Finder final : public CoordinatorFinder {
  public:
@@ -37,6 +41,7 @@ class Finder final : public CoordinatorFinder {
         watch_(options_.lease_duration, world.random.next()) {
     intercept(Channel::lock);
     schedule();
+    schedule_history_check();
   }
   ~Finder() override {
     for (std::size_t i = 0; i < net::channels; ++i) {
@@ -176,17 +181,31 @@ class Finder final : public CoordinatorFinder {
     look_now();
   }
 
-  Task<void> look() {
+  void schedule_history_check() {
+    next_history_check_.set(now() + leases_between_history_checks * options_.lease_duration);
+  }
+
+  // The version of the view only grows, also through repairs and rollbacks to snapshots.
+  Task<Result<lockd::Sighting>> read_view() {
+    Result<lockd::Sighting> seen = co_await lockd::read_view(disk_);
+    if (seen && seen->version < newest_version_) {
+      co_return fail_because(Errc::not_a_store, lock::rolled_back_text);
+    }
+    if (seen) newest_version_ = seen->version;
+    co_return seen;
+  }
+
+  Task<void> look(bool is_for_history = false) {
     is_looking_ = true;
     look_begun_at_ = now();
-    const Result<lockd::Sighting> seen = co_await lockd::read_view(disk_);
+    const Result<lockd::Sighting> seen = co_await read_view();
     if (!seen) {
       trouble_ = seen.error().message();
       watch_.could_not_read(now());
       const Errc code = seen.error().code;
       const bool is_gone = (code == Errc::not_a_store || code == Errc::version) && !is_stopped_;
       if (is_gone && options_.on_store_gone) options_.on_store_gone(seen.error());
-    } else if (!is_stopped_) {
+    } else if (!is_stopped_ && !is_for_history) {
       view_ = seen->view;
       follow(*seen);
       const std::optional<Vacancy> vacancy = watch_.saw(now(), *seen, is_connected_);
@@ -245,6 +264,12 @@ class Finder final : public CoordinatorFinder {
   TimePoint look_begun_at_{};
   Event looked_{world_.executor};
   Alarm alarm_{world_.executor, [this] { ring(); }};
+  std::uint64_t newest_version_ = 0;  // of the view
+  Alarm next_history_check_{world_.executor, [this] {
+                              if (is_stopped_) return;
+                              if (!is_looking_) tasks_.spawn(look(/*is_for_history=*/true));
+                              schedule_history_check();
+                            }};
   disk::Prober prober_{world_.clock, [this] { return disk_.probe_fence(); }};
   Voter voter_{world_,
                transport_,

@@ -19,25 +19,6 @@ namespace {
 constexpr Duration snapshot_lease_duration = 1h;
 constexpr Duration reads_poll_interval = 10ms;
 
-// What the kernel has cached of a snapshot never becomes stale.
-class NothingToInvalidate final : public mount::KernelCache {
- public:
-  void hold(fs::InodeNumber) override {}
-  Task<void> drop(fs::InodeNumber, mount::Invalidation) override { co_return; }
-  void release(fs::InodeNumber) override {}
-  Task<bool> invalidate_all(TimePoint) override { co_return true; }
-  void on_held_up(HeldUp) override {}
-  void attributes_changed(fs::InodeNumber) override {}
-  void lost_data(fs::InodeNumber) override {}
-  // No number is reused, and nobody may change anything.
-  std::uint64_t cached_generation(fs::InodeNumber) const override { return 0; }
-  fs::Credentials credentials_of(const fs::Caller&, const fs::Permissions&) const override {
-    return {};
-  }
-  bool may_take_effect(std::uint64_t) override { return false; }
-  bool is_rename_source(fs::Dentry, fs::InodeNumber) const override { return false; }
-};
-
 class InProcessSnapshot final : public OpenSnapshot {
  public:
   InProcessSnapshot(World world, disk::VirtualDisk& disk, disk::SnapshotId id)
@@ -64,7 +45,7 @@ class InProcessSnapshot final : public OpenSnapshot {
   const World outer_;
   ScopedExecutor executor_;
   const World world_{outer_.clock, outer_.random, executor_};
-  NothingToInvalidate kernel_;
+  mount::NothingToInvalidate kernel_;  // What the kernel has of a snapshot never becomes stale.
   serve::SnapshotServer server_;
   std::optional<mount::Mount> mount_;
 };

@@ -22,6 +22,10 @@ class NestedDisk final : public disk::VirtualDisk {
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
     return call(&VirtualDisk::read, from, length);
   }
+  Task<Result<Bytes>> read_stored(disk::SnapshotId id, disk::Address from,
+                                  std::uint64_t length) override {
+    return call(&VirtualDisk::read_stored, id, from, length);
+  }
   Task<Status> write(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
                      disk::Durability durability) override {
     return call(&VirtualDisk::write, to, std::move(data), lease, durability);

@@ -90,5 +90,6 @@ constexpr std::uint64_t log_version(const format::LogHeader& header) {
   const bool is_emptied = header.generation > 0 && header.state == format::LogState::empty;
   return 2 * header.generation + (is_emptied ? 1 : 0);
 }
+constexpr bool is_emptied(std::uint64_t log_version) { return log_version % 2 == 1; }
 
 }  // namespace plumeria::wal

@@ -24,7 +24,7 @@ set(full applications/ccache applications/fio applications/postgresql applicatio
   posix/exec posix/failed_writes posix/new_files)
 list(APPEND full applications/nfs commands/discover)
 list(APPEND quick monitoring/dashboard monitoring/metrics)
-list(APPEND full coherence/trees crash/bad_pages)
+list(APPEND full coherence/trees crash/bad_pages crash/lost_files crash/sound_files)
 list(APPEND quick commands/quota commands/take_over)
 list(APPEND full commands/successor commands/upgrading)
 list(APPEND full monitoring/browser monitoring/prometheus)

@@ -2,6 +2,8 @@
 // crash comes, they must survive, and must not come back over anything newer.
 #include <gtest/gtest.h>
 
+#include "disk/object/object_id.h"
+#include "format/alloc_group.h"
 #include "sim/scenarios/crashes/test_crash_script.h"
 
 namespace plumeria::sim::deferred_data_test {
@@ -112,6 +114,30 @@ class DeferredDataStory {
     return seen();
   }
 
+  // The object of "f" is stuck while "other" moves between the mounts, and the log wraps.
+  std::string crash_with_a_stuck_object() {
+    run(first.write_and_fsync("f", 'a', 200'000));
+    run(first.write_and_fsync("other", 'o', 9000));
+    SimPool& pool = cluster_.pool_backend().pool();
+    const disk::Segment segment{format::make_data_segment(0, 0)};
+    pool.set_stalled(pool.placement_group_of(disk::object::ObjectId::data(segment, 0).name()),
+                     true);
+    run(first.write_and_fsync("f", 'b', 100));
+    const wal::LogPosition stuck = cluster_.mount(0).status().log.end;
+    for (int round = 0; cluster_.mount(0).status().log.trimmed <= stuck; ++round) {
+      run((round % 10 == 9 ? second : first).write_and_fsync("other", 'p', 60'000));
+    }
+    // What the mount has sent must not arrive, so that only its log has the data.
+    cluster_.crash_mount(0);
+    pool.set_cut_off(cluster_.node(0), true);
+    pool.set_stalled(pool.placement_group_of(disk::object::ObjectId::data(segment, 0).name()),
+                     false);
+    cluster_.simulation().run_for(100ms);
+    pool.peek(disk::object::ObjectId::data(segment, 0).name())
+        ->write(0, Bytes(100, std::byte{'a'}));
+    return seen();
+  }
+
  private:
   static Task<void> ignore(Task<Status> call) { (void)co_await call; }
   void run(const Step& step) {
@@ -146,6 +172,10 @@ class DeferredDataStory {
 TEST(DeferredDataTest, AnotherMountFindsThemInPlace) {
   EXPECT_EQ(DeferredDataStory(Fault::none).hand_over(), "a70000");
   EXPECT_EQ(DeferredDataStory(Fault::deferred_data_withheld).hand_over(), "_70000");
+}
+
+TEST(DeferredDataTest, AStuckObjectHoldsUpNoOtherFileAndKeepsItsDataInTheLog) {
+  EXPECT_EQ(DeferredDataStory(Fault::none).crash_with_a_stuck_object(), "b100,a199900");
 }
 
 TEST(DeferredDataTest, TheyAreInPlaceBeforeTheLogIsTrimmed) {

@@ -117,6 +117,7 @@ class PoolSeat final : public Seat {
     return published_own_host_ &&
            stores::local_ip_address(store_.disk().store()) != published_own_host_;
   }
+  Task<Status> check_rights() override { return stores::check_may_fence(store_.disk().store()); }
   Task<Result<std::vector<std::string>>> restore_blocklist() override {
     return store_.disk().restore_blocklist();
   }

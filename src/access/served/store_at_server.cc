@@ -10,7 +10,7 @@
 namespace plumeria::access {
 namespace {
 
-constexpr Duration revoke_timeout = 60s;
+constexpr Duration revoke_timeout = 60s, walk_timeout = 24h;
 
 // The daemon checks the store, and the rights of this process.
 class OpenRemote final : public OpenStore {
@@ -172,6 +172,11 @@ class StoreInMount final : public StoreAtServer {
     TRY_STATUS(ask_holder(admin::AskDeleteSnapshot{{snapshot}}, context_.server_timeout));
     return {};
   }
+  // The mount answers when it has upgraded the files too.
+  Result<Upgrade> upgrade() override {
+    return upgrade_from(ask_holder(admin::AskUpgrade{store_features}, walk_timeout), "");
+  }
+  Status upgrade_files() override { return {}; }
   Result<Revoked> revoke(const std::string&) override { return in_use(); }
 
  private:

@@ -1,7 +1,9 @@
 #include "cli/output/check_report.h"
 
+#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
+#include <absl/strings/str_join.h>
 
 #include <chrono>
 #include <cstdio>
@@ -61,6 +63,22 @@ std::string findings_text(const char* kind, const std::vector<std::string>& find
   for (const std::string& finding : findings) absl::StrAppend(&text, kind, ": ", finding, "\n");
   if (count > findings.size()) {
     absl::StrAppend(&text, kind, ": … and ", count - findings.size(), " more\n");
+  }
+  return text;
+}
+
+std::string unreadable_text(const fsck::Report& report) {
+  std::string text;
+  for (const auto& [inode, file] : report.unreadable) {
+    const std::string ranges =
+        absl::StrJoin(file.ranges, ", ", [](std::string* to, disk::Extent at) {
+          absl::StrAppend(to, at.offset, "-", at.offset + at.length - 1);
+        });
+    absl::StrAppend(&text, "unreadable: inode ", inode, " (", absl::Utf8SafeCEscape(file.path),
+                    "): ", ranges.empty() ? "" : "bytes " + ranges + ": ", file.reason, "\n");
+  }
+  if (!report.notices_missing_data) {
+    text += "note: until `plumeria upgrade`, data that this store loses read as zeros, unnoticed\n";
   }
   return text;
 }

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/world.h"
+#include "fsck/scan/check.h"
 #include "fsck/scan/observer.h"
 
 namespace plumeria::cli {
@@ -40,5 +41,7 @@ class CheckProgress final : public fsck::Observer {
 // A line "KIND: …" for each finding, and one for those that were only counted.
 std::string findings_text(const char* kind, const std::vector<std::string>& findings,
                           std::uint64_t count);
+// A line "unreadable: …" for each such file, and a note if the store cannot notice missing data.
+std::string unreadable_text(const fsck::Report& report);
 
 }  // namespace plumeria::cli

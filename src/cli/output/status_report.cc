@@ -35,6 +35,9 @@ class StatusText {
     if (report.mount) add(*report.mount);
     add_kernel(report);
     if (!report.connection.empty()) line("connection", report.connection);
+    if (report.mount && report.mount->pool_answer_age) {
+      line("pool", "last answered ", *report.mount->pool_answer_age / 1s, " s ago");
+    }
     if (const auto& own = report.certificate) {
       line("certificate", own->id, " of ", own->name, ", ", own->rights, ", expires ",
            own->expires);

@@ -148,9 +148,13 @@ TopTable mounts_table(const ClusterView& view) {
   for (const ClientView& client : view.clients) {
     if (!client.is_mount) continue;
     const Summary own = stats::summarize({&client, 1});
+    // The coordinator of a silent pool lets no lease run out, but cannot renew any either.
+    const Duration silence = std::max(client.store_silence, view.store_silence);
+    const std::string state =
+        client.state == "live" && silence >= stats::outage_from ? "stalled" : client.state;
     rows.push_back(
-        {{client.state != "live", own.all_per_second},
-         {absl::StrCat(raw(client.lease)), client.state, whole(own.all_per_second),
+        {{state != "live", own.all_per_second},
+         {absl::StrCat(raw(client.lease)), state, whole(own.all_per_second),
           short_time(own.recent.of_all().latency.quantile(0.99)),
           short_bytes(own.bytes_read_per_second), short_bytes(own.bytes_written_per_second),
           absl::StrCat(own.waiting_count), client.label}});

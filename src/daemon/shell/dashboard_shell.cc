@@ -21,10 +21,17 @@ class DashboardShell {
   DashboardShell(access::Runtime& runtime, access::Store& store)
       : runtime_(runtime), store_(store) {}
 
-  Status start(const std::string& address) {
+  // `on_other_store` is called when the store has been restored from a copy, replaced or removed.
+  Status start(const std::string& address, std::function<void(const Error&)> on_other_store) {
     TRY(reader_, store_.open(runtime_, access::Purpose::read_snapshots));
     poller_.emplace(runtime_.world(), reader_->disk(),
                     [this] { return runtime_.pool.run([this] { return watcher_.fetch(); }); });
+    poller_->on_store_gone(on_other_store);
+    if (lock::SeenPosition* seen = reader_->seen_position()) {
+      seen->on_rolled_back([on_other_store] {
+        on_other_store(fail_because(Errc::mismatch, lock::rolled_back_text).value());
+      });
+    }
     TRY_STATUS(runtime_.run(poller_->start(store_.traits().elects_coordinator)));
     const auto respond = [this](std::string_view path) {
       return dashboard_response(path, [this]() -> std::optional<std::string> {
@@ -55,7 +62,7 @@ class DashboardShell {
 Result<int> become_dashboard(access::Store& store, const std::string& listen,
                              const std::function<std::string(const std::string&)>& announce,
                              const LaunchOptions& options) {
-  if (store.location().kind == access::Location::Kind::directory) {
+  if (store.location().kind == access::Location::Kind::directory && !Launch::is_next_life()) {
     return fail(Errc::unavailable,
                 store.name() + " is no store that is served or mounted on this machine");
   }
@@ -68,8 +75,16 @@ Result<int> become_dashboard(access::Store& store, const std::string& listen,
     launch.reset();  // removes the pid file
     std::_Exit(EXIT_SUCCESS);
   });
+  if (store.location().kind == access::Location::Kind::directory) {
+    launch->begin_again(Error(Errc::unavailable, store.name() + " is not served yet"));
+  }
   DashboardShell dashboard(process.runtime(), store);
-  if (const Status started = dashboard.start(listen); !started) launch->die(started.error());
+  // The dashboard shows whichever store has the name, so it starts anew if that is another one.
+  const auto begin_again = [&launch](const Error& why) { launch->begin_again(why); };
+  if (const Status started = dashboard.start(listen, begin_again); !started) {
+    if (launch->is_again()) begin_again(started.error());
+    launch->die(started.error());
+  }
   const std::string address = dashboard.server().address();
   if (!dashboard.server().is_on_loopback()) {
     launch->still_waits(absl::StrCat("warning: everybody who reaches ", address,

@@ -122,7 +122,7 @@ class MountShell final : public MountHost {
     const TimePoint dead_since = runtime_.executor.now();
     while (fuse::has_watchdog(dead.id))
       co_await sleep_for(runtime_.world(), fuse::watchdog_interval);
-    co_await abandon_leases(runtime_.world(), *link_, dead, dead_since);
+    co_await abandon_leases(runtime_.world(), *link_, dead, dead_since, &is_link_stopped_);
   }
 
   // Keeps the watchdog's deadline at the time at which the mount would be suspended. A daemon that
@@ -279,6 +279,7 @@ class MountShell final : public MountHost {
   void abort() override { session_->abort(); }
   bool is_connected() override { return session_->is_connected(); }
   std::size_t running() const override { return session_->running(); }
+  void leave_link() override { is_link_stopped_ = true; }
   void arm_watchdog(Duration timeout) override {
     watchdog_.arm(std::chrono::ceil<std::chrono::seconds>(timeout));
   }
@@ -305,6 +306,7 @@ class MountShell final : public MountHost {
   const MountSettings& settings_;
   const std::optional<take_over::Offer>& offer_;
   bool awaits_metrics_port_ = false;  // The old daemon has it.
+  bool is_link_stopped_ = false;
   RealProcess process_{launch_};
   access::Runtime& runtime_ = process_.runtime();
   os::AsioTransport transport_{runtime_.executor, runtime_.random, {}};

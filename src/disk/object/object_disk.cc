@@ -42,6 +42,12 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
     CHECK(length > 0 && length <= transfer_max);
     return reader_.read(from, length);
   }
+  Task<Result<Bytes>> read_stored(SnapshotId id, Address from, std::uint64_t length) override {
+    CHECK(length > 0 && length <= transfer_max);
+    if (id == SnapshotId::none) co_return co_await reader_.read_stored(from, length);
+    CO_TRY(const SegmentReader reader, co_await reader_of(id));
+    co_return co_await unless_deleted(id, reader.read_stored(from, length));
+  }
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
                      Durability durability) override {
     CHECK(!data.empty() && data.size() <= transfer_max);

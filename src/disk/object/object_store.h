@@ -112,7 +112,7 @@ struct ObjectChange {
   struct SetKeys {
     ObjectKeys keys;
   };
-  // Neither creates nor extends the object.
+  // Neither creates nor extends the object. If the range reaches its end, that may cut it.
   struct Zero {
     Extent range;
   };

@@ -10,6 +10,7 @@
 
 #include "base/coro/async.h"
 #include "base/coro/run_all.h"
+#include "format/expected_data.h"
 #include "format/layout.h"
 
 namespace plumeria::disk::object {
@@ -46,29 +47,31 @@ std::vector<Extent> in_whole_blocks(const std::vector<Extent>& extents) {
 
 }  // namespace
 
-Task<Result<Bytes>> SegmentReader::read(Address from, std::uint64_t length) const {
+Task<Result<Bytes>> SegmentReader::read_parts(Address from, std::uint64_t length, bool pads) const {
+  static_assert(object_size == format::expected_unit);
   const std::vector<ObjectRange> parts = split_at_objects(from, length);
-  if (parts.size() == 1) co_return co_await read_part(parts.front());
+  if (parts.size() == 1) co_return co_await read_part(parts.front(), pads);
   std::vector<Task<Result<Bytes>>> reads;
-  for (const ObjectRange& part : parts) reads.push_back(read_part(part));
+  for (const ObjectRange& part : parts) reads.push_back(read_part(part, pads));
   const std::vector<Result<Bytes>> results = co_await gather(executor_, std::move(reads));
   Bytes all;
   all.reserve(length);
-  for (const Result<Bytes>& result : results) {
-    if (!result) co_return fail(result.error());
-    all.insert(all.end(), result->begin(), result->end());
+  for (std::size_t i = 0; i < parts.size(); ++i) {
+    if (!results[i]) co_return fail(results[i].error());
+    all.insert(all.end(), results[i]->begin(), results[i]->end());
+    if (results[i]->size() < parts[i].extent.length) break;
   }
   co_return all;
 }
 
-Task<Result<Bytes>> SegmentReader::read_part(ObjectRange part) const {
+Task<Result<Bytes>> SegmentReader::read_part(ObjectRange part, bool pads) const {
   ObjectRead question{.snapshot = snapshot_[part.object.pool()], .data = part.extent};
   Result<ObjectContent> content =
       co_await store_.read(part.object.full_name(), std::move(question));
   if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
   Bytes bytes;
   if (content) bytes = std::move(content->data);
-  bytes.resize(part.extent.length);
+  if (pads) bytes.resize(part.extent.length);
   co_return bytes;
 }
 

@@ -22,8 +22,13 @@ class SegmentReader {
   SegmentReader(Executor& executor, ObjectStore& store, SnapshotIds snapshot = {})
       : executor_(executor), store_(store), snapshot_(snapshot) {}
 
-  // These four are those of VirtualDisk. An extent ends where its object does, at the latest.
-  Task<Result<Bytes>> read(Address from, std::uint64_t length) const;
+  // These five are those of VirtualDisk. An extent ends where its object does, at the latest.
+  Task<Result<Bytes>> read(Address from, std::uint64_t length) const {
+    return read_parts(from, length, /*pads=*/true);
+  }
+  Task<Result<Bytes>> read_stored(Address from, std::uint64_t length) const {
+    return read_parts(from, length, /*pads=*/false);
+  }
   Task<Result<std::optional<Extent>>> next_extent(Segment segment, std::uint64_t from) const;
   Task<Result<std::uint64_t>> allocated(Segment segment) const;
   Task<Result<std::vector<Segment>>> list_segments(Segment first, std::size_t limit) const;
@@ -51,7 +56,8 @@ class SegmentReader {
   Task<Result<Page>> siblings_from(ObjectId first, std::size_t limit) const;
   Task<Result<std::vector<ObjectId>>> objects_of(Segment segment, std::uint64_t first,
                                                  std::size_t limit) const;
-  Task<Result<Bytes>> read_part(ObjectRange part) const;
+  Task<Result<Bytes>> read_parts(Address from, std::uint64_t length, bool pads) const;
+  Task<Result<Bytes>> read_part(ObjectRange part, bool pads) const;
   Task<Result<std::vector<Extent>>> extents(ObjectId object, std::uint64_t from) const;
 
   Executor& executor_;

@@ -590,7 +590,7 @@ void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, Lo
 Task<Status> Allocator::discard_free_small_blocks(const PinnedAllocGroup* alloc_group) {
   // Blocks that were freed so far become usable once the log is durable.
   if (log_.durable() < log_.end()) CO_TRY_STATUS(co_await log_.sync_all());
-  CO_TRY_STATUS(co_await logged_data_.retire());
+  CO_TRY_STATUS(co_await logged_data_.retire(LoggedData::small_blocks));
   forget_durably_freed();
   rarely<"fs: the space of free small blocks is given back">();
   const std::uint64_t number = alloc_group->number;

@@ -201,6 +201,10 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
     CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, call.by));
     reply.changed_mode = InodeView(block.bytes()).mode() != mode;
   }
+  if (hold && Expectations::is_contradicted(block, offset, call.data.view())) {
+    CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
+    CO_TRY_STATUS(co_await expectations_.withdraw_for_write(editable, offset, call.data));
+  }
   CO_TRY_STATUS(co_await writer_.write(*file, block, offset, std::move(call.data)));
   file->keep(claim.take());
   lost_data_.note_written(inode);
@@ -289,6 +293,11 @@ bool FileIo::may_join_write_behind(const Write& call) {
   const BlockRef block = inodes_.find(inode);
   if (!block || !loader_.has_expected_generation(inode, block)) return false;
   const std::uint64_t size = files_.view(block.bytes()).size();
+  const std::uint64_t offset = call.kind == Write::Kind::append ? size : call.offset;
+  if (expectations_.needs_check(block, offset) ||
+      Expectations::is_contradicted(block, offset, call.data.view())) {
+    return false;
+  }
   const bool grows = call.kind == Write::Kind::append || call.offset > size ||
                      call.data.size() > size - call.offset;
   return !grows || files_.has_clean_tail(inode);

@@ -47,6 +47,7 @@ struct FileIoUses {
   Adoption& adoption_;
   InodeLoader& loader_;
   Refusals& refusals_;
+  Expectations& expectations_;
   DataWriter& writer_;
   WriteBehind& write_behind_;
   Extents& extents_;

@@ -44,8 +44,8 @@ class TreeRepair {
  public:
   explicit TreeRepair(RepairParts& parts) : parts_(parts), directories_(parts), space_(parts) {}
 
-  Task<Status> run(const ExclusiveAccess& owner, bool had_small_blocks) {
-    CO_TRY_STATUS(co_await parts_.salvage_table.scan(had_small_blocks));
+  Task<Status> run(const ExclusiveAccess& owner) {
+    CO_TRY_STATUS(co_await parts_.salvage_table.scan());
     for (const recovery::DoubtfulData& data : owner.doubtful_data())
       CO_TRY_STATUS(co_await parts_.salvage_table.restore(data, parts_.writer));
     CO_TRY_STATUS(co_await parts_.salvage_table.write_back(parts_.writer));
@@ -368,7 +368,6 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
   CO_TRY_STATUS(co_await restore_superblocks(disk, superblock, reporter, owner));
   if (observer != nullptr) observer->progress("logs", 0);
   StoreReader reader(world, disk, superblock.geometry, {});
-  CO_TRY(const bool had_small_blocks, co_await reader.has_small_blocks());
   CO_TRY_STATUS(co_await owner.take_over_logs(superblock.log_size));
   BlockWriter writer(disk, superblock.geometry, owner.log(), owner.lease(), observer);
   SalvageTable salvage_table(reader, reporter, observer);
@@ -377,7 +376,7 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
   parts.gid = options.gid;
   TreeRepair tree(parts);
   CO_TRY_STATUS(co_await tell_of_lost_writes(disk, parts));
-  CO_TRY_STATUS(co_await tree.run(owner, had_small_blocks));
+  CO_TRY_STATUS(co_await tree.run(owner));
   CO_TRY_STATUS(co_await correct_version_table(disk, parts, owner.lease()));
   report.replayed_blocks = owner.replayed_blocks();
   report.found = tree.found();

@@ -48,12 +48,9 @@ Result<ByteView> SalvageTable::whole(BlockId id, ByteView block) {
 
 // ---- Reading ----
 
-Task<Status> SalvageTable::scan(bool had_small_blocks) {
+Task<Status> SalvageTable::scan() {
   auto alloc_group = [this](BlockId id, ByteView block) { see_alloc_group(id, block); };
   CO_TRY_STATUS(co_await reader_.each_block(format::alloc_group_segment, std::move(alloc_group)));
-  if (!had_small_blocks) {
-    CO_TRY(small_blocks_left_, co_await reader_.written_ranges(format::small_segment));
-  }
   auto inode = [this](BlockId id, ByteView block) { see_inode(id, block); };
   CO_TRY_STATUS(co_await reader_.each_block(format::inode_segment, std::move(inode)));
   find_empty_inodes();
@@ -162,19 +159,6 @@ void SalvageTable::take_place(Places& places, std::uint64_t place, User user) {
   }
 }
 
-// Returns a mask in which bit i says that small block i was lost with its region.
-std::uint32_t SalvageTable::pages_gone(const InodeView& inode) const {
-  std::uint32_t gone = 0;
-  for (std::uint32_t page = 0; small_blocks_left_ && page < format::small_count; ++page) {
-    const std::uint64_t number = inode.small(page);
-    const auto left =
-        std::ranges::upper_bound(*small_blocks_left_, number, {}, &StoreReader::Range::end);
-    const bool is_left = left != small_blocks_left_->end() && left->first <= number;
-    if (number != 0 && !is_left) gone |= 1u << page;
-  }
-  return gone;
-}
-
 // Checks what the inode says about its data, and finds the parts that belong to another inode.
 void SalvageTable::look_at_data(const InodeView& inode) {
   InodeChange change;
@@ -184,10 +168,6 @@ void SalvageTable::look_at_data(const InodeView& inode) {
     reporter_.repaired(absl::StrCat(name, " had its data inline and in blocks: the former stay"));
     change.pages = ~std::uint32_t{0};
     change.segment_goes = true;
-  }
-  if (const std::uint32_t gone = pages_gone(inode) & ~change.pages; gone != 0) {
-    reporter_.lost(name + ": the region of small blocks is missing; its pages there read as zeros");
-    change.pages |= gone;
   }
   if (inode.inline_length() > inode.size()) {
     reporter_.repaired(absl::StrCat(name, " had ", inode.inline_length(),

@@ -65,8 +65,7 @@ class SalvageTable {
   SalvageTable(StoreReader& reader, ReportWriter& reporter, Observer* observer)
       : reader_(reader), reporter_(reporter), observer_(observer) {}
 
-  // `had_small_blocks`: whether the region of small blocks existed before the logs were replayed.
-  Task<Status> scan(bool had_small_blocks);
+  Task<Status> scan();
   // Writes the data of those files that are still as the damaged log left them, and reports all
   // files that had data in it.
   Task<Status> restore(const recovery::DoubtfulData& data, BlockWriter& writer);
@@ -142,7 +141,6 @@ class SalvageTable {
   void see_directory_block(format::BlockId id, ByteView block);
   void see_orphan_list(format::BlockId id, ByteView block, std::uint32_t slot);
   void take_place(Places& places, std::uint64_t place, User user);
-  std::uint32_t pages_gone(const format::InodeView& inode) const;
   void look_at_data(const format::InodeView& inode);
   void find_empty_inodes();
   Task<Status> look_at_xattrs();
@@ -158,8 +156,6 @@ class SalvageTable {
   std::map<std::uint64_t, Bytes> alloc_groups_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> leaves_;  // directory, block; ascending
   Places small_blocks_, segments_;
-  // Set if the region of small blocks was missing: the blocks that log replay has restored.
-  std::optional<std::vector<StoreReader::Range>> small_blocks_left_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> xattr_blocks_;  // inode, block
   std::map<std::uint64_t, std::vector<std::uint64_t>> xattr_chains_;   // by their first block
   std::map<std::uint64_t, std::uint64_t> target_ends_;  // symlink, bytes that are not in the inode

@@ -18,7 +18,6 @@
 #include "fsck/scan/entry_checker.h"
 #include "fsck/scan/findings.h"
 #include "fsck/scan/inode_scan.h"
-#include "fsck/scan/missing_data.h"
 #include "fsck/scan/quota_scan.h"
 #include "fsck/scan/scrub_disk.h"
 #include "fsck/scan/store_reader.h"
@@ -51,7 +50,6 @@ class Checker {
   Task<Result<Report>> run() {
     CO_TRY_STATUS(co_await disk::check_not_half_restored(disk_));
     CO_TRY_STATUS(co_await read_superblocks());
-    CO_TRY(report_.lacks_exemptions, co_await lacks_exemptions(store_, snapshot_));
     CO_TRY_STATUS(co_await versions_.begin(disk_));
     CO_TRY_STATUS(co_await read_logs());
     CO_TRY_STATUS(co_await count_blocks());
@@ -63,15 +61,13 @@ class Checker {
     }
     CO_TRY_STATUS(co_await read_xattrs());
     CO_TRY_STATUS(co_await check_data_and_directories());
-    if (scrub_) name_unreadable();
+    if (scrub_) add_damaged_metadata();
+    for (auto& [inode, file] : report_.unreadable) file.path = inode_scan_.path_of(inode);
     CO_TRY_STATUS(co_await list_data_segments());
     inode_scan_.conclude();
-    CO_TRY(const bool has_small_blocks, co_await reader_->has_small_blocks());
-    // A log may hold the data of small blocks (docs/design/log.md, "Data in the log").
-    if (!has_small_blocks && report_.small_blocks > 0 && report_.logs == 0) {
-      findings_.problem(absl::StrCat("the region of small blocks is missing; files have ",
-                                     report_.small_blocks, " of them"));
-    }
+    const std::uint64_t features =
+        superblock_.features | format::features_implied_by(view_ ? view_->features : 0);
+    report_.notices_missing_data = (features & format::feature_expected_data) != 0;
     co_return std::move(report_);
   }
 
@@ -120,7 +116,6 @@ class Checker {
     CO_TRY(auto replayed, co_await recovery::preview(world_, disk_, slots, options));
     report_.replayed_blocks = replayed.size();
     reader_.emplace(world_, disk_, superblock_.geometry, std::move(replayed));
-    missing_.emplace(world_.executor, disk_, *reader_, store_.traits());
     co_return Status{};
   }
 
@@ -158,9 +153,8 @@ class Checker {
     auto add_inode = [this](BlockId id, ByteView block) {
       show_progress("inodes", id.number);
       versions_.see(id, block);
-      missing_->see(id, block);
       quota_scan_.see(id, block);
-      if (scrub_) data_scan_.see(id, block);
+      data_scan_.see(id, block);
       inode_scan_.add_inode(id, block, superblock_.geometry);
     };
     CO_TRY_STATUS(co_await reader_->each_block(format::inode_segment, std::move(add_inode)));
@@ -249,16 +243,13 @@ class Checker {
   // The data come first, so that the walk can find the paths of the files that lack some.
   Task<Status> check_data_and_directories() {
     CO_TRY(const auto unindexed, co_await disk::find_unindexed(store_, snapshot_));
-    CO_TRY(MissingData::Doubts doubts, co_await missing_->find());
     std::map<disk::Segment, std::uint64_t> owners;
     for (const auto& [segment, inode] : inode_scan_.segments()) {
       if (!std::ranges::binary_search(unindexed, disk::Segment{segment})) continue;
       owners[disk::Segment{segment}] = inode;
       inode_scan_.want_path(inode);
-      doubts.erase(inode);
     }
-    for (const auto& [inode, what] : doubts) inode_scan_.want_path(inode);
-    if (scrub_) CO_TRY_STATUS(co_await scrub_data());
+    CO_TRY_STATUS(co_await check_data());
     CO_TRY_STATUS(co_await walk_directories());
     for (const disk::Segment segment : unindexed) {
       const auto owner = owners.find(segment);
@@ -266,22 +257,23 @@ class Checker {
           absl::StrCat(owner == owners.end() ? "" : inode_scan_.describe(owner->second) + ": ",
                        "the pool's index lacks objects of segment ", absl::Hex(raw(segment))));
     }
-    for (const auto& [inode, what] : doubts)
-      findings_.doubt(inode_scan_.describe(inode) + ": " + what);
     co_return Status{};
   }
 
-  Task<Status> scrub_data() {
-    if (scrub_->reads_data) {
-      CO_TRY(report_.data_bytes, co_await data_scan_.read_all());
+  Task<Status> check_data() {
+    CO_TRY_STATUS(co_await data_scan_.find_short_segments(*reader_));
+    if (scrub_ && scrub_->reads_data) {
+      CO_TRY(report_.data_bytes, co_await data_scan_.read_all(*reader_));
+    } else {
+      CO_TRY_STATUS(co_await data_scan_.find_lost_small_blocks(*reader_));
     }
     report_.unreadable = data_scan_.files_of(scrub_disk_.failures());
     for (const auto& [inode, file] : report_.unreadable) inode_scan_.want_path(inode);
-    inode_scan_.want_path(root_inode);  // Any directory may yet turn out to be damaged.
+    if (scrub_) inode_scan_.want_path(root_inode);  // Any directory may yet turn out to be damaged.
     co_return Status{};
   }
 
-  void name_unreadable() {
+  void add_damaged_metadata() {
     for (const auto& [range, why] : scrub_disk_.failures()) {
       if (format::holds_file_data(raw(range.segment))) continue;
       findings_.problem(absl::StrCat(range.length(), " bytes of metadata at ",
@@ -290,7 +282,6 @@ class Checker {
     for (const std::uint64_t inode : inode_scan_.named_with_damage()) {
       report_.unreadable.emplace(inode, UnreadableFile{.reason = "its metadata are damaged"});
     }
-    for (auto& [inode, file] : report_.unreadable) file.path = inode_scan_.path_of(inode);
   }
 
   Task<Status> walk_directories() {
@@ -330,7 +321,6 @@ class Checker {
   format::Superblock superblock_;
   std::optional<lock::View> view_;
   std::optional<StoreReader> reader_;
-  std::optional<MissingData> missing_;
 };
 
 }  // namespace

@@ -13,7 +13,7 @@
 //   - that every data segment has an owner, and every log with records belongs to a lease;
 //   - that no block has lost a write, and that a pool's index leads to all objects;
 //   - that the usage of each quota is that of its files (quota_scan.h);
-//   - whether data of files are missing (missing_data.h).
+//   - that the disk has the data which the inodes expect (data_scan.h).
 //
 // A scrub also reads those data, goes on where the disk fails, and names the files concerned.
 //
@@ -62,20 +62,18 @@ struct Report {
   std::vector<std::string> problems;
   // Space without an owner, which is wasted but harmless. A crash may leave some.
   std::vector<std::string> leaks;
-  // Files that seem to lack data. No repair can help, and they may be sound.
-  std::vector<std::string> doubts;
-  std::uint64_t problem_count = 0, leak_count = 0, doubt_count = 0;
-  // A restore by an earlier version has turned zeros into holes, so doubts are to be expected.
-  bool lacks_exemptions = false;
+  std::uint64_t problem_count = 0, leak_count = 0;
+  // By inode: all files that lack data, which no repair can help. A scrub adds those that have
+  // unreadable data or damaged metadata.
+  std::map<std::uint64_t, UnreadableFile> unreadable;
+  bool notices_missing_data = false;  // Otherwise the store needs `plumeria upgrade` for that.
 
   std::uint64_t inodes = 0, directories = 0, files = 0, symlinks = 0, others = 0;  // in use
   std::uint64_t entries = 0, directory_blocks = 0, small_blocks = 0, data_segments = 0;
   std::uint64_t alloc_groups = 0, orphans = 0;
   std::uint64_t logs = 0, replayed_blocks = 0;  // logs in use; blocks that a replay would change
 
-  // Only of a scrub:
-  std::map<std::uint64_t, UnreadableFile> unreadable;  // all of them, by inode
-  std::uint64_t data_bytes = 0;                        // that were read
+  std::uint64_t data_bytes = 0;  // that a scrub has read
 
   bool is_clean() const { return problem_count == 0 && unreadable.empty(); }
 };

@@ -20,10 +20,6 @@ class Findings {
     ++report_.leak_count;
     if (report_.leaks.size() < max_) report_.leaks.push_back(std::move(what));
   }
-  void doubt(std::string what) {
-    ++report_.doubt_count;
-    if (report_.doubts.size() < max_) report_.doubts.push_back(std::move(what));
-  }
   Report& report() { return report_; }
 
  private:

@@ -24,6 +24,12 @@ Task<void> ScrubDisk::pace(std::uint64_t bytes) {
   co_await sleep_until(world_.executor, paid_until_);
 }
 
+Task<Result<Bytes>> ScrubDisk::read_stored(disk::SnapshotId id, disk::Address from,
+                                           std::uint64_t length) {
+  co_await pace(length);
+  co_return co_await below().read_stored(id, from, length);
+}
+
 Task<Result<Bytes>> ScrubDisk::read_snapshot(disk::SnapshotId id, disk::Address from,
                                              std::uint64_t length) {
   co_await pace(length);

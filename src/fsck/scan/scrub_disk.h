@@ -38,6 +38,9 @@ class ScrubDisk final : public disk::ForwardingDisk {
                                                         std::uint64_t from) override {
     return next_snapshot_extent(live, segment, from);
   }
+  // This one is only paced.
+  Task<Result<Bytes>> read_stored(disk::SnapshotId id, disk::Address from,
+                                  std::uint64_t length) override;
   Task<Result<Bytes>> read_snapshot(disk::SnapshotId id, disk::Address from,
                                     std::uint64_t length) override;
   Task<Result<std::optional<disk::Extent>>> next_snapshot_extent(disk::SnapshotId id,

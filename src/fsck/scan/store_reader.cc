@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/coro/async.h"
+#include "format/expected_data.h"
 
 namespace plumeria::fsck {
 namespace {
@@ -136,9 +137,15 @@ Task<Result<std::vector<std::uint64_t>>> StoreReader::segments(std::uint64_t fir
   co_return std::vector<std::uint64_t>(found.begin(), found.end());
 }
 
-Task<Result<bool>> StoreReader::has_small_blocks() {
-  CO_TRY(const auto found, co_await segments(format::small_segment, format::small_segment + 1));
-  co_return !found.empty();
+// A replay writes whole blocks, which lengthens their unit.
+Task<Result<bool>> StoreReader::is_stored(disk::Address at) {
+  const auto later = replayed_.lower_bound({raw(at.segment), at.offset / block_size});
+  if (later != replayed_.end() && later->first.segment == raw(at.segment) &&
+      format::unit_start(later->first.offset()) <= at.offset) {
+    co_return true;
+  }
+  CO_TRY(const Bytes byte, co_await disk_.read_stored(disk::SnapshotId::none, at, 1));
+  co_return !byte.empty();
 }
 
 Task<Result<StoreReader::Span>> StoreReader::span_of(std::uint64_t segment) {

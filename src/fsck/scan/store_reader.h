@@ -53,9 +53,8 @@ class StoreReader {
   // All segments in [first, end) that hold something, ascending.
   Task<Result<std::vector<std::uint64_t>>> segments(std::uint64_t first, std::uint64_t end);
 
-  // Whether the region of small blocks exists at all. A hole in it proves nothing, because copying
-  // a store may turn zeros into holes.
-  Task<Result<bool>> has_small_blocks();
+  // Whether the byte lies within its host file or object (disk::VirtualDisk::read_stored()).
+  Task<Result<bool>> is_stored(disk::Address at);
 
   // What a data segment holds, in bytes.
   struct Span {

@@ -89,6 +89,7 @@ class DentryCache {
 
   // For a take-over.
   bool is_any_move_blocked() { return moves_.is_any_blocked(); }
+  void names_are_durable(TimePoint until) { table_.names_are_durable(until); }
   std::vector<SavedDentry> save() const { return table_.save(kernel_.now()); }
   void restore(const SavedDentry& saved) { table_.restore(kernel_.now(), saved); }
 

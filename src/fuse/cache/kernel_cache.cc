@@ -273,6 +273,10 @@ void KernelCache::lost_link(fs::Dentry dentry, fs::InodeNumber inode, bool has_l
   if (has_links) parts_->attributes.lost_link(inode);
 }
 
+void KernelCache::names_are_durable(TimePoint until) {
+  if (is_serving()) parts_->dentries.names_are_durable(until);
+}
+
 void KernelCache::lost_data(fs::InodeNumber inode) {
   if (is_serving()) parts_->pages.discard_soon(inode);
 }

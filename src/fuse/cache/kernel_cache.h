@@ -107,6 +107,7 @@ class KernelCache final : public mount::KernelCache {
   void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
                fs::InodeNumber exchanged) override;
   void lost_link(fs::Dentry dentry, fs::InodeNumber inode, bool has_links) override;
+  void names_are_durable(TimePoint until) override;
   void lost_data(fs::InodeNumber inode) override;
 
  private:

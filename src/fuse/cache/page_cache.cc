@@ -266,7 +266,7 @@ Task<void> PageCache::flush(fs::InodeNumber inode, Range range) {
   if (!planted(Fault::fuse_append_not_invalidated)) co_await invalidate(inode, pages);
 }
 
-Task<void> PageCache::after_write(const Turn& turn, Range where_it_went, SharedBytes bytes) {
+Task<bool> PageCache::after_write(const Turn& turn, Range where_it_went, SharedBytes bytes) {
   const fs::InodeNumber inode = turn.inode();
   const DataRequest& request = turn.request();
   PageGate& gate = gates_[inode];
@@ -279,7 +279,7 @@ Task<void> PageCache::after_write(const Turn& turn, Range where_it_went, SharedB
     gate.disturb();
   }
   std::vector<PageGate::OwnRange> own = gate.invalidate_before_reply(request, where_it_went);
-  if (own.empty()) return {};
+  if (own.empty()) return Task<bool>::ready(true);
   pending_writes_.add(request.unique, inode, where_it_went, std::move(bytes));
   return invalidate_own(inode, std::move(own));
 }
@@ -297,7 +297,7 @@ Task<void> PageCache::wait_for_cut(fs::InodeNumber inode) {
 
 Task<void> PageCache::invalidate_tail(fs::InodeNumber inode, Range range) {
   const PageGate::OwnRange tail{pages_touched(range), /*may_wait_for_reply=*/true};
-  co_await invalidate_own(inode, std::vector(1, tail));
+  (void)co_await invalidate_own(inode, std::vector(1, tail));
   // A reader that has just been given the page looks at the size only afterwards.
   const auto has_read = [&] {
     return !kernel_.in_flight.any(kernel_.now(), Effect::fills_pages, inode, tail.range,
@@ -309,14 +309,15 @@ Task<void> PageCache::invalidate_tail(fs::InodeNumber inode, Range range) {
 Task<void> PageCache::after_failed_write(const Turn& turn) {
   PageGate& gate = gates_[turn.inode()];
   gate.failed(turn.request());
-  return invalidate_own(turn.inode(),
-                        gate.invalidate_before_reply(turn.request(), turn.request().range));
+  auto own = gate.invalidate_before_reply(turn.request(), turn.request().range);
+  (void)co_await invalidate_own(turn.inode(), std::move(own));
 }
 
-Task<void> PageCache::invalidate_own(fs::InodeNumber inode,
+Task<bool> PageCache::invalidate_own(fs::InodeNumber inode,
                                      std::vector<PageGate::OwnRange> ranges) {
   Connection& connection = kernel_.connection;
   settling_.insert(inode);
+  bool has_begun = true;
   for (const auto [range, may_wait_for_reply] : ranges) {
     const std::vector<Range> pages(1, range);
     if (!may_wait_for_reply) {
@@ -335,10 +336,12 @@ Task<void> PageCache::invalidate_own(fs::InodeNumber inode,
       if (!kernel_.is_in_flight(Effect::fills_pages, inode, range)) break;
     }
     if (call->is_done() && call->error() != 0 && call->error() != ENOENT) discard_soon(inode);
+    has_begun &= !call->is_starved();
     co_await wait_for_readers(inode, range);
   }
   settling_.erase(settling_.find(inode));
   changed_.notify_all();
+  co_return has_begun;
 }
 
 Task<void> PageCache::wait_until_settled(fs::InodeNumber inode) {

@@ -49,7 +49,8 @@ class PageCache {
   bool may_have_dirty_pages(fs::InodeNumber inode);
 
   // Between the end of a WRITE and its reply: invalidates the pages that may lack its bytes.
-  Task<void> after_write(const Turn& turn, Range where_it_went, SharedBytes bytes);
+  // False if that could not begin for lack of a thread. The write must then not pass for done.
+  Task<bool> after_write(const Turn& turn, Range where_it_went, SharedBytes bytes);
   // For a direct WRITE, before after_write(): waits until the kernel has cut its pages to a size
   // that was reloaded. Nobody is told the new size meanwhile.
   Task<void> wait_for_cut(fs::InodeNumber inode);
@@ -85,7 +86,7 @@ class PageCache {
                                                    std::vector<Range> ranges);
   Task<void> wait_for_running_reads(fs::InodeNumber inode);
   Task<void> wait_for_revoke(fs::InodeNumber inode);
-  Task<void> invalidate_own(fs::InodeNumber inode, std::vector<PageGate::OwnRange> ranges);
+  Task<bool> invalidate_own(fs::InodeNumber inode, std::vector<PageGate::OwnRange> ranges);
   void note_contention(fs::InodeNumber inode);
   void want_discard(fs::InodeNumber inode);
   Task<void> discard_while_wanted(fs::InodeNumber inode);

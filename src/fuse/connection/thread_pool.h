@@ -42,6 +42,8 @@ class BlockingCall {
   int error() const { return error_; }              // Requires: is_done().
   std::uint32_t thread() const { return thread_; }  // 0: none has taken it yet
   Event& ended() { return ended_; }
+  // Whether it has not begun, because the system refuses a thread.
+  bool is_starved() const { return is_starved_ && !is_done_ && thread_ == 0; }
   // Looks at its thread, and returns for how long all looks have found it asleep without having
   // run in between. A call for which the system refuses a thread counts as asleep.
   Duration asleep_for(TimePoint now);

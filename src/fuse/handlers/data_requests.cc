@@ -282,11 +282,16 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
     co_return replies_.failed(request, written.error());
   }
   const Range where = Range::of(written->offset, written->written);
-  co_await cache_.pages.after_write(turn, where, bytes);
+  const bool is_visible = co_await cache_.pages.after_write(turn, where, bytes);
   cache_.pages.pending_writes().remove(request.unique);
   const bool may_overshoot = written->offset < in.offset || cache_.sizes.revokes() != revokes;
   if (may_overshoot && is_direct(in) && appends(in)) co_await before_overshoot(turn);
   if (written->offset != in.offset) cache_.sizes.misplaced_append(inode);
+  if (!is_visible) {
+    if (is_direct(in)) attributes_.direct_write_failed(request, in);
+    const char* const why = "the system refuses the daemon a thread to invalidate written pages";
+    co_return replies_.failed(request, fail_because(Errc::io, why).value());
+  }
   cache_.sizes.will_be_at_least(request, in.offset + written->written);
   replies_.with(request, fuse_write_out{.size = static_cast<std::uint32_t>(written->written)});
 }

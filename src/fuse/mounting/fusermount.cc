@@ -15,6 +15,8 @@
 #include <cstring>
 #include <vector>
 
+#include "os/process/this_process.h"
+
 namespace plumeria::fuse {
 namespace {
 
@@ -53,6 +55,7 @@ Status run_fusermount(std::vector<std::string> arguments, int socket) {
                         absl::StrCat("without root it needs fusermount3, of the package fuse3: ",
                                      std::strerror(error)));
   }
+  os::drop_oom_protection(child);
   const std::string said(absl::StripAsciiWhitespace(read_to_end(messages)));
   int status = 0;
   // If SIGCHLD is ignored there is no status, and silence means success.

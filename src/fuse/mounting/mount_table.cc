@@ -35,6 +35,7 @@
 #include "os/net/local_sockets.h"
 #include "os/process/child_call.h"
 #include "os/process/pidfd.h"
+#include "os/process/this_process.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -218,6 +219,7 @@ int unmount_within(const std::string& path, bool lazily, Duration timeout) {
     ::close_range(0, ~0u, 0);  // A reader of the command's output must not wait for this child.
     ::_exit(unmount(path, lazily));
   }
+  os::drop_oom_protection(child);
   const os::FileDescriptor process = os::open_pidfd(child);
   for (; process && !os::wait_for_end(process, timeout); timeout = 100ms) {
     if (mounts_there() < before) return 0;

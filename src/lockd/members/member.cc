@@ -78,6 +78,7 @@ struct Member::State {
   lock::SeenPosition seen;
 
   std::uint64_t membership_version = 0;
+  bool knows_revocations = false;
   lock::MembershipList membership_list;  // the pages that have come of a newer one
   Epoch membership_epoch{};
 
@@ -167,6 +168,7 @@ void Member::State::adopt(Epoch epoch, std::uint64_t recoveries) {
   membership_version = membership_list.version;
   groups.set_program_deadline(membership_list.program_deadline);
   transport.set_revoked(membership_list.revoked);
+  knows_revocations = true;
   absl::btree_set<LeaseNumber> alive;
   for (const lock::MembershipList::Lease& one : membership_list.leases) {
     alive.insert(one.lease);
@@ -345,6 +347,8 @@ Task<Status> Member::taken_in(Duration timeout) {
   if (why.empty()) why = "it does not answer";
   co_return fail(Errc::unavailable, absl::StrCat("lock service: ", why));
 }
+
+bool Member::knows_revocations() const { return state_->knows_revocations; }
 
 Task<Status> Member::leave() {
   State& s = *state_;

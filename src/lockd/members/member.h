@@ -54,6 +54,8 @@ class Member {
   // coordinator does not answer; the groups then move once it notices that the member is gone.
   Task<Status> leave();
 
+  // Whether a coordinator has ever sent the list of revoked certificates.
+  bool knows_revocations() const;
   MemberStatus status() const;
   // Lists only the locks in this member's groups.
   ListPage program_locks(const ListQuestion& question) const;

@@ -40,6 +40,9 @@ Task<void> Poller::watch_pool() {
     co_await sleep_for(world_, stats::report_interval);
     const Result<lockd::Sighting> seen = co_await lockd::read_view(disk_);
     if (seen) overview_->saw_pool(world_.clock.now());
+    if (!seen && seen.error().code == Errc::not_a_store && on_store_gone_) {
+      on_store_gone_(seen.error());
+    }
   }
 }
 

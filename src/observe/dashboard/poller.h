@@ -28,6 +28,11 @@ class Poller {
   // Fails if the store does not answer now, because its name may be wrong. Later outages are shown.
   // `is_disk_apart`: the disk is not reached through the coordinator, and may be away by itself.
   Task<Status> start(bool is_disk_apart);
+  // `handler` is called, perhaps repeatedly, if the pool has another store of this name now, or none.
+  void on_store_gone(std::function<void(const Error&)> handler) {
+    on_store_gone_ = std::move(handler);
+  }
+
   // See Overview::to_json_text(). Requires: start() has succeeded.
   std::string state() const {
     return overview_->to_json_text(world_.clock.now(), world_.clock.wall());
@@ -42,6 +47,7 @@ class Poller {
   const World world_;
   disk::VirtualDisk& disk_;
   const FetchView fetch_view_;
+  std::function<void(const Error&)> on_store_gone_;
   std::optional<Overview> overview_;
   Duration listing_took_{};
   TaskScope tasks_;

@@ -91,6 +91,8 @@ struct AsioTransport::State final : public ConnectionOwner,
     std::uint64_t attempts = 0;  // counts attempts to connect; identifies the current one
     Duration retry{};
     std::string last_error;
+    std::string last_end;  // the message about the end of its previous connection
+    TimePoint last_end_at{};
     Failure last_failure;
     bool is_foreign = false;     // the last answer came from an incompatible server
     std::uint64_t identity = 0;  // of the store that it served at first contact
@@ -127,7 +129,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   std::shared_ptr<Connection> new_connection(PeerId peer, Socket socket, const std::string& server);
   void disconnect(PeerId peer, std::string_view reason);
   void report_incompatible(Peer& client, Connection& connection);
-  void log_end(const Peer& peer, const Connection& connection, const Error& reason);
+  void log_end(Peer& peer, const Connection& connection, const Error& reason);
 
   void begin_attempt(PeerId peer);
   void try_endpoints(PeerId peer, std::uint64_t attempt,
@@ -522,8 +524,7 @@ void AsioTransport::State::message(Connection& connection, Channel channel, Byte
   if (handler) (*handler)(connection.peer(), head, std::move(payload));
 }
 
-void AsioTransport::State::log_end(const Peer& peer, const Connection& connection,
-                                   const Error& reason) {
+void AsioTransport::State::log_end(Peer& peer, const Connection& connection, const Error& reason) {
   const bool is_accepted = peer.address.empty(), was_established = connection.is_established();
   std::string text = absl::StrCat("connection with ", peer.description, " ended: ", reason.what);
   // Commands that query a local daemon disconnect as soon as they have their answer.
@@ -534,6 +535,12 @@ void AsioTransport::State::log_end(const Peer& peer, const Connection& connectio
   const Severity severity =
       reason.code == Errc::unavailable && was_established ? Severity::info : Severity::warning;
   const bool is_known = peer.who.certificate != CertificateId::none && peer.who.may(Right::write);
+  // During an outage a client ends its connection again and again, for the same reason.
+  constexpr Duration same_outage_within = 30s;
+  const bool is_soon =
+      executor.now() - std::exchange(peer.last_end_at, executor.now()) < same_outage_within;
+  const bool is_repeated = std::exchange(peer.last_end, text) == text && is_soon;
+  if (is_repeated && connection.ending() != Connection::Ending::by_peer) return log_debug(text);
   if (!is_accepted || (was_established && is_known)) return log_line(severity, text);
   (was_established ? clients_log : strangers_log).line(executor.now(), severity, std::move(text));
 }

@@ -10,6 +10,7 @@
 #include <csignal>
 
 #include "os/file/host_file.h"
+#include "os/process/this_process.h"
 
 namespace plumeria::os {
 namespace {
@@ -49,6 +50,7 @@ std::optional<std::string> call_in_child(const std::function<std::string()>& cal
   if (child == 0) answer_and_exit(call, ends[1]);
   ::close(ends[1]);
   if (child < 0) return std::nullopt;
+  drop_oom_protection(child);
   std::optional<std::string> answer = read_until_closed(from_child.get(), timeout);
   if (!answer) ::kill(child, SIGKILL);
   // Even a killed child stays for as long as a FUSE daemon keeps its request.

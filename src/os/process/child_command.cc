@@ -13,6 +13,7 @@
 #include <string_view>
 
 #include "os/process/pidfd.h"
+#include "os/process/this_process.h"
 
 namespace plumeria::os {
 namespace {
@@ -75,6 +76,7 @@ Status ChildCommand::start(const std::vector<std::string>& words,
   pid_ = ::fork();
   if (pid_ == 0) become(word_pointers.data(), variable_pointers.data(), parent);
   if (pid_ < 0) return fail_because(Errc::io, absl::StrCat(words[0], ": ", std::strerror(errno)));
+  drop_oom_protection(pid_);
   descriptor_ = ::pidfd_open(pid_, 0);
   if (descriptor_ < 0) {
     signal(SIGKILL);

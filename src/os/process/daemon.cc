@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
@@ -29,24 +30,53 @@
 #include "base/log/log.h"
 #include "os/file/host_file.h"
 #include "os/file/host_path.h"
+#include "os/process/log_writer.h"
+#include "os/process/this_process.h"
 
 namespace plumeria::os {
 namespace {
 
-// A message may quote a peer, which must not be able to add lines of its own to the log.
-void to_spdlog(Severity severity, std::string_view message) {
-  std::string text(message);
-  std::ranges::replace_if(text, absl::ascii_iscntrl, '?');
+spdlog::level::level_enum level_of(Severity severity) {
   switch (severity) {
     case Severity::debug:
-      return spdlog::debug("{}", text);
+      return spdlog::level::debug;
     case Severity::info:
-      return spdlog::info("{}", text);
+      return spdlog::level::info;
     case Severity::warning:
-      return spdlog::warn("{}", text);
+      return spdlog::level::warn;
     case Severity::error:
-      return spdlog::error("{}", text);
+      break;
   }
+  return spdlog::level::err;
+}
+
+void write_line(spdlog::logger& logger, const LogWriter::Line& line) {
+  logger.log(line.time, {}, level_of(line.severity), line.text);
+}
+
+// Set once the daemon is ready, because it forks until then. It is never freed, since other threads
+// may log until the process ends.
+std::atomic<LogWriter*> log_writer = nullptr;
+int log_writer_depth = 0;  // fork_depth() of its process
+
+// A message may quote a peer, which must not be able to add lines of its own to the log.
+void to_spdlog(Severity severity, std::string_view message) {
+  if (!spdlog::should_log(level_of(severity))) return;
+  LogWriter::Line line{std::chrono::system_clock::now(), severity, std::string(message)};
+  std::ranges::replace_if(line.text, absl::ascii_iscntrl, '?');
+  LogWriter* const writer = log_writer;
+  if (writer == nullptr) return write_line(*spdlog::default_logger_raw(), line);
+  if (fork_depth() == log_writer_depth) writer->add(std::move(line));
+}
+
+// Without a thread the callers go on writing their lines themselves.
+void start_log_writer() {
+  if (log_writer != nullptr) return;
+  auto writer = LogWriter::start([logger = spdlog::default_logger()](const LogWriter::Line& line) {
+    write_line(*logger, line);
+  });
+  log_writer_depth = fork_depth();
+  if (writer) log_writer = writer->release();
 }
 
 // Standard error is the log, so that lines of libraries and a failed CHECK are in it as well.
@@ -210,7 +240,7 @@ void take_priority(std::optional<int> nice) {
 void avoid_oom_killer() {
   const char* const path = "/proc/self/oom_score_adj";
   int present = 0;
-  if (std::ifstream(path) >> present && present == 0) std::ofstream(path) << -999;
+  if (std::ifstream(path) >> present && present == 0) std::ofstream(path) << daemon_oom_score_adj;
 }
 
 // Otherwise the daemon would be stopped with the login session that has started it. A line is
@@ -412,6 +442,7 @@ void Daemon::take_pid_file() {
 void Daemon::ready(std::string_view message) {
   attempts_ = 0;
   if (!is_ready_) detach();
+  start_log_writer();
   if (!message.empty()) log_info(message);
   tell(EXIT_SUCCESS, message);
 }

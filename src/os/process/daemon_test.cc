@@ -4,8 +4,11 @@
 #include <syslog.h>
 
 #include <cstdlib>
+#include <future>
+#include <vector>
 
 #include "base/check.h"
+#include "os/process/log_writer.h"
 
 namespace plumeria::os {
 namespace {
@@ -20,6 +23,22 @@ TEST(DaemonDeathTest, FailedCheckReachesSyslog) {
     CHECK(false);
   };
   EXPECT_DEATH(fail_as_daemon(), "daemon_test: plumeria: CHECK failed");
+}
+
+TEST(LogWriter, ABlockedLogDropsLinesAndSaysSo) {
+  std::promise<void> unblocked, has_counted;
+  const std::shared_future<void> may_write = unblocked.get_future();
+  std::vector<std::string> lines;
+  const auto writer = LogWriter::start([&](const LogWriter::Line& line) {
+                        may_write.wait();
+                        lines.push_back(line.text);
+                        if (line.text != "x") has_counted.set_value();
+                      }).value();
+  for (std::size_t i = 0; i < LogWriter::queued_lines_max + 7; ++i) writer->add({.text = "x"});
+  unblocked.set_value();
+  has_counted.get_future().wait();
+  EXPECT_EQ(lines.size(), LogWriter::queued_lines_max + 1);
+  EXPECT_EQ(lines.back(), "7 messages were dropped, because this log was blocked");
 }
 
 }  // namespace

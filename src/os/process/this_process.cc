@@ -62,6 +62,12 @@ std::string read_line() {
   return line;
 }
 
+void drop_oom_protection(int child) {
+  const std::string path = absl::StrCat("/proc/", child, "/oom_score_adj");
+  int present = 0;
+  if (std::ifstream(path) >> present && present == daemon_oom_score_adj) std::ofstream(path) << 0;
+}
+
 void raise_open_files_max() {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == limit.rlim_max) return;

@@ -144,10 +144,9 @@ Status make_anew(const std::string& store, std::vector<std::string> directories,
       directories.insert(directories.begin(), snapshot + "/segments");
     }
   }
-  tell(
-      Salvaged::lost,
-      absl::StrCat("whatever lay in ", directories.back(), " and ", directories.size() - 1,
-                   " more missing directories; unless they were empty, large files read as zeros"));
+  tell(Salvaged::lost,
+       absl::StrCat("whatever lay in ", directories.back(), " and ", directories.size() - 1,
+                    " more missing directories; unless they were empty, large files lack data"));
   for (const std::string& dir : directories) {
     TRY_STATUS(os::make_directory(dir));
     TRY_STATUS(os::sync_directory(dir + "/.."));
@@ -202,6 +201,7 @@ Result<ControlFiles> ControlFiles::open(std::string path, bool read_only, const 
   store.path_ = std::move(path);
   TRY_STATUS(store.read_identity());
   TRY_STATUS(store.lock(read_only));
+  if (salvage && !read_only) TRY_STATUS(store.replace_damaged_state(salvage));
   for (const char* name : {"state", "leases", "registers"}) {
     const std::string file = absl::StrCat(store.path_, "/", name);
     if (::access(file.c_str(), F_OK) != 0 && errno == ENOENT) {
@@ -228,7 +228,7 @@ Result<ControlFiles> ControlFiles::open_for_snapshots(std::string path) {
   TRY(const std::vector<std::string> missing, store.missing_directories());
   if (!missing.empty())
     log_warning(missing.front() +
-                " is missing; `plumeria fsck --snapshot` names the files that read as zeros");
+                " is missing; `plumeria fsck --snapshot` names the files that lack data");
   if (!store.read_state(/*read_only=*/true)) store.was_clean_ = false;
   return store;
 }
@@ -343,6 +343,18 @@ Status ControlFiles::read_state(bool read_only) {
   if (!reader.finished()) return fail(Errc::corrupt, state.path());
   if (state.one_slot_damaged()) half_damaged_ = state.path();
   state_ = std::move(state);
+  return {};
+}
+
+// Incarnations must only grow. No store is opened more than once a second, so the time is above all
+// of them. An unclean state merely makes the logs be replayed.
+Status ControlFiles::replace_damaged_state(const Salvage& tell) {
+  const Status read = read_state(/*read_only=*/true);
+  const Errc code = read ? Errc::exist : read.error().code;
+  if (code != Errc::corrupt && code != Errc::no_entry && code != Errc::io) return {};
+  tell(Salvaged::repaired, absl::StrCat(path_, "/state was damaged or missing, and is made anew"));
+  const auto now = static_cast<std::uint64_t>(::time(nullptr));
+  TRY_STATUS(SlotFile::create(path_, "state", encode_state(now, /*clean=*/false), 1));
   return {};
 }
 

@@ -66,8 +66,8 @@ class ControlFiles {
   // out not to be needed.
   static void unmake(const std::string& path);
   // Checks the identity, takes the lock and reads everything. For errors see
-  // DirectoryStore::open(). With `salvage`, missing directories of data segments are recreated and
-  // reported to it.
+  // DirectoryStore::open(). With `salvage`, missing directories of data segments and a damaged
+  // `state` are made anew, and reported to it.
   static Result<ControlFiles> open(std::string path, bool read_only, const Salvage& salvage = {});
   // Opens for reading, without leases and registers. A damaged state counts as unclean.
   static Result<ControlFiles> open_for_snapshots(std::string path);
@@ -108,6 +108,7 @@ class ControlFiles {
   Status lock(bool read_only);
   Status read_identity();
   Status read_state(bool read_only);
+  Status replace_damaged_state(const Salvage& tell);
   Status read_leases(bool read_only);
   Status read_registers(bool read_only);
   // A missing directory would otherwise look like segments that were never written.

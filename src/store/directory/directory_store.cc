@@ -22,6 +22,7 @@
 #include "base/number.h"
 #include "disk/lacking.h"
 #include "disk/unreadable.h"
+#include "format/expected_data.h"
 #include "format/layout.h"
 #include "store/directory/directory_store_state.h"
 
@@ -250,6 +251,49 @@ Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
     return std::move(bytes);
   };
   Task<Result<Bytes>> reading = state_->pool.run(std::move(read_rest));
+  co_return co_await reading;
+}
+
+// The host is asked for the length, because somebody may have cut a file that is open here. A
+// snapshot does not record where a file ended, so the zeros that it keeps count as stored. So does
+// all from the unit on in which overflow files begin.
+Result<std::uint64_t> DirectoryStore::State::stored_length(disk::SnapshotId id, Address from,
+                                                           std::uint64_t length) {
+  using Kind = SnapshotFiles::Source::Kind;
+  const std::uint64_t end = std::min(end_of(from, length), format::unit_start(overflow.reach()));
+  for (std::uint64_t at = from.offset; at < end;) {
+    SnapshotFiles::Source source;
+    source.kind = Kind::present;
+    source.place = at;
+    if (id != disk::SnapshotId::none) source = snapshots.where(id, from.segment, at);
+    const std::uint64_t wanted = std::min(source.end, end) - at;
+    std::uint64_t file_length = source.place + wanted;
+    if (source.kind == Kind::present) {
+      TRY(const SegmentFilePointer file, find(from.segment));
+      struct stat found{};
+      if (file && ::fstat(file->file.get(), &found) != 0) {
+        return fail(os::host_error(errno, "stat", file->path));
+      }
+      file_length = static_cast<std::uint64_t>(found.st_size);
+    } else if (source.kind == Kind::whole || source.kind == Kind::data) {
+      TRY(file_length,
+          os::length_of(source.kind == Kind::data ? source.snapshot->data_path()
+                                                  : source.snapshot->whole_path(from.segment)));
+    }
+    const std::uint64_t there = std::max(file_length, source.place) - source.place;
+    if (there < wanted) return at + there - from.offset;
+    at += wanted;
+  }
+  return length;
+}
+
+Task<Result<Bytes>> DirectoryStore::read_stored(disk::SnapshotId id, Address from,
+                                                std::uint64_t length) {
+  const bool is_live = id == disk::SnapshotId::none;
+  if (!is_live && !state_->snapshots.find(id)) co_return fail(state_->no_snapshot(id));
+  CO_TRY(const std::uint64_t stored, state_->stored_length(id, from, length));
+  if (stored == 0) co_return Bytes();
+  Task<Result<Bytes>> reading = is_live ? read(from, stored) : read_snapshot(id, from, stored);
   co_return co_await reading;
 }
 

@@ -119,6 +119,8 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
   std::map<disk::LeaseNumber, disk::LateChanges> late_changes() const;
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override;
+  Task<Result<Bytes>> read_stored(disk::SnapshotId id, disk::Address from,
+                                  std::uint64_t length) override;
   Task<Status> write(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
                      disk::Durability durability) override;
   Task<Status> discard(disk::Address from, std::uint64_t length, disk::LeaseNumber lease) override;

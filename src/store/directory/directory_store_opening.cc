@@ -73,7 +73,14 @@ Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
                                   : ControlFiles::open(path, options.read_only, options.salvage));
   std::unique_ptr<HistoryFile> history;
   if (!options.read_only) {
-    TRY(history, HistoryFile::read(path));
+    auto found = HistoryFile::read(path);
+    if (!found && found.error().code == Errc::io && options.salvage) {
+      options.salvage(Salvaged::repaired,
+                      found.error().what + ": removed; mounts that still wait must be unmounted");
+      (void)::unlink((path + "/history").c_str());
+      found = HistoryFile::read(path);
+    }
+    TRY(history, std::move(found));
   }
   if (previous != nullptr && directory.identity() != previous->directory.identity()) {
     return fail(Errc::stale, absl::StrCat(path, " holds another store now"));

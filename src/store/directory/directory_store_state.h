@@ -185,6 +185,8 @@ struct DirectoryStore::State {
   // The caller discards the part that lies in the segment's own file.
   Task<Status> discard_overflow(DirectoryStore& store, Address from, std::uint64_t end,
                                 LeaseNumber lease);
+  // How many of these bytes lie within their host files, now or in a snapshot.
+  Result<std::uint64_t> stored_length(disk::SnapshotId id, Address from, std::uint64_t length);
   static Task<Result<Bytes>> read_runs(DirectoryStore& store, disk::SnapshotId id, Runs runs,
                                        std::uint64_t from, std::uint64_t length);
   static Task<Result<std::optional<Extent>>> first_extent(DirectoryStore& store,

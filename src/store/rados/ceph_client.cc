@@ -2,6 +2,7 @@
 
 #include <absl/strings/ascii.h>
 #include <absl/strings/match.h>
+#include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
 #include <netdb.h>
@@ -27,7 +28,7 @@ namespace {
 constexpr int blocklisted = -ESHUTDOWN;
 constexpr int old_snapshot_context = -ERESTART;
 
-// Of a KnownAccess, besides the cluster's id, the monitors and the key.
+// Of a KnownAccess, besides the ids of the cluster and the pool, the monitors and the key.
 constexpr const char* known_options[] = {"auth_client_required",
                                          "ms_client_mode",
                                          "ms_mon_client_mode",
@@ -105,6 +106,10 @@ Result<SharedClient> CephClient::configure(RadosUrl url, const CephOptions& opti
   if (known.empty()) TRY_STATUS(read);
   client->configured_key_ = client->setting("key");
   for (const auto& [name, value] : known) {
+    if (std::int64_t id = 0; name == "pool_id" && absl::SimpleAtoi(value, &id)) {
+      client->known_pool_ = id;
+      continue;
+    }
     // The configuration may name a new place for the key.
     if (read && (name == "keyring" || name == "keyfile")) continue;
     (void)client->cluster_.conf_set(name.c_str(), value.c_str());
@@ -159,14 +164,14 @@ Result<SharedClient> CephClient::connect_with_either_key(const RadosUrl& url,
 Result<SharedClient> CephClient::connect_successor() {
   TRY(const SharedClient other, reconnect(url_, options_, known_access()));
   TRY_STATUS(other->open_pools_of(*this));
-  if (other->pool_.get_id() == pool_.get_id()) return other;
-  return fail_because(Errc::not_a_store, url_.text() + ": another pool has that name now");
+  return other;
 }
 
 KnownAccess CephClient::known_access() {
   KnownAccess known;
   for (const char* name : known_options) known[name] = setting(name);
   (void)cluster_.cluster_fsid(&known["fsid"]);
+  known["pool_id"] = absl::StrCat(pool_.get_id());
   if (!secret_.value_or("").empty()) known["key"] = *secret_;
   refresh_monitors().wait_for(1s);
   const std::lock_guard lock(mutex_);
@@ -356,9 +361,13 @@ Status CephClient::connect() {
 }
 
 Status CephClient::open_pool() {
-  if (const int code = cluster_.ioctx_create(url_.pool.c_str(), pool_); code < 0) {
-    return fail(monitor_error(code, "open the pool"));
+  if (known_pool_) (void)cluster_.wait_for_latest_osdmap();  // Only a search by name does that.
+  const int code = known_pool_ ? cluster_.ioctx_create2(*known_pool_, pool_)
+                               : cluster_.ioctx_create(url_.pool.c_str(), pool_);
+  if (code == -ENOENT && known_pool_) {
+    return fail_because(Errc::not_a_store, url_.text() + ": the pool has been deleted");
   }
+  if (code < 0) return fail(monitor_error(code, "open the pool"));
   confine(pool_);
   address_ = cluster_.get_addrs();
   had_own_address_ = is_own_address(ip_address());

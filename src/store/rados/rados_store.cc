@@ -450,7 +450,7 @@ class Connecting {
   // Blocks.
   Result<SharedClient> run() {
     TRY(const SharedClient client, options_.inherited.empty() ? connect() : connect_as_heir());
-    TRY_STATUS(check_pool(*client));
+    if (!client->knows_pool()) TRY_STATUS(check_pool(*client));
     TRY_STATUS(client->open_pool());
     wait_for("the OSDs", "`ceph health detail` shows what is down; also check the network");
     const int code = client->pool().stat(trial_object, nullptr, nullptr);

@@ -217,7 +217,11 @@ class Errors(harness.Case):
         for command in commands:
             self.fails(4, f"{store}|format 7|up to 4", *command)
         (store / "store").write_bytes(identity)
-        for name in ("state", "leases", "registers", "registers/view", "segments"):
+        (store / "state").unlink()
+        for command in commands[:3]:
+            self.fails(4, f"{store}/state", *command)
+        self.assertEqual(run(PLUMERIA, "fsck", "--repair", store, check=False).returncode, 6)
+        for name in ("leases", "registers", "registers/view", "segments"):
             os.rename(store / name, self.world.directory / "aside")
             for command in (*commands[:3], ["fsck", "--repair", store]):
                 self.fails(4, f"{store}/{name}", *command)

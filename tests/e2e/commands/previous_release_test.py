@@ -20,10 +20,13 @@ class PreviousRelease(harness.Case):
     def setUpClass(cls):
         cls.previous = earlier.program(COMMIT)
 
-    def start(self, maker):
-        """Version 1.0 serves the store that `maker` makes. Both versions work in "tree"."""
-        with earlier.running(maker):
-            self.store = self.world.mkfs("store", "--log-size", "8M", "--lease", 10)
+    def old_store(self):
+        with earlier.running(self.previous):
+            return self.world.mkfs("store", "--log-size", "8M", "--lease", 10)
+
+    def start(self):
+        """Version 1.0 makes and serves a store. Both versions work in "tree"."""
+        self.store = self.old_store()
         with earlier.running(self.previous):
             self.server = self.world.serve(self.store)
             self.old = self.world.mount(self.server, "old")
@@ -77,7 +80,7 @@ class PreviousRelease(harness.Case):
         self.world.fsck(self.store)
 
     def test_its_store_is_upgraded_only_on_request(self):
-        self.start(maker=self.previous)
+        self.start()
         self.assertRefused(4, "--take-over", "quota", "show", self.old.path)
         self.assertRefused(3, "too old: the coordinator", "upgrade", self.new.path)
         self.replace_server()
@@ -87,13 +90,11 @@ class PreviousRelease(harness.Case):
         run(PLUMERIA, "upgrade", self.new.path)
         self.check_quotas_work_and_shut_it_out()
 
-    def test_it_uses_a_new_store_until_the_first_quota(self):
-        self.start(maker=PLUMERIA)
-        self.assertNoQuota(3, "too old: the coordinator")
-        self.replace_server()
-        self.assertNoQuota(3, "too old: the mount .*/old")
-        self.old.take_over()
-        self.check_quotas_work_and_shut_it_out()
+    def test_it_refuses_a_new_store(self):
+        """It would make holes in data that the inodes expect."""
+        done = run(self.previous, "fsck", self.world.mkfs(), "--repair", check=False)
+        self.assertEqual(done.returncode, 4, done.stderr)
+        self.assertIn("features", done.stderr)
 
     def test_its_coordinator_brings_no_foreign_process_id(self):
         with earlier.running(self.previous):
@@ -105,13 +106,13 @@ class PreviousRelease(harness.Case):
                          [0, holder.process.pid])
 
     def test_a_scrub_keeps_a_snapshot_that_it_has_let_a_user_make(self):
-        store, name = self.world.mkfs(), "scrub-2001-02-03-040506"
+        store, name = self.old_store(), "scrub-2001-02-03-040506"
         run(self.previous, "snapshot", "create", store, name)
         run(PLUMERIA, "scrub", store)
         self.assertIn(name, run(PLUMERIA, "snapshot", "list", store).stdout)
 
     def test_it_replays_the_log_of_this_version(self):
-        self.start(maker=PLUMERIA)
+        self.start()
         self.new.kill()
         for load in self.loads:
             load.stop()

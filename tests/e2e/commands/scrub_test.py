@@ -56,7 +56,7 @@ class Scrub(ScrubCase):
         for name in names:
             result = self.scrub(name)
             self.assertEqual(result.pop("findings"),
-                             {"unreadable": [], "damaged": [], "doubtful": []})
+                             {"unreadable": [], "damaged": []})
             self.assertEqual((result["files"], result["bytes"]), (2, 3 * MIB + 2 * PAGE))
         self.assertEqual(self.snapshots(names[0]), ["scrub-mine"])
         for name in names:
@@ -190,7 +190,7 @@ class Host(ScrubCase):
         mount.umount()
         segment, = store.glob("segments/*/8*")
         segment.unlink()
-        self.assertIn("(/large)", self.scrub(store, code=8)["findings"]["doubtful"][0])
+        self.assertEqual(self.unreadable(store), [("/large", (0, MIB))])
         segment.symlink_to(segment.name)
         (store / "registers/scrub").write_bytes(b"The last result is lost too.")
         mount = self.world.mount(store, "m")

@@ -15,8 +15,8 @@ TARGET, VALUE = "x" * 4000, b"v" * 10_000
 
 
 class Versions(harness.Case):
-    def older_store(self):
-        store = self.world.mkfs("store", "--log-size", "1M")
+    def older_store(self, name="store"):
+        store = self.world.mkfs(name, "--log-size", "1M")
         for segment in (0, 5):
             path = store / f"segments/regions/{segment:016x}"
             block = bytearray(path.read_bytes()[:4096])
@@ -65,6 +65,29 @@ class Versions(harness.Case):
         for one in (store, copy):
             self.world.fsck(one)
             os.symlink(TARGET, self.world.mount(one, f"{one.name}.mount") / "second link")
+
+    def test_an_upgrade_makes_the_losses_of_older_files_give_errors(self):
+        for way in ("unused", "embedded", "served"):
+            store = self.older_store(way)
+            server = self.world.serve(store) if way == "served" else None
+            mount = self.world.mount(server or store, f"{way}.before")
+            os.mkdir(mount / "d")
+            for name, size in (("small", 9000), ("large", 5 << 20)):
+                (mount / "d" / name).write_bytes(os.urandom(size))
+            self.assertIn("until `plumeria upgrade`", run(PLUMERIA, "scrub", mount.path).stdout)
+            if way == "unused":
+                mount.umount()
+            run(PLUMERIA, "upgrade", store if way == "unused" else mount.path)
+            if way != "unused":
+                mount.umount()
+            if server:
+                server.stop()
+            self.assertNotIn("upgrade", run(PLUMERIA, "scrub", store).stdout)
+            for lost in (*store.glob("segments/*/8*"), store / f"segments/regions/{4:016x}"):
+                lost.unlink()
+            mount = self.world.mount(store, f"{way}.after")
+            for name in ("small", "large"):
+                self.assertErrno(errno.EIO, (mount / "d" / name).read_bytes)
 
     def test_a_store_with_a_later_feature_is_refused(self):
         store = self.world.mkfs("store", "--log-size", "1M")

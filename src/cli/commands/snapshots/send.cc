@@ -60,20 +60,13 @@ Result<Exit> send_snapshot(SendArguments& arguments, Invocation& invocation) {
   backup::SendOptions options{.name = arguments.name, .since = arguments.since};
   options.progress = [&meter](std::uint64_t bytes) { meter.show(bytes); };
   options.is_forced = arguments.force;
-  std::string doubt;
-  options.on_doubt = [&doubt](const std::string& text) -> Status {
-    doubt = text;
-    return fail_because(Errc::corrupt, text);
-  };
   OutputSink sink(runtime.pool);
   const Status sent =
       runtime.run(backup::send(runtime.world(), store->disk(), sink, std::move(options)));
   meter.finish();
   (void)runtime.run(store->close(/*has_failed=*/!sent));
-  if (sent) return Exit::ok;
-  if (doubt.empty()) return fail(sent.error());
-  complain(doubt);
-  return Exit::doubtful;
+  TRY_STATUS(sent);
+  return Exit::ok;
 }
 
 }  // namespace

@@ -29,19 +29,15 @@ std::string summary(const fsck::Report& report) {
                       " logs with records, which change ", report.replayed_blocks, " blocks");
 }
 
-bool is_doubtful(const fsck::Report& report) {
-  return report.is_clean() && report.doubt_count > 0 && !report.lacks_exemptions;
-}
-
 std::string verdict(const fsck::Report& report) {
-  if (is_doubtful(report)) return absl::StrCat(report.doubt_count, " doubtful");
-  return report.is_clean() ? "clean" : absl::StrCat(report.problem_count, " damaged");
+  if (report.problem_count > 0) return absl::StrCat(report.problem_count, " damaged");
+  return report.is_clean() ? "clean" : absl::StrCat(report.unreadable.size(), " unreadable");
 }
 
 Exit print_verdict(const fsck::Report& report, const std::string& what) {
   print(absl::StrCat(what, ": ", verdict(report), "\n"));
-  if (is_doubtful(report)) return Exit::doubtful;
-  return report.is_clean() ? Exit::ok : Exit::damaged;
+  if (report.problem_count > 0) return Exit::damaged;
+  return report.is_clean() ? Exit::ok : Exit::missing;
 }
 
 class Fsck {
@@ -112,7 +108,7 @@ class Fsck {
                   half_damaged.c_str());
     }
     print(findings_text("damaged", report->problems, report->problem_count));
-    print(findings_text("doubtful", report->doubts, report->doubt_count));
+    print(unreadable_text(*report));
     print(findings_text("unused", report->leaks, report->leak_count));
     std::printf("%s\n", summary(*report).c_str());
     return report;
@@ -205,7 +201,7 @@ void add_fsck(Command parent) {
       "…\"\n"
       "is a value of which there is another one. Logs that were not replayed are taken into "
       "account.\n"
-      "\"doubtful: …\" names a file whose data seem to be missing; compare it with a backup.\n"
+      "\"unreadable: …\" names a file whose data are missing; replace it from a backup.\n"
       "With --repair: \"repaired: …\" was put right, \"lost: …\" is missing now. Exit code 6 if "
       "anything\n"
       "was changed and the store is whole again. Copy the store first: what is lost is gone.\n"

@@ -23,20 +23,11 @@ struct ScrubArguments {
   Duration timeout = 60s;
 };
 
-std::string unreadable_text(std::uint64_t inode, const fsck::UnreadableFile& file) {
-  const std::string ranges = absl::StrJoin(file.ranges, ", ", [](std::string* to, disk::Extent at) {
-    absl::StrAppend(to, at.offset, "-", at.offset + at.length - 1);
-  });
-  return absl::StrCat("unreadable: inode ", inode, " (", absl::Utf8SafeCEscape(file.path),
-                      "): ", ranges.empty() ? "" : "bytes " + ranges + ": ", file.reason, "\n");
-}
-
 std::string scrub_text(const access::ScrubOutcome& outcome, const std::string& store) {
   const fsck::Report& report = outcome.report;
   const admin::ScrubResult& result = outcome.result;
-  std::string text = findings_text("damaged", report.problems, report.problem_count) +
-                     findings_text("doubtful", report.doubts, report.doubt_count);
-  for (const auto& [inode, file] : report.unreadable) text += unreadable_text(inode, file);
+  const std::string text =
+      findings_text("damaged", report.problems, report.problem_count) + unreadable_text(report);
   const std::string data = result.bytes
                                ? short_bytes(static_cast<double>(*result.bytes)) + " of data read"
                                : "their data are left to Ceph's deep scrub, or to --data";
@@ -48,7 +39,6 @@ std::string scrub_text(const access::ScrubOutcome& outcome, const std::string& s
 void put_findings(json::Coder to, const fsck::Report& report) {
   to.make_object();
   to.put("damaged", report.problems);
-  to.put("doubtful", report.doubts);
   const std::vector files(report.unreadable.begin(), report.unreadable.end());
   to.member("unreadable").put_each(files, [](json::Coder one, const auto& entry) {
     one.put("inode", entry.first);
@@ -80,8 +70,7 @@ Result<Exit> run_scrub(ScrubArguments& arguments, Invocation& invocation) {
   }
   const Exit exit =
       outcome.snapshot_deleted ? Exit::ok : complain(outcome.snapshot_deleted.error());
-  if (outcome.result.unreadable + outcome.result.damaged > 0) return Exit::damaged;
-  return outcome.result.doubtful > 0 ? Exit::doubtful : exit;
+  return outcome.report.is_clean() ? exit : Exit::damaged;
 }
 
 }  // namespace

@@ -119,8 +119,12 @@ void show_times(InodeEditor editor, const File& file) {
 // ---- Into memory ----
 
 Task<Status> DataWriter::write(File& file, BlockRef block, std::uint64_t offset, SharedBytes data) {
+  if (expectations_.needs_check(block, offset)) {
+    CO_TRY_STATUS(co_await expectations_.check_write(block, offset));
+  }
   const bool grows = offset + data.size() > FileView(block.bytes(), file).size();
   if (grows) CO_TRY_STATUS(co_await clear_tail(file, block));
+  expectations_.note_write(block, offset, data.size());
   file.write(InodeView(block.bytes()), offset, std::move(data));
   data_cache_.trim();
   co_return Status();
@@ -206,6 +210,10 @@ std::optional<std::uint64_t> DataWriter::known_space(const File& file, const Blo
   return size == view.size() ? std::optional(logged) : std::nullopt;
 }
 
+bool DataWriter::is_dense(const BlockRef& block, std::uint64_t size, std::uint64_t space) {
+  return space >= space_without_holes(InodeView(block.bytes()), size);
+}
+
 Task<std::uint64_t> DataWriter::space_of_segment(const File& file, BlockRef block,
                                                  std::uint64_t size) {
   if (const auto known = known_space(file, block, size)) co_return *known;
@@ -247,7 +255,7 @@ Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode) {
   const auto is_logged = [this](const disk::Write& one) { return logged_data_.holds(one); };
   const bool takes_more_trips = std::ranges::any_of(batch.writes, is_logged) ||
                                 (is_write_through && (syncs_log || map.may_have_holes()));
-  if (takes_more_trips && may_defer(*file)) co_return false;
+  if (takes_more_trips && may_defer(*file, batch.writes)) co_return false;
   rarely<"fs: data are written over without a record">();
   file->begin_unflushed_write();
   // The lock stays pinned during the flush. So the write does not include it if readers would wait,
@@ -261,7 +269,7 @@ Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode) {
                                            lease_.number(), disk::Durability::retain));
     unflushed_overwrites_.note(inode, log_.end(), log_.durable());
   }
-  went_out(*file, sent);
+  went_out(*file, block, sent);
   co_return true;
 }
 
@@ -269,11 +277,12 @@ Task<Status> DataWriter::write_runs(File& file, BlockRef block, cache::DirtyData
   std::vector<disk::Write> writes = placed_writes(FileView(block.bytes(), file), sent);
   CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(writes), lease_.number(),
                                          disk::Durability::retain));
-  went_out(file, sent);
+  went_out(file, block, sent);
   co_return Status();
 }
 
-void DataWriter::went_out(File& file, const cache::DirtyData& sent) {
+void DataWriter::went_out(File& file, const BlockRef& block, const cache::DirtyData& sent) {
+  if (!sent.empty()) file.expect(expectations_.with_sent(file, block, sent));
   file.sent(sent);
   data_cache_.written_back(file, sent);
 }
@@ -296,6 +305,8 @@ struct DataWriter::Plan {
   bool defers_all = false;             // Even the new blocks are written after the record.
   bool flushes = false;                // before the record
   std::optional<std::uint64_t> space;  // of the segment, once it is known
+  ExpectedData fresh;                  // what the inode does not expect yet
+  ExpectedData expected;               // all that it expects with the record
 
   // What the data, and the record that retires them, may take in the log; 0 if none are logged.
   std::uint64_t log_bytes() const {
@@ -322,7 +333,7 @@ Task<Status> DataWriter::write_out(InodeNumber inode, Waiter waiter) {
   if (written || written.error().code != Errc::no_space || !logged_data_.holds_any())
     co_return written;
   // Then free blocks can be used that have space on the disk.
-  CO_TRY_STATUS(co_await logged_data_.retire());
+  CO_TRY_STATUS(co_await logged_data_.retire(LoggedData::small_blocks));
   co_return co_await write_to_places(*file, block, Waiter::none);
 }
 
@@ -353,8 +364,11 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   plan.direct = placed_writes(map, file.data());
   plan.space = known_space(file, block, map.size());
   if (waiter != Waiter::none) choose_logged(file, map, plan);
-  plan.flushes = (!plan.pages.empty() || needs_data_first(view, file)) && !plan.logs_all &&
-                 !planted(Fault::release_before_flush);
+  plan.fresh = expectations_.with_sent(file, block, file.data());
+  const bool flushes_to_expect =
+      waiter == Waiter::none && (!plan.fresh.empty() || ExpectedData::of(view).is_incomplete());
+  plan.flushes = (!plan.pages.empty() || needs_data_first(view, file) || flushes_to_expect) &&
+                 !plan.logs_all && !planted(Fault::release_before_flush);
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(operation_log_bytes + plan.log_bytes(), /*for_revoke=*/true));
   CO_TRY_STATUS(co_await plan_small(file, plan));
@@ -375,6 +389,7 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
     if (!is_space_overdue(view, file)) unmeasured += file.changes().early_bytes;
   }
 
+  ExpectedData postponed = co_await plan_expected(file, block, plan);
   const LogPosition end = log_.end();
   if (!plan.flushes && !plan.logs_all)
     unflushed_overwrites_.note(file.inode(), end, log_.durable());
@@ -386,20 +401,40 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   if (*position == end && !plan.flushes) CO_TRY_STATUS(co_await disk_.flush_retained());
   data_cache_.written_back(file, file.committed(*position));
   if (unmeasured > 0 && map.is_logged_sparse()) file.space_estimated(view, unmeasured);
+  if (!postponed.empty()) file.expect_later(view, std::move(postponed));
   co_return Status();
 }
 
-bool DataWriter::may_defer(const File& file) const {
+// An application that waits gets no further request for the expected data. Returns what is left to
+// a commit in the background. Requires: the data have been sent, unless they are deferred.
+Task<ExpectedData> DataWriter::plan_expected(const File& file, BlockRef block, Plan& plan) {
+  const FileView map(block.bytes(), file);
+  const bool is_dense = map.segment() == 0 || DataWriter::is_dense(block, map.size(), *plan.space);
+  plan.expected = ExpectedData::of(InodeView(block.bytes()));
+  ExpectedData postponed = plan.fresh;
+  if (plan.flushes || plan.logs_all || disk_.traits().is_write_through) {
+    plan.expected.add(std::exchange(postponed, {}), map.size());
+  }
+  if (plan.waiter == Waiter::none) {
+    if (plan.flushes) co_await expectations_.complete(plan.expected, block, map.size(), is_dense);
+    co_return ExpectedData();
+  }
+  if (plan.expected.is_incomplete() && is_dense) postponed.set_incomplete(true);
+  co_return postponed;
+}
+
+bool DataWriter::may_defer(const File& file, const std::vector<disk::Write>& writes) const {
   const cache::DirtyData& data = file.data();
-  return (superblock_.features & format::feature_data_ranges) != 0 && logged_data_.may_defer() &&
-         !file.refusal() && data.bytes() <= deferred_commit_bytes &&
-         data.runs().size() <= deferred_commit_runs && data.end() <= format::data_range_limit;
+  return (superblock_.features & format::feature_data_ranges) != 0 &&
+         logged_data_.may_defer(writes) && !file.refusal() &&
+         data.bytes() <= deferred_commit_bytes && data.runs().size() <= deferred_commit_runs &&
+         data.end() <= format::data_range_limit;
 }
 
 // A pool takes deferred data even when it is full. Another disk must have given them space, so
 // there only overwrites of logged blocks are deferred, which would else have to be retired first.
 void DataWriter::choose_logged(const File& file, const FileView& map, Plan& plan) {
-  const bool defers = plan.waiter == Waiter::fsync && may_defer(file);
+  const bool defers = plan.waiter == Waiter::fsync && may_defer(file, plan.direct);
   if (disk_.traits().is_write_through) {
     if (defers) plan.deferred = std::exchange(plan.direct, {});
     plan.logs_all = plan.defers_all = defers;
@@ -423,7 +458,7 @@ Task<Status> DataWriter::plan_small(const File& file, Plan& plan) {
     CO_TRY(plan.alloc_group, co_await allocator_.pin(needs));
     plan.numbers = allocator_.reserve_small(*plan.alloc_group, plan.pages.size(), plan.defers_all);
     // Too many of the free blocks have old data in the log, which a recovery would write.
-    if (plan.numbers.empty()) CO_TRY_STATUS(co_await logged_data_.retire());
+    if (plan.numbers.empty()) CO_TRY_STATUS(co_await logged_data_.retire(LoggedData::small_blocks));
   }
   for (const std::size_t page : plan.pages) {
     SharedBytes bytes = file.data().over_zeros(page * block_size, block_size);
@@ -459,8 +494,7 @@ Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
   co_return co_await flushing;
 }
 
-// The space that a segment with holes takes at least, once the deferred data are in place. Too high
-// a figure would make fsck report missing data.
+// The space that a segment with holes takes at least, once the deferred data are in place.
 Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, const Plan& plan) {
   const DeferredChanges& changes = file.changes();
   std::uint64_t before = changes.space.value_or(InodeView(block.bytes()).segment_bytes());
@@ -495,6 +529,7 @@ Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& blo
     file.data().overlay(0, area.first(size));
     const bool is_a_hole = old == 0 && file.data().empty();
     editor.inline_length(is_a_hole ? 0 : static_cast<std::uint32_t>(size));
+    ExpectedData().store(bytes);
   }
   show_changes(bytes, file);
   return transaction.commit(reservation);
@@ -520,6 +555,7 @@ Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& blo
     std::ranges::fill(editor.inline_area(), std::byte{0});
     editor.inline_length(0);
   }
+  plan.expected.store(bytes);
   show_changes(bytes, file);
   TRY(const LogPosition position, transaction.commit(reservation));
   if (plan.log_bytes() == 0) return position;
@@ -528,7 +564,8 @@ Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& blo
     const disk::Address to{disk::Segment{format::small_segment}, plan.numbers[i] * block_size};
     (plan.defers_all ? deferred : made).push_back({to, plan.bytes[i]});
   }
-  logged_data_.logged(position, made, deferred, reservation.split(LoggedData::retire_bytes));
+  logged_data_.logged(position, file.inode(), made, deferred,
+                      reservation.split(LoggedData::retire_bytes));
   return position;
 }
 

@@ -15,6 +15,7 @@
 
 #include "base/coro/shared_sync.h"
 #include "format/superblock.h"
+#include "fs/data/blocks/expectations.h"
 #include "fs/data/blocks/new_blocks.h"
 #include "fs/data/blocks/unflushed_overwrites.h"
 #include "fs/data/file/deltas.h"
@@ -48,6 +49,7 @@ struct DataWriterUses {
   Allocator& allocator_;
   Orphans& orphans_;
   NewBlocks& new_blocks_;
+  Expectations& expectations_;
   bool disk_is_remote_;
 };
 
@@ -55,7 +57,8 @@ class DataWriter : private DataWriterUses {
  public:
   explicit DataWriter(DataWriterUses uses) : DataWriterUses(uses) {}
 
-  // Takes the bytes into memory. The caller has made sure that the disk has space for them.
+  // Takes the bytes into memory. The caller has made sure that the disk has space for them, and
+  // that they contradict no expected data.
   Task<Status> write(File& file, BlockRef block, std::uint64_t offset, SharedBytes data);
 
   // Sends the dirty data of a large file ahead of their record, so that memory stays bounded. They
@@ -81,6 +84,8 @@ class DataWriter : private DataWriterUses {
   // The space to log for the file's segment with `size`, once its data have been sent.
   Task<std::uint64_t> space_of_segment(const File& file, BlockRef block, std::uint64_t size);
 
+  // Whether a file of `size` whose segment takes `space` bytes can be without holes.
+  static bool is_dense(const BlockRef& block, std::uint64_t size, std::uint64_t space);
   // Gives the file a data segment, if it has none, which the next commit records.
   Task<Status> take_segment(File& file, Waiter waiter = Waiter::none);
   // To be called before bytes past the file's end are changed in place. Otherwise a crash could
@@ -97,13 +102,14 @@ class DataWriter : private DataWriterUses {
 
   std::optional<std::uint64_t> known_space(const File& file, const BlockRef& block,
                                            std::uint64_t size) const;
-  bool may_defer(const File& file) const;
+  bool may_defer(const File& file, const std::vector<disk::Write>& writes) const;
   Task<Status> write_to_places(File& file, BlockRef block, Waiter waiter);
   void choose_logged(const File& file, const FileView& map, Plan& plan);
   Task<Status> plan_small(const File& file, Plan& plan);
   Task<Status> send(const File& file, BlockRef block, Plan& plan);
   Task<std::uint64_t> least_space(const File& file, BlockRef block, const Plan& plan);
-  void went_out(File& file, const cache::DirtyData& sent);
+  Task<ExpectedData> plan_expected(const File& file, BlockRef block, Plan& plan);
+  void went_out(File& file, const BlockRef& block, const cache::DirtyData& sent);
   Result<LogPosition> log_inline(const File& file, const BlockRef& block,
                                  wal::Reservation& reservation);
   Result<LogPosition> log_places(const File& file, const BlockRef& block, const Plan& plan,

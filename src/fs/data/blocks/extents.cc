@@ -93,6 +93,8 @@ Task<Status> Extents::shrink(File& file, BlockRef block, std::uint64_t size) {
   const std::uint64_t old_size = view.size();
   const bool was_sparse = FileView(bytes, file).is_logged_sparse();
   const std::uint64_t segments[] = {view.data_segment(), file.changes().segment};
+  ExpectedData expected = ExpectedData::of(view);
+  expected.cut(size);
   CO_TRY_STATUS(free_pages(transaction, editor, freed, alloc_groups));
   if (size == 0) {
     for (const std::uint64_t segment : segments) {
@@ -105,6 +107,7 @@ Task<Status> Extents::shrink(File& file, BlockRef block, std::uint64_t size) {
   const auto keep = static_cast<std::uint32_t>(std::min<std::uint64_t>(view.inline_length(), size));
   std::ranges::fill(editor.inline_area().subspan(keep), std::byte{0});
   editor.inline_length(keep);
+  expected.store(bytes);
   editor.size(std::min(old_size, size));
   void_delta(bytes, file);
   CO_TRY(const LogPosition record, transaction.commit(reservation));
@@ -132,6 +135,7 @@ Task<Status> Extents::punch(EditableInode editable, std::uint64_t offset, std::u
   } else {
     const std::uint64_t first = page_up(offset);
     const std::uint64_t last = end >= size ? page_up(end) : page_down(end);
+    CO_TRY_STATUS(co_await expectations_.withdraw_for_hole(editable, offset, first, last, end));
     // Zeros for a part of a page would fill a hole that is there.
     const std::uint64_t head_end = std::min(first, end), tail = std::max(last, first);
     CO_TRY(const bool has_head, co_await has_data(block, offset, head_end));

@@ -22,6 +22,7 @@ struct ExtentsUses {
   DataCache& data_cache_;
   Allocator& allocator_;
   Orphans& orphans_;
+  Expectations& expectations_;
   DataWriter& writer_;
 };
 

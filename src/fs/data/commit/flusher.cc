@@ -51,11 +51,12 @@ Task<void> Flusher::background(Callback each_round) {
 Task<void> Flusher::log_syncer() {
   while (!lease_.is_stopping()) {
     const LogPosition due = log_.end();
-    const TimePoint next = world_.clock.now() + write_back_interval_ * 3 / 4;
+    const TimePoint begun = world_.clock.now(), next = begun + write_back_interval_ * 3 / 4;
     const TimerId timer = world_.executor.at(next, [this] { wake_syncer_.notify_all(); });
     co_await wake_syncer_.next();
     world_.executor.cancel(timer);
     if (!lease_.is_stopping() && log_.durable() < due) (void)co_await log_.sync_all();
+    if (log_.durable() >= due) upcalls_.names_are_durable(begun);
   }
 }
 

@@ -18,6 +18,7 @@ struct FlusherUses {
   World world_;
   wal::Log& log_;
   cache::BlockCache& cache_;
+  Upcalls& upcalls_;
   Lease& lease_;
   TaskScope& tasks_;
   DirtyBudget& budget_;

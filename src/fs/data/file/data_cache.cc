@@ -1,5 +1,7 @@
 #include "fs/data/file/data_cache.h"
 
+#include <absl/strings/str_cat.h>
+
 #include <algorithm>
 #include <cstring>
 #include <utility>
@@ -19,6 +21,11 @@ constexpr std::uint64_t read_window_min = 4u << 20, read_window_max = 16u << 20;
 constexpr std::uint64_t large_page_read = 512u << 10;
 
 }  // namespace
+
+tl::unexpected<Error> missing_data(std::uint64_t inode, std::uint64_t offset) {
+  return fail_because(Errc::io, absl::StrCat("the store has lost data of inode ", inode,
+                                             " at byte ", offset, "; see `plumeria scrub`"));
+}
 
 DataCache::DataCache(DataCacheUses uses)
     : DataCacheUses(uses),
@@ -134,17 +141,18 @@ DataCache::FileRange DataCache::missing_of(const BlockRef& block, FileRange rang
   return {range.file, gaps.front().begin, gaps.back().end};
 }
 
-// Holes are left out.
-std::vector<DataCache::Part> DataCache::parts_of(const BlockRef& block, FileRange range) const {
+DataCache::Places DataCache::places_of(const BlockRef& block, FileRange range) const {
   const FileView map(block.bytes(), file_of(range));
-  std::vector<Part> parts;
+  Places places{{}, format::ExpectedData::of(InodeView(block.bytes()))};
   for (std::uint64_t at = range.begin; at < range.end;) {
     std::uint64_t length = range.end - at;
     const disk::Address from = map.find(at, length);
-    if (raw(from.segment) != 0) parts.push_back({at, from, length});
+    const bool is_expected =
+        format::is_data_segment(raw(from.segment)) && places.expected.find(at, length);
+    if (raw(from.segment) != 0) places.parts.push_back({at, from, length, is_expected});
     at += length;
   }
-  return parts;
+  return places;
 }
 
 // What is missing reads as zeros.
@@ -187,35 +195,56 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
       within_file(block, page_down(range.begin), page_up(range.end) - page_down(range.begin));
   std::optional<FillId> fill;
   if (destination == Destination::application) fill = begin_fill(pages, destination);
-  const FileRange wanted = fill ? pages : range;
-  Task<Result<Bytes>> reading = read_parts(wanted, parts_of(block, wanted));
-  Result<Bytes> bytes = co_await reading;
-  if (bytes) {
+  // A small block is read whole, with its sentinel.
+  const FileRange wanted = fill || range.begin < format::small_limit ? pages : range;
+  Result<Bytes> bytes;
+  // Likewise a write may withdraw a sentinel and overwrite it meanwhile.
+  for (bool is_outdated = true; is_outdated;) {
+    const std::uint64_t version = block->version();
+    Task<Result<Bytes>> reading = read_places(wanted, places_of(block, wanted));
+    bytes = co_await reading;
+    is_outdated = !bytes && block->version() != version;
+  }
+  if (bytes || bytes.error().code == Errc::io) {
     Status confirmed = co_await cache_.confirm_lease();
     if (!confirmed) bytes = fail(std::move(confirmed).error());
   }
-  if (fill) {
-    SharedBytes kept;
-    if (bytes) {
-      kept = share_and_recycle(*std::move(bytes));
-      bytes = uncleared_buffer(range.size());
-      std::memcpy(bytes->data(), &kept.view()[range.begin - pages.begin], range.size());
-    }
-    end_fill(*fill, std::move(kept));
+  SharedBytes kept;
+  if (bytes && (fill || wanted != range)) {
+    kept = share_and_recycle(*std::move(bytes));
+    bytes = uncleared_buffer(range.size());
+    std::memcpy(bytes->data(), &kept.view()[range.begin - pages.begin], range.size());
   }
+  if (fill) end_fill(*fill, std::move(kept));
   if (bytes) dirty.overlay(range.begin, *bytes);
   co_return bytes;
 }
 
+Task<Result<Bytes>> DataCache::read_places(FileRange range, Places places) {
+  CO_TRY(Bytes bytes, co_await read_parts(range, std::move(places.parts)));
+  const std::optional<std::uint64_t> lost = places.expected.find_lost_page(range.begin, bytes);
+  if (lost) co_return missing_data(range.file, *lost);
+  co_return bytes;
+}
+
+Task<Result<Bytes>> DataCache::read_expected(std::uint64_t inode, Part part) {
+  CO_TRY(Bytes bytes, co_await disk_.read_stored(disk::SnapshotId::none, part.from, part.length));
+  if (bytes.size() < part.length) co_return missing_data(inode, part.from.offset + bytes.size());
+  co_return bytes;
+}
+
 Task<Result<Bytes>> DataCache::read_parts(FileRange range, std::vector<Part> parts) {
+  const auto read = [this, range](const Part& part) {
+    return part.is_expected ? read_expected(range.file, part) : disk_.read(part.from, part.length);
+  };
   if (parts.size() == 1 && parts[0].length == range.size()) {
     const auto request = window_.begin(world_.clock.now(), range.size());
-    Result<Bytes> whole = co_await disk_.read(parts[0].from, parts[0].length);
+    Result<Bytes> whole = co_await read(parts[0]);
     window_.end(world_.clock.now(), request, whole.has_value());
     co_return whole;
   }
   std::vector<Task<Result<Bytes>>> reads;
-  for (const Part& part : parts) reads.push_back(disk_.read(part.from, part.length));
+  for (const Part& part : parts) reads.push_back(read(part));
   auto results = co_await gather(world_.executor, std::move(reads));
   Bytes bytes(range.size());
   for (std::size_t i = 0; i < parts.size(); ++i) {
@@ -245,20 +274,20 @@ void DataCache::read_ahead(const BlockRef& block, FileRange range, bool is_miss,
     const FileRange missing = missing_of(block, request);
     if (missing.empty() || !clean_.fills_of(missing).empty()) continue;
     if (!may_cache(block->lock(), missing)) return;
-    std::vector<Part> parts = parts_of(block, missing);
-    if (parts.empty()) continue;
+    Places places = places_of(block, missing);
+    if (places.parts.empty()) continue;
     const std::optional<FillId> fill = begin_fill(missing, destination);
     if (!fill) return;
     rarely<"fs: file data are read ahead">();
-    tasks_.spawn(fill_in_background(*fill, missing, std::move(parts)));
+    tasks_.spawn(fill_in_background(*fill, missing, std::move(places)));
   }
 }
 
-Task<void> DataCache::fill_in_background(FillId fill, FileRange range, std::vector<Part> parts) {
+Task<void> DataCache::fill_in_background(FillId fill, FileRange range, Places places) {
   co_await yield_to(world_.executor);  // The reader's own request, or its reply, goes first.
   SharedBytes data;
   if (clean_.is_filling(fill)) {
-    Result<Bytes> bytes = co_await read_parts(range, std::move(parts));
+    Result<Bytes> bytes = co_await read_places(range, std::move(places));
     // Reads are not fenced: past the lease, the disk may show what another mount has written.
     if (bytes && clerk_.lasts()) data = share_and_recycle(*std::move(bytes));
   }

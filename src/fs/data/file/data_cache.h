@@ -14,7 +14,8 @@
 //            nothing, so no revoke waits for it: invalidate() makes it discard what it brings.
 // Memory     Clean data get what metadata and dirty data leave of the mount's cache size.
 // Threads    The executor's.
-// Errors     A read-ahead that fails is ignored. The read that wants its data asks the disk again.
+// Errors     Errc::io where the disk lacks what the inode expects (format/expected_data.h). A
+//            read-ahead that fails is ignored. The read that wants its data asks the disk again.
 #pragma once
 
 #include <cstdint>
@@ -24,12 +25,16 @@
 #include "cache/clean_data.h"
 #include "cache/read_ahead.h"
 #include "cache/transfer_window.h"
+#include "format/expected_data.h"
 #include "fs/data/file/inodes.h"
 #include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
 using cache::Destination;
+
+// The error of a call that needs expected data which the disk lacks, at `offset` of the file.
+tl::unexpected<Error> missing_data(std::uint64_t inode, std::uint64_t offset);
 
 struct DataCacheUses {
   World world_;
@@ -93,12 +98,17 @@ class DataCache : private DataCacheUses {
     std::uint64_t offset = 0;  // in the file
     disk::Address from;
     std::uint64_t length = 0;
+    bool is_expected = false;  // The disk must have all of it.
+  };
+  struct Places {
+    std::vector<Part> parts;  // Holes are left out.
+    format::ExpectedData expected;
   };
 
   struct Prefetch {
     FillId fill{};
     FileRange range;
-    std::vector<Part> parts;
+    Places places;
   };
 
   std::uint64_t capacity() const;
@@ -106,17 +116,19 @@ class DataCache : private DataCacheUses {
   const File& file_of(FileRange range) const { return files_[InodeNumber{range.file}]; }
   FileRange within_file(const BlockRef& block, std::uint64_t offset, std::uint64_t length) const;
   FileRange missing_of(const BlockRef& block, FileRange range) const;
-  std::vector<Part> parts_of(const BlockRef& block, FileRange range) const;
+  Places places_of(const BlockRef& block, FileRange range) const;
 
   Bytes read_memory(const BlockRef& block, FileRange range, Destination destination);
   Task<Result<Bytes>> read_memory_and_disk(BlockRef block, FileRange range,
                                            Destination destination);
   Task<Result<Bytes>> read_disk(BlockRef block, FileRange range, Destination destination);
+  Task<Result<Bytes>> read_places(FileRange range, Places places);
   Task<Result<Bytes>> read_parts(FileRange range, std::vector<Part> parts);
+  Task<Result<Bytes>> read_expected(std::uint64_t inode, Part part);
 
   bool may_cache(LockName name, FileRange range) const;
   void read_ahead(const BlockRef& block, FileRange range, bool is_miss, Destination destination);
-  Task<void> fill_in_background(FillId fill, FileRange range, std::vector<Part> parts);
+  Task<void> fill_in_background(FillId fill, FileRange range, Places places);
   Task<void> fill_together(std::vector<Prefetch> files);
   std::optional<FillId> begin_fill(FileRange range, Destination destination);
   void end_fill(FillId fill, SharedBytes data);

@@ -25,13 +25,13 @@ void DataCache::prefetch(const std::vector<BlockRef>& inodes) {
     if (!view.is_regular() || view.size() > prefetched_file_max) continue;
     const FileRange missing = missing_of(block, within_file(block, 0, prefetched_file_max));
     if (missing.empty() || upcalls_.may_have_pages(InodeNumber{missing.file})) continue;
-    std::vector<Part> parts = parts_of(block, missing);
-    if (parts.empty() || !clean_.fills_of(missing).empty()) continue;
+    Places places = places_of(block, missing);
+    if (places.parts.empty() || !clean_.fills_of(missing).empty()) continue;
     if (missing.size() > bytes_left) break;
     const std::optional<FillId> fill = begin_fill(missing, Destination::page_cache);
     if (!fill) break;
     bytes_left -= missing.size();
-    files.push_back({*fill, missing, std::move(parts)});
+    files.push_back({*fill, missing, std::move(places)});
   }
   if (files.empty()) return;
   rarely<"fs: the data of small files are fetched ahead">();
@@ -47,7 +47,7 @@ Task<void> DataCache::fill_together(std::vector<Prefetch> files) {
   };
   std::vector<Placed> parts;
   for (std::size_t i = 0; i < files.size(); ++i) {
-    for (const Part& part : files[i].parts) parts.push_back({part, i, 0});
+    for (const Part& part : files[i].places.parts) parts.push_back({part, i, 0});
   }
   std::stable_sort(parts.begin(), parts.end(),
                    [](const Placed& a, const Placed& b) { return a.part.from < b.part.from; });
@@ -56,12 +56,15 @@ Task<void> DataCache::fill_together(std::vector<Prefetch> files) {
   for (Placed& placed : parts) {
     const disk::Address from = placed.part.from;
     const std::uint64_t end = from.offset + placed.part.length;
-    const auto continues = [from, end](const Part& last) {
-      return last.from.segment == from.segment &&
+    const bool is_expected = placed.part.is_expected;
+    const auto continues = [from, end, is_expected](const Part& last) {
+      return last.from.segment == from.segment && last.is_expected == is_expected &&
              from.offset <= last.from.offset + last.length + joined_gap_max &&
              end <= last.from.offset + joined_read_max;
     };
-    if (requests.empty() || !continues(requests.back())) requests.push_back({whole.end, from, 0});
+    if (requests.empty() || !continues(requests.back())) {
+      requests.push_back({whole.end, from, 0, is_expected});
+    }
     Part& request = requests.back();
     request.length = std::max(request.length, end - request.from.offset);
     placed.in_buffer = request.offset + (from.offset - request.from.offset);
@@ -81,6 +84,7 @@ Task<void> DataCache::fill_together(std::vector<Prefetch> files) {
     }
   }
   for (std::size_t i = 0; i < files.size(); ++i) {
+    if (files[i].places.expected.find_lost_page(files[i].range.begin, data[i])) data[i].clear();
     end_fill(files[i].fill, SharedBytes(std::move(data[i])));
   }
 }

@@ -55,7 +55,7 @@ bool fits_in_delta(const BlockRef& block, const File& file) {
     return false;
   const FileView view(block.bytes(), file);
   return InodeView(block.bytes()).is_regular() && !file.changes().have_reached_disk() &&
-         !view.is_space_guessed() && view.lost_changes() == 0 &&
+         !view.is_space_guessed() && view.lost_changes() == 0 && file.changes().expected.empty() &&
          file.data().bytes() <= lock::delta_bytes_max &&
          file.data().runs().size() <= lock::delta_runs_max;
 }

@@ -204,6 +204,7 @@ void File::shrunk(LogPosition record, std::uint64_t size, std::uint64_t old_size
   end_delta();
   last_record_ = record;
   changes_.data.truncate(size);
+  changes_.expected.cut(size);
   changes_.size = old_size < size ? std::optional(size) : std::nullopt;
   growth_charged(old_size);
   changes_.has_holes |= was_sparse;
@@ -230,6 +231,11 @@ void File::space_estimated(const InodeView& inode, std::uint64_t bytes) {
   changes_.ctime = inode.ctime();
   changes_.early_bytes = bytes;
   changes_.is_only_space = true;
+}
+
+void File::expect_later(const InodeView& inode, format::ExpectedData expected) {
+  space_estimated(inode, changes_.early_bytes);
+  changes_.expected = std::move(expected);
 }
 
 DeferredChanges File::become_clean() {

@@ -24,6 +24,7 @@
 
 #include "cache/dirty_data.h"
 #include "clerk/locks/deltas.h"
+#include "format/expected_data.h"
 #include "fs/lease.h"
 #include "fs/quota/ledger.h"
 #include "fs/values.h"
@@ -46,13 +47,14 @@ struct DeferredChanges {
   std::uint64_t segment = 0;           // given to the file, not in its inode yet
   std::optional<std::uint64_t> space;  // bytes that its segment takes, if the disk was asked
   std::uint64_t early_bytes = 0;       // of data that went to the disk since then
+  format::ExpectedData expected;       // what the inode may expect once those data are durable
   bool data_written = false;           // data went to the segment ahead of the record
   bool left_inline = false;            // the inline data are in `data` or in the segment now
   bool cut_tail = false;               // the file shrank; the commit frees what is past the end
   bool space_changed = false;          // holes were made or space was allocated
   bool has_holes = false;              // it may have holes that the inode does not show
   bool has_unflushed = false;          // the disk has got changes that no flush may cover
-  bool is_only_space = false;          // the inode lacks nothing but the exact space
+  bool is_only_space = false;          // the inode lacks only the exact space, or `expected`
 
   // Whether they have begun to rearrange the file on the disk, so that only a commit can end them.
   bool have_reached_disk() const {
@@ -138,6 +140,7 @@ class File {
   void flushed() { changes_.has_unflushed = false; }
   // The disk has these data. What was written again meanwhile stays dirty.
   void sent(const cache::DirtyData& data);
+  void expect(format::ExpectedData expected) { changes_.expected = std::move(expected); }
   void begin_space_change();
   void space_measured(std::uint64_t segment_bytes);
   // Whether a truncation has left space past the end. The caller frees it.
@@ -158,6 +161,8 @@ class File {
   // That record could not count the space of so many bytes, which may have filled holes. The file
   // is dirty again, so that stat(2) or the next commit asks the disk.
   void space_estimated(const InodeView& inode, std::uint64_t bytes);
+  // Likewise if that record could not add `expected`, because it might survive without the data.
+  void expect_later(const InodeView& inode, format::ExpectedData expected);
   // The changes have travelled, were logged under ranges, or are lost.
   void forget_changes() { become_clean(); }
 

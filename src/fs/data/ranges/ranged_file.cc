@@ -153,7 +153,7 @@ Task<Status> RangedFile::write_or_give_up(std::vector<lock::Range> bytes, bool i
   const bool keeps = refusals_.keeps(*file, is_leaving);
   // Before a loss this also reads which refusals other mounts have added.
   if (!file->is_marked() || !keeps) {
-    const Status marked = co_await log_attributes(*file, std::nullopt, Mark::set);
+    const Status marked = co_await log_attributes(*file, std::nullopt, Mark::set, ExpectedData());
     if (!marked && marked.error().code != Errc::corrupt) co_return marked;
   }
   if (keeps) co_return committed;
@@ -172,19 +172,21 @@ Task<Status> RangedFile::try_write_out(File& file, std::vector<lock::Range> byte
   if (overlaps_any(bytes, end_of_file)) new_size = file.changes().size;
   if (new_size && is_leaving) rarely<"fs: the end of a file that has grown is released">();
   if (new_size && planted(Fault::range_size_before_data)) {
-    CO_TRY_STATUS(co_await log_attributes(file, new_size, Mark::keep));
+    CO_TRY_STATUS(co_await log_attributes(file, new_size, Mark::keep, ExpectedData()));
   }
   if (!is_leaving) bytes.clear();
   const bool sends_all = !is_leaving || new_size.has_value();
   CO_TRY_STATUS(co_await send(file, std::move(bytes), sends_all));
   // What write_early() sends from now on may miss the flush.
   const bool has_sent_all = file.data().empty();
+  const ExpectedData fresh = file.changes().expected;
   const bool ends_refusal = file.refusal() && (sends_all || (has_sent_all && !file.changes().size));
   if (sends_all || !planted(Fault::range_released_before_flush)) {
     CO_TRY_STATUS(co_await disk_.flush_retained());
     const bool needs_record = is_leaving || new_size || ends_refusal;
     if (!needs_record && world_.clock.now() < times_due_) co_return Status();
-    CO_TRY_STATUS(co_await log_attributes(file, new_size, ends_refusal ? Mark::clear : Mark::keep));
+    const Mark mark = ends_refusal ? Mark::clear : Mark::keep;
+    CO_TRY_STATUS(co_await log_attributes(file, new_size, mark, fresh));
   }
   times_due_ = world_.clock.now() + ranged_times_wait;
   if (new_size) file.size_logged(*new_size);
@@ -214,12 +216,13 @@ Task<Status> RangedFile::send(File& file, std::vector<lock::Range> leaving, bool
   co_return Status();
 }
 
+// `fresh` are expected data that a flush has covered.
 Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t> new_size,
-                                        Mark mark) {
+                                        Mark mark, ExpectedData fresh) {
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
   CO_TRY(const Pin pin, co_await clerk_.acquire(attribute_lock(number_), Mode::exclusive));
-  const Status logged = co_await log_locked(file, new_size, mark, &reservation);
+  const Status logged = co_await log_locked(file, new_size, mark, fresh, &reservation);
   reservation = {};
   // The next holder of either lock reads the block from its place. Its write syncs the log.
   while (cache_.is_dirty(inode_lock(number_))) {
@@ -235,12 +238,17 @@ Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t>
 }
 
 Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new_size, Mark mark,
-                                    wal::Reservation* reservation) {
+                                    const ExpectedData& fresh, wal::Reservation* reservation) {
   CO_TRY(const BlockRef block, co_await inodes_.read(number_));
   adopt(block);
   const InodeView view(block.bytes());
   const std::uint64_t logged_size = std::max(view.size(), new_size.value_or(0));
   const std::uint64_t space = co_await writer_.space_of_segment(file, block, logged_size);
+  ExpectedData expected = ExpectedData::of(view);
+  expected.add(fresh, logged_size);
+  const bool has_found = co_await expectations_.complete(
+      expected, block, logged_size, DataWriter::is_dense(block, logged_size, space));
+  if (has_found) CO_TRY_STATUS(co_await disk_.flush());  // It has seen other mounts' writes too.
   Transaction transaction(cache_);
   const MutableByteView bytes = transaction.edit(block);
   if (mark == Mark::set && !file.is_marked()) count_refusal(bytes, file.refusal()->why.code);
@@ -248,6 +256,7 @@ Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new
   InodeEditor editor(bytes);
   editor.size(logged_size);
   editor.segment_bytes(space);
+  expected.store(bytes);
   if (!planted(Fault::range_times_not_logged)) show_times(editor, file);
   CO_TRY(const LogPosition record, transaction.commit(*reservation));
   file.logged(record);

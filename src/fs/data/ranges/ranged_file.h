@@ -42,6 +42,7 @@ struct RangedFileUses {
   Inodes& inodes_;
   XattrStore& xattr_store_;
   Refusals& refusals_;
+  Expectations& expectations_;
   DataWriter& writer_;
   WriteBehind& write_behind_;
 };
@@ -111,9 +112,10 @@ class RangedFile : private RangedFileUses {
   Task<Status> write_or_give_up(std::vector<lock::Range> bytes, bool is_leaving);
   Task<Status> try_write_out(File& file, std::vector<lock::Range> bytes, bool is_leaving);
   Task<Status> send(File& file, std::vector<lock::Range> leaving, bool sends_all);
-  Task<Status> log_attributes(File& file, std::optional<std::uint64_t> new_size, Mark mark);
+  Task<Status> log_attributes(File& file, std::optional<std::uint64_t> new_size, Mark mark,
+                              ExpectedData fresh);
   Task<Status> log_locked(File& file, std::optional<std::uint64_t> new_size, Mark mark,
-                          wal::Reservation* reservation);
+                          const ExpectedData& fresh, wal::Reservation* reservation);
   void evict_inode();
 
   const InodeNumber number_;

@@ -83,6 +83,7 @@ Task<Status> RangedFiles::write(InodeNumber inode, std::uint64_t offset, SharedB
     if (!applies(inode, Mode::exclusive)) co_return fail(Errc::again);
   }
   CO_TRY(const Hold held, co_await hold(contended.get(), offset, data.size(), Mode::exclusive));
+  if (Expectations::is_contradicted(file.inode(), offset, data.view())) co_return fail(Errc::again);
   if (!claim.cover_growth(file.inode(), file.size(), offset + data.size())) {
     co_return fail(Errc::quota);
   }

@@ -68,9 +68,9 @@ Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
     const bool is_logged = has_logged_data(inode) && !planted(Fault::deferred_data_withheld);
     if (is_logged) logged_data_.write_behind();  // beside the inode
     if (writes_blocks) CO_TRY_STATUS(co_await cache_.write_back(lock.name));
-    if (is_logged) CO_TRY_STATUS(co_await logged_data_.write_deferred());
+    if (is_logged) CO_TRY_STATUS(co_await logged_data_.write_deferred(inode));
     if (lock.keep == Mode::none) {
-      if (has_logged_data(inode)) CO_TRY_STATUS(co_await logged_data_.retire());
+      if (has_logged_data(inode)) CO_TRY_STATUS(co_await logged_data_.retire(inode));
       co_await held_.protect(inode);
     }
     // A synchronous write under the revoke may have begun and ended meanwhile.
@@ -124,7 +124,11 @@ Task<Result<HandOver::WrittenBack>> HandOver::settle(Lock lock) {
   // The next owner of an allocation group may reuse its free small blocks, so the log must not hold
   // data for them.
   if (lock.name.lock_class == LockClass::alloc_group && logged_data_.holds_any()) {
-    CO_TRY_STATUS(co_await logged_data_.retire());
+    const std::uint64_t bytes =
+        format::units_per_alloc_group(Unit::small_block) * format::block_size;
+    const disk::SegmentRange blocks{LoggedData::small_blocks.segment, lock.name.number * bytes,
+                                    (lock.name.number + 1) * bytes};
+    CO_TRY_STATUS(co_await logged_data_.retire(blocks));
   }
   co_return WrittenBack();
 }

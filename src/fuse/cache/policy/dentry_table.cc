@@ -186,11 +186,14 @@ std::vector<std::string> DentryTable::end_check(fs::InodeNumber directory,
 void DentryTable::sweep(TimePoint now) {
   if (now < next_sweep_) return;
   next_sweep_ = now + cache_timeout_max;
+  const TimePoint obsolete =
+      is_alone() ? std::min(now, durable_until_.value_or(now) + history_timeout) : now;
   for (auto at = directories_.begin(); at != directories_.end();) {
     Directory& directory = at->second;
     if (!is_alone() || directory.checked >= directory.revoked) {
-      size_ -= absl::erase_if(directory.entries,
-                              [now](const auto& entry) { return entry.second.kept_until <= now; });
+      size_ -= absl::erase_if(directory.entries, [obsolete](const auto& entry) {
+        return entry.second.kept_until <= obsolete;
+      });
     }
     const auto swept = at++;
     if (directory.entries.empty() && directory.revoke_counts_until <= now) {

@@ -8,7 +8,7 @@
 // caching its attributes. Every path through it then begins with a GETATTR.
 //
 // A mount that is alone has its dentries cached for ever. It remembers only those that it has
-// changed lately, because those changes are undone if it loses its lease before they are durable.
+// changed, and until the changes are durable, because a loss of its lease would undo them.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -87,6 +87,9 @@ class DentryTable {
 
   std::size_t size() const { return size_; }
 
+  // As fs::Upcalls::names_are_durable().
+  void names_are_durable(TimePoint until) { durable_until_ = until; }
+
   // For a take-over. The directory of a restored dentry is unchecked.
   std::vector<SavedDentry> save(TimePoint now) const;
   void restore(TimePoint now, const SavedDentry& saved);
@@ -119,6 +122,7 @@ class DentryTable {
   std::size_t size_ = 0;
   Stamp stamp_ = 0;
   TimePoint next_sweep_{};
+  std::optional<TimePoint> durable_until_;  // none before the first report
 };
 
 }  // namespace plumeria::fuse

@@ -1,0 +1,124 @@
+#include "backup/missing_data.h"
+
+#include <algorithm>
+#include <set>
+
+#include "backup/compare.h"
+#include "format/inode.h"
+#include "fsck/scan/data_scan.h"
+#include "fsck/scan/store_reader.h"
+#include "fsck/scan/superblocks.h"
+
+namespace plumeria::backup {
+namespace {
+
+using Ranges = std::vector<disk::SegmentRange>;
+using InodeVisitor = std::function<void(format::BlockId, ByteView)>;
+
+constexpr disk::SegmentRange all_inodes{disk::Segment{format::inode_segment}, 0,
+                                        disk::segment_limit};
+
+// `ranges` are of the region of inodes.
+Task<Status> visit_inodes(World world, Image& image, format::Geometry geometry, Ranges ranges,
+                          InodeVisitor visit) {
+  CO_TRY(ranges, co_await list_extents(world.executor, image, ranges));
+  for (const disk::SegmentRange& range : ranges) {
+    format::BlockId id = format::inode_block(range.offset / geometry.inode_size);
+    for (std::uint64_t from = range.offset; from < range.end; from += change_data_max) {
+      const disk::SegmentRange part{range.segment, from,
+                                    std::min(range.end, from + change_data_max)};
+      if (part.length() % format::block_size != 0) break;  // the very end of the segment
+      CO_TRY(Bytes stored, co_await image.read(part));
+      const Bytes blocks = geometry.unpack(id.segment, std::move(stored));
+      for (std::size_t at = 0; at < blocks.size(); at += format::block_size, ++id.number) {
+        visit(id, ByteView(blocks).subspan(at, format::block_size));
+      }
+    }
+  }
+  co_return Status();
+}
+
+// Returns the inodes of all files that may differ between the images. Those are all inodes if a
+// segment has changed without its inode, as when it was lost.
+Task<Result<Ranges>> inodes_to_examine(World world, Image* older, Image& newer,
+                                       format::Geometry geometry) {
+  const Ranges all(1, all_inodes);
+  if (older == nullptr) co_return all;
+  CO_TRY(Ranges changes, co_await list_all_changes(*older, newer));
+  changes = joined(std::move(changes));
+  std::set<disk::Segment> unexplained;
+  for (const disk::SegmentRange& range : changes) {
+    if (format::is_data_segment(raw(range.segment)) && holds_contents(range.segment)) {
+      unexplained.insert(range.segment);
+    }
+  }
+  const Ranges inodes = clipped(changes, all_inodes);
+  const InodeVisitor explain = [&unexplained](format::BlockId, ByteView block) {
+    unexplained.erase(disk::Segment{format::InodeView(block).data_segment()});
+  };
+  for (Image* image : {&newer, older}) {
+    if (unexplained.empty()) break;
+    CO_TRY_STATUS(co_await visit_inodes(world, *image, geometry, inodes, explain));
+  }
+  if (!unexplained.empty() && newer.disk().traits().is_write_through) co_return all;
+  // A directory also lists segments that have never existed.
+  for (const disk::Segment segment : unexplained) {
+    CO_TRY(const bool has_extents, co_await older->has_extents(segment));
+    if (has_extents) co_return all;
+  }
+  co_return inodes;
+}
+
+Task<Result<Ranges>> missing_in(World world, Image& image, format::Geometry geometry, Ranges inodes,
+                                bool with_small_blocks) {
+  fsck::StoreReader reader(world, image.recovered(), geometry, {});
+  fsck::DataScan scan(world.executor, image.recovered(), image.disk().traits(), nullptr);
+  const InodeVisitor see = [&scan](format::BlockId id, ByteView block) { scan.see(id, block); };
+  CO_TRY_STATUS(co_await visit_inodes(world, image, geometry, std::move(inodes), see));
+  CO_TRY_STATUS(co_await scan.find_short_segments(reader));
+  if (with_small_blocks) CO_TRY_STATUS(co_await scan.find_lost_small_blocks(reader));
+  co_return scan.missing();
+}
+
+bool expects_data(const format::Superblock& superblock) {
+  return (superblock.features & format::feature_expected_data) != 0;
+}
+
+}  // namespace
+
+Task<Result<Ranges>> find_missing_data(World world, Image* base, Image& image) {
+  if (!expects_data(image.superblock())) co_return Ranges();
+  const format::Geometry geometry = image.superblock().geometry;
+  CO_TRY(const Ranges inodes, co_await inodes_to_examine(world, base, image, geometry));
+  co_return co_await missing_in(world, image, geometry, inodes, /*with_small_blocks=*/true);
+}
+
+Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDisk& disk,
+                                                    Image* origin) {
+  std::vector<Change> ends;
+  CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(disk));
+  if (!expects_data(superblock)) co_return ends;
+  const format::Geometry geometry = superblock.geometry;
+  Image present(disk, disk::SnapshotId::none);
+  present.tolerate(Image::Tolerance::segments);
+  CO_TRY(const std::vector<disk::Snapshot> snapshots, co_await disk.list_snapshots());
+  std::optional<Image> newest;
+  if (!snapshots.empty())
+    newest.emplace(disk, snapshots.back().id).tolerate(Image::Tolerance::segments);
+  CO_TRY(const Ranges inodes,
+         co_await inodes_to_examine(world, newest ? &*newest : nullptr, present, geometry));
+  CO_TRY(const Ranges missing, co_await missing_in(world, present, geometry, inodes, false));
+  Ranges lost;
+  if (origin != nullptr && !missing.empty()) {
+    CO_TRY(lost, co_await missing_in(world, *origin, geometry, inodes, false));
+    lost = joined(std::move(lost));
+  }
+  const SharedBytes zero{Bytes(1)};
+  for (const disk::SegmentRange& range : missing) {
+    if (!clipped(lost, range).empty()) continue;
+    ends.push_back({{range.segment, range.end - 1, range.end}, zero});
+  }
+  co_return ends;
+}
+
+}  // namespace plumeria::backup

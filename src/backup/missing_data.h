@@ -1,0 +1,29 @@
+// Finds the data that the files of an image expect but the image lacks (format/expected_data.h).
+//
+// A stream would carry zeros for them, so a send looks for them first. And a stream or a rollback
+// turns blocks of zeros into holes, which can leave a host file or object too short for a sound
+// file. So a restore ends by lengthening those.
+//
+// Time     If there is an older image, only the files that differ from it are examined.
+// Threads  The executor's.
+// Errors   Those of the images.
+#pragma once
+
+#include <vector>
+
+#include "backup/change.h"
+#include "backup/image.h"
+
+namespace plumeria::backup {
+
+// `base` may be null. Requires: both images are recovered.
+Task<Result<std::vector<disk::SegmentRange>>> find_missing_data(World world, Image* base,
+                                                                Image& image);
+
+// Returns the single bytes of zero that the live disk needs, which has just been restored. What is
+// missing in `origin`, the snapshot that it was made from, is really lost, and stays missing.
+// `origin` may be null.
+Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDisk& disk,
+                                                    Image* origin);
+
+}  // namespace plumeria::backup
