@@ -1,9 +1,13 @@
 #include "backup/missing_data.h"
 
+#include <absl/strings/str_cat.h>
+
 #include <algorithm>
 #include <set>
 
 #include "backup/compare.h"
+#include "base/log/log.h"
+#include "format/expected_data.h"
 #include "format/inode.h"
 #include "fsck/scan/data_scan.h"
 #include "fsck/scan/store_reader.h"
@@ -80,6 +84,29 @@ Task<Result<Ranges>> missing_in(World world, Image& image, format::Geometry geom
   co_return scan.missing();
 }
 
+// Returns the parts of `lost` that the image still expects, and has not got anew.
+Task<Result<Ranges>> still_lost(World world, Image& image, format::Geometry geometry, Ranges inodes,
+                                Ranges lost) {
+  Ranges expected, found;
+  if (lost.empty()) co_return found;
+  const InodeVisitor see = [&](format::BlockId, ByteView block) {
+    const format::InodeView inode(block);
+    const format::ExpectedData data = format::ExpectedData::of(inode);
+    for (const auto range : data.ranges()) {
+      const disk::Segment segment{inode.data_segment()};
+      std::ranges::copy(clipped(lost, {segment, range.begin, range.end}),
+                        std::back_inserter(expected));
+    }
+  };
+  CO_TRY_STATUS(co_await visit_inodes(world, image, geometry, std::move(inodes), see));
+  for (const disk::SegmentRange& range : expected) {
+    Ranges data(1, range);
+    CO_TRY(data, co_await list_extents(world.executor, image, data));
+    if (clipped(joined(std::move(data)), range) != Ranges(1, range)) found.push_back(range);
+  }
+  co_return joined(std::move(found));
+}
+
 bool expects_data(const format::Superblock& superblock) {
   return (superblock.features & format::feature_expected_data) != 0;
 }
@@ -109,14 +136,27 @@ Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDi
          co_await inodes_to_examine(world, newest ? &*newest : nullptr, present, geometry));
   CO_TRY(const Ranges missing, co_await missing_in(world, present, geometry, inodes, false));
   Ranges lost;
-  if (origin != nullptr && !missing.empty()) {
-    CO_TRY(lost, co_await missing_in(world, *origin, geometry, inodes, false));
+  if (Image* const base = origin != nullptr ? origin : newest ? &*newest : nullptr) {
+    CO_TRY(lost, co_await missing_in(world, *base, geometry, inodes, false));
     lost = joined(std::move(lost));
   }
+  CO_TRY(lost, co_await still_lost(world, present, geometry, inodes, std::move(lost)));
   const SharedBytes zero{Bytes(1)};
   for (const disk::SegmentRange& range : missing) {
     if (!clipped(lost, range).empty()) continue;
     ends.push_back({{range.segment, range.end - 1, range.end}, zero});
+  }
+  const Ranges evident = joined(missing);
+  for (const disk::SegmentRange& range : lost) {
+    log_warning(absl::StrCat("the store lacks data in segment ", disk::to_string(range.start()),
+                             ", so one file gives EIO; `plumeria scrub` names it"));
+    if (clipped(evident, range) == Ranges(1, range)) continue;
+    disk::SegmentRange place{range.segment, 0, disk::segment_limit};
+    if (disk.traits().is_write_through) {
+      place.offset = format::unit_start(range.offset);
+      place.end = format::unit_start(range.end - 1) + format::expected_unit;
+    }
+    ends.push_back({place, {}});
   }
   co_return ends;
 }

@@ -20,9 +20,10 @@ namespace plumeria::backup {
 Task<Result<std::vector<disk::SegmentRange>>> find_missing_data(World world, Image* base,
                                                                 Image& image);
 
-// Returns the single bytes of zero that the live disk needs, which has just been restored. What is
-// missing in `origin`, the snapshot that it was made from, is really lost, and stays missing.
-// `origin` may be null.
+// Returns the single bytes of zero that the live disk needs, which has just been restored from
+// `origin`, or from a stream if that is null. What is missing in `origin`, or in the snapshot on
+// which the stream builds, is really lost. If the restore has covered such a loss with zeros, the
+// result has a hole that removes the host file or object.
 Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDisk& disk,
                                                     Image* origin);
 

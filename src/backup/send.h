@@ -22,8 +22,8 @@ struct SendOptions {
   std::string since;  // empty: a full stream
   Progress progress;  // counts the bytes of the stream
   // Damage is still an error, but the stream gets its end, so that the rest can be saved. Files
-  // with unreadable or missing data have damaged inodes in the stream, which then cannot be the base
-  // of an incremental one. To find them in time, the snapshot is read twice.
+  // with unreadable or missing data have damaged inodes in the stream, which then cannot be the
+  // base of an incremental one. To find them in time, the snapshot is read twice.
   bool is_forced = false;
 };
 

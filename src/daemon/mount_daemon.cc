@@ -222,9 +222,9 @@ Task<void> MountDaemon::unmount_when_asked() {
   host_.abort();
 }
 
-// Every step of the end can wait for the server. If it is away, and exiting loses nothing that could
-// still be written, the daemon exits. The others then treat the mount as dead, and wait for its
-// lease to expire. So it stays for as long as the server answers.
+// Every step of the end can wait for the server. If it is away, and exiting loses nothing that
+// could still be written, the daemon exits. The others then treat the mount as dead, and wait for
+// its lease to expire. So it stays for as long as the server answers.
 Task<void> MountDaemon::exit_if_server_is_away() {
   co_await sleep_for(world_, leave_timeout);
   while (phase_ != Phase::left) {

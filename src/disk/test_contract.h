@@ -211,6 +211,22 @@ TEST_P(DiskContract, DiscardZeroesExactlyItsRange) {
   }
 }
 
+TEST_P(DiskContract, WrittenZerosAndTheHolesBeforeThemAreStored) {
+  const auto stored = [this](SnapshotId id, std::uint64_t from, std::uint64_t length) {
+    return wait(disk().read_stored(id, {data_segment, from}, length)).value();
+  };
+  EXPECT_EQ(stored(SnapshotId::none, 0, 100), Bytes());
+  ASSERT_TRUE(write({data_segment, 50'000}, Bytes(20'000)));
+  EXPECT_EQ(stored(SnapshotId::none, 0, 70'000), Bytes(70'000));
+  ASSERT_TRUE(wait(disk().discard({data_segment, 4096}, 61'440, me)));
+  EXPECT_EQ(stored(SnapshotId::none, 0, 70'000), Bytes(70'000));
+
+  const SnapshotId before = make_snapshot("before");
+  ASSERT_TRUE(wait(disk().discard({data_segment, 5000}, ~std::uint64_t{0}, me)));
+  EXPECT_EQ(stored(SnapshotId::none, 0, 5000), Bytes(5000));
+  EXPECT_EQ(stored(before, 0, 70'000), Bytes(70'000));
+}
+
 TEST_P(DiskContract, DiscardMayReachToTheEndOfTheSegment) {
   const std::uint64_t to_the_end = ~std::uint64_t{0};
   ASSERT_TRUE(write({data_segment, 0}, pattern(20000, 1)));

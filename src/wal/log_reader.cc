@@ -260,6 +260,12 @@ Task<Result<LogState>> read_log_header(disk::VirtualDisk& disk, std::uint32_t sl
     const format::BlockId other = format::log_header_block(slot, state.header.generation + 1);
     if (all_zero(ByteView(blocks).subspan(other.offset(), format::block_size))) {
       first_error = Error{Errc::corrupt, absl::StrCat(to_string(other), " (empty)")};
+      // If the log ends before that header, the ring is gone too, and cannot vouch for anything.
+      CO_TRY(const Bytes stored,
+             co_await disk.read_stored(disk::SnapshotId::none, address(slot, other.offset()), 1));
+      if (stored.empty()) {
+        co_return fail(Errc::corrupt, absl::StrCat("log of slot ", slot, " (cut short)"));
+      }
     }
   }
   if (state.header.slot != slot) {

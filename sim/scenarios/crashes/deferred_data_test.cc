@@ -160,7 +160,8 @@ class DeferredDataStory {
     pool.heal();
   }
   std::string seen() {
-    return runs_of(cluster_.run(1, losing::read_file(&cluster_.kernel(1), "f", 1u << 20)).value());
+    const auto bytes = cluster_.run(1, losing::read_file(&cluster_.kernel(1), "f", 1u << 20));
+    return bytes ? runs_of(*bytes) : "error";
   }
 
   Cluster cluster_{{.store = StoreKind::pool,
@@ -171,7 +172,7 @@ class DeferredDataStory {
 
 TEST(DeferredDataTest, AnotherMountFindsThemInPlace) {
   EXPECT_EQ(DeferredDataStory(Fault::none).hand_over(), "a70000");
-  EXPECT_EQ(DeferredDataStory(Fault::deferred_data_withheld).hand_over(), "_70000");
+  EXPECT_EQ(DeferredDataStory(Fault::deferred_data_withheld).hand_over(), "error");
 }
 
 TEST(DeferredDataTest, AStuckObjectHoldsUpNoOtherFileAndKeepsItsDataInTheLog) {

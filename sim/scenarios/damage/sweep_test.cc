@@ -81,7 +81,8 @@ Task<Status> fill(EmbeddedMount& mount) {
   CO_TRY_STATUS(co_await mount.mount().create_snapshot("first"));
   CO_TRY_STATUS(co_await damaged_medium::write_file(kernel, "freed", 30'000, false));
   for (int i = 0; i < 40; ++i) {
-    CO_TRY_STATUS(co_await damaged_medium::write_file(kernel, damaged_medium::long_name(i), 0, false));
+    CO_TRY_STATUS(
+        co_await damaged_medium::write_file(kernel, damaged_medium::long_name(i), 0, false));
   }
   for (std::size_t i = 0; i + 1 < layouts.size(); ++i) {
     CO_TRY_STATUS(co_await write_layout(kernel, layouts[i]));
@@ -93,9 +94,12 @@ Task<Status> fill(EmbeddedMount& mount) {
   co_return Status();
 }
 
-Task<Status> write_last(EmbeddedMount& mount) {
+Task<Status> write_last(World world, EmbeddedMount& mount) {
   CO_TRY_STATUS(co_await damaged_medium::make_orphan(&mount.kernel()));
-  co_return co_await write_layout(&mount.kernel(), layouts.back());
+  CO_TRY_STATUS(co_await write_layout(&mount.kernel(), layouts.back()));
+  // Until the durable-LSN marker is written, damage in the last chunk passes for a torn write.
+  co_await sleep_for(world, std::chrono::milliseconds(50));
+  co_return Status();
 }
 
 // The entries are "right", "wrong" or errors. A lost name counts as an error.
@@ -158,7 +162,8 @@ class SweptStore : public LoneStore {
     CHECK(run(disk_->write_register(lock::view_register, 0, view, maker)) && run(disk_->flush()));
     CHECK(run(disk_->unbind(maker)) && run(disk_->fence(maker)));
     EXPECT_EQ(error_of(use(fill)), "");
-    EXPECT_EQ(error_of(use(write_last, /*unmounts=*/false)), "");
+    const auto crash = [this](EmbeddedMount& one) { return write_last(node.world(), one); };
+    EXPECT_EQ(error_of(use(crash, /*unmounts=*/false)), "");
   }
 
   std::vector<Place> places() {
@@ -184,7 +189,9 @@ class SweptStore : public LoneStore {
 
   Bytes peek(const Place& place, std::uint64_t block) {
     if (medium) return medium->peek({place.first->segment, block * block_size}, block_size);
-    return pool->peek(place.name)->read({.data = disk::Extent{block * block_size, block_size}}).data;
+    return pool->peek(place.name)
+        ->read({.data = disk::Extent{block * block_size, block_size}})
+        .data;
   }
 
   // A cut goes through the middle of the block.

@@ -294,7 +294,7 @@ bool FileIo::may_join_write_behind(const Write& call) {
   if (!block || !loader_.has_expected_generation(inode, block)) return false;
   const std::uint64_t size = files_.view(block.bytes()).size();
   const std::uint64_t offset = call.kind == Write::Kind::append ? size : call.offset;
-  if (expectations_.needs_check(block, offset) ||
+  if (expectations_.needs_check(block, offset, offset + call.data.size()) ||
       Expectations::is_contradicted(block, offset, call.data.view())) {
     return false;
   }

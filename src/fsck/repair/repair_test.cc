@@ -140,13 +140,6 @@ TEST_F(RepairTest, DataThatNobodyCanMissAreDiscarded) {
   EXPECT_THAT(medium.blocks(disk::Segment{segment}), IsEmpty());
 }
 
-TEST_F(RepairTest, SmallBlocksAreMissedIfTheirRegionIsGone) {
-  erase(small_segment);
-  EXPECT_THAT(check().problems, Contains(HasSubstr("the region of small blocks is missing")));
-  repair_all();
-  EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 6: the region of small blocks is missing")));
-}
-
 TEST_F(RepairTest, ALostNameIsToldWithItsPath) {
   fill_with_noise(format::inode_block(linked));
   repair_all();

@@ -28,7 +28,8 @@ class Poller {
   // Fails if the store does not answer now, because its name may be wrong. Later outages are shown.
   // `is_disk_apart`: the disk is not reached through the coordinator, and may be away by itself.
   Task<Status> start(bool is_disk_apart);
-  // `handler` is called, perhaps repeatedly, if the pool has another store of this name now, or none.
+  // `handler` is called, perhaps repeatedly, if the pool has another store of this name now, or
+  // none.
   void on_store_gone(std::function<void(const Error&)> handler) {
     on_store_gone_ = std::move(handler);
   }

@@ -1,8 +1,9 @@
 // Keeps a blocked message log, on a stuck disk or a full pipe, from stopping the daemon.
 //
-// A thread of its own writes the lines. The caller waits for its line, so that the log is up to date
-// when the daemon answers or dies. But once a line has taken too long, callers only queue theirs
-// until the log has caught up. Lines beyond the queue's bound are dropped, and counted in the log.
+// A thread of its own writes the lines. The caller waits for its line, so that the log is up to
+// date when the daemon answers or dies. But once a line has taken too long, callers only queue
+// theirs until the log has caught up. Lines beyond the queue's bound are dropped, and counted in
+// the log.
 //
 // Threads    Any. The child of a fork must not use it.
 // Ownership  The destructor does not wait for a write that is blocked.

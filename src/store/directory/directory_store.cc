@@ -254,34 +254,35 @@ Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
   co_return co_await reading;
 }
 
-// The host is asked for the length, because somebody may have cut a file that is open here. A
-// snapshot does not record where a file ended, so the zeros that it keeps count as stored. So does
-// all from the unit on in which overflow files begin.
+// The host is asked for the length, because somebody may have cut a file that is open here. All
+// from the unit on in which overflow files begin counts as stored.
 Result<std::uint64_t> DirectoryStore::State::stored_length(disk::SnapshotId id, Address from,
                                                            std::uint64_t length) {
   using Kind = SnapshotFiles::Source::Kind;
   const std::uint64_t end = std::min(end_of(from, length), format::unit_start(overflow.reach()));
-  for (std::uint64_t at = from.offset; at < end;) {
+  TRY(const SegmentFilePointer file, find(from.segment));
+  struct stat present{};
+  if (file && ::fstat(file->file.get(), &present) != 0) {
+    return fail(os::host_error(errno, "stat", file->path));
+  }
+  // A snapshot may keep a byte whose predecessors were lost with the end of the live file. So the
+  // question for a single byte, which stands for all before it, looks at those too.
+  for (std::uint64_t at = length == 1 && from.offset < end ? 0 : from.offset; at < end;) {
     SnapshotFiles::Source source;
     source.kind = Kind::present;
     source.place = at;
     if (id != disk::SnapshotId::none) source = snapshots.where(id, from.segment, at);
     const std::uint64_t wanted = std::min(source.end, end) - at;
-    std::uint64_t file_length = source.place + wanted;
+    std::uint64_t file_length = source.is_beyond_file ? 0 : source.place + wanted;
     if (source.kind == Kind::present) {
-      TRY(const SegmentFilePointer file, find(from.segment));
-      struct stat found{};
-      if (file && ::fstat(file->file.get(), &found) != 0) {
-        return fail(os::host_error(errno, "stat", file->path));
-      }
-      file_length = static_cast<std::uint64_t>(found.st_size);
-    } else if (source.kind == Kind::whole || source.kind == Kind::data) {
-      TRY(file_length,
-          os::length_of(source.kind == Kind::data ? source.snapshot->data_path()
-                                                  : source.snapshot->whole_path(from.segment)));
+      file_length = static_cast<std::uint64_t>(present.st_size);
+    } else if (source.kind == Kind::whole) {
+      TRY(file_length, os::length_of(source.snapshot->whole_path(from.segment)));
+    } else if (source.kind == Kind::data && at + wanted > from.offset) {
+      TRY(file_length, os::length_of(source.snapshot->data_path()));
     }
     const std::uint64_t there = std::max(file_length, source.place) - source.place;
-    if (there < wanted) return at + there - from.offset;
+    if (there < wanted) return std::max(at + there, from.offset) - from.offset;
     at += wanted;
   }
   return length;

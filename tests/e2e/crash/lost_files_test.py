@@ -70,6 +70,13 @@ class LostFiles(harness.Case):
             # Neither a write into the lost part nor a new small file may hide the loss.
             if victim == "large":
                 self.assertErrno(errno.EIO, os.pwrite, self.open(mount / victim), b"x", 3 << 20)
+                if not harness.ON_A_POOL:  # A pool reserves nothing.
+                    self.assertErrno(errno.EIO, os.posix_fallocate, self.open(mount / victim), 0,
+                                     SIZES[victim])
+            else:
+                last, file = SIZES[victim] - 1, self.open(mount / victim)
+                self.assertErrno(errno.EIO, os.pwrite, file, b"xx" * 100, last - 199)
+                self.assertErrno(errno.EIO, os.ftruncate, file, last - 199)
             write_synced(mount / "new", b"n" * 9000)
             self.assert_has_files(mount.path, victim)
             self.assertEqual(self.unreadable(mount.path), [f"/{victim}"])
@@ -78,6 +85,38 @@ class LostFiles(harness.Case):
             self.assert_has_files(self.world.mount(copy, f"{name}.reader").path, victim)
             (mount / victim).unlink()
             self.assertEqual(self.unreadable(mount.path), [])
+
+    def test_a_snapshot_and_a_rollback_to_it_keep_a_loss_in_sight(self):
+        def overwrite(store, offset, length):
+            mount = self.world.mount(store, "m")
+            with open(mount / "large", "r+b", buffering=0) as file:
+                os.pwrite(file.fileno(), b"x" * length, offset)
+            mount.umount()
+
+        for is_cut_first in True, False:
+            store = self.make_store(f"store{is_cut_first}")
+            if not is_cut_first:
+                overwrite(store, SIZES["large"] - 4096, 4096)
+            self.harm(store, False, 5000)
+            if is_cut_first:
+                overwrite(store, 0, 100_000)
+            self.assertEqual(self.send(store, "old", self.world.directory / "copy"), 4)
+            run(PLUMERIA, "snapshot", "rollback", store, "old")
+            self.assertEqual(self.unreadable(store), ["/large"])
+
+    @harness.not_on_a_pool("the copy is a directory")
+    def test_an_increment_keeps_a_loss_of_the_copy_in_sight(self):
+        store, copy = self.make_store("store"), self.world.directory / "copy"
+        self.assertEqual(self.send(store, "old", copy), 0)
+        self.harm(copy, False, 5000)
+        mount = self.world.mount(store, "m")
+        for name, mode, expected in ("longer", "ab", ["/large"]), ("rewritten", "r+b", []):
+            with open(mount / "large", mode) as file:
+                file.write(os.urandom(2 * SIZES["large"] if expected == [] else 100))
+            run(PLUMERIA, "snapshot", "create", mount.path, name)
+            self.assertEqual(self.send(mount.path, name, copy, "--since",
+                                       "old" if expected else "longer"), 0)
+            self.assertEqual(self.unreadable(copy), expected)
 
     @harness.not_on_a_pool("the host's files")
     def test_a_sparse_copy_of_a_store_lacks_nothing(self):

@@ -136,7 +136,7 @@ LOCK_ITEMS = [
 ]
 # (number in disk/wire.h, arguments, who). On a pool Ceph has the disk.
 DISK_OPERATIONS = [
-    *((number, {}, "rwa") for number in (1, 6, 7, 8, 9, 13, 17, 18, 19, 20, 21, 22)),
+    *((number, {}, "rwa") for number in (1, 6, 7, 8, 9, 13, 17, 18, 19, 20, 21, 22, 24)),
     *((number, {"payload": b"x"}, "wa") for number in (2, 14)),
     *((number, {}, "wa") for number in (3, 4, 5, 15, 23)),
     (15, {"name": SERIES.encode()}, "a"),

@@ -119,8 +119,8 @@ void show_times(InodeEditor editor, const File& file) {
 // ---- Into memory ----
 
 Task<Status> DataWriter::write(File& file, BlockRef block, std::uint64_t offset, SharedBytes data) {
-  if (expectations_.needs_check(block, offset)) {
-    CO_TRY_STATUS(co_await expectations_.check_write(block, offset));
+  if (expectations_.needs_check(block, offset, offset + data.size())) {
+    CO_TRY_STATUS(co_await expectations_.check_write(block, offset, offset + data.size()));
   }
   const bool grows = offset + data.size() > FileView(block.bytes(), file).size();
   if (grows) CO_TRY_STATUS(co_await clear_tail(file, block));
@@ -282,7 +282,10 @@ Task<Status> DataWriter::write_runs(File& file, BlockRef block, cache::DirtyData
 }
 
 void DataWriter::went_out(File& file, const BlockRef& block, const cache::DirtyData& sent) {
-  if (!sent.empty()) file.expect(expectations_.with_sent(file, block, sent));
+  if (!sent.empty()) {
+    file.expect(expectations_.with_sent(file, block, sent));
+    unflushed_early_.note(file.inode(), log_.end(), log_.durable());
+  }
   file.sent(sent);
   data_cache_.written_back(file, sent);
 }
@@ -306,6 +309,7 @@ struct DataWriter::Plan {
   bool flushes = false;                // before the record
   std::optional<std::uint64_t> space;  // of the segment, once it is known
   ExpectedData fresh;                  // what the inode does not expect yet
+  ExpectedData flushed;                // the part of that which is durable already
   ExpectedData expected;               // all that it expects with the record
 
   // What the data, and the record that retires them, may take in the log; 0 if none are logged.
@@ -365,6 +369,14 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   plan.space = known_space(file, block, map.size());
   if (waiter != Waiter::none) choose_logged(file, map, plan);
   plan.fresh = expectations_.with_sent(file, block, file.data());
+  // A file that is synced all the time gets no commit in the background. So each fsync adds the
+  // ranges that the one before has made durable. A sentinel might be overwritten by now.
+  if (!unflushed_early_.has(file.inode(), log_.durable()) &&
+      !has_unflushed_overwrites(file.inode())) {
+    for (const auto range : file.changes().expected.ranges()) {
+      plan.flushed.add_range(range.begin, range.end);
+    }
+  }
   const bool flushes_to_expect =
       waiter == Waiter::none && (!plan.fresh.empty() || ExpectedData::of(view).is_incomplete());
   plan.flushes = (!plan.pages.empty() || needs_data_first(view, file) || flushes_to_expect) &&
@@ -411,6 +423,7 @@ Task<ExpectedData> DataWriter::plan_expected(const File& file, BlockRef block, P
   const FileView map(block.bytes(), file);
   const bool is_dense = map.segment() == 0 || DataWriter::is_dense(block, map.size(), *plan.space);
   plan.expected = ExpectedData::of(InodeView(block.bytes()));
+  plan.expected.add(plan.flushed, map.size());
   ExpectedData postponed = plan.fresh;
   if (plan.flushes || plan.logs_all || disk_.traits().is_write_through) {
     plan.expected.add(std::exchange(postponed, {}), map.size());

@@ -116,6 +116,7 @@ class DataWriter : private DataWriterUses {
                                  wal::Reservation& reservation);
 
   UnflushedOverwrites unflushed_overwrites_;
+  UnflushedOverwrites unflushed_early_;  // of all data that went out before their commit
   // A flush shared by files that are written back in parallel. The disk syncs many segments at once
   // faster than one by one.
   SharedSync shared_flush_{world_.executor, [this] { return disk_.flush_retained(); }};

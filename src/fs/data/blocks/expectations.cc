@@ -71,6 +71,9 @@ bool Expectations::lacks_any(const InodeView& inode) {
 
 Task<Status> Expectations::record_existing(BlockRef block) {
   const InodeView view(block.bytes());
+  if (!files_[number_of(block.bytes())].data().empty()) {
+    co_return fail(Errc::no_space, absl::StrCat("inode ", view.number()));
+  }
   ExpectedData expected = ExpectedData::of(view);
   CO_TRY_STATUS(co_await find_sentinels(expected, block, view.size()));
   const disk::Segment segment{view.data_segment()};
@@ -143,6 +146,7 @@ bool Expectations::is_contradicted(const BlockRef& block, std::uint64_t offset, 
 Task<Status> Expectations::withdraw_for_write(EditableInode inode, std::uint64_t offset,
                                               SharedBytes data) {
   rarely<"fs: a sentinel is withdrawn before it is overwritten">();
+  CO_TRY_STATUS(co_await check_sentinels(inode.block(), offset, offset + data.size()));
   ExpectedData expected = ExpectedData::of(InodeView(inode.block().bytes()));
   expected.erase_sentinels(offset, data.view());
   CO_TRY_STATUS(co_await log(inode.block(), std::move(expected)));
@@ -154,6 +158,7 @@ Task<Status> Expectations::withdraw_for_hole(EditableInode inode, std::uint64_t 
                                              std::uint64_t first, std::uint64_t last,
                                              std::uint64_t end) {
   const InodeView view(inode.block().bytes());
+  CO_TRY_STATUS(co_await check_sentinels(inode.block(), offset, end));
   const FileRef file = files_.get(InodeNumber{view.number()});
   ExpectedData unlogged = file->changes().expected, logged = ExpectedData::of(view);
   unlogged.erase_sentinels(offset, end);
@@ -164,9 +169,14 @@ Task<Status> Expectations::withdraw_for_hole(EditableInode inode, std::uint64_t 
     logged.punch(first, last);
   }
   file->expect(std::move(unlogged));
-  if (logged == ExpectedData::of(view)) co_return Status();
-  rarely<"fs: expected data are withdrawn before a hole is made">();
-  CO_TRY_STATUS(co_await log(inode.block(), std::move(logged)));
+  // A range that had to give way to a longer one counts until that record is durable.
+  const bool may_have_more =
+      logged.is_incomplete() && inode.block()->last_record() > log_.durable();
+  if (logged == ExpectedData::of(view) && !may_have_more) co_return Status();
+  if (logged != ExpectedData::of(view)) {
+    rarely<"fs: expected data are withdrawn before a hole is made">();
+    CO_TRY_STATUS(co_await log(inode.block(), std::move(logged)));
+  }
   co_return co_await log_.sync_all();
 }
 
@@ -189,16 +199,54 @@ void Expectations::raise_known_end(const InodeView& inode, std::uint64_t place, 
   known = std::max(known, end);
 }
 
-bool Expectations::needs_check(const BlockRef& block, std::uint64_t offset) const {
-  const InodeView view(block.bytes());
-  if (view.data_segment() == 0) return false;
+bool Expectations::may_lengthen(const InodeView& inode, std::uint64_t offset) const {
+  if (inode.data_segment() == 0) return false;
   const ExpectedData::Range place = place_around(offset);
-  const std::uint64_t known = known_end(view, place.begin);
-  return offset > known && ExpectedData::of(view).end_within(place.begin, place.end) > known;
+  const std::uint64_t known = known_end(inode, place.begin);
+  return offset > known && ExpectedData::of(inode).end_within(place.begin, place.end) > known;
 }
 
-Task<Status> Expectations::check_write(BlockRef block, std::uint64_t offset) {
+// Only the first and the last page of a change can keep some of their bytes.
+std::optional<std::uint64_t> Expectations::unchecked_sentinel(const InodeView& inode,
+                                                              std::uint64_t begin,
+                                                              std::uint64_t end) const {
+  if (begin >= end || begin >= small_limit) return std::nullopt;
+  for (const std::uint64_t page : {page_down(begin), page_down(std::min(end, small_limit) - 1)}) {
+    if (begin <= page && end >= std::min(page + block_size, inode.size())) continue;
+    const std::optional<std::uint64_t> at = ExpectedData::of(inode).sentinel(page / block_size);
+    const Place place(inode.number(), inode.generation(), page + block_size - 1);
+    if (at && begin <= *at && *at < end && !known_ends_.contains(place)) return at;
+  }
+  return std::nullopt;
+}
+
+bool Expectations::needs_check(const BlockRef& block, std::uint64_t begin,
+                               std::uint64_t end) const {
   const InodeView view(block.bytes());
+  return may_lengthen(view, begin) || unchecked_sentinel(view, begin, end);
+}
+
+Task<Status> Expectations::check_write(BlockRef block, std::uint64_t begin, std::uint64_t end) {
+  CO_TRY_STATUS(co_await check_sentinels(block, begin, end));
+  co_return co_await check_length(block, begin);
+}
+
+Task<Status> Expectations::check_sentinels(BlockRef block, std::uint64_t begin, std::uint64_t end) {
+  const InodeView view(block.bytes());
+  while (const std::optional<std::uint64_t> at = unchecked_sentinel(view, begin, end)) {
+    const disk::Address from{disk::Segment{format::small_segment},
+                             view.small(*at / block_size) * block_size + *at % block_size};
+    CO_TRY(const Bytes byte, co_await disk_.read(from, 1));
+    CO_TRY_STATUS(co_await cache_.confirm_lease());
+    if (all_zero(byte)) co_return missing_data(view.number(), page_down(*at));
+    raise_known_end(view, page_down(*at) + block_size - 1, 0);
+  }
+  co_return Status();
+}
+
+Task<Status> Expectations::check_length(BlockRef block, std::uint64_t offset) {
+  const InodeView view(block.bytes());
+  if (!may_lengthen(view, offset)) co_return Status();
   const ExpectedData::Range place = place_around(offset);
   const std::uint64_t end = ExpectedData::of(view).end_within(place.begin, place.end);
   const disk::Address last{disk::Segment{view.data_segment()}, end - 1};

@@ -80,6 +80,7 @@ Task<Status> Extents::resize(BlockRef block, std::uint64_t size) {
 }
 
 Task<Status> Extents::shrink(File& file, BlockRef block, std::uint64_t size) {
+  CO_TRY_STATUS(co_await expectations_.check_sentinels(block, size, small_limit));
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(freeing_log_bytes, /*for_revoke=*/true));
   CO_TRY_STATUS(co_await orphans_.reserve_entries(2));
@@ -196,6 +197,7 @@ Task<Status> Extents::reserve(EditableInode editable, std::uint64_t offset, std:
   const std::uint64_t before = map.size();
   const std::uint64_t inline_capacity = view.inline_capacity();
   const std::uint64_t after = keep_size ? before : std::max(before, end);
+  CO_TRY_STATUS(co_await expectations_.check_length(block, end - 1));
   file->touch(view);
   if (end > before) CO_TRY_STATUS(co_await writer_.clear_tail(*file, block));
   if (std::max(end, before) > inline_capacity) file->leave_inline(view);

@@ -240,6 +240,7 @@ SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
       source.end = std::min(source.end, found.end);
       if (found.is_kept) {
         if (found.place == CowExtents::unreadable) source.kind = Source::Kind::unreadable;
+        source.is_beyond_file = found.place == CowExtents::zeros && found.end == no_end;
         if (!CowExtents::is_in_data_file(found.place)) return source;
         source.kind = Source::Kind::data;
         source.place = found.place;

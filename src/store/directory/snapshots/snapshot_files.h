@@ -79,6 +79,7 @@ class SnapshotFiles {
     StoredSnapshotPointer snapshot;  // of `data` and `whole`
     std::uint64_t place = 0;         // in that file
     std::uint64_t end = no_end;
+    bool is_beyond_file = false;  // of `zeros`: the segment's file had ended before this byte
     friend bool operator==(const Source&, const Source&) = default;
   };
   Source where(disk::SnapshotId id, disk::Segment segment, std::uint64_t offset) const;
