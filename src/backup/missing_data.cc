@@ -120,6 +120,16 @@ Task<Result<Ranges>> find_missing_data(World world, Image* base, Image& image) {
   co_return co_await missing_in(world, image, geometry, inodes, /*with_small_blocks=*/true);
 }
 
+Task<Result<Ranges>> find_short_files(World world, disk::VirtualDisk& disk, Image& snapshot) {
+  if (!expects_data(snapshot.superblock())) co_return Ranges();
+  const format::Geometry geometry = snapshot.superblock().geometry;
+  Image present(disk, disk::SnapshotId::none);
+  present.tolerate(Image::Tolerance::segments);
+  CO_TRY(const Ranges changes, co_await list_all_changes(snapshot, present));
+  const Ranges inodes = clipped(joined(changes), all_inodes);
+  co_return co_await missing_in(world, snapshot, geometry, inodes, /*with_small_blocks=*/false);
+}
+
 Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDisk& disk,
                                                     Image* origin) {
   std::vector<Change> ends;

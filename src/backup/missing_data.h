@@ -20,6 +20,10 @@ namespace plumeria::backup {
 Task<Result<std::vector<disk::SegmentRange>>> find_missing_data(World world, Image* base,
                                                                 Image& image);
 
+// Returns what the data segments of `snapshot` lack, of the files that differ on the live disk.
+Task<Result<std::vector<disk::SegmentRange>>> find_short_files(World world, disk::VirtualDisk& disk,
+                                                               Image& snapshot);
+
 // Returns the single bytes of zero that the live disk needs, which has just been restored from
 // `origin`, or from a stream if that is null. What is missing in `origin`, or in the snapshot on
 // which the stream builds, is really lost. If the restore has covered such a loss with zeros, the

@@ -113,6 +113,7 @@ Task<Status> Restore::end_other_leases() {
 // The holes come first, because what has filled the disk may be among the things that are to go.
 Task<Status> Restore::carry_out() {
   mark_.arrival.reset();
+  CO_TRY_STATUS(co_await give_up_short_files());
   CO_TRY_STATUS(co_await make_holes(std::move(plan_.holes)));
   CO_TRY_STATUS(co_await fill_reserve());
   Status status = co_await put_superblock();
@@ -120,6 +121,20 @@ Task<Status> Restore::carry_out() {
     status = co_await push(copy(*one));
   }
   co_return co_await writes_.finish(status);
+}
+
+// A snapshot of a directory store shares the end of a host file that was cut. A write behind that
+// end would turn the lost bytes into zeros in the snapshot too, so the file is removed instead.
+Task<Status> Restore::give_up_short_files() {
+  if (goal_.snapshot == nullptr || disk_.traits().is_write_through) co_return Status();
+  CO_TRY(const std::vector<disk::SegmentRange> lost,
+         co_await find_short_files(world_, disk_, *goal_.snapshot));
+  for (const disk::SegmentRange& range : lost) {
+    std::erase_if(plan_.writes,
+                  [&](const auto& one) { return one.range.segment == range.segment; });
+    plan_.holes.push_back({range.segment, 0, disk::segment_limit});
+  }
+  co_return Status();
 }
 
 Task<Status> Restore::put_superblock() {

@@ -70,6 +70,7 @@ class Restore {
   Task<Status> with_reserve(std::uint64_t bytes, Attempt attempt);
   Task<Status> fill_reserve();
   Task<Status> end_other_leases();
+  Task<Status> give_up_short_files();
   Task<Status> put_superblock();
   Task<Status> save_holes(std::vector<disk::SegmentRange> holes);
   Task<Status> make_saved_holes();

@@ -164,10 +164,11 @@ class DeferredDataStory {
     return bytes ? runs_of(*bytes) : "error";
   }
 
+  // With so many placement groups, each object has its own.
   Cluster cluster_{{.store = StoreKind::pool,
                     .lock_servers = 1,
                     .write_back_interval = 100s,
-                    .pool = {.placement_groups = 64}}};
+                    .pool = {.placement_groups = 1021}}};
 };
 
 TEST(DeferredDataTest, AnotherMountFindsThemInPlace) {
@@ -181,13 +182,12 @@ TEST(DeferredDataTest, AStuckObjectHoldsUpNoOtherFileAndKeepsItsDataInTheLog) {
 
 TEST(DeferredDataTest, TheyAreInPlaceBeforeTheLogIsTrimmed) {
   EXPECT_EQ(DeferredDataStory(Fault::none).trim_and_crash(), "a70000");
-  EXPECT_EQ(DeferredDataStory(Fault::deferred_data_trimmed).trim_and_crash(), "_70000");
+  EXPECT_EQ(DeferredDataStory(Fault::deferred_data_trimmed).trim_and_crash(), "error");
 }
 
 TEST(DeferredDataTest, TheirInodeDoesNotGoInPlaceAheadOfThem) {
   EXPECT_EQ(DeferredDataStory(Fault::none).append_without_the_log(), "a200000");
-  EXPECT_EQ(DeferredDataStory(Fault::inode_before_logged_data).append_without_the_log(),
-            "a200000,_100");
+  EXPECT_EQ(DeferredDataStory(Fault::inode_before_logged_data).append_without_the_log(), "error");
 }
 
 TEST(DeferredDataTest, ANewSegmentShowsNothingOfADeadMount) {

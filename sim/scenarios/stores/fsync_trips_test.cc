@@ -123,13 +123,14 @@ TEST_P(FsyncTripsTest, NorDoesTheQuestionForFreeSpace) {
   }
 }
 
-// At each checkpoint, one call meets the round that moves the start of the log.
+// At each of the five checkpoints, one call meets the round that moves the start of the log. Two of
+// them also begin with a round of their own, because the last record is not durable yet.
 TEST_P(FsyncTripsTest, TheLogWrapsAndTheFileCrossesIntoNewObjects) {
-  constexpr std::int64_t appends = 100, checkpoints = 6;
+  constexpr std::int64_t appends = 100, rounds_of_checkpoints = 5 + 2;
   const Descriptor file = open("log");
   std::int64_t all = 0;
   for (std::uint64_t i = 0; i < appends; ++i) all += trips(file, {i * 90'000}, 90'000);
-  EXPECT_LE(all, most_ * appends + checkpoints);
+  EXPECT_LE(all, most_ * appends + rounds_of_checkpoints);
 }
 
 INSTANTIATE_TEST_SUITE_P(Stores, FsyncTripsTest,

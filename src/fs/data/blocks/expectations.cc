@@ -262,7 +262,8 @@ Task<Status> Expectations::check_length(BlockRef block, std::uint64_t offset) {
 void Expectations::note_write(const BlockRef& block, std::uint64_t offset, std::uint64_t length) {
   const std::uint64_t end = offset + length;
   const InodeView view(block.bytes());
-  if (end <= small_limit && view.data_segment() == 0) return;
+  const FileView map(block.bytes(), files_[number_of(block.bytes())]);
+  if (end <= small_limit && map.segment() == 0) return;
   for (std::uint64_t at = offset; at < end; at = place_around(at).end) {
     raise_known_end(view, place_around(at).begin, end);
   }
