@@ -80,7 +80,7 @@ Task<Result<Ranges>> missing_in(World world, Image& image, format::Geometry geom
   const InodeVisitor see = [&scan](format::BlockId id, ByteView block) { scan.see(id, block); };
   CO_TRY_STATUS(co_await visit_inodes(world, image, geometry, std::move(inodes), see));
   CO_TRY_STATUS(co_await scan.find_short_segments(reader));
-  if (with_small_blocks) CO_TRY_STATUS(co_await scan.find_lost_small_blocks(reader));
+  if (with_small_blocks) CO_TRY_STATUS(co_await scan.read_small_blocks(reader));
   co_return scan.missing();
 }
 

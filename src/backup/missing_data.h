@@ -4,7 +4,8 @@
 // turns blocks of zeros into holes, which can leave a host file or object too short for a sound
 // file. So a restore ends by lengthening those.
 //
-// Time     If there is an older image, only the files that differ from it are examined.
+// Time     If there is an older image, only the files that differ from it are examined. Their small
+//          blocks are read, so a send reads those twice.
 // Threads  The executor's.
 // Errors   Those of the images.
 #pragma once

@@ -114,6 +114,13 @@ Task<Status> DataScan::check_sentinels(StoreReader& reader, std::vector<SmallBlo
 
 // ---- Reading ----
 
+Task<Status> DataScan::read_small_blocks(StoreReader& reader) {
+  skips_unreadable_ = true;
+  large_files_.clear();
+  CO_TRY_STATUS(co_await read_all(reader));
+  co_return Status();
+}
+
 Task<Result<std::uint64_t>> DataScan::read_all(StoreReader& reader) {
   std::ranges::sort(small_blocks_, {}, &SmallBlock::number);
   for (const SmallBlock& block : small_blocks_) {
@@ -165,7 +172,9 @@ Task<Status> DataScan::read_ranges() {
     const std::uint64_t length = std::min(rest.length(), data_read_size);
     rest.offset += length;
     if (rest.length() == 0) ++next_range_;
-    CO_TRY(Bytes bytes, co_await disk_.read(from, length));
+    Result<Bytes> read = co_await disk_.read(from, length);
+    if (!read && read.error().code == Errc::io && skips_unreadable_) continue;
+    CO_TRY(Bytes bytes, std::move(read));
     if (raw(from.segment) == format::small_segment) note_suspects(from.offset, bytes);
     recycle(std::move(bytes));
     done_ += length;

@@ -36,6 +36,9 @@ class DataScan {
   Task<Status> find_lost_small_blocks(StoreReader& reader);
   // Returns the bytes that were read. It also finds small blocks that have become zeros.
   Task<Result<std::uint64_t>> read_all(StoreReader& reader);
+  // Reads only the small blocks, and passes over errors of the medium. Afterwards files_of() knows
+  // no large file.
+  Task<Status> read_small_blocks(StoreReader& reader);
   // In no order. Each range of a data segment ends with the last expected byte of its place.
   const std::vector<disk::SegmentRange>& missing() const { return missing_; }
   // The files of missing() and of `failures`, by inode, and without their paths.
@@ -73,6 +76,7 @@ class DataScan {
   std::vector<disk::SegmentRange> missing_;
   std::size_t next_file_ = 0, next_range_ = 0;
   std::uint64_t total_ = 0, done_ = 0;  // bytes
+  bool skips_unreadable_ = false;
 };
 
 }  // namespace plumeria::fsck

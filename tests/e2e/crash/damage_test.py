@@ -232,13 +232,20 @@ class Damage(harness.Case):
         past = self.world.mount(store, "past", "-o", "snapshot=kept")
         self.assertEqual((past / "large").read_bytes(), b"l" * 300_000)
 
+    def mount_without_small_blocks(self, store, inode):
+        """No repair can help, so the file is named, and fails."""
+        (store / f"segments/regions/{4:016x}").unlink()
+        for options in (), ("--repair",):
+            done = run(PLUMERIA, "fsck", *options, store, check=False)
+            self.assertEqual(done.returncode, 8)
+            self.assertIn(f"unreadable: inode {inode} (/small)", done.stdout)
+        mount = self.world.mount(store, "m")
+        self.assertErrno(errno.EIO, (mount / "small").read_bytes)
+        return mount
+
     def test_the_file_of_the_small_blocks_is_gone(self):
         store, numbers = self.store_left_in_peace()
-        (store / f"segments/regions/{4:016x}").unlink()
-        self.assertEqual(run(PLUMERIA, "fsck", store, check=False).returncode, 4)
-        said, mount = self.repaired(store)
-        self.assertIn(f"lost: inode {numbers['small']}: ", said)
-        self.assertEqual((mount / "small").read_bytes(), bytes(20_000))
+        self.mount_without_small_blocks(store, numbers["small"])
 
     def test_a_log_does_not_hide_that(self):
         store, numbers = self.store_left_in_peace()
@@ -248,9 +255,7 @@ class Damage(harness.Case):
             os.fsync(file.fileno())
         mount.kill()
         mount.detach()
-        (store / f"segments/regions/{4:016x}").unlink()
-        said, mount = self.repaired(store)
-        self.assertIn(f"lost: inode {numbers['small']}: ", said)
+        mount = self.mount_without_small_blocks(store, numbers["small"])
         self.assertEqual((mount / "logged").read_bytes(), b"g" * 20_000)
 
     def test_the_content_of_a_large_file_outlives_its_inode(self):
@@ -364,7 +369,7 @@ class Damage(harness.Case):
         for code in (0, 8):
             for words in commands:
                 done = subprocess.run([PLUMERIA, *words], capture_output=True, check=False)
-                self.assertEqual(done.returncode, code, words)
+                self.assertEqual(done.returncode, code if words[0] == "fsck" else code and 4, words)
                 if words[0] == "fsck":
                     self.assertEqual(b"(/large)" in done.stdout, code == 8)
             (store / "segments/00/8000000000000000").unlink(missing_ok=True)
