@@ -24,6 +24,9 @@ class OpenRemote final : public OpenStore {
   disk::RemoteDisk& disk() override { return disk_; }
   Status check_unused() override { return fail(Errc::in_use, name_); }
   lock::SeenPosition* seen_position() override { return &disk_.seen_position(); }
+  bool is_replaced() override {
+    return transport_.contact(disk_.server()) == os::AsioTransport::Contact::foreign;
+  }
   void report_to(admin::StatusReport& to) override {
     to.disk = disk_.counters();
     to.certificate = context_.identity.report();

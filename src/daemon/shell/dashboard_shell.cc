@@ -33,6 +33,7 @@ class DashboardShell {
       });
     }
     TRY_STATUS(runtime_.run(poller_->start(store_.traits().elects_coordinator)));
+    tasks_.spawn(follow_server(std::move(on_other_store)));
     const auto respond = [this](std::string_view path) {
       return dashboard_response(path, [this]() -> std::optional<std::string> {
         if (!writing_state_.run(dashboard_state_timeout)) return std::nullopt;
@@ -46,6 +47,11 @@ class DashboardShell {
   const os::HttpServer& server() const { return *server_; }
 
  private:
+  Task<void> follow_server(std::function<void(const Error&)> on_other_store) {
+    while (!reader_->is_replaced()) co_await sleep_for(runtime_.world(), 1s);
+    on_other_store(fail_because(Errc::mismatch, store_.name() + " is another store now").value());
+  }
+
   access::Runtime& runtime_;
   access::Store& store_;
   const std::unique_ptr<admin::Inquiry> inquiry_ = store_.ask(PeerRole::read_only);
@@ -55,6 +61,7 @@ class DashboardShell {
   std::string state_;  // from the executor to the server's thread
   os::ExecutorCall writing_state_{runtime_.executor, [this] { state_ = poller_->state(); }};
   std::unique_ptr<os::HttpServer> server_;
+  TaskScope tasks_;
 };
 
 }  // namespace

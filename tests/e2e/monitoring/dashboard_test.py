@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """plumeria dashboard as a command and as an HTTP server. browser_test.py looks at its page."""
+import contextlib
 import json
 import os
 import re
@@ -83,6 +84,23 @@ class DashboardCommand(harness.Case):
             self.assertGreater(state["space"]["size"], 0)
 
     @harness.stops_daemons
+    @harness.not_on_a_pool("the server keeps its address")
+    def test_it_follows_a_store_that_is_restored_or_replaced(self):
+        stores = {name: self.world.mkfs(name) for name in ("first", "other")}
+        stores["copy"] = self.world.directory / "copy"
+        run("cp", "-a", stores["first"], stores["copy"])
+        port, dashboard = harness.free_port(), None
+        for name in "first", "copy", "other":
+            server = self.world.serve(stores[name], port=port)
+            run(PLUMERIA, "snapshot", "create", server.address, name)
+            dashboard = dashboard or web.Dashboard(self.world, server.address)
+
+            def shows_its_snapshot():
+                with contextlib.suppress(OSError):  # The page is away while the dashboard restarts.
+                    return [one["name"] for one in dashboard.state()["snapshots"] or ()] == [name]
+            self.eventually(shows_its_snapshot, 60, f"the dashboard shows {name}")
+            server.stop()
+
     def test_it_shows_an_outage_and_goes_on_with_the_next_coordinator(self):
         server = self.world.serve(self.world.mkfs())
         mount = self.world.mount(server, "a")

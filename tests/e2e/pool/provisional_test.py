@@ -9,6 +9,7 @@ import signal
 
 import harness
 from harness import PLUMERIA, run
+from harness.ceph import POOL
 from pool.case import TIMEOUT, PoolCase
 
 
@@ -58,6 +59,19 @@ class Provisional(PoolCase):
         self.assertEqual(os.readlink(f"/proc/{second}/cwd"), "/")
         self.assertEqual(os.getsid(second), second)
         run(PLUMERIA, "umount", point)
+
+    def test_a_new_coordinator_starts_after_the_pool_has_been_renamed(self):
+        mount = self.world.mount(self.store, "a")
+        first = self.coordinator_other_than()
+        self.cluster.ceph("osd", "pool", "rename", POOL, "renamed")
+        try:
+            os.kill(first, signal.SIGKILL)
+            self.store = self.store.replace(f"//{POOL}/", "//renamed/")
+            self.coordinator_other_than(first)
+            (mount / "file").write_bytes(b"x")
+            mount.umount()
+        finally:
+            self.cluster.ceph("osd", "pool", "rename", "renamed", POOL)
 
     def test_a_stopped_coordinator_does_not_keep_its_starter_from_starting_another(self):
         mount = self.world.mount(self.store, "m")

@@ -66,6 +66,24 @@ class KeyCase(PoolCase):
         return client
 
 
+class LostRights(KeyCase):
+    @harness.long_only
+    def test_a_lockd_that_may_not_fence_any_more_does_not_stand_for_election(self):
+        Lockd(self.world, self.store).wait_elected()
+        lockd = Lockd(self.world, self.store, options=self.user("demoted", True))
+        self.eventually(lambda: "member at" in lockd.messages(), TIMEOUT, "it is a member")
+        for caps, said in ("allow r", "does not stand for election"), (BLOCKLIST, "rights back"):
+            run("ceph", "auth", "caps", "client.demoted", "mon", caps,
+                "osd", f"allow rw pool={POOL}")
+            # A session with a monitor keeps its capabilities, so it has to break.
+            option = ("daemon", "mon.a", "config", "set", "ms_inject_socket_failures")
+            self.cluster.ceph(*option, "10")
+            try:
+                self.eventually(lambda: said in lockd.messages(), TIMEOUT, said)
+            finally:
+                self.cluster.ceph(*option, "0")
+
+
 class Table(KeyCase):
     def test_messages(self):
         self.world.mount(self.store, "m")

@@ -44,6 +44,21 @@ class Versions(PoolCase):
         self.assertEqual(mount.status()["mount"]["rejoins"], 0)
         self.assertNotIn("this process is the coordinator", early.messages())
 
+    @harness.stops_daemons
+    def test_a_mount_stops_if_the_view_goes_back_in_time(self):
+        rados = ("rados", "-p", POOL, "-N", namespace_of(self.store))
+        saved = {f"{name}/view": self.world.directory / name for name in ("version", "register")}
+        lockd = Lockd(self.world, self.store).wait_elected()
+        for key, value in saved.items():
+            run(*rados, "getomapval", "control", key, value)
+        self.world.mount(self.store, "earlier").umount()
+        mount = self.world.mount(self.store, "m")
+        lockd.signal(signal.SIGSTOP)
+        for key, value in saved.items():
+            run("sh", "-c", '"$@" <"$0"', value, *rados, "setomapval", "control", key)
+        lockd.kill()
+        self.eventually(lambda: "back in time" in mount.messages(), TIMEOUT, "the mount notices")
+
     def test_an_upgrade_in_use_and_a_later_one(self):
         mount = self.world.mount(self.store, "m")
         stream = rights_table.make_stream(self, self.store)

@@ -140,6 +140,17 @@ class Rights(Certified):
         exclusive = struct.pack("<BBQQB4x", 4, 3, 1, 1, 2)
         self.assertEqual(self.client("reader", self.lockd()).say(exclusive), wire.DENIED)
 
+    def test_a_member_answers_nobody_before_it_knows_the_revocations(self):
+        address, nobody = (f"127.0.0.1:{harness.free_port()}" for _ in range(2))
+        harness.Process(self.world, "lockd", "lockd", "--store", nobody, "--listen", address,
+                        "--foreground", "--tls", self.path("server"))
+
+        def is_denied():
+            done = run(PLUMERIA, "status", address, "--tls", self.path("reader"), check=False)
+            self.assertNotEqual(done.returncode, 0)
+            return "which certificates are revoked" in done.stdout + done.stderr
+        self.eventually(is_denied, 30, "it says why")
+
     def test_a_client_cannot_forge_a_line_of_the_log(self):
         join = struct.pack("<BQq", 1, 5, 0) + wire.text(b"x\naudit: forged") + b"\0"
         self.client("reader").say(join)
