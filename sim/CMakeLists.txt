@@ -134,7 +134,8 @@ add_unit_tests(sim_cluster NAME sim_ending
   SOURCES scenarios/crashes/ending_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_quotas
   SOURCES scenarios/quotas/limits_test.cc scenarios/quotas/recovery_test.cc
-    scenarios/quotas/walk_test.cc world/tell_run.cc
+    scenarios/quotas/space_test.cc scenarios/quotas/walk_test.cc
+    scenarios/sharing/stuck_mount_test.cc world/tell_run.cc
   LINKS backup SANITIZER_TIER long)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)

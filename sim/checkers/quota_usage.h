@@ -19,7 +19,10 @@ Task<Result<fs::Quota>> find_quota(Cluster& cluster, std::size_t mount, std::str
 // Adds up the tree of this root, without the trees within it. Returns an empty text if that is
 // within the limits, and if the quota reports as much before the timeout is over. Removed files
 // count until they are freed, so only a timeout allows for those of a dead mount.
+//
+// stat(2) does not tell which of a regular file's blocks have extended attributes. If files
+// `may_have_xattrs`, any of them may, and so the usage may be higher by as much.
 std::string check_usage(Cluster& cluster, std::size_t mount, const std::string& root,
-                        Duration timeout = {});
+                        Duration timeout = {}, bool may_have_xattrs = false);
 
 }  // namespace plumeria::sim

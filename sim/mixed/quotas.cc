@@ -41,7 +41,7 @@ class Quotas final : public Feature {
   void finish(Run& run) override {
     run.expect(run.cluster.run(0, set_quota(run.cluster, 0, "", {})), "setting the root's quota");
     std::string wrong = fillers_.back()->verify();
-    if (wrong.empty()) wrong = check_usage(run.cluster, 0, "", 12s);
+    if (wrong.empty()) wrong = check_usage(run.cluster, 0, "", 12s, /*may_have_xattrs=*/true);
     run.expect(wrong.empty(), wrong);
   }
 

@@ -213,7 +213,10 @@ class OperationWorkload final : public Workload {
     const std::uint32_t mode = modes[random_.below(std::size(modes))];
     const std::uint64_t offset = random_.between(kept_size, size_max);
     const std::uint64_t length = random_.between(1, size_max);
-    return kernel->fallocate(descriptor, offset, length, mode);
+    const Status done = co_await kernel->fallocate(descriptor, offset, length, mode);
+    // A tree with a quota reserves nothing beyond the end of a file.
+    const bool may_be_refused = mode == FALLOC_FL_KEEP_SIZE && cluster_.options().is_upgraded;
+    co_return !done && may_be_refused && done.error().code == Errc::not_supported ? Status() : done;
   }
 
   Task<void> make_other(std::size_t mount, TreePath path, TreeType type) {

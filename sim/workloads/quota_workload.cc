@@ -21,7 +21,8 @@ class QuotaWorkload final : public Workload {
     for (const char* path : directories)
       (void)cluster_.run(0, cluster_.kernel(0).mkdir(path, 0755));
     Status set = cluster_.run(0, set_quota(cluster_, 0, outer, {.bytes = 64 * Kernel::page_size}));
-    if (set) set = cluster_.run(0, set_quota(cluster_, 0, inner, {.inodes = files}));
+    if (set)
+      set = cluster_.run(0, set_quota(cluster_, 0, inner, {.inodes = files, .detaches = true}));
     if (!set) violate("cannot set the quotas: " + set.error().message());
     check_trees();
   }
@@ -93,6 +94,8 @@ class QuotaWorkload final : public Workload {
         return kernel.rename(path, some_path(), rename_exchange);
       case 5:
         return check_limit(client->mount, random_.with_probability(1, 2) ? outer : inner);
+      case 6:
+        return kernel.setxattr(outer, "user.x", Bytes(random_.below(20'000)), 0);
       default:
         return use_file(kernel, path);
     }

@@ -272,8 +272,9 @@ std::string text_of(const Call& call, std::size_t mount) {
 
 class TreeRun {
  public:
-  TreeRun(Cluster& cluster, Nemesis& nemesis, RandomStream random)
-      : cluster_(cluster),
+  TreeRun(Cluster& cluster, Nemesis& nemesis, RandomStream random, bool has_quota)
+      : has_quota_(has_quota),
+        cluster_(cluster),
         nemesis_(nemesis),
         random_(random),
         reference_node_(cluster.simulation().add_node("reference")),
@@ -420,6 +421,9 @@ class TreeRun {
         call.flags = one_of<std::uint32_t>({0, FALLOC_FL_KEEP_SIZE, FALLOC_FL_ZERO_RANGE,
                                             FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
                                             FALLOC_FL_ZERO_RANGE | FALLOC_FL_KEEP_SIZE});
+        if (has_quota_ && (call.flags & FALLOC_FL_PUNCH_HOLE) == 0) {
+          call.flags &= ~std::uint32_t{FALLOC_FL_KEEP_SIZE};
+        }
         break;
       case Do::set_xattr:
       case Do::remove_xattr:
@@ -544,6 +548,7 @@ class TreeRun {
     return "";
   }
 
+  const bool has_quota_;
   Cluster& cluster_;
   Nemesis& nemesis_;
   RandomStream random_;
@@ -596,7 +601,7 @@ Task<std::string> describe_tree(Kernel* kernel, std::string path) {
 
 std::string run_tree(Cluster& cluster, Nemesis& nemesis, RandomStream random,
                      TreeRunOptions options, std::uint64_t* calls_done) {
-  TreeRun run(cluster, nemesis, random);
+  TreeRun run(cluster, nemesis, random, options.has_quota);
   return run.run(options.calls, calls_done);
 }
 

@@ -11,6 +11,7 @@ namespace plumeria::sim {
 
 struct TreeRunOptions {
   std::uint64_t calls = 400;
+  bool has_quota = false;  // Then no space can be reserved beyond the end of a file.
 };
 
 // Empty: every call gave the same as the reference, and so did the whole trees at the end.

@@ -62,7 +62,7 @@ class ScrubLock {
     const TimePoint last = runtime_.executor.now() + 3 * clerk.join_result().lease_duration;
     for (;;) {
       const TimePoint asked = runtime_.executor.now();
-      const lock::LockName name = clerk.program_lock({"plumeria", "scrub"});
+      const lock::LockName name = clerk.program_lock(lock::scrub_name());
       Result<clerk::Pin> pin = runtime_.run(clerk.try_acquire(name, lock::Mode::exclusive));
       if (pin || runtime_.executor.now() - asked < prompt_refusal_max || asked > last) return pin;
     }

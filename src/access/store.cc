@@ -233,7 +233,7 @@ Result<os::Authority> Store::authority() {
 
 Status Store::upgrade_files() {
   TRY(const format::Superblock superblock, superblock_of(*this));
-  if ((superblock.features & format::feature_expected_data) != 0) return {};
+  if (has_all(superblock.features, format::features_of_files)) return {};
   Runtime runtime;
   TRY(const std::unique_ptr<Link> link, join(runtime, {}));
   mount::NothingToInvalidate kernel;

@@ -220,6 +220,7 @@ struct AskChain {
 // A limit that is absent stays as it is, and 0 lifts it.
 struct QuotaLimits {
   std::optional<std::uint64_t> bytes, inodes;
+  bool detaches = false;  // See fs::QuotaLimits.
 };
 
 // Answered when the tree is counted, and the limits are durable.
@@ -240,6 +241,7 @@ struct AskSetQuota {
     coder.field("inode", inode);
     coder.sparse("bytes", limits.bytes);
     coder.sparse("inodes", limits.inodes);
+    coder.sparse("detach", limits.detaches);
   }
 };
 

@@ -10,7 +10,8 @@ namespace plumeria::admin {
 namespace {
 
 constexpr Duration shutdown_timeout = 2s;
-constexpr std::size_t question_max = 1000;  // bytes; no valid question is longer
+constexpr std::size_t open_questions_max = 64;  // of a principal that may not write
+constexpr std::size_t question_max = 1000;      // bytes; no valid question is longer
 
 }  // namespace
 
@@ -37,6 +38,8 @@ void Server::receive(net::PeerId from, ByteView message) {
                  {.id = asked.id,
                   .denied = "this lock server does not know yet which certificates are revoked; "
                             "it answers when it has reached its server"});
+  } else if (!asker.may(Right::write) && open_[asker.principal] >= open_questions_max) {
+    send_message(transport_, from, {.id = asked.id, .denied = "too many questions at once"});
   } else if (known != known_.end()) {
     tasks_.spawn(reply(from, known->second, text, asked.id.value_or(0)));
   } else if (asked.ask == AskEnd::kind.name) {
@@ -52,7 +55,9 @@ Task<void> Server::reply(net::PeerId to, const Known& known, std::string questio
   const Identity asker = transport_.identity(to);  // The act may end the connection.
   Work work = known.begin(question);
   Task<Result<Body>> answering = std::move(work.answering);
+  ++open_[asker.principal];
   const Result<Body> answer = co_await answering;
+  --open_[asker.principal];
   if (!work.act.empty()) audit(asker, work.act, answer ? Status() : fail(answer.error()));
   Envelope envelope;
   if (!answer) envelope.error = answer.error().message();

@@ -92,6 +92,7 @@ class Server {
   std::map<std::string, Known> known_;
   std::function<bool()> knows_revocations_;  // empty: always
   LimitedLog refusals_;
+  std::map<Principal, std::size_t> open_;  // questions that are not answered yet
   std::vector<net::PeerId> waiting_for_end_;
   TaskScope tasks_;
 };

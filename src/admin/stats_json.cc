@@ -206,6 +206,7 @@ void code(Coder coder, stats::Quota& value) {
   coder.field("inodes_used", value.inodes.used);
   coder.field("inodes_limit", value.inodes.limit);
   coder.sparse("unfinished", value.is_unfinished);
+  coder.sparse("removed", value.is_removed);
 }
 
 void code(Coder coder, stats::ClusterView& value) {

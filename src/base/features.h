@@ -19,10 +19,18 @@ constexpr FeatureBits feature_fence_sequence = 8;
 
 // Missing data are noticed: inodes have expected data, and the disk has read_stored().
 constexpr FeatureBits feature_missing_data = 16;
-constexpr FeatureBits own_features =
-    feature_base | feature_1_0 | feature_quotas | feature_fence_sequence | feature_missing_data;
+// Quotas charge the blocks of directories and extended attributes, their sums may exceed 64 bits,
+// and orphan lists name the tails of files.
+constexpr FeatureBits feature_full_charges = 32;
+// The coordinator knows lock::Waiting.
+constexpr FeatureBits feature_waiting = 64;
+
+constexpr FeatureBits own_features = feature_base | feature_1_0 | feature_quotas |
+                                     feature_fence_sequence | feature_missing_data |
+                                     feature_full_charges | feature_waiting;
 // The bits that `plumeria upgrade` makes a store require of its mounts and lock servers.
-constexpr FeatureBits store_features = feature_1_0 | feature_quotas | feature_missing_data;
+constexpr FeatureBits store_features =
+    feature_1_0 | feature_quotas | feature_missing_data | feature_full_charges;
 
 constexpr bool has_all(FeatureBits bits, FeatureBits wanted) { return (bits & wanted) == wanted; }
 static_assert(has_all(own_features, store_features));

@@ -6,6 +6,7 @@
 // Threads    Any.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -77,7 +78,11 @@ struct Identity {
   }
   // How many of a server's `total` connections, sessions or leases it may take. A peer that may
   // not write must leave enough for the others.
-  std::size_t quota_of(std::size_t total) const { return may(Right::write) ? total : total / 4; }
+  std::size_t quota_of(std::size_t total) const {
+    constexpr std::size_t of_local_user_max = 512;
+    if (may(Right::write)) return total;
+    return may(Right::read) ? total / 4 : std::min(total / 4, of_local_user_max);
+  }
   // Why `what` is not allowed to this peer, in words for its user. Errc::not_permitted.
   Error refusal(std::string_view what) const;
 

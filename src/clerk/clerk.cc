@@ -280,6 +280,15 @@ std::optional<Pin> Clerk::try_local_to_invalidate(LockName name, Mode mode,
   return give(name, mode, by);
 }
 
+std::optional<Pin> Clerk::try_local_beside(LockName name, std::source_location by) {
+  if (!usable() || !state_->locks.try_pin_beside(state_->now(), name)) return std::nullopt;
+  return give(name, Mode::shared, by);
+}
+
+bool Clerk::awaits_greater_lock(LockName name, Duration age) const {
+  return name < state_->locks.greatest_awaited(age);
+}
+
 void Clerk::weaken(Pin& pin) {
   CHECK(pin.mode_ == Mode::exclusive);
   pin.mode_ = Mode::shared;

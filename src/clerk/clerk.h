@@ -231,6 +231,13 @@ class Clerk final : public PinOwner {
   // out. A suspended clerk gives such pins until the deadline, and ahead of waiting operations.
   std::optional<Pin> try_local_to_invalidate(
       LockName name, Mode mode, std::source_location by = std::source_location::current());
+  // Returns a shared pin if another operation has one, even while a revoke waits for that. It
+  // delays the revoke, and so is for a caller who knows that the other pin will last for long.
+  std::optional<Pin> try_local_beside(LockName name,
+                                      std::source_location by = std::source_location::current());
+  // Whether a request for a greater lock than this one has been unanswered for `age`. An operation
+  // that pins `name` may then be waiting for another client.
+  bool awaits_greater_lock(LockName name, Duration age) const;
   // Asks the server if necessary, but never revokes another client's lock, except as may_take()
   // allows. Returns Errc::again if the try is refused.
   Task<Result<Pin>> try_acquire(LockName name, Mode mode,

@@ -121,8 +121,8 @@ Task<admin::AnswerTo<admin::AskSync>> MountDaemon::answer_sync() {
 Task<Result<lockd::UpgradeReport>> MountDaemon::upgrade(FeatureBits wanted) {
   CO_TRY(const lockd::UpgradeReport report, co_await link_.upgrade(wanted));
   CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(link_.disk()));
-  if (!report.is_refused() && has_all(wanted, feature_missing_data) &&
-      (superblock.features & format::feature_expected_data) == 0) {
+  if (!report.is_refused() && has_all(wanted, store_features) &&
+      !has_all(superblock.features, format::features_of_files)) {
     CO_TRY_STATUS(co_await mount_->upgrade_files());
   }
   co_return report;

@@ -27,7 +27,7 @@ QuotaAnswers::QuotaAnswers(World world, mount::Mount& mount, access::Link& link,
 }
 
 Task<admin::AnswerTo<admin::AskSetQuota>> QuotaAnswers::set(admin::AskSetQuota question) {
-  fs::QuotaLimits limits{question.limits.bytes, question.limits.inodes};
+  fs::QuotaLimits limits{question.limits.bytes, question.limits.inodes, question.limits.detaches};
   if (limits.bytes == 0u) limits.bytes = format::no_limit;
   if (limits.inodes == 0u) limits.inodes = format::no_limit;
   CO_TRY(const bool has_upgraded, co_await turn_quotas_on());

@@ -256,7 +256,7 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
   if (options.history != nullptr && !options.history->contains(message.seen)) {
     refusals.line(world.clock.now(), Severity::warning,
                   "a mount has used a later state of this store than this copy has; it is refused");
-    return transport.send(from, Channel::disk, encode(disk::wire::RolledBack{}));
+    return send_answer(from, encode(disk::wire::RolledBack{}), {});
   }
   const Identity& sender = transport.identity(from);
   auto found = clients.end();
@@ -283,7 +283,7 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
   client.connected = true;
   client.last_used = world.clock.now();
   const disk::wire::Opened opened{message.nonce, {incarnation, found->first}, resumed, position()};
-  transport.send(from, Channel::disk, encode(opened));
+  send_answer(from, encode(opened), {});
 }
 
 void DiskServer::State::request(PeerId from, Request message, Bytes payload) {
@@ -291,8 +291,7 @@ void DiskServer::State::request(PeerId from, Request message, Bytes payload) {
   if (message.session.incarnation != incarnation || found == clients.end() ||
       !found->second.is_open_to(transport.identity(from))) {
     const disk::wire::NoSession no_session{message.session, incarnation};
-    transport.send(from, Channel::disk, encode(no_session));
-    return;
+    return send_answer(from, encode(no_session), {});
   }
   Client& client = found->second;
   client.peer = from;
@@ -340,7 +339,10 @@ Task<void> DiskServer::State::execute(PeerId from, Request request, SharedBytes 
 }
 
 void DiskServer::State::send_answer(PeerId to, Bytes head, SharedBytes payload) {
-  if (transport.queued(to) > options.queued_max) {
+  constexpr std::size_t refusals_queued_max = 64u << 10;  // bytes
+  const std::size_t queued = transport.queued(to);
+  if (queued > options.queued_max ||
+      (queued > refusals_queued_max && !transport.identity(to).may(Right::read))) {
     return garbage(to, "does not read its answers");
   }
   transport.send(to, Channel::disk, std::move(head), std::move(payload));

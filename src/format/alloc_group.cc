@@ -104,7 +104,7 @@ Status check_orphan_list(ByteView block, BlockId id, std::uint32_t slot) {
   }
   for (std::size_t i = 0; i < orphans_per_block; ++i) {
     const Orphan orphan = orphan_at(block, i);
-    if (orphan.kind == OrphanKind::none || orphan.kind == OrphanKind::inode) continue;
+    if (orphan.kind == OrphanKind::none || !orphan.is_segment()) continue;
     if (orphan.kind > OrphanKind::pending_segment || !is_data_segment(orphan.number)) {
       return fail(Errc::corrupt, absl::StrCat(to_string(id), " (impossible entry)"));
     }

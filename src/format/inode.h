@@ -23,6 +23,7 @@
 // 298  u16 was_disk_full       1: the last refusal was for lack of space
 // 300  u8  is_quota_root       1: the top directory of a tree with a quota
 // 301  u8  is_unfinished       1: a directory whose entries may not have its quota id yet
+// 302  u8  charges_blocks      1: its blocks of entries and of extended attributes are charged
 // 304  u64 quota_id            the account that it is charged to; 0: none
 // 312  u32 quota_epoch         counts the changes of a directory's quota id
 // 316  u8  expected_flags      of format/expected_data.h
@@ -51,6 +52,13 @@ constexpr std::uint64_t small_limit =
 
 enum class QuotaId : std::uint64_t { none = 0 };
 
+// Which quota an inode counts for, and how. An inode inherits the tag of its directory.
+struct QuotaTag {
+  QuotaId id{};
+  bool charges_blocks = false;  // False outside trees, and in those that version 1.1 has counted.
+  friend bool operator==(const QuotaTag&, const QuotaTag&) = default;
+};
+
 constexpr BlockId inode_block(std::uint64_t number) { return {inode_segment, number}; }
 
 // Reads an inode block in place. Borrows it. Requires: it passed check_inode().
@@ -78,6 +86,9 @@ class InodeView {
   bool is_quota_root() const { return at<std::uint8_t>(300) != 0; }
   bool is_unfinished() const { return at<std::uint8_t>(301) != 0; }
   QuotaId quota_id() const { return at<QuotaId>(304); }
+  QuotaTag quota_tag() const {
+    return {quota_id(), quota_id() != QuotaId::none && at<std::uint8_t>(302) != 0};
+  }
   std::uint32_t quota_epoch() const { return at<std::uint32_t>(312); }
   std::uint64_t data_segment() const { return at<std::uint64_t>(112); }
   std::uint64_t parent() const { return at<std::uint64_t>(120); }
@@ -138,6 +149,10 @@ class InodeEditor {
   void is_quota_root(bool v) { put(300, std::uint8_t{v}); }
   void is_unfinished(bool v) { put(301, std::uint8_t{v}); }
   void quota_id(QuotaId v) { put(304, v); }
+  void quota_tag(QuotaTag v) {
+    quota_id(v.id);
+    put(302, std::uint8_t{v.charges_blocks});
+  }
   void quota_epoch(std::uint32_t v) { put(312, v); }
   void data_segment(std::uint64_t v) { put(112, v); }
   void parent(std::uint64_t v) { put(120, v); }

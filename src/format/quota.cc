@@ -5,24 +5,50 @@
 namespace plumeria::format {
 namespace {
 
-Amount load_amount(const std::byte* at) {
-  return {load<std::uint64_t>(at), load<std::uint64_t>(at + 8)};
+constexpr std::size_t granted_upper_at = 4080, walked_at = 4088;
+static_assert(74 + account_path_max <= granted_upper_at);
+
+Amount load_amount(const std::byte* at, std::uint64_t upper = 0) {
+  return {WideBytes{upper} << 64 | load<std::uint64_t>(at), load<std::uint64_t>(at + 8)};
+}
+
+// Returns the upper half of the bytes, which is stored elsewhere.
+std::uint64_t store_amount(std::byte* at, Amount amount) {
+  store(at, static_cast<std::uint64_t>(amount.bytes));
+  store(at + 8, amount.inodes);
+  return static_cast<std::uint64_t>(amount.bytes >> 64);
 }
 
 }  // namespace
 
+Amount charge_of_new(QuotaTag tag, bool is_regular, std::uint64_t blocks) {
+  const std::uint64_t pages = (tag.charges_blocks ? blocks : 0) + (is_regular ? 1 : 0);
+  return {WideBytes{std::max<std::uint64_t>(pages, 1)} * block_size, 1};
+}
+
+Amount charge_of(const InodeView& inode, QuotaTag tag, std::uint64_t more_blocks) {
+  if (inode.is_free()) return {};
+  std::uint64_t blocks = more_blocks;
+  if (inode.xattr_block() != 0) blocks += 1 + std::uint64_t{inode.more_xattr_blocks()};
+  if (inode.is_directory()) blocks += inode.segment_bytes() / block_size;
+  return charge_of_new(tag, inode.is_regular(), blocks) +
+         charge_of_growth(0, inode.is_regular() ? inode.size() : 0);
+}
+
 Account account_of(ByteView block) {
   if (type_of(block) == BlockType::none) return {};
   return {.limit = load_amount(&block[32]),
-          .granted = load_amount(&block[48]),
+          .granted = load_amount(&block[48], load<std::uint64_t>(&block[granted_upper_at])),
           .root = load<std::uint64_t>(&block[64]),
-          .path = std::string(as_text(block.subspan(74, load<std::uint16_t>(&block[72]))))};
+          .path = std::string(as_text(block.subspan(74, load<std::uint16_t>(&block[72])))),
+          .walked = load<std::uint64_t>(&block[walked_at])};
 }
 
 void set_account(MutableByteView block, QuotaId id, const Account& account) {
   format_block(block, BlockType::account, raw(id), version_of(block));
-  store(&block[32], account.limit);
-  store(&block[48], account.granted);
+  store_amount(&block[32], account.limit);
+  store(&block[granted_upper_at], store_amount(&block[48], account.granted));
+  store(&block[walked_at], account.walked);
   store(&block[64], account.root);
   const std::size_t length = std::min(account.path.size(), account_path_max);
   store(&block[72], static_cast<std::uint16_t>(length));
@@ -31,13 +57,15 @@ void set_account(MutableByteView block, QuotaId id, const Account& account) {
 
 Balance balance_at(ByteView block, std::size_t index) {
   CHECK(index < balances_per_block);
-  const std::byte* const at = &block[balances_at + index * sizeof(Balance)];
-  return {load<QuotaId>(at), load_amount(at + 8)};
+  const std::byte* const at = &block[balances_at + index * balance_size];
+  return {QuotaId{load<std::uint32_t>(at)}, load_amount(at + 8, load<std::uint32_t>(at + 4))};
 }
 
 void set_balance(MutableByteView block, std::size_t index, Balance balance) {
   CHECK(index < balances_per_block);
-  store(&block[balances_at + index * sizeof(Balance)], balance);
+  std::byte* const at = &block[balances_at + index * balance_size];
+  store(at, static_cast<std::uint32_t>(balance.id));
+  store(at + 4, static_cast<std::uint32_t>(store_amount(at + 8, balance.amount)));
 }
 
 Status check_account(ByteView block, BlockId id) {

@@ -41,15 +41,21 @@ constexpr std::uint64_t feature_data_ranges = 16;
 constexpr std::uint64_t feature_accounts = 32;
 // Inodes may say which of their data are on the disk, so every writer has to keep that true.
 constexpr std::uint64_t feature_expected_data = 64;
+// Inodes may be charged for their blocks of metadata, the sums of quotas may exceed 64 bits, and
+// orphan lists may name tails.
+constexpr std::uint64_t feature_charged_blocks = 128;
 constexpr std::uint64_t known_features =
     feature_long_links | feature_logged_data | feature_small_inodes | feature_xattr_chains |
-    feature_data_ranges | feature_accounts | feature_expected_data;
+    feature_data_ranges | feature_accounts | feature_expected_data | feature_charged_blocks;
+// `plumeria upgrade` visits the files of a store whose superblock lacks one of these.
+constexpr std::uint64_t features_of_files = feature_expected_data | feature_charged_blocks;
 // What a store with these lock::View::features may contain, whatever its superblock says.
 constexpr std::uint64_t features_implied_by(FeatureBits of_view) {
   if (!has_all(of_view, feature_1_0)) return 0;
   return feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges |
          (has_all(of_view, feature_quotas) ? feature_accounts : 0) |
-         (has_all(of_view, feature_missing_data) ? feature_expected_data : 0);
+         (has_all(of_view, feature_missing_data) ? feature_expected_data : 0) |
+         (has_all(of_view, feature_full_charges) ? feature_charged_blocks : 0);
 }
 constexpr std::size_t label_max = 63;
 

@@ -50,7 +50,7 @@ struct FileSystem::Parts {
   Discarder discarder{{world, disk, cache, clerk, superblock, lease, tasks, allocator,
       options.discards_eagerly}};
   XattrStore xattr_store{{log, cache, superblock, allocator}};
-  Directories directories{{cache, superblock, allocator}};
+  Directories directories{{world.executor, cache, superblock, allocator}};
   LookAhead look_ahead{{world, cache, clerk, upcalls, lease, tasks, files, inodes, data_cache,
       directories}};
   InodeLoader loader{{clerk, upcalls, files, inodes, look_ahead}};
@@ -78,7 +78,7 @@ struct FileSystem::Parts {
       committer}};
   Flusher flusher{{world, log, cache, upcalls, lease, tasks, budget, files, allocator, inode_count,
       discarder, writer, change_gate, write_back, options.write_back_interval}};
-  SpaceSearch space_search{{world, disk, clerk, lease, tasks, discarder, orphans}};
+  SpaceSearch space_search{{world, disk, clerk, lease, tasks, discarder, orphans, write_back}};
   FreeSpace free_space{{world, disk, cache, superblock, lease, tasks, budget, inode_count,
       write_back, space_search}};
   Transfers transfers{{world, log, cache, clerk, lease, tasks, files, inodes, adoption, refusals,
@@ -94,10 +94,10 @@ struct FileSystem::Parts {
   InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
       holds, xattr_store, loader, extents, change_gate, committer, shares}};
   ExtendedAttributes xattrs{{cache, clerk, upcalls, lease, files, lost_data, holds, allocator,
-      xattr_store, loader, change_gate, committer, free_space}};
+      xattr_store, loader, change_gate, committer, free_space, shares}};
   FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
       holds, data_cache, adoption, loader, refusals, expectations, writer, write_behind, extents,
-      ranged_files, change_gate, committer, free_space, open_files, attributes, shares}};
+      ranged_files, change_gate, committer, free_space, open_files, attributes, shares, orphans}};
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader,
       related_locks, attributes}};
@@ -107,11 +107,11 @@ struct FileSystem::Parts {
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,
       loader, orphans, change_gate, committer, free_space, related_locks, lookup, shares,
       xattr_store}};
+  QuotaWalk quota_walk{{world, cache, clerk, inodes, directories, look_ahead, change_gate,
+      committer, shares, lease, tasks}};
   Rename rename{{cache, clerk, upcalls, lease, files, inodes, lost_data, allocator, directories,
       loader, orphans, change_gate, committer, free_space, related_locks, directory_renames,
-      creation, links, shares}};
-  QuotaWalk quota_walk{{world, cache, clerk, inodes, directories, look_ahead, change_gate,
-      committer, shares}};
+      creation, links, shares, quota_walk}};
   QuotaTrees quotas{{disk, log, cache, clerk, lease, accounts, inodes, directories, shares,
       quota_walk}};
   UpgradeWalk upgrade_walk{{world, clerk, inodes, directories, expectations, change_gate,
@@ -517,7 +517,10 @@ Task<Result<std::optional<Quota>>> FileSystem::find_quota(InodeNumber inode) {
 
 Task<Result<std::vector<Quota>>> FileSystem::list_quotas() { return parts_->quotas.list(); }
 
-Task<Status> FileSystem::upgrade_files() { return parts_->upgrade_walk.run(); }
+Task<Status> FileSystem::upgrade_files() {
+  CO_TRY_STATUS(co_await parts_->upgrade_walk.run());
+  co_return co_await parts_->quotas.upgrade();
+}
 
 void FileSystem::stop_walks() {
   parts_->quota_walk.stop();

@@ -157,11 +157,15 @@ struct Quota {
   format::Amount limit, used;  // format::no_limit stands for none.
   std::string path;            // of the root, from that of the store
   bool is_unfinished = false;  // Some of its files are not counted yet.
+  bool is_removed = false;     // It has been removed, but some files still count for it.
 };
 
 // What is absent stays as it is, and format::no_limit or more lifts a limit.
 struct QuotaLimits {
   std::optional<std::uint64_t> bytes, inodes;
+  // A new quota takes its directory out of the tree around it. If that tree has a limit, this must
+  // be true.
+  bool detaches = false;
 };
 
 // What statfs(2) shows in a tree. Where that has no limit, it can have what the store has free.
@@ -171,12 +175,13 @@ inline FileSystemStatistics within(const Quota& quota, FileSystemStatistics of_s
   if (total.bytes == format::no_limit) total.bytes = quota.used.bytes + of_store.blocks_free * size;
   if (total.inodes == format::no_limit) total.inodes = quota.used.inodes + of_store.inodes_free;
   const format::Amount left = total.beyond(quota.used);
+  const std::uint64_t blocks_left = left.narrow_bytes() / size;
   return {.block_size = size,
-          .blocks_total = total.bytes / size,
-          .blocks_free = left.bytes / size,
+          .blocks_total = total.narrow_bytes() / size,
+          .blocks_free = blocks_left,
           .inodes_total = total.inodes,
           .inodes_free = left.inodes,
-          .blocks_withheld = left.bytes / size - std::min(left.bytes / size, of_store.blocks_free)};
+          .blocks_withheld = blocks_left - std::min(blocks_left, of_store.blocks_free)};
 }
 
 struct WriteReply {

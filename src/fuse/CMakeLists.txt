@@ -6,7 +6,8 @@ add_layer(fuse
     cache/kernel_permissions.cc
     cache/kernel_sizes.cc cache/kernel_state.cc cache/lease_invalidation.cc cache/page_cache.cc
     cache/pruner.cc cache/reloader.cc cache/request_gates.cc connection/connection.cc
-    connection/device.cc connection/kernel_locks.cc connection/replies.cc connection/self_calls.cc
+    connection/device.cc connection/held_data.cc
+    connection/kernel_locks.cc connection/replies.cc connection/self_calls.cc
     connection/thread_pool.cc connection/thread_state.cc connection/write_buffer.cc
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
@@ -20,6 +21,6 @@ add_layer(fuse
   LINKS base fuse_policy lock mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse
-  SOURCES connection/kernel_locks_test.cc connection/thread_pool_test.cc
+  SOURCES connection/held_data_test.cc connection/kernel_locks_test.cc connection/thread_pool_test.cc
     connection/write_buffer_test.cc mounting/syncfs_route_test.cc protocol/encode_test.cc
     protocol/request_test.cc watchdog/cache_register_test.cc)

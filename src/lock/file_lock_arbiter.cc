@@ -9,6 +9,10 @@
 namespace plumeria::lock {
 namespace {
 
+// The most pairs of an owner and a waiting call that one search for a deadlock looks at. It finds
+// a cycle of 128 processes, where Linux finds one of 10.
+constexpr std::size_t deadlock_steps_max = 1u << 14;
+
 const FileLock* first_in_the_way(const std::vector<FileLock>& held, const FileLock& lock) {
   for (const FileLock& other : overlapping(held, lock)) {
     if (!compatible(lock.mode, other.mode)) return &other;
@@ -51,22 +55,39 @@ std::vector<FileLockArbiter::Owner> FileLockArbiter::blockers(LeaseNumber from,
   return owners;
 }
 
-// Whether an owner that this call would wait for is waiting, directly or not, for the caller.
+bool FileLockArbiter::blocks(Owner owner, LeaseNumber from, const FileLock& lock) const {
+  const auto file = files_.find(file_of(lock));
+  if (file == files_.end() || owner == Owner{from, lock.owner}) return false;
+  const auto held = file->second.find(owner);
+  return held != file->second.end() && first_in_the_way(held->second, lock) != nullptr;
+}
+
+// Whether an owner that this call would wait for is waiting, directly or not, for the caller. The
+// search goes backwards from the caller, because only waiting owners can be part of a cycle. Like
+// Linux's posix_locks_deadlock() it gives up in a large tangle, and the call then waits.
 bool FileLockArbiter::would_deadlock(LeaseNumber from, const FileLock& lock) const {
   const Owner self{from, lock.owner};
-  std::set<Owner> seen;
-  std::vector<Owner> open = blockers(from, lock);
-  while (!open.empty()) {
-    const Owner owner = open.back();
+  std::set<Owner> seen{self};
+  std::vector<Owner> open{self};
+  for (std::size_t steps = 0; !open.empty() && steps < deadlock_steps_max;) {
+    const Owner holder = open.back();
     open.pop_back();
-    if (owner == self) return true;
-    if (!seen.insert(owner).second) continue;
+    steps += waiting_.size();
     for (const Waiting& waiting : waiting_) {
-      if (waiting.lock.is_flock || Owner{waiting.lease, waiting.lock.owner} != owner) continue;
-      for (Owner next : blockers(waiting.lease, waiting.lock)) open.push_back(next);
+      if (waiting.lock.is_flock || !blocks(holder, waiting.lease, waiting.lock)) continue;
+      const Owner waiter{waiting.lease, waiting.lock.owner};
+      if (!seen.insert(waiter).second) continue;
+      if (blocks(waiter, from, lock)) return true;
+      open.push_back(waiter);
     }
   }
   return false;
+}
+
+void FileLockArbiter::count_locks(std::map<LeaseNumber, std::uint64_t>& counts) const {
+  for (const auto& [file, owners] : files_) {
+    for (const auto& [owner, held] : owners) counts[owner.lease] += held.size();
+  }
 }
 
 void FileLockArbiter::change(LeaseNumber from, const FileLock& lock) {
@@ -141,18 +162,21 @@ std::vector<FileLockArbiter::Waiting> FileLockArbiter::take_waiting(
   return taken;
 }
 
-// Called for every waiter at each change, so it checks the last known blocker before all owners.
+// Called for every waiter at each change, so the search begins at the last known blocker.
 bool FileLockArbiter::is_blocked(Waiting& waiting) const {
   const auto file = files_.find(file_of(waiting.lock));
   if (file == files_.end()) return false;
   const Owners& owners = file->second;
-  const auto blocks = [&waiting](const Owners::value_type& owner) {
+  const auto is_in_the_way = [&waiting](const Owners::value_type& owner) {
     return owner.first != Owner{waiting.lease, waiting.lock.owner} &&
            first_in_the_way(owner.second, waiting.lock) != nullptr;
   };
-  auto found = owners.find(waiting.blocker);
-  if (found == owners.end() || !blocks(*found)) found = std::ranges::find_if(owners, blocks);
-  if (found == owners.end()) return false;
+  const auto last = owners.lower_bound(waiting.blocker);
+  auto found = std::find_if(last, owners.end(), is_in_the_way);
+  if (found == owners.end()) {
+    found = std::find_if(owners.begin(), last, is_in_the_way);
+    if (found == last) return false;
+  }
   waiting.blocker = found->first;
   return true;
 }

@@ -56,6 +56,10 @@ class FileLockArbiter {
   const FileLock* own(LeaseNumber from, const FileLock& lock) const;
   // The other owners whose locks conflict with `lock`.
   std::vector<Owner> blockers(LeaseNumber from, const FileLock& lock) const;
+  // Whether `owner` is among them.
+  bool blocks(Owner owner, LeaseNumber from, const FileLock& lock) const;
+  // Adds the number of locks that each lease has to `counts`.
+  void count_locks(std::map<LeaseNumber, std::uint64_t>& counts) const;
   bool is_locked(std::uint64_t inode) const;
   // Calls `visit` with the locks of each owner and kind on a file.
   using Visit = absl::FunctionRef<void(LeaseNumber, const std::vector<FileLock>&)>;

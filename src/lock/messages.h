@@ -83,6 +83,12 @@ struct Working {
   static constexpr ItemType type{15, "working"};
   friend bool operator==(const Working&, const Working&) = default;
 };
+// Goes with a renewal while all locks that the mount is slow to release may be pinned by operations
+// that wait for another client's lock (docs/design/leases.md, "Eviction").
+struct Waiting {
+  static constexpr ItemType type{30, "waiting", feature_waiting};
+  friend bool operator==(const Waiting&, const Waiting&) = default;
+};
 // Precedes a renewal while the store, or a part of it, does not answer the mount.
 struct Stalled {
   static constexpr ItemType type{18, "stalled"};
@@ -552,7 +558,7 @@ using Item =
                  MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
                  Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
                  DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact,
-                 StoreFeatures, FileLockCopy>;
+                 StoreFeatures, FileLockCopy, Waiting>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

@@ -21,6 +21,9 @@ struct ProgramName {
   friend auto operator<=>(const ProgramName&, const ProgramName&) = default;
 };
 
+// The lock by which scrubs exclude each other. Only peers that may write can take it.
+inline ProgramName scrub_name() { return {"plumeria", "scrub"}; }
+
 // Whether both parts are neither empty nor too long, and the table has no zero byte.
 bool is_valid(const ProgramName& name);
 // Requires: is_valid(name).

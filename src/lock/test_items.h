@@ -23,6 +23,7 @@ inline std::vector<Item> clerk_items() {
   return {Join{1, TimePoint(2ns), "host:/mnt", false},
           Renew{TimePoint(3ns)},
           Working{},
+          Waiting{},
           Stalled{3s, true},
           ReleaseImages{{some_name, 5, {{2, 7, Bytes(30, std::byte{1})}, {3, 9, {}}}}},
           ImagesWanted{},

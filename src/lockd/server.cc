@@ -182,6 +182,8 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
     term.store_clock().inherit(time->wall);
   } else if (std::get_if<lock::Working>(&item) != nullptr) {
     leases.working();
+  } else if (std::get_if<lock::Waiting>(&item) != nullptr) {
+    leases.waiting(lease);
   } else if (const auto* stalled = std::get_if<lock::Stalled>(&item)) {
     leases.stalled(lease, *stalled);
   } else if (const auto* report = std::get_if<lock::Figures>(&item)) {

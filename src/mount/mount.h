@@ -132,7 +132,7 @@ class Mount {
   Task<Result<std::optional<fs::Quota>>> find_quota(fs::InodeNumber inode);
   Task<Result<std::vector<fs::Quota>>> list_quotas();
   // Walks all files, and durably logs which data each has, so that a loss of those is noticed.
-  // stop() interrupts it. Requires: the store has feature_missing_data.
+  // stop() interrupts it. Requires: the store has all store_features.
   Task<Status> upgrade_files();
 
   // Makes every change of this mount durable. Waits if the server is unreachable.

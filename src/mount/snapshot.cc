@@ -5,7 +5,10 @@
 #include <utility>
 #include <vector>
 
+#include "base/coro/alarm.h"
+#include "base/coro/async.h"
 #include "base/number.h"
+#include "base/testing/rare.h"
 #include "disk/restore_mark.h"
 #include "fs/locks.h"
 
@@ -14,6 +17,44 @@ namespace plumeria::mount {
 using lock::Mode;
 
 namespace {
+
+// The writers of all mounts wait for the slowest. So a freeze that is not reached in time is given
+// up, and tried again after a pause. The timeout grows, so that a slow store gets its snapshot too.
+constexpr Duration freeze_timeout_first = 1s, freeze_timeout_max = 10min;
+constexpr int pause_per_timeout = 4;
+
+// Errc::interrupted after `timeout`.
+Task<Result<clerk::Pin>> freeze_within(World world, clerk::Clerk& clerk, Duration timeout) {
+  // The preparation lock lets in one maker at a time, and no other caller has this number.
+  constexpr std::uint64_t request = ~std::uint64_t{0};
+  Alarm give_up(world.executor, [&clerk] { clerk.cancel(request); });
+  give_up.set(world.clock.now() + timeout);
+  Result<clerk::Pin> pin = co_await clerk.acquire_until_cancelled(fs::freeze_lock, Mode::exclusive,
+                                                                  /*is_try=*/false, request);
+  co_return std::move(pin);
+}
+
+// Errc::interrupted: the mounts did not stop within `timeout`, and nothing was made.
+Task<Result<SnapshotMade>> try_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
+                                        std::string name, WriteBack write_back, Duration timeout) {
+  SnapshotMade made;
+  CO_TRY(const clerk::Pin preparation,
+         co_await clerk.acquire(fs::preparation_lock, Mode::exclusive));
+  // Another maker may have come between. A freeze must never wait for Ceph's monitors.
+  CO_TRY_STATUS(co_await disk.prepare_snapshot());
+  if (write_back) co_await write_back(fs::preparation_lock);
+  CO_TRY_STATUS(co_await disk.flush());  // Otherwise this flush would lengthen the freeze.
+  const TimePoint prepared = world.clock.now();
+
+  CO_TRY(clerk::Pin freeze, co_await freeze_within(world, clerk, timeout));
+  if (write_back) co_await write_back(fs::freeze_lock);
+  const WallTime now{raw(world.clock.wall()) + clerk.join_result().wall_offset};
+  CO_TRY(made.id, co_await disk.create_snapshot(std::move(name), now, clerk.join_result().lease));
+  freeze.drop();
+  clerk.give_back(fs::freeze_lock);
+  made.paused = world.clock.now() - prepared;
+  co_return made;
+}
 
 clerk::ClerkOptions options_of(std::string label, bool has_log) {
   clerk::ClerkOptions options;
@@ -35,24 +76,16 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
 
   CO_TRY_STATUS(co_await disk.prepare_snapshot());
 
-  SnapshotMade made;
   const TimePoint begun = world.clock.now();
-  CO_TRY(const clerk::Pin preparation,
-         co_await clerk.acquire(fs::preparation_lock, Mode::exclusive));
-  // Another maker may have come between. A freeze must never wait for Ceph's monitors.
-  CO_TRY_STATUS(co_await disk.prepare_snapshot());
-  if (write_back) co_await write_back(fs::preparation_lock);
-  CO_TRY_STATUS(co_await disk.flush());  // Otherwise this flush would lengthen the freeze.
-  const TimePoint prepared = world.clock.now();
-  made.prepared = prepared - begun;
-  CO_TRY(clerk::Pin freeze, co_await clerk.acquire(fs::freeze_lock, Mode::exclusive));
-  if (write_back) co_await write_back(fs::freeze_lock);
-  const WallTime now{raw(world.clock.wall()) + clerk.join_result().wall_offset};
-  CO_TRY(made.id, co_await disk.create_snapshot(std::move(name), now, clerk.join_result().lease));
-  freeze.drop();
-  clerk.give_back(fs::freeze_lock);
-  made.paused = world.clock.now() - prepared;
-  co_return made;
+  for (Duration timeout = freeze_timeout_first;;) {
+    Result<SnapshotMade> made =
+        co_await try_snapshot(world, clerk, disk, name, write_back, timeout);
+    if (made) made->prepared = world.clock.now() - begun - made->paused;
+    if (made || made.error().code != Errc::interrupted) co_return made;
+    rarely<"snapshot: a freeze is given up, and tried again">();
+    co_await sleep_for(world, pause_per_timeout * timeout);
+    timeout = std::min(timeout * 3 / 2, freeze_timeout_max);
+  }
 }
 
 Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string name) {

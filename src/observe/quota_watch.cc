@@ -16,9 +16,10 @@ stats::Quota figures_of(const fs::Quota& quota) {
   return {.id = raw(quota.id),
           .inode = raw(quota.root),
           .path = quota.path,
-          .bytes = {quota.used.bytes, if_any(quota.limit.bytes)},
+          .bytes = {quota.used.narrow_bytes(), if_any(quota.limit.narrow_bytes())},
           .inodes = {quota.used.inodes, if_any(quota.limit.inodes)},
-          .is_unfinished = quota.is_unfinished};
+          .is_unfinished = quota.is_unfinished,
+          .is_removed = quota.is_removed};
 }
 
 const std::vector<stats::Quota>& QuotaWatch::follow() {
@@ -36,12 +37,16 @@ Task<void> QuotaWatch::read() {
   if (!accounts) co_return;
   quotas_.clear();
   for (const auto& [id, account] : *accounts) {
-    if (account.root == 0) continue;  // Its quota was removed.
-    quotas_.push_back(figures_of({.id = id,
-                                  .root = fs::InodeNumber{account.root},
-                                  .limit = account.limit,
-                                  .used = account.granted,
-                                  .path = account.path}));
+    const bool is_removed = account.root == 0;
+    if (is_removed && account.walked == 0) continue;
+    quotas_.push_back(
+        figures_of({.id = id,
+                    .root = fs::InodeNumber{is_removed ? account.walked : account.root},
+                    .limit = account.limit,
+                    .used = account.granted,
+                    .path = account.path,
+                    .is_unfinished = account.walked != 0,
+                    .is_removed = is_removed}));
   }
 }
 

@@ -34,11 +34,33 @@ std::optional<Call> CallMeter::last_use(std::uint64_t inode) const {
 }
 
 void FileLockOwners::changed(TimePoint now, const lock::FileLock& lock, std::uint32_t uid) {
-  const auto entry =
-      owners_.try_emplace(Key(lock.inode, lock.is_flock, lock.owner), Owner{lock.pid, uid, now, {}})
-          .first;
-  lock::apply(entry->second.held, lock);
-  if (entry->second.held.empty()) owners_.erase(entry);
+  const Key key(lock.inode, lock.is_flock, lock.owner);
+  const auto [entry, is_new] = owners_.try_emplace(key, Owner{lock.pid, uid, now, {}});
+  Owner& owner = entry->second;
+  if (is_new) ++owners_by_file_[lock.inode];
+  std::size_t& ranges = ranges_by_user_[owner.uid];
+  ranges -= owner.held.size();
+  lock::apply(owner.held, lock);
+  ranges += owner.held.size();
+  if (owner.held.empty()) dropped(key);
+}
+
+void FileLockOwners::dropped(const Key& key) {
+  const auto entry = owners_.extract(key);
+  if (entry.empty()) return;
+  const Owner& owner = entry.mapped();
+  if ((ranges_by_user_[owner.uid] -= owner.held.size()) == 0) ranges_by_user_.erase(owner.uid);
+  if (--owners_by_file_[std::get<0>(key)] == 0) owners_by_file_.erase(std::get<0>(key));
+}
+
+std::size_t FileLockOwners::ranges_of(std::uint32_t uid) const {
+  const auto found = ranges_by_user_.find(uid);
+  return found == ranges_by_user_.end() ? 0 : found->second;
+}
+
+std::size_t FileLockOwners::owners_of(std::uint64_t inode) const {
+  const auto found = owners_by_file_.find(inode);
+  return found == owners_by_file_.end() ? 0 : found->second;
 }
 
 }  // namespace plumeria::stats

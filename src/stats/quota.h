@@ -26,6 +26,7 @@ struct Quota {
   std::string path;         // of that directory, from the root of the store; to be shown escaped
   Resource bytes, inodes;
   bool is_unfinished = false;  // Not all files that were there before are counted yet.
+  bool is_removed = false;     // The quota has ended, and it is its removal that is unfinished.
 
   double fraction_used() const { return std::max(bytes.fraction_used(), inodes.fraction_used()); }
   friend bool operator==(const Quota&, const Quota&) = default;

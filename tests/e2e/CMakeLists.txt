@@ -26,11 +26,11 @@ list(APPEND full applications/nfs commands/discover)
 list(APPEND quick monitoring/dashboard monitoring/metrics)
 list(APPEND full coherence/trees crash/bad_pages crash/lost_files crash/sound_files)
 list(APPEND quick commands/quota commands/take_over)
-list(APPEND full commands/successor commands/upgrading)
+list(APPEND full commands/quota_space commands/successor commands/upgrading)
 list(APPEND full monitoring/browser monitoring/prometheus)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
 set(alone applications/renamed_directory coherence/sizes crash/network crash/replay posix/handles
-  posix/scale)
+  posix/scale security/neighbours)
 # ./run builds in build/release: where that is this directory there is nothing left to build.
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
   list(APPEND full commands/run)

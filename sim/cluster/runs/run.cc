@@ -306,7 +306,7 @@ RunReport run_at_pace(const RunOptions& options, int slowness) {
                              : run_rollback(cluster, *workload, simulation.stream("rollback"));
     report.calls = workload->calls();
   } else {
-    TreeRunOptions tree;
+    TreeRunOptions tree{.has_quota = options.has_quota};
     tree.calls = options.calls.value_or(tree.calls);
     report.failure = run_tree(cluster, *nemesis, simulation.stream("tree"), tree, &report.calls);
   }

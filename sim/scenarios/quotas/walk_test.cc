@@ -123,12 +123,104 @@ TEST_P(QuotaTest, AnOpenFileCountsUntilItsCloseUnlessItWasRemovedBeforeTheWalk) 
   cluster.expect_room(1, 99);
 }
 
+TEST_P(QuotaTest, AnInnerQuotaLiftsAnOuterLimitOnlyOnRequest) {
+  QuotaCluster cluster({.store = GetParam()});
+  for (const char* path : {"tree/a", "tree/b"}) cluster.mkdir(path);
+  cluster.set({});
+  cluster.set({}, "tree/a");  // There is no limit to lift.
+  cluster.set({.inodes = 100});
+  EXPECT_EQ(error_of(cluster.run(1, set_quota(cluster, 1, "tree/b", {}))), Errc::not_permitted);
+  EXPECT_EQ(cluster.used(0).inodes, 2u);
+  cluster.set({.detaches = true}, "tree/b");
+  EXPECT_EQ(cluster.used(0).inodes, 1u);
+}
+
+TEST_P(QuotaTest, NoSumOfSparseFilesOverflows) {
+  constexpr std::uint64_t largest = (1ull << 63) - page;
+  QuotaCluster cluster({.store = GetParam()});
+  const auto add_file = [&](int number) {
+    const Descriptor file = cluster.open(1, absl::StrCat("tree/", number));
+    const auto error = error_of(cluster.run(1, cluster.kernel(1).ftruncate(file, largest)));
+    cluster.must(1, cluster.kernel(1).close(file));
+    return error;
+  };
+  for (int i = 0; i < 5; ++i) ASSERT_EQ(add_file(i), success);
+  cluster.set({});
+  for (int i = 5; i < 10; ++i) EXPECT_EQ(add_file(i), success);
+  EXPECT_EQ(cluster.used(0), (Amount{format::WideBytes{10} * largest + page, 11}));
+  cluster.set({.bytes = 100 * page});
+  EXPECT_EQ(cluster.grow(0, "tree/rest", 1), Errc::quota);
+  for (int i = 0; i < 10; ++i) cluster.must(1, cluster.kernel(1).unlink(absl::StrCat("tree/", i)));
+  cluster.expect_room(0, 99);
+}
+
+void fill_with_directories(QuotaCluster& cluster) {
+  for (int i = 0; i < 20; ++i) {
+    cluster.mkdir(absl::StrCat("tree/", i));
+    ASSERT_EQ(cluster.grow(1, absl::StrCat("tree/", i, "/f"), 1), success);
+  }
+}
+
+TEST_P(QuotaTest, ASetAndARemoveThatOverlapBothSucceed) {
+  for (Duration delay = 0ms; delay < 400ms; delay = 2 * delay + 1ms) {
+    QuotaCluster cluster({.store = GetParam()});
+    fill_with_directories(cluster);
+    cluster.set({});
+    int successes = 0;
+    cluster.spawn(1, count_success(remove_quota(cluster, 1, "tree"), &successes));
+    cluster.simulation().run_for(delay);
+    cluster.spawn(0, count_success(set_quota(cluster, 0, "tree", {.inodes = 99}), &successes));
+    ASSERT_TRUE(cluster.simulation().run_until([&] { return successes == 2; }, 30s));
+    if (!cluster.run(0, find_quota(cluster, 0, "tree"))) cluster.set({});
+    EXPECT_EQ(check_usage(cluster, 0, "tree"), "");
+
+    cluster.must(0, remove_quota(cluster, 0, "tree"));
+    cluster.spawn(0, count_success(set_quota(cluster, 0, "tree", {}), &successes));
+    while (!cluster.run(1, remove_quota(cluster, 1, "tree"))) cluster.simulation().run_for(delay);
+    ASSERT_TRUE(cluster.simulation().run_until([&] { return successes == 3; }, 30s));
+    EXPECT_THAT(cluster.must(0, cluster.mount(0).list_quotas()), IsEmpty());
+  }
+}
+
+// Mount 0 dies while it walks the tree, as soon as mount 1 lists the walk.
+fs::Quota interrupt(QuotaCluster& cluster, Task<Status> command) {
+  int successes = 0;
+  const Descriptor file = cluster.open(1, "tree/7/f");
+  const fs::InodeNumber inode = cluster.kernel(1).inode_of(file);
+  std::optional pinned = cluster.must(1, cluster.mount(1).operations().getattr(inode));
+  cluster.spawn(0, count_success(std::move(command), &successes));
+  cluster.simulation().run_for(3s);
+  cluster.crash_mount(0);
+  pinned.reset();
+  cluster.start();
+  EXPECT_EQ(successes, 0);
+  return cluster.must(1, cluster.mount(1).list_quotas()).at(0);
+}
+
+TEST_P(QuotaTest, AnInterruptedWalkIsShownAndItsRemovalLeavesNoBorder) {
+  QuotaCluster cluster({.store = GetParam()});
+  fill_with_directories(cluster);
+  const fs::Quota begun = interrupt(cluster, set_quota(cluster, 0, "tree", {.inodes = 99}));
+  EXPECT_TRUE(begun.is_unfinished && !begun.is_removed);
+  EXPECT_EQ(begun.limit.inodes, 99u);
+  cluster.set({});
+  const fs::Quota ended = interrupt(cluster, remove_quota(cluster, 0, "tree"));
+  EXPECT_TRUE(ended.is_unfinished && ended.is_removed);
+  EXPECT_EQ(ended.path, "/tree");
+  EXPECT_TRUE(cluster.run(1, cluster.kernel(1).link("tree/7/f", "link")));
+  for (int i = 0; i < 20; ++i) {
+    EXPECT_EQ(cluster.rename(1, absl::StrCat("tree/", i), absl::StrCat(i)), success);
+  }
+  cluster.must(1, remove_quota(cluster, 1, "tree"));
+  EXPECT_THAT(cluster.must(0, cluster.mount(0).list_quotas()), IsEmpty());
+}
+
 TEST_P(QuotaTest, AnInnerTreeCountsForItselfUntilItsQuotaIsRemoved) {
   QuotaCluster cluster({.store = GetParam()});
   cluster.mkdir("tree/inner");
   ASSERT_EQ(cluster.grow(1, "tree/inner/f", 30), success);
   int walks = 0;
-  cluster.spawn(1, count_success(set_quota(cluster, 1, "tree/inner", {}), &walks));
+  cluster.spawn(1, count_success(set_quota(cluster, 1, "tree/inner", {.detaches = true}), &walks));
   cluster.set({.bytes = 20 * page});
   ASSERT_TRUE(cluster.simulation().run_until([&] { return walks > 0; }, 10s));
   EXPECT_EQ(cluster.used(0), (Amount{page, 1}));

@@ -1,6 +1,8 @@
 #include "access/local/quotas.h"
 
 #include <absl/strings/str_cat.h>
+#include <poll.h>
+#include <sys/vfs.h>
 
 #include "access/asker.h"
 #include "access/local/mounts.h"
@@ -35,7 +37,7 @@ admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::st
                 absl::StrCat(name, ": its daemon has no socket in ", os::socket_directory(),
                              "; run the command where the daemon runs"));
   }
-  auto answer = ask_daemon(address, std::move(question), timeout);
+  auto answer = ask_daemon(address, question, timeout);
   if (answer) return answer;
   const Errc code = answer.error().code;
   std::string why = answer.error().message();
@@ -46,12 +48,36 @@ admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::st
   return fail_because(code, absl::StrCat(name, ": ", why));
 }
 
+// A take-over ends the daemon's walk, and the successor resumes it when it is asked again. A mount
+// that has ended fails fstatfs(2), which waits while a take-over is under way.
+template <class Question>
+admin::AnswerTo<Question> ask_until_walked(int directory, const fuse::MountedFile& file,
+                                           const std::string& name, Question question,
+                                           Duration timeout, bool& is_repeated) {
+  constexpr int repeats_max = 300, pause_milliseconds = 100;
+  for (int repeats = 0;; ++repeats) {
+    auto answer = ask_about(file, name, question, timeout);
+    const bool has_daemon_ended =
+        !answer && (answer.error().code == Errc::shut_down ||
+                    (answer.error().code == Errc::unavailable && timeout == quota_timeout));
+    struct statfs unused{};
+    if (!has_daemon_ended || repeats == repeats_max || ::fstatfs(directory, &unused) != 0 ||
+        (repeats == 0 && !may_ask(admin_address(file.mount.connection)))) {
+      return answer;
+    }
+    is_repeated = true;
+    ::poll(nullptr, 0, pause_milliseconds);
+  }
+}
+
 }  // namespace
 
 Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
                                const Context& context, Duration timeout) {
   TRY(const fuse::MountedFile found, find_changeable_directory(directory, name));
-  TRY(const auto answer, ask_about(found, name, admin::AskSetQuota{found.inode, limits}, timeout));
+  const admin::AskSetQuota question{found.inode, limits};
+  bool is_repeated = false;
+  TRY(const auto answer, ask_until_walked(directory, found, name, question, timeout, is_repeated));
   if (answer.has_upgraded) {
     context.tell("the store is upgraded for quotas; version 1.0 can no longer use it");
   }
@@ -60,8 +86,13 @@ Result<stats::Quota> set_quota(int directory, const std::string& name, admin::Qu
 
 Status remove_quota(int directory, const std::string& name) {
   TRY(const fuse::MountedFile found, find_changeable_directory(directory, name));
-  TRY_STATUS(ask_about(found, name, admin::AskRemoveQuota{found.inode}, quota_timeout));
-  return {};
+  const admin::AskRemoveQuota question{found.inode};
+  bool is_repeated = false;
+  const auto answer =
+      ask_until_walked(directory, found, name, question, quota_timeout, is_repeated);
+  // The former daemon may have finished without answering.
+  if (answer || (is_repeated && answer.error().code == Errc::no_data)) return {};
+  return fail(answer.error());
 }
 
 Result<stats::Quota> quota_of(int file, const std::string& name, Duration timeout) {

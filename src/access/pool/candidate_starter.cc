@@ -38,6 +38,11 @@ void CandidateStarter::start(const serve::Vacancy& vacancy, const disk::ObjectSt
     if (!latest.has_ended() && !latest.is_stopped()) return;
   }
   std::erase_if(candidates_, [](const auto& candidate) { return candidate->has_ended(); });
+  // No coordinator answers, so these are stuck, and would slow the next one down. The latest stays,
+  // because it may be about to win.
+  for (std::size_t i = 0; !vacancy.challenged_term && i + 1 < candidates_.size(); ++i) {
+    candidates_[i]->kill();
+  }
   const auto ended = [this](int exit_code) {
     if (exit_code == 0) return;
     log_warning(absl::StrCat("a provisional coordinator of ", url_, " has ended with status ",

@@ -183,8 +183,8 @@ std::optional<std::uint64_t> FileLockClient::file_that_may_hide_deadlock() const
   if (waiting_at_server.empty()) return {};
   for (const auto& waiting : arbiter_.waiting()) {
     if (waiting.lock.is_flock) continue;
-    for (const auto blocker : arbiter_.blockers(this_client, waiting.lock)) {
-      if (!waiting_at_server.contains(blocker.number)) continue;
+    for (const std::uint64_t owner : waiting_at_server) {
+      if (!arbiter_.blocks({this_client, owner}, this_client, waiting.lock)) continue;
       rarely<"clerk: a wait for a file lock leads to one at the server">();
       return waiting.lock.inode;
     }

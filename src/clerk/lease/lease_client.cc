@@ -217,6 +217,9 @@ void LeaseClient::send_renewal() {
     stall_.reset();
   }
   servers_.send(lock::Renew{now()});
+  if (join_result_.slot != lock::no_slot && locks_.is_late_only_by_waiting()) {
+    servers_.send_if_known(lock::Waiting{}, feature_waiting);
+  }
   if (!options_.progress) return;
   const std::uint64_t progress = options_.progress();
   if (std::exchange(progress_, progress) != progress) servers_.send(lock::Working{});

@@ -141,6 +141,12 @@ bool ClerkCore::try_pin_first(TimePoint now, LockName name, Mode mode) {
   return entry != nullptr && pin_if_possible(now, *entry, mode);
 }
 
+bool ClerkCore::try_pin_beside(TimePoint now, LockName name) {
+  if (!usable_ || lost_ || shared_pins(name) == 0) return false;
+  pin(now, *find(name), Mode::shared);
+  return true;
+}
+
 bool ClerkCore::pin_if_possible(TimePoint now, Entry& entry, Mode mode) {
   if (lost_ || !can_pin(entry, mode)) return false;
   pin(now, entry, mode);

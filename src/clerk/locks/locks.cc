@@ -197,6 +197,23 @@ void Locks::tick() {
 
 // ---- The lease ----
 
+std::optional<LockName> Locks::greatest_awaited(Duration age) const {
+  std::optional<LockName> greatest;
+  for (const stats::PendingLock& one : core_.pending_locks()) {
+    if (now() - one.since >= age && greatest < one.name) greatest = one.name;
+  }
+  return greatest;
+}
+
+bool Locks::is_late_only_by_waiting() const {
+  constexpr Duration long_time = 1s;
+  std::optional<LockName> greatest;
+  for (const auto& [name, since] : revoking_since_) {
+    if (now() - since >= long_time && greatest < name) greatest = name;
+  }
+  return greatest && greatest < greatest_awaited(long_time);
+}
+
 void Locks::suspend(TimePoint deadline) {
   suspended_ = true;
   core_.set_usable(now(), false, effects_);
@@ -276,6 +293,7 @@ void Locks::carry_out(const Effect& effect) {
     }
     case Effect::Kind::revoke_begins:
       if (monitor_ != nullptr && core_.is_revoked(effect.name)) monitor_->revoked(effect.name);
+      revoking_since_[effect.name] = now();
       handler_->revoke_begins(effect.name, effect.mode);
       break;
     case Effect::Kind::prepare_release:
@@ -284,6 +302,7 @@ void Locks::carry_out(const Effect& effect) {
       break;
     case Effect::Kind::revoke_ended:
       ++(effect.mode == Mode::none ? counts_.revokes : counts_.downgrades);
+      revoking_since_.erase(effect.name);
       handler_->revoke_ended(effect.name, effect.mode);
       break;
     case Effect::Kind::granted:

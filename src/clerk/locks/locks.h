@@ -53,6 +53,7 @@ class Locks {
   // require that the lease is not over.
   bool try_pin(TimePoint now, LockName name, Mode mode);
   bool try_pin_first(TimePoint now, LockName name, Mode mode);
+  bool try_pin_beside(TimePoint now, LockName name) { return core_.try_pin_beside(now, name); }
   Task<Status> wait_for_pin(LockName name, Mode mode, WaitPolicy policy, std::uint64_t request);
   void cancel(std::uint64_t request);
   void weaken(LockName name);
@@ -90,6 +91,12 @@ class Locks {
 
   // See Clerk.
   void declare_unchanged(LockName name, bool retains);
+  // The greatest lock that was requested at least `age` ago, and has not been granted.
+  std::optional<LockName> greatest_awaited(Duration age) const;
+  // Whether there are releases that take long, and an operation that holds any of them up may be
+  // waiting for another client. It can only be waiting for a greater lock.
+  bool is_late_only_by_waiting() const;
+
   Task<void> wait_for_handler();
   void abandon_calls();
 
@@ -125,6 +132,7 @@ class Locks {
   absl::flat_hash_map<WaiterId, Promise<Waited>> waiters_;
   absl::flat_hash_map<std::uint64_t, Cancellable> cancellable_;  // by the caller's number
   absl::flat_hash_map<PrefetchId, Promise<std::size_t>> prefetches_;
+  absl::flat_hash_map<LockName, TimePoint> revoking_since_;
   lock::Intact last_intact_;
   LockCounts counts_;
   Event handler_returned_;

@@ -41,6 +41,17 @@ void RealProcess::on_stop(std::function<void(int)> handler) {
   });
 }
 
+RealProcess::RealProcess(Launch& launch) : launch_(launch) {
+  runtime_.executor.on_slow_step(std::bind_front(&RealProcess::note_slow_step, this));
+}
+
+// It is no warning, because a busy machine or a slow disk is the usual cause.
+void RealProcess::note_slow_step(const char* kind, Duration took) {
+  ++slow_steps_;
+  slow_step_log_.line(runtime_.executor.now(), Severity::info,
+                      absl::StrCat("slow step: one ", kind, " has taken ", took / 1ms, " ms"));
+}
+
 std::optional<admin::CertificateReport> RealProcess::certificate() const {
   if (launch_.tls() == nullptr) return std::nullopt;
   return access::report_certificate(launch_.tls()->facts());
@@ -50,6 +61,7 @@ void RealProcess::offer_metrics(std::function<observe::DaemonSample()> sample) {
   metrics_.offer([this, of_daemon = std::move(sample)] {
     observe::DaemonSample taken = of_daemon();
     if (launch_.tls() != nullptr) taken.certificate_expires = launch_.tls()->facts().expires;
+    taken.slow_steps = slow_steps_;
     return taken;
   });
 }

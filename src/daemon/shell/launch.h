@@ -8,6 +8,7 @@
 
 #include "access/context.h"
 #include "access/runtime.h"
+#include "base/log/limited_log.h"
 #include "daemon/process.h"
 #include "daemon/shell/daemons.h"
 #include "daemon/shell/http/metrics_endpoint.h"
@@ -38,7 +39,7 @@ class Launch final : public os::Daemon {
 
 class RealProcess final : public Process {
  public:
-  explicit RealProcess(Launch& launch) : launch_(launch) {}
+  explicit RealProcess(Launch& launch);
 
   access::Runtime& runtime() { return runtime_; }
   // Comes first of all, so that a port in use stops the daemon before it has changed anything.
@@ -57,7 +58,11 @@ class RealProcess final : public Process {
   void stop_metrics() override { metrics_.stop(); }
 
  private:
+  void note_slow_step(const char* kind, Duration took);
+
   Launch& launch_;
+  std::uint64_t slow_steps_ = 0;
+  LimitedLog slow_step_log_;
   access::Runtime runtime_;
   MetricsEndpoint metrics_{runtime_.executor};
 };

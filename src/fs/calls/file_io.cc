@@ -336,6 +336,15 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   }
   if (length == 0) co_return fail(Errc::invalid);
   const bool reserves = (mode & punch) == 0;
+  if (const BlockRef cached = reserves ? inodes_.find(inode) : BlockRef()) {
+    // What its quota refuses must not make all mounts search for space.
+    CO_TRY_STATUS(cover_reservation(cached, offset, length, (mode & keep) != 0, claim));
+  }
+  // A quota has got back the space of removed and emptied files before the disk has. Writes cannot
+  // outrun the discards, but reservations can.
+  if (reserves && access == Access::normal && shares_.are_enabled()) {
+    co_await orphans_.wait_for_discards();
+  }
   Status has_space;
   if (reserves) {
     // The disk is asked now: if the space were not there after the hole is made, the data are gone.
@@ -355,9 +364,8 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   const std::uint64_t longest =
       reserves ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
-  const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + length;
-  const std::uint64_t new_size = (mode & keep) != 0 ? size : std::max(size, end);
-  if (!claim.cover_growth(block, size, new_size)) co_return fail(Errc::quota);
+  const std::uint64_t end = offset + length;
+  if (reserves) CO_TRY_STATUS(cover_reservation(block, offset, length, (mode & keep) != 0, claim));
   // Space that the file has there already is not needed again, unless the range is zeroed and a
   // snapshot needs the old contents.
   if (!has_space) {
@@ -375,11 +383,8 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   if ((mode & (punch | zero)) != 0) {
     CO_TRY_STATUS(co_await extents_.punch(editable, offset, end));
   }
-  // A quota would not count space beyond the end of the file.
-  const bool is_in_tree = InodeView(block.bytes()).quota_id() != QuotaId::none;
-  const std::uint64_t reserved_end = is_in_tree ? std::min(end, new_size) : end;
-  if (reserves && offset < reserved_end) {
-    CO_TRY_STATUS(co_await extents_.reserve(editable, offset, reserved_end, (mode & keep) != 0));
+  if (reserves) {
+    CO_TRY_STATUS(co_await extents_.reserve(editable, offset, end, (mode & keep) != 0));
     files_.get(inode)->keep(claim.take());
   }
   // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.
@@ -387,6 +392,16 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
     CO_TRY_STATUS(co_await make_write_durable(inode));
   budget_.wake_flusher();
   co_return Status();
+}
+
+// A quota counts sizes, so it could not count space beyond the page in which the file ends.
+Status FileIo::cover_reservation(const BlockRef& block, std::uint64_t offset, std::uint64_t length,
+                                 bool keeps_size, QuotaClaim& claim) const {
+  const bool is_in_tree = InodeView(block.bytes()).quota_id() != QuotaId::none;
+  if (!is_in_tree || is_too_big(offset, length)) return {};
+  const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + length;
+  if (keeps_size && end > page_up(size)) return fail(Errc::not_supported);
+  return claim.cover_growth(block, size, end) ? Status() : fail(Errc::quota);
 }
 
 Task<Result<std::uint64_t>> FileIo::seek(InodeNumber inode, std::uint64_t offset, bool hole,

@@ -13,6 +13,7 @@
 
 #include "fs/calls/attributes.h"
 #include "fs/calls/open_files.h"
+#include "fs/orphans/orphans.h"
 #include "fs/space/free_space.h"
 
 namespace plumeria::fs {
@@ -58,6 +59,7 @@ struct FileIoUses {
   OpenFiles& open_files_;
   InodeAttributes& attributes_;
   Shares& shares_;
+  Orphans& orphans_;
 };
 
 class FileIo : private FileIoUses {
@@ -90,6 +92,8 @@ class FileIo : private FileIoUses {
   Task<Status> try_fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                              std::uint32_t mode, const Unprivileged* by, Access access,
                              std::uint64_t request, QuotaClaim& claim);
+  Status cover_reservation(const BlockRef& block, std::uint64_t offset, std::uint64_t length,
+                           bool keeps_size, QuotaClaim& claim) const;
   Status check_regular(const BlockRef& block) const;
   bool is_too_big(std::uint64_t offset, std::uint64_t length) const;
   Task<void> write_behind(InodeNumber inode, Pin exclusive, bool may_be_joined);

@@ -88,14 +88,19 @@ Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber
   co_return names;
 }
 
-// Space must be waited for without a lock, but how much is needed is known only under the lock.
+// Space and quota must be waited for without a lock, but how much is needed is known only under the lock.
 // Hence the retry.
 Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit,
                                                std::uint64_t request) {
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  QuotaClaim claim = shares_.claim();
   for (std::uint32_t blocks = 0;;) {
-    CO_TRY(blocks, co_await try_change_xattrs(inode, &edit, blocks, request));
-    if (blocks == 0) co_return Status();
+    CO_TRY_STATUS(co_await shares_.obtain(claim));
+    CO_TRY(const std::uint32_t needed,
+           co_await try_change_xattrs(inode, &edit, blocks, request, claim));
+    if (needed == 0) co_return Status();
+    if (needed <= blocks) continue;
+    blocks = needed;
     CO_TRY_STATUS(co_await free_space_.wait_for_space(blocks * format::block_size));
   }
 }
@@ -103,7 +108,8 @@ Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit
 Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber inode,
                                                                   const XattrEdit* edit,
                                                                   std::uint32_t blocks_promised,
-                                                                  std::uint64_t request) {
+                                                                  std::uint64_t request,
+                                                                  QuotaClaim& claim) {
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
   CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
@@ -113,7 +119,11 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   CO_TRY_STATUS((*edit)(all.xattrs, mode, InodeView(block.bytes())));
   if (!xattr_store_.may_have(all.xattrs)) co_return fail(Errc::no_space);
   const Needs needs{.directory_blocks = all.blocks_missing()};
-  if (needs.directory_blocks > blocks_promised) co_return needs.directory_blocks;
+  const InodeView view(block.bytes());
+  if (needs.directory_blocks > blocks_promised ||
+      !claim.cover_blocks(view, needs.directory_blocks)) {
+    co_return needs.directory_blocks;
+  }
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
   CO_TRY_STATUS(co_await xattr_store_.reserve_log_to_save(&all, &reservation));
   std::optional<PinnedAllocGroup> alloc_group;
@@ -127,9 +137,15 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   editable.edit(transaction, lease_.store_time()).mode(mode);
   CO_TRY(const LogPosition position, transaction.commit(reservation));
   if (const FileRef file = files_.find(inode)) file->logged(position);
+  claim.charged();
   static_cast<wal::Reservation&>(reservation) = {};
   // The change is made. Spare blocks that remain do no harm, and the next change frees them.
+  const std::size_t blocks_before = all.blocks.size();
   (void)co_await xattr_store_.free_spare_xattr_blocks(block, &all);
+  if (all.blocks.size() < blocks_before) {
+    alloc_group.reset();
+    (void)co_await shares_.pin_to_remove(view.quota_id());
+  }
   co_return 0;
 }
 

@@ -12,6 +12,7 @@
 
 #include "fs/data/file/data_holds.h"
 #include "fs/space/free_space.h"
+#include "fs/space/shares.h"
 
 namespace plumeria::fs {
 
@@ -29,6 +30,7 @@ struct ExtendedAttributesUses {
   ChangeGate& change_gate_;
   Committer& committer_;
   FreeSpace& free_space_;
+  Shares& shares_;
 };
 
 class ExtendedAttributes : private ExtendedAttributesUses {
@@ -49,11 +51,11 @@ class ExtendedAttributes : private ExtendedAttributesUses {
   using XattrEdit =
       std::function<Status(format::Xattrs&, std::uint32_t& mode, const InodeView& file)>;
   Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit, std::uint64_t request);
-  // Returns 0 if the change is made, or else the number of new blocks that it needs, which is more
-  // than `blocks_promised`.
+  // Returns 0 if the change is made, or else the number of new blocks that it needs. Those are more
+  // than `blocks_promised`, or the claim lacks quota for them.
   Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
                                                 std::uint32_t blocks_promised,
-                                                std::uint64_t request);
+                                                std::uint64_t request, QuotaClaim& claim);
 };
 
 }  // namespace plumeria::fs

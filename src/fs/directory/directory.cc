@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/coro/async.h"
 
 namespace plumeria::fs {
 namespace {
@@ -176,6 +177,27 @@ class Inserter {
 
 }  // namespace
 
+format::Amount charge_of_name(const DirectoryPath& path, const std::string& name) {
+  const InodeView directory(path.inode.bytes());
+  if (!directory.quota_tag().charges_blocks) return {};
+  Bytes area = to_bytes(path.area());
+  const format::EntryView entry{.cookie = 0, .inode = 1, .name = name};
+  if (format::insert_entry(area, entry)) return {};
+  if (path.blocks.empty()) {
+    // The entries move to a leaf. If the name does not fit there either, that leaf is split.
+    Bytes leaf(format::block_size - format::directory_area_at);
+    for (const format::EntryView& old : format::sorted_entries(area))
+      format::insert_entry(leaf, old);
+    return format::charge_of_blocks(directory, format::insert_entry(leaf, entry) ? 1 : 3);
+  }
+  // The leaf is split, and so is each full block above it. If all are, the index gets a new root.
+  std::size_t depth = path.blocks.size() - 1;
+  while (depth > 0 && format::inner_size(path.blocks[depth - 1].bytes()) >= format::inner_fanout) {
+    --depth;
+  }
+  return format::charge_of_blocks(directory, path.blocks.size() - depth + (depth == 0 ? 1 : 0));
+}
+
 ByteView DirectoryPath::area() const {
   if (blocks.empty()) return InodeView(inode.bytes()).inline_area();
   return format::leaf_area(blocks.back().bytes());
@@ -275,7 +297,9 @@ Task<Result<std::vector<ListedName>>> Directories::list_names(BlockRef inode, st
     return fail(Errc::corrupt, absl::StrCat("directory ", format::owner_of(inode.bytes()),
                                             " (cookies out of order)"));
   };
-  for (;;) {
+  constexpr std::uint64_t leaves_at_once = 1024;  // Leaves that have become empty are kept.
+  for (std::uint64_t leaves = 1;; ++leaves) {
+    if (leaves % leaves_at_once == 0) co_await yield_to(executor_);
     CO_TRY(DirectoryPath path, co_await directory_path(inode, from, /*walks=*/true));
     for (const format::EntryView& entry : format::sorted_entries(path.area())) {
       if (entry.cookie <= after) continue;

@@ -12,7 +12,9 @@
 #include <string_view>
 #include <vector>
 
+#include "base/world.h"
 #include "format/directory.h"
+#include "format/quota.h"
 #include "format/superblock.h"
 #include "fs/alloc/allocator.h"
 
@@ -42,7 +44,11 @@ struct ListedName {
 // Directory blocks that one insert_name() may take.
 constexpr std::uint32_t insert_blocks_max = format::directory_levels_max + 1;
 
+// What an insert_name() at this path adds to the charge of the directory, at most.
+format::Amount charge_of_name(const DirectoryPath& path, const std::string& name);
+
 struct DirectoriesUses {
+  Executor& executor_;
   cache::BlockCache& cache_;
   const format::Superblock& superblock_;
   Allocator& allocator_;

@@ -55,7 +55,7 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
   editor.uid(kind.caller.uid);
   editor.gid(inherits_group ? parent.gid() : kind.caller.gid);
   editor.rdev(kind.rdev);
-  editor.quota_id(parent.quota_id());
+  editor.quota_tag(parent.quota_tag());
   editor.atime(now);
   editor.mtime(now);
   editor.ctime(now);
@@ -124,7 +124,10 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
     CO_TRY(Inheritance inherited,
            co_await inheritance(xattr_store_, directory, kind.mode, kind.caller.umask));
     CO_TRY(const XattrBlocks xattrs, first_xattrs(std::move(inherited.xattrs), parent_view, kind));
-    if (!claim.cover(parent_view.quota_id(), format::charge_of_size(0))) continue;
+    const Amount charge = format::charge_of_new(parent_view.quota_tag(), S_ISREG(kind.mode),
+                                                xattrs.blocks_missing()) +
+                          (kind.has_name ? charge_of_name(place.path, name) : Amount());
+    if (!claim.cover(parent_view.quota_id(), charge)) continue;
     Needs needs;
     needs.inodes = 1;
     needs.stays = !has_space;

@@ -40,15 +40,19 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   const bool gets_first =
       view.links() == 0 && files_[inode].handles().may_be_linked && files_.check_handles(target);
   if (view.links() == 0 && !gets_first) co_return fail(Errc::no_entry);
-  if (view.links() >= links_max) co_return fail(Errc::too_many_links);
+  if (view.links() >= file_links_max) co_return fail(Errc::too_many_links);
   CO_TRY(NamePath place, co_await directories_.find_name(directory, name));
   if (place.found) co_return fail(Errc::exist);
-  const QuotaId tree = InodeView(directory.bytes()).quota_id();
-  const QuotaId left = view.quota_id() == tree ? QuotaId::none : view.quota_id();
-  if (view.quota_id() != tree && !gets_first) co_return fail(Errc::cross_device);
+  const format::QuotaTag tree = InodeView(directory.bytes()).quota_tag();
+  const QuotaId left = view.quota_id() == tree.id ? QuotaId::none : view.quota_id();
+  if (view.quota_id() != tree.id && !gets_first) {
+    CO_TRY(const bool crosses, co_await shares_.is_either_a_tree(view.quota_id(), tree.id));
+    if (crosses) co_return fail(Errc::cross_device);
+  }
   if (files_.check_handles(target)) CO_TRY_STATUS(lost_data_.report_loss(inode));
-  CO_TRY(const EditableInode editable, co_await committer_.make_editable(target));
-  if (!editable.cover_move(claim, tree)) co_return fail(Errc::quota);
+  CO_TRY(const EditableInode editable, co_await committer_.make_movable(target, tree.id));
+  const Amount charge = editable.charge_of_move(tree) + charge_of_name(place.path, name);
+  if (!claim.cover(tree.id, charge)) co_return fail(Errc::quota);
   Needs needs;
   needs.directory_blocks = insert_blocks_max;
   CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));
@@ -61,7 +65,7 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   touch_directory(transaction.edit(directory), now);
   InodeEditor editor = editable.edit(transaction, now);
   editor.links(view.links() + 1);
-  editor.quota_id(tree);
+  editor.quota_tag(tree);
   if (gets_first) orphans_.remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   CO_TRY_STATUS(transaction.commit(reservation));
   editable.moved(claim);

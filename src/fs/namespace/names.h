@@ -10,7 +10,13 @@
 
 namespace plumeria::fs {
 
+// A directory has a link for each subdirectory.
 constexpr std::uint32_t links_max = 1u << 31;
+// As on ext4. A revoke of a file has to deal with all its names that the kernel has cached.
+constexpr std::uint32_t file_links_max = 65'000;
+
+// No call follows more ancestors of a directory. A path of PATH_MAX bytes has half as many.
+constexpr std::size_t directory_depth_max = 4096;
 
 // For numbers that come from outside.
 inline bool is_inode_number(InodeNumber inode) {

@@ -33,6 +33,8 @@ class QuotaTrees : private QuotaTreesUses {
 
   Task<Result<Quota>> set(InodeNumber directory, QuotaLimits limits);
   Task<Status> remove(InodeNumber directory);
+  // Has all trees charge their blocks of metadata. Requires: the store has feature_full_charges.
+  Task<Status> upgrade();
   Task<Result<std::optional<Quota>>> find(InodeNumber inode);
   Task<Result<std::vector<Quota>>> list();
   Task<Result<std::optional<Quota>>> estimate(InodeNumber inode);  // See Operations::quota_of().
@@ -42,8 +44,11 @@ class QuotaTrees : private QuotaTreesUses {
   using Names = std::map<std::pair<InodeNumber, InodeNumber>, std::string>;
 
   Task<Result<Bytes>> copy_of(InodeNumber inode);
-  Task<Result<QuotaId>> make_root(InodeNumber directory);
-  Task<Result<QuotaId>> end_root(InodeNumber directory);
+  Task<Result<QuotaId>> make_root(InodeNumber directory, QuotaLimits limits);
+  Task<Status> check_may_detach(QuotaId outer);
+  Task<Status> recount(InodeNumber root, QuotaId id, QuotaClaim& claim);
+  Task<Result<QuotaId>> end_root(InodeNumber directory, QuotaId& ended);
+  Task<Status> finish_walk(InodeNumber directory, QuotaId id);
   Task<Result<std::vector<Quota>>> describe(std::vector<QuotaId> ids);
   Task<Status> update_path(Quota& quota, Names& names);
   Task<Status> read_names(InodeNumber parent, Names& names);

@@ -1,7 +1,10 @@
 #include "fs/namespace/quota_walk.h"
 
+#include <absl/strings/str_cat.h>
+
 #include <set>
 
+#include "base/log/log.h"
 #include "base/testing/fault.h"
 
 namespace plumeria::fs {
@@ -13,17 +16,17 @@ bool awaits_walk(const InodeView& inode) { return inode.is_directory() && inode.
 
 }  // namespace
 
-void assign_quota(MutableByteView inode, QuotaId id) {
+void assign_quota(MutableByteView inode, format::QuotaTag tag) {
   const InodeView view(inode);
   InodeEditor editor(inode);
-  editor.quota_id(id);
+  editor.quota_tag(tag);
   if (!view.is_directory()) return;
   editor.is_unfinished(true);
   editor.quota_epoch(view.quota_epoch() + 1);
 }
 
 Task<Result<QuotaWalk::Step>> QuotaWalk::begin_step(InodeNumber parent, InodeNumber child) {
-  if (is_stopped_) {
+  if (is_stopped_ || (lease_.is_stopping() && !lease_.is_lost())) {
     co_return fail_because(Errc::shut_down, "the mount is ending; repeat the command to finish it");
   }
   Step step;
@@ -55,12 +58,35 @@ Task<Status> QuotaWalk::finish(InodeNumber top) {
     const Result<bool> descends =
         co_await shares_.with_claim(/*request=*/0, attempt, Shares::Limit::ignored);
     if (!descends && descends.error().code == Errc::quota) {
-      co_return fail_because(Errc::overflow, "the sizes of its files add up to more than 1 EiB");
+      co_return fail_because(Errc::version,
+                             "the sizes of its files add up to more than 12 EiB, which needs "
+                             "`plumeria upgrade`");
+    }
+    if (!descends) {
+      const bool is_passed_over = co_await is_unreadable(entry.found.inode);
+      if (is_passed_over) continue;
     }
     CO_TRY_STATUS(descends);
     if (*descends) levels.push_back({entry.found.inode});
   }
   co_return Status();
+}
+
+Task<void> QuotaWalk::finish_quietly(InodeNumber top) {
+  co_await yield_to(world_.executor);  // The caller may be in the middle of a change.
+  (void)co_await finish(top);
+}
+
+Task<bool> QuotaWalk::is_unreadable(InodeNumber inode) {
+  const Result<Pin> pin = co_await clerk_.acquire(inode_lock(inode), Mode::shared);
+  if (!pin) co_return false;
+  const Result<BlockRef> block = co_await inodes_.read(inode);
+  if (block || (block.error().code != Errc::corrupt && block.error().code != Errc::io)) {
+    co_return false;
+  }
+  log_warning(absl::StrCat("inode ", raw(inode), " keeps its former quota: ",
+                           block.error().message(), "; run `plumeria fsck --repair`"));
+  co_return true;
 }
 
 // Leaves `level.names` empty if nothing more is to be done for the directory.
@@ -108,12 +134,14 @@ Task<Result<bool>> QuotaWalk::visit(InodeNumber directory, const ListedName& ent
       co_return fail(Errc::corrupt, to_string(step.child->id()) + " (has another parent)");
     }
   }
-  if (child.quota_id() == parent.quota_id()) co_return awaits_walk(child);
-  CO_TRY(const EditableInode editable, co_await committer_.make_editable(step.child));
-  if (!editable.cover_move(claim, parent.quota_id())) co_return fail(Errc::quota);
+  const format::QuotaTag tag = parent.quota_tag();
+  if (child.quota_tag() == tag) co_return awaits_walk(child);
+
+  CO_TRY(const EditableInode editable, co_await committer_.make_movable(step.child, tag.id));
+  if (!claim.cover(tag.id, editable.charge_of_move(tag))) co_return fail(Errc::quota);
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(child.quota_id()));
   Transaction transaction(cache_);
-  assign_quota(transaction.edit(step.child), parent.quota_id());
+  assign_quota(transaction.edit(step.child), tag);
   CO_TRY_STATUS(transaction.commit(step.change));
   editable.moved(claim);
   co_return child.is_directory();

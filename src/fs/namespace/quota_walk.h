@@ -5,19 +5,21 @@
 // Invariant  A directory is unfinished from the change of its id until all its entries have been
 //            visited since. What gets a name in it meanwhile has its id already.
 // Threads    The executor's.
-// Errors     A walk ends at its first error. It ignores limits.
+// Errors     An inode that cannot be read is passed over, with a warning. Any other error ends the
+//            walk. It ignores limits.
 #pragma once
 
 #include <utility>
 #include <vector>
 
 #include "fs/data/commit/committer.h"
+#include "fs/lease.h"
 #include "fs/space/shares.h"
 
 namespace plumeria::fs {
 
-// Sets the quota id of an inode in a transaction. A directory becomes unfinished.
-void assign_quota(MutableByteView inode, QuotaId id);
+// Sets the quota tag of an inode in a transaction. A directory becomes unfinished.
+void assign_quota(MutableByteView inode, format::QuotaTag tag);
 
 struct QuotaWalkUses {
   World world_;
@@ -29,6 +31,8 @@ struct QuotaWalkUses {
   ChangeGate& change_gate_;
   Committer& committer_;
   Shares& shares_;
+  Lease& lease_;
+  TaskScope& tasks_;
 };
 
 class QuotaWalk : private QuotaWalkUses {
@@ -44,6 +48,8 @@ class QuotaWalk : private QuotaWalkUses {
 
   // Returns when the directory is finished or gone.
   Task<Status> finish(InodeNumber top);
+  // The same for a caller that does not wait, and needs no result.
+  void finish_later(InodeNumber top) { tasks_.spawn(finish_quietly(top)); }
   // From now on, walks fail with Errc::shut_down.
   void stop() { is_stopped_ = true; }
   // Pins `parent` shared and `child` exclusively. They may be the same.
@@ -57,6 +63,8 @@ class QuotaWalk : private QuotaWalkUses {
     std::vector<ListedName> names;                    // listed, and not visited yet
   };
 
+  Task<void> finish_quietly(InodeNumber top);
+  Task<bool> is_unreadable(InodeNumber inode);
   Task<Status> list_or_finish(Level& level);
   Task<void> prefetch(const Level& level);
   Task<Result<bool>> visit(InodeNumber directory, const ListedName& entry, QuotaClaim& claim);

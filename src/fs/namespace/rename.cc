@@ -36,20 +36,26 @@ bool names_directory(const std::optional<FoundName>& found) {
   return found && std::uint32_t{found->type} << 12 == S_IFDIR;
 }
 
-// The quota id of an inode after its move (docs/design/quotas.md, "Names").
-Result<QuotaId> tree_after_move(const EditableInode& moved, const InodeView& from,
-                                const InodeView& to) {
-  const InodeView inode(moved.block().bytes());
+// The quota tag of an inode after its move, or nothing if the move crosses what may be the border of
+// a tree (docs/design/quotas.md, "Names").
+std::optional<format::QuotaTag> tag_within_tree(const InodeView& inode, const InodeView& from,
+                                                const InodeView& to) {
   if (inode.is_directory()) {
     const bool is_walked = inode.is_unfinished() && !planted(Fault::quota_unfinished_renamed);
-    const bool fits = inode.quota_id() == to.quota_id() && !is_walked;
-    if (!fits && !inode.is_quota_root()) return fail(Errc::cross_device);
-    return inode.quota_id();
+    const bool fits = inode.quota_tag() == to.quota_tag() && !is_walked;
+    if (!fits && !inode.is_quota_root()) return std::nullopt;
+    return inode.quota_tag();
   }
-  if (inode.links() <= 1) return to.quota_id();
-  if (from.quota_id() != to.quota_id()) return fail(Errc::cross_device);
+  if (inode.links() <= 1) return to.quota_tag();
+  if (from.quota_id() != to.quota_id()) return std::nullopt;
   // Another link may be in the tree that it counts for. But it must not escape a walk.
-  return from.is_unfinished() ? to.quota_id() : inode.quota_id();
+  return from.is_unfinished() ? to.quota_tag() : inode.quota_tag();
+}
+
+bool is_walked_after_move(const BlockRef& moved) {
+  const InodeView view(moved.bytes());
+  return view.is_directory() && view.is_unfinished() && !view.is_quota_root() &&
+         !planted(Fault::quota_unfinished_renamed);
 }
 
 }  // namespace
@@ -66,7 +72,7 @@ struct Rename::Move {
   BlockRef from, to;  // the directories
   NamePath old_place, new_place;
   std::optional<EditableInode> source, target;
-  QuotaId source_tree{}, target_tree{};  // afterwards; none for a target that is replaced
+  format::QuotaTag source_tag, target_tag;  // afterwards; none for a target that is replaced
   std::optional<PinnedAllocGroup> alloc_group;
   std::optional<Allocator::NewInode> whiteout;
 };
@@ -101,10 +107,11 @@ Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber ne
 
 // Returns the directories that have a new name.
 Task<Result<std::vector<InodeNumber>>> Rename::change_names(const RenameRequest& request) {
-  Claims claims{shares_.claim(), shares_.claim()};
+  Claims claims{shares_.claim(), shares_.claim(), shares_.claim()};
   for (;;) {
     CO_TRY_STATUS(co_await shares_.obtain(claims.of_new_name));
     CO_TRY_STATUS(co_await shares_.obtain(claims.of_old_name));
+    CO_TRY_STATUS(co_await shares_.obtain(claims.of_directory));
     CO_TRY(ChangeGate::Change change, co_await change_gate_.begin_change());
     CO_TRY(const RenamePeek peek, co_await peek_rename(request));
     CO_TRY(const bool done, co_await try_rename(request, peek, change, claims));
@@ -169,6 +176,8 @@ Task<Result<bool>> Rename::is_below(InodeNumber directory, InodeNumber ancestor)
     if (!visited.emplace(at, InodeView(block->bytes()).generation()).second) {
       co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (its own ancestor)"));
     }
+    // All other moves of directories in the store are waiting.
+    if (visited.size() > directory_depth_max) co_return fail(Errc::name_too_long);
     const InodeNumber up{InodeView(block->bytes()).parent()};
     if (raw(up) == 0) {
       co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (directory without parent)"));
@@ -190,8 +199,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   const InodeNumber source = peek.source->inode;
   if (peek.target && peek.target->inode == source) co_return true;  // two links of one file
   CO_TRY_STATUS(co_await prepare_inodes(request, move));
-  CO_TRY(const bool is_covered, cover_charges(request, move, claims));
-  if (!is_covered) co_return false;
+  if (!cover_charges(request, move, claims)) co_return false;
   const Dentry old_name{request.parent, request.name};
   const Dentry new_name{request.new_parent, request.new_name};
   if (!upcalls_.is_rename_source(old_name, source) ||
@@ -222,6 +230,12 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   move.source->moved(claims.of_new_name);
   if (exchange) move.target->moved(claims.of_old_name);
   claims.of_old_name.charged();
+  claims.of_directory.charged();
+  // These may have escaped the walk that removes their former quota.
+  if (is_walked_after_move(move.source->block())) walk_.finish_later(source);
+  if (exchange && is_walked_after_move(move.target->block())) {
+    walk_.finish_later(peek.target->inode);
+  }
   related_locks_.named(request.new_parent, source);
   if (move.target && !exchange) links_.after_link_drop(new_name, move.target->block());
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
@@ -254,6 +268,17 @@ Task<Result<bool>> Rename::pin_names(const RenameRequest& request, const RenameP
   co_return is_unchanged;
 }
 
+// An id that has no tree any more is no border.
+Task<Result<format::QuotaTag>> Rename::tag_after_move(BlockRef moved, BlockRef from, BlockRef to) {
+  const InodeView inode(moved.bytes()), old_parent(from.bytes()), new_parent(to.bytes());
+  if (const auto tag = tag_within_tree(inode, old_parent, new_parent)) co_return *tag;
+  const QuotaId left = inode.is_directory() ? inode.quota_id() : old_parent.quota_id();
+  CO_TRY(const bool crosses, co_await shares_.is_either_a_tree(left, new_parent.quota_id()));
+  if (crosses) co_return fail(Errc::cross_device);
+  co_return inode.is_directory() || old_parent.is_unfinished() ? new_parent.quota_tag()
+                                                               : inode.quota_tag();
+}
+
 // Checks that the two inodes may be moved or replaced, and commits what has to precede the rename.
 Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   const bool exchange = request.has(RENAME_EXCHANGE);
@@ -267,12 +292,17 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   CO_TRY_STATUS(links_.check_sticky(move.from, request.name, source, request.caller));
   CO_TRY_STATUS(report_loss(source));
   if (!move.new_place.found) {
-    CO_TRY(move.source, co_await committer_.make_editable(source));
+    CO_TRY(move.source_tag, co_await tag_after_move(source, move.from, move.to));
+    CO_TRY(move.source, co_await committer_.make_movable(source, move.source_tag.id));
     co_return Status();
   }
   CO_TRY(const BlockRef target, co_await inodes_.load(move.new_place.found->inode));
   CO_TRY_STATUS(links_.check_sticky(move.to, request.new_name, target, request.caller));
   CO_TRY_STATUS(exchange ? report_loss(target) : check_replaceable(source, target));
+  CO_TRY(move.source_tag, co_await tag_after_move(source, move.from, move.to));
+  if (exchange) {
+    CO_TRY(move.target_tag, co_await tag_after_move(target, move.to, move.from));
+  }
   // A program that replaces a file must find either the old or the new data after a crash.
   CO_TRY_STATUS(lost_data_.check_whole(source));
   if (exchange) CO_TRY_STATUS(lost_data_.check_whole(target));
@@ -280,22 +310,24 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   if (exchange) {
     CO_TRY_STATUS(co_await committer_.commit(move.new_place.found->inode, Reason::replace));
   }
-  CO_TRY(move.source, co_await committer_.make_editable(source));
-  CO_TRY(move.target, co_await committer_.make_editable(target));
+  CO_TRY(move.source, co_await committer_.make_movable(source, move.source_tag.id));
+  CO_TRY(move.target, co_await committer_.make_movable(target, move.target_tag.id));
   co_return Status();
 }
 
-// Decides which trees the inodes will count for. Returns false if a claim lacks something.
-Result<bool> Rename::cover_charges(const RenameRequest& request, Move& move, Claims& claims) {
+// Returns false if a claim lacks something.
+bool Rename::cover_charges(const RenameRequest& request, Move& move, Claims& claims) {
   const InodeView from(move.from.bytes()), to(move.to.bytes());
-  TRY(move.source_tree, tree_after_move(*move.source, from, to));
   if (request.has(RENAME_EXCHANGE)) {
-    TRY(move.target_tree, tree_after_move(*move.target, to, from));
-    if (!move.target->cover_move(claims.of_old_name, move.target_tree)) return false;
+    const Amount charge = move.target->charge_of_move(move.target_tag);
+    if (!claims.of_old_name.cover(move.target_tag.id, charge)) return false;
   } else if (request.has(RENAME_WHITEOUT)) {
     if (!claims.of_old_name.cover(from.quota_id(), format::charge_of_size(0))) return false;
   }
-  return move.source->cover_move(claims.of_new_name, move.source_tree);
+  const Amount of_name =
+      move.target ? Amount() : charge_of_name(move.new_place.path, request.new_name);
+  if (!claims.of_directory.cover(to.quota_id(), of_name)) return false;
+  return claims.of_new_name.cover(move.source_tag.id, move.source->charge_of_move(move.source_tag));
 }
 
 // Pins the share locks of the trees that lose an inode, in their order.
@@ -304,8 +336,8 @@ Task<Status> Rename::pin_shares(Move& move) {
     const QuotaId now = inode ? InodeView(inode->block().bytes()).quota_id() : afterwards;
     return now == afterwards ? QuotaId::none : now;
   };
-  const QuotaId one = left_by(move.source, move.source_tree);
-  const QuotaId other = left_by(move.target, move.target_tree);
+  const QuotaId one = left_by(move.source, move.source_tag.id);
+  const QuotaId other = left_by(move.target, move.target_tag.id);
   if (one != other) {
     CO_TRY(move.pins.emplace_back(), co_await shares_.pin_to_remove(std::min(one, other)));
   }
@@ -347,13 +379,15 @@ void Rename::edit_inodes(Transaction& transaction, const RenameRequest& request,
     touch_directory(transaction.edit(move.from), now, from_links);
     touch_directory(transaction.edit(move.to), now, to_links);
   }
-  const auto move_into = [&](const EditableInode& inode, InodeNumber parent, QuotaId tree) {
+  const auto move_into = [&](const EditableInode& inode, InodeNumber parent, format::QuotaTag tag) {
     InodeEditor editor = inode.edit(transaction, now);
-    editor.quota_id(tree);
+    if (InodeView(inode.block().bytes()).quota_tag() != tag) {
+      assign_quota(transaction.edit(inode.block()), tag);
+    }
     if (is_directory(inode.block())) editor.parent(raw(parent));
   };
-  move_into(*move.source, request.new_parent, move.source_tree);
-  if (exchange) move_into(*move.target, request.parent, move.target_tree);
+  move_into(*move.source, request.new_parent, move.source_tag);
+  if (exchange) move_into(*move.target, request.parent, move.target_tag);
   if (move.target && !exchange) links_.drop_link(transaction, *move.target, now);
 }
 

@@ -15,6 +15,7 @@
 #include "fs/namespace/creation.h"
 #include "fs/namespace/directory_renames.h"
 #include "fs/namespace/links.h"
+#include "fs/namespace/quota_walk.h"
 
 namespace plumeria::fs {
 
@@ -38,6 +39,7 @@ struct RenameUses {
   Creation& creation_;
   Links& links_;
   Shares& shares_;
+  QuotaWalk& walk_;
 };
 
 class Rename : private RenameUses {
@@ -60,6 +62,7 @@ class Rename : private RenameUses {
   // For what gets the new name, and for what gets the old one: a whiteout, or an exchanged inode.
   struct Claims {
     QuotaClaim of_new_name, of_old_name;
+    QuotaClaim of_directory;  // for the blocks that the new name takes
   };
   Task<Result<std::vector<InodeNumber>>> change_names(const RenameRequest& request);
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);
@@ -69,7 +72,8 @@ class Rename : private RenameUses {
                                 wal::Reservation& reservation, Claims& claims);
   Task<Result<bool>> pin_names(const RenameRequest& request, const RenamePeek& peek, Move& move);
   Task<Status> prepare_inodes(const RenameRequest& request, Move& move);
-  static Result<bool> cover_charges(const RenameRequest& request, Move& move, Claims& claims);
+  Task<Result<format::QuotaTag>> tag_after_move(BlockRef moved, BlockRef from, BlockRef to);
+  static bool cover_charges(const RenameRequest& request, Move& move, Claims& claims);
   Task<Status> pin_shares(Move& move);
   Status move_names(Transaction& transaction, const RenameRequest& request, Move& move);
   void edit_inodes(Transaction& transaction, const RenameRequest& request, const Move& move,

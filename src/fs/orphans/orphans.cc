@@ -57,9 +57,9 @@ void Orphans::warn_unless_reclaimed(Orphan orphan, const Status& status) {
   if (code == Errc::again || code == Errc::lost || code == Errc::shut_down) return;
   const bool is_damage = code == Errc::corrupt;
   if (is_damage && !meets_damage_.insert(orphan).second) return;
-  log_warning(absl::StrCat(
-      "cannot reclaim ", orphan.kind == OrphanKind::inode ? "inode " : "segment ", orphan.number,
-      ": ", status.error().message(), is_damage ? "; run `plumeria fsck --repair`" : ""));
+  log_warning(absl::StrCat("cannot reclaim ", orphan.is_segment() ? "segment " : "inode ",
+                           orphan.number, ": ", status.error().message(),
+                           is_damage ? "; run `plumeria fsck --repair`" : ""));
 }
 
 // A damaged block is logged once. Its entries wait until it has been repaired.
@@ -246,6 +246,12 @@ Task<void> Orphans::catch_up(TimePoint until) {
   co_await wait_for_queue(until);  // for the segments of the inodes that were freed
 }
 
+Task<void> Orphans::wait_for_discards() {
+  const auto first = places_.lower_bound(Orphan{OrphanKind::segment, 0});
+  if (first == places_.end() || first->first.kind != OrphanKind::segment) co_return;
+  co_await wait_for_queue(world_.clock.now() + timeout);
+}
+
 void Orphans::abandon(std::uint64_t segment) {
   look_at(inherited_.emplace_back(Orphan{OrphanKind::pending_segment, segment}));
 }
@@ -263,6 +269,7 @@ Task<void> Orphans::run() {
     }
     while (!queue_.empty() && !stopping_) {
       const std::size_t tries = co_await reclaim_some();
+      if (queue_.size() >= inodes_together) co_await yield_to(world_.executor);
       if (tries < 2 || queue_.size() >= inodes_together) continue;
       co_await sleep_for(world_, removals_gathered_for);
       break;
@@ -287,14 +294,15 @@ Task<void> Orphans::run() {
 // and segments share their flushes. Returns how many open locks were tried.
 Task<std::size_t> Orphans::reclaim_some() {
   std::vector<Attempt> inodes;
-  std::vector<Orphan> segments;
-  for (; !queue_.empty() && inodes.size() < inodes_together && segments.size() < segments_together;
+  std::vector<Orphan> segments, tails;
+  for (; !queue_.empty() && inodes.size() + tails.size() < inodes_together &&
+         segments.size() < segments_together;
        queue_.pop_front(), ++attempts_begun_) {
     const Orphan next = queue_.front().orphan;
     if (next.kind == OrphanKind::inode) {
       inodes.push_back(queue_.front());
     } else if (places_.contains(next)) {
-      segments.push_back(next);
+      (next.kind == OrphanKind::tail ? tails : segments).push_back(next);
     } else {
       std::erase(inherited_, next);
     }
@@ -306,6 +314,11 @@ Task<std::size_t> Orphans::reclaim_some() {
     is_discarding_ = false;
     discarded_at_ = world_.clock.now();
     warn_unless_reclaimed(segments.front(), status);
+  }
+  for (const Orphan tail : tails) {
+    reclaiming_since_ = world_.clock.now();
+    const Status status = co_await discard_tail(tail);
+    warn_unless_reclaimed(tail, status);
   }
   const std::size_t tries = co_await reclaim_inodes(std::move(inodes));
   reclaiming_since_.reset();
@@ -360,6 +373,33 @@ Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
     CO_TRY_STATUS(co_await drop_entry(orphan, /*has_lock=*/false));
     std::erase(inherited_, orphan);
   }
+  co_return Status();
+}
+
+// The entry is only a hint. The number may be another file's by now, which then loses no more than
+// a reservation beyond its end. A file with changes is left to their commit, or to the next retry.
+Task<Status> Orphans::discard_tail(Orphan tail) {
+  const InodeNumber inode{tail.number};
+  if (stopping_ || files_.needs_commit(inode)) co_return Status();
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY(const BlockRef block, co_await inodes_.read(inode));
+  if (files_.needs_commit(inode) || !has(tail)) co_return Status();
+  const InodeView view(block.bytes());
+  const disk::Segment segment{view.is_regular() ? view.data_segment() : 0};
+  if (raw(segment) == 0) co_return co_await drop_entry(tail, /*has_lock=*/true);
+
+  rarely<"fs: a tail that no commit has freed is discarded">();
+  CO_TRY_STATUS(co_await log_.sync_all());  // A crash must not bring a larger size back.
+  const disk::Address behind{segment, view.size()};
+  CO_TRY_STATUS(co_await disk_.discard(behind, ~std::uint64_t{0} - view.size(), lease_.number()));
+  CO_TRY_STATUS(co_await disk_.flush_retained());
+  note_discard();
+  CO_TRY(const std::uint64_t space, co_await disk_.allocated(segment));
+  CO_TRY(wal::Reservation reservation, co_await log_.reserve(operation_log_bytes, true));
+  Transaction transaction(cache_);
+  InodeEditor(transaction.edit(block)).segment_bytes(space);
+  remove(transaction, tail);
+  CO_TRY_STATUS(log_reclaiming(transaction, reservation));
   co_return Status();
 }
 
@@ -466,6 +506,7 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
   if (view.is_quota_root()) {
     // Files that have links outside the tree outlive it, and nobody could lift their limit.
     CO_TRY(PinnedAccount account, co_await accounts_.pin(view.quota_id()));
+    account.walked = 0;
     Transaction transaction(cache_);
     CO_TRY_STATUS(accounts_.end_quota(transaction, account, block));
   }
@@ -483,7 +524,8 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
 // Frees the index block by block from the right, so that a valid index remains after each step.
 // Requires: the inode is pinned exclusively.
 Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
-  for (;;) {
+  constexpr std::uint64_t blocks_freed_at_once = 256;
+  for (std::uint64_t steps = 1;; ++steps) {
     if (stopping_) co_return fail(Errc::shut_down);  // The next mount goes on with it.
     CO_TRY(const BlockRef block, co_await inodes_.load(inode));
     if (InodeView(block.bytes()).directory_levels() == 0) co_return Status();
@@ -494,6 +536,9 @@ Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
     CO_TRY(const auto freed, directories_.free_rightmost(transaction, path, alloc_groups));
     CO_TRY_STATUS(log_reclaiming(transaction, reservation));
     for (const BlockRef& part : freed) allocator_.block_freed(part);
+    alloc_groups.clear();
+    reservation = {};
+    if (steps % blocks_freed_at_once == 0) co_await yield_to(world_.executor);
   }
 }
 

@@ -3,7 +3,8 @@
 //
 // A background task frees the entries: an inode when no mount holds it (docs/design/namespace.md,
 // "Held inodes"), and a segment when the record that freed it is durable. It also adopts the lists
-// of slots that no mount owns.
+// of slots that no mount owns. A tail is normally freed by its file's next commit. The task frees
+// those whose commit has not come, as after a crash.
 //
 // Invariant  The transaction that removes the last link of an inode, or takes a data segment from
 //            its file, also puts the inode or segment into the list. An open lock is tried only for
@@ -69,6 +70,7 @@ class Orphans : private OrphansUses {
   // list.
   void remove(Transaction& transaction, Orphan orphan);
 
+  bool has(Orphan orphan) const { return places_.contains(orphan); }
   // To be called in the transaction that takes the segment from its file.
   void let_go(Transaction& transaction, std::uint64_t segment);
 
@@ -95,7 +97,10 @@ class Orphans : private OrphansUses {
   // Waits until what was removed before the call has been freed or found to be held. Returns early
   // at `until`, if the background task is stuck, and if the lease cannot be renewed.
   Task<void> catch_up(TimePoint until);
-  // When a segment was last discarded.
+  // Waits, likewise for a limited time, until the segments that files have let go of are discarded.
+  Task<void> wait_for_discards();
+  // When a segment or a tail was last discarded.
+  void note_discard() { discarded_at_ = world_.clock.now(); }
   TimePoint discarded_at() const { return discarded_at_; }
   // Frees a pending segment whose file has lost its changes, so that no inode will name it.
   void abandon(std::uint64_t segment);
@@ -123,6 +128,7 @@ class Orphans : private OrphansUses {
   Task<std::size_t> reclaim_some();
   Task<Status> reclaim_segments(std::vector<Orphan> segments);
   Task<Status> discard_segment(Orphan segment);
+  Task<Status> discard_tail(Orphan tail);
   void note_tree(const BlockRef& inode);
   bool is_held_here(InodeNumber inode);
   Task<std::size_t> reclaim_inodes(std::vector<Attempt> attempts);

@@ -40,13 +40,45 @@ Task<Result<PinnedAccount>> Accounts::load_existing(QuotaId id, Mode mode) {
   co_return fail(Errc::corrupt, to_string(format::account_block(id)) + " (missing)");
 }
 
+// Version 1.1 adds in 64 bits. A ledger has 96, which would take 2^32 files of the largest size.
+Amount Accounts::grantable() const {
+  constexpr format::WideBytes one = 1;
+  return {charges_blocks() ? one << 95 : 3 * (one << 62), format::no_limit};
+}
+
 Task<Result<Quota>> Accounts::read(QuotaId id) {
+  const bool was_held = clerk_.held(account_lock(id)) != Mode::none;
   CO_TRY(PinnedAccount account, co_await load_existing(id, Mode::shared));
   const Amount used = account.granted.beyond(ledger_.spare(id));
+  const bool is_removed = account.root == 0;
+  Quota quota{id,
+              InodeNumber{is_removed ? account.walked : account.root},
+              account.limit,
+              used,
+              account.path,
+              account.walked != 0,
+              is_removed};
   account.pin.drop();
-  if (lease_.is_read_only()) clerk_.give_back(account_lock(id));  // It never calls tend().
-  Quota quota{id, InodeNumber{account.root}, account.limit, used, account.path};
+  if (!was_held || lease_.is_read_only()) co_await release(id);
   co_return quota;
+}
+
+// If this mount died with the lock, the writers of the tree would wait for its lease. So the
+// release leaves before the caller is answered.
+Task<void> Accounts::release(QuotaId id) {
+  constexpr int turns_max = 16;  // Nothing is written back, so the release never waits.
+  clerk_.give_back(account_lock(id));
+  for (int turns = 0; turns < turns_max && clerk_.revoking(account_lock(id)); ++turns) {
+    co_await yield_to(world_.executor);
+  }
+  co_await yield_to(world_.executor);
+}
+
+Task<Result<bool>> Accounts::has_tree(QuotaId id) {
+  if (id == QuotaId::none) co_return false;
+  const Result<Quota> quota = co_await read(id);
+  if (!quota && quota.error().code != Errc::corrupt) co_return fail(quota.error());
+  co_return !quota || !quota->is_removed;
 }
 
 Task<Result<PinnedAccount>> Accounts::pin_vacant() {

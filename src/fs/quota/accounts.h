@@ -46,8 +46,16 @@ class Accounts : private AccountsUses {
   // Whether this mount has heard that the store may have quotas.
   bool are_enabled() const { return (superblock_.features & format::feature_accounts) != 0; }
 
-  // The usage includes the balances of other slots.
+  // The tag for a tree that is counted now. Before `plumeria upgrade`, mounts of version 1.1 may
+  // use the store, and those charge no blocks.
+  format::QuotaTag tag_for(QuotaId id) const { return {id, charges_blocks()}; }
+  // The most that an account can grant. It stands in for a limit of format::no_limit.
+  Amount grantable() const;
+
+  // The usage includes the balances of other slots. It leaves no lock here that was not here.
   Task<Result<Quota>> read(QuotaId id);
+  // Whether the id belongs to a tree. Files can keep an id beyond the end of its quota.
+  Task<Result<bool>> has_tree(QuotaId id);
   // These two pin exclusively. The second returns a blank account for a new tree.
   Task<Result<PinnedAccount>> pin(QuotaId id) { return load_existing(id, Mode::exclusive); }
   Task<Result<PinnedAccount>> pin_vacant();
@@ -71,6 +79,10 @@ class Accounts : private AccountsUses {
   void tend();
 
  private:
+  bool charges_blocks() const {
+    return (superblock_.features & format::feature_charged_blocks) != 0;
+  }
+  Task<void> release(QuotaId id);
   Task<Result<PinnedAccount>> load(QuotaId id, Mode mode);
   Task<Result<PinnedAccount>> load_existing(QuotaId id, Mode mode);
   Task<void> publish(std::vector<format::BlockId> blocks);

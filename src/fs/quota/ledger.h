@@ -109,6 +109,11 @@ class QuotaClaim {
   [[nodiscard]] bool cover_growth(const BlockRef& inode, std::uint64_t size, std::uint64_t end) {
     return cover(InodeView(inode.bytes()).quota_id(), format::charge_of_growth(size, end));
   }
+  // The same for an inode that is to get so many further blocks of metadata.
+  [[nodiscard]] bool cover_blocks(const InodeView& inode, std::uint64_t more_blocks) {
+    return cover(inode.quota_id(), format::charge_of_blocks(inode, more_blocks));
+  }
+
   QuotaPromise take() { return std::move(promise_); }
   void charged() { promise_.cut_to({}); }
 

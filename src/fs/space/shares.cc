@@ -21,6 +21,12 @@ Task<Result<Pin>> Shares::pin(QuotaId id, Mode mode) {
   co_return std::move(held);
 }
 
+Task<Result<bool>> Shares::is_either_a_tree(QuotaId one, QuotaId other) {
+  CO_TRY(const bool is_first, co_await accounts_.has_tree(one));
+  if (is_first || one == other) co_return is_first;
+  co_return co_await accounts_.has_tree(other);
+}
+
 // ---- Taking ----
 
 Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
@@ -56,11 +62,13 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
     co_return true;
   }
   const Amount spare = ledger_.spare(id), used = account.granted.beyond(spare);
-  const Amount most = limit == Limit::obeyed ? account.limit : format::unlimited;
+  Amount ceiling = account.limit;
+  if (ceiling.bytes == format::no_limit) ceiling.bytes = accounts_.grantable().bytes;
+  const Amount most = limit == Limit::obeyed ? ceiling : accounts_.grantable();
   if (!need.fits_in(most.beyond(used))) co_return false;
 
-  const Amount free = account.limit.beyond(used + need);
-  const Amount part{page_down(free.bytes / share_divisor), free.inodes / share_divisor};
+  const Amount free = ceiling.beyond(used + need);
+  const Amount part{page_down(free.narrow_bytes() / share_divisor), free.inodes / share_divisor};
   Amount& share = trees_[id].share;
   Transaction transaction(cache_);
   CO_TRY_STATUS(accounts_.save(transaction, account, need + share.at_most(part)));
@@ -68,7 +76,7 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   if (need.bytes > spare.bytes) share.bytes = std::min(2 * share.bytes, share_max.bytes);
   if (need.inodes > spare.inodes) share.inodes = std::min(2 * share.inodes, share_max.inodes);
   // Above a limit, what removals add to the balance must not be used again.
-  const Amount excess = account.granted.beyond(account.limit);
+  const Amount excess = account.granted.beyond(ceiling);
   ledger_.allow(
       id, {excess.bytes > 0 ? 0 : format::no_limit, excess.inodes > 0 ? 0 : format::no_limit});
   co_return true;
@@ -133,11 +141,8 @@ Task<Result<std::vector<Quota>>> Shares::recall(std::vector<QuotaId> ids) {
 Task<Status> Shares::set_limits(QuotaId id, InodeNumber root, QuotaLimits limits) {
   CO_TRY(const Pin held, co_await pin(id, Mode::exclusive));
   CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
-  if (account.root != raw(root)) {
-    co_return fail_because(Errc::no_data, "its quota was removed meanwhile");
-  }
-  account.limit = format::unlimited.at_most(
-      {limits.bytes.value_or(account.limit.bytes), limits.inodes.value_or(account.limit.inodes)});
+  if (account.root != raw(root)) co_return Status();
+  account.limit = with_limits(account.limit, limits);
   ledger_.allow(id, {});
   Transaction transaction(cache_);
   co_return accounts_.save(transaction, account, Amount());

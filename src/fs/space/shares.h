@@ -21,6 +21,12 @@
 
 namespace plumeria::fs {
 
+// The limits of an account after a change.
+inline Amount with_limits(Amount before, const QuotaLimits& changes) {
+  return format::unlimited.at_most(
+      {changes.bytes.value_or(before.narrow_bytes()), changes.inodes.value_or(before.inodes)});
+}
+
 struct SharesUses {
   World world_;
   cache::BlockCache& cache_;
@@ -37,6 +43,11 @@ class Shares : private SharesUses {
   enum class Limit : std::uint8_t { obeyed, ignored };
 
   explicit Shares(SharesUses uses) : SharesUses(uses) {}
+
+  bool are_enabled() const { return accounts_.are_enabled(); }
+  // Whether a name that leads from one of these ids to the other crosses the border of a tree.
+  // Unlike the other calls, it may be made with pins.
+  Task<Result<bool>> is_either_a_tree(QuotaId one, QuotaId other);
 
   // A call that can end with Errc::again names its request, so that a refusal holds for its
   // repetition. The search may itself cause the revoke that turns the call away, each time.
@@ -64,7 +75,7 @@ class Shares : private SharesUses {
 
   // The exact usage of these trees. A read-only mount can recall nothing, and may get more.
   Task<Result<std::vector<Quota>>> recall(std::vector<QuotaId> ids);
-  // Errc::no_data if the account no longer belongs to `root`.
+  // Does nothing if the account no longer belongs to `root`.
   Task<Status> set_limits(QuotaId id, InodeNumber root, QuotaLimits limits);
 
   // The step of a revoke of a share lock.

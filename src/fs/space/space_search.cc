@@ -76,6 +76,7 @@ Task<void> SpaceSearch::answer_in_background(Promise<bool> answered) {
 // Returns when the disk's figures show the space of what this mount has removed.
 Task<Status> SpaceSearch::give_back(Discarder::Reach reach) {
   const TimePoint until = world_.clock.now() + answer_timeout;
+  co_await write_back_.free_cut_tails();
   co_await orphans_.catch_up(until);
   orphans_.look_at_all();  // Some may have been held at their last attempt.
   co_await orphans_.catch_up(until);

@@ -1,5 +1,5 @@
 // What a call does before it fails with ENOSPC: it has all mounts free the files that were removed,
-// and discard their free blocks (docs/design/space.md, "The search for space").
+// and the tails that were cut off, and discard their free blocks (docs/design/space.md, "The search for space").
 //
 // Locks      A search runs in the background, and callers wait for it only for a limited time. It
 //            may thus need a lock whose revoke waits for such a caller.
@@ -11,6 +11,7 @@
 #include <functional>
 
 #include "fs/alloc/discarder.h"
+#include "fs/data/commit/write_back.h"
 #include "fs/orphans/orphans.h"
 
 namespace plumeria::fs {
@@ -23,6 +24,7 @@ struct SpaceSearchUses {
   TaskScope& tasks_;
   Discarder& discarder_;
   Orphans& orphans_;
+  WriteBack& write_back_;
 };
 
 class SpaceSearch : private SpaceSearchUses {

@@ -63,7 +63,7 @@ bool SpaceRepair::take_wrong_entries_away(BlockId id, MutableByteView block) {
     const format::Orphan orphan = format::orphan_at(block, i);
     if (orphan.kind == OrphanKind::none) continue;
     const bool is_owned =
-        orphan.kind != OrphanKind::inode && parts_.salvage_table.is_owned_segment(orphan.number);
+        orphan.is_segment() && parts_.salvage_table.is_owned_segment(orphan.number);
     const bool is_new = seen_.emplace(orphan.kind, orphan.number).second;
     if (!is_owned && is_new) continue;
     parts_.reporter.repaired(absl::StrCat(to_string(id), ": an entry that cannot be is gone"));

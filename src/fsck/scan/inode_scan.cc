@@ -166,7 +166,8 @@ void InodeScan::add_orphan_list(BlockId id, ByteView block, std::uint32_t slot) 
     if (!listed_.emplace(orphan.kind, orphan.number).second) {
       findings_.problem(absl::StrCat(to_string(id), " repeats an entry of its list"));
     }
-    (orphan.kind == OrphanKind::inode ? orphan_inodes_ : orphan_segments_).insert(orphan.number);
+    if (orphan.kind == OrphanKind::tail) continue;
+    (orphan.is_segment() ? orphan_segments_ : orphan_inodes_).insert(orphan.number);
     ++findings_.report().orphans;
   }
 }

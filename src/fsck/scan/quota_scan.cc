@@ -11,7 +11,7 @@ using format::BlockId;
 using format::QuotaId;
 
 std::string amount_text(format::Amount amount) {
-  return absl::StrCat(amount.bytes, " bytes and ", amount.inodes, " inodes");
+  return absl::StrCat(amount.narrow_bytes(), " bytes and ", amount.inodes, " inodes");
 }
 
 }  // namespace

@@ -1,5 +1,6 @@
 #include "fuse/cache/directory_moves.h"
 
+#include <absl/container/flat_hash_set.h>
 #include <absl/hash/hash.h>
 #include <sys/stat.h>
 
@@ -306,7 +307,12 @@ Task<int> DirectoryMoves::take_out_of_the_tree(fs::InodeNumber directory) {
 Task<Result<std::vector<PathStep>>> DirectoryMoves::path_to(fs::InodeNumber directory,
                                                             std::string hint) {
   std::vector<PathStep> path;
+  constexpr std::size_t steps_at_once = 1024;  // A user chooses the depth.
+  absl::flat_hash_set<fs::InodeNumber> passed;
   for (fs::InodeNumber inode = directory; inode != kernel_.connection.root();) {
+    if (path.size() % steps_at_once == steps_at_once - 1) {
+      co_await yield_to(kernel_.connection.executor());
+    }
     if (inode == fs::root_inode) {  // It has left the subdirectory that is mounted.
       path.clear();
       co_return path;
@@ -315,9 +321,7 @@ Task<Result<std::vector<PathStep>>> DirectoryMoves::path_to(fs::InodeNumber dire
     const bool is_removed = found ? found->value.links == 0 : found.error().code == Errc::stale;
     if (is_removed && path.empty()) co_return path;
     if (!found) co_return fail(std::move(found).error());
-    if (is_removed || std::ranges::count(path, raw(inode), &PathStep::inode) > 0) {
-      co_return fail(Errc::stale);
-    }
+    if (is_removed || !passed.insert(inode).second) co_return fail(Errc::stale);
     const fs::InodeNumber parent = found->value.parent;
     found->pins.clear();
     CO_TRY(std::string name, co_await name_in_parent(inode, parent, std::exchange(hint, {})));

@@ -56,8 +56,15 @@ void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
   kernel.operations.forget(inode);
 }
 
-Task<void> CacheParts::flush_mappings() {
-  for (const fs::InodeNumber inode : kernel.inodes.all()) {
+Task<void> CacheParts::flush_mappings(std::uint32_t uid) {
+  std::vector<fs::InodeNumber> files;
+  for (const auto& [inode, users] : kernel.handles.mappers()) {
+    if (uid == 0 || users.contains(uid) || users.contains(OpenHandles::unknown_user) ||
+        kernel.inodes.permissions(inode).uid == uid) {
+      files.push_back(inode);
+    }
+  }
+  for (const fs::InodeNumber inode : files) {
     if (pages.may_have_dirty_pages(inode)) co_await pages.flush(inode, Range());
   }
 }

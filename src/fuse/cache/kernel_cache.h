@@ -48,8 +48,9 @@ struct CacheParts {
   bool must_be_ignored_in_entry(const fs::Attributes& file);
   // FORGET, or a reply that named the inode and was not taken.
   void forget(fs::InodeNumber inode, std::uint64_t count);
-  // Has the kernel write what mappings have changed.
-  Task<void> flush_mappings();
+  // Has the kernel write what mappings have changed, which also takes their clean pages away. So
+  // for any user but root it covers only the files that this user has opened, or owns.
+  Task<void> flush_mappings(std::uint32_t uid = 0);
   // Packs what is known of idle inodes. To be called between requests.
   void pack();
   // For a take-over, with the connection frozen. The successor has no lock yet, so all that is

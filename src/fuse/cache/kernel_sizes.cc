@@ -211,6 +211,34 @@ Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
   if (!has_ended) kernel_.report_expired_wait(inode, "pages beyond the end to be cut off");
 }
 
+// Only threads that can run are waited for, so none of these waits can deadlock.
+Task<void> KernelSizes::let_readers_run(fs::InodeNumber inode, Range pages) {
+  const TimePoint began = kernel_.now();
+  const auto have_read = [this, inode, pages, began] {
+    return !kernel_.in_flight.any(kernel_.now(), Effect::pads_page, inode, pages,
+                                  unseen_caller_timeout, began);
+  };
+  const Duration timeout = has_late_readers(inode) ? Duration() : stuck_timeout;
+  const bool have_run = co_await kernel_.connection.poll(timeout, have_read);
+  if (!have_run) late_readers_[inode] = std::max(late_readers_[inode], began);
+}
+
+bool KernelSizes::has_late_readers(fs::InodeNumber inode) {
+  const auto late = late_readers_.find(inode);
+  if (late == late_readers_.end()) return false;
+  if (kernel_.in_flight.any(kernel_.now(), Effect::pads_page, inode, Range(), unseen_caller_timeout,
+                            late->second)) {
+    return true;
+  }
+  late_readers_.erase(late);
+  return false;
+}
+
+Task<void> KernelSizes::wait_for_late_readers(fs::InodeNumber inode) {
+  const auto have_run = [this, inode] { return !has_late_readers(inode); };
+  (void)co_await kernel_.connection.poll(for_ever, have_run);
+}
+
 void KernelSizes::is_up_to_date(fs::InodeNumber inode) {
   outdated_.erase(inode);
   grown_.erase(inode);
@@ -235,6 +263,7 @@ void KernelSizes::forget(fs::InodeNumber inode) {
   sizes_.erase(inode);
   is_up_to_date(inode);
   overshot_.erase(inode);
+  late_readers_.erase(inode);
 }
 
 std::vector<SavedSize> KernelSizes::save() const {

@@ -78,6 +78,20 @@ class KernelSizes {
   // Ends that state. Requires: the lock stays held, and `size` is the true one.
   Task<void> catch_up(fs::InodeNumber inode, std::uint64_t size);
 
+  // A reader keeps the last page that it has asked for through an invalidation. If the size rose
+  // before it has looked at that, it would take the zeros beyond the former end for data
+  // (docs/design/kernel.md, "The last page").
+  //
+  // After an invalidation of these pages: waits briefly for such readers. Those that remain are
+  // *late*, and the kernel must not be given a larger size until they have run.
+  Task<void> let_readers_run(fs::InodeNumber inode, Range pages);
+  bool has_late_readers(fs::InodeNumber inode);
+  bool would_mislead_reader(fs::InodeNumber inode, std::uint64_t size) {
+    return has_late_readers(inode) && may_be_less(inode, size);
+  }
+  // Requires: nothing is pinned, and no revoke waits for the caller.
+  Task<void> wait_for_late_readers(fs::InodeNumber inode);
+
   Reloader& reloader() { return reloader_; }
   void forget(fs::InodeNumber inode);
   void pack() { sizes_.pack(); }
@@ -111,6 +125,7 @@ class KernelSizes {
   PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
   NumberSet<fs::InodeNumber> outdated_, grown_, overshooting_;
   std::map<fs::InodeNumber, std::uint64_t> overshot_;  // the ends, until is_settled()
+  std::map<fs::InodeNumber, TimePoint> late_readers_;  // They were answered before this time.
   std::uint64_t revokes_ = 0;
 };
 

@@ -164,7 +164,7 @@ Task<bool> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> range
     const std::shared_ptr<BlockingCall> call = start_invalidation(inode, ranges);
     if (unblocks) co_await unblock(inode, call);
     const int error = co_await ThreadPool::finish(call);
-    for (const Range range : ranges) co_await wait_for_readers(inode, range);
+    for (const Range range : ranges) co_await sizes_.let_readers_run(inode, range);
     if (error == 0 || error == ENOENT) co_return error == 0;
     kernel_.report_failure(inode, "invalidate pages", error);
     co_await kernel_.connection.pause(began);
@@ -174,17 +174,6 @@ Task<bool> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> range
 
 Task<void> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> ranges) {
   (void)co_await invalidate(inode, std::move(ranges), /*unblocks=*/false);
-}
-
-// A reader keeps the page that it has asked for through an invalidation. If the size rose before it
-// has looked at that, it would take the zeros beyond the former end for data. Only threads that can
-// run are waited for, so this cannot deadlock.
-Task<void> PageCache::wait_for_readers(fs::InodeNumber inode, Range pages) {
-  const auto have_read = [this, inode, pages, began = kernel_.now()] {
-    return !kernel_.in_flight.any(kernel_.now(), Effect::pads_page, inode, pages,
-                                  unseen_caller_timeout, began);
-  };
-  (void)co_await kernel_.connection.poll(for_ever, have_read);
 }
 
 // Answers kept requests only when the invalidation cannot go on without them, because each answer
@@ -337,7 +326,7 @@ Task<bool> PageCache::invalidate_own(fs::InodeNumber inode,
     }
     if (call->is_done() && call->error() != 0 && call->error() != ENOENT) discard_soon(inode);
     has_begun &= !call->is_starved();
-    co_await wait_for_readers(inode, range);
+    co_await sizes_.let_readers_run(inode, range);
   }
   settling_.erase(settling_.find(inode));
   changed_.notify_all();
@@ -367,7 +356,8 @@ void PageCache::page_written_back(fs::InodeNumber inode) {
   if (const auto hole = holes_.find(inode); hole != holes_.end()) hole->second = true;
 }
 
-void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags) {
+void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags,
+                       std::uint32_t uid) {
   PageGate* gate = gates_.find(inode);
   // The flag for mappings and the invalidation before a direct write both came with Linux 6.6.
   // That invalidation waits for no reader.
@@ -375,7 +365,7 @@ void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t
     gate->no_write_has_begun(/*drops_pages=*/kernel_.options.direct_may_map &&
                              !kernel_.is_in_flight(Effect::pads_page, inode));
   }
-  kernel_.handles.opened(inode, handle, flags);
+  kernel_.handles.opened(inode, handle, flags, uid);
   if (gate != nullptr && gate->may_have_pages()) kernel_.handles.has_pages(inode);
   new_files_.forget(inode);
 }

@@ -68,7 +68,7 @@ class PageCache {
   void page_written_back(fs::InodeNumber inode);
 
   // Handles, before the replies to OPEN or CREATE, and to RELEASE.
-  void opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags);
+  void opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags, std::uint32_t uid);
   void closed(fs::InodeNumber inode, fs::HandleId handle);
 
   NewFiles& new_files() { return new_files_; }
@@ -80,7 +80,6 @@ class PageCache {
   Task<bool> invalidate_in_rounds(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoke);
   // Returns false if the kernel does not have the inode. `unblocks`: answers what blocks it.
   Task<bool> invalidate(fs::InodeNumber inode, std::vector<Range> ranges, bool unblocks);
-  Task<void> wait_for_readers(fs::InodeNumber inode, Range pages);
   Task<void> unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCall> call);
   std::shared_ptr<BlockingCall> start_invalidation(fs::InodeNumber inode,
                                                    std::vector<Range> ranges);

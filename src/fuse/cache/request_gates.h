@@ -117,6 +117,8 @@ class Turn {
   }
   // A WRITE is done, with or without success. What reads its pages may go on.
   void written();
+  // Leaves the gate for a long wait, so that no revoke waits with it. run() passes it again.
+  void step_back() { leave(/*is_replying=*/false); }
   // For a request of the kind `attributes`: from now on it runs under no revoked lock.
   void wait_for_next_lock();
 

@@ -7,6 +7,8 @@
 
 #include "base/log/log.h"
 #include "fuse/mounting/outer_root.h"
+#include "fuse/page_size.h"
+#include "fuse/protocol/call_kinds.h"
 #include "fuse/timeouts.h"
 #include "fuse/watchdog/purge.h"
 
@@ -171,11 +173,28 @@ void Connection::drain_waiting() {
   }
 }
 
+// Makes a direct WRITE look as if its caller had written only one page. The bytes of any other one
+// are in the page cache, which the kernel bounds.
+void Connection::cut_unless_room(MutableByteView& request, SharedBytes& data) {
+  auto header = load<fuse_in_header>(request.data());
+  auto in = load<fuse_write_in>(request.data() + sizeof header);
+  if ((in.write_flags & FUSE_WRITE_LOCKOWNER) == 0) return;
+  if (held_data_.has_room_to_write(header.uid, data.size())) return;
+  request = request.first(request.size() - data.size() + page_size);
+  data = SharedBytes::copy_of(data.view().first(page_size));
+  header.len = static_cast<std::uint32_t>(request.size());
+  in.size = static_cast<std::uint32_t>(page_size);
+  store(request.data(), header);
+  store(request.data() + sizeof header, in);
+}
+
 void Connection::handle(MutableByteView bytes) {
-  const SharedBytes data = write_buffer_.take(bytes);
+  SharedBytes data = write_buffer_.take(bytes);
+  if (data.size() > page_size) cut_unless_room(bytes, data);
   Arguments arguments(bytes.first(bytes.size() - data.size()), &data);
   auto header = arguments.get<fuse_in_header>();
   if (!arguments.ok()) return log_error("the kernel has sent a request without a header");
+  const os::RealExecutor::Step step(executor_, stats::operation_name(operation_of(header.opcode)));
   if (header.opcode == FUSE_SYNCFS) header.nodeid = device_->root_node();
   if (header.nodeid == FUSE_ROOT_ID && device_->root_node() != FUSE_ROOT_ID) {
     ++requests_;

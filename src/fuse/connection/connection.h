@@ -14,6 +14,7 @@
 
 #include "base/coro/async.h"
 #include "fuse/connection/device.h"
+#include "fuse/connection/held_data.h"
 #include "fuse/connection/replies.h"
 #include "fuse/connection/thread_pool.h"
 #include "fuse/connection/write_buffer.h"
@@ -84,10 +85,12 @@ class Connection {
   bool are_threads_idle() const { return threads_.is_idle() && reply_threads_.is_idle(); }
   CacheRegister& cache_register() { return register_; }
   Replies& replies() { return replies_; }
+  HeldData& held_data() { return held_data_; }
   std::uint64_t requests() const { return requests_; }
 
  private:
   void handle(MutableByteView bytes);
+  void cut_unless_room(MutableByteView& request, SharedBytes& data);
   void end();
   void watch();
 
@@ -96,6 +99,7 @@ class Connection {
   CacheRegister& register_;
   ThreadPool threads_, reply_threads_;
   Replies replies_;
+  HeldData held_data_{executor_};
   Listener listener_;
   bool is_served_ = false, polls_ = false, has_ended_ = false, is_frozen_ = false;
   bool is_purging_ = false;  // It stays frozen until its end.

@@ -19,6 +19,28 @@ Task<AttributeRequests::Found> AttributeRequests::get(Turn& turn, lock::Mode mod
   });
 }
 
+bool AttributeRequests::would_mislead_reader(const Found& found) {
+  return found && cache_.sizes.would_mislead_reader(found->value.inode, found->value.size);
+}
+
+Task<AttributeRequests::Found> AttributeRequests::wait_and_get_again(Turn& turn, lock::Mode mode,
+                                                                     Found found) {
+  while (would_mislead_reader(found)) {
+    found->pins.clear();
+    turn.step_back();
+    co_await cache_.sizes.wait_for_late_readers(turn.inode());
+    found = co_await get(turn, mode);
+  }
+  co_return std::move(found);
+}
+
+Task<AttributeRequests::Found> AttributeRequests::get_behind_readers(Turn& turn, lock::Mode mode) {
+  Found found = co_await get(turn, mode);
+  if (would_mislead_reader(found))
+    found = co_await wait_and_get_again(turn, mode, std::move(found));
+  co_return std::move(found);
+}
+
 // Between two attempts nothing is pinned, because the caller that is in the way may need the lock.
 Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
   const fs::InodeNumber inode = turn.inode();
@@ -29,7 +51,7 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
   lock::Mode mode = lock::Mode::shared;
   std::optional<TimePoint> first_attempt;
   for (std::uint32_t attempts = 0;;) {
-    Found found = co_await get(turn, mode);
+    Found found = co_await get_behind_readers(turn, mode);
     if (!found) co_return found;
     const fs::Attributes attributes = found->value;
     const auto is_settling = [&] { return !is_read && cache_.pages.is_settling(inode); };
@@ -101,9 +123,11 @@ Task<void> AttributeRequests::correct(Request request, fs::InodeNumber inode) {
   }
 }
 
-Task<void> AttributeRequests::catch_up(fs::InodeNumber inode) {
+Task<void> AttributeRequests::catch_up(Turn& turn) {
+  const fs::InodeNumber inode = turn.inode();
   if (!cache_.sizes.may_be_outdated(inode)) co_return;
-  const Found found = co_await operations_.getattr_under_revoke(inode);
+  Found found = co_await operations_.getattr_under_revoke(inode);
+  found = co_await wait_and_get_again(turn, lock::Mode::exclusive, std::move(found));
   if (found) co_await cache_.sizes.make_at_least(inode, found->value.size);
 }
 
@@ -202,7 +226,10 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
                      : changes.size
                          ? truncate(turn, request, changes, undoes_write)
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
-  const Found done = co_await call;
+  Found done = co_await call;
+  if (would_mislead_reader(done)) {
+    done = co_await wait_and_get_again(turn, lock::Mode::exclusive, std::move(done));
+  }
   failed_writes_.erase(request.thread);
   if (!done && !changes.size) co_return co_await refuse(request, inode, done.error());
   if (!done) co_return replies_.failed(request, done.error());

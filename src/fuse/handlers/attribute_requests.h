@@ -21,6 +21,9 @@ class AttributeRequests : public Handler {
 
   // The attributes of the turn's file, under a lock of at least `mode`.
   Task<Found> get(Turn& turn, lock::Mode mode);
+  // The same, at a time when the kernel may be given their size. Until then it pins nothing, and the
+  // request is outside the gate. See KernelSizes::would_mislead_reader().
+  Task<Found> get_behind_readers(Turn& turn, lock::Mode mode);
   // The same, after the kernel was made to take their size and permissions. That can fail, which
   // KernelSizes and KernelPermissions tell. For a READ only a size that is too large is corrected.
   Task<Found> get_corrected(Turn& turn);
@@ -35,7 +38,7 @@ class AttributeRequests : public Handler {
   Task<void> revalidate_size(Request request);
   // After an operation for which the kernel zeroes pages from the end that it knows: lets it know
   // what other mounts have added.
-  Task<void> catch_up(fs::InodeNumber inode);
+  Task<void> catch_up(Turn& turn);
   // A direct WRITE has failed. The kernel may undo it by a truncation to the end that it knows.
   void direct_write_failed(const Request& request, const fuse_write_in& in);
   // For every request, when it arrives.
@@ -51,6 +54,8 @@ class AttributeRequests : public Handler {
     TimePoint when{};
   };
 
+  bool would_mislead_reader(const Found& found);
+  Task<Found> wait_and_get_again(Turn& turn, lock::Mode mode, Found found);
   bool undoes_failed_write(const Request& request, const fuse_setattr_in& in);
   Task<Found> truncate(Turn& turn, Request request, fs::Changes changes, bool undoes_write);
 

@@ -49,7 +49,7 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
     kernel_.handles.open_failed(inode);
     co_return replies_.failed(request, handle.error());
   }
-  cache_.pages.opened(inode, *handle, flags);
+  cache_.pages.opened(inode, *handle, flags, request.caller.uid);
   cache_.attributes.opened(inode);
   if (kernel_.retained.may_be_stale(inode)) co_await cache_.pages.discard_retained(inode);
   const bool is_contended = kernel_.contended.contains(kernel_.now(), inode);
@@ -85,6 +85,8 @@ Task<void> DataRequests::read(Request request, fuse_read_in in) {
 // The thread that replies to an asynchronous READ locks the pages of the buffer. If those are a
 // mapping of this mount, their holder may be waiting for a reply.
 Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
+  const HeldData::Share held =
+      co_await kernel_.connection.held_data().hold_read(request.caller.uid, in.size);
   Result<Bytes> bytes = co_await operations_.read_direct(request.inode, in.offset, in.size);
   // These bytes may tell their reader that the file has grown.
   if (bytes && cache_.sizes.may_have_grown(request.inode)) co_await follow_growth(request);
@@ -125,8 +127,8 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
     // size that the kernel knows would then fail without a request.
     if (sizes.may_have_grown(inode)) {
       const bool is_exclusive = kernel_.handles.may_be_mapped(inode);  // as the read itself needs
-      const auto found =
-          co_await attributes_.get(turn, is_exclusive ? lock::Mode::exclusive : lock::Mode::shared);
+      const auto found = co_await attributes_.get_behind_readers(
+          turn, is_exclusive ? lock::Mode::exclusive : lock::Mode::shared);
       if (!found) co_return replies_.failed(request, found.error());
       co_await sizes.catch_up(inode, found->value.size);
     }
@@ -145,7 +147,10 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
     const bool is_in_doubt =
         is_too_long || (bytes->size() < in.size && sizes.reloader().is_cutting(inode));
     if (is_in_doubt && in.size > page_size) co_return replies_.failed(request, EAGAIN);
-    if (rereads_left > 0 && is_too_short) {
+    if (is_too_short && sizes.would_mislead_reader(inode, end)) {
+      turn.step_back();
+      co_await sizes.wait_for_late_readers(inode);
+    } else if (rereads_left > 0 && is_too_short) {
       --rereads_left;
       co_await sizes.make_at_least(inode, end);
     } else if (rereads_left > 0 && is_too_long) {
@@ -172,9 +177,11 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
 
 Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes bytes) {
   kernel_.contended.written(request.inode);
-  return (in.write_flags & FUSE_WRITE_CACHE) != 0
-             ? write_pages_back(std::move(request), in, std::move(bytes))
-             : write_for_caller(std::move(request), in, std::move(bytes));
+  if ((in.write_flags & FUSE_WRITE_CACHE) != 0) {
+    return write_pages_back(std::move(request), in, std::move(bytes));
+  }
+  HeldData::Share held = kernel_.connection.held_data().hold_written(request.caller.uid, in.size);
+  return write_for_caller(std::move(request), in, std::move(bytes), std::move(held));
 }
 
 Task<void> DataRequests::write_pages_back(Request request, fuse_write_in in, SharedBytes bytes) {
@@ -258,7 +265,17 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
   co_return done;
 }
 
-Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, SharedBytes bytes) {
+// For a request that is done, and whose reply makes the kernel's size at least `size`. It leaves the
+// gate meanwhile, so that no revoke waits for it. Only a cached WRITE cannot, because it has pages.
+Task<void> DataRequests::wait_for_late_readers(Turn& turn, std::uint64_t size) {
+  while (cache_.sizes.would_mislead_reader(turn.inode(), size)) {
+    if (turn.request().kind != DataKind::write) turn.step_back();
+    co_await cache_.sizes.wait_for_late_readers(turn.inode());
+  }
+}
+
+Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, SharedBytes bytes,
+                                          HeldData::Share) {
   const fs::InodeNumber inode = request.inode;
   const DataKind kind = is_direct(in) ? DataKind::direct_write : DataKind::write;
   Turn turn(cache_.gates, inode, {request.unique, kind, Range::of(in.offset, in.size)});
@@ -284,15 +301,20 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   const Range where = Range::of(written->offset, written->written);
   const bool is_visible = co_await cache_.pages.after_write(turn, where, bytes);
   cache_.pages.pending_writes().remove(request.unique);
+  const std::uint64_t end = in.offset + written->written;
+  if (cache_.sizes.has_late_readers(inode)) co_await wait_for_late_readers(turn, end);
   const bool may_overshoot = written->offset < in.offset || cache_.sizes.revokes() != revokes;
-  if (may_overshoot && is_direct(in) && appends(in)) co_await before_overshoot(turn);
+  if (may_overshoot && is_direct(in) && appends(in)) {
+    co_await before_overshoot(turn);
+    co_await wait_for_late_readers(turn, end);
+  }
   if (written->offset != in.offset) cache_.sizes.misplaced_append(inode);
   if (!is_visible) {
     if (is_direct(in)) attributes_.direct_write_failed(request, in);
     const char* const why = "the system refuses the daemon a thread to invalidate written pages";
     co_return replies_.failed(request, fail_because(Errc::io, why).value());
   }
-  cache_.sizes.will_be_at_least(request, in.offset + written->written);
+  cache_.sizes.will_be_at_least(request, end);
   replies_.with(request, fuse_write_out{.size = static_cast<std::uint32_t>(written->written)});
 }
 
@@ -323,13 +345,14 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   const Status done = co_await turn.run(call);
   if (is_killed(request)) co_return replies_.done(request);
   const bool extends = done && (in.mode & FALLOC_FL_KEEP_SIZE) == 0;
-  if (extends) co_await attributes_.catch_up(inode);
+  if (extends) co_await attributes_.catch_up(turn);
   // After an error the kernel keeps its pages, although a part may have been done. And a page that
   // a mapping has made dirty since would bring the old bytes back.
   if (zeroes(in) && (!done || cache_.pages.may_have_dirty_pages(inode))) {
     co_await cache_.pages.flush(inode, range);
   }
   cache_.pages.pending_writes().remove(request.unique);
+  if (extends) co_await wait_for_late_readers(turn, range.end);
   if (done && zeroes(in)) {
     kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, inode);
     if (pages_covered(range) != range) cache_.pages.watch_partial_hole(inode);

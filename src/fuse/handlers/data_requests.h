@@ -27,7 +27,9 @@ class DataRequests : public Handler {
   Task<void> follow_growth(Request request);
   Task<void> read_pages(Request request, fuse_read_in in);
   Task<void> write_pages_back(Request request, fuse_write_in in, SharedBytes bytes);
-  Task<void> write_for_caller(Request request, fuse_write_in in, SharedBytes bytes);
+  Task<void> write_for_caller(Request request, fuse_write_in in, SharedBytes bytes,
+                              HeldData::Share held);
+  Task<void> wait_for_late_readers(Turn& turn, std::uint64_t size);
   Task<Result<fs::WriteReply>> write_once(const Request& request, const fuse_write_in& in,
                                           SharedBytes bytes, fs::Access access);
   Task<Status> fallocate_once(const Request& request, const fuse_fallocate_in& in,

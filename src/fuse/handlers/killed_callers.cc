@@ -19,6 +19,7 @@ Task<void> KilledCallers::look_while_watched() {
   while (!watched_.empty() && !kernel_.connection.has_ended()) {
     const TimePoint before = kernel_.now();
     co_await sleep_until(kernel_.connection.executor(), before + kill_check_interval);
+    is_killed_.clear();
     std::erase_if(watched_, [this, before](const auto& entry) {
       return entry.second <= before && !look_at(entry.first);
     });
@@ -28,7 +29,10 @@ Task<void> KilledCallers::look_while_watched() {
 bool KilledCallers::look_at(std::uint64_t unique) {
   const Replies::Unanswered* request = replies_.find_killable(unique);
   if (request == nullptr) return false;
-  if (is_paused_ || !is_being_killed(request->thread)) return true;
+  if (is_paused_) return true;
+  const auto [thread, is_new] = is_killed_.try_emplace(request->thread);
+  if (is_new) thread->second = is_being_killed(request->thread);
+  if (!thread->second) return true;
   if (!cache_.pages.pending_writes().withdraw(unique)) return false;
   const fs::InodeNumber inode = request->inode;
   replies_.kill(unique);

@@ -31,6 +31,7 @@ class KilledCallers : public Handler {
   bool look_at(std::uint64_t unique);  // Returns whether the request is still to be watched.
 
   std::map<std::uint64_t, TimePoint> watched_;  // by Request::unique, and since when
+  std::map<std::uint32_t, bool> is_killed_;     // by thread, as seen in the current round
   bool is_paused_ = false;
   TaskScope tasks_;
 };

@@ -1,6 +1,7 @@
 #include "fuse/handlers/lock_requests.h"
 
 #include "base/number.h"
+#include "fuse/connection/thread_state.h"
 
 namespace plumeria::fuse {
 
@@ -11,8 +12,47 @@ Task<void> LockRequests::test(Request request, fuse_lk_in in) {
 }
 
 bool LockRequests::is_owner(fs::InodeNumber inode, std::uint64_t owner) const {
-  const auto owners = owners_.find(inode);
-  return owners != owners_.end() && owners->second.contains(owner);
+  return owners_.contains(std::pair(inode, owner));
+}
+
+void LockRequests::note_owner(fs::InodeNumber inode, std::uint64_t owner, std::uint64_t handle) {
+  const auto [entry, is_new] = owners_.try_emplace(std::pair(inode, owner), handle);
+  if (!is_new && entry->second == handle) return;
+  owners_by_handle_.erase({inode, std::exchange(entry->second, handle), owner});
+  owners_by_handle_.emplace(inode, handle, owner);
+}
+
+// At the bound a call is refused only if it would add something. Even an unlock can, by a split.
+bool LockRequests::has_room_for(std::uint32_t uid, const clerk::FileLock& lock) const {
+  const stats::FileLockOwners& held = replies_.meters().file_locks;
+  const bool has_ranges = held.ranges_of(uid) < ranges_of_user_max;
+  const bool has_owners = held.owners_of(lock.inode) < owners_of_file_max;
+  if (has_ranges && has_owners) return true;
+  const auto own = held.all().find({lock.inode, lock.is_flock, lock.owner});
+  if (own == held.all().end()) return lock.mode == lock::Mode::none;
+  if (has_ranges) return true;
+  // Only the ranges that the call touches, or that border on those, can change.
+  clerk::FileLock wider = lock;
+  wider.start -= wider.start > 0 ? 1 : 0;
+  wider.end += wider.end < ~0ull ? 1 : 0;
+  const auto before = lock::overlapping(own->second.held, wider);
+  std::vector<clerk::FileLock> after(before.begin(), before.end());
+  lock::apply(after, lock);
+  return after.size() <= before.size();
+}
+
+// A lock that is free is granted even to a user who may not wait.
+Task<Status> LockRequests::wait_if_room(Request request, clerk::FileLock lock) {
+  const std::uint32_t uid = request.caller.uid;
+  const std::size_t most = waiting_.size() < waiters_max ? waiters_of_user_max : waiters_min;
+  if (waiters_by_user_[uid] >= most) {
+    const Status done = co_await operations_.set_file_lock(lock, /*wait=*/false, request.unique);
+    co_return !done && done.error().code == Errc::again ? fail(Errc::no_lock) : done;
+  }
+  ++waiters_by_user_[uid];
+  const Status done = co_await wait_for_lock(request.unique, lock);
+  if (--waiters_by_user_[uid] == 0) waiters_by_user_.erase(uid);
+  co_return done;
 }
 
 // The lock server may grant the call of a killed caller, whose message is on its way. That lock is
@@ -21,16 +61,17 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
   const fs::InodeNumber inode = request.inode;
   const clerk::FileLock lock = decode_lock(raw(inode), in);
   const bool is_unlock = lock.mode == lock::Mode::none;
+  identify(request.caller);
+  if (!has_room_for(request.caller.uid, lock)) co_return replies_.failed(request, ENOLCK);
   if (is_unlock) (void)replies_.may_take_effect(request.unique);
   const std::tuple key(inode, lock.is_flock, lock.owner);
   Calls& calls = calls_[key];
   if (calls.under_way++ == 0) calls.had_locks = !lock.is_flock && is_owner(inode, lock.owner);
   // From the first fcntl lock on, closing a descriptor of this file drops its owner's locks.
   const bool has_owner = !lock.is_flock && !is_unlock;
-  if (has_owner) owners_[inode][lock.owner] = in.fh;
-
+  if (has_owner) note_owner(inode, lock.owner, in.fh);
   const TimePoint began = replies_.now();
-  Task<Status> call = wait && !is_unlock ? wait_for_lock(request.unique, lock)
+  Task<Status> call = wait && !is_unlock ? wait_if_room(request, lock)
                                          : operations_.set_file_lock(lock, wait, request.unique);
   const Status done = co_await call;
   meter(request, lock, done, began);
@@ -41,7 +82,7 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
   } else if (done && !is_unlock) {
     calls.has_granted_to_living = true;
     // Another descriptor that was closed while this one waited has not dropped this lock.
-    if (has_owner) owners_[inode][lock.owner] = in.fh;
+    if (has_owner) note_owner(inode, lock.owner, in.fh);
   }
   replies_.status(request, done);
   if (--calls.under_way > 0) co_return;
@@ -108,8 +149,9 @@ void LockRequests::stop() {
 }
 
 bool LockRequests::had_any(fs::InodeNumber inode, std::uint64_t owner) {
-  const auto owners = owners_.find(inode);
-  return owners != owners_.end() && owners->second.erase(owner) > 0;
+  const auto entry = owners_.extract(std::pair(inode, owner));
+  if (entry) owners_by_handle_.erase({inode, entry.mapped(), owner});
+  return !entry.empty();
 }
 
 Task<void> LockRequests::flush(Request request, fuse_flush_in in) {
@@ -130,24 +172,22 @@ Task<void> LockRequests::released(fs::InodeNumber inode, fuse_release_in in) {
 // No request says that a handle's own locks (F_OFD_SETLK) end. They are those whose owner has
 // locked by this handle and has sent no FLUSH, as every process has by now.
 Task<void> LockRequests::drop_locks_of_handle(fs::InodeNumber inode, std::uint64_t handle) {
-  const auto found = owners_.find(inode);
-  if (found == owners_.end()) co_return;
   std::vector<std::uint64_t> gone;
-  std::erase_if(found->second, [&](const auto& entry) {
-    if (entry.second != handle) return false;
-    replies_.meters().file_locks.dropped({raw(inode), false, entry.first});
-    gone.push_back(entry.first);
-    return true;
-  });
-  if (found->second.empty()) owners_.erase(found);
+  for (auto at = owners_by_handle_.lower_bound({inode, handle, 0});
+       at != owners_by_handle_.end() && std::get<0>(*at) == inode && std::get<1>(*at) == handle;
+       at = owners_by_handle_.erase(at)) {
+    const std::uint64_t owner = gone.emplace_back(std::get<2>(*at));
+    owners_.erase(std::pair(inode, owner));
+    replies_.meters().file_locks.dropped({raw(inode), false, owner});
+  }
   for (const std::uint64_t owner : gone) {
     (void)co_await operations_.drop_file_locks(inode, false, owner);
   }
 }
 
 void LockRequests::save(SavedSession& saved) const {
-  for (const auto& [inode, owners] : owners_) {
-    for (const auto& [owner, handle] : owners) saved.lock_owners.push_back({inode, owner, handle});
+  for (const auto& [inode, handle, owner] : owners_by_handle_) {
+    saved.lock_owners.push_back({inode, owner, handle});
   }
   for (const auto& [key, owner] : replies_.meters().file_locks.all()) {
     for (const lock::FileLock& lock : owner.held) {
@@ -157,7 +197,7 @@ void LockRequests::save(SavedSession& saved) const {
 }
 
 void LockRequests::restore(const SavedSession& saved) {
-  for (const SavedLockOwner& one : saved.lock_owners) owners_[one.inode][one.owner] = one.handle;
+  for (const SavedLockOwner& one : saved.lock_owners) note_owner(one.inode, one.owner, one.handle);
   for (const SavedLockUser& one : saved.lock_users) {
     replies_.meters().file_locks.changed(replies_.now() - one.age, one.lock, one.uid);
   }

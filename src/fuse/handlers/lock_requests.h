@@ -1,5 +1,7 @@
 // Requests of the kernel for file locks: flock(2), and fcntl(2) locks of whole processes.
 //
+// Errors      ENOLCK for a call beyond one of the bounds below. The lock service keeps all locks in
+//             memory, and some of its steps cost the product of a file's owners and its waiters.
 // Threads     The executor's. Ownership: borrows everything that it is made with.
 #pragma once
 
@@ -7,6 +9,7 @@
 #include <absl/container/flat_hash_set.h>
 
 #include <map>
+#include <set>
 #include <tuple>
 
 #include "base/coro/task.h"
@@ -19,6 +22,10 @@ namespace plumeria::fuse {
 
 class LockRequests {
  public:
+  // On this mount. While all users together have `waiters_max`, each may have only `waiters_min`.
+  static constexpr std::size_t ranges_of_user_max = 65'536, owners_of_file_max = 4096;
+  static constexpr std::size_t waiters_of_user_max = 1024, waiters_max = 2048, waiters_min = 16;
+
   LockRequests(Executor& executor, fs::Operations& operations, Replies& replies,
                AttributeRequests& attributes)
       : operations_(operations), replies_(replies), attributes_(attributes), resumed_(executor) {}
@@ -52,6 +59,9 @@ class LockRequests {
     bool has_granted_to_killed = false, has_granted_to_living = false;
   };
   bool is_owner(fs::InodeNumber inode, std::uint64_t owner) const;
+  void note_owner(fs::InodeNumber inode, std::uint64_t owner, std::uint64_t handle);
+  bool has_room_for(std::uint32_t uid, const clerk::FileLock& lock) const;
+  Task<Status> wait_if_room(Request request, clerk::FileLock lock);
   Task<Status> wait_for_lock(std::uint64_t unique, clerk::FileLock lock);
   Task<void> drop_locks_of_handle(fs::InodeNumber inode, std::uint64_t handle);
   void meter(const Request& request, const clerk::FileLock& lock, const Status& done,
@@ -61,7 +71,10 @@ class LockRequests {
   Replies& replies_;
   AttributeRequests& attributes_;
   // The owners that have had fcntl locks of a file, and the handle by which each locked last.
-  absl::flat_hash_map<fs::InodeNumber, std::map<std::uint64_t, std::uint64_t>> owners_;
+  absl::flat_hash_map<std::pair<fs::InodeNumber, std::uint64_t>, std::uint64_t> owners_;
+  // The same as inode, handle and owner.
+  std::set<std::tuple<fs::InodeNumber, std::uint64_t, std::uint64_t>> owners_by_handle_;
+  std::map<std::uint32_t, std::size_t> waiters_by_user_;
   absl::flat_hash_set<std::uint64_t> waiting_;  // requests that INTERRUPT can end
   std::map<std::tuple<fs::InodeNumber, bool, std::uint64_t>, Calls> calls_;
   absl::flat_hash_set<std::uint64_t> suspended_;

@@ -257,7 +257,11 @@ Task<void> NameRequests::link(Request request, fs::InodeNumber inode, std::strin
   cache_.permissions.locked_by(request, inode);
   std::optional<fs::Permissions>& checked = request.caller.checked;
   if (checked && checked->raises_privileges() && !is_second_create(request, name)) checked.reset();
-  const Made made = co_await operations_.link(inode, request.inode, name, request.caller);
+  Made made = co_await operations_.link(inode, request.inode, name, request.caller);
+  // The kernel takes the size in this reply, but does not cache it. So it can be the old one.
+  if (made && cache_.sizes.would_mislead_reader(inode, made->value.size)) {
+    made->value.size = cache_.sizes.least(inode);
+  }
   if (!made && made.error().code == Errc::stale) {
     refused_creates_[{request.inode, name}] = kernel_.now();
     co_return co_await attributes_.refuse(request, inode, made.error());
@@ -315,7 +319,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   // This cannot wait for an invalidation, as it has pins. Without the flag the kernel makes one.
   if (kernel_.retained.may_be_stale(inode)) out.open.open_flags &= ~std::uint32_t{FOPEN_KEEP_CACHE};
   kernel_.handles.opening(inode);
-  cache_.pages.opened(inode, made->handle, in.flags);
+  cache_.pages.opened(inode, made->handle, in.flags, request.caller.uid);
   cache_.attributes.opened(inode);
   if (replies_.with(request, out) == 0) {
     const bool only_fills = !must_open && (in.flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY;

@@ -29,7 +29,7 @@ Task<void> SyncRequests::syncfs(Request request) {
 }
 
 Task<Status> SyncRequests::sync(std::uint32_t uid) {
-  co_await cache_.flush_mappings();
+  co_await cache_.flush_mappings(uid);
   const Status synced = co_await sync_for(uid);
   if (!loss_) told_.insert(uid);
   co_return synced;

@@ -59,9 +59,10 @@ Task<void> XattrRequests::get_quota(Request request, std::uint32_t size) {
   if (!found) co_return replies_.failed(request, found.error());
   if (!*found) co_return replies_.failed(request, ENODATA);
   const fs::Quota& quota = **found;
-  const std::string text = absl::StrFormat(
-      R"({"bytes_used":%d,"bytes_limit":%s,"inodes_used":%d,"inodes_limit":%s})", quota.used.bytes,
-      limit_as_json(quota.limit.bytes), quota.used.inodes, limit_as_json(quota.limit.inodes));
+  const std::string text =
+      absl::StrFormat(R"({"bytes_used":%d,"bytes_limit":%s,"inodes_used":%d,"inodes_limit":%s})",
+                      quota.used.narrow_bytes(), limit_as_json(quota.limit.narrow_bytes()),
+                      quota.used.inodes, limit_as_json(quota.limit.inodes));
   reply_bytes(replies_, request, size, as_bytes(text));
 }
 

@@ -156,6 +156,16 @@ std::uint64_t FileLockTable::conflicts_with(LeaseNumber lease) const {
   return client == clients_.end() ? 0 : client->second.conflicts;
 }
 
+std::map<LeaseNumber, std::uint64_t> FileLockTable::entries_by_lease(
+    std::uint64_t per_waiting_call) const {
+  std::map<LeaseNumber, std::uint64_t> counts;
+  arbiter_.count_locks(counts);
+  for (const auto& [lease, client] : clients_) {
+    counts[lease] += client.answered.size() + per_waiting_call * client.waiting.size();
+  }
+  return counts;
+}
+
 bool FileLockTable::keeps_waiting(LeaseNumber lease) const {
   return std::ranges::any_of(arbiter_.waiting(), [&](const Waiting& one) {
     return one.lease != lease && std::ranges::count(arbiter_.blockers(one.lease, one.lock), lease,

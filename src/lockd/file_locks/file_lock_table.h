@@ -57,6 +57,10 @@ class FileLockTable {
   // A counter that grows with each call of another lease that finds a lock of this one in its way.
   std::uint64_t conflicts_with(LeaseNumber lease) const;
 
+  // What each lease keeps here: its locks and remembered answers, and `per_waiting_call` for each
+  // call that waits.
+  std::map<LeaseNumber, std::uint64_t> entries_by_lease(std::uint64_t per_waiting_call) const;
+
   std::uint64_t locks() const { return arbiter_.locks().size(); }
   std::uint64_t waiting() const { return arbiter_.waiting().size() + deferred_.size(); }
   void check_invariants() const;

@@ -22,6 +22,9 @@ namespace {
 constexpr std::size_t endings_max = 1000;  // remembered reasons of leases that are over
 constexpr std::size_t deaths_max = 100;
 constexpr Duration grace = 10s;  // several times the interval between calls of evict()
+constexpr int waits_max = 10;    // revoke deadlines for which lock::Waiting spares a mount
+// Peers that may not write are not heard while so many joins are being recorded. They ask again.
+constexpr std::size_t joining_max = 256;
 constexpr Duration probe_interval = 10s;
 
 // Errc::no_space if `who` cannot have another lease, and Errc::version if it is too old for one.
@@ -119,6 +122,7 @@ Task<void> Leases::shorten_recorded_duration(Duration wait) {
 
 void Leases::join(PeerId from, const lock::Join& join) {
   const Identity& who = transport_.identity(from);
+  if (!who.may(Right::write) && joining_.size() >= joining_max) return;
   // A program that only takes locks need not understand the store.
   const bool may_be_mount = join.has_log || who.role == PeerRole::read_only;
   const FeatureBits features = may_be_mount ? transport_.features(from).value_or(0) : own_features;
@@ -333,6 +337,10 @@ bool Leases::is_to_blame(LeaseNumber stalled) const {
 // All mounts are spared, because any of them may be waiting for a lock of the one that works.
 void Leases::working() { spare_mounts_for(options_.lease_duration / 2 + grace); }
 
+void Leases::waiting(LeaseNumber lease) {
+  late_[lease].waits_until = world_.clock.now() + options_.lease_duration / 2 + grace;
+}
+
 void Leases::spare_mounts_for(Duration duration) {
   mounts_spared_until_ = std::max(mounts_spared_until_, world_.clock.now() + duration);
 }
@@ -345,12 +353,19 @@ bool Leases::is_in_grace_period(LeaseNumber lease) {
   const LeaseRecord& record = *term_.view().find(lease);
   if (record.slot == lock::no_slot && !record.is_read_only) return false;
   const TimePoint now = world_.clock.now();
-  const auto [entry, is_first] = late_.try_emplace(lease);
-  Late& late = entry->second;
-  if (!record.is_read_only && (is_first || now - late.last_told > grace)) {
+  Late& late = late_[lease];
+  const bool is_first = late.last_told == TimePoint() || now - late.last_told > grace;
+  if (is_first) late.first_told = now;
+  if (is_first && !record.is_read_only) {
     late.grace_period_end = now + options_.lease_duration - options_.revoke_deadline;
   }
   late.last_told = now;
+  // The order of locks rules out that all who are late wait for each other. The limit is there in
+  // case a mount is mistaken.
+  if (now < late.waits_until && now - late.first_told < waits_max * options_.revoke_deadline) {
+    rarely<"lock server: a mount that waits for another is not evicted">();
+    return true;
+  }
   const bool another_fails = std::ranges::any_of(term_.view().leases, [&](const auto& other) {
     const bool counts = other.slot != lock::no_slot || (other.is_read_only && !record.is_read_only);
     // A stalled mount that is still live after its time keeps nobody waiting.

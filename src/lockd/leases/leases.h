@@ -50,6 +50,7 @@ class Leases {
   void join(net::PeerId from, const lock::Join& join);
   void renew(LeaseNumber lease, const lock::Renew& renew);
   void working();
+  void waiting(LeaseNumber lease);
   void stalled(LeaseNumber lease, const lock::Stalled& stalled);
   void leave(LeaseNumber lease);
   // Ends a lease that has expired or was abandoned, and starts its recovery.
@@ -129,7 +130,8 @@ class Leases {
   absl::btree_map<LeaseNumber, std::string> endings_;  // why a lease is over; empty: it left
   std::deque<LeaseNumber> ended_;  // the same leases, in the order of their ends
   struct Late {
-    TimePoint last_told{}, grace_period_end{};
+    TimePoint first_told{}, last_told{}, grace_period_end{};
+    TimePoint waits_until{};  // It is spared until then, because it waits for another client.
   };
   absl::btree_map<LeaseNumber, Late> late_;
   struct Stall {

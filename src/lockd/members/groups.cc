@@ -171,7 +171,24 @@ bool Groups::is_about_ours(Epoch epoch, LockName name) const {
   return false;
 }
 
+bool Groups::is_within_bounds(LeaseNumber from, const lock::Item& item) {
+  const Identity& sender = transport_.identity(peer_of(from));
+  const auto its_leases = [&] {
+    std::vector<LeaseNumber> leases;
+    for (const auto& [lease, link] : links_) {
+      if (link.owner == sender.principal) leases.push_back(lease);
+    }
+    return leases;
+  };
+  const TimePoint now = world_.clock.now();
+  if (bounds_.admit(now, sender, item, its_leases)) return true;
+  refusals_.line(now, Severity::warning,
+                 absl::StrCat(sender.description, " has too many locks, and has to wait for more"));
+  return false;
+}
+
 bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
+  if (!is_within_bounds(from, item)) return true;
   const TimePoint now = world_.clock.now();
   Decisions decisions;
   if (!locks_.has_room_for_deltas(from, item)) {

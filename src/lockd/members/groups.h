@@ -24,6 +24,7 @@
 #include "lock/program_names.h"
 #include "lockd/file_locks/file_lock_table.h"
 #include "lockd/members/report_table.h"
+#include "lockd/rights/peer_bounds.h"
 #include "lockd/table/lock_table.h"
 #include "net/transport.h"
 
@@ -111,6 +112,7 @@ class Groups {
   lock::Header header_for(net::PeerId to, LeaseNumber lease) const;
   std::string describe(LockName name) const;
   bool is_about_ours(Epoch epoch, LockName name) const;
+  bool is_within_bounds(LeaseNumber from, const lock::Item& item);
   void carry_out(const Decisions& decisions);
   void carry_out(const FileLockTable::Output& output);
 
@@ -127,6 +129,7 @@ class Groups {
   lock::GroupSet own_groups_;
   LockTable locks_;
   FileLockTable file_locks_;
+  PeerBounds bounds_{locks_, file_locks_};
   ReportTable reports_;
   absl::btree_map<LeaseNumber, ClerkLink> links_;
   std::vector<LeaseNumber> to_flush_;  // whose outbox has something

@@ -28,6 +28,8 @@ class ItemRights {
   bool operator()(const lock::Unreachable&) const { return may(Right::inquire); }
   // It suspends the revoke deadline of all mounts.
   bool operator()(const lock::Working&) const { return may(Right::write); }
+  // It suspends that of its sender.
+  bool operator()(const lock::Waiting&) const { return may(Right::write); }
   bool operator()(const lock::Stalled&) const { return may(Right::read); }
   // It moves the time stamps of all mounts.
   bool operator()(const lock::StoreTime&) const { return may(Right::write); }
@@ -89,6 +91,8 @@ class ItemRights {
   bool may_hold(const AboutLock& item, lock::Mode mode) const {
     const lock::LockClass lock_class = item.name.lock_class;
     if (lock_class == lock::LockClass::program) {
+      static const lock::LockName of_scrubs = lock::lock_of(lock::scrub_name());
+      if (item.name == of_scrubs) return may(Right::write);
       return may(mode == shared ? Right::inquire : Right::lock_programs);
     }
     const bool is_for_reading = lock_class == lock::LockClass::inode ||

@@ -102,6 +102,9 @@ TEST(ItemRightsTest, OnlyWritersGetALogAndOnlyAdministratorsAreLockServers) {
   EXPECT_EQ(senders_of(lock::Join{.has_log = true}), "wa");
   EXPECT_EQ(senders_of(lock::Renew{}), "urwa");
   EXPECT_EQ(senders_of(lock::Working{}), "wa");
+  EXPECT_EQ(senders_of(lock::Waiting{}), "wa");
+  const lock::LockName of_scrubs = lock::lock_of(lock::scrub_name());
+  EXPECT_EQ(senders_of(lock::Request{of_scrubs, lock::Sequence{1}, lock::Mode::shared}), "wa");
   EXPECT_EQ(senders_of(lock::Figures{}), "rwa");
   EXPECT_EQ(senders_of(lock::Serve{}), "a");
   EXPECT_EQ(senders_of(lock::Evict{}), "a");

@@ -743,6 +743,21 @@ std::uint64_t LockTable::held_by(LeaseNumber lease) const {
   return at == held_.end() ? 0 : at->second;
 }
 
+std::map<LeaseNumber, std::uint64_t> LockTable::waiting_by_lease() const {
+  std::map<LeaseNumber, std::uint64_t> counts;
+  for (const LockName name : contended_) {
+    for (const Waiter& waiter : entries_.find(name)->contention->queue) ++counts[waiter.lease];
+  }
+  return counts;
+}
+
+std::size_t LockTable::ranges_and_waiters(LockName name) const {
+  if (!has(name)) return 0;
+  return entries_.look_at(name, [](const Entry& entry) {
+    return entry.ranges.size() + (entry.contention ? entry.contention->queue.size() : 0);
+  });
+}
+
 LockTable::Parties LockTable::parties_of(const Entry& entry) {
   Parties parties;
   for (const Holder& h : entry.holders) {

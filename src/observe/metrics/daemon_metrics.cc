@@ -222,6 +222,8 @@ std::string to_metrics_text(const DaemonSample& sample) {
   MetricFamilies all;
   all.gauge("build_info", "The version of this daemon.", 1,
             {{"version", to_string(program_version())}});
+  all.counter("slow_steps_total", "Steps of the daemon's deciding thread that took over 100 ms.",
+              sample.slow_steps);
   if (sample.certificate_expires) {
     all.gauge("certificate_expiry_timestamp_seconds",
               "When this daemon's certificate expires, since 1970.",

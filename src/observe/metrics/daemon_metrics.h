@@ -42,6 +42,7 @@ struct DaemonSample {
   std::optional<disk::Space> space;
   std::optional<admin::ScrubResult> scrub;
   std::vector<stats::Quota> quotas;
+  std::uint64_t slow_steps = 0;  // See os::RealExecutor::on_slow_step().
 };
 
 // In Prometheus's text format.

@@ -1,5 +1,6 @@
 #include "observe/mount/slow_calls.h"
 
+#include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 
 #include <chrono>
@@ -11,19 +12,31 @@ namespace plumeria::observe {
 SlowCalls::SlowCalls(World world, const MountFiguresSource& source, FindChain find_chain)
     : world_(world), source_(source), find_chain_(std::move(find_chain)) {}
 
+// A look sorts all waiting calls, and a description reads /proc. One process can have thousands.
 void SlowCalls::look() {
+  constexpr std::size_t logged_max = 32;
+  constexpr Duration look_interval_min = 100ms;
+  std::size_t new_ones = 0;
   std::map<std::uint64_t, std::string> still_waiting;
   // The calls that wait for the same lock share one inquiry.
   std::map<std::optional<lock::LockName>, std::vector<Slow>> by_lock;
   for (const MountFiguresSource::Pending& pending : source_.pending(Duration::zero())) {
     const TimePoint slow_from = pending.call.call.since + threshold;
     if (world_.clock.now() < slow_from) {
-      next_slow_.set(slow_from);
+      next_slow_.set(std::max(slow_from, world_.clock.now() + look_interval_min));
       break;
     }
     const std::uint64_t id = pending.call.id;
     still_waiting[id] = holder_for(id);
-    if (!seen_.contains(id)) by_lock[pending.lock].push_back({id, source_.describe(pending)});
+    if (seen_.contains(id)) continue;
+    if (++new_ones > logged_max) {
+      ++count_;
+    } else {
+      by_lock[pending.lock].push_back({id, source_.describe(pending)});
+    }
+  }
+  if (new_ones > logged_max) {
+    log_warning(absl::StrCat("slow calls: ", new_ones - logged_max, " more are not described"));
   }
   seen_ = std::move(still_waiting);
   for (auto& entry : by_lock) tasks_.spawn(explain(std::move(entry.second)));

@@ -35,6 +35,7 @@ void NestedExecutor::post_to_inner(Callback callback) {
 
 // The standby thread never gets here, because is_scheduled_ stays set until it has stopped.
 void NestedExecutor::run_inner() {
+  const RealExecutor::Step step(outer_, "call of the store");
   {
     const std::lock_guard lock(mutex_);
     ++turns_;

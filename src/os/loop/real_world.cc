@@ -43,6 +43,12 @@ timespec read_clock(clockid_t clock) {
   return time;
 }
 
+// Exact to some milliseconds, and several times cheaper to read than the other clocks.
+Duration coarse_time() {
+  const timespec time = read_clock(CLOCK_MONOTONIC_COARSE);
+  return std::chrono::seconds(time.tv_sec) + std::chrono::nanoseconds(time.tv_nsec);
+}
+
 }  // namespace
 
 // Asio handles the sockets and the sleeping. Its timers have only millisecond resolution here, so a
@@ -170,8 +176,22 @@ void RealExecutor::run_until(const bool& done) {
   }
 }
 
+RealExecutor::Step::Step(RealExecutor& executor, const char* kind)
+    : executor_(executor),
+      kind_(kind),
+      began_(executor.slow_step_report_ ? coarse_time() : Duration::max()) {}
+
+RealExecutor::Step::~Step() {
+  if (began_ == Duration::max()) return;
+  const Duration end = coarse_time(), took = end - std::max(began_, executor_.slow_step_end_);
+  if (took <= slow_step) return;
+  executor_.slow_step_end_ = end;
+  executor_.slow_step_report_(kind_, took);
+}
+
 void RealExecutor::run_next() {
   Item item = std::move(batch_[batch_at_++]);
+  const Step step(*this, item.coroutine ? "task" : "callback");
   if (item.coroutine) {
     item.coroutine.resume();
   } else {
@@ -226,6 +246,7 @@ void RealExecutor::run_due_timers() {
     Callback callback = std::move(timers_.begin()->second);
     timer_times_.erase(timers_.begin()->first.second);
     timers_.erase(timers_.begin());
+    const Step step(*this, "timer");
     callback();
     if (stopping_.load(std::memory_order_relaxed)) return;
   }
@@ -319,6 +340,7 @@ void RealExecutor::arm(const std::shared_ptr<Watch>& watch, bool for_reading) {
   watch->descriptor.async_wait(type, [this, weak, for_reading](asio::error_code error) {
     const std::shared_ptr<Watch> watched = weak.lock();  // It may remove itself.
     if (error || !watched || !watched->descriptor.is_open()) return;
+    const Step step(*this, "descriptor");
     watched->ready();
     if (watched->descriptor.is_open()) arm(watched, for_reading);
   });

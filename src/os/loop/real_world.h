@@ -82,6 +82,27 @@ class RealExecutor final : public Executor, public Clock {
   // The loop may then spin for up to 50 us before it sleeps (spin_policy.h).
   void expect_work();
 
+  // A *step* is one event: nothing else happens on the executor while it runs. `report` is called
+  // after each one that has taken longer than slow_step, be it for the CPU or in a system call.
+  static constexpr Duration slow_step = 100ms;
+  using SlowStepReport = absl::AnyInvocable<void(const char* kind, Duration took)>;
+  void on_slow_step(SlowStepReport report) { slow_step_report_ = std::move(report); }
+  // Measures a step for as long as it lives. The executor does so for its own events. Code within
+  // one can add a Step with a better name, whose time is then not reported twice.
+  class Step {
+   public:
+    // `kind` is a literal.
+    Step(RealExecutor& executor, const char* kind);
+    ~Step();
+    Step(const Step&) = delete;
+    Step& operator=(const Step&) = delete;
+
+   private:
+    RealExecutor& executor_;
+    const char* const kind_;
+    const Duration began_;
+  };
+
   // For AsioTransport, whose sockets share this loop.
   asio::io_context& io_context();
 
@@ -123,6 +144,8 @@ class RealExecutor final : public Executor, public Clock {
   absl::flat_hash_map<TimerId, TimePoint> timer_times_;  // never iterated
   std::uint64_t last_timer_ = 0;
   absl::AnyInvocable<bool()> idle_poll_;
+  SlowStepReport slow_step_report_;
+  Duration slow_step_end_{};  // of the last one
   SpinPolicy spin_;
   TimePoint expects_until_{}, yielded_at_{};
   absl::flat_hash_map<int, std::shared_ptr<Watch>> watches_;  // never iterated

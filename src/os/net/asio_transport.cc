@@ -450,6 +450,7 @@ Status AsioTransport::State::accepts(Connection& connection) {
   TRY(peer.who, authenticate(peer, connection));
   peer.who.version = connection.theirs().version;
   if (peer.address.empty() && !peer.who.may(Right::write)) {
+    connection.limit_messages(net::message_without_data_max);
     const auto open = established_by.find(peer.who.principal);
     if (open != established_by.end() &&
         open->second >= peer.who.quota_of(options.connections_max)) {

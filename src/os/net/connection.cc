@@ -146,6 +146,7 @@ void Connection::read_more() {
                                  half ? "closed in the middle of a message" : error.message()},
                            half ? Ending::other : ending_of(error));
         }
+        const RealExecutor::Step step(self->executor_, "message");
         if (self->tls_) {
           self->came_encrypted(count);
         } else {
@@ -250,6 +251,10 @@ bool Connection::take_message() {
   const Result<Frame> frame = decode_frame(come);
   if (!frame) {
     end(frame.error());
+    return false;
+  }
+  if (frame->body > message_size_max_) {
+    end(Error{Errc::corrupt, "sent a longer message than its rights allow"});
     return false;
   }
   const std::size_t whole = frame_header_size + frame->body;

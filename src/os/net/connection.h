@@ -50,6 +50,8 @@ class Connection final : public std::enable_shared_from_this<Connection> {
              const std::string& server);
 
   void start(Duration handshake_timeout);
+  // The connection ends when the peer announces a longer message.
+  void limit_messages(std::size_t bytes) { message_size_max_ = bytes; }
   void send(net::Channel channel, Bytes head, SharedBytes payload);
   // Writes what is queued, as far as the socket takes it now. That may end the connection.
   void flush();
@@ -137,6 +139,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   TimePoint since_{};  // time of the handshake, the last whole message, or the start of this one
   TimePoint last_came_{};
   int small_messages_ = 0;
+  std::size_t message_size_max_ = net::message_size_max;
   std::optional<Split> split_;                    // `buffer_` is empty meanwhile
   std::size_t last_size_ = 0, longest_size_ = 0;  // of the messages that have come
 

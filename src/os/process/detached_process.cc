@@ -80,6 +80,11 @@ DetachedProcess::~DetachedProcess() {
   if (handle_) executor_.unwatch(handle_.get());
 }
 
+// The number stays the child's until reap().
+void DetachedProcess::kill() const {
+  if (!has_ended()) ::kill(pid_, SIGKILL);
+}
+
 bool DetachedProcess::is_stopped() const {
   siginfo_t stop{};
   return handle_ &&

@@ -37,6 +37,8 @@ class DetachedProcess {
 
   pid_t pid() const { return pid_; }
   bool has_ended() const { return !handle_; }
+  // Sends SIGKILL, unless it has ended.
+  void kill() const;
   // Whether a signal such as SIGSTOP has stopped it.
   bool is_stopped() const;
 

@@ -20,8 +20,13 @@ def usage(directory):
 
 
 def counted(directory):
-    """(bytes, inodes), by a walk."""
-    sizes = {found.st_ino: found.st_size if stat.S_ISREG(found.st_mode) else 0
+    """(bytes, inodes), by a walk. Regular files must have no extended attributes."""
+    def size_of(found):
+        # st_blocks of a directory includes its inode, which has at most a page.
+        blocks = max(found.st_blocks * 512 - stat.S_ISDIR(found.st_mode), 0) // PAGE
+        return found.st_size if stat.S_ISREG(found.st_mode) else blocks * PAGE
+
+    sizes = {found.st_ino: size_of(found)
              for found in map(os.lstat, (directory, *directory.rglob("*")))}
     return sum(max(size + -size % PAGE, PAGE) for size in sizes.values()), len(sizes)
 

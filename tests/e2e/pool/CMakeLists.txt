@@ -53,6 +53,8 @@ foreach(program coherence/claims coherence/data coherence/locks coherence/model
   add_on_a_pool(bluestore ${program} TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
 endforeach()
 add_on_a_pool(memstore crash/lost_files TIER full)
+add_on_a_pool(memstore security/neighbours ALONE)
+add_on_a_pool(bluestore security/neighbours TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
 foreach(backend bluestore erasure)
   add_on_a_pool(${backend} crash/lost_files TIER long ALONE)
   add_on_a_pool(${backend} crash/sound_files TIER long ALONE)

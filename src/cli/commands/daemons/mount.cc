@@ -56,6 +56,7 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
       {"snapdir", &settings.has_snapshot_directory, true},
       {"nosnapdir", &settings.has_snapshot_directory, false},
       {"idmap", &settings.point.wants_idmap, true},
+      {"asyncdio", &settings.point.wants_async_dio, true},
       {"plainroot", &settings.point.wants_plain_root, true},
       {"allow_other", &settings.point.allows_others, true},
       {"nonempty", &settings.over_files, true}};
@@ -184,6 +185,7 @@ void add_mount(Command parent) {
       "subdir=PATH mounts only that directory of the store. With dirsync, a change of a directory\n"
       "is durable when its call returns. plainroot keeps the NFS handles of earlier versions.\n"
       "Snapshots appear in the hidden directory DIR/.snapshots, unless nosnapdir is given.\n"
+      "asyncdio lets one thread queue many direct reads and writes; trust all users with it.\n"
       "With onloss=fail, all calls fail after a loss of changes, until it is mounted again.\n"
       "context=LABEL is for SELinux. Every --NAME VALUE above can be given as -o NAME=VALUE.\n"
       "  plumeria mount /srv/store /mnt\n"

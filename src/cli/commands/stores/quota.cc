@@ -53,14 +53,18 @@ std::string quota_columns(const stats::Quota::Resource& of, std::string (*text_o
                          of.limit ? percent : "-");
 }
 
+const char* state_of_walk(const stats::Quota& quota) {
+  if (quota.is_removed) return " (partly removed; `plumeria quota remove` finishes)";
+  return quota.is_unfinished ? " (partly counted; `plumeria quota set` finishes)" : "";
+}
+
 std::string quota_table(const std::vector<stats::Quota>& quotas) {
   const auto count = [](double number) { return absl::StrFormat("%.0f", number); };
   std::string text = "     bytes       limit  used      inodes       limit  used  directory\n";
   for (const stats::Quota& one : quotas) {
-    absl::StrAppend(
-        &text, quota_columns(one.bytes, short_bytes), "  ", quota_columns(one.inodes, count), "  ",
-        one.path.empty() ? "-" : observe::visible(one.path),
-        one.is_unfinished ? " (partly counted; `plumeria quota set` finishes)\n" : "\n");
+    absl::StrAppend(&text, quota_columns(one.bytes, short_bytes), "  ",
+                    quota_columns(one.inodes, count), "  ",
+                    one.path.empty() ? "-" : observe::visible(one.path), state_of_walk(one), "\n");
   }
   return quotas.empty() ? "" : text;
 }
@@ -118,6 +122,8 @@ void add_quota_set(Command parent) {
       .option("--inodes", "N", arguments.limits.inodes,
               "limit of their number, such as 200k or 1M; none or 0 for no limit")
       .convert(an_inode_limit);
+  command.flag("--detach", arguments.limits.detaches,
+               "take DIR out of the limit of a quota around it");
   add_json_flag(command);
 }
 

@@ -100,6 +100,12 @@ bool is_space_overdue(const InodeView& view, const File& file) {
   return file.changes().early_bytes > std::max(unmeasured_bytes_min, view.segment_bytes());
 }
 
+// At most so many bytes of the file go, or have gone, to the disk beyond the size in its inode.
+std::uint64_t unlogged_growth(const InodeView& view, const File& file) {
+  const std::uint64_t size = std::max(file.changes().size.value_or(0), view.size());
+  return std::min(size - view.size(), file.data().bytes() + file.changes().early_bytes);
+}
+
 // What every record of a commit does to the inode, wherever the data are.
 void show_changes(MutableByteView inode, const File& file) {
   InodeEditor editor(inode);
@@ -190,8 +196,32 @@ Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
   if (file.take_cut_tail() && FileView(block.bytes(), file).segment() != 0) {
     CO_TRY_STATUS(co_await clear_tail(file, block));
     file.begin_space_change();
+    orphans_.note_discard();
   }
   co_return Status();
+}
+
+// A segment that the inode does not name yet is in the orphan list as a whole.
+Task<Status> DataWriter::list_tail(BlockRef block, std::uint64_t bytes) {
+  const InodeView view(block.bytes());
+  const bool matters = view.quota_id() != QuotaId::none && view.data_segment() != 0 &&
+                       bytes > std::max(view.size(), block_size) && lists_tails();
+  return matters ? log_tail(number_of(block.bytes())) : Task<Status>::ready();
+}
+
+Task<Status> DataWriter::log_tail(InodeNumber inode) {
+  const Orphan tail{OrphanKind::tail, raw(inode)};
+  if (orphans_.has(tail))
+    co_return Status();  // Its record was durable before the tail was cleared.
+  {
+    CO_TRY(wal::Reservation reservation,
+           co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
+    CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
+    Transaction transaction(cache_);
+    orphans_.add(transaction, tail);
+    CO_TRY_STATUS(transaction.commit(reservation));
+  }
+  co_return co_await log_.sync_all();
 }
 
 // Returns nothing if only the disk knows, or if asking it costs no round trip.
@@ -237,6 +267,8 @@ Task<Result<BlockRef>> DataWriter::prepare_early_write(InodeNumber inode) {
   const InodeView view(block.bytes());
   file->leave_inline(view);
   if (view.data_segment() == 0) CO_TRY_STATUS(co_await take_segment(*file));
+  // Further writes may join those that are dirty now, until the next commit.
+  if (unlogged_growth(view, *file) > 0) CO_TRY_STATUS(co_await list_tail(block, UINT64_MAX));
   rarely<"fs: data go out ahead of their record">();
   file->begin_early_write();
   co_return block;
@@ -368,6 +400,7 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   plan.direct = placed_writes(map, file.data());
   plan.space = known_space(file, block, map.size());
   if (waiter != Waiter::none) choose_logged(file, map, plan);
+  if (!plan.defers_all) CO_TRY_STATUS(co_await list_tail(block, unlogged_growth(view, file)));
   plan.fresh = expectations_.with_sent(file, block, file.data());
   // A file that is synced all the time gets no commit in the background. So each fsync adds the
   // ranges that the one before has made durable. A sentinel might be overwritten by now.
@@ -563,6 +596,7 @@ Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& blo
     editor.data_segment(file.changes().segment);
     orphans_.remove(transaction, Orphan{OrphanKind::pending_segment, file.changes().segment});
   }
+  orphans_.remove(transaction, Orphan{OrphanKind::tail, raw(file.inode())});
   editor.segment_bytes(*plan.space);
   if (file.changes().left_inline) {
     std::ranges::fill(editor.inline_area(), std::byte{0});

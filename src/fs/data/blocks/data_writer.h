@@ -96,9 +96,16 @@ class DataWriter : private DataWriterUses {
   Task<Status> clear_tail(File& file, BlockRef block);
   // Frees the space that a truncation has cut off the file's segment, if any.
   Task<Status> give_back_tail(File& file, BlockRef block);
+  // To be called before the segment gets up to `bytes` of space beyond the size in the inode. In a
+  // tree with a quota, a crash must not leave more there than that size. So if there may be more,
+  // the orphan list names the tail, durably, until the file's next commit.
+  Task<Status> list_tail(BlockRef block, std::uint64_t bytes);
+  // Whether the store's orphan lists may name tails.
+  bool lists_tails() const { return (superblock_.features & format::feature_charged_blocks) != 0; }
 
  private:
   struct Plan;
+  Task<Status> log_tail(InodeNumber inode);
 
   std::optional<std::uint64_t> known_space(const File& file, const BlockRef& block,
                                            std::uint64_t size) const;

@@ -12,6 +12,9 @@ using format::block_size;
 using format::small_count;
 using format::small_limit;
 
+// Freeing a tail at once costs a sync of the log and a request. That is worth it from this size on.
+constexpr std::uint64_t large_tail = 1u << 20;  // bytes
+
 // has_places() of a file of `size`, as far as it is known without the disk: of a segment only if it
 // has no holes.
 bool is_known_to_have_places(const InodeView& view, const File& file, std::uint64_t size,
@@ -65,7 +68,14 @@ Task<Status> Extents::resize(BlockRef block, std::uint64_t size) {
   const FileView map(block.bytes(), *file);
   file->touch(view);
   if (size < map.size() || (size == 0 && view.refusals() > 0)) {
+    const std::uint64_t tail = std::max(map.space(), page_up(size)) - page_up(size);
     CO_TRY_STATUS(co_await shrink(*file, block, size));
+    // A quota has got the tail back already, so a file in a tree may keep no more than its size.
+    const bool is_in_tree = view.quota_id() != QuotaId::none;
+    if (map.segment() != 0 && (tail >= large_tail || (is_in_tree && tail > size))) {
+      const Status freed = co_await writer_.give_back_tail(*file, block);
+      if (freed) co_await ask_for_space(*file, map.segment());
+    }
   } else if (size > map.size()) {
     CO_TRY_STATUS(co_await writer_.clear_tail(*file, block));
     file->extend(size);
@@ -104,6 +114,8 @@ Task<Status> Extents::shrink(File& file, BlockRef block, std::uint64_t size) {
     editor.data_segment(0);
     editor.segment_bytes(0);
     clear_refusals(bytes, file);
+  } else if (view.data_segment() != 0 && writer_.lists_tails()) {
+    orphans_.add(transaction, Orphan{OrphanKind::tail, raw(file.inode())});
   }
   const auto keep = static_cast<std::uint32_t>(std::min<std::uint64_t>(view.inline_length(), size));
   std::ranges::fill(editor.inline_area().subspan(keep), std::byte{0});
@@ -208,14 +220,19 @@ Task<Status> Extents::reserve(EditableInode editable, std::uint64_t offset, std:
       CO_TRY_STATUS(co_await writer_.take_segment(*file));
       file->begin_early_write();  // The next commit tells whose segment it is.
     }
+    CO_TRY_STATUS(co_await writer_.list_tail(block, std::max(end, view.size()) - view.size()));
     file->begin_space_change();
     if (end > before) file->take_cut_tail();  // It has been cleared.
     const std::uint64_t last = std::min(page_up(end), disk::segment_limit);
     for (std::uint64_t at = page_down(offset); at < last;) {
       std::uint64_t length = last - at;
       const disk::Address where = map.find(at, length);
-      if (map.small(at) == 0)
-        CO_TRY_STATUS(co_await disk_.preallocate(where, length, lease_.number()));
+      if (map.small(at) == 0) {
+        const Status reserved = co_await disk_.preallocate(where, length, lease_.number());
+        // The disk may have reserved a part, which a quota would not count.
+        if (!reserved && view.quota_id() != QuotaId::none) file->end_reservation(view);
+        CO_TRY_STATUS(reserved);
+      }
       at += length;
     }
     co_await ask_for_space(*file, map.segment());

@@ -24,12 +24,30 @@ Task<Result<ChangeGate::Change>> ChangeGate::begin_change() {
     CO_TRY(reservation, co_await wait_for_log_space());
   }
   Change change{*std::move(reservation), {}};
-  if (auto pin = clerk_.try_local(freeze_lock, Mode::shared)) {
-    change.freeze_pin = std::move(*pin);
-    co_return change;
+  for (;;) {
+    if (auto pin = try_freeze_lock()) {
+      change.freeze_pin = std::move(*pin);
+      co_return change;
+    }
+    if (!clerk_.revoking(freeze_lock) || lease_.is_lost()) break;
+    look_again_soon();
+    co_await locks_changed_.next();
   }
   CO_TRY(change.freeze_pin, co_await clerk_.acquire(freeze_lock, Mode::shared));
   co_return change;
+}
+
+// A freeze waits until all operations have ended. One that waits for another mount may take long,
+// and the maker of the snapshot will give up before. So the other changes do not wait with it.
+std::optional<Pin> ChangeGate::try_freeze_lock() {
+  constexpr Duration long_wait = 1s;
+  std::optional<Pin> pin = clerk_.try_local(freeze_lock, Mode::shared);
+  if (pin || !clerk_.revoking(freeze_lock) || !clerk_.awaits_greater_lock(freeze_lock, long_wait)) {
+    return pin;
+  }
+  pin = clerk_.try_local_beside(freeze_lock);
+  if (pin) rarely<"fs: a change passes a freeze that has to wait">();
+  return pin;
 }
 
 // The error is never Errc::lost, after which the change would be made a second time.
@@ -48,7 +66,7 @@ Task<Result<Pin>> ChangeGate::hold_freeze_lock(InodeNumber inode, Access access)
   using Holding = Task<Result<Pin>>;
   if (access == Access::under_revoke) return Holding::ready(Pin());
   if (lease_.is_read_only()) return Holding::ready(fail(Errc::read_only));
-  std::optional<Pin> pin = clerk_.try_local(freeze_lock, Mode::shared);
+  std::optional<Pin> pin = try_freeze_lock();
   return pin ? Holding::ready(*std::move(pin)) : wait_for_freeze_lock(inode);
 }
 
@@ -60,8 +78,9 @@ Task<Result<Pin>> ChangeGate::wait_for_freeze_lock(InodeNumber inode) {
       co_return fail(Errc::again);
     }
     if (!std::exchange(fetching_freeze_lock_, true)) tasks_.spawn(fetch(freeze_lock));
+    if (clerk_.revoking(freeze_lock)) look_again_soon();
     co_await locks_changed_.next();
-    if (auto pin = clerk_.try_local(freeze_lock, Mode::shared)) co_return std::move(*pin);
+    if (auto pin = try_freeze_lock()) co_return std::move(*pin);
   }
 }
 

@@ -6,6 +6,7 @@
 // Threads    The executor's.
 #pragma once
 
+#include "base/coro/alarm.h"
 #include "fs/data/file/file_table.h"
 
 namespace plumeria::fs {
@@ -61,11 +62,15 @@ class ChangeGate : private ChangeGateUses {
   void wake_trimmer() { wake_trimmer_.notify_all(); }
 
  private:
+  std::optional<Pin> try_freeze_lock();
+  void look_again_soon() { look_again_.set(world_.clock.now() + freeze_look_interval); }
   Task<Result<Pin>> wait_for_freeze_lock(InodeNumber inode);
   Task<Status> sync_log();
 
   Event locks_changed_{world_.executor}, wake_trimmer_{world_.executor};
   bool fetching_freeze_lock_ = false;
+  static constexpr Duration freeze_look_interval = 100ms;
+  Alarm look_again_{world_.executor, [this] { locks_changed_.notify_all(); }};
 };
 
 }  // namespace plumeria::fs

@@ -85,6 +85,21 @@ Task<Result<EditableInode>> Committer::make_editable(const BlockRef& block) {
   return Task<Result<EditableInode>>::ready(EditableInode(files_, block));
 }
 
+Task<Result<EditableInode>> Committer::make_movable(const BlockRef& block, QuotaId to) {
+  const FileView map = files_.view(block.bytes());
+  const bool enters = to != QuotaId::none && to != InodeView(block.bytes()).quota_id();
+  const bool has_reserved = enters && map.segment() != 0 && map.space() > page_up(map.size());
+  return has_reserved ? give_up_reservation(block) : make_editable(block);
+}
+
+Task<Result<EditableInode>> Committer::give_up_reservation(BlockRef block) {
+  CO_TRY(const EditableInode editable, co_await make_editable(block));
+  const FileRef file = files_.get(number_of(block.bytes()));
+  file->end_reservation(InodeView(block.bytes()));
+  CO_TRY_STATUS(co_await commit(file->inode(), Reason::edit));
+  co_return editable;
+}
+
 Task<Result<EditableInode>> Committer::end_delta(BlockRef block) {
   rarely<"fs: a delta is committed before its inode changes">();
   CO_TRY_STATUS(co_await commit(number_of(block.bytes()), Reason::edit));

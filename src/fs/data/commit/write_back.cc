@@ -39,6 +39,11 @@ Task<void> WriteBack::write_overdue(InodeNumber inode) {
   if (const FileRef file = files_.find(inode)) file->end_overdue();
 }
 
+Task<void> WriteBack::free_cut_tails() {
+  const auto has_one = [this](InodeNumber inode) { return files_[inode].changes().cut_tail; };
+  if (std::ranges::any_of(files_.dirty_files(), has_one)) (void)co_await write_all(Reason::age);
+}
+
 Task<Status> WriteBack::write_all(Reason reason) {
   Status status;
   const std::vector<InodeNumber> dirty = files_.dirty_files();

@@ -23,8 +23,8 @@ class DirtyBudget {
   std::uint64_t limit() const {
     return awaits_snapshot() ? std::min<std::uint64_t>(usual_limit_, 8u << 20) : usual_limit_;
   }
-  bool is_half_dirty() const { return bytes_ > limit() / 2; }
-  bool is_exceeded() const { return bytes_ > limit(); }
+  bool is_half_dirty() const { return memory() > limit() / 2; }
+  bool is_exceeded() const { return memory() > limit(); }
 
   // awaits_snapshot() is true from expect_snapshot() until end_snapshot(), for two seconds at most.
   void expect_snapshot() { snapshot_until_ = world_.clock.now() + 2s; }
@@ -42,6 +42,9 @@ class DirtyBudget {
 
  private:
   friend class File;
+  // Each run has its bookkeeping, and becomes a write of its own. That matters only for tiny ones.
+  static constexpr std::uint64_t run_memory_min = 1024;  // bytes
+  std::uint64_t memory() const { return std::max(bytes_, runs_ * run_memory_min); }
 
   const World world_;
   const std::uint64_t usual_limit_;

@@ -179,6 +179,14 @@ void File::begin_space_change() {
   changes_.space.reset();
 }
 
+void File::end_reservation(const InodeView& inode) {
+  const Transition transition(*this);
+  become_own();
+  changes_.ctime = changes_.ctime.value_or(inode.ctime());
+  changes_.cut_tail = changes_.has_holes = true;
+  table_.forget_tail(inode_);
+}
+
 void File::space_measured(std::uint64_t segment_bytes) {
   const Transition transition(*this);
   changes_.space = segment_bytes;

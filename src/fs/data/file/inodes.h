@@ -61,14 +61,15 @@ class EditableInode {
     if (file) file->ctime_set(view.ctime());
     return editor;
   }
-  // These two go before and after a transaction that gives the inode the quota id `to`, which it
-  // may have already. Growth that is not committed yet moves with it.
-  [[nodiscard]] bool cover_move(QuotaClaim& claim, QuotaId to) const {
+  // What the tree of `to` is charged if the inode gets that tag, which it may have already. Growth
+  // that is not committed yet moves with the inode.
+  Amount charge_of_move(format::QuotaTag to) const {
     const InodeView view(block_.bytes());
-    const Amount growth =
-        format::charge_of_growth(view.size(), files_->view(block_.bytes()).size());
-    return claim.cover(to, view.quota_id() == to ? Amount() : format::charge_of(view) + growth);
+    const Amount charge = format::charge_of(view, to);
+    if (view.quota_id() == to.id) return charge.beyond(format::charge_of(view));
+    return charge + format::charge_of_growth(view.size(), files_->view(block_.bytes()).size());
   }
+  // To be called after the transaction of such a move, for which `claim` has covered the charge.
   void moved(QuotaClaim& claim) const {
     const FileRef file = files_->find(number_of(block_.bytes()));
     if (!file) return claim.charged();

@@ -49,7 +49,9 @@ void OpenHandles::open_failed(fs::InodeNumber inode) {
   if (--file->second.handles == 0) files_.erase(file);
 }
 
-void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags) {
+void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags,
+                         std::uint32_t uid) {
+  if (is_mappable(flags)) mappers_[handle] = uid;
   CHECK(is_open(inode));
   count(files_[inode], flags, 1);
   handles_[handle] = {handle, inode, flags};
@@ -57,6 +59,7 @@ void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32
 
 void OpenHandles::closed(fs::InodeNumber inode, fs::HandleId handle) {
   const auto closed = handles_.extract(handle);
+  mappers_.erase(handle);
   if (closed.empty() || !is_open(inode)) return;  // Both numbers come from the kernel.
   count(files_.at(inode), closed.mapped().flags, -1);
   if (!may_be_mapped(inode)) with_mapped_pages_.erase(inode);
@@ -70,6 +73,12 @@ void OpenHandles::has_pages(fs::InodeNumber inode) {
 std::vector<fs::InodeNumber> OpenHandles::open_files() const {
   std::vector<fs::InodeNumber> all;
   for (const auto& file : files_) all.push_back(file.first);
+  return all;
+}
+
+std::map<fs::InodeNumber, std::set<std::uint32_t>> OpenHandles::mappers() const {
+  std::map<fs::InodeNumber, std::set<std::uint32_t>> all;
+  for (const auto& [handle, uid] : mappers_) all[handles_.at(handle).inode].insert(uid);
   return all;
 }
 

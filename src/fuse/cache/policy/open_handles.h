@@ -6,6 +6,8 @@
 #include <absl/container/flat_hash_set.h>
 
 #include <cstdint>
+#include <map>
+#include <set>
 
 #include "fs/operations.h"
 #include "fuse/cache/policy/saved_records.h"
@@ -27,7 +29,9 @@ class OpenHandles {
   // A handle counts as in use from when it is asked for, until it fails or is closed.
   void opening(fs::InodeNumber inode) { ++files_[inode].handles; }
   void open_failed(fs::InodeNumber inode);
-  void opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags);
+  static constexpr std::uint32_t unknown_user = ~0u;
+  void opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags,
+              std::uint32_t uid = unknown_user);
   void closed(fs::InodeNumber inode, fs::HandleId handle);
   // The kernel has pages of the file, or is given some.
   void has_pages(fs::InodeNumber inode);
@@ -45,7 +49,9 @@ class OpenHandles {
   bool may_have_mapped_pages() const { return !with_mapped_pages_.empty(); }
 
   std::vector<fs::InodeNumber> open_files() const;  // in no order
-  std::vector<SavedHandle> save() const;            // for a take-over
+  // The files that may be mapped for writing, each with the users who have opened it so.
+  std::map<fs::InodeNumber, std::set<std::uint32_t>> mappers() const;
+  std::vector<SavedHandle> save() const;  // for a take-over
 
  private:
   struct Counts {
@@ -58,7 +64,8 @@ class OpenHandles {
 
   const Options options_;
   absl::flat_hash_map<fs::InodeNumber, Counts> files_;
-  absl::flat_hash_map<fs::HandleId, SavedHandle> handles_;  // as opened; fcntl(2) changes flags
+  absl::flat_hash_map<fs::HandleId, SavedHandle> handles_;    // as opened; fcntl(2) changes flags
+  absl::flat_hash_map<fs::HandleId, std::uint32_t> mappers_;  // the user of each such handle
   absl::flat_hash_set<fs::InodeNumber> with_mapped_pages_;
 };
 

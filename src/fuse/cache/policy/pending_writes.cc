@@ -24,21 +24,21 @@ bool PendingWrites::withdraw(std::uint64_t unique) {
 
 SharedBytes PendingWrites::lay_over(fs::InodeNumber inode, std::uint64_t offset,
                                     SharedBytes pages) {
+  Bytes merged;
   for (Write& write : writes_) {
     const Range both{std::max(write.range.begin, offset),
                      std::min(write.range.end, offset + pages.size())};
     if (write.inode != inode || both.empty()) continue;
     write.is_laid_over = true;
-    Bytes merged = to_bytes(pages.view());
+    if (merged.empty()) merged = to_bytes(pages.view());
     std::byte* const to = &merged[both.begin - offset];
     if (write.bytes.empty()) {
       std::memset(to, 0, both.end - both.begin);
     } else {
       std::memcpy(to, &write.bytes.view()[both.begin - write.range.begin], both.end - both.begin);
     }
-    pages = SharedBytes(std::move(merged));
   }
-  return pages;
+  return merged.empty() ? pages : SharedBytes(std::move(merged));
 }
 
 }  // namespace plumeria::fuse

@@ -1,0 +1,180 @@
+// A quota bounds what its tree keeps in the store (docs/design/quotas.md, "What is counted").
+#include <fcntl.h>
+
+#include "format/superblock.h"
+#include "sim/scenarios/quotas/test_quotas.h"
+
+namespace plumeria::sim::quotas_test {
+namespace {
+
+std::string long_name(int number) { return absl::StrCat("tree/", std::string(240, 'n'), number); }
+
+TEST_P(QuotaTest, EachKindOfNameIsChargedToTheLastPage) {
+  for (const int kind : {0, 1, 2}) {
+    QuotaCluster cluster({.store = GetParam()});
+    Kernel& kernel = cluster.kernel(1);
+    const auto add_name = [&](int number) {
+      if (kind == 0) return error_of(cluster.run(1, kernel.link("tree/f", long_name(number))));
+      if (kind == 1) return cluster.rename(1, absl::StrCat("tree/", number), long_name(number));
+      return cluster.grow(1, long_name(number), 1);
+    };
+    ASSERT_EQ(cluster.grow(1, "tree/f", 1), success);
+    for (int i = 0; i < 400 && kind == 1; ++i)
+      ASSERT_EQ(cluster.grow(1, absl::StrCat("tree/", i), 1), success);
+    cluster.set({});
+    const std::uint64_t limit = cluster.used(0).narrow_bytes() + 20 * page;
+    cluster.set({.bytes = limit});
+    int number = 0;
+    while (number < 400 && add_name(number) == success) ++number;
+    EXPECT_EQ(add_name(number), Errc::quota);
+    EXPECT_GE(cluster.used(0).narrow_bytes(), limit - 2 * page);
+    EXPECT_EQ(check_usage(cluster, 0, "tree"), "");
+  }
+}
+
+TEST_P(QuotaTest, ExtendedAttributesAreChargedAndMoveWithTheirFile) {
+  QuotaCluster cluster({.store = GetParam()});
+  cluster.set({.bytes = 20 * page});
+  Kernel& kernel = cluster.kernel(1);
+  for (const char* path : {"tree/a", "b"}) {
+    ASSERT_EQ(cluster.grow(1, path, 1), success);
+    cluster.must(1, kernel.setxattr(path, "user.x", Bytes(40'000), 0));
+  }
+  EXPECT_EQ(cluster.used(0).narrow_bytes(), 12 * page);
+  EXPECT_EQ(error_of(cluster.run(1, kernel.setxattr("tree/a", "user.y", Bytes(40'000), 0))),
+            Errc::quota);
+  EXPECT_EQ(cluster.rename(1, "b", "tree/b"), Errc::quota);
+  cluster.must(1, kernel.removexattr("tree/a", "user.x"));
+  EXPECT_EQ(cluster.rename(0, "b", "tree/b"), success);
+  EXPECT_EQ(cluster.used(0).narrow_bytes(), 14 * page);
+}
+
+// What the disk has allocated for all data segments.
+Task<Result<std::uint64_t>> space_of_segments(disk::VirtualDisk* disk) {
+  std::uint64_t sum = 0;
+  CO_TRY(const auto segments, co_await disk->list_segments(Segment{0}, 10'000));
+  for (const Segment segment : segments) {
+    if (!format::is_data_segment(raw(segment))) continue;
+    CO_TRY(const std::uint64_t space, co_await disk->allocated(segment));
+    sum += space;
+  }
+  co_return sum;
+}
+
+std::uint64_t pages_taken(Cluster& cluster) {
+  return *cluster.simulation().run(cluster.inspector(), space_of_segments(&cluster.inspection())) /
+         page;
+}
+
+TEST(QuotaSpace, SpaceBeyondTheEndIsRefusedInATreeAndGivenUpOnTheWayIn) {
+  QuotaCluster cluster({});
+  Kernel& kernel = cluster.kernel(0);
+  for (const char* path : {"moved", "tree/walked"}) {
+    cluster.must(0, kernel.fallocate(cluster.open(0, path), 0, 1000 * page, FALLOC_FL_KEEP_SIZE));
+  }
+  EXPECT_EQ(pages_taken(cluster), 2000u);
+  cluster.set({.bytes = 20 * page});
+  EXPECT_EQ(cluster.rename(0, "moved", "tree/moved"), success);
+  EXPECT_EQ(pages_taken(cluster), 0u);
+  const Descriptor file = cluster.open(0, "tree/moved");
+  EXPECT_EQ(error_of(cluster.run(0, kernel.fallocate(file, 0, page, FALLOC_FL_KEEP_SIZE))),
+            Errc::not_supported);
+}
+
+TEST(QuotaSpace, ALargeTailIsFreeWhenTheTruncationReturns) {
+  QuotaCluster cluster({});
+  const Descriptor file = cluster.open(0, "outside");
+  cluster.must(0, cluster.kernel(0).fallocate(file, 0, 1000 * page, 0));
+  cluster.must(0, cluster.kernel(0).ftruncate(file, page));
+  EXPECT_EQ(pages_taken(cluster), 1u);
+}
+
+Task<Status> grow_and_cut(Kernel* kernel, Descriptor file) {
+  CO_TRY_STATUS(co_await kernel->fallocate(file, 0, 500 * page, 0));
+  CO_TRY_STATUS(co_await kernel->fsync(file));
+  CO_TRY_STATUS(co_await kernel->ftruncate(file, 20 * page));
+  CO_TRY_STATUS(co_await kernel->fsync(file));
+  CO_TRY_STATUS(co_await kernel->pwrite(file, 20 * page, losing::filled(200 * page, 'w')));
+  CO_TRY_STATUS(co_await kernel->fsync(file));
+  CO_TRY_STATUS(co_await kernel->ftruncate(file, 20 * page));
+  co_return co_await kernel->fsync(file);
+}
+
+TEST_P(QuotaTest, ACrashAtAnyWriteLeavesNoMoreBehindAFileThanItsSize) {
+  int changes = 0;
+  for (bool has_crashed = true; has_crashed && !HasFailure(); ++changes) {
+    QuotaCluster cluster({.store = GetParam()});
+    cluster.set({.bytes = 1000 * page});
+    cluster.must(0, write_at(cluster.kernel(0), "tree/f", 0, 20 * page));
+    const Descriptor file = cluster.open(0, "tree/f");
+    cluster.must(0, cluster.kernel(0).sync());
+    int left = changes;
+    cluster.backend().on_change([&](Place) {
+      if (left-- == 0) cluster.simulation().after(Duration(), [&] { cluster.crash_mount(0); });
+    });
+    (void)cluster.try_run(0, grow_and_cut(&cluster.kernel(0), file));
+    cluster.backend().on_change({});
+    has_crashed = left < 0;
+    cluster.simulation().run_for(20s);
+    const std::uint64_t size = cluster.must(1, cluster.kernel(1).stat("tree/f")).size;
+    EXPECT_LE(pages_taken(cluster), 2 * size / page) << "at change " << changes;
+    EXPECT_EQ(check_usage(cluster, 1, "tree"), "");
+  }
+  EXPECT_GT(changes, 10);
+}
+
+// Requires: nothing is mounted.
+void set_features(Cluster& cluster, std::uint64_t features) {
+  const disk::Address first{Segment{format::superblock_id.segment}, format::superblock_id.offset()};
+  const auto block =
+      cluster.simulation().run(cluster.inspector(), cluster.inspection().read(first, page));
+  format::Superblock superblock = format::decode_superblock(block.value()).value();
+  superblock.features = superblock.features & ~format::feature_charged_blocks;
+  superblock.features |= features;
+  for (const format::BlockId id : {format::superblock_id, format::spare_superblock_id}) {
+    cluster.disk().poke({Segment{id.segment}, id.offset()}, format::encode_superblock(superblock));
+  }
+}
+
+TEST(QuotaSpace, AnUpgradeChargesTheBlocksOfTreesThatVersionOnePointOneHasCounted) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  const auto restart_with = [&cluster](std::uint64_t features) {
+    ASSERT_TRUE(cluster.stop_mount(0));
+    set_features(cluster, features);
+    cluster.start();
+  };
+  const auto used = [&cluster] {
+    return cluster.run(0, find_quota(cluster, 0, "tree")).value().used.narrow_bytes() / page;
+  };
+  cluster.start();
+  restart_with(format::feature_accounts);
+  for (const char* path : {"tree", "tree/d"})
+    ASSERT_TRUE(cluster.run(0, cluster.kernel(0).mkdir(path, 0755)));
+  ASSERT_TRUE(cluster.run(0, set_quota(cluster, 0, "tree", {.bytes = 5 * page})));
+  ASSERT_TRUE(cluster.run(0, write_at(cluster.kernel(0), "tree/d/f", 0, 1)));
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).setxattr("tree/d/f", "user.x", Bytes(40'000), 0)));
+  EXPECT_EQ(used(), 3u);
+  restart_with(format::feature_accounts | format::feature_charged_blocks);
+  ASSERT_TRUE(cluster.run(0, cluster.mount(0).upgrade_files()));
+  EXPECT_EQ(used(), 13u);
+  EXPECT_EQ(error_of(cluster.run(0, cluster.kernel(0).mkdir("tree/e", 0755))), Errc::quota);
+  ASSERT_TRUE(cluster.stop_mount(0));
+  EXPECT_THAT(cluster.check(), IsEmpty());
+}
+
+TEST_P(QuotaTest, AMountThatOnlyAskedForTheUsageKeepsNobodyWaiting) {
+  QuotaCluster cluster({.store = GetParam(), .lease = 10s});
+  cluster.set({.bytes = 10'000 * page});
+  const Descriptor own = cluster.open(0, "tree/own"), other = cluster.open(1, "tree/other");
+  cluster.simulation().run_for(6s);
+  ASSERT_TRUE(
+      cluster.must(1, cluster.mount(1).operations().quota_of(cluster.kernel(1).inode_of(other))));
+  cluster.pause_mount(1);
+  const Duration began = cluster.simulation().now();
+  cluster.must(0, cluster.kernel(0).pwrite(own, 10 * page, Bytes(1)));
+  EXPECT_LT(cluster.simulation().now() - began, 1s);
+  cluster.resume_mount(1);
+}
+
+}  // namespace
+}  // namespace plumeria::sim::quotas_test

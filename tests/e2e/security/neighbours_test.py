@@ -1,0 +1,297 @@
+#!/usr/bin/env python3
+"""One greedy user does not harm the others (docs/guide/security.md, "Users of one mount").
+
+Beside each dimension of harness/greed.py, a second user works in other directories, on the same
+mount and on another. That user must get no error, no lease may be lost, no coordinator may be
+elected, and no daemon may grow beyond GROWTH_MAX. The longest wait is printed as a figure.
+"""
+import contextlib
+import ctypes
+import fcntl
+import mmap
+import os
+import pathlib
+import re
+import resource
+import signal
+import socket
+import struct
+import time
+
+import harness
+from harness import NOBODY, PLUMERIA, greed, run, web, wire
+
+BYSTANDER = 4242  # a user, and a group
+GROWTH_MAX = 768  # MiB, with the default cache of 256 MiB
+HANG = 20  # seconds that the bystander must never wait, however busy the machine is
+
+
+def as_user(uid, directory, work, *arguments):
+    def become():
+        resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+        os.chdir(directory)
+        os.setgroups([])
+        os.setgid(uid)
+        os.setuid(uid)
+        work(*arguments)
+
+    process = harness.fork.Process(target=become, daemon=True)
+    process.start()
+    return process
+
+
+def memory(daemon, field):
+    status = pathlib.Path(f"/proc/{daemon.popen.pid}/status").read_text(encoding="ascii")
+    return int(re.search(field + r":\s*(\d+)", status)[1]) // 1024
+
+
+class Bystander:
+    """Holds a file lock and a mapping, and saves a file twenty times a second."""
+
+    def __init__(self, directory):
+        self.longest, self.steps = harness.fork.RawValue("d"), harness.fork.RawValue("q")
+        self.process = as_user(BYSTANDER, directory, self.work)
+        self.step()
+
+    def work(self):
+        held = greed.new_file("held")
+        fcntl.flock(held, fcntl.LOCK_EX)
+        while True:
+            began = time.monotonic()
+            os.pwrite(held, b"x", 0)
+            os.mkdir("new")
+            with open("new/file", "wb") as file:
+                fcntl.lockf(file, fcntl.LOCK_EX)
+                file.write(b"text")
+            os.rename("new/file", "saved")
+            os.rmdir("new")
+            assert pathlib.Path("saved").read_bytes() == b"text"
+            self.longest.value = max(self.longest.value, time.monotonic() - began)
+            self.steps.value += 1
+            time.sleep(0.05)
+
+    def step(self):
+        """Returns when a whole step has been made since the call."""
+        steps = self.steps.value + 2
+        harness.wait_until(lambda: self.steps.value >= steps or not self.process.is_alive(), HANG,
+                           "the bystander goes on")
+        assert self.process.is_alive(), "the bystander has got an error"
+
+
+class ControlGroup:
+    """A cgroup of either version, by which a process can be starved or frozen."""
+
+    def __init__(self, test, controller):
+        root = pathlib.Path("/sys/fs/cgroup")
+        self.is_old = not (root / "cgroup.controllers").exists()
+        if not self.is_old and controller == "cpu":
+            (root / "cgroup.subtree_control").write_text("+cpu")
+        self.path = (root / controller if self.is_old else root) / f"plumeria-{os.getpid()}"
+        self.path.mkdir()
+        self.controller = controller
+        test.addCleanup(self.remove)
+
+    def add(self, pid):
+        (self.path / "cgroup.procs").write_text(str(pid))
+
+    def restrict(self, is_on=True):
+        name, on, off = {("cpu", True): ("cpu.cfs_quota_us", "1000", "-1"),
+                         ("cpu", False): ("cpu.max", "1000", "max"),
+                         ("freezer", True): ("freezer.state", "FROZEN", "THAWED"),
+                         ("freezer", False): ("cgroup.freeze", "1", "0")}[self.controller, self.is_old]
+        (self.path / name).write_text(on if is_on else off)
+
+    def remove(self):
+        members = self.path / "cgroup.procs"
+        for pid in members.read_text().split():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+        self.restrict(False)
+        harness.wait_until(lambda: not members.read_text(), 30, "the cgroup is empty")
+        self.path.rmdir()
+
+
+def cpu_time(pid):
+    return pathlib.Path(f"/proc/{pid}/schedstat").read_text(encoding="ascii").split()[0]
+
+
+@harness.stops_daemons
+class Neighbours(harness.Case):
+    seconds = 300 * greed.SCALE
+
+    def start(self, *options):
+        for directory in (self.world.directory.parent, self.world.directory):
+            directory.chmod(0o755)
+        self.metrics = web.free_address()
+        store = self.world.mkfs("store", "--lease", 10)
+        self.server = self.world.serve(store, options=["--metrics", self.metrics])
+        self.a, self.b = (self.world.mount(self.server, name, *options) for name in "ab")
+        for name in ("greedy", "near", "far"):
+            (self.a / name).mkdir()
+            (self.a / name).chmod(0o777)
+        self.bystanders = [Bystander(self.a / "near"), Bystander(self.b / "far")]
+        for bystander in self.bystanders:
+            self.addCleanup(bystander.process.kill)
+        self.epoch = web.metrics(self.metrics)["server_epoch"]
+        self.before = [memory(one, "VmRSS") for one in (self.a, self.b, self.server)]
+
+    def start_greedy(self, work, *arguments):
+        process = as_user(NOBODY, self.a / "greedy", work, *arguments)
+        self.addCleanup(process.kill)
+        return process
+
+    def run_dimension(self, name, meanwhile=lambda: None):
+        process = self.start_greedy(greed.DIMENSIONS[name][0], self.b / "greedy")
+        meanwhile()
+        process.join()
+        self.assertEqual(process.exitcode, 0, "the greedy user has got an unexpected error")
+
+    def judge(self):
+        for bystander in self.bystanders:
+            bystander.step()
+        near, far = (bystander.longest.value for bystander in self.bystanders)
+        daemons = (self.a, self.b, self.server)
+        growth = [memory(one, "VmHWM") - before for one, before in zip(daemons, self.before)]
+        steps = [int(took) for one in daemons
+                 for took in re.findall(r"slow step: .* (\d+) ms", one.messages())]
+        print(f"figure: {self._testMethodName.removeprefix('test_')}: the bystander waits "
+              f"{near:.2f} s on the same mount and {far:.2f} s on another; the daemons grow by "
+              f"{growth} MiB; the longest slow step takes {max(steps, default=0)} ms")
+        self.assertLess(max(near, far), HANG)
+        self.assertLess(max(growth), GROWTH_MAX)
+        self.assertEqual([one.status()["mount"]["rejoins"] for one in (self.a, self.b)], [0, 0])
+        now = web.metrics(self.metrics)
+        self.assertEqual((now["server_epoch"], now["coordinator"], now["leases_expired_total"]),
+                         (self.epoch, 1, 0))
+
+    def disturb(self):
+        """A snapshot, a take-over and an outage, one after the other."""
+        time.sleep(0.5)
+        run(PLUMERIA, "snapshot", "create", self.b.path, "s", timeout=200)
+        self.a.take_over()
+        self.server.signal(signal.SIGSTOP)
+        time.sleep(1)
+        self.server.signal(signal.SIGCONT)
+
+    def test_every_request_of_the_kernel_is_in_some_dimension(self):
+        source = (harness.TREE / "src/fuse/handlers/dispatcher.cc").read_text()
+        covered = {name for _, requests in greed.DIMENSIONS.values() for name in requests}
+        self.assertEqual(set(re.findall(r"case FUSE_(\w+):", source)) - covered, {"DESTROY"})
+
+    def test_queued_io_that_the_kernel_may_send_at_once(self):
+        self.start("-o", "asyncdio")
+        self.run_dimension("queued_io")
+        self.judge()
+
+    def test_a_sync_leaves_the_mappings_of_others_in_memory(self):
+        self.start()
+        (self.a / "mapped").write_bytes(bytes(greed.MIB))
+        with mmap.mmap(self.open(self.a / "mapped"), 0) as pages:
+            self.assertEqual(pages[::4096], bytes(256))
+            self.run_dimension("ioctls")
+            resident = ctypes.create_string_buffer(256)
+            ctypes.CDLL(None).mincore(ctypes.byref(ctypes.c_char.from_buffer(pages)),
+                                      ctypes.c_size_t(greed.MIB), resident)
+        self.assertEqual(sum(resident.raw), 256)
+
+    def test_connections(self):
+        """Each begins the largest message, and holds its last byte back."""
+        self.start()
+        hello = struct.pack("<8sIIQQQ", b"PLUMERIA", wire.PROTOCOL_VERSION, 0, 0, 0, 0)
+        frame = struct.pack("<IIB7x", 4 * greed.MIB, 0, wire.DISK)
+        sent = b"".join((hello, struct.pack("<Q", wire.checksum(hello)), frame,
+                         struct.pack("<II", wire.checksum(frame) % 2**32, wire.checksum(b"") % 2**32),
+                         bytes(4 * greed.MIB - 1)))
+
+        def connect():
+            sockets = [socket.socket() for _ in range(3000)]
+            for number, one in enumerate(sockets):
+                with contextlib.suppress(OSError):
+                    one.settimeout(2)
+                    one.connect((harness.LOOPBACK, self.server.port))
+                    one.sendall(sent if number % 10 == 0 else sent[:48])
+            done.set()
+            time.sleep(self.seconds)
+
+        done = harness.fork.Event()
+        self.start_greedy(connect)
+        self.assertTrue(done.wait(120))
+        self.world.mount(self.server, "c")
+        self.judge()
+
+    def stall_reader(self, how):
+        """A process reads the last page of a file, and then does not run. Returns what ends that."""
+        has_read, may_go_on = harness.fork.Event(), harness.fork.Event()
+
+        def read():
+            file, source = os.open("log", os.O_RDONLY), os.open("/dev/urandom", os.O_RDONLY)
+            buffers = [bytearray(greed.MIB)] * 100
+            os.read(file, 100)
+            has_read.set()
+            may_go_on.wait()
+            while True:  # One such call overdraws the CPU time of many periods.
+                os.readv(source, buffers)
+
+        pid = self.start_greedy(read).pid
+        self.assertTrue(has_read.wait(HANG))
+        if how == "stopped":
+            os.kill(pid, signal.SIGSTOP)
+            return lambda: os.kill(pid, signal.SIGCONT)
+        group = ControlGroup(self, "cpu" if how == "starved" else "freezer")
+        os.sched_setaffinity(pid, {max(os.sched_getaffinity(0))})
+        group.add(pid)
+        may_go_on.set()
+        group.restrict()
+        self.eventually(lambda: cpu_time(pid) == (time.sleep(0.5) or cpu_time(pid)), 30,
+                        "the reader gets no CPU")
+        return lambda: group.restrict(False)
+
+    def check_stalled_reader(self, how):
+        self.start()
+        log = self.b / "greedy/log"
+        log.write_bytes(b"one\n")
+        log.chmod(0o644)
+        release = self.stall_reader(how)
+        writer, follower = self.hands(), self.hands()
+        began = time.monotonic()
+        writer.do(os.write, writer.do(os.open, log, os.O_WRONLY | os.O_APPEND), b"two\n")
+        follower.begin(pathlib.Path.read_bytes, self.a / "greedy/log")
+        time.sleep(0.3)
+        writer.do(os.chmod, log, 0o664)
+        run(PLUMERIA, "snapshot", "create", self.b.path, "s")
+        self.assertLess(time.monotonic() - began, 5, "another mount has waited for the reader")
+        release()
+        self.assertEqual(follower.result(), b"one\ntwo\n")
+        self.judge()
+
+    def test_a_starved_caller(self):
+        self.check_stalled_reader("starved")
+
+    def test_a_stopped_caller(self):
+        self.check_stalled_reader("stopped")
+
+    def test_a_frozen_caller(self):
+        self.check_stalled_reader("frozen")
+
+
+def add_tests(name):
+    def plain(self):
+        self.start()
+        self.run_dimension(name)
+        self.judge()
+
+    def disturbed(self):
+        self.start()
+        self.run_dimension(name, self.disturb)
+        self.judge()
+
+    setattr(Neighbours, f"test_{name}", plain)
+    setattr(Neighbours, f"test_{name}_during_a_snapshot_a_take_over_and_an_outage",
+            disturbed if name in ("threads", "waiters") else harness.long_only(disturbed))
+
+
+for dimension_name in greed.DIMENSIONS:
+    add_tests(dimension_name)
+
+if __name__ == "__main__":
+    harness.main()
