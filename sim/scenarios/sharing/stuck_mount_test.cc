@@ -1,5 +1,5 @@
-// A mount that is slow to release a lock harms only those who need that lock (docs/design/leases.md,
-// "Eviction"; docs/design/snapshots.md).
+// A mount that is slow to release a lock harms only those who need that lock
+// (docs/design/leases.md, "Eviction"; docs/design/snapshots.md).
 #include <gtest/gtest.h>
 
 #include "sim/cluster/cluster.h"

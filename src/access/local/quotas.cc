@@ -1,8 +1,6 @@
 #include "access/local/quotas.h"
 
 #include <absl/strings/str_cat.h>
-#include <poll.h>
-#include <sys/vfs.h>
 
 #include "access/asker.h"
 #include "access/local/mounts.h"
@@ -49,24 +47,25 @@ admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::st
 }
 
 // A take-over ends the daemon's walk, and the successor resumes it when it is asked again. A mount
-// that has ended fails fstatfs(2), which waits while a take-over is under way.
+// that has ended fails mounted_file(), which waits while a take-over is under way.
 template <class Question>
 admin::AnswerTo<Question> ask_until_walked(int directory, const fuse::MountedFile& file,
                                            const std::string& name, Question question,
                                            Duration timeout, bool& is_repeated) {
-  constexpr int repeats_max = 300, pause_milliseconds = 100;
+  constexpr int repeats_max = 300;
+  constexpr Duration pause = 100ms;
   for (int repeats = 0;; ++repeats) {
     auto answer = ask_about(file, name, question, timeout);
     const bool has_daemon_ended =
         !answer && (answer.error().code == Errc::shut_down ||
                     (answer.error().code == Errc::unavailable && timeout == quota_timeout));
-    struct statfs unused{};
-    if (!has_daemon_ended || repeats == repeats_max || ::fstatfs(directory, &unused) != 0 ||
+    if (!has_daemon_ended || repeats == repeats_max || !fuse::mounted_file(directory, name) ||
         (repeats == 0 && !may_ask(admin_address(file.mount.connection)))) {
       return answer;
     }
     is_repeated = true;
-    ::poll(nullptr, 0, pause_milliseconds);
+    Runtime runtime;
+    runtime.run(sleep_for(runtime.world(), pause));
   }
 }
 

@@ -88,8 +88,8 @@ Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber
   co_return names;
 }
 
-// Space and quota must be waited for without a lock, but how much is needed is known only under the lock.
-// Hence the retry.
+// Space and quota must be waited for without a lock, but how much is needed is known only under
+// the lock. Hence the retry.
 Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit,
                                                std::uint64_t request) {
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));

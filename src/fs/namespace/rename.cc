@@ -36,8 +36,8 @@ bool names_directory(const std::optional<FoundName>& found) {
   return found && std::uint32_t{found->type} << 12 == S_IFDIR;
 }
 
-// The quota tag of an inode after its move, or nothing if the move crosses what may be the border of
-// a tree (docs/design/quotas.md, "Names").
+// The quota tag of an inode after its move, or nothing if the move crosses what may be the border
+// of a tree (docs/design/quotas.md, "Names").
 std::optional<format::QuotaTag> tag_within_tree(const InodeView& inode, const InodeView& from,
                                                 const InodeView& to) {
   if (inode.is_directory()) {

@@ -1,5 +1,6 @@
 // What a call does before it fails with ENOSPC: it has all mounts free the files that were removed,
-// and the tails that were cut off, and discard their free blocks (docs/design/space.md, "The search for space").
+// and the tails that were cut off, and discard their free blocks (docs/design/space.md, "The
+// search for space").
 //
 // Locks      A search runs in the background, and callers wait for it only for a limited time. It
 //            may thus need a lock whose revoke waits for such a caller.

@@ -21,8 +21,8 @@ class AttributeRequests : public Handler {
 
   // The attributes of the turn's file, under a lock of at least `mode`.
   Task<Found> get(Turn& turn, lock::Mode mode);
-  // The same, at a time when the kernel may be given their size. Until then it pins nothing, and the
-  // request is outside the gate. See KernelSizes::would_mislead_reader().
+  // The same, at a time when the kernel may be given their size. Until then it pins nothing, and
+  // the request is outside the gate. See KernelSizes::would_mislead_reader().
   Task<Found> get_behind_readers(Turn& turn, lock::Mode mode);
   // The same, after the kernel was made to take their size and permissions. That can fail, which
   // KernelSizes and KernelPermissions tell. For a READ only a size that is too large is corrected.

@@ -265,8 +265,8 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
   co_return done;
 }
 
-// For a request that is done, and whose reply makes the kernel's size at least `size`. It leaves the
-// gate meanwhile, so that no revoke waits for it. Only a cached WRITE cannot, because it has pages.
+// For a request that is done, and whose reply makes the kernel's size at least `size`. It leaves
+// the gate meanwhile, so that no revoke waits for it. Only a cached WRITE cannot: it has pages.
 Task<void> DataRequests::wait_for_late_readers(Turn& turn, std::uint64_t size) {
   while (cache_.sizes.would_mislead_reader(turn.inode(), size)) {
     if (turn.request().kind != DataKind::write) turn.step_back();

@@ -17,13 +17,13 @@ constexpr std::int64_t nanoseconds = 1'000'000'000;
 
 // The flags of INIT that the daemon asks for if the kernel has them. With FUSE_WRITEBACK_CACHE the
 // kernel would trust its own idea of a file's size. FUSE_AUTO_INVAL_DATA is not needed, because the
-// daemon invalidates stale pages itself. With FUSE_ASYNC_DIO one thread could queue 65,535 requests
-// of 1 MiB ahead of those of all other users, so only `-o asyncdio` asks for it.
+// daemon invalidates stale pages itself.
 constexpr std::uint32_t wanted_flags =
     FUSE_ASYNC_READ | FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_BIG_WRITES | FUSE_DONT_MASK |
-    FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_PARALLEL_DIROPS | FUSE_ABORT_ERROR |
-    FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS | FUSE_EXPLICIT_INVAL_DATA | FUSE_HANDLE_KILLPRIV_V2 |
-    FUSE_EXPORT_SUPPORT | FUSE_POSIX_ACL | FUSE_SETXATTR_EXT | FUSE_INIT_EXT;
+    FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_ASYNC_DIO | FUSE_PARALLEL_DIROPS |
+    FUSE_ABORT_ERROR | FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS | FUSE_EXPLICIT_INVAL_DATA |
+    FUSE_HANDLE_KILLPRIV_V2 | FUSE_EXPORT_SUPPORT | FUSE_POSIX_ACL | FUSE_SETXATTR_EXT |
+    FUSE_INIT_EXT;
 
 // st_blksize. Libraries size their buffers by it, and each write(2) is a request that waits.
 std::uint32_t preferred_io_size(const fs::Attributes& attributes) {

@@ -54,7 +54,8 @@ def random_calls(top, seed):
         for _ in range(100):
             os.link(source, tree / f"{choose.getrandbits(64):0255}")
 
-    calls = (lambda: with_file(some_file(), lambda file: reserve(file, choose.choice((0, KEEP_SIZE)))),
+    calls = (lambda: with_file(some_file(), lambda file: reserve(file, 0)),
+             lambda: with_file(some_file(), lambda file: reserve(file, KEEP_SIZE)),
              lambda: with_file(some_file(), cut),
              lambda: with_file(some_file(), lambda file: os.pwrite(
                  file, b"x" * choose.randrange(MIB), choose.randrange(MIB))),
@@ -131,8 +132,8 @@ class QuotaSpace(harness.Case):
                                 or command.poll() is not None, 60, "the walk has begun")
                 a.take_over()
             self.assertEqual(command.returncode, 0)
-            self.assertEqual([(one["inodes_used"], "unfinished" in one) for one in quota("list", b.path)],
-                             [(20_041, False)] if words[0] == "set" else [])
+            listed = [(one["inodes_used"], "unfinished" in one) for one in quota("list", b.path)]
+            self.assertEqual(listed, [(20_041, False)] if words[0] == "set" else [])
 
 
 if __name__ == "__main__":

@@ -94,8 +94,8 @@ LOCK_ITEMS = [
     (3, "leave", b"", "urwa"),
     (4, "shared lock of programs", hold(PROGRAM, SHARED) + bytes(4), "urwa"),
     (4, "exclusive lock of programs", hold(PROGRAM, EXCLUSIVE) + bytes(4), "uwa"),
-    (4, "lock of scrubs", struct.pack("<BQQB", PROGRAM, wire.checksum(b"plumeria\0scrub"), 1, SHARED)
-     + bytes(4), "wa"),
+    (4, "lock of scrubs",
+     struct.pack("<BQQB", PROGRAM, wire.checksum(b"plumeria\0scrub"), 1, SHARED) + bytes(4), "wa"),
     (4, "shared lock", hold(INODE, SHARED) + bytes(4), "rwa"),
     (4, "exclusive lock", hold(INODE, EXCLUSIVE) + bytes(4), "wa"),
     (4, "share of a quota", hold(QUOTA_SHARE, SHARED) + bytes(4), "wa"),

@@ -28,7 +28,8 @@ HANG = 20  # seconds that the bystander must never wait, however busy the machin
 
 def as_user(uid, directory, work, *arguments):
     def become():
-        resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
         os.chdir(directory)
         os.setgroups([])
         os.setgid(uid)
@@ -95,10 +96,11 @@ class ControlGroup:
         (self.path / "cgroup.procs").write_text(str(pid))
 
     def restrict(self, is_on=True):
-        name, on, off = {("cpu", True): ("cpu.cfs_quota_us", "1000", "-1"),
-                         ("cpu", False): ("cpu.max", "1000", "max"),
-                         ("freezer", True): ("freezer.state", "FROZEN", "THAWED"),
-                         ("freezer", False): ("cgroup.freeze", "1", "0")}[self.controller, self.is_old]
+        settings = {("cpu", True): ("cpu.cfs_quota_us", "1000", "-1"),
+                    ("cpu", False): ("cpu.max", "1000", "max"),
+                    ("freezer", True): ("freezer.state", "FROZEN", "THAWED"),
+                    ("freezer", False): ("cgroup.freeze", "1", "0")}
+        name, on, off = settings[self.controller, self.is_old]
         (self.path / name).write_text(on if is_on else off)
 
     def remove(self):
@@ -200,7 +202,7 @@ class Neighbours(harness.Case):
         hello = struct.pack("<8sIIQQQ", b"PLUMERIA", wire.PROTOCOL_VERSION, 0, 0, 0, 0)
         frame = struct.pack("<IIB7x", 4 * greed.MIB, 0, wire.DISK)
         sent = b"".join((hello, struct.pack("<Q", wire.checksum(hello)), frame,
-                         struct.pack("<II", wire.checksum(frame) % 2**32, wire.checksum(b"") % 2**32),
+                         *(struct.pack("<I", wire.checksum(part) % 2**32) for part in (frame, b"")),
                          bytes(4 * greed.MIB - 1)))
 
         def connect():
@@ -220,7 +222,7 @@ class Neighbours(harness.Case):
         self.judge()
 
     def stall_reader(self, how):
-        """A process reads the last page of a file, and then does not run. Returns what ends that."""
+        """A process reads the last page of a file, and then stalls. Returns what ends that."""
         has_read, may_go_on = harness.fork.Event(), harness.fork.Event()
 
         def read():

@@ -271,10 +271,11 @@ function showQuotas({quotas}) {
     ["Limit", "number", (one) => (one[limit] ? text(one[limit]) : "none")],
     ["Used", "number", (one) => (one[limit] ? percent(one[used] / one[limit]) : UNKNOWN)],
   ];
+  const walk = (one) => (one.removed ? " (partly removed)" : " (partly counted)");
   const more = quotas.length - QUOTAS_SHOWN;
   document.getElementById("quotas").hidden = quotas.length === 0;
   setTable("quotas", [
-    ["Directory", "path", (one) => one.path ?? UNKNOWN],
+    ["Directory", "path", (one) => (one.path ?? UNKNOWN) + (one.unfinished ? walk(one) : "")],
     ...columns("Size", "bytes_used", "bytes_limit", size),
     ...columns("Inodes", "inodes_used", "inodes_limit", count),
   ], quotas.slice(0, QUOTAS_SHOWN), more > 0 ? `And ${more} more.` : "");
