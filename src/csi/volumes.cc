@@ -31,9 +31,7 @@ Result<std::int64_t> capacity_of(const Directory& volume) {
 }
 
 Status set_capacity(const Directory& volume, std::int64_t bytes) {
-  // The capacity of a volume is what its claim asks for, whatever quota lies around it.
-  const admin::QuotaLimits limits{.bytes = bytes, .detaches = true};
-  TRY_STATUS(access::set_quota(volume.fd(), volume.path(), limits, {.tell = log_info}));
+  TRY_STATUS(access::set_quota(volume.fd(), volume.path(), {.bytes = bytes}, {.tell = log_info}));
   return {};
 }
 

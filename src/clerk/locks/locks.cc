@@ -200,6 +200,11 @@ void Locks::tick() {
 std::optional<LockName> Locks::greatest_awaited(Duration age) const {
   std::optional<LockName> greatest;
   for (const stats::PendingLock& one : core_.pending_locks()) {
+    // Requests for these stay unanswered for long by design, and no call on a file waits with them.
+    const lock::LockClass kind = one.name.lock_class;
+    if (kind == lock::LockClass::snapshot || kind == lock::LockClass::space ||
+        kind == lock::LockClass::program)
+      continue;
     if (now() - one.since >= age && greatest < one.name) greatest = one.name;
   }
   return greatest;

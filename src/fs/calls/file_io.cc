@@ -300,7 +300,10 @@ bool FileIo::may_join_write_behind(const Write& call) {
   }
   const bool grows = call.kind == Write::Kind::append || call.offset > size ||
                      call.data.size() > size - call.offset;
-  return !grows || files_.has_clean_tail(inode);
+  // In a tree, data beyond the logged size need DataWriter::list_tail() before they go out.
+  const InodeView view(block.bytes());
+  const bool is_listed = view.quota_id() == QuotaId::none || size > view.size();
+  return !grows || (is_listed && files_.has_clean_tail(inode));
 }
 
 // Makes a write durable under the lock that it holds. Calling fsync() could deadlock: it would ask
@@ -336,13 +339,15 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   }
   if (length == 0) co_return fail(Errc::invalid);
   const bool reserves = (mode & punch) == 0;
+  bool may_be_in_tree = shares_.are_enabled();
   if (const BlockRef cached = reserves ? inodes_.find(inode) : BlockRef()) {
+    may_be_in_tree = InodeView(cached.bytes()).quota_id() != QuotaId::none;
     // What its quota refuses must not make all mounts search for space.
     CO_TRY_STATUS(cover_reservation(cached, offset, length, (mode & keep) != 0, claim));
   }
   // A quota has got back the space of removed and emptied files before the disk has. Writes cannot
   // outrun the discards, but reservations can.
-  if (reserves && access == Access::normal && shares_.are_enabled()) {
+  if (reserves && access == Access::normal && may_be_in_tree) {
     co_await orphans_.wait_for_discards();
   }
   Status has_space;

@@ -27,6 +27,10 @@ Task<Result<Quota>> QuotaTrees::set(InodeNumber directory, QuotaLimits limits) {
   if (!accounts_.are_enabled()) {
     co_return fail_because(Errc::version, "the store has no quotas before `plumeria upgrade`");
   }
+  if (!limits.detaches && !InodeView(seen).is_quota_root()) {
+    CO_TRY(const QuotaId outer, co_await tree_around(directory));
+    CO_TRY_STATUS(co_await check_may_detach(outer));
+  }
   // The limits come first, so that they hold for all that an interrupted walk has counted.
   CO_TRY(const QuotaId id, co_await make_root(directory, limits));
   CO_TRY_STATUS(co_await shares_.set_limits(id, directory, limits));
@@ -60,14 +64,26 @@ Task<Status> QuotaTrees::finish_walk(InodeNumber directory, QuotaId id) {
   co_return Status();
 }
 
+// The directory's own id would not tell, because a walk may not have reached it yet.
+Task<Result<QuotaId>> QuotaTrees::tree_around(InodeNumber directory) {
+  for (std::size_t depth = 0; depth < directory_depth_max; ++depth) {
+    CO_TRY(const Bytes copy, co_await copy_of(directory));
+    const InodeView view(copy);
+    if (depth > 0 && view.is_quota_root()) co_return view.quota_id();
+    if (directory == root_inode || !view.is_directory()) break;
+    directory = InodeNumber{view.parent()};
+  }
+  co_return QuotaId::none;
+}
+
 Task<Status> QuotaTrees::check_may_detach(QuotaId outer) {
   if (outer == QuotaId::none) co_return Status();
   CO_TRY(const Quota quota, co_await accounts_.read(outer));
-  if (quota.limit == format::unlimited) co_return Status();
-  co_return fail_because(
-      Errc::not_permitted,
-      absl::StrCat("a quota of its own would take it out of the limit of ",
-                   absl::Utf8SafeCEscape(quota.path), "; add --detach if that is meant"));
+  if (quota.is_removed || quota.limit == format::unlimited) co_return Status();
+  co_return fail_because(Errc::not_permitted,
+                         absl::StrCat("a quota of its own would take it out of the limit of ",
+                                      absl::Utf8SafeCEscape(quota.path),
+                                      "; lift that limit, or use `plumeria quota set --detach`"));
 }
 
 Task<Result<QuotaId>> QuotaTrees::make_root(InodeNumber directory, QuotaLimits limits) {

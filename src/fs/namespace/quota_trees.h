@@ -45,6 +45,7 @@ class QuotaTrees : private QuotaTreesUses {
 
   Task<Result<Bytes>> copy_of(InodeNumber inode);
   Task<Result<QuotaId>> make_root(InodeNumber directory, QuotaLimits limits);
+  Task<Result<QuotaId>> tree_around(InodeNumber directory);
   Task<Status> check_may_detach(QuotaId outer);
   Task<Status> recount(InodeNumber root, QuotaId id, QuotaClaim& claim);
   Task<Result<QuotaId>> end_root(InodeNumber directory, QuotaId& ended);

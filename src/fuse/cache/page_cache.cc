@@ -150,7 +150,8 @@ std::shared_ptr<BlockingCall> PageCache::start_invalidation(fs::InodeNumber inod
                                                             std::vector<Range> ranges) {
   ++kernel_.invalidations_of(inode);
   return kernel_.connection.threads().start(
-      [&device = kernel_.connection.device(), inode, all = std::move(ranges)] {
+      [&device = kernel_.connection.device(), inode,
+       all = gates_.around_parked_reads(inode, std::move(ranges))] {
         int error = 0;
         for (const Range range : all) {
           if (error == 0) error = device.invalidate_pages(raw(inode), range.begin, range.end);
@@ -163,6 +164,8 @@ Task<bool> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> range
   for (const TimePoint began = kernel_.now(); !kernel_.connection.has_ended();) {
     const std::shared_ptr<BlockingCall> call = start_invalidation(inode, ranges);
     if (unblocks) co_await unblock(inode, call);
+    // It sleeps on the page of a READ that was parked meanwhile, and is left behind.
+    if (unblocks && !call->is_done() && !kernel_.connection.has_ended()) continue;
     const int error = co_await ThreadPool::finish(call);
     for (const Range range : ranges) co_await sizes_.let_readers_run(inode, range);
     if (error == 0 || error == ENOENT) co_return error == 0;
@@ -177,7 +180,8 @@ Task<void> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> range
 }
 
 // Answers kept requests only when the invalidation cannot go on without them, because each answer
-// costs another round.
+// costs another round. Returns early if a READ is parked, unless a write(2) could lose the bytes
+// in its pages to an invalidation that goes on later.
 Task<void> PageCache::unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCall> call) {
   Connection& connection = kernel_.connection;
   const TimePoint began = kernel_.now();
@@ -190,6 +194,9 @@ Task<void> PageCache::unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCal
       kernel_.report_slow(inode, absl::StrCat("pages (", gates_[inode].description(), ")"));
     }
     if (gates_.is_executing(inode) || call->asleep_for(kernel_.now()) == Duration()) continue;
+    if (gates_.has_parked_read_since(inode, began) && !kernel_.handles.has_cached_writer(inode)) {
+      break;
+    }
     const std::vector<std::uint64_t> blocking = gates_[inode].blocked();
     if (!blocking.empty()) answered = kernel_.now();
     gates_.answer(inode, blocking);

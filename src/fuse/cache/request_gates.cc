@@ -43,6 +43,30 @@ void RequestGates::erase_if_idle(fs::InodeNumber inode) {
   if (gate != nullptr && gate->idle()) gates_.erase(inode);
 }
 
+std::vector<Range> RequestGates::around_parked_reads(fs::InodeNumber inode,
+                                                     std::vector<Range> ranges) const {
+  const auto reads = parked_.find(inode);
+  if (reads == parked_.end()) return ranges;
+  const Replies& replies = kernel_.connection.replies();
+  for (const auto& [unique, read] : reads->second) {
+    // An early reply has unlocked the pages, and another READ may have filled them.
+    if (replies.is_killed(unique) || !replies.unanswered().contains(unique)) continue;
+    for (const Range range : std::exchange(ranges, {})) {
+      const Range before{range.begin, std::min(range.end, read.pages.begin)};
+      const Range behind{std::max(range.begin, read.pages.end), range.end};
+      if (!before.empty()) ranges.push_back(before);
+      if (!behind.empty()) ranges.push_back(behind);
+    }
+  }
+  return ranges;
+}
+
+bool RequestGates::has_parked_read_since(fs::InodeNumber inode, TimePoint then) const {
+  const auto reads = parked_.find(inode);
+  const auto is_new = [then](const auto& read) { return read.second.since > then; };
+  return reads != parked_.end() && std::ranges::any_of(reads->second, is_new);
+}
+
 void RequestGates::killed(fs::InodeNumber inode, std::uint64_t unique) {
   PageGate* gate = find(inode);
   if (gate != nullptr && gate->killed(unique)) resume({unique}, fs::Access::normal);
@@ -102,6 +126,7 @@ void RequestGates::stop() {
 }
 
 std::optional<Future<fs::Access>> Turn::arrive() {
+  unpark();
   const PageGate::Verdict verdict = gates_.kernel_.connection.has_ended()
                                         ? PageGate::Verdict::run
                                         : gates_[inode_].arrives(request_);
@@ -161,6 +186,19 @@ void Turn::written() {
   } else {
     gates_.resume(reads, fs::Access::normal);
   }
+}
+
+void Turn::step_back() {
+  leave(/*is_replying=*/false);
+  if (request_.kind != DataKind::read) return;
+  gates_.parked_[inode_][request_.unique] = {pages_touched(request_.range), gates_.kernel_.now()};
+}
+
+void Turn::unpark() {
+  const auto reads = gates_.parked_.find(inode_);
+  if (reads == gates_.parked_.end()) return;
+  reads->second.erase(request_.unique);
+  if (reads->second.empty()) gates_.parked_.erase(reads);
 }
 
 void Turn::wait_for_next_lock() {

@@ -49,6 +49,11 @@ class RequestGates {
   // Waits until all of them are replied to. Answers what blocks them.
   Task<void> wait_for_replies(fs::InodeNumber inode);
 
+  // A READ that has stepped back keeps its pages locked and empty, and reads the file anew later.
+  // So no invalidation has to wait for those. Returns what is left of `ranges` without them.
+  std::vector<Range> around_parked_reads(fs::InodeNumber inode, std::vector<Range> ranges) const;
+  bool has_parked_read_since(fs::InodeNumber inode, TimePoint then) const;
+
   // See PageGate::killed(). The request's Turn fails with Errc::interrupted.
   void killed(fs::InodeNumber inode, std::uint64_t unique);
 
@@ -71,6 +76,11 @@ class RequestGates {
     std::uint32_t executing = 0, unreplied = 0;
   };
 
+  struct Parked {
+    Range pages;
+    TimePoint since{};
+  };
+
   void resume(const std::vector<std::uint64_t>& uniques, fs::Access access);
   void erase_if_idle(fs::InodeNumber inode);
 
@@ -78,6 +88,7 @@ class RequestGates {
   PackedMap<fs::InodeNumber, PageGate, PackedGate> gates_;
   std::map<std::uint64_t, Promise<fs::Access>> kept_;  // by Request::unique
   absl::flat_hash_map<fs::InodeNumber, UnderRevoke> under_revoke_;
+  std::map<fs::InodeNumber, std::map<std::uint64_t, Parked>> parked_;  // by Request::unique
   Event replied_;
 };
 
@@ -87,7 +98,10 @@ class Turn {
  public:
   Turn(RequestGates& gates, fs::InodeNumber inode, DataRequest request)
       : gates_(gates), inode_(inode), request_(request) {}
-  ~Turn() { leave(/*is_replying=*/true); }
+  ~Turn() {
+    unpark();
+    leave(/*is_replying=*/true);
+  }
   Turn(const Turn&) = delete;
   Turn& operator=(const Turn&) = delete;
 
@@ -118,7 +132,7 @@ class Turn {
   // A WRITE is done, with or without success. What reads its pages may go on.
   void written();
   // Leaves the gate for a long wait, so that no revoke waits with it. run() passes it again.
-  void step_back() { leave(/*is_replying=*/false); }
+  void step_back();
   // For a request of the kind `attributes`: from now on it runs under no revoked lock.
   void wait_for_next_lock();
 
@@ -132,6 +146,7 @@ class Turn {
   Task<void> withdraw();
   void leave(bool is_replying);
   void leave_killed();
+  void unpark();
   bool is_killed() const { return gates_.kernel_.connection.replies().is_killed(request_.unique); }
 
   RequestGates& gates_;

@@ -174,11 +174,13 @@ void Connection::drain_waiting() {
 }
 
 // Makes a direct WRITE look as if its caller had written only one page. The bytes of any other one
-// are in the page cache, which the kernel bounds.
+// are in the page cache, which the kernel bounds. With FUSE_ASYNC_DIO the kernel would turn a short
+// asynchronous write into EIO.
 void Connection::cut_unless_room(MutableByteView& request, SharedBytes& data) {
   auto header = load<fuse_in_header>(request.data());
   auto in = load<fuse_write_in>(request.data() + sizeof header);
   if ((in.write_flags & FUSE_WRITE_LOCKOWNER) == 0) return;
+  if ((device_->init().flags & FUSE_ASYNC_DIO) != 0) return;
   if (held_data_.has_room_to_write(header.uid, data.size())) return;
   request = request.first(request.size() - data.size() + page_size);
   data = SharedBytes::copy_of(data.view().first(page_size));

@@ -125,6 +125,20 @@ TEST_F(FileLockTableTest, ACycleOfWaitersIsADeadlockAcrossFilesAndClients) {
   EXPECT_EQ(set(third, c), "ok, 2: ok");
 }
 
+TEST_F(FileLockTableTest, TheSearchForADeadlockGivesUpInALargeTangle) {
+  // Each owner holds one byte, and waits for the next. The last one closes the cycle.
+  const auto close_cycle = [this](std::uint64_t from, std::uint64_t owners) {
+    const std::uint64_t last = from + owners - 1;
+    for (std::uint64_t i = from; i <= last; ++i) set(first, range(i, i, i, Mode::exclusive));
+    for (std::uint64_t i = from; i < last; ++i) {
+      EXPECT_EQ(wait(first, range(i, i + 1, i + 1, Mode::exclusive)), "waits");
+    }
+    return wait(first, range(last, from, from, Mode::exclusive));
+  };
+  EXPECT_EQ(close_cycle(1, 100), "deadlock");
+  EXPECT_EQ(close_cycle(1000, 200), "waits");
+}
+
 TEST_F(FileLockTableTest, TwoUpgradesOfOneRangeAreADeadlock) {
   EXPECT_EQ(set(first, range(1, 0, 9, Mode::shared)), "ok");
   EXPECT_EQ(set(second, range(1, 0, 9, Mode::shared)), "ok");

@@ -52,12 +52,18 @@ bool PeerBounds::admit(TimePoint now, const Identity& sender, const lock::Item& 
   const Usage needed = needed_by(item);
   Usage& usage = usages_[sender.principal];
   const std::uint64_t locks_max = sender.may(Right::read) ? locks_of_reader_max : locks_of_user_max;
+  // A call that gives something up must get through at the bound, or there would never be room.
+  const auto* call = std::get_if<lock::FileLockCall>(&item);
+  const bool gives_up =
+      call != nullptr &&
+      (call->kind == lock::FileLockKind::cancel || call->kind == lock::FileLockKind::drop ||
+       (call->kind == lock::FileLockKind::set && call->lock.mode == Mode::none));
   const auto fits = [&] {
     const auto has_room = [](std::uint64_t used, std::uint64_t more, std::uint64_t most) {
       return more == 0 || used + more <= most;
     };
     return has_room(usage.locks, needed.locks, locks_max) &&
-           has_room(usage.file_locks, needed.file_locks, file_locks_max) &&
+           has_room(usage.file_locks, needed.file_locks, (gives_up ? 2 : 1) * file_locks_max) &&
            has_room(usage.name_bytes, needed.name_bytes, name_bytes_max);
   };
   if (!fits() && now - exact_count_interval >= usage.counted_at) count(now, usage, leases());

@@ -27,6 +27,7 @@ class PeerBounds {
   // Locks that are held or requested. A mount keeps up to 1,250,000, and a program needs fewer.
   static constexpr std::uint64_t locks_of_reader_max = 1u << 22, locks_of_user_max = 1u << 18;
   // File locks and remembered answers. A call that waits counts as `per_waiting_call` of them.
+  // Calls that unlock or cancel have twice the room.
   static constexpr std::uint64_t file_locks_max = 1u << 18, per_waiting_call = 64;
   // The ranges of one lock and its waiters, whoever has them. Some steps cost their square.
   static constexpr std::size_t ranges_max = 1024;

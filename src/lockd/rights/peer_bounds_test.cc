@@ -61,6 +61,7 @@ TEST_F(PeerBoundsTest, AnswersThatAReaderNeverAcknowledgesCount) {
   }
   EXPECT_GT(calls, PeerBounds::file_locks_max / 2);
   EXPECT_LT(calls, PeerBounds::file_locks_max);
+  EXPECT_TRUE(admit(PeerRole::read_only, lock::FileLockCall{.kind = lock::FileLockKind::drop}));
 }
 
 }  // namespace

@@ -21,6 +21,20 @@ TEST(RealExecutorTest, RunsInTheOrderOfPosting) {
   EXPECT_TRUE(std::is_sorted(order.begin(), order.end()));
 }
 
+TEST(RealExecutorTest, ASlowStepIsReportedByItsInnermostKind) {
+  RealExecutor executor;
+  std::vector<std::string> kinds;
+  executor.on_slow_step([&](const char* kind, Duration) { kinds.push_back(kind); });
+  executor.post([&] {
+    const RealExecutor::Step step(executor, "nap");
+    std::this_thread::sleep_for(2 * RealExecutor::slow_step);
+    executor.stop();
+  });
+  executor.run();
+  ASSERT_FALSE(kinds.empty());
+  EXPECT_EQ(kinds.front(), "nap");
+}
+
 TEST(RealExecutorTest, StopReturnsAfterTheEventThatRunsAndRunGoesOnThere) {
   RealExecutor executor;
   std::vector<int> order;

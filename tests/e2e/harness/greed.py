@@ -79,16 +79,18 @@ def lock_byte(fd, command, kind, byte):
 
 @dimension("MKDIR RENAME RENAME2 LOOKUP")
 def depth(there):
-    """The tree grows at its top, and the other mount renames a directory at its bottom."""
-    os.makedirs("top/bottom/old")
-    bottom = os.open(f"{there}/top/bottom", os.O_RDONLY)
-    os.open("top/bottom/old", os.O_RDONLY)
-    for _ in range(30_000 * SCALE):
-        os.mkdir("new")
-        os.rename("top", "new/top")
-        os.rename("new", "top")
-    os.rename("old", "new", src_dir_fd=bottom, dst_dir_fd=bottom)
+    """The other mount renames a directory at the bottom, which is open here."""
     os.mkdir("moved")
+    for _ in range(30_000 * SCALE):
+        os.mkdir("d")
+        os.chdir("d")
+    os.mkdir("old")
+    os.open("old", os.O_RDONLY)
+    os.chdir(there)
+    for _ in range(30_000 * SCALE):
+        os.chdir("d")
+    bottom = os.open(".", os.O_RDONLY)
+    os.rename("old", "new")
     with refusal(errno.ENAMETOOLONG):
         os.rename(f"{there}/moved", "moved", dst_dir_fd=bottom)
     time.sleep(2)

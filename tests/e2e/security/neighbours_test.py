@@ -148,7 +148,7 @@ class Neighbours(harness.Case):
         process.join()
         self.assertEqual(process.exitcode, 0, "the greedy user has got an unexpected error")
 
-    def judge(self):
+    def judge(self, growth_max=GROWTH_MAX):
         for bystander in self.bystanders:
             bystander.step()
         near, far = (bystander.longest.value for bystander in self.bystanders)
@@ -160,7 +160,7 @@ class Neighbours(harness.Case):
               f"{near:.2f} s on the same mount and {far:.2f} s on another; the daemons grow by "
               f"{growth} MiB; the longest slow step takes {max(steps, default=0)} ms")
         self.assertLess(max(near, far), HANG)
-        self.assertLess(max(growth), GROWTH_MAX)
+        self.assertLess(max(growth), growth_max)
         self.assertEqual([one.status()["mount"]["rejoins"] for one in (self.a, self.b)], [0, 0])
         now = web.metrics(self.metrics)
         self.assertEqual((now["server_epoch"], now["coordinator"], now["leases_expired_total"]),
@@ -183,7 +183,7 @@ class Neighbours(harness.Case):
     def test_queued_io_that_the_kernel_may_send_at_once(self):
         self.start("-o", "asyncdio")
         self.run_dimension("queued_io")
-        self.judge()
+        self.judge(GROWTH_MAX + 1000 * greed.SCALE)  # All of the writes may be in memory.
 
     def test_a_sync_leaves_the_mappings_of_others_in_memory(self):
         self.start()
@@ -195,6 +195,26 @@ class Neighbours(harness.Case):
             ctypes.CDLL(None).mincore(ctypes.byref(ctypes.c_char.from_buffer(pages)),
                                       ctypes.c_size_t(greed.MIB), resident)
         self.assertEqual(sum(resident.raw), 256)
+
+    def test_a_slow_step_is_logged_and_counted(self):
+        """A daemon that is busy is sooner or later stopped in the middle of a step."""
+        self.start()
+
+        def stop_once():
+            self.server.signal(signal.SIGSTOP)
+            time.sleep(0.15)
+            self.server.signal(signal.SIGCONT)
+            return web.metrics(self.metrics)["slow_steps_total"] > 0
+
+        def ask():
+            file = greed.new_file("f")
+            while True:
+                os.pwrite(file, b"x", 0)
+                os.fsync(file)
+
+        self.start_greedy(ask)
+        self.eventually(stop_once, 60, "a slow step is counted")
+        self.assertRegex(self.server.messages(), r"slow step: one [\w ]+ has taken \d+ ms")
 
     def test_connections(self):
         """Each begins the largest message, and holds its last byte back."""
@@ -253,17 +273,20 @@ class Neighbours(harness.Case):
         log = self.b / "greedy/log"
         log.write_bytes(b"one\n")
         log.chmod(0o644)
+        writer, follower, peeker = self.hands(), self.hands(), self.hands()
+        opened = peeker.do(os.open, self.a / "greedy/log", os.O_RDONLY)
         release = self.stall_reader(how)
-        writer, follower = self.hands(), self.hands()
         began = time.monotonic()
         writer.do(os.write, writer.do(os.open, log, os.O_WRONLY | os.O_APPEND), b"two\n")
         follower.begin(pathlib.Path.read_bytes, self.a / "greedy/log")
+        peeker.begin(os.pread, opened, 3, 0)  # It waits with the page locked.
         time.sleep(0.3)
         writer.do(os.chmod, log, 0o664)
         run(PLUMERIA, "snapshot", "create", self.b.path, "s")
         self.assertLess(time.monotonic() - began, 5, "another mount has waited for the reader")
         release()
         self.assertEqual(follower.result(), b"one\ntwo\n")
+        self.assertEqual(peeker.result(), b"one")
         self.judge()
 
     def test_a_starved_caller(self):

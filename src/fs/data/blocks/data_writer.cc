@@ -194,7 +194,9 @@ Task<Status> DataWriter::clear_tail(File& file, BlockRef block) {
 
 Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
   if (file.take_cut_tail() && FileView(block.bytes(), file).segment() != 0) {
-    CO_TRY_STATUS(co_await clear_tail(file, block));
+    const Status cleared = co_await clear_tail(file, block);
+    if (!cleared) file.end_reservation(InodeView(block.bytes()));  // The next commit tries again.
+    CO_TRY_STATUS(cleared);
     file.begin_space_change();
     orphans_.note_discard();
   }

@@ -23,6 +23,12 @@ class DirtyBudget {
   std::uint64_t limit() const {
     return awaits_snapshot() ? std::min<std::uint64_t>(usual_limit_, 8u << 20) : usual_limit_;
   }
+  // What dirty data count for. Each run has its bookkeeping, and becomes a write of its own, which
+  // matters only for tiny ones.
+  static std::uint64_t memory_of(std::uint64_t bytes, std::uint64_t runs) {
+    constexpr std::uint64_t run_memory_min = 1024;  // bytes
+    return std::max(bytes, runs * run_memory_min);
+  }
   bool is_half_dirty() const { return memory() > limit() / 2; }
   bool is_exceeded() const { return memory() > limit(); }
 
@@ -42,9 +48,7 @@ class DirtyBudget {
 
  private:
   friend class File;
-  // Each run has its bookkeeping, and becomes a write of its own. That matters only for tiny ones.
-  static constexpr std::uint64_t run_memory_min = 1024;  // bytes
-  std::uint64_t memory() const { return std::max(bytes_, runs_ * run_memory_min); }
+  std::uint64_t memory() const { return memory_of(bytes_, runs_); }
 
   const World world_;
   const std::uint64_t usual_limit_;

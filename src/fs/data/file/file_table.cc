@@ -52,12 +52,14 @@ std::vector<InodeNumber> FileTable::dirty_files() const {
 }
 
 Status FileTable::check_refused_bytes() const {
-  std::uint64_t bytes = 0;
+  std::uint64_t bytes = 0, runs = 0;
   for (const InodeNumber inode : refused_) {
     const File& file = (*this)[inode];
     const Error& why = file.refusal()->why;
     bytes += file.data().bytes();
-    if (bytes > budget_.usual_limit()) return fail(cause_of(why), why.what);
+    runs += file.data().runs().size();
+    if (DirtyBudget::memory_of(bytes, runs) > budget_.usual_limit())
+      return fail(cause_of(why), why.what);
   }
   return {};
 }
