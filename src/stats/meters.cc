@@ -37,7 +37,7 @@ void FileLockOwners::changed(TimePoint now, const lock::FileLock& lock, std::uin
   const Key key(lock.inode, lock.is_flock, lock.owner);
   const auto [entry, is_new] = owners_.try_emplace(key, Owner{lock.pid, uid, now, {}});
   Owner& owner = entry->second;
-  if (is_new) ++owners_by_file_[lock.inode];
+  if (is_new) ++owners_by_file_[{lock.inode, uid}];
   std::size_t& ranges = ranges_by_user_[owner.uid];
   ranges -= owner.held.size();
   lock::apply(owner.held, lock);
@@ -50,7 +50,8 @@ void FileLockOwners::dropped(const Key& key) {
   if (entry.empty()) return;
   const Owner& owner = entry.mapped();
   if ((ranges_by_user_[owner.uid] -= owner.held.size()) == 0) ranges_by_user_.erase(owner.uid);
-  if (--owners_by_file_[std::get<0>(key)] == 0) owners_by_file_.erase(std::get<0>(key));
+  const std::pair file(std::get<0>(key), owner.uid);
+  if (--owners_by_file_[file] == 0) owners_by_file_.erase(file);
 }
 
 std::size_t FileLockOwners::ranges_of(std::uint32_t uid) const {
@@ -58,8 +59,8 @@ std::size_t FileLockOwners::ranges_of(std::uint32_t uid) const {
   return found == ranges_by_user_.end() ? 0 : found->second;
 }
 
-std::size_t FileLockOwners::owners_of(std::uint64_t inode) const {
-  const auto found = owners_by_file_.find(inode);
+std::size_t FileLockOwners::owners_of(std::uint64_t inode, std::uint32_t uid) const {
+  const auto found = owners_by_file_.find({inode, uid});
   return found == owners_by_file_.end() ? 0 : found->second;
 }
 

@@ -57,15 +57,15 @@ class FileLockOwners {
   // A call has set or removed this lock.
   void changed(TimePoint now, const lock::FileLock& lock, std::uint32_t uid);
   void dropped(const Key& key);
-  // How many ranges a user has locked, and how many owners have locks on a file.
+  // How many ranges a user has locked, and how many owners of that user have locks on a file.
   std::size_t ranges_of(std::uint32_t uid) const;
-  std::size_t owners_of(std::uint64_t inode) const;
+  std::size_t owners_of(std::uint64_t inode, std::uint32_t uid) const;
   const std::map<Key, Owner>& all() const { return owners_; }
 
  private:
   std::map<Key, Owner> owners_;
   std::map<std::uint32_t, std::size_t> ranges_by_user_;
-  std::map<std::uint64_t, std::size_t> owners_by_file_;
+  std::map<std::pair<std::uint64_t, std::uint32_t>, std::size_t> owners_by_file_;  // and user
 };
 
 struct Meters {

@@ -203,6 +203,10 @@ TEST_P(QuotaTest, AnInterruptedWalkIsShownAndItsRemovalLeavesNoBorder) {
   const fs::Quota begun = interrupt(cluster, set_quota(cluster, 0, "tree", {.inodes = 99}));
   EXPECT_TRUE(begun.is_unfinished && !begun.is_removed);
   EXPECT_EQ(begun.limit.inodes, 99u);
+  for (int i = 0; i < 20; ++i) {  // The walk has not reached all of them.
+    const auto inner = cluster.run(1, set_quota(cluster, 1, absl::StrCat("tree/", i), {}));
+    EXPECT_EQ(error_of(inner), Errc::not_permitted);
+  }
   cluster.set({});
   const fs::Quota ended = interrupt(cluster, remove_quota(cluster, 0, "tree"));
   EXPECT_TRUE(ended.is_unfinished && ended.is_removed);

@@ -346,8 +346,8 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
     CO_TRY_STATUS(cover_reservation(cached, offset, length, (mode & keep) != 0, claim));
   }
   // A quota has got back the space of removed and emptied files before the disk has. Writes cannot
-  // outrun the discards, but reservations can.
-  if (reserves && access == Access::normal && may_be_in_tree) {
+  // outrun the discards, but large reservations can.
+  if (reserves && access == Access::normal && may_be_in_tree && length > format::small_limit) {
     co_await orphans_.wait_for_discards();
   }
   Status has_space;

@@ -50,7 +50,7 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
     if (crosses) co_return fail(Errc::cross_device);
   }
   if (files_.check_handles(target)) CO_TRY_STATUS(lost_data_.report_loss(inode));
-  CO_TRY(const EditableInode editable, co_await committer_.make_movable(target, tree.id));
+  CO_TRY(const EditableInode editable, co_await committer_.make_movable(target, tree));
   const Amount charge = editable.charge_of_move(tree) + charge_of_name(place.path, name);
   if (!claim.cover(tree.id, charge)) co_return fail(Errc::quota);
   Needs needs;

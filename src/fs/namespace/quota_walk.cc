@@ -137,7 +137,7 @@ Task<Result<bool>> QuotaWalk::visit(InodeNumber directory, const ListedName& ent
   const format::QuotaTag tag = parent.quota_tag();
   if (child.quota_tag() == tag) co_return awaits_walk(child);
 
-  CO_TRY(const EditableInode editable, co_await committer_.make_movable(step.child, tag.id));
+  CO_TRY(const EditableInode editable, co_await committer_.make_movable(step.child, tag));
   if (!claim.cover(tag.id, editable.charge_of_move(tag))) co_return fail(Errc::quota);
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(child.quota_id()));
   Transaction transaction(cache_);

@@ -293,7 +293,7 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   CO_TRY_STATUS(report_loss(source));
   if (!move.new_place.found) {
     CO_TRY(move.source_tag, co_await tag_after_move(source, move.from, move.to));
-    CO_TRY(move.source, co_await committer_.make_movable(source, move.source_tag.id));
+    CO_TRY(move.source, co_await committer_.make_movable(source, move.source_tag));
     co_return Status();
   }
   CO_TRY(const BlockRef target, co_await inodes_.load(move.new_place.found->inode));
@@ -310,8 +310,8 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   if (exchange) {
     CO_TRY_STATUS(co_await committer_.commit(move.new_place.found->inode, Reason::replace));
   }
-  CO_TRY(move.source, co_await committer_.make_movable(source, move.source_tag.id));
-  CO_TRY(move.target, co_await committer_.make_movable(target, move.target_tag.id));
+  CO_TRY(move.source, co_await committer_.make_movable(source, move.source_tag));
+  CO_TRY(move.target, co_await committer_.make_movable(target, move.target_tag));
   co_return Status();
 }
 

@@ -26,7 +26,7 @@ void LockRequests::note_owner(fs::InodeNumber inode, std::uint64_t owner, std::u
 bool LockRequests::has_room_for(std::uint32_t uid, const clerk::FileLock& lock) const {
   const stats::FileLockOwners& held = replies_.meters().file_locks;
   const bool has_ranges = held.ranges_of(uid) < ranges_of_user_max;
-  const bool has_owners = held.owners_of(lock.inode) < owners_of_file_max;
+  const bool has_owners = held.owners_of(lock.inode, uid) < owners_of_file_max;
   if (has_ranges && has_owners) return true;
   const auto own = held.all().find({lock.inode, lock.is_flock, lock.owner});
   if (own == held.all().end()) return lock.mode == lock::Mode::none;

@@ -27,6 +27,9 @@ class EarlierQuotas(harness.Case):
             (old / "tree/file").touch()
             for number in range(5000):
                 os.link(old / "tree/file", old / f"tree/deep/{number:0255}")
+            (old / "reserved").touch()
+            run("fallocate", "--keep-size", "--length", "50M", old / "reserved")
+            os.rename(old / "reserved", old / "tree/reserved")
             old.umount()
         server.stop()
 
@@ -34,10 +37,11 @@ class EarlierQuotas(harness.Case):
         mount = self.world.mount(server, "new")
         tree = mount / "tree"
         os.link(tree / "file", tree / "deep/before")
-        self.assertEqual(usage(tree), (3 * 4096, 3))
+        self.assertEqual(usage(tree), (4 * 4096, 4))
         run(PLUMERIA, "upgrade", mount.path)
         self.assertEqual(usage(tree), counted(tree))
         self.assertGreater(usage(tree)[0], LIMIT)
+        self.assertLess((tree / "reserved").stat().st_blocks * 512, LIMIT)
         self.assertNotIn("unfinished", quota("show", tree))
         self.assertLess(until_refused(lambda n: os.link(tree / "file", tree / f"{n:0255}")), 20)
         mount.umount()

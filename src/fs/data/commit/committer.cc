@@ -85,10 +85,12 @@ Task<Result<EditableInode>> Committer::make_editable(const BlockRef& block) {
   return Task<Result<EditableInode>>::ready(EditableInode(files_, block));
 }
 
-Task<Result<EditableInode>> Committer::make_movable(const BlockRef& block, QuotaId to) {
+Task<Result<EditableInode>> Committer::make_movable(const BlockRef& block, format::QuotaTag to) {
   const FileView map = files_.view(block.bytes());
-  const bool enters = to != QuotaId::none && to != InodeView(block.bytes()).quota_id();
-  const bool has_reserved = enters && map.segment() != 0 && map.space() > page_up(map.size());
+  const format::QuotaTag from = InodeView(block.bytes()).quota_tag();
+  const bool enters = to.id != QuotaId::none && to != from && map.segment() != 0;
+  // Under version 1.1, a crash could leave a tail of which the inode knows nothing.
+  const bool has_reserved = enters && (to.id == from.id || map.space() > page_up(map.size()));
   return has_reserved ? give_up_reservation(block) : make_editable(block);
 }
 

@@ -49,9 +49,9 @@ class Committer : private CommitterUses {
   // Commits the file if it has a delta, which a new version of the block would make void. Requires:
   // the inode is held exclusively, and no allocation group is pinned.
   Task<Result<EditableInode>> make_editable(const BlockRef& block);
-  // The same before the inode gets the quota id `to`. A file that enters a tree gives up the space
-  // that it has reserved beyond its end, because the quota would not count that.
-  Task<Result<EditableInode>> make_movable(const BlockRef& block, QuotaId to);
+  // The same before the inode gets the quota tag `to`. A file that enters a tree, or is counted
+  // again by an upgrade, gives up its space beyond its end, which the quota would not count.
+  Task<Result<EditableInode>> make_movable(const BlockRef& block, format::QuotaTag to);
 
  private:
   Task<Result<std::optional<Pin>>> take_lock(InodeNumber inode, Reason reason);
