@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <set>
 
 #include "format/xattrs.h"
 #include "sim/workloads/posix.h"
@@ -20,9 +21,11 @@ Task<Result<format::Amount>> add_up(Cluster& cluster, std::size_t mount, std::st
   // st_blocks of a directory includes its inode, which has at most a page.
   format::Amount sum{std::max(page, (own.blocks * 512 - 1) / page * page), 1};
   CO_TRY(const std::vector<ListedName> names, co_await kernel.list(directory));
+  std::set<fs::InodeNumber> seen;  // Links are expected within one directory only.
   for (const ListedName& one : names) {
     const std::string path = directory.empty() ? one.name : directory + "/" + one.name;
     CO_TRY(const Attributes found, co_await kernel.stat(path));
+    if (!seen.insert(found.inode).second) continue;
     format::Amount part{std::max(page, (found.size + page - 1) / page * page), 1};
     if (S_ISREG(found.mode)) {
       *doubt += std::min(found.blocks * 512 / page, format::xattr_blocks_max) * page;

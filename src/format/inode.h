@@ -15,7 +15,7 @@
 // 140  u32 inline_length       bytes used of the inline area: data of a small file, or a symlink's
 //                              target
 // 144  u64 directory_entries   without "." and ".."
-// 152  u64 segment_bytes       space of the data segment at the last commit; of a directory: its blocks
+// 152  u64 segment_bytes       space of the data segment at the last commit, or of a directory
 // 160  u64 small[16]           small block of each of the first 16 pages; 0: none
 // 288  u32 more_xattr_blocks   behind the first
 // 292  u32 refusals            sets of changes that the disk has refused, and that the file lacks

@@ -19,6 +19,19 @@ constexpr std::uint64_t clerks = 10'000;
 constexpr std::uint64_t holds_each = 100;
 constexpr std::size_t bytes_max = 200;  // a lock and holder
 
+// Its peers may write, so that no bound applies to them. What is sent to them is dropped.
+class TrustingTransport final : public net::Transport {
+ public:
+  net::PeerId connect(std::string_view) override { return net::PeerId::none; }
+  void send(net::PeerId, net::Channel, Bytes, SharedBytes) override {}
+  void on_message(net::Channel, MessageHandler) override {}
+  void on_connection(net::Channel, ConnectionHandler) override {}
+  std::size_t queued(net::PeerId) const override { return 0; }
+  void disconnect(net::PeerId, std::string_view) override {}
+  void forget(net::PeerId) override {}
+  std::string last_error(net::PeerId) const override { return {}; }
+};
+
 class MemoryTest : public ServiceTest {
  protected:
   MemoryTest() {
@@ -45,9 +58,8 @@ class MemoryTest : public ServiceTest {
 
   static constexpr lock::Epoch epoch{1};
   sim::Simulation simulation_{1};
-  sim::SimNetwork network_{simulation_, {}};
   sim::Node& node_ = simulation_.add_node("lockd");
-  sim::SimTransport transport_{network_, node_};
+  TrustingTransport transport_;
   lockd::Groups groups_{node_.world(), transport_, 60s, [](LeaseNumber, const std::string&) {}};
 };
 

@@ -64,7 +64,7 @@ TEST_F(LimitsTest, TheLastByteOfTheLongestFileIsKept) {
 }
 
 TEST_F(LimitsTest, TheLastLinkIsMadeAndOneMoreRefused) {
-  constexpr std::uint32_t links = 1u << 31;
+  constexpr std::uint32_t links = 65'000;
   const Descriptor file = open();
   const fs::InodeNumber inode = run(kernel().stat("file")).value().inode;
   close_and_stop(file);

@@ -295,8 +295,9 @@ TEST(WriteBackTest, AMountEndsWhileALargeDirectoryIsReclaimed) {
   const auto come_and_go = [](Kernel* kernel) -> Task<Status> {
     const auto name = [](int i) { return absl::StrCat("large/", std::string(245, 'n'), i); };
     CO_TRY_STATUS(co_await kernel->mkdir("large", 0755));
-    CO_TRY_STATUS(co_await write_file(kernel, "file", Bytes(1)));
-    for (int i = 0; i < 100000; ++i) CO_TRY_STATUS(co_await kernel->link("file", name(i)));
+    const auto file = [](int i) { return absl::StrCat("file", i % 2); };
+    for (int i = 0; i < 2; ++i) CO_TRY_STATUS(co_await write_file(kernel, file(i), Bytes(1)));
+    for (int i = 0; i < 100000; ++i) CO_TRY_STATUS(co_await kernel->link(file(i), name(i)));
     for (int i = 0; i < 100000; ++i) CO_TRY_STATUS(co_await kernel->unlink(name(i)));
     co_return Status();
   };

@@ -49,7 +49,7 @@ TEST_P(QuotaTest, ExtendedAttributesAreChargedAndMoveWithTheirFile) {
   EXPECT_EQ(cluster.used(0).narrow_bytes(), 14 * page);
 }
 
-// What the disk has allocated for all data segments.
+// What the disk has allocated for all data segments to which something has been written.
 Task<Result<std::uint64_t>> space_of_segments(disk::VirtualDisk* disk) {
   std::uint64_t sum = 0;
   CO_TRY(const auto segments, co_await disk->list_segments(Segment{0}, 10'000));
@@ -70,14 +70,16 @@ TEST(QuotaSpace, SpaceBeyondTheEndIsRefusedInATreeAndGivenUpOnTheWayIn) {
   QuotaCluster cluster({});
   Kernel& kernel = cluster.kernel(0);
   for (const char* path : {"moved", "tree/walked"}) {
+    cluster.must(0, write_at(kernel, path, 16 * page, page));
+    cluster.must(0, kernel.sync());
     cluster.must(0, kernel.fallocate(cluster.open(0, path), 0, 1000 * page, FALLOC_FL_KEEP_SIZE));
   }
   EXPECT_EQ(pages_taken(cluster), 2000u);
-  cluster.set({.bytes = 20 * page});
+  cluster.set({.bytes = 50 * page});
   EXPECT_EQ(cluster.rename(0, "moved", "tree/moved"), success);
-  EXPECT_EQ(pages_taken(cluster), 0u);
+  EXPECT_EQ(pages_taken(cluster), 34u);
   const Descriptor file = cluster.open(0, "tree/moved");
-  EXPECT_EQ(error_of(cluster.run(0, kernel.fallocate(file, 0, page, FALLOC_FL_KEEP_SIZE))),
+  EXPECT_EQ(error_of(cluster.run(0, kernel.fallocate(file, 0, 18 * page, FALLOC_FL_KEEP_SIZE))),
             Errc::not_supported);
 }
 
@@ -85,8 +87,11 @@ TEST(QuotaSpace, ALargeTailIsFreeWhenTheTruncationReturns) {
   QuotaCluster cluster({});
   const Descriptor file = cluster.open(0, "outside");
   cluster.must(0, cluster.kernel(0).fallocate(file, 0, 1000 * page, 0));
-  cluster.must(0, cluster.kernel(0).ftruncate(file, page));
-  EXPECT_EQ(pages_taken(cluster), 1u);
+  cluster.must(0, cluster.kernel(0).pwrite(file, 16 * page, losing::filled(page, 'w')));
+  cluster.must(0, cluster.kernel(0).fsync(file));
+  EXPECT_EQ(pages_taken(cluster), 1000u);
+  cluster.must(0, cluster.kernel(0).ftruncate(file, 17 * page));
+  EXPECT_EQ(pages_taken(cluster), 17u);
 }
 
 Task<Status> grow_and_cut(Kernel* kernel, Descriptor file) {

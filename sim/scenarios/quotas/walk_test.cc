@@ -91,7 +91,8 @@ class WalkModel {
 std::string first_wrong_walk(StoreKind store, Fault fault) {
   std::string wrong;
   plant(fault);
-  for (std::uint64_t seed = 1; seed <= 30 && wrong.empty(); ++seed) {
+  const std::uint64_t seeds = fault == Fault::none ? 30 : 200;
+  for (std::uint64_t seed = 1; seed <= seeds && wrong.empty(); ++seed) {
     wrong = WalkModel(store, seed).run();
     if (!wrong.empty()) absl::StrAppend(&wrong, ", with seed ", seed);
   }

@@ -218,8 +218,14 @@ void ClerkCore::cancel(TimePoint now, LockName name, WaiterId waiter, Effects& o
                          [waiter](const Entry::Waiter& one) { return one.id == waiter; });
   if (at == entry->waiters.end()) return;
   out.push_back(to_waiter(Kind::refused, *entry, *at));
+  const Mode wanted = at->mode;
   entry->waiters.erase(at);
-  if (entry->asked != Mode::none && entry->waiters.empty() && entry->prefetch == PrefetchId::none) {
+  // Readers that remain must not wait for an exclusive request that nobody needs any more.
+  const auto needs_it = [wanted](const Entry::Waiter& one) {
+    return lock::covers(one.mode, wanted);
+  };
+  if (entry->asked != Mode::none && std::ranges::none_of(entry->waiters, needs_it) &&
+      entry->prefetch == PrefetchId::none) {
     out.push_back(release_of(name, entry->sequence, Mode::none));
     answered(*entry, false, out);
   }
