@@ -58,6 +58,7 @@ class MemoryTest : public ServiceTest {
 
   static constexpr lock::Epoch epoch{1};
   sim::Simulation simulation_{1};
+  sim::SimNetwork network_{simulation_, {}};
   sim::Node& node_ = simulation_.add_node("lockd");
   TrustingTransport transport_;
   lockd::Groups groups_{node_.world(), transport_, 60s, [](LeaseNumber, const std::string&) {}};

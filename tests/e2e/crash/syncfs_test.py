@@ -54,11 +54,12 @@ class Syncfs(harness.Case):
         super().setUp()
         self.store = self.world.mkfs("store", "--lease", harness.short_lease(2))
 
-    def survives(self, sync, target, *options):
+    def survives(self, sync, target, *options, owner=0):
         """Data, sizes, times, names and mapped pages, when the daemon is killed after sync()."""
         mount = self.world.mount(target, "m", *options)
         os.mkdir(mount / "new")
         (mount / "mapped").write_bytes(bytes(8192))
+        os.chown(mount / "mapped", owner, owner)
         self.hands().do(store_into_mapping, mount / "mapped")
         for name, content in CONTENTS.items():
             (mount / "new" / name).write_bytes(content)
@@ -106,7 +107,7 @@ class Syncfs(harness.Case):
             program = self.open(PLUMERIA, os.O_RDONLY)  # Its directory may be closed to others.
             run(f"/proc/self/fd/{program}", "sync", "renamed", cwd=mount.path, pass_fds=[program],
                 user=harness.NOBODY, group=harness.NOBODY)
-        self.survives(sync, self.store, "-o", "nosyncfs")
+        self.survives(sync, self.store, "-o", "nosyncfs", owner=harness.NOBODY)
 
     def test_what_the_command_refuses(self):
         mount = self.world.mount(self.store, "m")
