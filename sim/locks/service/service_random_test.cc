@@ -201,7 +201,8 @@ using PlantedFaultDeathTest = ServiceTest;
 
 void run_planted(Fault fault, std::uint64_t stride = 1) {
   plant(fault);
-  for (std::uint64_t seed = 1; seed <= 200; ++seed) random_run(seed * stride, 30);
+  // The first run that finds the fault ends the process. Few runs find a missing fence.
+  for (std::uint64_t seed = 1; seed <= 2000; ++seed) random_run(seed * stride, 30);
 }
 
 TEST_F(PlantedFaultDeathTest, GrantingBeforeEverybodyHasReportedIsFound) {
