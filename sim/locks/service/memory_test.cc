@@ -60,8 +60,9 @@ class MemoryTest : public ServiceTest {
   sim::Simulation simulation_{1};
   sim::SimNetwork network_{simulation_, {}};
   sim::Node& node_ = simulation_.add_node("lockd");
-  TrustingTransport transport_;
-  lockd::Groups groups_{node_.world(), transport_, 60s, [](LeaseNumber, const std::string&) {}};
+  sim::SimTransport transport_{network_, node_};
+  TrustingTransport trusting_;
+  lockd::Groups groups_{node_.world(), trusting_, 60s, [](LeaseNumber, const std::string&) {}};
 };
 
 TEST_F(MemoryTest, ALockOfOneHolderIsSmall) {
