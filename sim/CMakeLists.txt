@@ -17,9 +17,9 @@ add_subdirectory(transcripts/fuse)
 
 # The disk on a pool (src/disk/object), on the simulated pool.
 add_unit_tests(object_disk
-  SOURCES pool/data_pool_test.cc pool/fence_test.cc pool/index_test.cc pool/lifetime_test.cc
-    pool/pool_contract_test.cc pool/sequence_test.cc pool/snapshots_test.cc pool/space_test.cc
-    world/tell_run.cc
+  SOURCES pool/data_pool_test.cc pool/fence_test.cc pool/fragments_test.cc pool/index_test.cc
+    pool/lifetime_test.cc pool/pool_contract_test.cc pool/sequence_test.cc pool/snapshots_test.cc
+    pool/space_test.cc world/tell_run.cc
   LINKS sim)
 
 if(NOT PLUMERIA_VARIANT)

@@ -138,6 +138,11 @@ Status StoredObject::check(const ObjectChange& change, bool pool_is_full) const 
     const bool is_equal = found == head_->keys.end() ? value.empty() : found->second == value;
     if (!is_equal) return fail(Errc::mismatch);
   }
+  for (const auto& [offset, data] : change.expected_bytes) {
+    Bytes found = head_ ? head_->read({.data = disk::Extent{offset, data.size()}}).data : Bytes();
+    found.resize(data.size());
+    if (!std::ranges::equal(found, data.view())) return fail(Errc::mismatch);
+  }
   bool exists = head_.has_value(), grows = false;
   for (const ObjectChange::Step& step : change.steps) {
     if (!exists && is_one_of<ObjectChange::RemoveKeys, ObjectChange::Remove>(step)) {

@@ -76,6 +76,18 @@ TEST_F(Objects, FailedConditionChangesNothing) {
   EXPECT_EQ(text(), "y");
 }
 
+TEST_F(Objects, ExpectedBytesAreZerosBeyondTheEnd) {
+  const auto write_if = [&](std::string expected, std::string text) {
+    return change({.steps = {writing(1, text)}, .expected_bytes = {writing(1, expected)}});
+  };
+  EXPECT_EQ(error_of(write_if("a", "x")), Errc::mismatch);
+  must(write_if(std::string(2, '\0'), "ab"));
+  EXPECT_EQ(error_of(write_if("ac", "x")), Errc::mismatch);
+  EXPECT_EQ(error_of(write_if("abc", "x")), Errc::mismatch);
+  must(write_if(std::string("ab\0", 3), "xyz"));
+  EXPECT_EQ(text(), std::string("\0xyz", 4));
+}
+
 TEST_F(Objects, OnlyTheStepsThatSaySoCreateOrExtend) {
   must(change({.steps = {Change::Zero{{0, 10}}}}));
   must(change({.steps = {Change::Truncate{10}}}));

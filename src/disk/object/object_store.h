@@ -15,7 +15,7 @@
 // Threads     Every call comes from the executor's thread, and its task completes there.
 // Errors      Errc::no_entry   the object does not exist, where the request needs it
 //             Errc::exist      it exists, although Existence::absent was required
-//             Errc::mismatch   a key does not have the expected value
+//             Errc::mismatch   a key or a range of bytes does not have the expected value
 //             Errc::fenced     this instance is blocklisted; that refuses reads too
 //             Errc::no_space   the pool is full or over its quota
 //             Errc::stale      the object has been changed with a higher snapshot sequence
@@ -131,6 +131,8 @@ struct ObjectChange {
   Existence existence = Existence::any;
   ObjectKeys expected;  // A key that is absent equals an empty value. Requires Existence::present.
   std::vector<Step> steps;
+  // Bytes that the object must hold before the steps. Those beyond its end count as zeros.
+  std::vector<Write> expected_bytes;
   SnapshotContext context;
   bool checks_context = false;  // whether to fail with Errc::stale; otherwise the OSD goes on
   bool even_if_full = false;    // Otherwise only a change that needs no space works on a full pool.

@@ -5,6 +5,8 @@
 
 #include "base/coro/run_all.h"
 #include "base/number.h"
+#include "base/testing/rare.h"
+#include "disk/object/fragments.h"
 #include "format/layout.h"
 
 namespace plumeria::disk::object {
@@ -26,8 +28,10 @@ SegmentWriter::SegmentWriter(Executor& executor, BoundWriter& writer,
       writer_(writer),
       discard_progress_(discard_progress),
       reader_(executor, writer.instance()),
-      joiner_(executor, [this](ObjectId object,
-                               ObjectChange change) { return send(object, std::move(change)); }),
+      joiner_(executor,
+              [this](ObjectId object, ObjectChange change) {
+                return send_joined(object, std::move(change));
+              }),
       activity_ended_(executor) {}
 
 Task<Status> SegmentWriter::write(Address to, SharedBytes data, Durability durability) {
@@ -49,6 +53,27 @@ Task<Status> SegmentWriter::write(Address to, SharedBytes data, Durability durab
   const Status done = co_await writing;
   end_activity(to.segment, &Activity::writes);
   co_return done;
+}
+
+// Only file data are merged: the format decides how small the writes of logs and metadata are.
+Task<Status> SegmentWriter::send_joined(ObjectId object, ObjectChange change) {
+  if (format::holds_file_data(raw(object.segment)) && is_fragmented(change)) {
+    return send_fragmented(object, std::move(change));
+  }
+  return send(object, std::move(change));
+}
+
+// Such changes go one at a time, so that they cannot fill the queue of an OSD ahead of other writes.
+Task<Status> SegmentWriter::send_fragmented(ObjectId object, ObjectChange change) {
+  const Mutex::Guard turn = co_await fragmented_turn_.lock();
+  Result<ObjectChange> merged =
+      co_await merge_fragments(writer_.instance(), object.full_name(), change);
+  if (merged && !merged->expected_bytes.empty()) {
+    const Status done = co_await send(object, std::move(*merged));
+    if (done) co_return done;
+    rarely<"pool: a merged write fails, and its fragments are sent as they are">();
+  }
+  co_return co_await send(object, std::move(change));
 }
 
 // Applies a change that creates `object` if necessary. Either the change asserts that the object

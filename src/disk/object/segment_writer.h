@@ -46,6 +46,8 @@ class SegmentWriter {
     std::uint64_t first = 0, end = 0;
   };
 
+  Task<Status> send_joined(ObjectId object, ObjectChange change);
+  Task<Status> send_fragmented(ObjectId object, ObjectChange change);
   Task<Status> send(ObjectId object, ObjectChange change);
   void remember(ObjectId object);
   bool probably_exists(ObjectId object) const;
@@ -64,6 +66,7 @@ class SegmentWriter {
   std::uint64_t& discard_progress_;
   const SegmentReader reader_;
   WriteJoiner joiner_;
+  Mutex fragmented_turn_{executor_};
   // Objects that existed when they were last written. Another lease may have removed them since,
   // so this only decides what is tried first.
   absl::flat_hash_set<ObjectId> written_;

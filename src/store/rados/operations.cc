@@ -82,6 +82,9 @@ librados::ObjectWriteOperation operation_for(const ObjectChange& change, LentBuf
     }
     operation.omap_cmp(comparisons, nullptr);
   }
+  for (const ObjectChange::Write& range : change.expected_bytes) {
+    operation.cmpext(range.offset, buffers.lend(range.data), nullptr);
+  }
   librados::bufferlist gathered;
   for (const ObjectChange::Step& step : change.steps) {
     const auto* const next = &step == &change.steps.back() ? nullptr : &step + 1;

@@ -1,0 +1,61 @@
+// Many writes of a few bytes reach a pool as few, and never change the bytes between them.
+#include <random>
+
+#include "base/coro/run_all.h"
+#include "sim/pool/test_pool.h"
+
+namespace plumeria::sim {
+namespace {
+
+constexpr std::size_t length = 16 << 10;
+
+Task<Status> write_all(Process* process, std::vector<std::pair<std::uint64_t, Bytes>> pieces) {
+  std::vector<Task<Status>> writes;
+  for (const auto& [offset, bytes] : pieces) {
+    writes.push_back(process->disk->write({file, offset}, SharedBytes::copy_of(bytes),
+                                          process->lease, disk::Durability::retain));
+  }
+  co_return co_await run_all(process->node.world().executor, std::move(writes));
+}
+
+TEST(PoolFragments, SeparateBytesOfOneBlockBecomeOneWrite) {
+  PoolWithStore store;
+  Process& process = store.add_process();
+  Bytes expected(length, std::byte{1});
+  ASSERT_TRUE(process.run(write_all(&process, {{0, expected}})));
+  std::vector<std::pair<std::uint64_t, Bytes>> pieces;
+  for (std::size_t at = 0; at < length; at += 2) {
+    pieces.emplace_back(at, Bytes(1, expected[at] = std::byte{2}));
+  }
+  std::size_t steps = 0;
+  store.pool.on_change([&steps](const AppliedChange& change) { steps += change.steps.size(); });
+  ASSERT_TRUE(process.run(write_all(&process, pieces)));
+  EXPECT_LE(steps, pieces.size() / 100);
+  EXPECT_EQ(process.run(process.disk->read({file, 0}, length)).value(), expected);
+}
+
+TEST(PoolFragments, TwoLeasesWriteBetweenEachOthersBytes) {
+  for (std::uint64_t seed = 1; seed <= 30; ++seed) {
+    PoolWithStore store(seed);
+    std::mt19937_64 random(seed);
+    Bytes expected(length);
+    std::vector<std::pair<std::uint64_t, Bytes>> pieces[3];  // Nobody writes the third.
+    for (std::size_t at = 0, size; at < length; at += size) {
+      size = std::min<std::size_t>(length - at, random() % 500 == 0 ? 5000 : 1 + random() % 9);
+      const std::size_t owner = random() % 3;
+      const auto value = static_cast<std::byte>(owner == 2 ? 0 : 1 + random() % 255);
+      std::fill_n(&expected[at], size, value);
+      pieces[owner].emplace_back(at, Bytes(size, value));
+    }
+    Process &first = store.add_process(), &second = store.add_process();
+    std::optional<Status> first_ended;
+    first.start(write_all(&first, pieces[0]), first_ended);
+    ASSERT_TRUE(second.run(write_all(&second, pieces[1])));
+    while (!first_ended) second.run(sleep_for(second.node.world(), 10ms));
+    ASSERT_TRUE(*first_ended);
+    EXPECT_EQ(second.run(second.disk->read({file, 0}, length)).value(), expected) << seed;
+  }
+}
+
+}  // namespace
+}  // namespace plumeria::sim
