@@ -7,7 +7,7 @@
 namespace plumeria::sim {
 namespace {
 
-constexpr std::size_t length = 16 << 10;
+constexpr std::size_t file_size = 16 << 10;
 
 Task<Status> write_all(Process* process, std::vector<std::pair<std::uint64_t, Bytes>> pieces) {
   std::vector<Task<Status>> writes;
@@ -21,27 +21,27 @@ Task<Status> write_all(Process* process, std::vector<std::pair<std::uint64_t, By
 TEST(PoolFragments, SeparateBytesOfOneBlockBecomeOneWrite) {
   PoolWithStore store;
   Process& process = store.add_process();
-  Bytes expected(length, std::byte{1});
+  Bytes expected(file_size, std::byte{1});
   ASSERT_TRUE(process.run(write_all(&process, {{0, expected}})));
   std::vector<std::pair<std::uint64_t, Bytes>> pieces;
-  for (std::size_t at = 0; at < length; at += 2) {
+  for (std::size_t at = 0; at < file_size; at += 2) {
     pieces.emplace_back(at, Bytes(1, expected[at] = std::byte{2}));
   }
   std::size_t steps = 0;
   store.pool.on_change([&steps](const AppliedChange& change) { steps += change.steps.size(); });
   ASSERT_TRUE(process.run(write_all(&process, pieces)));
   EXPECT_LE(steps, pieces.size() / 100);
-  EXPECT_EQ(process.run(process.disk->read({file, 0}, length)).value(), expected);
+  EXPECT_EQ(process.run(process.disk->read({file, 0}, file_size)).value(), expected);
 }
 
 TEST(PoolFragments, TwoLeasesWriteBetweenEachOthersBytes) {
   for (std::uint64_t seed = 1; seed <= 30; ++seed) {
     PoolWithStore store(seed);
     std::mt19937_64 random(seed);
-    Bytes expected(length);
+    Bytes expected(file_size);
     std::vector<std::pair<std::uint64_t, Bytes>> pieces[3];  // Nobody writes the third.
-    for (std::size_t at = 0, size; at < length; at += size) {
-      size = std::min<std::size_t>(length - at, random() % 500 == 0 ? 5000 : 1 + random() % 9);
+    for (std::size_t at = 0, size; at < file_size; at += size) {
+      size = std::min<std::size_t>(file_size - at, random() % 500 == 0 ? 5000 : 1 + random() % 9);
       const std::size_t owner = random() % 3;
       const auto value = static_cast<std::byte>(owner == 2 ? 0 : 1 + random() % 255);
       std::fill_n(&expected[at], size, value);
@@ -53,7 +53,7 @@ TEST(PoolFragments, TwoLeasesWriteBetweenEachOthersBytes) {
     ASSERT_TRUE(second.run(write_all(&second, pieces[1])));
     while (!first_ended) second.run(sleep_for(second.node.world(), 10ms));
     ASSERT_TRUE(*first_ended);
-    EXPECT_EQ(second.run(second.disk->read({file, 0}, length)).value(), expected) << seed;
+    EXPECT_EQ(second.run(second.disk->read({file, 0}, file_size)).value(), expected) << seed;
   }
 }
 
