@@ -80,9 +80,11 @@ class QuotaSpace(harness.Case):
     seconds = 1200 if harness.LONG else 200
 
     def space(self):
-        """Without the two logs, which are in every store."""
-        taken = run("du", "-s", "--block-size=1", self.store, check=False).stdout
-        return int(taken.split()[0]) - 2 * 4 * MIB
+        """Without the logs, which are the segments from 2^32 on. There can be more logs than
+        mounts, because a mount may join before its dead predecessor's log has been replayed."""
+        taken = run("du", "-s", "--block-size=1", "--exclude=00000001????????", self.store,
+                    check=False).stdout
+        return int(taken.split()[0])
 
     def test_random_calls_and_crashes(self):
         self.store = self.world.mkfs("store", "--log-size", "4M")
