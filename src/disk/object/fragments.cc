@@ -39,8 +39,8 @@ std::map<std::uint64_t, Cluster> clusters_of(const ObjectChange& change) {
   return clusters;
 }
 
-// Applies all writes of `change` to `bytes`, which lie at `offset` of the object. A write of another
-// cluster, or a large one, may reach into them too.
+// Applies all writes of `change` to `bytes`, which lie at `offset` of the object. A write of
+// another cluster, or a large one, may reach into them too.
 void overlay(const ObjectChange& change, std::uint64_t offset, MutableByteView bytes) {
   for (const ObjectChange::Step& step : change.steps) {
     const auto* write = std::get_if<ObjectChange::Write>(&step);

@@ -63,7 +63,7 @@ Task<Status> SegmentWriter::send_joined(ObjectId object, ObjectChange change) {
   return send(object, std::move(change));
 }
 
-// Such changes go one at a time, so that they cannot fill the queue of an OSD ahead of other writes.
+// Such changes go one at a time, so that they cannot fill an OSD's queue ahead of other writes.
 Task<Status> SegmentWriter::send_fragmented(ObjectId object, ObjectChange change) {
   const Mutex::Guard turn = co_await fragmented_turn_.lock();
   Result<ObjectChange> merged =

@@ -445,8 +445,8 @@ Error CephClient::lacks_capability(const std::string& action) const {
 Error CephClient::osd_error(int code, const disk::ObjectName& object) {
   if (is_refusal(code)) return lacks_capability("read and write the store's objects");
   const std::string place = absl::StrCat(url_.text(), ", object ", object.name);
-  // A failed comparison of bytes gives -4095 less the offset of the first difference (librados.h,
-  // rados_write_op_cmpext()).
+  // A failed comparison of bytes gives -4095 less the offset of the first difference (see
+  // rados_write_op_cmpext() of librados).
   if (code <= -4095) return {Errc::mismatch, place};
   const std::string its_pool =
       is_data_pool(object.pool) ? "the data pool " + data_pool_.name : "the pool";
