@@ -23,6 +23,7 @@ Environment:
   PLUMERIA_BUSY        The number of processes that spin beside the tests.
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
 """
+import collections
 import contextlib
 import ctypes
 import json
@@ -168,10 +169,18 @@ def seeded():
     return random.Random(seed)
 
 
+recent_ports = collections.deque(maxlen=64)
+
+
 def free_port():
-    with socket.socket() as probe:
-        probe.bind((LOOPBACK, 0))
-        return probe.getsockname()[1]
+    """It is none of the last ones, at which their callers may not be listening yet."""
+    while True:
+        with socket.socket() as probe:
+            probe.bind((LOOPBACK, 0))
+            port = probe.getsockname()[1]
+        if port not in recent_ports:
+            recent_ports.append(port)
+            return port
 
 
 def listen_at(address):

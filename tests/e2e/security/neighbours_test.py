@@ -207,10 +207,10 @@ class Neighbours(harness.Case):
             return web.metrics(self.metrics)["slow_steps_total"] > 0
 
         def ask():
-            file = greed.new_file("f")
+            """On a pool only locks reach the server, so each call must need one."""
             while True:
-                os.pwrite(file, b"x", 0)
-                os.fsync(file)
+                os.close(greed.new_file("f"))
+                os.unlink(self.b / "greedy/f")
 
         self.start_greedy(ask)
         self.eventually(stop_once, 60, "a slow step is counted")
