@@ -2,7 +2,7 @@ cmake_minimum_required(VERSION 3.25)
 project(plumeria VERSION 1.1.0 LANGUAGES CXX)
 math(EXPR version_number
   "${PROJECT_VERSION_MAJOR} << 24 | ${PROJECT_VERSION_MINOR} << 16 | ${PROJECT_VERSION_PATCH}")
-set(version_definition PLUMERIA_VERSION_NUMBER=${version_number})  # for src/base/version.cc
+set(version_definition PLUMERIA_VERSION_NUMBER=${version_number})  # for src/runtime/base/version.cc
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)

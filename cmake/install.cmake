@@ -2,7 +2,7 @@
 install(TARGETS plumeria plumeria-lock)
 install(FILES include/plumeria/lock.h include/plumeria/lock.hpp
   DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/plumeria)
-install(FILES ${CMAKE_BINARY_DIR}/src/library/plumeria-lock.pc
+install(FILES ${CMAKE_BINARY_DIR}/src/lock_service/library/plumeria-lock.pc
   DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 install(FILES examples/lock.c examples/lock.cc DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 file(GLOB manual_pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/man/*.3)

@@ -15,7 +15,7 @@ add_subdirectory(election)
 add_subdirectory(locks)
 add_subdirectory(transcripts/fuse)
 
-# The disk on a pool (src/disk/object), on the simulated pool.
+# The disk on a pool (src/virtual_disk/disk/object), on the simulated pool.
 add_unit_tests(object_disk
   SOURCES pool/data_pool_test.cc pool/fence_test.cc pool/fragments_test.cc pool/index_test.cc
     pool/lifetime_test.cc pool/pool_contract_test.cc pool/sequence_test.cc pool/snapshots_test.cc
@@ -45,16 +45,16 @@ add_layer(sim_cluster
     workloads/workload.cc
   LINKS sim fsck clerk fs fuse_policy lockd mount net object_disk recovery serve wal)
 
-# Send, receive and rollback (src/backup), between simulated stores of both kinds.
+# Send, receive and rollback (src/file_system/backup), between simulated stores of both kinds.
 add_unit_tests(backup
-  SOURCES ../src/backup/stream_test.cc backup/missing_data_test.cc backup/receive_test.cc
+  SOURCES ../src/file_system/backup/stream_test.cc backup/missing_data_test.cc backup/receive_test.cc
     backup/rollback_test.cc world/tell_run.cc
   LINKS sim_cluster)
 
-# The directory .snapshots (src/snapdir).
+# The directory .snapshots (src/node/snapdir).
 add_unit_tests(snapdir
-  SOURCES ../src/snapdir/open_snapshots_test.cc ../src/snapdir/snapshot_names_test.cc
-    ../src/snapdir/snapshot_tree_test.cc scenarios/stores/snapshot_directory_test.cc
+  SOURCES ../src/node/snapdir/open_snapshots_test.cc ../src/node/snapdir/snapshot_names_test.cc
+    ../src/node/snapdir/snapshot_tree_test.cc scenarios/stores/snapshot_directory_test.cc
     world/tell_run.cc
   LINKS sim_cluster)
 

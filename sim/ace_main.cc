@@ -16,7 +16,7 @@
 #include <string>
 #include <vector>
 
-#include "base/log/log.h"
+#include "runtime/base/log/log.h"
 #include "sim/workloads/ace_run.h"
 #include "sim/world/which_run.h"
 #include "sim/world/world.h"

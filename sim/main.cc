@@ -31,9 +31,9 @@
 #include <string>
 #include <vector>
 
-#include "base/log/log.h"
-#include "base/testing/fault.h"
-#include "base/testing/rare.h"
+#include "runtime/base/log/log.h"
+#include "runtime/base/testing/fault.h"
+#include "runtime/base/testing/rare.h"
 #include "sim/cluster/runs/damage_run.h"
 #include "sim/cluster/runs/run.h"
 #include "sim/mixed/mixed_run.h"

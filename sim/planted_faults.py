@@ -48,7 +48,7 @@ PLANTED = {
     "transfer_base_not_checked": (["--workload", "files", "--fault", "none"], 2),
     "transfer_not_adopted_at_read": (["--workload", "files", "--fault", "crash"], 2),
     # images_fence_not_checked needs a late duplicate: see
-    # src/lockd/table/lock_table_images_test.cc.
+    # src/lock_service/lockd/table/lock_table_images_test.cc.
     "images_outlast_grant": (["--workload", "names", "--fault", "crash"], 2),
     # The other faults of ranges need a crash at a given moment: see
     # sim/scenarios/sharing/ranges_test.cc.

@@ -31,7 +31,7 @@
 #include <string>
 #include <vector>
 
-#include "base/log/log.h"
+#include "runtime/base/log/log.h"
 #include "sim/scale/workloads.h"
 
 namespace plumeria::sim::scale {

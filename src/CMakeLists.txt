@@ -1,8 +1,13 @@
-# Levels from the bottom up; a directory links lower levels only.
-foreach(layer base json format net lock stats disk os store diskd lockd clerk wal recovery cache
-    fsck fs mount serve backup snapdir admin library fuse access csi observe daemon cli)
-  add_subdirectory(${layer})
-endforeach()
+# The groups from the bottom up. A group links only itself and those before it (ARCHITECTURE.md,
+# "The map").
+add_subdirectory(runtime)
+add_subdirectory(schema)
+add_subdirectory(virtual_disk)
+add_subdirectory(lock_service)
+add_subdirectory(file_system)
+add_subdirectory(node)
+add_subdirectory(programs)
+
 # Requests of a file system do not pass through these, or wait there for a disk or the network.
 optimize_less(access admin backup bench cli daemon daemonize dns_sd fsck http json object_disk
   observe rados_store recovery serve shell snapdir store)

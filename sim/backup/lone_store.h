@@ -8,15 +8,15 @@
 #include <optional>
 #include <string>
 
-#include "backup/receive.h"
-#include "backup/rollback.h"
-#include "backup/send.h"
-#include "disk/object/object_disk.h"
-#include "fsck/scan/check.h"
-#include "fsck/scan/superblocks.h"
-#include "net/loopback.h"
+#include "file_system/backup/receive.h"
+#include "file_system/backup/rollback.h"
+#include "file_system/backup/send.h"
+#include "file_system/fsck/scan/check.h"
+#include "file_system/fsck/scan/superblocks.h"
+#include "runtime/net/loopback.h"
 #include "sim/cluster/cluster.h"
 #include "sim/workloads/tree_run.h"
+#include "virtual_disk/disk/object/object_disk.h"
 
 namespace plumeria::sim {
 

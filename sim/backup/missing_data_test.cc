@@ -1,12 +1,12 @@
 // A store loses an object or a whole segment: fsck names the file, and no send passes for good.
 #include <absl/strings/str_join.h>
 
-#include "disk/object/object_id.h"
-#include "format/alloc_group.h"
-#include "format/inode.h"
-#include "fsck/repair/repair.h"
+#include "file_system/fsck/repair/repair.h"
+#include "schema/format/alloc_group.h"
+#include "schema/format/inode.h"
 #include "sim/backup/test_stores.h"
 #include "sim/cluster/backends/pool_backend.h"
+#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::sim::backup_test {
 namespace {

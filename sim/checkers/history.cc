@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "base/bytes.h"
-#include "base/checksum.h"
+#include "runtime/base/bytes.h"
+#include "runtime/base/checksum.h"
 
 namespace plumeria::sim {
 namespace {

@@ -24,7 +24,7 @@
 #include <string>
 #include <vector>
 
-#include "base/time.h"
+#include "runtime/base/time.h"
 #include "sim/checkers/order_search.h"
 
 namespace plumeria::sim {

@@ -5,13 +5,13 @@
 #include <algorithm>
 #include <utility>
 
-#include "fs/locks.h"
+#include "file_system/fs/locks.h"
 
 namespace plumeria::sim {
 namespace {
 
-// "fs::Rename::rename (src/fs/namespace/rename.cc:48)". A coroutine's own name stands before
-// its first parenthesis, too, behind a type.
+// "fs::Rename::rename (src/file_system/fs/namespace/rename.cc:48)". A coroutine's own
+// name stands before its first parenthesis, too, behind a type.
 std::string place(std::source_location by) {
   std::string_view name = by.function_name();
   name = name.substr(0, name.find('('));

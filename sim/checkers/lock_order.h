@@ -39,8 +39,8 @@
 #include <string>
 #include <vector>
 
-#include "base/coro/task_context.h"
-#include "clerk/clerk.h"
+#include "lock_service/clerk/clerk.h"
+#include "runtime/base/coro/task_context.h"
 
 namespace plumeria::sim {
 

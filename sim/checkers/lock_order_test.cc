@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "lock/name.h"
+#include "schema/lock/name.h"
 
 namespace plumeria::sim::lock_order_test {
 namespace {

@@ -28,9 +28,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/checksum.h"
-#include "base/time.h"
+#include "runtime/base/bytes.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/time.h"
 
 namespace plumeria::sim {
 

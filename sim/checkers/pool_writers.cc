@@ -6,7 +6,7 @@
 #include <charconv>
 #include <utility>
 
-#include "base/number.h"
+#include "runtime/base/number.h"
 
 namespace plumeria::sim {
 namespace {

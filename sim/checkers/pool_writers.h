@@ -15,7 +15,7 @@
 #include <map>
 #include <string>
 
-#include "lock/view.h"
+#include "schema/lock/view.h"
 #include "sim/world/objects.h"
 
 namespace plumeria::sim {

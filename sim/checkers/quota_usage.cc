@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <set>
 
-#include "format/xattrs.h"
+#include "schema/format/xattrs.h"
 #include "sim/workloads/posix.h"
 
 namespace plumeria::sim {

@@ -5,9 +5,9 @@
 
 #include <algorithm>
 
-#include "base/number.h"
-#include "format/xattrs.h"
-#include "fs/xattr/acl.h"
+#include "file_system/fs/xattr/acl.h"
+#include "runtime/base/number.h"
+#include "schema/format/xattrs.h"
 #include "sim/workloads/posix.h"
 
 namespace plumeria::sim {

@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "fs/operations.h"
+#include "file_system/fs/operations.h"
 
 namespace plumeria::sim {
 

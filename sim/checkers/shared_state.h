@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/bytes.h"
+#include "runtime/base/bytes.h"
 
 namespace plumeria::sim {
 

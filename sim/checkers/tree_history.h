@@ -15,8 +15,8 @@
 #include <string>
 #include <vector>
 
-#include "base/result.h"
-#include "base/time.h"
+#include "runtime/base/result.h"
+#include "runtime/base/time.h"
 #include "sim/checkers/order_search.h"
 
 namespace plumeria::sim {

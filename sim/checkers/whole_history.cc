@@ -7,7 +7,7 @@
 #include <set>
 #include <utility>
 
-#include "base/bytes.h"
+#include "runtime/base/bytes.h"
 #include "sim/checkers/history.h"
 #include "sim/checkers/shared_state.h"
 

@@ -2,10 +2,10 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "base/number.h"
-#include "fsck/scan/check.h"
-#include "lock/open_locks.h"
-#include "lock/view.h"
+#include "file_system/fsck/scan/check.h"
+#include "runtime/base/number.h"
+#include "schema/lock/open_locks.h"
+#include "schema/lock/view.h"
 #include "sim/checkers/lock_order.h"
 #include "sim/cluster/backends/pool_backend.h"
 

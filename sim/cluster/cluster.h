@@ -19,7 +19,7 @@
 #include <string>
 #include <vector>
 
-#include "mount/mount.h"
+#include "node/mount/mount.h"
 #include "sim/cluster/backends/backend.h"
 #include "sim/cluster/backends/disk_backend.h"
 #include "sim/cluster/cluster_options.h"

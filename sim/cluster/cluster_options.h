@@ -3,14 +3,14 @@
 
 #include <cstdint>
 
-#include "format/geometry.h"
-#include "mount/callers.h"
+#include "file_system/wal/log.h"
+#include "node/mount/callers.h"
+#include "schema/format/geometry.h"
 #include "sim/cluster/kernel/model.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"
 #include "sim/world/objects.h"
 #include "sim/world/world.h"
-#include "wal/log.h"
 
 namespace plumeria::sim {
 

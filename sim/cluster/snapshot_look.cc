@@ -2,15 +2,15 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "disk/snapshot_view.h"
-#include "format/superblock.h"
-#include "fsck/scan/check.h"
-#include "fsck/scan/superblocks.h"
-#include "mount/mount.h"
-#include "net/loopback.h"
-#include "serve/server.h"
+#include "file_system/fsck/scan/check.h"
+#include "file_system/fsck/scan/superblocks.h"
+#include "node/mount/mount.h"
+#include "node/serve/server.h"
+#include "runtime/net/loopback.h"
+#include "schema/format/superblock.h"
 #include "sim/cluster/kernel/model.h"
 #include "sim/workloads/tree_run.h"
+#include "virtual_disk/disk/snapshot_view.h"
 
 namespace plumeria::sim {
 namespace {

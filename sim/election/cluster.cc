@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/checksum.h"
-#include "clerk/servers/coordinator_list.h"
-#include "wal/log.h"
+#include "file_system/wal/log.h"
+#include "lock_service/clerk/servers/coordinator_list.h"
+#include "runtime/base/checksum.h"
 
 namespace plumeria::election_test {
 namespace {

@@ -11,9 +11,9 @@
 #include <string>
 #include <vector>
 
-#include "clerk/clerk.h"
-#include "serve/candidate.h"
-#include "serve/coordinator_finder.h"
+#include "lock_service/clerk/clerk.h"
+#include "node/serve/candidate.h"
+#include "node/serve/coordinator_finder.h"
 #include "sim/election/gated_disk.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"

@@ -2,7 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "serve/vacancy_watch.h"
+#include "node/serve/vacancy_watch.h"
 #include "sim/election/cluster.h"
 
 namespace plumeria::election_test {

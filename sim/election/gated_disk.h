@@ -7,11 +7,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/coro/async.h"
-#include "base/number.h"
-#include "disk/forwarding_disk.h"
-#include "format/layout.h"
-#include "lock/view.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/number.h"
+#include "schema/format/layout.h"
+#include "schema/lock/view.h"
+#include "virtual_disk/disk/forwarding_disk.h"
 
 namespace plumeria::election_test {
 

@@ -4,8 +4,8 @@
 #include <cstdio>
 #include <string_view>
 
-#include "base/log/log.h"
-#include "base/testing/fault.h"
+#include "runtime/base/log/log.h"
+#include "runtime/base/testing/fault.h"
 
 int main(int argc, char** argv) {
   using namespace plumeria;

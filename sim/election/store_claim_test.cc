@@ -1,11 +1,11 @@
 // Rule 13 of docs/design/election.md, "Fourteen rules": fsck on a store that others can open too.
-#include "fsck/repair/store_claim.h"
+#include "file_system/fsck/repair/store_claim.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "fsck/repair/repair.h"
-#include "fsck/scan/test_store.h"
+#include "file_system/fsck/repair/repair.h"
+#include "file_system/fsck/scan/test_store.h"
 #include "sim/election/cluster.h"
 
 namespace plumeria::election_test {

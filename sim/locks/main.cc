@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "base/testing/rare.h"
+#include "runtime/base/testing/rare.h"
 #include "sim/locks/flags.h"
 #include "sim/transcripts/transcript.h"
 

@@ -2,7 +2,7 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 
-#include "base/testing/rare.h"
+#include "runtime/base/testing/rare.h"
 #include "sim/backup/lone_store.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/snapshot_look.h"

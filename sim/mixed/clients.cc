@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "base/testing/rare.h"
+#include "runtime/base/testing/rare.h"
 
 namespace plumeria::sim::mixed {
 namespace {

@@ -1,13 +1,13 @@
 // The features of a mixed run that set how mounts work, and what happens to them.
 #include <optional>
 
-#include "disk/space.h"
-#include "format/alloc_group.h"
-#include "fsck/scan/check.h"
+#include "file_system/fsck/scan/check.h"
+#include "schema/format/alloc_group.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/runs/run.h"
 #include "sim/mixed/feature.h"
 #include "sim/workloads/posix.h"
+#include "virtual_disk/disk/space.h"
 
 namespace plumeria::sim::mixed {
 namespace {

@@ -16,8 +16,8 @@
 #include <string>
 #include <vector>
 
-#include "base/time.h"
-#include "lock/lease.h"
+#include "runtime/base/time.h"
+#include "schema/lock/lease.h"
 
 namespace plumeria::sim::mixed {
 

@@ -6,7 +6,7 @@
 
 #include <algorithm>
 
-#include "base/checksum.h"
+#include "runtime/base/checksum.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/mixed/feature.h"
 #include "sim/workloads/tree_run.h"

@@ -1,7 +1,7 @@
 // What is particular to a disk with a data pool. The other tests here also run some cases with one.
-#include "disk/keeps_index.h"
-#include "format/layout.h"
+#include "schema/format/layout.h"
 #include "sim/pool/test_pool.h"
+#include "virtual_disk/disk/keeps_index.h"
 
 namespace plumeria::sim {
 namespace {

@@ -1,7 +1,7 @@
 // Many writes of a few bytes reach a pool as few, and never change the bytes between them.
 #include <random>
 
-#include "base/coro/run_all.h"
+#include "runtime/base/coro/run_all.h"
 #include "sim/pool/test_pool.h"
 
 namespace plumeria::sim {

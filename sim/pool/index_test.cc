@@ -1,5 +1,5 @@
 // The index of a disk on a pool names every object, and what it costs.
-#include "base/coro/run_all.h"
+#include "runtime/base/coro/run_all.h"
 #include "sim/pool/test_pool.h"
 
 namespace plumeria::sim {

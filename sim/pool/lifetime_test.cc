@@ -1,5 +1,5 @@
 // Making, opening and removing a disk on a pool, and damage to its object `control`.
-#include "base/checksum.h"
+#include "runtime/base/checksum.h"
 #include "sim/pool/test_pool.h"
 
 namespace plumeria::sim {

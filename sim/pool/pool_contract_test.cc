@@ -1,6 +1,6 @@
 // The contract of the virtual disk over the disk on a simulated pool.
-#include "disk/test_contract.h"
 #include "sim/pool/test_pool.h"
+#include "virtual_disk/disk/test_contract.h"
 
 namespace plumeria::sim {
 namespace {

@@ -1,7 +1,7 @@
 // A fence raises the snapshot sequence, which stops late changes where the blocklist does not.
-#include "disk/object/lease_records.h"
-#include "disk/object/snapshot_records.h"
 #include "sim/pool/test_pool.h"
+#include "virtual_disk/disk/object/lease_records.h"
+#include "virtual_disk/disk/object/snapshot_records.h"
 
 namespace plumeria::sim::sequence_test {
 namespace {

@@ -1,7 +1,7 @@
 // A disk on a pool that is full, and the figures that it reports.
-#include "disk/object/usage_cache.h"
-#include "format/layout.h"
+#include "schema/format/layout.h"
 #include "sim/pool/test_pool.h"
+#include "virtual_disk/disk/object/usage_cache.h"
 
 namespace plumeria::sim {
 namespace {

@@ -10,11 +10,11 @@
 #include <optional>
 #include <string>
 
-#include "base/number.h"
-#include "base/testing/fault.h"
-#include "disk/object/object_disk.h"
-#include "disk/object/object_id.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
 #include "sim/world/objects.h"
+#include "virtual_disk/disk/object/object_disk.h"
+#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::sim {
 

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <string>
 
-#include "base/time.h"
+#include "runtime/base/time.h"
 #include "sim/world/hardware.h"
 
 namespace plumeria::sim::scale {

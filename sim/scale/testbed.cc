@@ -6,7 +6,7 @@
 #include <limits>
 #include <utility>
 
-#include "base/testing/heap_size.h"
+#include "runtime/base/testing/heap_size.h"
 #include "sim/cluster/backends/pool_backend.h"
 
 namespace plumeria::sim::scale {

@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "lockd/server.h"
+#include "lock_service/lockd/server.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scale/application.h"
 #include "sim/scale/experiment.h"

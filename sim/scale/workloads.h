@@ -7,8 +7,8 @@
 
 #include <vector>
 
-#include "base/coro/task.h"
-#include "base/result.h"
+#include "runtime/base/coro/task.h"
+#include "runtime/base/result.h"
 #include "sim/scale/application.h"
 #include "sim/scale/experiment.h"
 

@@ -1,7 +1,7 @@
 // For tests that start calls which may never end.
 #pragma once
 
-#include "base/coro/task.h"
+#include "runtime/base/coro/task.h"
 
 namespace plumeria::sim {
 

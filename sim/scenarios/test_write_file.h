@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "base/check.h"
+#include "runtime/base/check.h"
 #include "sim/cluster/kernel/model.h"
 
 namespace plumeria::sim {

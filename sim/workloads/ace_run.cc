@@ -8,8 +8,8 @@
 #include <memory>
 #include <vector>
 
-#include "base/checksum.h"
-#include "base/number.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/number.h"
 #include "sim/checkers/reference.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"

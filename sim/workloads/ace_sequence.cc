@@ -6,7 +6,7 @@
 
 #include <map>
 
-#include "base/check.h"
+#include "runtime/base/check.h"
 
 namespace plumeria::sim::ace {
 namespace {

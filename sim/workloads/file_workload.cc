@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "base/number.h"
+#include "runtime/base/number.h"
 #include "sim/checkers/whole_history.h"
 #include "sim/workloads/workload.h"
 

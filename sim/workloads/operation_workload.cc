@@ -8,8 +8,8 @@
 
 #include <algorithm>
 
-#include "base/checksum.h"
-#include "base/number.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/number.h"
 #include "sim/checkers/tree_history.h"
 #include "sim/workloads/workload.h"
 

@@ -2,7 +2,7 @@
 // full, and beside them. The usage must never be above a limit, and must be exact in the end.
 #include <absl/strings/str_cat.h>
 
-#include "base/testing/rare.h"
+#include "runtime/base/testing/rare.h"
 #include "sim/checkers/quota_usage.h"
 #include "sim/workloads/posix.h"
 #include "sim/workloads/workload.h"

@@ -8,11 +8,11 @@
 #include <set>
 #include <vector>
 
-#include "base/checksum.h"
-#include "base/number.h"
-#include "base/testing/rare.h"
-#include "format/xattrs.h"
-#include "fs/xattr/acl.h"
+#include "file_system/fs/xattr/acl.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/rare.h"
+#include "schema/format/xattrs.h"
 #include "sim/checkers/reference.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/workloads/posix.h"

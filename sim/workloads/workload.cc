@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "base/checksum.h"
+#include "runtime/base/checksum.h"
 #include "sim/checkers/size_history.h"
 
 namespace plumeria::sim {

@@ -1,6 +1,6 @@
 // The contract of the virtual disk over the simulated one.
-#include "disk/test_contract.h"
 #include "sim/world/disk.h"
+#include "virtual_disk/disk/test_contract.h"
 
 namespace plumeria::sim {
 namespace {

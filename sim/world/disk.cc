@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "base/number.h"
-#include "format/layout.h"
-#include "format/log_chunk.h"
+#include "runtime/base/number.h"
+#include "schema/format/layout.h"
+#include "schema/format/log_chunk.h"
 #include "sim/world/hardware.h"
 
 namespace plumeria::sim {

@@ -27,10 +27,10 @@
 #include <utility>
 #include <vector>
 
-#include "disk/disk.h"
 #include "sim/world/disk_image.h"
 #include "sim/world/store_history.h"
 #include "sim/world/world.h"
+#include "virtual_disk/disk/disk.h"
 
 namespace plumeria::sim {
 

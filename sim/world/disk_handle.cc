@@ -3,9 +3,9 @@
 
 #include <algorithm>
 
-#include "base/number.h"
-#include "base/testing/fault.h"
-#include "format/layout.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
+#include "schema/format/layout.h"
 #include "sim/world/disk.h"
 
 namespace plumeria::sim {

@@ -9,7 +9,7 @@
 #include <optional>
 #include <vector>
 
-#include "disk/disk.h"
+#include "virtual_disk/disk/disk.h"
 
 namespace plumeria::sim {
 

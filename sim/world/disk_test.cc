@@ -5,9 +5,9 @@
 
 #include <set>
 
-#include "base/number.h"
-#include "format/layout.h"
-#include "format/log_chunk.h"
+#include "runtime/base/number.h"
+#include "schema/format/layout.h"
+#include "schema/format/log_chunk.h"
 
 namespace plumeria::sim::disk_test {
 namespace {

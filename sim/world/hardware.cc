@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "lock/messages.h"
+#include "schema/lock/messages.h"
 
 namespace plumeria::sim {
 namespace {

@@ -16,9 +16,9 @@
 #include <map>
 #include <vector>
 
-#include "base/bytes.h"
-#include "base/time.h"
-#include "net/transport.h"
+#include "runtime/base/bytes.h"
+#include "runtime/base/time.h"
+#include "runtime/net/transport.h"
 #include "sim/world/world.h"
 
 namespace plumeria::sim {

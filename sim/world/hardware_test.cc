@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "lock/messages.h"
+#include "schema/lock/messages.h"
 
 namespace plumeria::sim::hardware_test {
 namespace {

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "base/checksum.h"
-#include "base/number.h"
-#include "lock/messages.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/number.h"
+#include "schema/lock/messages.h"
 #include "sim/world/hardware.h"
 
 namespace plumeria::sim {

@@ -24,7 +24,7 @@
 #include <utility>
 #include <vector>
 
-#include "net/transport.h"
+#include "runtime/net/transport.h"
 #include "sim/world/world.h"
 
 namespace plumeria::sim {

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/checksum.h"
+#include "runtime/base/checksum.h"
 #include "sim/world/hardware.h"
 
 namespace plumeria::sim {

@@ -27,9 +27,9 @@
 #include <utility>
 #include <vector>
 
-#include "disk/object/object_store.h"
 #include "sim/world/stored_object.h"
 #include "sim/world/world.h"
+#include "virtual_disk/disk/object/object_store.h"
 
 namespace plumeria::sim {
 

@@ -6,7 +6,7 @@
 #include <type_traits>
 #include <utility>
 
-#include "base/coro/run_all.h"
+#include "runtime/base/coro/run_all.h"
 #include "sim/world/hardware.h"
 #include "sim/world/objects.h"
 

@@ -5,8 +5,8 @@
 #include <cstdint>
 #include <vector>
 
-#include "base/time.h"
-#include "lock/store_history.h"
+#include "runtime/base/time.h"
+#include "schema/lock/store_history.h"
 
 namespace plumeria::sim {
 

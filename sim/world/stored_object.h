@@ -8,7 +8,7 @@
 #include <set>
 #include <vector>
 
-#include "disk/object/object_store.h"
+#include "virtual_disk/disk/object/object_store.h"
 
 namespace plumeria::sim {
 

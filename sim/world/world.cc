@@ -6,9 +6,9 @@
 #include <cstdio>
 #include <cstdlib>
 
-#include "base/checksum.h"
-#include "base/coro/task_context.h"
-#include "base/number.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/coro/task_context.h"
+#include "runtime/base/number.h"
 #include "sim/world/which_run.h"
 
 namespace plumeria::sim {

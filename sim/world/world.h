@@ -27,10 +27,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/coro/async.h"
-#include "base/coro/task.h"
-#include "base/time.h"
-#include "base/world.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/coro/task.h"
+#include "runtime/base/time.h"
+#include "runtime/base/world.h"
 
 namespace plumeria::sim {
 

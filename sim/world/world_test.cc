@@ -8,9 +8,9 @@
 #include <string>
 #include <vector>
 
-#include "base/check.h"
-#include "base/coro/async.h"
-#include "base/coro/task_context.h"
+#include "runtime/base/check.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/coro/task_context.h"
 #include "sim/world/which_run.h"
 
 namespace plumeria::sim::world_test {

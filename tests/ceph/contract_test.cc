@@ -1,6 +1,6 @@
 // The disk on real OSDs keeps the contract of disk/disk.h.
-#include "disk/test_contract.h"
 #include "tests/ceph/test_cluster.h"
+#include "virtual_disk/disk/test_contract.h"
 
 namespace plumeria::disk {
 namespace {

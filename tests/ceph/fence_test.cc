@@ -5,9 +5,9 @@
 // them, as the replay of a log would, and again when all of the victim's writes have ended. A
 // difference is a late write. In every other round the victim stands still from before the fence
 // until after the first reading, like a stopped process.
-#include "base/testing/fault.h"
-#include "disk/object/object_id.h"
+#include "runtime/base/testing/fault.h"
 #include "tests/ceph/test_cluster.h"
+#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::stores {
 namespace {

@@ -13,10 +13,10 @@
 #include <memory>
 #include <string>
 
-#include "base/coro/async.h"
-#include "disk/object/object_disk.h"
-#include "store/rados/ceph_client.h"
-#include "store/rados/rados_store.h"
+#include "runtime/base/coro/async.h"
+#include "virtual_disk/disk/object/object_disk.h"
+#include "virtual_disk/store/rados/ceph_client.h"
+#include "virtual_disk/store/rados/rados_store.h"
 
 namespace plumeria::stores {
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""All that src/csi/*.proto declares is the same in the descriptors that kubelet was built with."""
+"""All that csi/*.proto declares is the same in the descriptors that kubelet was built with."""
 import contextlib
 import pathlib
 import re

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""protocol.py SOCKET: makes calls of src/csi/*.proto. It needs Debian's Python, which has gRPC.
+"""protocol.py SOCKET: makes calls of csi/*.proto. It needs Debian's Python, which has gRPC.
 
 Each line of input is the JSON [METHOD, REQUEST], and is answered by [CODE, REPLY or MESSAGE].
 """
@@ -17,7 +17,7 @@ TREE = pathlib.Path(__file__).resolve().parents[2]
 def declared():
     """{package: FileDescriptorProto} of the driver's protocols, and of what they import."""
     compiled = subprocess.check_output(
-        ["protoc", f"-I{TREE}/src/csi", "--include_imports", "-o/dev/stdout", "csi.proto",
+        ["protoc", f"-I{TREE}/src/programs/csi", "--include_imports", "-o/dev/stdout", "csi.proto",
          "registration.proto"])
     return {one.package: one for one in descriptor_pb2.FileDescriptorSet.FromString(compiled).file}
 

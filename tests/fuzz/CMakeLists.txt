@@ -19,13 +19,17 @@ function(fuzz_object source out)
 endfunction()
 
 set(fuzz_objects)
-foreach(source base/bytes base/check base/checksum base/testing/no_fault base/log/log base/result disk/admission disk/wire
-    admin/lock_list admin/stats_json admin/status base/rights json/json observe/lock_listing
-    stats/activity stats/outage base/version
-    cli/output/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
-    os/net/frame format/block format/contents format/quota
-    format/directory format/inode format/log_chunk format/log_record format/alloc_group format/superblock
-    format/xattrs fs/xattr/acl store/directory/overflow_files backup/stream disk/snapshot_name)
+foreach(source file_system/backup/stream file_system/fs/xattr/acl programs/admin/lock_list
+    programs/admin/stats_json programs/admin/status programs/cli/output/lock_report
+    programs/observe/lock_listing runtime/base/bytes runtime/base/check runtime/base/checksum
+    runtime/base/log/log runtime/base/result runtime/base/rights runtime/base/testing/no_fault
+    runtime/base/version runtime/json/json runtime/os/net/frame schema/format/alloc_group
+    schema/format/block schema/format/contents schema/format/directory schema/format/inode
+    schema/format/log_chunk schema/format/log_record schema/format/quota schema/format/superblock
+    schema/format/xattrs schema/lock/file_locks schema/lock/messages schema/lock/program_name
+    schema/lock/range schema/lock/view schema/stats/activity schema/stats/outage
+    virtual_disk/disk/admission virtual_disk/disk/snapshot_name virtual_disk/disk/wire
+    virtual_disk/store/directory/overflow_files)
   fuzz_object(src/${source}.cc object)
   list(APPEND fuzz_objects ${object})
 endforeach()

@@ -2,14 +2,14 @@
 // Also extended attributes, and the access control lists in them.
 #include <algorithm>
 
-#include "format/block.h"
-#include "format/contents.h"
-#include "format/layout.h"
-#include "format/log_chunk.h"
-#include "format/superblock.h"
-#include "format/xattrs.h"
-#include "fs/xattr/acl.h"
+#include "file_system/fs/xattr/acl.h"
 #include "fuzz.h"
+#include "schema/format/block.h"
+#include "schema/format/contents.h"
+#include "schema/format/layout.h"
+#include "schema/format/log_chunk.h"
+#include "schema/format/superblock.h"
+#include "schema/format/xattrs.h"
 
 namespace plumeria::fuzz {
 

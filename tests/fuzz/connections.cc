@@ -2,7 +2,7 @@
 #include <algorithm>
 
 #include "fuzz.h"
-#include "os/net/frame.h"
+#include "runtime/os/net/frame.h"
 
 namespace plumeria::fuzz {
 

@@ -1,8 +1,8 @@
 // What mounts and disk servers send each other, and a store's lists of leases and overflow files.
-#include "disk/admission.h"
-#include "disk/wire.h"
 #include "fuzz.h"
-#include "store/directory/overflow_files.h"
+#include "virtual_disk/disk/admission.h"
+#include "virtual_disk/disk/wire.h"
+#include "virtual_disk/store/directory/overflow_files.h"
 
 namespace plumeria::fuzz {
 

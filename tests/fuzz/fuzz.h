@@ -8,9 +8,9 @@
 #include <cstddef>
 #include <cstdint>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/checksum.h"
+#include "runtime/base/bytes.h"
+#include "runtime/base/check.h"
+#include "runtime/base/checksum.h"
 
 namespace plumeria::fuzz {
 

@@ -1,11 +1,11 @@
 // The questions and answers of `locks` and `who`, on the channel for administration.
 #include <absl/strings/str_replace.h>
 
-#include "admin/questions.h"
-#include "cli/output/lock_report.h"
 #include "fuzz.h"
-#include "observe/lock_listing.h"
-#include "observe/test_inquiry.h"
+#include "programs/admin/questions.h"
+#include "programs/cli/output/lock_report.h"
+#include "programs/observe/lock_listing.h"
+#include "programs/observe/test_inquiry.h"
 
 namespace plumeria::fuzz {
 namespace {

@@ -1,8 +1,8 @@
 // What clerks and lock servers send each other, and what servers keep in registers.
 #include "fuzz.h"
-#include "lock/messages.h"
-#include "lock/server_end.h"
-#include "lock/view.h"
+#include "schema/lock/messages.h"
+#include "schema/lock/server_end.h"
+#include "schema/lock/view.h"
 
 namespace plumeria::fuzz {
 namespace {

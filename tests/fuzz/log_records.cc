@@ -1,8 +1,8 @@
 // The log: chunks, their records, and what a record does to a block.
-#include "format/layout.h"
-#include "format/log_chunk.h"
-#include "format/log_record.h"
 #include "fuzz.h"
+#include "schema/format/layout.h"
+#include "schema/format/log_chunk.h"
+#include "schema/format/log_record.h"
 
 namespace plumeria::fuzz {
 namespace {

@@ -1,7 +1,7 @@
 // The stream that `plumeria snapshot receive` reads.
 #include <algorithm>
 
-#include "backup/stream.h"
+#include "file_system/backup/stream.h"
 #include "fuzz.h"
 
 namespace plumeria::fuzz {

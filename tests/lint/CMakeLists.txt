@@ -16,4 +16,5 @@ add_program_test(NAME lint.tidy TIER full LABELS lint TIMEOUT 3600 COST 800
 # Whether this machine has a ccache or not: the rules that name the compiler themselves do without.
 add_program_test(NAME lint.without_ccache TIER full LABELS lint
   COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR}/bare
-    --build-generator Ninja --build-target tests/fuzz/src.base.check.cc.o --build-options -DCCACHE=OFF)
+    --build-generator Ninja --build-target tests/fuzz/src.runtime.base.check.cc.o
+    --build-options -DCCACHE=OFF)

@@ -3,8 +3,8 @@
 
     lint.py [--root DIR] [RULE...]       (default: all rules)
 
-levels     no include points upwards or sideways (ARCHITECTURE.md has the map), and the product
-           includes no helper of the tests
+levels     no include points to a later group, or to a directory of the same or a higher level
+           (ARCHITECTURE.md has the map), and the product includes no helper of the tests
 seams      no clock, randomness, sleep, thread, mutex, socket or file call outside os, store, fuse,
            csi; nor in fuse/cache/policy, which counts as a directory of its own
 contracts  a header that another directory includes opens with a comment
@@ -23,6 +23,18 @@ import sys
 
 import citations
 
+# The groups of src/ in their order, each with its directories. The product's code in one group
+# includes no later group. A unit test may, to run against a real server, for example.
+GROUPS = {
+    "runtime": ["base", "json", "net", "os"],
+    "schema": ["format", "lock", "stats"],
+    "virtual_disk": ["disk", "diskd", "store"],
+    "lock_service": ["clerk", "lockd", "library"],
+    "file_system": ["wal", "cache", "recovery", "fs", "fsck", "backup"],
+    "node": ["mount", "serve", "snapdir", "fuse"],
+    "programs": ["admin", "access", "observe", "csi", "daemon", "cli"],
+}
+GROUP_OF = {directory: group for group, directories in GROUPS.items() for directory in directories}
 # The levels of ARCHITECTURE.md. A directory includes only directories of lower levels, and itself.
 LEVELS = {
     "base": 0,
@@ -42,10 +54,11 @@ LEVELS = {
     "cli": 14,
     "tests": 15,
 }
-# The levels within src/fs, from the lowest on (fs/file_system.h). Other files are below them all.
+# The levels within fs, from the lowest on (fs/file_system.h). Other files are below them all.
 FS_LEVELS = ["quota/", "data/file/", "alloc/", "xattr/", "directory/", "orphans/", "data/blocks/",
              "data/ranges/", "data/commit/", "space/", "data/sharing/", "calls/", "namespace/",
              "file_system."]
+# From here on, paths in src/ are written without their group.
 # Parts of a directory that have a level of their own: what decides in the kernel layer, and what
 # puts the daemons into real processes.
 PARTS = {"policy": "fuse/cache/policy/", "shell": "daemon/shell/"}
@@ -143,13 +156,21 @@ def tree(root):
     return sorted(p for p in root.rglob("*") if p.is_file()
                   and not {"build", ".git"} & set(p.relative_to(root).parts))
 
+def without_group(name):
+    """wal/log.h for file_system/wal/log.h. A path that is not in its own group stays whole."""
+    group, _, rest = name.partition("/")
+    return rest if GROUP_OF.get(rest.split("/")[0]) == group else name
+
+def name_in_src(root, path):
+    return without_group(str(path.relative_to(root)).removeprefix("src/"))
+
 def directory_in_src(name):
     return next((part for part, at in PARTS.items() if name.startswith(at)), name.split("/")[0])
 
 def directory_of(root, path):
     parts = path.relative_to(root).parts
     if parts[0] == "src" and len(parts) > 2:
-        return directory_in_src("/".join(parts[1:]))
+        return directory_in_src(name_in_src(root, path))
     return parts[0] if parts[0] in ("sim", "tests") else None
 
 def code_lines(text):
@@ -192,34 +213,39 @@ def check_levels(root, files):
         if path.suffix not in SOURCE or directory is None:
             continue
         where = path.relative_to(root)
-        if directory not in LEVELS:
-            yield f"{where}:1: directory {directory} has no level in tests/lint/lint.py"
+        name = name_in_src(root, path)
+        is_product = where.parts[0] == "src" and not is_for_tests(path)
+        group = GROUP_OF.get(name.split("/")[0])
+        if directory not in LEVELS or (where.parts[0] == "src" and where.parts[1] != group):
+            yield f"{where}:1: the directory has no group and level in tests/lint/lint.py"
             continue
         for number, line in code_lines(path.read_text()):
             included = own_include(root, line)
             if included is None:
                 continue
-            if "/" not in included:
+            if "/" not in included or included.split("/")[0] in GROUP_OF:
                 if directory != "tests":
                     yield f"{where}:{number}: include by its path from src/"
                 continue
+            to_group, included = included.split("/")[0], without_group(included)
             if included in FUSE_VALUES and directory in ("policy", "sim"):
                 continue
             if included.startswith(WORLD) and is_for_tests(path):
                 continue
             to = directory_in_src(included)
-            if where.parts[0] == "src" and not is_for_tests(path) \
-                    and is_for_tests(pathlib.Path(included)):
+            if is_product and is_for_tests(pathlib.Path(included)):
                 yield f"{where}:{number}: the product includes {included}, which is for tests"
             elif to not in LEVELS:
                 yield f"{where}:{number}: includes unknown directory {to}"
             elif to != directory and LEVELS[to] >= LEVELS[directory]:
                 yield (f"{where}:{number}: {directory} (level {LEVELS[directory]}) includes "
                        f"{to} (level {LEVELS[to]})")
-            elif to == directory == "fs" and fs_level(included) > fs_level(str(where)):
+            elif is_product and list(GROUPS).index(to_group) > list(GROUPS).index(group):
+                yield f"{where}:{number}: the group {group} includes {to_group}, which comes later"
+            elif to == directory == "fs" and fs_level(included) > fs_level(name):
                 yield f"{where}:{number}: includes {included}, which is higher within fs"
             elif to in WORLDLY | PROGRAMS and included not in PORTS and \
-                    (directory not in WORLDLY | PROGRAMS or "/".join(where.parts[1:]) in PORTS):
+                    (directory not in WORLDLY | PROGRAMS or name in PORTS):
                 yield f"{where}:{number}: {directory} must not know the operating system"
 
 def check_seams(root, files):
@@ -231,7 +257,7 @@ def check_seams(root, files):
         if (is_test and directory in PROGRAMS) or path.is_relative_to(root / TRANSCRIPTS):
             continue
         rules = SEAMS if is_test else [*SEAMS, GENERATORS]
-        name = str(path.relative_to(root)).removeprefix("src/")
+        name = name_in_src(root, path)
         for number, line in code_lines(path.read_text()):
             header = re.match(r"\s*#\s*include\s*<([^>]+)>", line)
             if header and name.startswith(CONFINED.get(header[1], ())):

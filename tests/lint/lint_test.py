@@ -13,38 +13,45 @@ TREE = pathlib.Path(__file__).resolve().parents[2]
 PROGRAM = pathlib.Path(lint.__file__)
 # (rule, file, text): one breach each. What is in the tree beside it is CLEAN.
 BREACHES = [
-    ("levels", "src/fs/a.cc", '#include "cli/command.h"'),
-    ("levels", "src/fs/a.cc", "#include <cli/command.h>"),
-    ("levels", "src/fs/a.cc", '# include  "mount/mount.h"'),
-    ("levels", "src/clerk/a.h", '#include "lockd/table.h"'),  # sideways
-    ("levels", "src/fs/alloc/a.cc", '#include "fs/calls/file_io.h"'),
-    ("levels", "src/fs/a.cc", '#include "misc/a.h"'),
-    ("levels", "src/fs/a.cc", '#include "../os/loop/real_world.h"'),
-    ("levels", "src/fs/a.cc", '#include "inode.h"'),
+    ("levels", "src/file_system/fs/a.cc", '#include "programs/cli/command.h"'),
+    ("levels", "src/file_system/fs/a.cc", "#include <programs/cli/command.h>"),
+    ("levels", "src/file_system/fs/a.cc", '# include  "node/mount/mount.h"'),
+    ("levels", "src/lock_service/clerk/a.h", '#include "lock_service/lockd/table.h"'),  # sideways
+    ("levels", "src/file_system/fs/alloc/a.cc", '#include "file_system/fs/calls/file_io.h"'),
+    ("levels", "src/file_system/fs/a.cc", '#include "misc/a.h"'),
+    ("levels", "src/file_system/fs/a.cc", '#include "../os/loop/real_world.h"'),
+    ("levels", "src/file_system/fs/a.cc", '#include "inode.h"'),
     ("levels", "src/misc/a.cc", ""),
-    ("levels", "src/wal/a.cc", '#include "os/loop/real_world.h"'),
-    ("levels", "src/cache/a.cc", "#include <os/loop/real_world.h>"),
-    ("levels", "src/recovery/a_test.cc", '#include "os/loop/real_world.h"'),
-    ("levels", "src/fsck/scan/a.cc", '#include "os/loop/real_world.h"'),
-    ("levels", "src/serve/a.cc", '#include "os/loop/real_world.h"'),
-    ("levels", "sim/a.cc", '#include "os/loop/real_world.h"'),
-    ("levels", "src/daemon/b.cc", '#include "fuse/session.h"'),
-    ("levels", "src/daemon/b.cc", '#include "daemon/shell/launch.h"'),
-    ("levels", "src/observe/a.cc", '#include "access/store.h"'),
-    ("levels", "src/access/link.h", '#include "access/store.h"'),
-    ("seams", "src/cli/a.cc", "#include <CLI/CLI.hpp>"),
-    ("levels", "src/mount/a.cc", '#include "store/directory/directory_store.h"'),
-    ("levels", "src/os/net/a.cc", '#include "store/directory/directory_store.h"'),
-    ("levels", "src/fs/data/a.h", '#include "disk/test_contract.h"'),
-    ("levels", "src/wal/a.cc", '#include "sim/world/world.h"'),
-    ("levels", "src/wal/a_test.cc", '#include "sim/cluster/cluster.h"'),
-    ("levels", "src/fuse/cache/policy/a.cc", '#include "fuse/connection/device.h"'),
-    ("levels", "src/fuse/cache/policy/a.cc", '#include "os/loop/real_world.h"'),
-    ("levels", "src/fs/a.cc", '#include "fuse/cache/policy/range.h"'),
-    ("levels", "sim/a.cc", '#include "fuse/cache/page_cache.h"'),
-    ("contracts", "src/fs/inode.h", "#pragma once"),
-    ("names", "src/fs/real/inode_.h", ""),
-    *(("seams", "src/fs/a.cc", text) for text in (
+    ("levels", "src/fs/a.cc", ""),  # outside its group
+    ("levels", "src/node/fs/a.cc", ""),
+    ("levels", "src/node/mount/a.cc", '#include "fs/inode.h"'),
+    # A later group, although the level is lower.
+    ("levels", "src/node/fuse/a.cc", '#include "programs/admin/questions.h"'),
+    ("levels", "src/lock_service/library/a.cc", '#include "file_system/wal/log.h"'),
+    ("levels", "src/runtime/os/a.cc", '#include "schema/format/inode.h"'),
+    ("levels", "src/file_system/wal/a.cc", '#include "runtime/os/loop/real_world.h"'),
+    ("levels", "src/file_system/cache/a.cc", "#include <runtime/os/loop/real_world.h>"),
+    ("levels", "src/file_system/recovery/a_test.cc", '#include "runtime/os/loop/real_world.h"'),
+    ("levels", "src/file_system/fsck/scan/a.cc", '#include "runtime/os/loop/real_world.h"'),
+    ("levels", "src/node/serve/a.cc", '#include "runtime/os/loop/real_world.h"'),
+    ("levels", "sim/a.cc", '#include "runtime/os/loop/real_world.h"'),
+    ("levels", "src/programs/daemon/b.cc", '#include "node/fuse/session.h"'),
+    ("levels", "src/programs/daemon/b.cc", '#include "programs/daemon/shell/launch.h"'),
+    ("levels", "src/programs/observe/a.cc", '#include "programs/access/store.h"'),
+    ("levels", "src/programs/access/link.h", '#include "programs/access/store.h"'),
+    ("seams", "src/programs/cli/a.cc", "#include <CLI/CLI.hpp>"),
+    ("levels", "src/node/mount/a.cc", '#include "virtual_disk/store/directory/directory_store.h"'),
+    ("levels", "src/runtime/os/net/a.cc", '#include "virtual_disk/store/directory/store.h"'),
+    ("levels", "src/file_system/fs/data/a.h", '#include "virtual_disk/disk/test_contract.h"'),
+    ("levels", "src/file_system/wal/a.cc", '#include "sim/world/world.h"'),
+    ("levels", "src/file_system/wal/a_test.cc", '#include "sim/cluster/cluster.h"'),
+    ("levels", "src/node/fuse/cache/policy/a.cc", '#include "node/fuse/connection/device.h"'),
+    ("levels", "src/node/fuse/cache/policy/a.cc", '#include "runtime/os/loop/real_world.h"'),
+    ("levels", "src/file_system/fs/a.cc", '#include "node/fuse/cache/policy/range.h"'),
+    ("levels", "sim/a.cc", '#include "node/fuse/cache/page_cache.h"'),
+    ("contracts", "src/file_system/fs/inode.h", "#pragma once"),
+    ("names", "src/file_system/fs/real/inode_.h", ""),
+    *(("seams", "src/file_system/fs/a.cc", text) for text in (
         "#include <asio.hpp>", "#include <thread>", "#include <iostream>", "#include <unistd.h>",
         "#include <sys/socket.h>", "#include <absl/synchronization/mutex.h>",
         "#include <absl/time/clock.h>", "#include <random>",
@@ -57,9 +64,9 @@ BREACHES = [
         "std::this_thread::yield();", "std::ifstream file(path);",
         "absl::Mutex mutex;", "std::random_device rng;", "int x = rand();", "std::mt19937 r(1);",
     )),
-    ("seams", "src/wal/a_test.cc", "::fsync(f);"),
+    ("seams", "src/file_system/wal/a_test.cc", "::fsync(f);"),
     ("seams", "sim/a.cc", "usleep(5);"),
-    *(("seams", "src/fuse/cache/policy/a.cc", text) for text in (
+    *(("seams", "src/node/fuse/cache/policy/a.cc", text) for text in (
         "std::thread worker(run);", "auto t = std::chrono::steady_clock::now();",
         "long size = ::sysconf(name);",
     )),
@@ -67,11 +74,11 @@ BREACHES = [
         "::unlink(path);", "std::mutex mutex;", "#include <asio.hpp>", "#include <unistd.h>",
         "std::filesystem::status(path);", "std::ifstream file(path);", "auto t = absl::Now();",
     )),
-    ("seams", "src/library/a.cc", "#include <CLI/CLI.hpp>"),
+    ("seams", "src/lock_service/library/a.cc", "#include <CLI/CLI.hpp>"),
     ("words", "README.md", "a to" + "ken"),
-    ("words", "src/fs/a.cc", "// TO" + "DO: more"),
-    ("words", "src/fs/a_test.cc", "TEST(A, DISABLED" + "_B) {}"),
-    *(("words", "src/fs/a.cc", text) for text in (
+    ("words", "src/file_system/fs/a.cc", "// TO" + "DO: more"),
+    ("words", "src/file_system/fs/a_test.cc", "TEST(A, DISABLED" + "_B) {}"),
+    *(("words", "src/file_system/fs/a.cc", text) for text in (
         "int piece_of();", "class PinnedPiece;", "PATIENCE = 1", "// He waits.", "// two folders")),
     *(("citations", "docs/a.md", f"`{name}`") for name in (
         "UserTest.IsGone", "OtherTest.Reads", "Mounts.test_gone", "Others.test_reads")),
@@ -79,41 +86,45 @@ BREACHES = [
         "[a](gone.md)", "[a](locks.md)", "![a](gone.svg)", "[a](#gone)",
         "[a](design/locks.md#gone)", "[a](design/locks.md#code)", "[a](design/locks.md#try-2)",
         "`fs/gone.h`", "`src/gone`", "`wal/inode.h`", '`locks.md`, "Gone"')),
-    *(("citations", "src/fs/a.cc", text) for text in (
+    *(("citations", "src/file_system/fs/a.cc", text) for text in (
         "// docs/locks.md", '// docs/design/locks.md, "Lock"', '// "Gone" in docs/design/locks.md',
         '// docs/design/locks.md,\n//   "Gone"', '// docs/design/locks.md, "Lock\n// gone"',
         '// docs/design/locks.md, "Try" and "Gone"', "int a;  // See fs/gone.h.", "/* gone.cc */")),
     *(("citations", "tests/a.py", text) for text in (
         "# tests/gone", '"""See\nfs/gone.h."""', 'read("docs/gone.md")')),
     ("width", "docs/a.md", "word " * 21),
-    ("width", "src/fs/a.cc", "//" + "x" * 99),
+    ("width", "src/file_system/fs/a.cc", "//" + "x" * 99),
     ("width", "tests/a.py", "a = 1 "),
-    ("width", "src/fs/a.cc", "\tint a;"),
-    ("layout", "src/fs/a.cc", "int  a;"),
+    ("width", "src/file_system/fs/a.cc", "\tint a;"),
+    ("layout", "src/file_system/fs/a.cc", "int  a;"),
 ]
 CLEAN = {
-    "src/fs/inode.h": "// An inode.\n#pragma once\n",
-    "src/fs/data/user.cc": '#include "fs/inode.h"\n',
-    "src/fs/data/user_test.cc": '#include "sim/world/world.h"\n\nTEST_F(UserTest, Reads) {}\n',
+    "src/file_system/fs/inode.h": "// An inode.\n#pragma once\n",
+    "src/file_system/fs/data/user.cc": '#include "file_system/fs/inode.h"\n',
+    "src/file_system/fs/data/user_test.cc":
+        '#include "sim/world/world.h"\n\nTEST_F(UserTest, Reads) {}\n',
     "tests/mounts_test.py": "class Mounts(Case):\n    def test_reads(self):\n        pass\n",
     "docs/tests.md": "`UserTest.Reads`, `Mounts.test_reads`, `README.md`, `SEGMENT.SPAN`\n",
-    "src/fuse/cache/policy/table.cc": '#include "fs/inode.h"\n#include "fuse/timeouts.h"\n',
-    "sim/cluster/model.cc": '#include "fuse/cache/policy/table.h"\n',
+    "src/node/fuse/cache/policy/table.cc":
+        '#include "file_system/fs/inode.h"\n#include "node/fuse/timeouts.h"\n',
+    "sim/cluster/model.cc": '#include "node/fuse/cache/policy/table.h"\n',
     "docs/design/locks.md": "# Lock `order`\n## Try\n## Try\n**Two phases.**\n```\n# code\n```\n",
     "docs/links.md": "# Top\n[a](#top) [a](design/locks.md#lock-order) [a](design/locks.md#try-1)\n"
-                     "[a](../src/fs) [a](https://example.org/gone.md) `src/fs/` `src/fs/*.h`\n",
-    "src/fs/cites.cc": '// fs/inode.h, user.cc, <linux/fuse.h> (docs/design/locks.md, "Lock\n'
-                       '// order" and "Two phases").\nauto name = "rados://pool gone.h";\n',
+                     "[a](../src/file_system/fs) [a](https://example.org/gone.md)\n"
+                     "`src/file_system/fs/` `src/file_system/fs/*.h`\n",
+    "src/file_system/fs/cites.cc":
+        '// fs/inode.h, user.cc, <linux/fuse.h> (docs/design/locks.md, "Lock\n'
+        '// order" and "Two phases").\nauto name = "rados://pool gone.h";\n',
     "docs/clean.md": "The history of this cache.\n\n| " + "cell " * 30 + "|\n",
-    "src/fs/clean.cc": """#include <absl/strings/str_cat.h>
+    "src/file_system/fs/clean.cc": """#include <absl/strings/str_cat.h>
 #include <fcntl.h>
 
 #include <chrono>
 #include <string>
 
-#include "base/result.h"
-#include "fs/inode.h"
-#include "wal/log.h"
+#include "file_system/fs/inode.h"
+#include "file_system/wal/log.h"
+#include "runtime/base/result.h"
 
 // A comment may say ::open(x), and "sleep(1)" a string.
 Task<Status> FileSystem::open(Inode inode, int flags) {
@@ -122,16 +133,17 @@ Task<Status> FileSystem::open(Inode inode, int flags) {
   co_return co_await connect(inode.time());
 }
 """,
-    "src/fs/clean_test.cc": "#include <random>\n\nstd::mt19937 rng(1);\n",
-    "src/os/world.cc": "#include <sys/socket.h>\n\n#include <thread>\n\nint s = ::socket(1, 2);\n",
-    "src/cli/command.h": '// A command.\n#pragma once\n#include "fuse/session.h"\n'
-                         '#include "os/loop/real_world.h"\n',
-    "src/daemon/a.cc": '#include "access/link.h"\n',
-    "src/cli/parser.cc": '#include <CLI/CLI.hpp>\n\nint n = std::puts("done");\n',
-    "src/cli/real_test.cc": "#include <thread>\n",
-    "src/library/client.cc": '#include "os/loop/real_world.h"\n',
-    "src/os/loop/real_world.h": "// The real world.\n#pragma once\n",
-    "sim/world/world.cc": '#include "sim/world/world.h"\n\n#include "mount/mount.h"\n',
+    "src/file_system/fs/clean_test.cc": "#include <random>\n\nstd::mt19937 rng(1);\n",
+    "src/runtime/os/world.cc":
+        "#include <sys/socket.h>\n\n#include <thread>\n\nint s = ::socket(1, 2);\n",
+    "src/programs/cli/command.h": '// A command.\n#pragma once\n#include "node/fuse/session.h"\n'
+                         '#include "runtime/os/loop/real_world.h"\n',
+    "src/programs/daemon/a.cc": '#include "programs/access/link.h"\n',
+    "src/programs/cli/parser.cc": '#include <CLI/CLI.hpp>\n\nint n = std::puts("done");\n',
+    "src/programs/cli/real_test.cc": "#include <thread>\n",
+    "src/lock_service/library/client.cc": '#include "runtime/os/loop/real_world.h"\n',
+    "src/runtime/os/loop/real_world.h": "// The real world.\n#pragma once\n",
+    "sim/world/world.cc": '#include "sim/world/world.h"\n\n#include "node/mount/mount.h"\n',
     ".clang-format": (TREE / ".clang-format").read_text(encoding="utf-8"),
 }
 
@@ -147,13 +159,15 @@ def tree(files):
 def build_libraries(root, text):
     """One for each directory, all empty but that of fs."""
     for name in set(lint.LEVELS) - lint.WORLDLY:
-        directory = root / ("sim" if name == "sim" else f"src/{lint.PARTS.get(name, name)}")
+        path = lint.PARTS.get(name, name)
+        group = lint.GROUP_OF.get(path.split("/")[0])
+        directory = root / ("sim" if name == "sim" else f"src/{group}/{path}")
         directory.mkdir(parents=True, exist_ok=True)
         subprocess.run(["ar", "rc", directory / f"lib{name}.a"], check=True)
     source = "#include <fcntl.h>\n#include <chrono>\n#include <iostream>\n" + text
     subprocess.run(["c++", "-std=c++20", "-c", "-x", "c++", "-", "-o", root / "a.o"], input=source,
                    text=True, check=True)
-    subprocess.run(["ar", "rc", root / "src/fs/libfs.a", root / "a.o"], check=True)
+    subprocess.run(["ar", "rc", root / "src/file_system/fs/libfs.a", root / "a.o"], check=True)
 
 class Lint(unittest.TestCase):
     def test_each_breach_is_seen(self):
@@ -170,7 +184,7 @@ class Lint(unittest.TestCase):
         self.assertEqual(formatted, table)
 
     def test_the_exit_code_tells(self):
-        for files, code in ((CLEAN, 0), (CLEAN | {"src/fs/a.cc": "::fsync(f);\n"}, 1)):
+        for files, code in ((CLEAN, 0), (CLEAN | {"src/file_system/fs/a.cc": "::fsync(f);\n"}, 1)):
             with tree(files) as root:
                 done = subprocess.run([sys.executable, PROGRAM, "--root", root], check=False,
                                       capture_output=True, text=True, timeout=60)
@@ -195,9 +209,10 @@ class Lint(unittest.TestCase):
     def test_programs_may_print_but_not_open(self):
         with tree({}) as root:
             build_libraries(root, "int f(const char* p) { return puts(p) + open(p, 0); }")
-            subprocess.run(["ar", "rc", root / "src/cli/libcli.a", root / "a.o"], check=True)
-            for name in ("src/cli/CMakeFiles/plumeria.dir/main.cc.o",
-                         "src/library/CMakeFiles/plumeria-lock.dir/client.cc.o"):
+            subprocess.run(["ar", "rc", root / "src/programs/cli/libcli.a", root / "a.o"],
+                           check=True)
+            for name in ("src/programs/cli/CMakeFiles/plumeria.dir/main.cc.o",
+                         "src/lock_service/library/CMakeFiles/plumeria-lock.dir/client.cc.o"):
                 (root / name).parent.mkdir(parents=True)
                 (root / name).hardlink_to(root / "a.o")
             done = subprocess.run([sys.executable, PROGRAM.with_name("symbols.py"), root],

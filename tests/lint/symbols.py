@@ -71,8 +71,9 @@ def compiled(build):
     paths = list(build.glob("s*/**/lib*.a"))
     for directory, target in LINKED_DIRECTLY.items():
         # An object file stays in the build directory when its source has gone.
-        paths += [path for path in build.glob(f"src/{directory}/CMakeFiles/{target}.dir/*.o")
-                  if (SOURCES / directory / path.stem).exists()]
+        place = f"{lint.GROUP_OF[directory]}/{directory}"
+        paths += [path for path in build.glob(f"src/{place}/CMakeFiles/{target}.dir/*.o")
+                  if (SOURCES / place / path.stem).exists()]
     return {path: lint.directory_of(build, path) for path in sorted(paths)}
 
 

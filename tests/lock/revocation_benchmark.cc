@@ -10,11 +10,11 @@
 #include <deque>
 #include <functional>
 
-#include "base/check.h"
-#include "base/coro/async.h"
-#include "base/number.h"
-#include "lockd/table/lock_table.h"
-#include "os/net/asio_transport.h"
+#include "lock_service/lockd/table/lock_table.h"
+#include "runtime/base/check.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/number.h"
+#include "runtime/os/net/asio_transport.h"
 
 namespace plumeria::lock_test::revocation_benchmark {
 namespace {

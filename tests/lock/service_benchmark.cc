@@ -11,15 +11,15 @@
 #include <filesystem>
 #include <optional>
 
-#include "base/check.h"
-#include "base/coro/async.h"
-#include "base/log/log.h"
-#include "clerk/clerk.h"
-#include "clerk/ranges/ranges.h"
-#include "lockd/server.h"
-#include "os/loop/real_world.h"
-#include "os/net/asio_transport.h"
-#include "store/directory/directory_store.h"
+#include "lock_service/clerk/clerk.h"
+#include "lock_service/clerk/ranges/ranges.h"
+#include "lock_service/lockd/server.h"
+#include "runtime/base/check.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/log/log.h"
+#include "runtime/os/loop/real_world.h"
+#include "runtime/os/net/asio_transport.h"
+#include "virtual_disk/store/directory/directory_store.h"
 
 namespace plumeria::lock_test::service_benchmark {
 namespace {

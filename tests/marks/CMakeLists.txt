@@ -1,4 +1,4 @@
-# Every rare path (src/base/testing/rare.h) is reached by a test of ./test --full, or is exempt.
+# Every rare path (src/runtime/base/testing/rare.h) is reached by a test of ./test --full, or is exempt.
 # This directory comes after all tests that record their marks: see add_program_test().
 target_sources(planted_faults PRIVATE record.cc)
 file(MAKE_DIRECTORY ${PLUMERIA_MARKS_DIRECTORY})

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fails if a mark of src/base/testing/rare.h is neither reached by a test nor in exempt.toml.
+"""Fails if a mark of base/testing/rare.h is neither reached by a test nor in exempt.toml.
 
     check.py DIRECTORY TEST...
 

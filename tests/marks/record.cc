@@ -3,7 +3,7 @@
 #include <cstdlib>
 #include <fstream>
 
-#include "base/testing/rare.h"
+#include "runtime/base/testing/rare.h"
 
 namespace plumeria {
 namespace {

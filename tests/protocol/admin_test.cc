@@ -5,7 +5,7 @@
 
 #include <nlohmann/json.hpp>
 
-#include "admin/questions.h"
+#include "programs/admin/questions.h"
 #include "tests/protocol/test_files.h"
 
 namespace plumeria::protocol_test {
@@ -47,8 +47,8 @@ TEST_F(StoredJson, NoMemberIsLostOrRenamed) {
                        AskUpgrade, AskHandOver, AskSync, AskSyncfs, AskCeph, AskEntry, AskChain,
                        AskCreateSnapshot, AskDeleteSnapshot, AskRecordScrub, AskSetQuota,
                        AskRemoveQuota, AskQuota, AskQuotas>();
-  const std::vector<std::string> parts =
-      absl::StrSplit(text_of_file(PLUMERIA_TREE "src/admin/questions.h"), "QuestionKind kind{");
+  const std::vector<std::string> parts = absl::StrSplit(
+      text_of_file(PLUMERIA_TREE "src/programs/admin/questions.h"), "QuestionKind kind{");
   EXPECT_EQ(questions, parts.size() - 1) << "a question is not listed above";
   EXPECT_EQ(stored_.dump(), "{}") << "these are no longer spoken";
 }

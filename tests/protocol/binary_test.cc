@@ -7,13 +7,13 @@
 #include <map>
 #include <set>
 
-#include "base/codec.h"
-#include "base/number.h"
-#include "disk/wire.h"
-#include "lock/ballot.h"
-#include "lock/test_items.h"
-#include "os/net/frame.h"
+#include "runtime/base/codec.h"
+#include "runtime/base/number.h"
+#include "runtime/os/net/frame.h"
+#include "schema/lock/ballot.h"
+#include "schema/lock/test_items.h"
 #include "tests/protocol/test_files.h"
+#include "virtual_disk/disk/wire.h"
 
 namespace plumeria::protocol_test {
 namespace {
@@ -156,7 +156,7 @@ TEST_F(StoredBytes, Election) {
   expect("ballot", lock::Ballot{term, {"a:1"}, 2, {invitee_name(lock::MachineId{7})}},
          decode_ballot);
   const std::vector<std::string> parts =
-      absl::StrSplit(text_of_file(PLUMERIA_TREE "src/lock/ballot.h"), "Bytes encode(");
+      absl::StrSplit(text_of_file(PLUMERIA_TREE "src/schema/lock/ballot.h"), "Bytes encode(");
   EXPECT_EQ(parts.size() - 1, 3u) << "a message has no sample";
 }
 

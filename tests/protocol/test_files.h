@@ -5,7 +5,7 @@
 #include <iterator>
 #include <string>
 
-#include "base/check.h"
+#include "runtime/base/check.h"
 
 namespace plumeria::protocol_test {
 

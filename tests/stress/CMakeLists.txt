@@ -19,7 +19,7 @@ add_mount_test(NAME stress.harsh SCRIPT real_mounts_test.py ALONE LABELS stress 
   BUILDS plumeria-coherence-stress)
 
 # Each rule of the protocol left out on purpose must be noticed, and nothing be found without that.
-add_executable(plumeria-planted ${CMAKE_SOURCE_DIR}/src/cli/main.cc plant_from_environment.cc)
+add_executable(plumeria-planted ${CMAKE_SOURCE_DIR}/src/programs/cli/main.cc plant_from_environment.cc)
 target_link_libraries(plumeria-planted PRIVATE planted_faults cli)
 foreach(fault fuse_pages_under_shared_with_writer fuse_parked_request_blocks_revoke fuse_no_repeat
     fuse_dentries_not_checked fuse_attributes_uncovered fuse_unknown_not_told_again

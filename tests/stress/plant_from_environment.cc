@@ -3,7 +3,7 @@
 #include <cstdio>
 #include <cstdlib>
 
-#include "base/testing/fault.h"
+#include "runtime/base/testing/fault.h"
 
 namespace {
 

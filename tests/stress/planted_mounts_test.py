@@ -28,7 +28,7 @@ class Trial(typing.NamedTuple):
     cached_writers: bool = False  # The rule is for the O_RDWR handles of kernels before 6.6.
 
 
-# The names are those of src/base/testing/fault.h, except busy_daemon.
+# The names are those of src/runtime/base/testing/fault.h, except busy_daemon.
 TRIALS = {
     "kernel_invalidation_left_out": Trial(part="pages"),
     "fuse_pages_under_shared_with_writer": Trial(),

@@ -11,11 +11,11 @@
 #include <memory>
 #include <string>
 
-#include "disk/disk.h"
-#include "lock/store_history.h"
-#include "net/transport.h"
+#include "runtime/net/transport.h"
+#include "schema/lock/store_history.h"
 #include "sim/world/disk.h"
 #include "sim/world/world.h"
+#include "virtual_disk/disk/disk.h"
 
 namespace plumeria::sim {
 

@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "disk/remote_disk.h"
-#include "net/loopback.h"
+#include "runtime/net/loopback.h"
+#include "virtual_disk/disk/remote_disk.h"
 
 namespace plumeria::sim {
 namespace {

@@ -12,8 +12,8 @@
 #include <memory>
 #include <vector>
 
-#include "lockd/members/member.h"
-#include "serve/server.h"
+#include "lock_service/lockd/members/member.h"
+#include "node/serve/server.h"
 #include "sim/cluster/backends/backend.h"
 #include "sim/cluster/cluster_options.h"
 

@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/coro/async.h"
-#include "base/testing/rare.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/testing/rare.h"
 
 namespace plumeria::sim {
 namespace {

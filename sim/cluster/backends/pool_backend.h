@@ -12,13 +12,13 @@
 #include <optional>
 #include <vector>
 
-#include "disk/object/object_disk.h"
-#include "serve/candidate.h"
-#include "serve/coordinator_finder.h"
+#include "node/serve/candidate.h"
+#include "node/serve/coordinator_finder.h"
 #include "sim/checkers/pool_writers.h"
 #include "sim/cluster/backends/backend.h"
 #include "sim/cluster/cluster_options.h"
 #include "sim/cluster/faults/blocklist_gaps.h"
+#include "virtual_disk/disk/object/object_disk.h"
 
 namespace plumeria::sim {
 

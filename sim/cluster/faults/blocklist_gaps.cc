@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "base/number.h"
-#include "disk/object/object_id.h"
-#include "format/layout.h"
+#include "runtime/base/number.h"
+#include "schema/format/layout.h"
+#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::sim {
 

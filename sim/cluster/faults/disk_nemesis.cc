@@ -1,7 +1,7 @@
 // The faults of a disk, of its server, and of the lock servers beside it.
 #include <utility>
 
-#include "base/testing/rare.h"
+#include "runtime/base/testing/rare.h"
 #include "sim/cluster/faults/nemesis.h"
 
 namespace plumeria::sim {

@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/number.h"
-#include "base/testing/rare.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/rare.h"
 
 namespace plumeria::sim {
 

@@ -1,5 +1,5 @@
 // The faults of a pool, and of the candidates for its coordinator.
-#include "base/testing/rare.h"
+#include "runtime/base/testing/rare.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/faults/nemesis.h"
 

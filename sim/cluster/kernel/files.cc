@@ -7,7 +7,7 @@
 
 #include <algorithm>
 
-#include "base/number.h"
+#include "runtime/base/number.h"
 #include "sim/cluster/kernel/model.h"
 
 namespace plumeria::sim {

@@ -1,6 +1,6 @@
 #include "sim/cluster/kernel/gate.h"
 
-#include "fuse/timeouts.h"
+#include "node/fuse/timeouts.h"
 
 namespace plumeria::sim {
 

@@ -11,9 +11,9 @@
 #include <type_traits>
 #include <vector>
 
-#include "base/coro/async.h"
-#include "fs/operations.h"
-#include "fuse/cache/policy/page_gate.h"
+#include "file_system/fs/operations.h"
+#include "node/fuse/cache/policy/page_gate.h"
+#include "runtime/base/coro/async.h"
 
 namespace plumeria::sim {
 

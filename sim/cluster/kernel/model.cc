@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/number.h"
-#include "fuse/page_size.h"
+#include "node/fuse/page_size.h"
+#include "runtime/base/number.h"
 
 const std::uint64_t plumeria::fuse::page_size = plumeria::sim::Kernel::page_size;
 

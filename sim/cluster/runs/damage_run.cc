@@ -6,13 +6,13 @@
 #include <map>
 #include <set>
 
-#include "base/testing/rare.h"
-#include "disk/object/object_id.h"
-#include "format/inode.h"
-#include "format/log_chunk.h"
-#include "fsck/repair/repair.h"
-#include "fsck/scan/store_reader.h"
+#include "file_system/fsck/repair/repair.h"
+#include "file_system/fsck/scan/store_reader.h"
+#include "runtime/base/testing/rare.h"
+#include "schema/format/inode.h"
+#include "schema/format/log_chunk.h"
 #include "sim/cluster/backends/pool_backend.h"
+#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::sim {
 namespace {

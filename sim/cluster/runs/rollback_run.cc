@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <vector>
 
-#include "base/number.h"
-#include "base/testing/rare.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/rare.h"
 #include "sim/scenarios/crashes/test_losses.h"
 
 namespace plumeria::sim {

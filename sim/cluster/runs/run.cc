@@ -6,8 +6,8 @@
 #include <algorithm>
 #include <set>
 
-#include "base/testing/rare.h"
-#include "lock/lease_clock.h"
+#include "runtime/base/testing/rare.h"
+#include "schema/lock/lease_clock.h"
 #include "sim/checkers/quota_usage.h"
 #include "sim/cluster/faults/lasting_faults.h"
 #include "sim/cluster/runs/damage_run.h"

@@ -4,7 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "base/testing/fault.h"
+#include "runtime/base/testing/fault.h"
 
 namespace plumeria::sim::run_test {
 namespace {

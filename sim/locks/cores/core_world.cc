@@ -5,8 +5,8 @@
 #include <cstdio>
 #include <cstdlib>
 
-#include "base/check.h"
-#include "base/testing/fault.h"
+#include "runtime/base/check.h"
+#include "runtime/base/testing/fault.h"
 
 namespace plumeria::lock_test {
 

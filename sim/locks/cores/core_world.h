@@ -14,9 +14,9 @@
 #include <string>
 #include <vector>
 
-#include "clerk/locks/clerk_core.h"
-#include "lock/messages.h"
-#include "lockd/table/lock_table.h"
+#include "lock_service/clerk/locks/clerk_core.h"
+#include "lock_service/lockd/table/lock_table.h"
+#include "schema/lock/messages.h"
 
 namespace plumeria::lock_test {
 

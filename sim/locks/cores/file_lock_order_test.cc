@@ -4,9 +4,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/testing/test_random.h"
-#include "clerk/file_locks/file_lock_client.h"
-#include "lockd/file_locks/file_lock_table.h"
+#include "lock_service/clerk/file_locks/file_lock_client.h"
+#include "lock_service/lockd/file_locks/file_lock_table.h"
+#include "runtime/base/testing/test_random.h"
 
 namespace plumeria::lock::file_lock_order_test {
 namespace {

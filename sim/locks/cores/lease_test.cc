@@ -1,9 +1,9 @@
 // The two cores of one lease together. Whatever was sent may come at any time, often or never.
 #include <gtest/gtest.h>
 
-#include "base/testing/test_random.h"
-#include "clerk/lease/lease_keeper.h"
-#include "lockd/leases/lease_table.h"
+#include "lock_service/clerk/lease/lease_keeper.h"
+#include "lock_service/lockd/leases/lease_table.h"
+#include "runtime/base/testing/test_random.h"
 
 namespace plumeria::lock_test::lease_test {
 namespace {

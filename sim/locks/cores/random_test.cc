@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "base/testing/fault.h"
-#include "base/testing/test_random.h"
+#include "runtime/base/testing/fault.h"
+#include "runtime/base/testing/test_random.h"
 #include "sim/locks/cores/core_world.h"
 #include "sim/locks/flags.h"
 

@@ -8,12 +8,12 @@
 #include <deque>
 #include <map>
 
-#include "base/check.h"
-#include "base/number.h"
-#include "base/testing/fault.h"
-#include "base/testing/test_random.h"
-#include "clerk/ranges/program_range_core.h"
-#include "lockd/table/lock_table.h"
+#include "lock_service/clerk/ranges/program_range_core.h"
+#include "lock_service/lockd/table/lock_table.h"
+#include "runtime/base/check.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
+#include "runtime/base/testing/test_random.h"
 #include "sim/locks/flags.h"
 
 namespace plumeria::lock_test::range_test {

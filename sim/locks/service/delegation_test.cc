@@ -4,8 +4,8 @@
 #include <deque>
 #include <optional>
 
-#include "base/testing/fault.h"
-#include "lockd/file_locks/delegations.h"
+#include "lock_service/lockd/file_locks/delegations.h"
+#include "runtime/base/testing/fault.h"
 #include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::delegation_test {

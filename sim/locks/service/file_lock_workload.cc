@@ -1,7 +1,7 @@
 #include "sim/locks/service/file_lock_workload.h"
 
-#include "base/coro/async.h"
-#include "lock/messages.h"
+#include "runtime/base/coro/async.h"
+#include "schema/lock/messages.h"
 #include "sim/locks/service/service_world.h"
 
 namespace plumeria::lock_test {

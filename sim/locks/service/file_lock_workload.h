@@ -6,7 +6,7 @@
 #include <cstdint>
 #include <list>
 
-#include "clerk/clerk.h"
+#include "lock_service/clerk/clerk.h"
 #include "sim/world/world.h"
 
 namespace plumeria::lock_test {

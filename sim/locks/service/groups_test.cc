@@ -1,9 +1,9 @@
 // One server's groups, with no clerks at the other end.
-#include "lockd/members/groups.h"
+#include "lock_service/lockd/members/groups.h"
 
 #include <gtest/gtest.h>
 
-#include "lockd/table/listing.h"
+#include "lock_service/lockd/table/listing.h"
 #include "sim/world/world.h"
 
 namespace plumeria::lockd::groups_test {

@@ -2,10 +2,10 @@
 #include <absl/strings/str_cat.h>
 #include <gtest/gtest.h>
 
-#include "base/testing/heap_size.h"
-#include "clerk/ranges/program_range_core.h"
-#include "clerk/servers/lock_servers.h"
-#include "lockd/members/groups.h"
+#include "lock_service/clerk/ranges/program_range_core.h"
+#include "lock_service/clerk/servers/lock_servers.h"
+#include "lock_service/lockd/members/groups.h"
+#include "runtime/base/testing/heap_size.h"
 #include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::memory_test {

@@ -2,7 +2,7 @@
 // locks").
 #include <gtest/gtest.h>
 
-#include "lock/open_locks.h"
+#include "schema/lock/open_locks.h"
 #include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::rebuild_test {

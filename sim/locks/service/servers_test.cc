@@ -5,12 +5,12 @@
 #include <algorithm>
 #include <array>
 
-#include "base/coro/async.h"
-#include "base/number.h"
-#include "base/testing/fault.h"
-#include "base/testing/test_marks.h"
-#include "lock/layout.h"
-#include "lockd/members/groups.h"
+#include "lock_service/lockd/members/groups.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
+#include "runtime/base/testing/test_marks.h"
+#include "schema/lock/layout.h"
 #include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::servers_test {

@@ -6,8 +6,8 @@
 #include <functional>
 #include <memory>
 
-#include "base/log/log.h"
-#include "base/number.h"
+#include "runtime/base/log/log.h"
+#include "runtime/base/number.h"
 #include "sim/locks/service/service_world.h"
 
 namespace plumeria::lock_test {

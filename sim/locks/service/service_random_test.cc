@@ -3,7 +3,7 @@
 
 #include <cstdio>
 
-#include "base/testing/fault.h"
+#include "runtime/base/testing/fault.h"
 #include "sim/locks/flags.h"
 #include "sim/locks/service/service_fixture.h"
 

@@ -1,11 +1,11 @@
 // The lock server and its clerks as they run in production, on simulated machines.
 #include <gtest/gtest.h>
 
-#include "base/coro/async.h"
-#include "base/log/log.h"
-#include "base/number.h"
-#include "base/testing/fault.h"
-#include "lock/view.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/log/log.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
+#include "schema/lock/view.h"
 #include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::service_test {

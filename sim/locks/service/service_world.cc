@@ -4,10 +4,10 @@
 
 #include <algorithm>
 
-#include "base/coro/async.h"
-#include "base/number.h"
-#include "base/testing/fault.h"
-#include "lock/view.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
+#include "schema/lock/view.h"
 
 namespace plumeria::lock_test {
 namespace {

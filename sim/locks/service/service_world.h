@@ -12,11 +12,11 @@
 #include <string>
 #include <vector>
 
-#include "clerk/clerk.h"
-#include "clerk/program_pin.h"
-#include "clerk/ranges/ranges.h"
-#include "lockd/members/member.h"
-#include "lockd/server.h"
+#include "lock_service/clerk/clerk.h"
+#include "lock_service/clerk/program_pin.h"
+#include "lock_service/clerk/ranges/ranges.h"
+#include "lock_service/lockd/members/member.h"
+#include "lock_service/lockd/server.h"
 #include "sim/locks/service/file_lock_workload.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"

@@ -2,9 +2,9 @@
 // crash comes, they must survive, and must not come back over anything newer.
 #include <gtest/gtest.h>
 
-#include "disk/object/object_id.h"
-#include "format/alloc_group.h"
+#include "schema/format/alloc_group.h"
 #include "sim/scenarios/crashes/test_crash_script.h"
+#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::sim::deferred_data_test {
 namespace {

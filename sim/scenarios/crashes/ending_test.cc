@@ -2,7 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "base/testing/test_marks.h"
+#include "runtime/base/testing/test_marks.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_count_success.h"
 #include "sim/scenarios/test_write_file.h"

@@ -10,8 +10,8 @@
 #include <string>
 #include <vector>
 
-#include "format/layout.h"
-#include "format/superblock.h"
+#include "schema/format/layout.h"
+#include "schema/format/superblock.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/stores/test_older_store.h"
 

@@ -6,7 +6,7 @@
 
 #include <algorithm>
 
-#include "base/number.h"
+#include "runtime/base/number.h"
 #include "sim/scenarios/crashes/test_losses.h"
 
 namespace plumeria::sim::loss_test {

@@ -7,9 +7,9 @@
 #include <linux/falloc.h>
 #include <linux/fs.h>
 
-#include "base/number.h"
-#include "format/alloc_group.h"
-#include "format/directory.h"
+#include "runtime/base/number.h"
+#include "schema/format/alloc_group.h"
+#include "schema/format/directory.h"
 #include "sim/cluster/cluster.h"
 #include "sim/workloads/tree_run.h"
 

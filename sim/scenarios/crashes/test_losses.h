@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "base/check.h"
+#include "runtime/base/check.h"
 #include "sim/cluster/cluster.h"
 
 namespace plumeria::sim::losing {

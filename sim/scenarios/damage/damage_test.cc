@@ -10,8 +10,8 @@
 #include <map>
 #include <set>
 
-#include "base/log/log.h"
-#include "format/block.h"
+#include "runtime/base/log/log.h"
+#include "schema/format/block.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
 
 namespace plumeria::sim::damage_test {

@@ -3,8 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "base/number.h"
-#include "format/inode.h"
+#include "runtime/base/number.h"
+#include "schema/format/inode.h"
 #include "sim/scenarios/crashes/test_losses.h"
 
 namespace plumeria::sim::disk_error_test {

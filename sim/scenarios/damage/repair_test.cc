@@ -1,7 +1,7 @@
 // Damages blocks of a store, of each kind and in many ways, and repairs it. Afterwards fsck finds
 // nothing, the store can be mounted and used, and whatever is missing or different was told to be
 // lost. Also when the power fails at any write of the repair, and it is begun again.
-#include "fsck/repair/repair.h"
+#include "file_system/fsck/repair/repair.h"
 
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
@@ -15,8 +15,8 @@
 #include <regex>
 #include <set>
 
-#include "base/log/log.h"
-#include "fsck/scan/check.h"
+#include "file_system/fsck/scan/check.h"
+#include "runtime/base/log/log.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
 
 namespace plumeria::sim::repair_test {

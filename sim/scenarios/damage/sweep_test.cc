@@ -13,12 +13,12 @@
 
 #include <set>
 
-#include "base/log/muted_log.h"
-#include "disk/object/object_id.h"
-#include "fsck/repair/repair.h"
-#include "lock/view.h"
+#include "file_system/fsck/repair/repair.h"
+#include "runtime/base/log/muted_log.h"
+#include "schema/lock/view.h"
 #include "sim/backup/lone_store.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
+#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::sim::sweep_test {
 namespace {

@@ -11,12 +11,12 @@
 #include <string>
 #include <vector>
 
-#include "base/checksum.h"
-#include "format/block.h"
-#include "format/layout.h"
-#include "format/log_chunk.h"
+#include "file_system/wal/log_reader.h"
+#include "runtime/base/checksum.h"
+#include "schema/format/block.h"
+#include "schema/format/layout.h"
+#include "schema/format/log_chunk.h"
 #include "sim/cluster/cluster.h"
-#include "wal/log_reader.h"
 
 namespace plumeria::sim::damaged_medium {
 

@@ -1,16 +1,16 @@
 // Makes one page of a store unreadable, in every kind of place in turn, and follows the guide from
 // there. Applications see what they saw before, or an error. A scrub names the files whose data
 // fail. A backup has all the rest. Removing those files, and a repair, give a clean store.
-#include "disk/unreadable.h"
+#include "virtual_disk/disk/unreadable.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <cstdlib>
 
-#include "base/log/muted_log.h"
-#include "format/log_record.h"
-#include "fsck/repair/repair.h"
+#include "file_system/fsck/repair/repair.h"
+#include "runtime/base/log/muted_log.h"
+#include "schema/format/log_record.h"
 #include "sim/backup/lone_store.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
 

@@ -1,7 +1,7 @@
 // What two mounts' kernels keep cached of each other's files, and what they ask for again.
 #include <gtest/gtest.h>
 
-#include "base/testing/fault.h"
+#include "runtime/base/testing/fault.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
 

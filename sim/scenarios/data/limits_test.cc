@@ -5,8 +5,8 @@
 
 #include <functional>
 
-#include "base/number.h"
-#include "format/inode.h"
+#include "runtime/base/number.h"
+#include "schema/format/inode.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/stores/test_older_store.h"
 

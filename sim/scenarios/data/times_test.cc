@@ -5,7 +5,7 @@
 #include <functional>
 #include <vector>
 
-#include "base/number.h"
+#include "runtime/base/number.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
 

@@ -3,7 +3,7 @@
 #include <absl/strings/str_cat.h>
 #include <gtest/gtest.h>
 
-#include "base/coro/async.h"
+#include "runtime/base/coro/async.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_count_success.h"
 #include "sim/scenarios/test_write_file.h"

@@ -2,8 +2,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "base/number.h"
-#include "format/inode.h"
+#include "runtime/base/number.h"
+#include "schema/format/inode.h"
 #include "sim/cluster/cluster.h"
 
 namespace plumeria::sim::directory_cycle_test {

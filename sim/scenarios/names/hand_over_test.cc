@@ -10,8 +10,8 @@
 #include <string>
 #include <vector>
 
-#include "base/testing/fault.h"
-#include "fs/locks.h"
+#include "file_system/fs/locks.h"
+#include "runtime/base/testing/fault.h"
 #include "sim/scenarios/crashes/test_crash_script.h"
 
 namespace plumeria::sim::scripts::hand_over_test {

@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "format/alloc_group.h"
+#include "schema/format/alloc_group.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
 

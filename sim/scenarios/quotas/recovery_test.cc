@@ -1,5 +1,5 @@
 // The usage of a quota is exact after crashes, take-overs, restores and repairs.
-#include "fsck/repair/repair.h"
+#include "file_system/fsck/repair/repair.h"
 #include "sim/backup/lone_store.h"
 #include "sim/scenarios/quotas/test_quotas.h"
 

@@ -1,7 +1,7 @@
 // A quota bounds what its tree keeps in the store (docs/design/quotas.md, "What is counted").
 #include <fcntl.h>
 
-#include "format/superblock.h"
+#include "schema/format/superblock.h"
 #include "sim/scenarios/quotas/test_quotas.h"
 
 namespace plumeria::sim::quotas_test {

@@ -1,5 +1,5 @@
 // A quota is set on, or removed from, a tree that is in use (docs/design/quotas.md, "The walk").
-#include "base/testing/fault.h"
+#include "runtime/base/testing/fault.h"
 #include "sim/scenarios/quotas/test_quotas.h"
 #include "sim/scenarios/test_count_success.h"
 

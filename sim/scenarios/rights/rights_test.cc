@@ -3,9 +3,9 @@
 // the file "f".
 #include <gtest/gtest.h>
 
-#include "base/number.h"
-#include "fs/locks.h"
-#include "lockd/table/attached_deltas.h"
+#include "file_system/fs/locks.h"
+#include "lock_service/lockd/table/attached_deltas.h"
+#include "runtime/base/number.h"
 #include "sim/scenarios/rights/test_hostile_client.h"
 #include "sim/scenarios/test_write_file.h"
 

@@ -10,11 +10,11 @@
 #include <variant>
 #include <vector>
 
-#include "base/check.h"
-#include "base/checksum.h"
-#include "disk/wire.h"
-#include "lock/messages.h"
+#include "runtime/base/check.h"
+#include "runtime/base/checksum.h"
+#include "schema/lock/messages.h"
 #include "sim/cluster/cluster.h"
+#include "virtual_disk/disk/wire.h"
 
 namespace plumeria::sim {
 

@@ -5,8 +5,8 @@
 
 #include <algorithm>
 
-#include "base/number.h"
-#include "format/layout.h"
+#include "runtime/base/number.h"
+#include "schema/format/layout.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
 

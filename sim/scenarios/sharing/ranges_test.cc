@@ -9,8 +9,8 @@
 #include <optional>
 #include <vector>
 
-#include "base/checksum.h"
-#include "base/testing/fault.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/testing/fault.h"
 #include "sim/cluster/cluster.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/scenarios/crashes/test_losses.h"

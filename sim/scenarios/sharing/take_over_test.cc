@@ -4,7 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "lock/messages.h"
+#include "schema/lock/messages.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
 

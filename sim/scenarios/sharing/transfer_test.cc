@@ -13,8 +13,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/testing/fault.h"
-#include "lock/delta.h"
+#include "runtime/base/testing/fault.h"
+#include "schema/lock/delta.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/scenarios/crashes/test_crash_script.h"
 #include "sim/workloads/tree_run.h"

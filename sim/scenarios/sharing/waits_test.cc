@@ -3,8 +3,8 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
-#include "format/alloc_group.h"
-#include "format/directory.h"
+#include "schema/format/alloc_group.h"
+#include "schema/format/directory.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
 

@@ -3,8 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "format/alloc_group.h"
-#include "format/layout.h"
+#include "schema/format/alloc_group.h"
+#include "schema/format/layout.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
 

@@ -6,8 +6,8 @@
 #include <functional>
 #include <set>
 
-#include "base/testing/fault.h"
-#include "format/layout.h"
+#include "runtime/base/testing/fault.h"
+#include "schema/format/layout.h"
 #include "sim/cluster/cluster.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/scenarios/test_write_file.h"

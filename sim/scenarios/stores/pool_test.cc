@@ -5,7 +5,7 @@
 
 #include <set>
 
-#include "base/testing/fault.h"
+#include "runtime/base/testing/fault.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/crashes/test_losses.h"

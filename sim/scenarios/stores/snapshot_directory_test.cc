@@ -4,10 +4,10 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "node/snapdir/in_process_snapshots.h"
+#include "node/snapdir/router.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
-#include "snapdir/in_process_snapshots.h"
-#include "snapdir/router.h"
 
 namespace plumeria::sim::snapshot_directory_test {
 namespace {

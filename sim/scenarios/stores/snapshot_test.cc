@@ -4,7 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "base/coro/async.h"
+#include "runtime/base/coro/async.h"
 #include "sim/cluster/cluster.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/scenarios/test_count_success.h"

@@ -3,9 +3,9 @@
 
 #include <cstdint>
 
-#include "base/check.h"
-#include "format/layout.h"
-#include "format/superblock.h"
+#include "runtime/base/check.h"
+#include "schema/format/layout.h"
+#include "schema/format/superblock.h"
 #include "sim/cluster/cluster.h"
 
 namespace plumeria::sim {

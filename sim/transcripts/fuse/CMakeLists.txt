@@ -1,4 +1,4 @@
-# Transcripts of the classes that decide what the kernel caches (src/fuse/cache/policy).
+# Transcripts of the classes that decide what the kernel caches (src/node/fuse/cache/policy).
 add_executable(fuse_transcript_test main.cc dentry_players.cc page_players.cc player.cc)
 target_link_libraries(fuse_transcript_test PRIVATE fuse_policy GTest::gtest)
 target_compile_definitions(fuse_transcript_test

@@ -1,9 +1,9 @@
 // The players of the classes that decide about dentries and attributes.
 #include <absl/strings/str_cat.h>
 
-#include "fuse/cache/policy/dentry_table.h"
-#include "fuse/cache/policy/replies_in_flight.h"
-#include "fuse/timeouts.h"
+#include "node/fuse/cache/policy/dentry_table.h"
+#include "node/fuse/cache/policy/replies_in_flight.h"
+#include "node/fuse/timeouts.h"
 #include "sim/transcripts/fuse/player.h"
 
 namespace plumeria::fuse_test {

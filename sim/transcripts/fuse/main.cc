@@ -7,7 +7,7 @@
 #include <filesystem>
 #include <set>
 
-#include "fuse/page_size.h"
+#include "node/fuse/page_size.h"
 #include "sim/transcripts/fuse/player.h"
 #include "sim/transcripts/transcript.h"
 

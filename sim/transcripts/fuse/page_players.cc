@@ -3,9 +3,9 @@
 #include <fcntl.h>
 #include <linux/fuse.h>
 
-#include "fuse/cache/policy/open_handles.h"
-#include "fuse/cache/policy/page_gate.h"
-#include "fuse/cache/policy/size_belief.h"
+#include "node/fuse/cache/policy/open_handles.h"
+#include "node/fuse/cache/policy/page_gate.h"
+#include "node/fuse/cache/policy/size_belief.h"
 #include "sim/transcripts/fuse/player.h"
 
 namespace plumeria::fuse_test {

@@ -7,8 +7,8 @@
 #include <algorithm>
 #include <stdexcept>
 
-#include "base/number.h"
-#include "fuse/timeouts.h"
+#include "node/fuse/timeouts.h"
+#include "runtime/base/number.h"
 
 namespace plumeria::fuse_test {
 

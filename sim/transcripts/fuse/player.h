@@ -1,4 +1,4 @@
-// What turns the commands of a transcript into calls of one class of src/fuse/cache/policy.
+// What turns the commands of a transcript into calls of one class of src/node/fuse/cache/policy.
 //
 // A command is a verb and its arguments, separated by spaces. A dentry is written 2/name, where 2
 // is the directory's inode; a missing inode is "none"; bytes are 0-4096, or 0-end; times are in
@@ -12,9 +12,9 @@
 #include <string>
 #include <vector>
 
-#include "base/time.h"
-#include "fuse/cache/policy/inode_names.h"
-#include "fuse/cache/policy/range.h"
+#include "node/fuse/cache/policy/inode_names.h"
+#include "node/fuse/cache/policy/range.h"
+#include "runtime/base/time.h"
 
 namespace plumeria::fuse_test {
 

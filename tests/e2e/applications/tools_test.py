@@ -67,9 +67,9 @@ class Tools(harness.Case):
         # ninja trusts time stamps: nothing is to be done again through the other mount, until
         # something has changed.
         self.assertIn("no work to do", build(self.a))
-        changed = self.a / "tree/src/base/check.cc"
+        changed = self.a / "tree/src/runtime/base/check.cc"
         changed.write_text(changed.read_text() + "// changed\n")
-        self.assertIn("Building CXX object src/base/CMakeFiles/base.dir/", build(self.b))
+        self.assertIn("Building CXX object src/runtime/base/CMakeFiles/base.dir/", build(self.b))
 
         shutil.rmtree(self.b / "tree/build")
         shutil.copytree(self.b / "tree", self.b / "copy", symlinks=True)

@@ -21,7 +21,7 @@ from harness import NOBODY, PLUMERIA, TREE, run
 from harness.file_handles import content_of, handle_of
 
 MIB = 1 << 20
-IDLE_TIMEOUT, KEPT_OPEN = 10, 8  # src/snapdir/open_snapshots.h
+IDLE_TIMEOUT, KEPT_OPEN = 10, 8  # src/node/snapdir/open_snapshots.h
 ACCESS = "system.posix_acl_access"
 # u::rw, u:nobody:r, g::-, m::r, o::-
 READABLE_BY_NOBODY = struct.pack("<I" + "HHi" * 5, 2, 1, 6, -1, 2, 4, NOBODY, 4, 0, -1, 16, 4, -1,

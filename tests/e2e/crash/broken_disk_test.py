@@ -170,7 +170,7 @@ class BrokenDisk(harness.Case):
     def test_on_a_new_store_calls_may_fail_but_nothing_synced_is_lost(self):
         """Here the writes that fail are the first ones of their pages, of the version table and of
         what the server's replays write. ext4 then cannot read those pages either, until the server
-        has discarded them (src/store/directory/failed_blocks.h). Meanwhile a call may get EIO."""
+        has discarded them (store/directory/failed_blocks.h). Meanwhile a call may get EIO."""
         disk, server, mounts = self.serve_two_mounts()
         kept, errors = self.write_across_a_failure(disk, server, mounts, restarts=3)
         print(f"{len(errors)} of 120 files have failed")

@@ -176,7 +176,7 @@ class Neighbours(harness.Case):
         self.server.signal(signal.SIGCONT)
 
     def test_every_request_of_the_kernel_is_in_some_dimension(self):
-        source = (harness.TREE / "src/fuse/handlers/dispatcher.cc").read_text()
+        source = (harness.TREE / "src/node/fuse/handlers/dispatcher.cc").read_text()
         covered = {name for _, requests in greed.DIMENSIONS.values() for name in requests}
         self.assertEqual(set(re.findall(r"case FUSE_(\w+):", source)) - covered, {"DESTROY"})
 

@@ -230,9 +230,10 @@ class Table(Certified):
                                       + rights_table.MOUNT_COMMANDS),
                          set(commands()) - rights_table.LOCAL_COMMANDS)
         self.assertEqual(first_column(rights_table.LOCK_ITEMS),
-                         numbers(r"ItemType type\{(\d+),", "lock/messages.h") & set(range(64)))
+                         numbers(r"ItemType type\{(\d+),", "schema/lock/messages.h")
+                         & set(range(64)))
         self.assertEqual(first_column(rights_table.DISK_OPERATIONS),
-                         numbers(r"(?m)^  \w+ = (\d+),", "disk/wire.h"))
+                         numbers(r"(?m)^  \w+ = (\d+),", "virtual_disk/disk/wire.h"))
 
     def test_messages(self):
         mount = self.mount("admin")

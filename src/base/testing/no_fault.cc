@@ -1,7 +1,0 @@
-#include "base/testing/fault.h"
-
-namespace plumeria {
-
-bool planted(Fault) { return false; }
-
-}  // namespace plumeria

@@ -1,4 +1,0 @@
-// plumeria: one program, one command for each thing to do.
-#include "cli/program.h"
-
-int main(int argc, char** argv) { return plumeria::cli::run_program(argc, argv); }

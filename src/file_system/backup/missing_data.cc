@@ -1,0 +1,174 @@
+#include "file_system/backup/missing_data.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <set>
+
+#include "file_system/backup/compare.h"
+#include "file_system/fsck/scan/data_scan.h"
+#include "file_system/fsck/scan/store_reader.h"
+#include "file_system/fsck/scan/superblocks.h"
+#include "runtime/base/log/log.h"
+#include "schema/format/expected_data.h"
+#include "schema/format/inode.h"
+
+namespace plumeria::backup {
+namespace {
+
+using Ranges = std::vector<disk::SegmentRange>;
+using InodeVisitor = std::function<void(format::BlockId, ByteView)>;
+
+constexpr disk::SegmentRange all_inodes{disk::Segment{format::inode_segment}, 0,
+                                        disk::segment_limit};
+
+// `ranges` are of the region of inodes.
+Task<Status> visit_inodes(World world, Image& image, format::Geometry geometry, Ranges ranges,
+                          InodeVisitor visit) {
+  CO_TRY(ranges, co_await list_extents(world.executor, image, ranges));
+  for (const disk::SegmentRange& range : ranges) {
+    format::BlockId id = format::inode_block(range.offset / geometry.inode_size);
+    for (std::uint64_t from = range.offset; from < range.end; from += change_data_max) {
+      const disk::SegmentRange part{range.segment, from,
+                                    std::min(range.end, from + change_data_max)};
+      if (part.length() % format::block_size != 0) break;  // the very end of the segment
+      CO_TRY(Bytes stored, co_await image.read(part));
+      const Bytes blocks = geometry.unpack(id.segment, std::move(stored));
+      for (std::size_t at = 0; at < blocks.size(); at += format::block_size, ++id.number) {
+        visit(id, ByteView(blocks).subspan(at, format::block_size));
+      }
+    }
+  }
+  co_return Status();
+}
+
+// Returns the inodes of all files that may differ between the images. Those are all inodes if a
+// segment has changed without its inode, as when it was lost.
+Task<Result<Ranges>> inodes_to_examine(World world, Image* older, Image& newer,
+                                       format::Geometry geometry) {
+  const Ranges all(1, all_inodes);
+  if (older == nullptr) co_return all;
+  CO_TRY(Ranges changes, co_await list_all_changes(*older, newer));
+  changes = joined(std::move(changes));
+  std::set<disk::Segment> unexplained;
+  for (const disk::SegmentRange& range : changes) {
+    if (format::is_data_segment(raw(range.segment)) && holds_contents(range.segment)) {
+      unexplained.insert(range.segment);
+    }
+  }
+  const Ranges inodes = clipped(changes, all_inodes);
+  const InodeVisitor explain = [&unexplained](format::BlockId, ByteView block) {
+    unexplained.erase(disk::Segment{format::InodeView(block).data_segment()});
+  };
+  for (Image* image : {&newer, older}) {
+    if (unexplained.empty()) break;
+    CO_TRY_STATUS(co_await visit_inodes(world, *image, geometry, inodes, explain));
+  }
+  if (!unexplained.empty() && newer.disk().traits().is_write_through) co_return all;
+  // A directory also lists segments that have never existed.
+  for (const disk::Segment segment : unexplained) {
+    CO_TRY(const bool has_extents, co_await older->has_extents(segment));
+    if (has_extents) co_return all;
+  }
+  co_return inodes;
+}
+
+Task<Result<Ranges>> missing_in(World world, Image& image, format::Geometry geometry, Ranges inodes,
+                                bool with_small_blocks) {
+  fsck::StoreReader reader(world, image.recovered(), geometry, {});
+  fsck::DataScan scan(world.executor, image.recovered(), image.disk().traits(), nullptr);
+  const InodeVisitor see = [&scan](format::BlockId id, ByteView block) { scan.see(id, block); };
+  CO_TRY_STATUS(co_await visit_inodes(world, image, geometry, std::move(inodes), see));
+  CO_TRY_STATUS(co_await scan.find_short_segments(reader));
+  if (with_small_blocks) CO_TRY_STATUS(co_await scan.read_small_blocks(reader));
+  co_return scan.missing();
+}
+
+// Returns the parts of `lost` that the image still expects, and has not got anew.
+Task<Result<Ranges>> still_lost(World world, Image& image, format::Geometry geometry, Ranges inodes,
+                                Ranges lost) {
+  Ranges expected, found;
+  if (lost.empty()) co_return found;
+  const InodeVisitor see = [&](format::BlockId, ByteView block) {
+    const format::InodeView inode(block);
+    const format::ExpectedData data = format::ExpectedData::of(inode);
+    for (const auto range : data.ranges()) {
+      const disk::Segment segment{inode.data_segment()};
+      std::ranges::copy(clipped(lost, {segment, range.begin, range.end}),
+                        std::back_inserter(expected));
+    }
+  };
+  CO_TRY_STATUS(co_await visit_inodes(world, image, geometry, std::move(inodes), see));
+  for (const disk::SegmentRange& range : expected) {
+    Ranges data(1, range);
+    CO_TRY(data, co_await list_extents(world.executor, image, data));
+    if (clipped(joined(std::move(data)), range) != Ranges(1, range)) found.push_back(range);
+  }
+  co_return joined(std::move(found));
+}
+
+bool expects_data(const format::Superblock& superblock) {
+  return (superblock.features & format::feature_expected_data) != 0;
+}
+
+}  // namespace
+
+Task<Result<Ranges>> find_missing_data(World world, Image* base, Image& image) {
+  if (!expects_data(image.superblock())) co_return Ranges();
+  const format::Geometry geometry = image.superblock().geometry;
+  CO_TRY(const Ranges inodes, co_await inodes_to_examine(world, base, image, geometry));
+  co_return co_await missing_in(world, image, geometry, inodes, /*with_small_blocks=*/true);
+}
+
+Task<Result<Ranges>> find_short_files(World world, disk::VirtualDisk& disk, Image& snapshot) {
+  if (!expects_data(snapshot.superblock())) co_return Ranges();
+  const format::Geometry geometry = snapshot.superblock().geometry;
+  Image present(disk, disk::SnapshotId::none);
+  present.tolerate(Image::Tolerance::segments);
+  CO_TRY(const Ranges changes, co_await list_all_changes(snapshot, present));
+  const Ranges inodes = clipped(joined(changes), all_inodes);
+  co_return co_await missing_in(world, snapshot, geometry, inodes, /*with_small_blocks=*/false);
+}
+
+Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDisk& disk,
+                                                    Image* origin) {
+  std::vector<Change> ends;
+  CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(disk));
+  if (!expects_data(superblock)) co_return ends;
+  const format::Geometry geometry = superblock.geometry;
+  Image present(disk, disk::SnapshotId::none);
+  present.tolerate(Image::Tolerance::segments);
+  CO_TRY(const std::vector<disk::Snapshot> snapshots, co_await disk.list_snapshots());
+  std::optional<Image> newest;
+  if (!snapshots.empty())
+    newest.emplace(disk, snapshots.back().id).tolerate(Image::Tolerance::segments);
+  CO_TRY(const Ranges inodes,
+         co_await inodes_to_examine(world, newest ? &*newest : nullptr, present, geometry));
+  CO_TRY(const Ranges missing, co_await missing_in(world, present, geometry, inodes, false));
+  Ranges lost;
+  if (Image* const base = origin != nullptr ? origin : newest ? &*newest : nullptr) {
+    CO_TRY(lost, co_await missing_in(world, *base, geometry, inodes, false));
+    lost = joined(std::move(lost));
+  }
+  CO_TRY(lost, co_await still_lost(world, present, geometry, inodes, std::move(lost)));
+  const SharedBytes zero{Bytes(1)};
+  for (const disk::SegmentRange& range : missing) {
+    if (!clipped(lost, range).empty()) continue;
+    ends.push_back({{range.segment, range.end - 1, range.end}, zero});
+  }
+  const Ranges evident = joined(missing);
+  for (const disk::SegmentRange& range : lost) {
+    log_warning(absl::StrCat("the store lacks data in segment ", disk::to_string(range.start()),
+                             ", so one file gives EIO; `plumeria scrub` names it"));
+    if (clipped(evident, range) == Ranges(1, range)) continue;
+    disk::SegmentRange place{range.segment, 0, disk::segment_limit};
+    if (disk.traits().is_write_through) {
+      place.offset = format::unit_start(range.offset);
+      place.end = format::unit_start(range.end - 1) + format::expected_unit;
+    }
+    ends.push_back({place, {}});
+  }
+  co_return ends;
+}
+
+}  // namespace plumeria::backup

@@ -1,0 +1,65 @@
+// What a mount knows about free blocks that still take space on the disk: how many there are, in
+// which allocation groups, and which of them may be discarded. Does no I/O.
+//
+// Invariant  A block is marked only if it has been free at the last mark() of its allocation group,
+//            has not been freed since, and the group's lock has not been released since. So all
+//            records of its last use were logged before that mark() (docs/design/space.md,
+//            "Discarding metadata").
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <map>
+#include <set>
+#include <utility>
+#include <vector>
+
+#include "file_system/cache/block_cache.h"
+#include "schema/format/alloc_group.h"
+#include "schema/format/geometry.h"
+
+namespace plumeria::fs {
+
+class FreedBlocks {
+ public:
+  // What has been freed and neither reused nor discarded. The counts are estimates.
+  struct Idle {
+    std::set<std::uint64_t> alloc_groups;
+    std::array<std::uint64_t, format::unit_kinds> counts{};  // by unit
+  };
+
+  explicit FreedBlocks(format::Geometry geometry) : geometry_(geometry) {}
+
+  // The allocator reports these events.
+  void freed(format::Unit unit, std::uint64_t number);
+  void taken(format::Unit unit);
+  void found_inodes_freed(std::uint64_t alloc_group, std::uint64_t count);  // by another mount
+  void released(std::uint64_t alloc_group) { marks_.erase(alloc_group); }
+
+  std::uint64_t idle_bytes() const;
+  Idle take_idle() { return std::exchange(idle_, {}); }
+  void put_back(const Idle& idle);
+
+  // Marks the free inodes and directory blocks of the allocation group whose block is `block`.
+  void mark(std::uint64_t alloc_group, ByteView block) { marks_[alloc_group] = to_bytes(block); }
+  void unmark(std::uint64_t alloc_group) { marks_.erase(alloc_group); }
+  bool has_marks(std::uint64_t alloc_group) const { return marks_.contains(alloc_group); }
+  // The marked blocks that are free in `now`, as far as they fill whole pages of the disk.
+  std::vector<cache::BlockRun> discardable(const format::AllocGroupView& now) const;
+
+  // An allocation group need not be examined again while it has the same version.
+  bool is_examined(std::uint64_t alloc_group, std::uint64_t version) const;
+  void set_examined(std::uint64_t alloc_group, std::uint64_t version) {
+    examined_[alloc_group] = version;
+  }
+  void examine_again(std::uint64_t alloc_group) { examined_.erase(alloc_group); }
+
+ private:
+  const format::Geometry geometry_;
+  Idle idle_;
+  // By allocation group: a copy of its block, in which the marked blocks are the free ones.
+  std::map<std::uint64_t, Bytes> marks_;
+  std::map<std::uint64_t, std::uint64_t> examined_;
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,43 @@
+// Counts the inodes that are in use in the whole store, for statfs(2), without taking a lock.
+//
+// The count is the sum over the allocation groups on the disk, corrected by what this mount has
+// changed. To keep it close to what other mounts have changed, each of them writes its allocation
+// groups in place about once a second.
+//
+// Threads    The executor's.
+// Errors     If the disk cannot be read, the last count stays.
+#pragma once
+
+#include <cstdint>
+
+#include "file_system/fs/alloc/allocator.h"
+
+namespace plumeria::fs {
+
+struct InodeCountUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Allocator& allocator_;
+};
+
+class InodeCount : private InodeCountUses {
+ public:
+  explicit InodeCount(InodeCountUses uses) : InodeCountUses(uses) {}
+
+  Task<std::uint64_t> used();
+  // Lets other mounts see what this one has changed. To be called often.
+  Task<void> publish();
+
+ private:
+  Task<void> count();
+
+  // The last count, and the allocator's figures at that moment.
+  std::uint64_t counted_ = 0, taken_then_ = 0, freed_then_ = 0;
+  std::uint64_t changes_published_ = 0;
+  // Each is TimePoint::max() while its work is under way.
+  TimePoint counts_at_ = TimePoint::min(), publishes_at_ = TimePoint::min();
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,72 @@
+// Operations on an inode's own fields: getattr, setattr (including truncation), and readlink.
+//
+// Threads    The executor's.
+// Errors     As the methods of the same names in fs/operations.h.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "file_system/fs/data/blocks/extents.h"
+#include "file_system/fs/data/commit/committer.h"
+#include "file_system/fs/data/file/data_holds.h"
+#include "file_system/fs/space/shares.h"
+
+namespace plumeria::fs {
+
+struct InodeAttributesUses {
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  DirtyBudget& budget_;
+  FileTable& files_;
+  Inodes& inodes_;
+  LostData& lost_data_;
+  DataHolds& holds_;
+  XattrStore& xattr_store_;
+  InodeLoader& loader_;
+  Extents& extents_;
+  ChangeGate& change_gate_;
+  Committer& committer_;
+  Shares& shares_;
+};
+
+class InodeAttributes : private InodeAttributesUses {
+ public:
+  explicit InodeAttributes(InodeAttributesUses uses) : InodeAttributesUses(uses) {}
+
+  Task<Result<Covered<Attributes>>> getattr(InodeNumber inode);
+  Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode);
+  Task<Result<Covered<Attributes>>> getattr_unless_revoked(InodeNumber inode, Mode mode);
+  // `has_new_owners` is set if a directory gets another owner, group or sticky bit.
+  Task<Result<Covered<Attributes>>> setattr(InodeNumber inode, Changes changes, Caller caller,
+                                            Access access, Growth* growth = nullptr,
+                                            bool* has_new_owners = nullptr);
+  Task<Result<std::string>> readlink(InodeNumber inode);
+  // See FileSystem::promise_size().
+  std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
+                                         std::uint64_t request, Growth& growth);
+  void end_promise(InodeNumber inode);
+
+  // Sets the size after kill_privileges(). `unprivileged` is null for a caller that may keep set-id
+  // bits. Requires: the inode is held exclusively, and the caller has a promise for any growth.
+  Task<Status> truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
+                        const Caller* unprivileged);
+  // Durably removes what a file loses when its data change: always its capabilities, and its set-id
+  // bits unless `by` is null. Requires: the inode is held exclusively.
+  Task<Status> kill_privileges(InodeNumber inode, BlockRef block, const Unprivileged* by);
+
+ private:
+  Task<void> make_sure_of_space(InodeNumber inode);
+  Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // Requires: its lock is held.
+  Task<Result<Covered<Attributes>>> try_setattr(InodeNumber inode, Changes changes,
+                                                const Caller& caller, Access access,
+                                                QuotaClaim& claim, Growth* growth,
+                                                bool* has_new_owners);
+  Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
+                              wal::Reservation& reservation);
+};
+
+}  // namespace plumeria::fs

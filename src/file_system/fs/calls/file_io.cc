@@ -1,0 +1,482 @@
+#include "file_system/fs/calls/file_io.h"
+
+#include <linux/falloc.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "runtime/base/check.h"
+#include "runtime/base/testing/rare.h"
+#include "virtual_disk/disk/lacking.h"
+
+namespace plumeria::fs {
+
+// ---- Reads ----
+
+Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
+                                 Access access) {
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  for (;;) {
+    // The pages of a file that may be mapped need the exclusive lock. While that lock is being
+    // revoked, reads can share it.
+    const bool is_revoked = access == Access::under_revoke && clerk_.releasing(inode_lock(inode)) &&
+                            clerk_.held(inode_lock(inode)) == Mode::exclusive;
+    const bool exclusive = open_files_.may_be_mapped(inode) && !is_revoked;
+    Task<Result<DataHolds::Hold>> holding =
+        exclusive && access == Access::normal
+            ? holds_.hold_with_readers(inode)
+            : holds_.hold_data(inode, exclusive ? Mode::exclusive : Mode::shared, access);
+    CO_TRY(const DataHolds::Hold hold, co_await holding);
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+    // Such a handle may have been opened during the wait for the shared lock.
+    if (!exclusive && open_files_.may_be_mapped(inode) && access == Access::normal) continue;
+    // Refilling a few pages costs little, and their reader may be polling for the writer.
+    constexpr std::uint32_t many_pages = 64u << 10;  // in bytes
+    if (size >= many_pages) clerk_.used_unseen(inode_lock(inode));
+    co_return co_await read_held(inode, offset, size, Destination::page_cache);
+  }
+}
+
+Task<Result<Bytes>> FileIo::read_direct(InodeNumber inode, std::uint64_t offset,
+                                        std::uint32_t size) {
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  const LockName lock = inode_lock(inode);
+  std::optional<Pin> pin = clerk_.try_local(lock, Mode::shared);
+  // A write-back or an fsync keeps its exclusive pin while it waits for the disk. Data that are in
+  // memory need not wait with it, because every operation changes them in one step.
+  if (!pin && clerk_.usable() && clerk_.held(lock) == Mode::exclusive) {
+    if (std::optional<Bytes> bytes = data_cache_.read_if_cached(inode, offset, size)) {
+      rarely<"fs: cached data are read beside an exclusive pin">();
+      cut_to_promised_size(inode, offset, *bytes);
+      co_return *std::move(bytes);
+    }
+  }
+  if (!pin && size > 0 && offset < file_size_max && ranged_files_.applies(inode, Mode::shared)) {
+    Result<Bytes> bytes = co_await ranged_files_.read(inode, offset, size);
+    if (bytes) cut_to_promised_size(inode, offset, *bytes);
+    if (bytes || bytes.error().code != Errc::again) co_return bytes;
+  }
+  if (!pin) {
+    CO_TRY(pin, co_await clerk_.acquire(lock, Mode::shared));
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+  }
+  co_return co_await read_held(inode, offset, size, Destination::application);
+}
+
+Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
+                                      Destination destination) {
+  Task<Result<Bytes>> reading = data_cache_.read(inode, offset, size, destination);
+  auto bytes = co_await reading;
+  if (bytes) cut_to_promised_size(inode, offset, *bytes);
+  co_return bytes;
+}
+
+// A truncation that waits for this read may have been answered meanwhile.
+void FileIo::cut_to_promised_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const {
+  const File& file = files_[inode];
+  if (!file.promised_size()) return;
+  const std::uint64_t left = std::max(*file.promised_size(), offset) - offset;
+  if (left < bytes.size()) bytes.resize(left);
+}
+
+// ---- Writes ----
+
+// On a full disk, the first pass finds out whether the write can do without new space. Only the
+// second one searches for space, which needs all mounts.
+Task<Result<WriteReply>> FileIo::write(Write call) {
+  const InodeNumber inode = call.inode;
+  QuotaClaim claim = shares_.claim(call.request);
+  for (bool searches = false;;) {
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+    if (call.data.empty()) co_return WriteReply();
+
+    // 1. Space in the quota, on the disk and in memory.
+    CO_TRY_STATUS(co_await shares_.obtain(claim));
+    const std::uint64_t pages = page_up(call.offset % format::block_size + call.data.size());
+    const Status has_space = co_await promise_space(call, pages, searches);
+    if (!has_space) {
+      if (searches || has_space.error().code != Errc::no_space) co_return fail(has_space.error());
+      if (call.access == Access::normal) CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
+    }
+    const auto under_way = free_space_.count_write(has_space ? pages : 0);
+    if (budget_.is_exceeded()) {
+      CO_TRY_STATUS(co_await change_gate_.wait_while_too_dirty(inode, call.access));
+    }
+
+    // 2. The locks: a byte range, the pin of a running write_behind(), or a hold of its own.
+    CO_TRY(const Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, call.access));
+    const bool is_plain = call.access == Access::normal && has_space && !call.durable;
+    if (is_plain && goes_under_ranges(call)) {
+      const Status done =
+          co_await ranged_files_.write(inode, call.offset, call.data, call.request, claim);
+      if (done) co_return WriteReply{call.offset, call.data.size()};
+      if (done.error().code == Errc::quota) continue;
+      if (done.error().code != Errc::again) co_return fail(done.error());
+    }
+    while (is_plain && may_join_write_behind(call) &&
+           !write_behind_.has_room(files_[inode], call.data.size())) {
+      co_await write_behind_.next_change();
+    }
+    std::optional<DataHolds::Hold> hold;
+    if (!is_plain || !may_join_write_behind(call)) {
+      CO_TRY(auto&& own, co_await holds_.hold_data(inode, Mode::exclusive, call.access));
+      hold.emplace(std::move(own));
+    }
+
+    // 3. The bytes.
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+    CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+    CO_TRY(const std::uint64_t offset, place_in_file(call, block));
+    if (call.data.empty()) co_return WriteReply{offset};
+    if (!has_space) {
+      CO_TRY(searches, co_await needs_new_space(inode, offset, call.data.size()));
+      if (searches) continue;
+    }
+    const std::uint64_t size = files_.view(block.bytes()).size();
+    if (!claim.cover_growth(block, size, offset + call.data.size())) continue;
+    co_return co_await take_bytes(call, block, offset, hold, claim);
+  }
+}
+
+// The kernel cannot invalidate its pages until this write is answered. So the disk is not asked for
+// space while the lease runs out, nor for a mapping whose lock is being revoked.
+Task<Status> FileIo::promise_space(const Write& call, std::uint64_t bytes, bool searches) {
+  const bool under_revoke = call.access == Access::under_revoke;
+  const bool is_mapped = call.kind == Write::Kind::mapped;
+  if (under_revoke &&
+      (!clerk_.usable() || (is_mapped && clerk_.releasing(inode_lock(call.inode))))) {
+    free_space_.take_unchecked(bytes);
+    return Task<Status>::ready();
+  }
+  if (searches) return free_space_.wait_for_space(bytes);
+  return under_revoke ? free_space_.take_space(bytes) : free_space_.try_for_space(bytes);
+}
+
+bool FileIo::goes_under_ranges(const Write& call) const {
+  return call.kind == Write::Kind::at_offset &&
+         ranged_files_.applies(call.inode, Mode::exclusive) &&
+         !is_too_big(call.offset, call.data.size());
+}
+
+// Returns the offset at which the data go. Those of a mapping are cut off at the end of the file.
+Result<std::uint64_t> FileIo::place_in_file(Write& call, const BlockRef& block) const {
+  TRY_STATUS(check_regular(block));
+  const std::uint64_t end = files_.view(block.bytes()).size();
+  const std::uint64_t offset = call.kind == Write::Kind::append ? end : call.offset;
+  const std::uint64_t left = std::max(end, offset) - offset;
+  if (call.kind == Write::Kind::mapped && call.data.size() > left) {
+    call.data = call.data.slice(0, left);
+  }
+  if (!call.data.empty() && is_too_big(offset, call.data.size())) return fail(Errc::file_too_big);
+  return offset;
+}
+
+// Bytes that were preallocated or are overwritten need none, unless a snapshot needs the old ones.
+Task<Result<bool>> FileIo::needs_new_space(InodeNumber inode, std::uint64_t offset,
+                                           std::uint64_t length) {
+  const bool keeps_old = co_await has_snapshots(disk_);
+  CO_TRY(const bool is_placed, co_await extents_.has_places(inode, offset, offset + length));
+  co_return keeps_old || !is_placed;
+}
+
+// Without a `hold`, the write runs under the pin of write_behind(), and never waits.
+Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
+                                            std::uint64_t offset,
+                                            std::optional<DataHolds::Hold>& hold,
+                                            QuotaClaim& claim) {
+  const InodeNumber inode = call.inode;
+  const FileRef file = files_.get(inode);
+  const bool is_mapped = call.kind == Write::Kind::mapped;
+  // A file whose writes the disk has refused accepts no more until a retry succeeds.
+  if (hold && !is_mapped && wants_early_write(block, *file) &&
+      file->data().bytes() >= write_behind_.window()) {
+    CO_TRY_STATUS(co_await writer_.write_early(inode));
+  }
+  if (!upcalls_.may_take_effect(call.request)) co_return fail(Errc::interrupted);
+  WriteReply reply{offset, call.data.size()};
+  // Most files have no extended attributes, so kill_privileges() can usually be skipped.
+  const bool has_xattrs = InodeView(block.bytes()).xattr_block() != 0;
+  if (hold && (call.by != nullptr || (!is_mapped && has_xattrs))) {
+    const std::uint32_t mode = InodeView(block.bytes()).mode();
+    CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, call.by));
+    reply.changed_mode = InodeView(block.bytes()).mode() != mode;
+  }
+  if (hold && Expectations::is_contradicted(block, offset, call.data.view())) {
+    CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
+    CO_TRY_STATUS(co_await expectations_.withdraw_for_write(editable, offset, call.data));
+  }
+  CO_TRY_STATUS(co_await writer_.write(*file, block, offset, std::move(call.data)));
+  file->keep(claim.take());
+  lost_data_.note_written(inode);
+  if (!hold) {
+    CHECK(writing_behind_.contains(inode));
+    write_behind_.written(inode);
+  } else if (call.durable) {
+    CO_TRY_STATUS(co_await make_write_durable(inode));
+  } else if (wants_early_write(block, *file)) {
+    // The file has taken the bytes, so errors are ignored: they would make the writer repeat them.
+    if (call.access == Access::under_revoke || lease_.is_stopping()) {
+      (void)co_await writer_.write_early(inode);
+    } else {
+      // A write that joins cannot remove privileges. None can be added while the pin lasts.
+      const bool may_have_privileges =
+          (is_mapped && has_xattrs) || (InodeView(block.bytes()).mode() & (S_ISUID | S_ISGID)) != 0;
+      tasks_.spawn(write_behind(inode, std::move(hold->pin), !may_have_privileges));
+    }
+  }
+  co_return reply;
+}
+
+Task<Result<WriteReply>> FileIo::write_mapped(Write call) {
+  CO_TRY_STATUS(lost_data_.check_lost(call.inode));
+  Task<Result<WriteReply>> writing = write(call);
+  const Result<WriteReply> written = co_await writing;
+  if (!written && (written.error().code == Errc::no_space || written.error().code == Errc::io)) {
+    CO_TRY_STATUS(co_await lose_mapped_page(call.inode, written.error().code, call.access));
+  }
+  co_return written;
+}
+
+// The kernel does not write the page again, and reports the error only on this machine.
+Task<Status> FileIo::lose_mapped_page(InodeNumber inode, Errc cause, Access access) {
+  CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::exclusive, access));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY_STATUS(files_.check_handles(block));
+  CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
+  CO_TRY_STATUS(co_await refusals_.mark_lost(editable, cause));
+  lost_data_.note_reported(block);
+  lost_data_.count_loss(cause);
+  co_return Status();
+}
+
+Status FileIo::check_regular(const BlockRef& block) const {
+  TRY_STATUS(files_.check_handles(block));
+  return InodeView(block.bytes()).is_regular() ? Status() : fail(Errc::invalid);
+}
+
+bool FileIo::is_too_big(std::uint64_t offset, std::uint64_t length) const {
+  const std::uint64_t longest = std::min(file_size_max, free_space_.segment_max());
+  return offset > longest || length > longest - offset;
+}
+
+// Writes a large file's data after the writer has had its reply, and those of the writes that join,
+// until anybody else wants the lock. Data that fail stay dirty, and a later write or fsync reports
+// the error.
+Task<void> FileIo::write_behind(InodeNumber inode, Pin exclusive, bool may_be_joined) {
+  if (may_be_joined) writing_behind_.insert(inode);
+  co_await yield_to(world_.executor);
+  Result<BlockRef> block = fail(Errc::lost);
+  if (!lease_.is_lost()) block = co_await writer_.prepare_early_write(inode);
+  if (block) {
+    const FileRef file = files_.get(inode);
+    Task<Status> sending = write_behind_.run(*file, *std::move(block), [this, inode] {
+      return clerk_.is_undisputed(inode_lock(inode)) && !budget_.awaits_snapshot();
+    });
+    (void)co_await sending;
+  }
+  writing_behind_.erase(inode);
+  budget_.wake_throttled();
+  // Without this flush, a writer that is faster than the disk would leave more for each flush, and
+  // finally for the freeze.
+  if (!lease_.is_lost() && budget_.awaits_snapshot()) (void)co_await disk_.flush_retained();
+  exclusive.drop();
+}
+
+// Whether a write can be done under the pin of write_behind(), where it must not wait for the disk.
+// To queue for the lock instead would drain the window.
+bool FileIo::may_join_write_behind(const Write& call) {
+  const InodeNumber inode = call.inode;
+  if (!writing_behind_.contains(inode) || !clerk_.is_undisputed(inode_lock(inode)) ||
+      budget_.awaits_snapshot()) {
+    return false;
+  }
+  const BlockRef block = inodes_.find(inode);
+  if (!block || !loader_.has_expected_generation(inode, block)) return false;
+  const std::uint64_t size = files_.view(block.bytes()).size();
+  const std::uint64_t offset = call.kind == Write::Kind::append ? size : call.offset;
+  if (expectations_.needs_check(block, offset, offset + call.data.size()) ||
+      Expectations::is_contradicted(block, offset, call.data.view())) {
+    return false;
+  }
+  const bool grows = call.kind == Write::Kind::append || call.offset > size ||
+                     call.data.size() > size - call.offset;
+  // In a tree, data beyond the logged size need DataWriter::list_tail() before they go out.
+  const InodeView view(block.bytes());
+  const bool is_listed = view.quota_id() == QuotaId::none || size > view.size();
+  return !grows || (is_listed && files_.has_clean_tail(inode));
+}
+
+// Makes a write durable under the lock that it holds. Calling fsync() could deadlock: it would ask
+// for the lock again, and a pending revoke does not end before the write is answered. Requires: the
+// inode is held exclusively.
+Task<Status> FileIo::make_write_durable(InodeNumber inode) {
+  Status done = co_await committer_.commit(inode, Reason::fsync);
+  if (done) done = co_await log_.sync_all();
+  if (done) done = lost_data_.check_lost(inode);
+  if (done || done.error().code == Errc::no_space) co_return done;
+  // Not Errc::lost: the write would be made a second time.
+  co_return fail(Errc::io, done.error().message());
+}
+
+// ---- Holes ----
+
+Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
+                               std::uint32_t mode, const Unprivileged* by, Access access,
+                               std::uint64_t request) {
+  return shares_.with_claim(request, [=, this](QuotaClaim& claim) {
+    return try_fallocate(inode, offset, length, mode, by, access, request, claim);
+  });
+}
+
+Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
+                                   std::uint32_t mode, const Unprivileged* by, Access access,
+                                   std::uint64_t request, QuotaClaim& claim) {
+  constexpr std::uint32_t keep = FALLOC_FL_KEEP_SIZE, punch = FALLOC_FL_PUNCH_HOLE,
+                          zero = FALLOC_FL_ZERO_RANGE;
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  if (mode != 0 && mode != keep && mode != (punch | keep) && (mode | keep) != (zero | keep)) {
+    co_return fail(Errc::not_supported);
+  }
+  if (length == 0) co_return fail(Errc::invalid);
+  const bool reserves = (mode & punch) == 0;
+  bool may_be_in_tree = shares_.are_enabled();
+  if (const BlockRef cached = reserves ? inodes_.find(inode) : BlockRef()) {
+    may_be_in_tree = InodeView(cached.bytes()).quota_id() != QuotaId::none;
+    // What its quota refuses must not make all mounts search for space.
+    CO_TRY_STATUS(cover_reservation(cached, offset, length, (mode & keep) != 0, claim));
+  }
+  // A quota has got back the space of removed and emptied files before the disk has. Writes cannot
+  // outrun the discards, but large reservations can.
+  if (reserves && access == Access::normal && may_be_in_tree && length > format::small_limit) {
+    co_await orphans_.wait_for_discards();
+  }
+  Status has_space;
+  if (reserves) {
+    // The disk is asked now: if the space were not there after the hole is made, the data are gone.
+    if ((mode & zero) != 0) free_space_.expire_estimate();
+    const bool may_wait = access == Access::normal || clerk_.usable();
+    Task<Status> taking =
+        may_wait ? free_space_.wait_for_space(length) : free_space_.take_space(length);
+    has_space = co_await taking;
+    if (!has_space && has_space.error().code != Errc::no_space) co_return has_space;
+  }
+  CO_TRY_STATUS(co_await change_gate_.wait_while_too_dirty(inode, access));
+  CO_TRY(const Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, access));
+  CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::exclusive, access));
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY_STATUS(check_regular(block));
+  const std::uint64_t longest =
+      reserves ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
+  if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
+  const std::uint64_t end = offset + length;
+  if (reserves) CO_TRY_STATUS(cover_reservation(block, offset, length, (mode & keep) != 0, claim));
+  // Space that the file has there already is not needed again, unless the range is zeroed and a
+  // snapshot needs the old contents.
+  if (!has_space) {
+    const bool is_needed = co_await has_snapshots(disk_);
+    if (is_needed && (mode & zero) != 0) co_return has_space;
+    const Attributes now = files_.view(block.bytes()).attributes();
+    const std::uint64_t has = now.is_lasting ? std::min(now.blocks * 512, now.size) : 0;
+    const std::uint64_t wanted = disk::lacking({offset, length}, has, now.size);
+    if (wanted > 0) CO_TRY_STATUS(co_await free_space_.take_space(wanted));
+  }
+  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
+  CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
+  CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by));
+  files_.data_change(inode);
+  if ((mode & (punch | zero)) != 0) {
+    CO_TRY_STATUS(co_await extents_.punch(editable, offset, end));
+  }
+  if (reserves) {
+    CO_TRY_STATUS(co_await extents_.reserve(editable, offset, end, (mode & keep) != 0));
+    files_.get(inode)->keep(claim.take());
+  }
+  // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.
+  if (files_[inode].handles().synchronous_writers > 0)
+    CO_TRY_STATUS(co_await make_write_durable(inode));
+  budget_.wake_flusher();
+  co_return Status();
+}
+
+// A quota counts sizes, so it could not count space beyond the page in which the file ends.
+Status FileIo::cover_reservation(const BlockRef& block, std::uint64_t offset, std::uint64_t length,
+                                 bool keeps_size, QuotaClaim& claim) const {
+  const bool is_in_tree = InodeView(block.bytes()).quota_id() != QuotaId::none;
+  if (!is_in_tree || is_too_big(offset, length)) return {};
+  const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + length;
+  if (keeps_size && end > page_up(size)) return fail(Errc::not_supported);
+  return claim.cover_growth(block, size, end) ? Status() : fail(Errc::quota);
+}
+
+Task<Result<std::uint64_t>> FileIo::seek(InodeNumber inode, std::uint64_t offset, bool hole,
+                                         Access access) {
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::shared, access));
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+  CO_TRY_STATUS(check_regular(block));
+  co_return co_await extents_.seek_data(inode, offset, hole);
+}
+
+// ---- fsync ----
+
+// See LostData::report_marked(). This adopts a delta too. Requires: the inode's lock is held.
+Task<Result<bool>> FileIo::report_marked(InodeNumber inode) {
+  CO_TRY(const BlockRef block, co_await adoption_.load(inode));
+  CO_TRY_STATUS(lost_data_.report_loss(inode));
+  co_return lost_data_.report_marked(block);
+}
+
+Task<Status> FileIo::write_for_fsync(InodeNumber inode, bool data_only) {
+  if (data_only) {
+    CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
+    CO_TRY(const bool is_rewritten, co_await report_marked(inode));
+    CO_TRY(const bool is_written, co_await writer_.write_placed_data(inode));
+    if (is_written && !is_rewritten) co_return Status();
+  }
+  // The commit's log space comes from the reserve. It queues with the other operations all the
+  // same, because it would starve them otherwise.
+  CO_TRY(wal::Reservation turn, co_await change_gate_.wait_for_log_space());
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
+  turn = {};
+  CO_TRY(const bool is_rewritten, co_await report_marked(inode));
+  CO_TRY_STATUS(co_await committer_.commit(inode, Reason::fsync));
+  if (!is_rewritten) co_return Status();
+  CO_TRY_STATUS(co_await log_.sync_all());
+  CO_TRY(const BlockRef block, co_await inodes_.load(inode));
+  co_return co_await refusals_.unmark_lost(block);
+}
+
+Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
+  const std::uint64_t deferrals = files_.authors().deferrals();
+  CO_TRY_STATUS(lost_data_.report_loss(inode));
+  CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
+  // Another mount may have changed the file. It makes that durable before it releases the lock, or
+  // the lock brings the changes here, or the inode says that they are lost.
+  bool is_rewritten = false;
+  if (!files_[inode].is_dirty()) {
+    Pin pin;
+    if (clerk_.held(inode_lock(inode)) == Mode::none || files_.keeps_delta(inode) ||
+        !inodes_.find(inode)) {
+      CO_TRY(pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
+    }
+    CO_TRY(is_rewritten, co_await report_marked(inode));
+  }
+  if (is_rewritten || files_.needs_commit(inode)) {
+    CO_TRY_STATUS(co_await write_for_fsync(inode, data_only));
+  }
+  // The lease may have gone meanwhile, and the data with it.
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  if (!data_only || log_.durable() < log_.end()) {
+    CO_TRY_STATUS(co_await log_.sync_all());
+  } else {
+    // Writes that the disk client kept for a retry are gone if the lease has ended.
+    CO_TRY_STATUS(co_await disk_.flush_retained());
+    if (lease_.is_lost()) co_return fail(Errc::lost);
+  }
+  files_.authors().synced(inode, deferrals);
+  co_return Status();
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,40 @@
+// flock(2) and fcntl(2) locks. The clerk holds the locks; this class tracks which files have any,
+// because those files must fail after a lost lease.
+//
+// Threads    The executor's.
+// Errors     As the methods of the same names in fs/operations.h.
+#pragma once
+
+#include <set>
+
+#include "file_system/fs/data/file/lost_data.h"
+
+namespace plumeria::fs {
+
+struct FileLocksUses {
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  LostData& lost_data_;
+};
+
+class FileLocks : private FileLocksUses {
+ public:
+  explicit FileLocks(FileLocksUses uses) : FileLocksUses(uses) {}
+
+  Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request);
+  void cancel_file_lock(std::uint64_t request);
+  Task<Result<clerk::FileLock>> test_file_lock(clerk::FileLock lock);
+  Task<Status> drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner);
+
+  // The files on which a process of this mount holds a lock, or held one when the lease was lost.
+  const std::set<InodeNumber>& locked_files() const { return locked_files_; }
+  // Adds the files whose locks the clerk has copied from another lease.
+  void adopt_copies();
+
+ private:
+  void file_locks_dropped(InodeNumber inode);
+
+  std::set<InodeNumber> locked_files_;
+};
+
+}  // namespace plumeria::fs

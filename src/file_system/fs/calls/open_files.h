@@ -1,0 +1,47 @@
+// The handles of the files and directories that are open on this mount.
+//
+// Invariant  Each File counts its handles in this table. Handles outlive a lease: the next
+//            FileSystem adopts them under the same ids.
+// Threads    The executor's.
+#pragma once
+
+#include <map>
+#include <vector>
+
+#include "file_system/fs/data/ranges/ranged_files.h"
+
+namespace plumeria::fs {
+
+struct OpenFilesUses {
+  clerk::Clerk& clerk_;
+  FileTable& files_;
+  Inodes& inodes_;
+  LostData& lost_data_;
+  InodeLoader& loader_;
+  Orphans& orphans_;
+  RangedFiles& ranged_files_;
+};
+
+class OpenFiles : private OpenFilesUses {
+ public:
+  explicit OpenFiles(OpenFilesUses uses) : OpenFilesUses(uses) {}
+
+  // See fs/operations.h.
+  Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags);
+  Task<Status> release(HandleId handle);
+  // Opens an inode that the caller has pinned and checked. `flags` are those of open(2).
+  HandleId add_handle(InodeNumber inode, std::uint64_t generation, std::uint32_t flags,
+                      bool may_be_linked = false);
+
+  bool may_be_mapped(InodeNumber inode) const;  // whether it is open for reading and writing
+
+  std::size_t size() const { return handles_.size(); }
+  std::vector<Handle> handles() const;
+  void adopt(const std::vector<Handle>& handles);  // of another lease
+
+ private:
+  std::map<HandleId, Handle> handles_;
+  std::uint64_t next_handle_ = 1;
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,621 @@
+#include "file_system/fs/data/blocks/data_writer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "file_system/fs/data/blocks/refusals.h"
+#include "runtime/base/check.h"
+#include "runtime/base/testing/fault.h"
+#include "runtime/base/testing/rare.h"
+#include "virtual_disk/disk/write_and_flush.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::block_size;
+using format::small_count;
+using format::small_limit;
+
+// The most dirty data that one record defers. A write of 128 KiB may bring the inline data and a
+// cleared tail along.
+constexpr std::uint64_t deferred_commit_bytes = (128u << 10) + 2 * block_size;
+constexpr std::size_t deferred_commit_runs = 256;
+
+// Pages of the first small_count that hold dirty bytes.
+std::vector<std::size_t> dirty_small_pages(const File& file) {
+  std::vector<std::size_t> pages;
+  for (const auto& [start, data] : file.data().runs()) {
+    const std::uint64_t last = start + data.size() - 1;
+    for (std::uint64_t page = start / block_size; page <= last / block_size && page < small_count;
+         ++page) {
+      if (pages.empty() || pages.back() != page) pages.push_back(page);
+    }
+  }
+  return pages;
+}
+
+// The dirty small pages that have no place on the disk yet.
+std::vector<std::size_t> unplaced_pages(const InodeView& view, const File& file) {
+  std::vector<std::size_t> pages = dirty_small_pages(file);
+  std::erase_if(pages, [&view](std::size_t page) { return view.small(page) != 0; });
+  return pages;
+}
+
+// Whether all that is dirty lies in places that the file has, before the end that its inode tells,
+// and no space was reserved or freed: then no record has to show it.
+bool is_placed(const InodeView& view, const File& file) {
+  const DeferredChanges& changes = file.changes();
+  if (changes.segment != 0 || changes.left_inline || changes.cut_tail) return false;
+  if (changes.space_changed || file.refusal()) return false;
+  // Without a record, the delta would be applied again after a crash, over what was synced.
+  if (file.has_delta() && !planted(Fault::transfer_fdatasync_without_record)) return false;
+  if (changes.size && *changes.size != view.size()) return false;
+  if (file.data().empty()) return true;
+  if (view.inline_length() > 0) return false;
+  if (file.data().end() > view.size()) return false;
+  return view.data_segment() != 0 ||
+         (view.size() <= small_limit && unplaced_pages(view, file).empty());
+}
+
+// The writes that take data of the file to their places. Pages that have none yet are left out.
+std::vector<disk::Write> placed_writes(const FileView& map, const cache::DirtyData& data) {
+  std::vector<disk::Write> writes;
+  for (const auto& [start, run] : data.joined(write_size_max)) {
+    for (std::uint64_t at = 0, length; at < run.size(); at += length) {
+      length = std::min<std::uint64_t>(run.size() - at, write_size_max);
+      const disk::Address to = map.find(start + at, length);
+      CHECK(raw(to.segment) != 0 || map.size() <= small_limit);
+      if (raw(to.segment) != 0) writes.push_back({to, run.slice(at, length)});
+    }
+  }
+  return writes;
+}
+
+// Whether the file's data must be durable before the record of its commit, unless they are in it.
+bool needs_data_first(const InodeView& view, const File& file) {
+  const DeferredChanges& changes = file.changes();
+  const std::uint64_t size = changes.size.value_or(view.size());
+  const bool exposes = changes.segment != 0 || changes.left_inline || size > view.size();
+  // A later record may expose a tail that is cleared now, and if that record holds its data, it
+  // waits for no flush.
+  const bool clears_tail = file.data().end() > size;
+  // The record makes all copies of a delta void.
+  const bool ends_delta = file.has_delta() && !planted(Fault::transfer_record_before_flush);
+  return exposes || clears_tail || ends_delta || file.is_marked();
+}
+
+// The bytes that the segment of a file of `size` takes if the file has no holes.
+std::uint64_t space_without_holes(const InodeView& view, std::uint64_t size) {
+  std::uint64_t space = page_up(size);
+  for (std::size_t page = 0; page < small_count && page * block_size < size; ++page) {
+    if (view.small(page) != 0) space -= block_size;
+  }
+  return space;
+}
+
+// A file with holes that is synced all the time is never old enough for the flusher to measure its
+// space. To measure costs a request for each object, so fsync does it when that may have doubled.
+bool is_space_overdue(const InodeView& view, const File& file) {
+  constexpr std::uint64_t unmeasured_bytes_min = 8u << 20;
+  return file.changes().early_bytes > std::max(unmeasured_bytes_min, view.segment_bytes());
+}
+
+// At most so many bytes of the file go, or have gone, to the disk beyond the size in its inode.
+std::uint64_t unlogged_growth(const InodeView& view, const File& file) {
+  const std::uint64_t size = std::max(file.changes().size.value_or(0), view.size());
+  return std::min(size - view.size(), file.data().bytes() + file.changes().early_bytes);
+}
+
+// What every record of a commit does to the inode, wherever the data are.
+void show_changes(MutableByteView inode, const File& file) {
+  InodeEditor editor(inode);
+  if (file.changes().size) editor.size(*file.changes().size);
+  show_times(editor, file);
+  uncount_refusal(inode, file);
+  void_delta(inode, file);
+}
+
+}  // namespace
+
+void show_times(InodeEditor editor, const File& file) {
+  if (file.changes().mtime) editor.mtime(*file.changes().mtime);
+  if (file.changes().ctime) editor.ctime(*file.changes().ctime);
+}
+
+// ---- Into memory ----
+
+Task<Status> DataWriter::write(File& file, BlockRef block, std::uint64_t offset, SharedBytes data) {
+  if (expectations_.needs_check(block, offset, offset + data.size())) {
+    CO_TRY_STATUS(co_await expectations_.check_write(block, offset, offset + data.size()));
+  }
+  const bool grows = offset + data.size() > FileView(block.bytes(), file).size();
+  if (grows) CO_TRY_STATUS(co_await clear_tail(file, block));
+  expectations_.note_write(block, offset, data.size());
+  file.write(InodeView(block.bytes()), offset, std::move(data));
+  data_cache_.trim();
+  co_return Status();
+}
+
+// ---- The segment and the tail ----
+
+Task<Status> DataWriter::take_segment(File& file, Waiter waiter) {
+  if (file.changes().segment != 0) co_return Status();
+  CO_TRY(wal::Reservation reservation,
+         co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
+  const Needs needs{};
+  CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));
+  CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
+  Transaction transaction(cache_);
+  const std::uint64_t segment = allocator_.take_segment(transaction, alloc_group);
+  orphans_.add(transaction, Orphan{OrphanKind::pending_segment, segment});
+  CO_TRY_STATUS(transaction.commit(reservation));
+  // A crash can take the number's record back after data went there; then it is handed out once
+  // more, and must be empty.
+  const disk::Address whole{disk::Segment{segment}, 0};
+  bool is_empty = false;
+  if (waiter != Waiter::none && disk_is_remote_)
+    is_empty = co_await allocator_.is_empty_segment(segment);
+  Status emptied;
+  if (!is_empty) emptied = co_await disk_.discard(whole, ~std::uint64_t{0}, lease_.number());
+  if (emptied) {
+    file.segment_taken(segment);
+  } else {
+    orphans_.abandon(segment);
+  }
+  co_return emptied;
+}
+
+Task<Status> DataWriter::make_end_durable(BlockRef block) {
+  if (block->last_record() > log_.durable()) CO_TRY_STATUS(co_await log_.sync_all());
+  co_return Status();
+}
+
+Task<Status> DataWriter::clear_tail(File& file, BlockRef block) {
+  if (files_.has_clean_tail(file.inode()) || planted(Fault::stale_end_ignored)) {
+    co_return Status();
+  }
+  const FileView map(block.bytes(), file);
+  const std::uint64_t size = map.size();
+  const bool in_small_block = size % block_size != 0 && map.small(size) != 0;
+  if (in_small_block || map.segment() != 0) CO_TRY_STATUS(co_await make_end_durable(block));
+  if (map.segment() != 0) {
+    const disk::Address behind{disk::Segment{map.segment()}, size};
+    rarely<"fs: the tail of a segment is cleared">();
+    file.begin_unflushed_write();
+    CO_TRY_STATUS(co_await disk_.discard(behind, ~std::uint64_t{0} - size, lease_.number()));
+  }
+  if (in_small_block) {
+    rarely<"fs: the tail of a small block is cleared">();
+    file.zero(size, page_up(size));
+  }
+  files_.tail_cleared(file.inode());
+  co_return Status();
+}
+
+Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
+  if (file.take_cut_tail() && FileView(block.bytes(), file).segment() != 0) {
+    const Status cleared = co_await clear_tail(file, block);
+    if (!cleared) file.end_reservation(InodeView(block.bytes()));  // The next commit tries again.
+    CO_TRY_STATUS(cleared);
+    file.begin_space_change();
+    orphans_.note_discard();
+  }
+  co_return Status();
+}
+
+// A segment that the inode does not name yet is in the orphan list as a whole.
+Task<Status> DataWriter::list_tail(BlockRef block, std::uint64_t bytes) {
+  const InodeView view(block.bytes());
+  const bool matters = view.quota_id() != QuotaId::none && view.data_segment() != 0 &&
+                       bytes > std::max(view.size(), block_size) && lists_tails();
+  return matters ? log_tail(number_of(block.bytes())) : Task<Status>::ready();
+}
+
+Task<Status> DataWriter::log_tail(InodeNumber inode) {
+  const Orphan tail{OrphanKind::tail, raw(inode)};
+  if (orphans_.has(tail))
+    co_return Status();  // Its record was durable before the tail was cleared.
+  {
+    CO_TRY(wal::Reservation reservation,
+           co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
+    CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
+    Transaction transaction(cache_);
+    orphans_.add(transaction, tail);
+    CO_TRY_STATUS(transaction.commit(reservation));
+  }
+  co_return co_await log_.sync_all();
+}
+
+// Returns nothing if only the disk knows, or if asking it costs no round trip.
+std::optional<std::uint64_t> DataWriter::known_space(const File& file, const BlockRef& block,
+                                                     std::uint64_t size) const {
+  const InodeView view(block.bytes());
+  const FileView map(block.bytes(), file);
+  const std::uint64_t logged = view.segment_bytes();
+  if (map.segment() == 0) return logged;
+  // With no hole in it, the space cannot have grown.
+  if (!file.changes().space_changed && file.changes().segment == 0 && logged >= size) return logged;
+  if (!disk_is_remote_ || map.may_have_holes()) return std::nullopt;
+  const bool may_be_preallocated =
+      disk_.traits().reserves_space && logged > space_without_holes(view, view.size());
+  if (!may_be_preallocated) return space_without_holes(view, size);
+  return size == view.size() ? std::optional(logged) : std::nullopt;
+}
+
+bool DataWriter::is_dense(const BlockRef& block, std::uint64_t size, std::uint64_t space) {
+  return space >= space_without_holes(InodeView(block.bytes()), size);
+}
+
+Task<std::uint64_t> DataWriter::space_of_segment(const File& file, BlockRef block,
+                                                 std::uint64_t size) {
+  if (const auto known = known_space(file, block, size)) co_return *known;
+  const disk::Segment segment{FileView(block.bytes(), file).segment()};
+  const auto now = co_await disk_.allocated(segment);
+  // After an error st_blocks stays as it was.
+  co_return now.value_or(InodeView(block.bytes()).segment_bytes());
+}
+
+// ---- Ahead of the record ----
+
+Task<Status> DataWriter::write_early(InodeNumber inode) {
+  CO_TRY(const BlockRef block, co_await prepare_early_write(inode));
+  const FileRef file = files_.get(inode);
+  co_return co_await write_runs(*file, block, file->data());
+}
+
+Task<Result<BlockRef>> DataWriter::prepare_early_write(InodeNumber inode) {
+  CO_TRY(const BlockRef block, co_await inodes_.load(inode));
+  const FileRef file = files_.get(inode);
+  const InodeView view(block.bytes());
+  file->leave_inline(view);
+  if (view.data_segment() == 0) CO_TRY_STATUS(co_await take_segment(*file));
+  // Further writes may join those that are dirty now, until the next commit.
+  if (unlogged_growth(view, *file) > 0) CO_TRY_STATUS(co_await list_tail(block, UINT64_MAX));
+  rarely<"fs: data go out ahead of their record">();
+  file->begin_early_write();
+  co_return block;
+}
+
+Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode) {
+  CO_TRY(const BlockRef block, co_await inodes_.load(inode));
+  const FileRef file = files_.find(inode);
+  if (!file || !is_placed(InodeView(block.bytes()), *file)) co_return false;
+  const FileView map(block.bytes(), *file);
+  const cache::DirtyData sent = file->data();
+  disk::Batch batch{placed_writes(map, sent)};
+  const bool is_write_through = disk_.traits().is_write_through;
+  const bool syncs_log = log_.durable() < log_.end();
+  // On a pool, a write into a hole may have to create its object.
+  const auto is_logged = [this](const disk::Write& one) { return logged_data_.holds(one); };
+  const bool takes_more_trips = std::ranges::any_of(batch.writes, is_logged) ||
+                                (is_write_through && (syncs_log || map.may_have_holes()));
+  if (takes_more_trips && may_defer(*file, batch.writes)) co_return false;
+  rarely<"fs: data are written over without a record">();
+  file->begin_unflushed_write();
+  // The lock stays pinned during the flush. So the write does not include it if readers would wait,
+  // or if a sync of the log flushes anyway.
+  const bool has_readers = file->take_was_read();
+  const bool flushes = is_write_through || (disk_is_remote_ && !has_readers && !syncs_log);
+  if (flushes && !sent.empty() && disk::fits_in_batch(batch.writes)) {
+    CO_TRY_STATUS(co_await disk::write_batch(disk_, std::move(batch), lease_.number()));
+  } else {
+    CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(batch.writes),
+                                           lease_.number(), disk::Durability::retain));
+    unflushed_overwrites_.note(inode, log_.end(), log_.durable());
+  }
+  went_out(*file, block, sent);
+  co_return true;
+}
+
+Task<Status> DataWriter::write_runs(File& file, BlockRef block, cache::DirtyData sent) {
+  std::vector<disk::Write> writes = placed_writes(FileView(block.bytes(), file), sent);
+  CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(writes), lease_.number(),
+                                         disk::Durability::retain));
+  went_out(file, block, sent);
+  co_return Status();
+}
+
+void DataWriter::went_out(File& file, const BlockRef& block, const cache::DirtyData& sent) {
+  if (!sent.empty()) {
+    file.expect(expectations_.with_sent(file, block, sent));
+    unflushed_early_.note(file.inode(), log_.end(), log_.durable());
+  }
+  file.sent(sent);
+  data_cache_.written_back(file, sent);
+}
+
+// ---- With the record ----
+
+// Where the data of one commit go.
+struct DataWriter::Plan {
+  Waiter waiter{};
+  // Data that have a place are written there before the record, or are deferred.
+  std::vector<disk::Write> direct, deferred;
+  // New small blocks for the other pages, chosen but not in use before the record.
+  std::optional<PinnedAllocGroup> alloc_group;
+  std::vector<std::size_t> pages;
+  std::vector<std::uint64_t> numbers;
+  std::vector<SharedBytes> bytes;  // a whole block each
+  cache::DirtyData blocks;         // the same by their places
+
+  bool logs_all = false;               // The record holds all data, and need not wait for a flush.
+  bool defers_all = false;             // Even the new blocks are written after the record.
+  bool flushes = false;                // before the record
+  std::optional<std::uint64_t> space;  // of the segment, once it is known
+  ExpectedData fresh;                  // what the inode does not expect yet
+  ExpectedData flushed;                // the part of that which is durable already
+  ExpectedData expected;               // all that it expects with the record
+
+  // What the data, and the record that retires them, may take in the log; 0 if none are logged.
+  std::uint64_t log_bytes() const {
+    std::uint64_t sum = logs_all ? format::record_size_bound(pages.size()) : 0;
+    for (const disk::Write& one : deferred) sum += format::data_range_size_bound(one.data.size());
+    return sum == 0 ? 0 : sum + wal::record_overhead + LoggedData::retire_bytes;
+  }
+};
+
+Task<Status> DataWriter::write_out(InodeNumber inode, Waiter waiter) {
+  if (files_.keeps_delta(inode)) CO_TRY_STATUS(co_await adoption_.load(inode));
+  const FileRef file = files_.find(inode);
+  if (!file || !file->is_dirty()) co_return Status();
+  CO_TRY(const BlockRef block, co_await inodes_.load(inode));
+  if (file->changes().cut_tail) CO_TRY_STATUS(co_await give_back_tail(*file, block));
+  if (FileView(block.bytes(), *file).fits_inline()) {
+    CO_TRY(wal::Reservation reservation,
+           co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
+    CO_TRY(const LogPosition position, log_inline(*file, block, reservation));
+    data_cache_.written_back(*file, file->committed(position));
+    co_return Status();
+  }
+  const Status written = co_await write_to_places(*file, block, waiter);
+  if (written || written.error().code != Errc::no_space || !logged_data_.holds_any())
+    co_return written;
+  // Then free blocks can be used that have space on the disk.
+  CO_TRY_STATUS(co_await logged_data_.retire(LoggedData::small_blocks));
+  co_return co_await write_to_places(*file, block, Waiter::none);
+}
+
+bool DataWriter::needs_alloc_group(InodeNumber inode) const {
+  const BlockRef block = inodes_.find(inode);
+  if (!block) return false;
+  const File& file = files_[inode];
+  const InodeView view(block.bytes());
+  const FileView map(block.bytes(), file);
+  if (map.fits_inline() || map.segment() != 0) return false;
+  return view.inline_length() > 0 || file.data().end() > small_limit ||
+         !unplaced_pages(view, file).empty();
+}
+
+Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter waiter) {
+  const InodeView view(block.bytes());
+  file.leave_inline(view);
+  const FileView map(block.bytes(), file);
+  Plan plan{waiter};
+  if (map.segment() == 0) {
+    std::vector<std::size_t> unplaced = unplaced_pages(view, file);
+    if (map.size() <= small_limit) {
+      plan.pages = std::move(unplaced);
+    } else if (!unplaced.empty() || file.data().end() > small_limit) {
+      CO_TRY_STATUS(co_await take_segment(file, waiter));
+    }
+  }
+  plan.direct = placed_writes(map, file.data());
+  plan.space = known_space(file, block, map.size());
+  if (waiter != Waiter::none) choose_logged(file, map, plan);
+  if (!plan.defers_all) CO_TRY_STATUS(co_await list_tail(block, unlogged_growth(view, file)));
+  plan.fresh = expectations_.with_sent(file, block, file.data());
+  // A file that is synced all the time gets no commit in the background. So each fsync adds the
+  // ranges that the one before has made durable. A sentinel might be overwritten by now.
+  if (!unflushed_early_.has(file.inode(), log_.durable()) &&
+      !has_unflushed_overwrites(file.inode())) {
+    for (const auto range : file.changes().expected.ranges()) {
+      plan.flushed.add_range(range.begin, range.end);
+    }
+  }
+  const bool flushes_to_expect =
+      waiter == Waiter::none && (!plan.fresh.empty() || ExpectedData::of(view).is_incomplete());
+  plan.flushes = (!plan.pages.empty() || needs_data_first(view, file) || flushes_to_expect) &&
+                 !plan.logs_all && !planted(Fault::release_before_flush);
+  CO_TRY(wal::Reservation reservation,
+         co_await log_.reserve(operation_log_bytes + plan.log_bytes(), /*for_revoke=*/true));
+  CO_TRY_STATUS(co_await plan_small(file, plan));
+
+  std::uint64_t unmeasured = 0;  // bytes
+  if (!plan.defers_all) {
+    const Status sent = co_await send(file, block, plan);
+    if (!sent) {
+      // Writes that did go out must not be retried once another mount may own their blocks.
+      (void)co_await disk_.flush();
+      allocator_.unreserve_small(plan.numbers);
+      co_return sent;
+    }
+    if (!plan.space) plan.space = co_await space_of_segment(file, block, map.size());
+  } else if (!plan.space) {
+    plan.space = co_await least_space(file, block, plan);
+    unmeasured = file.data().bytes();
+    if (!is_space_overdue(view, file)) unmeasured += file.changes().early_bytes;
+  }
+
+  ExpectedData postponed = co_await plan_expected(file, block, plan);
+  const LogPosition end = log_.end();
+  if (!plan.flushes && !plan.logs_all)
+    unflushed_overwrites_.note(file.inode(), end, log_.durable());
+  const Result<LogPosition> position = log_places(file, block, plan, reservation);
+  allocator_.unreserve_small(plan.numbers);
+  CO_TRY_STATUS(position);
+  // Data are normally flushed with the record that follows them, before the lock is released. But
+  // there is no record if a change of attributes has logged the times already.
+  if (*position == end && !plan.flushes) CO_TRY_STATUS(co_await disk_.flush_retained());
+  data_cache_.written_back(file, file.committed(*position));
+  if (unmeasured > 0 && map.is_logged_sparse()) file.space_estimated(view, unmeasured);
+  if (!postponed.empty()) file.expect_later(view, std::move(postponed));
+  co_return Status();
+}
+
+// An application that waits gets no further request for the expected data. Returns what is left to
+// a commit in the background. Requires: the data have been sent, unless they are deferred.
+Task<ExpectedData> DataWriter::plan_expected(const File& file, BlockRef block, Plan& plan) {
+  const FileView map(block.bytes(), file);
+  const bool is_dense = map.segment() == 0 || DataWriter::is_dense(block, map.size(), *plan.space);
+  plan.expected = ExpectedData::of(InodeView(block.bytes()));
+  plan.expected.add(plan.flushed, map.size());
+  ExpectedData postponed = plan.fresh;
+  if (plan.flushes || plan.logs_all || disk_.traits().is_write_through) {
+    plan.expected.add(std::exchange(postponed, {}), map.size());
+  }
+  if (plan.waiter == Waiter::none) {
+    if (plan.flushes) co_await expectations_.complete(plan.expected, block, map.size(), is_dense);
+    co_return ExpectedData();
+  }
+  if (plan.expected.is_incomplete() && is_dense) postponed.set_incomplete(true);
+  co_return postponed;
+}
+
+bool DataWriter::may_defer(const File& file, const std::vector<disk::Write>& writes) const {
+  const cache::DirtyData& data = file.data();
+  return (superblock_.features & format::feature_data_ranges) != 0 &&
+         logged_data_.may_defer(writes) && !file.refusal() &&
+         data.bytes() <= deferred_commit_bytes && data.runs().size() <= deferred_commit_runs &&
+         data.end() <= format::data_range_limit;
+}
+
+// A pool takes deferred data even when it is full. Another disk must have given them space, so
+// there only overwrites of logged blocks are deferred, which would else have to be retired first.
+void DataWriter::choose_logged(const File& file, const FileView& map, Plan& plan) {
+  const bool defers = plan.waiter == Waiter::fsync && may_defer(file, plan.direct);
+  if (disk_.traits().is_write_through) {
+    if (defers) plan.deferred = std::exchange(plan.direct, {});
+    plan.logs_all = plan.defers_all = defers;
+    return;
+  }
+  for (disk::Write& one : std::exchange(plan.direct, {})) {
+    (defers && logged_data_.holds(one) ? plan.deferred : plan.direct).push_back(std::move(one));
+  }
+  plan.logs_all = plan.direct.empty() && map.segment() == 0 &&
+                  !has_unflushed_overwrites(file.inode()) &&
+                  (superblock_.features & format::feature_logged_data) != 0 &&
+                  (plan.pages.empty() ? !plan.deferred.empty() : logged_data_.is_worth_it());
+}
+
+Task<Status> DataWriter::plan_small(const File& file, Plan& plan) {
+  if (plan.pages.empty()) co_return Status();
+  Needs needs;
+  needs.small_blocks = small_count;
+  while (plan.numbers.empty()) {
+    plan.alloc_group.reset();
+    CO_TRY(plan.alloc_group, co_await allocator_.pin(needs));
+    plan.numbers = allocator_.reserve_small(*plan.alloc_group, plan.pages.size(), plan.defers_all);
+    // Too many of the free blocks have old data in the log, which a recovery would write.
+    if (plan.numbers.empty()) CO_TRY_STATUS(co_await logged_data_.retire(LoggedData::small_blocks));
+  }
+  for (const std::size_t page : plan.pages) {
+    SharedBytes bytes = file.data().over_zeros(page * block_size, block_size);
+    const std::uint64_t place = plan.numbers[plan.bytes.size()] * block_size;
+    plan.blocks.insert(place, plan.bytes.emplace_back(std::move(bytes)));
+  }
+  co_return Status();
+}
+
+// Writes what must precede the record. If that also tells the space, it is entered into the plan.
+Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
+  const bool saves_trips =
+      plan.waiter != Waiter::none && disk_is_remote_ && !disk_.traits().is_write_through;
+  if (!saves_trips && plan.flushes && plan.direct.empty() && !plan.pages.empty()) {
+    co_return co_await new_blocks_.write_and_flush(plan.blocks);
+  }
+  disk::Batch batch{NewBlocks::writes_of(plan.blocks)};
+  batch.writes.insert(batch.writes.end(), plan.direct.begin(), plan.direct.end());
+  if (!plan.space) batch.measured = disk::Segment{FileView(block.bytes(), file).segment()};
+  const bool has_steps = batch.measured || (plan.flushes && !batch.writes.empty());
+  if (saves_trips && has_steps && disk::fits_in_batch(batch.writes)) {
+    CO_TRY(const std::uint64_t space,
+           co_await disk::write_batch(disk_, std::move(batch), lease_.number()));
+    if (!plan.space) plan.space = space;
+    co_return Status();
+  }
+  const auto durability = plan.logs_all ? disk::Durability::in_log : disk::Durability::retain;
+  CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(batch.writes),
+                                         lease_.number(), durability));
+  if (!plan.flushes) co_return Status();
+  Task<Status> flushing =
+      plan.waiter == Waiter::none ? shared_flush_.sync() : disk_.flush_retained();
+  co_return co_await flushing;
+}
+
+// The space that a segment with holes takes at least, once the deferred data are in place.
+Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, const Plan& plan) {
+  const DeferredChanges& changes = file.changes();
+  std::uint64_t before = changes.space.value_or(InodeView(block.bytes()).segment_bytes());
+  if ((!changes.space && (changes.space_changed || changes.data_written)) ||
+      is_space_overdue(InodeView(block.bytes()), file)) {
+    const std::uint64_t size = FileView(block.bytes(), file).size();
+    before = co_await space_of_segment(file, block, size);
+  }
+  const std::uint64_t old_end = page_up(InodeView(block.bytes()).size());
+  std::uint64_t deferred = 0, appended = 0;
+  for (const auto& [to, data] : plan.deferred) {
+    if (!format::is_data_segment(raw(to.segment))) continue;
+    deferred += data.size();
+    appended +=
+        std::max(page_up(to.offset + data.size()), old_end) - std::max(page_up(to.offset), old_end);
+  }
+  if (changes.space_changed || changes.data_written) appended = 0;  // `before` may include them.
+  co_return std::max(before + appended, page_up(deferred));
+}
+
+Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& block,
+                                           wal::Reservation& reservation) {
+  Transaction transaction(cache_);
+  MutableByteView bytes = transaction.edit(block);
+  const InodeView view(bytes);
+  InodeEditor editor(bytes);
+  const std::uint64_t size = FileView(block.bytes(), file).size();
+  MutableByteView area = editor.inline_area();
+  if (view.is_regular()) {
+    const std::uint64_t old = std::min<std::uint64_t>(view.inline_length(), size);
+    std::fill(area.begin() + old, area.end(), std::byte{0});
+    file.data().overlay(0, area.first(size));
+    const bool is_a_hole = old == 0 && file.data().empty();
+    editor.inline_length(is_a_hole ? 0 : static_cast<std::uint32_t>(size));
+    ExpectedData().store(bytes);
+  }
+  show_changes(bytes, file);
+  return transaction.commit(reservation);
+}
+
+Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& block,
+                                           const Plan& plan, wal::Reservation& reservation) {
+  Transaction transaction(cache_);
+  MutableByteView bytes = transaction.edit(block);
+  InodeEditor editor(bytes);
+  for (std::size_t i = 0; i < plan.pages.size(); ++i) {
+    allocator_.use(transaction, *plan.alloc_group, Unit::small_block, plan.numbers[i]);
+    editor.small(plan.pages[i], plan.numbers[i]);
+    if (plan.logs_all) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
+  }
+  for (const disk::Write& one : plan.deferred) transaction.log_data(one.to, one.data.view());
+  if (file.changes().segment != 0) {
+    editor.data_segment(file.changes().segment);
+    orphans_.remove(transaction, Orphan{OrphanKind::pending_segment, file.changes().segment});
+  }
+  orphans_.remove(transaction, Orphan{OrphanKind::tail, raw(file.inode())});
+  editor.segment_bytes(*plan.space);
+  if (file.changes().left_inline) {
+    std::ranges::fill(editor.inline_area(), std::byte{0});
+    editor.inline_length(0);
+  }
+  plan.expected.store(bytes);
+  show_changes(bytes, file);
+  TRY(const LogPosition position, transaction.commit(reservation));
+  if (plan.log_bytes() == 0) return position;
+  std::vector<disk::Write> made, deferred = plan.deferred;
+  for (std::size_t i = 0; plan.logs_all && i < plan.pages.size(); ++i) {
+    const disk::Address to{disk::Segment{format::small_segment}, plan.numbers[i] * block_size};
+    (plan.defers_all ? deferred : made).push_back({to, plan.bytes[i]});
+  }
+  logged_data_.logged(position, file.inode(), made, deferred,
+                      reservation.split(LoggedData::retire_bytes));
+  return position;
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,132 @@
+// Takes written bytes into memory, gives them places on the disk, writes them there, and logs the
+// record that shows them (docs/reference/format.md, "File data"). fs/data/commit/committer.h
+// decides when.
+//
+// Locks    Every method requires that the inode's lock is pinned, or is being revoked while nobody
+//          else pins it. The lock must be exclusive. fs/data/ranges/ranged_file.h calls those that
+//          change no block under exclusive byte ranges instead.
+// Log      A revoke may be waiting for the caller, so log space comes from the reserve for revokes.
+// Threads  The executor's.
+// Errors   Data that cannot be written stay dirty.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "file_system/fs/data/blocks/expectations.h"
+#include "file_system/fs/data/blocks/new_blocks.h"
+#include "file_system/fs/data/blocks/unflushed_overwrites.h"
+#include "file_system/fs/data/file/deltas.h"
+#include "file_system/fs/orphans/orphans.h"
+#include "runtime/base/coro/shared_sync.h"
+#include "schema/format/superblock.h"
+
+namespace plumeria::fs {
+
+// Who waits for a commit. That decides how its data become durable (docs/design/log.md, "The round
+// trips of an fsync").
+enum class Waiter : std::uint8_t {
+  none,    // before their record, by a flush that many files share
+  rename,  // with as few flushes as possible, so new small blocks go into the record too
+  fsync,   // likewise, and some may be in the record alone for a while
+};
+
+// Puts the deferred times into the inode.
+void show_times(InodeEditor editor, const File& file);
+
+struct DataWriterUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  const format::Superblock& superblock_;
+  Lease& lease_;
+  FileTable& files_;
+  Inodes& inodes_;
+  DataCache& data_cache_;
+  LoggedData& logged_data_;
+  Adoption& adoption_;
+  Allocator& allocator_;
+  Orphans& orphans_;
+  NewBlocks& new_blocks_;
+  Expectations& expectations_;
+  bool disk_is_remote_;
+};
+
+class DataWriter : private DataWriterUses {
+ public:
+  explicit DataWriter(DataWriterUses uses) : DataWriterUses(uses) {}
+
+  // Takes the bytes into memory. The caller has made sure that the disk has space for them, and
+  // that they contradict no expected data.
+  Task<Status> write(File& file, BlockRef block, std::uint64_t offset, SharedBytes data);
+
+  // Sends the dirty data of a large file ahead of their record, so that memory stays bounded. They
+  // show only with the next commit. Requires: the file has a segment, or is large.
+  Task<Status> write_early(InodeNumber inode);
+  // Its first step. While the pin lasts, all that is or becomes dirty may then go to write_runs().
+  Task<Result<BlockRef>> prepare_early_write(InodeNumber inode);
+  // Sends `sent`, which are dirty data of the file and have their places, without a flush.
+  Task<Status> write_runs(File& file, BlockRef block, cache::DirtyData sent);
+  // Writes the dirty data if they only overwrite existing bytes and so need no record. Returns
+  // false if that is not so, or if a commit is faster. The times stay dirty. The writes may include
+  // the flush that the caller is about to ask for.
+  Task<Result<bool>> write_placed_data(InodeNumber inode);
+
+  // Writes what is dirty, then logs size, times and places as one record.
+  Task<Status> write_out(InodeNumber inode, Waiter waiter);
+  // Whether write_out() will pin an allocation group, as far as the cache tells. Needs no pin.
+  bool needs_alloc_group(InodeNumber inode) const;
+  // Whether the file's overwrites need a flush to be durable before the next record.
+  bool has_unflushed_overwrites(InodeNumber inode) const {
+    return unflushed_overwrites_.has(inode, log_.durable());
+  }
+  // The space to log for the file's segment with `size`, once its data have been sent.
+  Task<std::uint64_t> space_of_segment(const File& file, BlockRef block, std::uint64_t size);
+
+  // Whether a file of `size` whose segment takes `space` bytes can be without holes.
+  static bool is_dense(const BlockRef& block, std::uint64_t size, std::uint64_t space);
+  // Gives the file a data segment, if it has none, which the next commit records.
+  Task<Status> take_segment(File& file, Waiter waiter = Waiter::none);
+  // To be called before bytes past the file's end are changed in place. Otherwise a crash could
+  // undo the truncation that set this end after those bytes are gone.
+  Task<Status> make_end_durable(BlockRef block);
+  // To be called before the file grows. Zeroes what lies past its end; the zeros become durable
+  // before the record that shows them (docs/design/log.md, "The tail").
+  Task<Status> clear_tail(File& file, BlockRef block);
+  // Frees the space that a truncation has cut off the file's segment, if any.
+  Task<Status> give_back_tail(File& file, BlockRef block);
+  // To be called before the segment gets up to `bytes` of space beyond the size in the inode. In a
+  // tree with a quota, a crash must not leave more there than that size. So if there may be more,
+  // the orphan list names the tail, durably, until the file's next commit.
+  Task<Status> list_tail(BlockRef block, std::uint64_t bytes);
+  // Whether the store's orphan lists may name tails.
+  bool lists_tails() const { return (superblock_.features & format::feature_charged_blocks) != 0; }
+
+ private:
+  struct Plan;
+  Task<Status> log_tail(InodeNumber inode);
+
+  std::optional<std::uint64_t> known_space(const File& file, const BlockRef& block,
+                                           std::uint64_t size) const;
+  bool may_defer(const File& file, const std::vector<disk::Write>& writes) const;
+  Task<Status> write_to_places(File& file, BlockRef block, Waiter waiter);
+  void choose_logged(const File& file, const FileView& map, Plan& plan);
+  Task<Status> plan_small(const File& file, Plan& plan);
+  Task<Status> send(const File& file, BlockRef block, Plan& plan);
+  Task<std::uint64_t> least_space(const File& file, BlockRef block, const Plan& plan);
+  Task<ExpectedData> plan_expected(const File& file, BlockRef block, Plan& plan);
+  void went_out(File& file, const BlockRef& block, const cache::DirtyData& sent);
+  Result<LogPosition> log_inline(const File& file, const BlockRef& block,
+                                 wal::Reservation& reservation);
+  Result<LogPosition> log_places(const File& file, const BlockRef& block, const Plan& plan,
+                                 wal::Reservation& reservation);
+
+  UnflushedOverwrites unflushed_overwrites_;
+  UnflushedOverwrites unflushed_early_;  // of all data that went out before their commit
+  // A flush shared by files that are written back in parallel. The disk syncs many segments at once
+  // faster than one by one.
+  SharedSync shared_flush_{world_.executor, [this] { return disk_.flush_retained(); }};
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,272 @@
+#include "file_system/fs/data/blocks/expectations.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+
+#include "file_system/fs/data/file/data_cache.h"
+#include "file_system/fs/data/file/file_view.h"
+#include "runtime/base/testing/rare.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::block_size;
+using format::small_count;
+using format::small_limit;
+
+constexpr std::size_t known_ends_max = 1u << 16;  // 2 MiB of memory, for 256 GiB of a pool
+constexpr disk::SnapshotId live = disk::SnapshotId::none;
+
+}  // namespace
+
+// ---- Adding ----
+
+// Writers of byte ranges add no sentinels, because each of them has its own copy of the inode.
+ExpectedData Expectations::with_sent(const File& file, const BlockRef& block,
+                                     const cache::DirtyData& data) const {
+  ExpectedData fresh = file.changes().expected;
+  if ((superblock_.features & format::feature_expected_data) == 0) return fresh;
+  const FileView map(block.bytes(), file);
+  const ExpectedData logged = ExpectedData::of(InodeView(block.bytes()));
+  const bool adds_sentinels = file.state() != File::State::ranged;
+  for (const auto& [start, run] : data.runs()) {
+    const std::uint64_t end = start + run.size();
+    for (std::uint64_t at = start, next; at < end; at = next) {
+      next = at < small_limit ? std::min(end, page_down(at) + block_size) : end;
+      if (map.segment() != 0 && map.small(at) == 0) {
+        if (!logged.covers(at, next)) fresh.add_range(at, next);
+      } else if (adds_sentinels && !logged.sentinel(at / block_size)) {
+        fresh.choose_sentinel(at, run.view().subspan(at - start, next - at));
+      }
+    }
+  }
+  return fresh;
+}
+
+Task<bool> Expectations::complete(ExpectedData& expected, BlockRef block, std::uint64_t size,
+                                  bool is_dense) {
+  if (!expected.is_incomplete()) co_return false;
+  const ExpectedData before = expected;
+  const File& file = files_[number_of(block.bytes())];
+  const disk::Segment segment{FileView(block.bytes(), file).segment()};
+  Status found;
+  if (file.state() != File::State::ranged) found = co_await find_sentinels(expected, block, size);
+  if (found && raw(segment) != 0 && is_dense) {
+    rarely<"fs: the expected data of a dense file are completed">();
+    found = co_await find_ranges(expected, segment, size, /*stops_at_gap=*/true);
+  }
+  const bool has_found = expected != before;
+  expected.set_incomplete(!found || (raw(segment) != 0 && !expected.covers(0, size)));
+  co_return has_found;
+}
+
+bool Expectations::lacks_any(const InodeView& inode) {
+  const ExpectedData expected = ExpectedData::of(inode);
+  for (std::size_t page = 0; page < small_count; ++page) {
+    if (inode.small(page) != 0 && !expected.sentinel(page)) return true;
+  }
+  return inode.data_segment() != 0 && !expected.covers(0, inode.size());
+}
+
+Task<Status> Expectations::record_existing(BlockRef block) {
+  const InodeView view(block.bytes());
+  if (!files_[number_of(block.bytes())].data().empty()) {
+    co_return fail(Errc::no_space, absl::StrCat("inode ", view.number()));
+  }
+  ExpectedData expected = ExpectedData::of(view);
+  CO_TRY_STATUS(co_await find_sentinels(expected, block, view.size()));
+  const disk::Segment segment{view.data_segment()};
+  if (raw(segment) != 0) {
+    CO_TRY_STATUS(co_await find_ranges(expected, segment, view.size(), /*stops_at_gap=*/false));
+  }
+  if (expected == ExpectedData::of(view)) co_return Status();
+  CO_TRY_STATUS(co_await disk_.flush_retained());
+  co_return co_await log(block, std::move(expected));
+}
+
+Task<Status> Expectations::find_sentinels(ExpectedData& expected, BlockRef block,
+                                          std::uint64_t size) {
+  const FileView map(block.bytes(), files_[number_of(block.bytes())]);
+  const std::uint64_t end = std::min(size, small_limit);
+  for (std::uint64_t at = 0, length; at < end; at += length) {
+    length = block_size;
+    if (map.small(at) == 0 || expected.sentinel(at / block_size)) continue;
+    length = end - at;
+    const disk::Address from = map.find(at, length);
+    CO_TRY(const Bytes bytes, co_await disk_.read(from, length));
+    for (std::uint64_t done = 0; done < length; done += block_size) {
+      if (expected.sentinel((at + done) / block_size)) continue;  // If it is zero, that is a loss.
+      expected.choose_sentinel(at + done,
+                               ByteView(bytes).subspan(done, std::min(block_size, length - done)));
+    }
+  }
+  co_return Status();
+}
+
+// A disk may round its extents to whole blocks, so the last block of each is read.
+Task<Status> Expectations::find_ranges(ExpectedData& expected, disk::Segment segment,
+                                       std::uint64_t size, bool stops_at_gap) {
+  for (std::uint64_t at = 0; at < size;) {
+    std::uint64_t length = size - at;
+    if (expected.find(at, length)) {
+      at += length;
+      continue;
+    }
+    CO_TRY(const std::optional<disk::Extent> extent, co_await disk_.next_extent(segment, at));
+    if (!extent || extent->offset >= size) break;
+    if (stops_at_gap && format::unit_start(extent->offset) > at) break;
+    at = std::min(extent->offset + extent->length, size);
+    const disk::Address last{segment, std::max(extent->offset, page_down(at - 1))};
+    CO_TRY(const Bytes bytes, co_await disk_.read_stored(live, last, at - last.offset));
+    if (!bytes.empty()) expected.add_range(extent->offset, last.offset + bytes.size());
+  }
+  co_return Status();
+}
+
+// ---- Withdrawing ----
+
+Task<Status> Expectations::log(BlockRef block, ExpectedData expected) {
+  CO_TRY(wal::Reservation reservation,
+         co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
+  Transaction transaction(cache_);
+  expected.store(transaction.edit(block));
+  CO_TRY_STATUS(transaction.commit(reservation));
+  co_return Status();
+}
+
+bool Expectations::is_contradicted(const BlockRef& block, std::uint64_t offset, ByteView data) {
+  if (offset >= small_limit) return false;
+  const ExpectedData before = ExpectedData::of(InodeView(block.bytes()));
+  ExpectedData after = before;
+  after.erase_sentinels(offset, data);
+  return after != before;
+}
+
+Task<Status> Expectations::withdraw_for_write(EditableInode inode, std::uint64_t offset,
+                                              SharedBytes data) {
+  rarely<"fs: a sentinel is withdrawn before it is overwritten">();
+  CO_TRY_STATUS(co_await check_sentinels(inode.block(), offset, offset + data.size()));
+  ExpectedData expected = ExpectedData::of(InodeView(inode.block().bytes()));
+  expected.erase_sentinels(offset, data.view());
+  CO_TRY_STATUS(co_await log(inode.block(), std::move(expected)));
+  co_return co_await log_.sync_all();
+}
+
+// The sentinels of whole pages go with their blocks.
+Task<Status> Expectations::withdraw_for_hole(EditableInode inode, std::uint64_t offset,
+                                             std::uint64_t first, std::uint64_t last,
+                                             std::uint64_t end) {
+  const InodeView view(inode.block().bytes());
+  CO_TRY_STATUS(co_await check_sentinels(inode.block(), offset, end));
+  const FileRef file = files_.get(InodeNumber{view.number()});
+  ExpectedData unlogged = file->changes().expected, logged = ExpectedData::of(view);
+  unlogged.erase_sentinels(offset, end);
+  logged.erase_sentinels(offset, std::min(first, end));
+  logged.erase_sentinels(std::max(first, last), end);
+  if (first < last) {
+    unlogged.punch(first, last);
+    logged.punch(first, last);
+  }
+  file->expect(std::move(unlogged));
+  // A range that had to give way to a longer one counts until that record is durable.
+  const bool may_have_more =
+      logged.is_incomplete() && inode.block()->last_record() > log_.durable();
+  if (logged == ExpectedData::of(view) && !may_have_more) co_return Status();
+  if (logged != ExpectedData::of(view)) {
+    rarely<"fs: expected data are withdrawn before a hole is made">();
+    CO_TRY_STATUS(co_await log(inode.block(), std::move(logged)));
+  }
+  co_return co_await log_.sync_all();
+}
+
+// ---- Writes into what is lost ----
+
+// Only a pool has a place for each unit.
+ExpectedData::Range Expectations::place_around(std::uint64_t offset) const {
+  if (!disk_.traits().is_write_through) return {0, disk::segment_limit};
+  return {format::unit_start(offset), format::unit_start(offset) + format::expected_unit};
+}
+
+std::uint64_t Expectations::known_end(const InodeView& inode, std::uint64_t place) const {
+  const auto found = known_ends_.find(Place(inode.number(), inode.generation(), place));
+  return found == known_ends_.end() ? place : found->second;
+}
+
+void Expectations::raise_known_end(const InodeView& inode, std::uint64_t place, std::uint64_t end) {
+  if (known_ends_.size() >= known_ends_max) known_ends_.clear();
+  std::uint64_t& known = known_ends_[Place(inode.number(), inode.generation(), place)];
+  known = std::max(known, end);
+}
+
+bool Expectations::may_lengthen(const InodeView& inode, std::uint64_t offset) const {
+  if (inode.data_segment() == 0) return false;
+  const ExpectedData::Range place = place_around(offset);
+  const std::uint64_t known = known_end(inode, place.begin);
+  return offset > known && ExpectedData::of(inode).end_within(place.begin, place.end) > known;
+}
+
+// Only the first and the last page of a change can keep some of their bytes.
+std::optional<std::uint64_t> Expectations::unchecked_sentinel(const InodeView& inode,
+                                                              std::uint64_t begin,
+                                                              std::uint64_t end) const {
+  if (begin >= end || begin >= small_limit) return std::nullopt;
+  for (const std::uint64_t page : {page_down(begin), page_down(std::min(end, small_limit) - 1)}) {
+    if (begin <= page && end >= std::min(page + block_size, inode.size())) continue;
+    const std::optional<std::uint64_t> at = ExpectedData::of(inode).sentinel(page / block_size);
+    const Place place(inode.number(), inode.generation(), page + block_size - 1);
+    if (at && begin <= *at && *at < end && !known_ends_.contains(place)) return at;
+  }
+  return std::nullopt;
+}
+
+bool Expectations::needs_check(const BlockRef& block, std::uint64_t begin,
+                               std::uint64_t end) const {
+  const InodeView view(block.bytes());
+  return may_lengthen(view, begin) || unchecked_sentinel(view, begin, end);
+}
+
+Task<Status> Expectations::check_write(BlockRef block, std::uint64_t begin, std::uint64_t end) {
+  CO_TRY_STATUS(co_await check_sentinels(block, begin, end));
+  co_return co_await check_length(block, begin);
+}
+
+Task<Status> Expectations::check_sentinels(BlockRef block, std::uint64_t begin, std::uint64_t end) {
+  const InodeView view(block.bytes());
+  while (const std::optional<std::uint64_t> at = unchecked_sentinel(view, begin, end)) {
+    const disk::Address from{disk::Segment{format::small_segment},
+                             view.small(*at / block_size) * block_size + *at % block_size};
+    CO_TRY(const Bytes byte, co_await disk_.read(from, 1));
+    CO_TRY_STATUS(co_await cache_.confirm_lease());
+    if (all_zero(byte)) co_return missing_data(view.number(), page_down(*at));
+    raise_known_end(view, page_down(*at) + block_size - 1, 0);
+  }
+  co_return Status();
+}
+
+Task<Status> Expectations::check_length(BlockRef block, std::uint64_t offset) {
+  const InodeView view(block.bytes());
+  if (!may_lengthen(view, offset)) co_return Status();
+  const ExpectedData::Range place = place_around(offset);
+  const std::uint64_t end = ExpectedData::of(view).end_within(place.begin, place.end);
+  const disk::Address last{disk::Segment{view.data_segment()}, end - 1};
+  const Result<Bytes> byte = co_await disk_.read_stored(live, last, 1);
+  // A page that cannot be read is there, and must not stop writes to others.
+  if (!byte && byte.error().code != Errc::io) co_return fail(byte.error());
+  CO_TRY_STATUS(co_await cache_.confirm_lease());
+  if (byte && byte->empty()) co_return missing_data(view.number(), last.offset);
+  if (byte) raise_known_end(view, place.begin, place.end);
+  co_return Status();
+}
+
+void Expectations::note_write(const BlockRef& block, std::uint64_t offset, std::uint64_t length) {
+  const std::uint64_t end = offset + length;
+  const InodeView view(block.bytes());
+  const FileView map(block.bytes(), files_[number_of(block.bytes())]);
+  if (end <= small_limit && map.segment() == 0) return;
+  for (std::uint64_t at = offset; at < end; at = place_around(at).end) {
+    raise_known_end(view, place_around(at).begin, end);
+  }
+}
+
+}  // namespace plumeria::fs

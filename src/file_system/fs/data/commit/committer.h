@@ -1,0 +1,63 @@
+// To commit a file is to write its dirty data, and then log its size, times and places as one
+// record. The file is clean afterwards, but the record is durable only after a sync of the log.
+// (An fsync may leave st_blocks to the next commit: see File::space_estimated().)
+// The reason for a commit decides how it gets the inode's lock, and who hears of a refusal.
+//
+// Threads    The executor's.
+// Errors     Changes that the disk refuses stay dirty (fs/data/blocks/refusals.h). That is an error
+//            only where an application waits: for `fsync`, `replace` and `sync`.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "file_system/fs/data/commit/change_gate.h"
+#include "file_system/fs/data/ranges/ranged_files.h"
+
+namespace plumeria::fs {
+
+enum class Reason : std::uint8_t {
+  // For these the caller holds the inode exclusively.
+  fsync,    // or a synchronous write
+  replace,  // A rename follows, which must not survive a crash without all data, even overwrites.
+  edit,     // The inode is about to change. If a delta is refused, it becomes this mount's changes.
+  release,  // The lock is being revoked.
+  // For these the caller has no pin of the inode.
+  age,       // It does not wait for the lock: Errc::busy if that is in use.
+  overdue,   // It queues for the lock, unless a revoke has begun, which commits the file itself.
+  recall,    // A delta must stop travelling. It fetches the lock, and commits what that brings.
+  sync,      // of the whole mount
+  snapshot,  // It leaves the file to a revoke that has begun, and then looks again.
+};
+
+struct CommitterUses {
+  disk::VirtualDisk& disk_;
+  clerk::Clerk& clerk_;
+  FileTable& files_;
+  Refusals& refusals_;
+  DataWriter& writer_;
+  RangedFiles& ranged_files_;
+  ChangeGate& change_gate_;
+};
+
+class Committer : private CommitterUses {
+ public:
+  explicit Committer(CommitterUses uses) : CommitterUses(uses) {}
+
+  Task<Status> commit(InodeNumber inode, Reason reason);
+
+  // Commits the file if it has a delta, which a new version of the block would make void. Requires:
+  // the inode is held exclusively, and no allocation group is pinned.
+  Task<Result<EditableInode>> make_editable(const BlockRef& block);
+  // The same before the inode gets the quota tag `to`. A file that enters a tree, or is counted
+  // again by an upgrade, gives up its space beyond its end, which the quota would not count.
+  Task<Result<EditableInode>> make_movable(const BlockRef& block, format::QuotaTag to);
+
+ private:
+  Task<Result<std::optional<Pin>>> take_lock(InodeNumber inode, Reason reason);
+  Task<Status> handle_failure(InodeNumber inode, Reason reason, Error why);
+  Task<Result<EditableInode>> end_delta(BlockRef block);
+  Task<Result<EditableInode>> give_up_reservation(BlockRef block);
+};
+
+}  // namespace plumeria::fs

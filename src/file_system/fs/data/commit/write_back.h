@@ -1,0 +1,43 @@
+// Commits files that no call names: one whose turn has come, or all that are dirty.
+// fs/data/commit/flusher.h decides whose turn it is.
+//
+// Threads    The executor's.
+// Errors     As fs/data/commit/committer.h.
+#pragma once
+
+#include "file_system/fs/data/commit/committer.h"
+
+namespace plumeria::fs {
+
+struct WriteBackUses {
+  World world_;
+  wal::Log& log_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
+  TaskScope& tasks_;
+  FileTable& files_;
+  LostData& lost_data_;
+  Orphans& orphans_;
+  Refusals& refusals_;
+  Committer& committer_;
+};
+
+class WriteBack : private WriteBackUses {
+ public:
+  explicit WriteBack(WriteBackUses uses) : WriteBackUses(uses) {}
+
+  // Tries a commit for Reason::age, and queues the file again if it stays dirty. Always succeeds.
+  Task<Status> write_aged(InodeNumber inode);
+  // Commits every file that is dirty now, then syncs the log. A file that fails does not keep the
+  // others from becoming durable.
+  Task<Status> write_all(Reason reason);
+  // Commits the files if a truncation has left space behind the end of one. Waits for no lock.
+  Task<void> free_cut_tails();
+  Task<Status> make_durable();     // See FileSystem::commit_everything().
+  Task<Status> sync_everything();  // See FileSystem::sync_everything().
+
+ private:
+  Task<void> write_overdue(InodeNumber inode);
+};
+
+}  // namespace plumeria::fs

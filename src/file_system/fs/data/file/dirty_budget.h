@@ -1,0 +1,60 @@
+// How much file data is dirty on this mount, how much may be, and who waits for that to change.
+//
+// Invariant  The sums are those over all files. The transitions of File keep them, and wake the
+//            writers that wait for room.
+// Threads    The executor's.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+
+#include "runtime/base/coro/async.h"
+
+namespace plumeria::fs {
+
+class DirtyBudget {
+ public:
+  DirtyBudget(World world, std::uint64_t usual_limit) : world_(world), usual_limit_(usual_limit) {}
+
+  std::uint64_t bytes() const { return bytes_; }
+  std::uint64_t runs() const { return runs_; }
+  std::uint64_t usual_limit() const { return usual_limit_; }
+  // In bytes. Before a snapshot, no more may be dirty than can be written during its pause.
+  std::uint64_t limit() const {
+    return awaits_snapshot() ? std::min<std::uint64_t>(usual_limit_, 8u << 20) : usual_limit_;
+  }
+  // What dirty data count for. Each run has its bookkeeping, and becomes a write of its own, which
+  // matters only for tiny ones.
+  static std::uint64_t memory_of(std::uint64_t bytes, std::uint64_t runs) {
+    constexpr std::uint64_t run_memory_min = 1024;  // bytes
+    return std::max(bytes, runs * run_memory_min);
+  }
+  bool is_half_dirty() const { return memory() > limit() / 2; }
+  bool is_exceeded() const { return memory() > limit(); }
+
+  // awaits_snapshot() is true from expect_snapshot() until end_snapshot(), for two seconds at most.
+  void expect_snapshot() { snapshot_until_ = world_.clock.now() + 2s; }
+  void end_snapshot() { snapshot_until_ = TimePoint{}; }
+  bool awaits_snapshot() const {
+    return snapshot_until_ != TimePoint{} && world_.clock.now() < snapshot_until_;
+  }
+
+  // Makes throttled callers check their condition again.
+  void wake_throttled() { throttled_.notify_all(); }
+  auto next_throttled_wake() { return throttled_.next(); }
+  // Tells the flusher that there may be work.
+  void wake_flusher() { flusher_.notify_all(); }
+  auto next_flusher_wake() { return flusher_.next(); }
+
+ private:
+  friend class File;
+  std::uint64_t memory() const { return memory_of(bytes_, runs_); }
+
+  const World world_;
+  const std::uint64_t usual_limit_;
+  std::uint64_t bytes_ = 0, runs_ = 0;
+  TimePoint snapshot_until_{};
+  Event throttled_{world_.executor}, flusher_{world_.executor};
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,438 @@
+#include "file_system/fs/data/file/logged_data.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "runtime/base/check.h"
+#include "runtime/base/coro/alarm.h"
+#include "runtime/base/testing/fault.h"
+#include "runtime/base/testing/rare.h"
+#include "schema/format/expected_data.h"
+#include "schema/format/layout.h"
+
+namespace plumeria::fs {
+namespace {
+
+// So many deferred bytes go in place without waiting for the flusher. With the most, no further
+// ones are deferred.
+constexpr std::uint64_t deferred_batch_bytes = 1u << 20, deferred_bytes_max = 16u << 20;
+
+// An object counts as stuck if a batch takes longer. That decides only who waits for it.
+constexpr Duration stuck_after = 500ms;
+constexpr std::uint64_t copy_record_bytes = 128u << 10;
+
+disk::Address object_of(disk::Address at) { return {at.segment, format::unit_start(at.offset)}; }
+
+disk::SegmentRange range_of(disk::Address from, std::uint64_t length) {
+  const std::uint64_t end = from.offset + std::min(length, disk::segment_limit);
+  return {from.segment, from.offset, std::min(end, disk::segment_limit)};
+}
+
+void insert_all(const cache::DirtyData& from, cache::DirtyData& to) {
+  for (const auto& [offset, run] : from.runs()) to.insert(offset, run);
+}
+
+}  // namespace
+
+LoggedData::LoggedData(disk::VirtualDisk& store, LoggedDataUses uses)
+    : ForwardingDisk(store), LoggedDataUses(uses) {
+  cache_.on_checkpoint([this] {
+    const bool is_done = objects_.empty() || planted(Fault::deferred_data_trimmed);
+    return is_done ? Task<Status>::ready() : prepare_trim();
+  });
+}
+
+LoggedData::~LoggedData() { cache_.on_checkpoint({}); }
+
+// ---- What the log holds ----
+
+bool LoggedData::is_worth_it() {
+  if (credit_ == 0 && ++declined_ <= declined_in_a_row) return false;
+  if (credit_ == 0) credit_ = credit_max / 2;
+  declined_ = 0;
+  return true;
+}
+
+bool LoggedData::may_defer(const std::vector<disk::Write>& writes) const {
+  const auto goes_to_stuck = [this](const disk::Write& one) {
+    const auto found = objects_.find(object_of(one.to));
+    return found != objects_.end() && is_stuck(found->second);
+  };
+  return deferred_bytes_ < deferred_bytes_max && !is_full_ &&
+         std::ranges::none_of(writes, goes_to_stuck);
+}
+
+void LoggedData::logged(LogPosition record, InodeNumber inode, const std::vector<disk::Write>& made,
+                        const std::vector<disk::Write>& deferred, wal::Reservation reservation) {
+  last_ = {record, std::make_shared<wal::Reservation>(std::move(reservation))};
+  credit_ = std::min(credit_ + 1, credit_max);
+  note_blocks(record, made);
+  note_blocks(record, deferred);
+  for (const auto& [to, data] : deferred) {
+    for (std::uint64_t done = 0, length; done < data.size(); done += length) {
+      const disk::Address at{to.segment, to.offset + done};
+      length =
+          std::min(data.size() - done, format::expected_unit - at.offset % format::expected_unit);
+      Batch& batch = objects_[object_of(at)].waiting;
+      if (batch.data.empty()) batch.oldest = record;
+      batch.data.insert(at.offset, data.slice(done, length));
+      batch.inodes.insert(inode);
+      batch.bytes += length;
+    }
+    last_deferred_ = record;
+    deferred_bytes_ += data.size();
+    unbegun_bytes_ += data.size();
+  }
+  if (unbegun_bytes_ >= deferred_batch_bytes) write_behind();
+}
+
+void LoggedData::note_blocks(LogPosition record, const std::vector<disk::Write>& writes) {
+  for (const auto& [to, data] : writes) {
+    format::BlockId id{raw(to.segment), to.offset / format::block_size};
+    for (; id.offset() < to.offset + data.size(); ++id.number) records_[id] = record;
+  }
+  if (records_.size() <= forget_above_) return;
+  absl::erase_if(records_, [this](const auto& entry) { return !counts(entry.second); });
+  forget_above_ = std::max<std::size_t>(4096, 2 * records_.size());
+}
+
+bool LoggedData::holds(disk::Address from, std::uint64_t length) const {
+  if (!holds_any() || planted(Fault::logged_data_overwritten)) return false;
+  const std::uint64_t segment = raw(from.segment);
+  const std::uint64_t end = from.offset + std::min(length, disk::segment_limit);
+  for (auto at = records_.lower_bound({segment, from.offset / format::block_size});
+       at != records_.end() && at->first.segment == segment && at->first.offset() < end; ++at) {
+    if (counts(at->second)) return true;
+  }
+  return false;
+}
+
+bool LoggedData::holds(std::uint64_t block) const {
+  return holds({disk::Segment{format::small_segment}, block * format::block_size}, 1);
+}
+
+bool LoggedData::holds_any_of(const InodeView& inode) const {
+  if (!holds_any()) return false;
+  for (std::size_t page = 0; page < format::small_count; ++page) {
+    if (inode.small(page) != 0 && holds(inode.small(page))) return true;
+  }
+  return holds({disk::Segment{inode.data_segment()}, 0}, disk::segment_limit);
+}
+
+// ---- Putting it in place ----
+
+bool LoggedData::is_stuck(const Object& object) const {
+  return !object.writing.data.empty() && world_.clock.now() - object.since >= stuck_after;
+}
+
+// Begins to write all that is deferred, and tries again what has failed.
+void LoggedData::begin_writes() {
+  unbegun_bytes_ = 0;
+  for (auto next = objects_.begin(); next != objects_.end();) {
+    const auto at = next++;  // The task may end at once, and erase its object.
+    Object& object = at->second;
+    object.is_due = !object.is_busy || !object.waiting.data.empty();
+    if (!std::exchange(object.is_busy, true)) tasks_.spawn(put_in_place(at));
+  }
+}
+
+// The records become durable first, or a replay could put older data over theirs.
+Task<void> LoggedData::put_in_place(Objects::iterator at) {
+  Object& object = at->second;
+  object.failure = {};
+  while (object.failure && std::exchange(object.is_due, false)) {
+    if (object.writing.data.empty()) {
+      object.writing = std::exchange(object.waiting, {});
+      object.since = world_.clock.now();
+    } else {
+      Batch later = std::exchange(object.waiting, {});
+      insert_all(later.data, object.writing.data);
+      object.writing.inodes.merge(later.inodes);
+      object.writing.bytes += later.bytes;
+    }
+    Status done;
+    if (log_.durable() < last_deferred_) done = co_await log_.sync(last_deferred_);
+    if (done) {
+      done = co_await write_and_flush(at, disk::Durability::in_log);
+      if (!done) {
+        // They were fsynced, so they go the way of metadata, which even a full pool takes.
+        is_full_ = done.error().code == Errc::no_space;
+        done = co_await write_and_flush(at, disk::Durability::logged);
+      }
+    }
+    if (done) deferred_bytes_ -= std::exchange(object.writing, {}).bytes;
+    object.failure = done;
+    object_done_.notify_all();
+  }
+  object.is_busy = false;
+  if (object.oldest() == LogPosition::none) objects_.erase(at);
+}
+
+// It flushes also after a failure, so that no older write is resent over the next attempt.
+Task<Status> LoggedData::write_and_flush(Objects::iterator at, disk::Durability durability) {
+  std::vector<disk::Write> writes;
+  for (const auto& [offset, run] : at->second.writing.data.joined(deferred_batch_bytes)) {
+    writes.push_back({{at->first.segment, offset}, run});
+  }
+  const Status written = co_await disk::write_all(world_.executor, below(), std::move(writes),
+                                                  lease_.number(), durability);
+  CO_TRY_STATUS(co_await flush_small_blocks());
+  co_return written;
+}
+
+// A disk that needs flushes has only small blocks logged.
+Task<Status> LoggedData::flush_small_blocks() {
+  const LogPosition covered = last_.record;
+  std::vector<disk::Segment> segments(1, small_blocks.segment);
+  CO_TRY_STATUS(co_await below().flush_segments(std::move(segments)));
+  flushed_ = std::max(flushed_, covered);
+  co_return Status();
+}
+
+LoggedData::Needs LoggedData::of_inode(InodeNumber inode) {
+  return [inode](disk::Address, const Object& object) {
+    return object.writing.inodes.contains(inode) || object.waiting.inodes.contains(inode);
+  };
+}
+
+LoggedData::Needs LoggedData::of_range(disk::SegmentRange range) {
+  return [range](disk::Address first, const Object&) {
+    return first >= object_of(range.start()) && first < disk::Address{range.segment, range.end};
+  };
+}
+
+// Returns when the objects that the caller needs have all data in place that were logged so far, or
+// have failed.
+Task<Status> LoggedData::wait_for(Needs needs) {
+  const LogPosition last = last_.record;
+  for (begin_writes();; co_await object_done_.next()) {
+    Status failure;
+    const auto is_awaited = [&](const Objects::value_type& entry) {
+      const auto& [first, object] = entry;
+      if (object.oldest() > last || !needs(first, object)) return false;
+      if (!object.is_busy) failure = object.failure;
+      return object.is_busy;
+    };
+    if (std::ranges::none_of(objects_, is_awaited)) co_return failure;
+  }
+}
+
+// ---- Retiring ----
+
+// Returns when no recovery needs the data of the records up to `last`, because they are in place,
+// or in later records too. Requires: begin_writes() was called since that record.
+Task<Status> LoggedData::secure(LogPosition last, bool logs_again) {
+  while (true) {
+    bool is_any_busy = false, are_all_late = true;
+    Status failure;
+    for (const auto& [first, object] : objects_) {
+      if (std::max(object.oldest(), object.logged_again) > last) continue;
+      CHECK(object.is_busy || !object.failure);
+      is_any_busy |= object.is_busy;
+      if (!object.is_busy) failure = object.failure;
+      are_all_late = !object.is_busy || is_stuck(object);
+      if (!are_all_late) break;
+    }
+    if (!is_any_busy && failure) co_return Status();
+    if (logs_again && are_all_late && log_again(last)) co_return Status();
+    if (!is_any_busy) co_return failure;
+    Alarm next_look(world_.executor, [this] { object_done_.notify_all(); });
+    if (logs_again) next_look.set(world_.clock.now() + stuck_after / 4);
+    co_await object_done_.next();
+  }
+}
+
+// Copies the deferred data of the objects that need records up to `last` into new ones.
+bool LoggedData::log_again(LogPosition last) {
+  std::vector<Object*> late;
+  std::vector<disk::Write> copies;
+  std::uint64_t bytes = retire_bytes;
+  for (auto& [first, object] : objects_) {
+    if (std::max(object.oldest(), object.logged_again) > last) continue;
+    late.push_back(&object);
+    cache::DirtyData data = object.writing.data;
+    insert_all(object.waiting.data, data);
+    for (const auto& [offset, run] : data.joined(copy_record_bytes)) {
+      for (std::uint64_t done = 0; done < run.size(); done += copy_record_bytes) {
+        const std::uint64_t length = std::min(copy_record_bytes, run.size() - done);
+        copies.push_back({{first.segment, offset + done}, run.slice(done, length)});
+        bytes += format::data_range_size_bound(length) + wal::record_overhead;
+      }
+    }
+  }
+  std::optional<wal::Reservation> reservation = log_.try_reserve(bytes, /*for_revoke=*/true);
+  if (!reservation || lease_.is_stopping()) return false;
+  rarely<"fs: the data of a stuck object are logged again">();
+  const LogPosition first = wal::next(log_.end());
+  for (const disk::Write& one : copies) {
+    Transaction transaction(cache_);
+    transaction.log_data(one.to, one.data.view());
+    if (!transaction.commit(*reservation)) return false;
+  }
+  for (Object* object : late) object->logged_again = first;
+  last_deferred_ = log_.end();
+  last_ = {log_.end(), std::make_shared<wal::Reservation>(reservation->split(retire_bytes))};
+  last_copy_ = last_;
+  note_blocks(log_.end(), copies);
+  return true;
+}
+
+// Appends the record which says that the data up to `mark` are in place. Requires: secure().
+Task<Status> LoggedData::declare(Mark mark) {
+  const auto guard = co_await declaring_.lock();
+  if (mark.record <= in_place_) co_return Status();
+  rarely<"fs: the log says that data are in place">();
+  credit_ -= std::min<std::uint32_t>(credit_, 2);
+  if (flushed_ < mark.record) CO_TRY_STATUS(co_await flush_small_blocks());
+  format::RecordBuilder record;
+  record.add_data_in_place(raw(mark.record));
+  retired_ = retired();
+  CO_TRY(declaration_, log_.append(record.view(), *mark.reservation));
+  in_place_ = mark.record;
+  co_return Status();
+}
+
+Task<Status> LoggedData::write_deferred(InodeNumber inode) { return wait_for(of_inode(inode)); }
+
+void LoggedData::write_behind() {
+  if (last_deferred_ <= in_place_ || lease_.is_stopping()) return;
+  begin_writes();
+  if (!std::exchange(is_declaring_behind_, true)) tasks_.spawn(declare_in_background(last_));
+}
+
+// After an error the next call tries again.
+Task<void> LoggedData::declare_in_background(Mark mark) {
+  const Status secured = co_await secure(mark.record, /*logs_again=*/false);
+  if (secured) (void)co_await declare(mark);
+  is_declaring_behind_ = false;
+}
+
+Task<Status> LoggedData::retire(InodeNumber inode) { return retire_needed(of_inode(inode)); }
+
+Task<Status> LoggedData::retire(disk::SegmentRange range) { return retire_needed(of_range(range)); }
+
+Task<Status> LoggedData::retire_all() {
+  return retire_needed([](disk::Address, const Object&) { return true; });
+}
+
+Task<Status> LoggedData::retire_needed(Needs needs) {
+  if (!holds_any() || planted(Fault::logged_data_overwritten)) co_return Status();
+  Mark mark = last_;
+  CO_TRY_STATUS(co_await wait_for(std::move(needs)));
+  // Another caller may have copied the needed data meanwhile, and those copies must go too.
+  if (last_copy_.record > mark.record) {
+    mark = last_copy_;
+    begin_writes();
+  }
+  CO_TRY_STATUS(co_await secure(mark.record, /*logs_again=*/true));
+  CO_TRY_STATUS(co_await declare(mark));
+  const LogPosition in_place = in_place_;
+  if (log_.durable() < declaration_) CO_TRY_STATUS(co_await log_.sync(declaration_));
+  retired_ = std::max(retired_, in_place);
+  co_return Status();
+}
+
+// A checkpoint is about to trim all records so far. Copies must be durable before that.
+Task<Status> LoggedData::prepare_trim() {
+  const Mark mark = last_;
+  begin_writes();
+  CO_TRY_STATUS(co_await secure(mark.record, /*logs_again=*/true));
+  if (log_.durable() < last_copy_.record) CO_TRY_STATUS(co_await log_.sync(last_copy_.record));
+  co_return co_await declare(mark);
+}
+
+// ---- The disk ----
+
+bool LoggedData::has_deferred(disk::Segment in) const {
+  const auto first = objects_.lower_bound({in, 0});
+  return first != objects_.end() && first->first.segment == in;
+}
+
+cache::DirtyData LoggedData::deferred_within(disk::Address from, std::uint64_t length) const {
+  const disk::Address end{from.segment, from.offset + length};
+  cache::DirtyData found;
+  for (auto at = objects_.lower_bound(object_of(from)); at != objects_.end() && at->first < end;
+       ++at) {
+    insert_all(at->second.writing.data.overlapping(from.offset, end.offset), found);
+    insert_all(at->second.waiting.data.overlapping(from.offset, end.offset), found);
+  }
+  return found;
+}
+
+Task<Result<Bytes>> LoggedData::read(disk::Address from, std::uint64_t length) {
+  return has_deferred(from.segment) ? read_with_deferred(from, length) : below().read(from, length);
+}
+
+// The deferred data are copied first, because their write may overtake the answer to this read.
+Task<Result<Bytes>> LoggedData::read_with_deferred(disk::Address from, std::uint64_t length) {
+  const cache::DirtyData newer = deferred_within(from, length);
+  Bytes bytes;
+  if (newer.covers(from.offset, from.offset + length)) {
+    bytes.resize(length);
+  } else {
+    CO_TRY(bytes, co_await below().read(from, length));
+  }
+  newer.overlay(from.offset, bytes);
+  co_return bytes;
+}
+
+Task<Result<Bytes>> LoggedData::read_stored(disk::SnapshotId id, disk::Address from,
+                                            std::uint64_t length) {
+  const bool is_affected = id == disk::SnapshotId::none && has_deferred(from.segment);
+  return is_affected ? read_stored_with_deferred(from, length)
+                     : below().read_stored(id, from, length);
+}
+
+// Deferred data will lengthen their object, also over a hole before them.
+Task<Result<Bytes>> LoggedData::read_stored_with_deferred(disk::Address from,
+                                                          std::uint64_t length) {
+  const cache::DirtyData newer = deferred_within(from, length);
+  const std::uint64_t end = from.offset + length;
+  Bytes bytes;
+  if (!newer.covers(from.offset, end)) {
+    CO_TRY(bytes, co_await below().read_stored(disk::SnapshotId::none, from, length));
+  }
+  if (bytes.size() < length && !newer.covers(from.offset + bytes.size(), end)) {
+    CO_TRY_STATUS(co_await wait_for(of_range(range_of(from, length))));
+    co_return co_await below().read_stored(disk::SnapshotId::none, from, length);
+  }
+  bytes.resize(length);
+  newer.overlay(from.offset, bytes);
+  co_return bytes;
+}
+
+Task<Status> LoggedData::write(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
+                               disk::Durability durability) {
+  if (holds(to, data.size())) CO_TRY_STATUS(co_await retire(range_of(to, data.size())));
+  const Status done = co_await below().write(to, std::move(data), lease, durability);
+  is_full_ = !done && done.error().code == Errc::no_space;
+  co_return done;
+}
+
+Task<Result<std::uint64_t>> LoggedData::write_batch(disk::Batch batch, disk::LeaseNumber lease) {
+  for (const disk::Write& one : batch.writes) {
+    if (holds(one)) CO_TRY_STATUS(co_await retire(range_of(one.to, one.data.size())));
+  }
+  co_return co_await disk::write_batch(below(), std::move(batch), lease);
+}
+
+Task<Status> LoggedData::discard(disk::Address from, std::uint64_t length,
+                                 disk::LeaseNumber lease) {
+  if (holds(from, length)) CO_TRY_STATUS(co_await retire(range_of(from, length)));
+  co_return co_await below().discard(from, length, lease);
+}
+
+Task<Result<std::optional<disk::Extent>>> LoggedData::next_extent(disk::Segment segment,
+                                                                  std::uint64_t from) {
+  const disk::SegmentRange rest{segment, from, disk::segment_limit};
+  if (has_deferred(segment)) CO_TRY_STATUS(co_await wait_for(of_range(rest)));
+  co_return co_await below().next_extent(segment, from);
+}
+
+Task<Result<std::uint64_t>> LoggedData::allocated(disk::Segment segment) {
+  const disk::SegmentRange whole{segment, 0, disk::segment_limit};
+  if (has_deferred(segment)) CO_TRY_STATUS(co_await wait_for(of_range(whole)));
+  co_return co_await below().allocated(segment);
+}
+
+}  // namespace plumeria::fs

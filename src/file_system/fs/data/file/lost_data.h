@@ -1,0 +1,113 @@
+// Tracks the files whose changes were lost, with a lease or because the disk refused them for good,
+// and makes calls on those files fail.
+//
+// Invariant  A file that was open when it lost something fails with Errc::io until its last handle
+//            is closed (File::is_lost()). Lost changes also fail the next fsync, link or rename of
+//            the file, once, unless a call has failed already while the file was open for writing,
+//            or the file was truncated to 0. If the disk was full, the error is Errc::no_space.
+//            Losses that the inode counts (fs/data/blocks/refusals.h) fail every fsync on every
+//            mount, until a mount that has reported them writes to the file and syncs it.
+// Threads    The executor's. Nothing here waits.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+#include <vector>
+
+#include "file_system/fs/data/file/inodes.h"
+#include "file_system/fs/upcalls.h"
+
+namespace plumeria::fs {
+
+struct LostDataUses {
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  FileTable& files_;
+  Inodes& inodes_;
+  const OnAuthorsLoss& on_authors_loss_;
+};
+
+class LostData : private LostDataUses {
+ public:
+  explicit LostData(LostDataUses uses) : LostDataUses(uses) {}
+
+  // What is lost if the lease ends now: inodes with changes that are not durable or with a delta,
+  // `locked_files`, and earlier losses that still have to be reported.
+  std::vector<Loss> losses(const std::set<InodeNumber>& locked_files) const;
+  // Only the earlier losses, and their adoption by a mount that takes over. It counts none of them
+  // again, except for one that no sync has reported.
+  std::vector<Loss> earlier_losses() const;
+  void inherit(const std::vector<Loss>& losses, std::optional<Errc> unsynced);
+  // Records a loss. Has no effect if another file of the same number is open here.
+  void note(const Loss& loss);
+  // Records that changes of the file that now has this number were lost.
+  void note_lost(InodeNumber inode, Errc cause = Errc::io);
+  // Records a loss only for the next sync of the mount, and for the status.
+  void count_loss(Errc cause);
+  // The deferred changes of the file are lost, although the lease lasts.
+  void tell_authors(InodeNumber inode);
+  // Drops an unreported loss that no longer matters: the file was emptied, or its number reused.
+  void forget(InodeNumber inode) {
+    unreported_.erase(inode);
+    without_space_.erase(inode);
+  }
+
+  bool has_lost_data(InodeNumber inode) const { return files_[inode].is_lost(); }
+  // Errc::io if has_lost_data(). The caller must pass the error on, because the loss may now count
+  // as reported, and must check again after it has waited for the inode's lock.
+  Status check_lost(InodeNumber inode);
+  // Like check_lost(), but succeeds if the kernel has a later file under this number. Not for
+  // operations on data.
+  Status check_lost_if_same_file(InodeNumber inode);
+  // Like check_lost(), but also fails, once, for a loss from before the file was last opened.
+  Status report_loss(InodeNumber inode);
+
+  // For losses that the inode counts. Those with a `block` require that its lock is held.
+  //
+  // Fails if the file lacks changes, so that it must not replace another.
+  Status check_whole(const BlockRef& block);
+  // The check of an fsync. It also fails, once, for losses that another mount has cleared while the
+  // file was open here. True: the file was written again, and the fsync is to call unmark_lost().
+  Result<bool> report_marked(const BlockRef& block);
+  // This mount has reported the losses, or will do so by other means.
+  void note_reported(const BlockRef& block);
+  void note_written(InodeNumber inode);
+  void forget_report(InodeNumber inode) { reports_.erase(inode); }
+
+  // For a sync of the mount: fails if losses_noted() is above `synced`, which is losses_synced() of
+  // the time when the sync began.
+  Status report_to_sync(std::uint64_t synced);
+  std::uint64_t losses_synced() const { return losses_synced_; }
+  // The cause of the last loss, unless a sync has reported it.
+  std::optional<Errc> unsynced_loss() const;
+
+  // How many losses of changes were recorded, including those adopted from earlier leases.
+  std::uint64_t losses_noted() const { return losses_noted_; }
+
+ private:
+  struct Report {
+    std::uint64_t generation = 0;
+    std::uint16_t epoch = 0;
+    std::uint32_t losses = 0;
+    bool is_written_since = false;
+    friend bool operator==(const Report&, const Report&) = default;
+  };
+
+  Report report_of(const BlockRef& block, bool is_written_since) const;
+  std::uint64_t known_generation(InodeNumber inode) const;  // 0: unknown
+  Errc error_of(InodeNumber inode) const {
+    return without_space_.contains(inode) ? Errc::no_space : Errc::io;
+  }
+
+  // Lost changes that no writer has seen an error for, with the generation of the inode (0: any).
+  std::map<InodeNumber, std::uint64_t> unreported_;
+  std::set<InodeNumber> without_space_;  // files whose last loss was for lack of space
+  std::map<InodeNumber, Report> reports_;
+  std::uint64_t losses_noted_ = 0, losses_synced_ = 0;
+  Errc last_cause_ = Errc::io;
+};
+
+}  // namespace plumeria::fs

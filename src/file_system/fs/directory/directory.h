@@ -1,0 +1,92 @@
+// The entries of one directory: the inline list or the B+ tree of docs/reference/format.md,
+// "Directory".
+//
+// Locks    Every function requires that the directory's lock is pinned: shared to read, and
+//          exclusively to change.
+// Threads  The executor's.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "file_system/fs/alloc/allocator.h"
+#include "runtime/base/world.h"
+#include "schema/format/directory.h"
+#include "schema/format/quota.h"
+#include "schema/format/superblock.h"
+
+namespace plumeria::fs {
+
+// The blocks from the index's root to the leaf for one cookie; only the inode for an inline
+// directory. Stale once names were inserted.
+struct DirectoryPath {
+  BlockRef inode;
+  std::vector<BlockRef> blocks;      // root first, leaf last
+  std::vector<std::size_t> indices;  // which child was taken, one for each inner block
+
+  ByteView area() const;  // the entry list for the cookie
+};
+
+// The path to where `name` is or would be.
+struct NamePath {
+  DirectoryPath path;
+  std::optional<FoundName> found;
+};
+
+struct ListedName {
+  std::string name;
+  FoundName found;
+};
+
+// Directory blocks that one insert_name() may take.
+constexpr std::uint32_t insert_blocks_max = format::directory_levels_max + 1;
+
+// What an insert_name() at this path adds to the charge of the directory, at most.
+format::Amount charge_of_name(const DirectoryPath& path, const std::string& name);
+
+struct DirectoriesUses {
+  Executor& executor_;
+  cache::BlockCache& cache_;
+  const format::Superblock& superblock_;
+  Allocator& allocator_;
+};
+
+class Directories : private DirectoriesUses {
+ public:
+  explicit Directories(DirectoriesUses uses) : DirectoriesUses(uses) {}
+
+  Task<Result<NamePath>> find_name(BlockRef inode, const std::string& name);
+  // Entries with cookies above `after`, in order, at most `max`; "." and ".." are not among them.
+  Task<Result<std::vector<ListedName>>> list_names(BlockRef inode, std::uint64_t after,
+                                                   std::size_t max);
+  // Runs in a transaction. Splits blocks as needed, allocating from `alloc_group`. Errc::no_space
+  // undoes nothing, so the caller must abandon the transaction.
+  Status insert_name(Transaction& transaction, DirectoryPath& path,
+                     const PinnedAllocGroup& alloc_group, const std::string& name,
+                     InodeNumber inode, std::uint8_t type);
+
+  // Taking an empty directory apart: the path to its rightmost leaf.
+  Task<Result<DirectoryPath>> rightmost_path(BlockRef inode);
+  // In a transaction: frees the last block of the path, and those above it that become empty; all
+  // must be in one of `alloc_groups`. Returns them, for Allocator::block_freed() after the commit.
+  Result<std::vector<BlockRef>> free_rightmost(Transaction& transaction, const DirectoryPath& path,
+                                               const std::vector<PinnedAllocGroup>& alloc_groups);
+
+ private:
+  // With `walks`, the caller will want the neighbouring leaves too.
+  Task<Result<DirectoryPath>> directory_path(BlockRef inode, std::uint64_t cookie,
+                                             bool walks = false);
+  Task<Result<BlockRef>> load_block(std::uint64_t number, std::uint64_t directory);
+  Task<void> read_leaves(BlockRef parent, std::size_t index, std::uint64_t directory);
+};
+
+void remove_name(Transaction& transaction, const DirectoryPath& path, std::uint64_t cookie);
+void change_name(Transaction& transaction, const DirectoryPath& path, std::uint64_t cookie,
+                 InodeNumber inode, std::uint8_t type);
+// The allocation groups that free_rightmost() may need.
+std::vector<std::uint64_t> alloc_groups_of_path(const DirectoryPath& path);
+
+}  // namespace plumeria::fs

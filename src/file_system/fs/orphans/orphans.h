@@ -1,0 +1,190 @@
+// The orphan list of this mount's slot, and the reclaiming of its entries
+// (docs/reference/format.md, "Orphan lists").
+//
+// A background task frees the entries: an inode when no mount holds it (docs/design/namespace.md,
+// "Held inodes"), and a segment when the record that freed it is durable. It also adopts the lists
+// of slots that no mount owns. A tail is normally freed by its file's next commit. The task frees
+// those whose commit has not come, as after a crash.
+//
+// Invariant  The transaction that removes the last link of an inode, or takes a data segment from
+//            its file, also puts the inode or segment into the list. An open lock is tried only for
+//            an inode that was just seen without links, because the try makes its holders prune.
+// Threads    The executor's.
+// Errors     A damaged block of a list is logged and skipped.
+#pragma once
+
+#include <absl/container/btree_set.h>
+
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <optional>
+#include <set>
+#include <vector>
+
+#include "file_system/fs/data/file/data_cache.h"
+#include "file_system/fs/directory/directory.h"
+#include "file_system/fs/orphans/held_inodes.h"
+#include "file_system/fs/quota/accounts.h"
+#include "file_system/fs/xattr/xattr_blocks.h"
+#include "schema/format/alloc_group.h"
+
+namespace plumeria::fs {
+
+using format::Orphan;
+using format::OrphanKind;
+
+struct OrphansUses {
+  World world_;
+  disk::VirtualDisk& disk_;
+  wal::Log& log_;
+  cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Upcalls& upcalls_;
+  Lease& lease_;
+  FileTable& files_;
+  Inodes& inodes_;
+  DataCache& data_cache_;
+  Allocator& allocator_;
+  XattrStore& xattr_store_;
+  Directories& directories_;
+  HeldInodes& held_;
+  Ledger& ledger_;
+  Accounts& accounts_;
+};
+
+class Orphans : private OrphansUses {
+ public:
+  // The background task counts as stuck when it has waited so long for one orphan's locks.
+  static constexpr Duration timeout = 2s;
+
+  explicit Orphans(OrphansUses uses) : OrphansUses(uses) {}
+
+  // Takes the slot's lock and reads what a former owner of the slot left.
+  Task<Status> start();
+  // Makes sure that `count` more entries fit. Before a transaction that adds that many.
+  Task<Status> reserve_entries(std::size_t count);
+  // In a transaction. Requires: reserve_entries() before, with nothing waited for in between.
+  void add(Transaction& transaction, Orphan orphan);
+  // To be called in the transaction that frees the orphan. No effect if it is not in this slot's
+  // list.
+  void remove(Transaction& transaction, Orphan orphan);
+
+  bool has(Orphan orphan) const { return places_.contains(orphan); }
+  // To be called in the transaction that takes the segment from its file.
+  void let_go(Transaction& transaction, std::uint64_t segment);
+
+  // To be called after the commit that put the inode into the list.
+  void reclaim_when_unused(InodeNumber inode);
+  // To be called when an inode's last handle is closed, and when the kernel forgets it.
+  void use_ended(InodeNumber inode);
+  // Answers another mount's try of the open lock. If it refuses, the kernel prunes the inode.
+  bool may_take(InodeNumber inode);
+  // Reclaims what only the kernel has held. It sends no FORGET at an unmount.
+  void unmounted();
+
+  // Lets the background task look at `orphan` now.
+  void look_at(Orphan orphan);
+  // Lets it look at all entries now, and not at their next retry.
+  void look_at_all();
+  // The same for the inodes that count for one quota.
+  void look_at_tree(QuotaId tree);
+  // The quotas for which inodes of this list are known to count.
+  std::set<QuotaId> trees() const;
+  // Moves the entries of slots that nobody owns into this list, and returns their balances of
+  // quotas. Requires: no lock is pinned.
+  Task<void> adopt_foreign_lists();
+  // Waits until what was removed before the call has been freed or found to be held. Returns early
+  // at `until`, if the background task is stuck, and if the lease cannot be renewed.
+  Task<void> catch_up(TimePoint until);
+  // Waits, likewise for a limited time, until the segments that files have let go of are discarded.
+  Task<void> wait_for_discards();
+  // When a segment or a tail was last discarded.
+  void note_discard() { discarded_at_ = world_.clock.now(); }
+  TimePoint discarded_at() const { return discarded_at_; }
+  // Frees a pending segment whose file has lost its changes, so that no inode will name it.
+  void abandon(std::uint64_t segment);
+  // Runs until stop().
+  Task<void> run();
+  void stop();
+  // Whether space may come back soon: the background task has work that it has not tried yet and
+  // has not been at one orphan for longer than `timeout`, or a kernel is about to forget an orphan.
+  bool is_busy() const;
+  std::size_t size() const { return places_.size(); }
+  // The end of the log, not counting records at its end that only reclaim orphans. No application
+  // needs those to be durable: after a crash the orphans are reclaimed again.
+  LogPosition log_end_without_reclaiming() const;
+
+ private:
+  struct Place {
+    std::uint64_t block = 0;
+    std::size_t index = 0;
+  };
+  struct Attempt {
+    Orphan orphan;
+    Duration pause{};  // before the next attempt if another mount holds it; 0: no early retry
+  };
+  Task<Result<std::optional<BlockRef>>> load(std::uint32_t slot, std::uint64_t number);
+  Task<std::size_t> reclaim_some();
+  Task<Status> reclaim_segments(std::vector<Orphan> segments);
+  Task<Status> discard_segment(Orphan segment);
+  Task<Status> discard_tail(Orphan tail);
+  void note_tree(const BlockRef& inode);
+  bool is_held_here(InodeNumber inode);
+  Task<std::size_t> reclaim_inodes(std::vector<Attempt> attempts);
+  Task<Result<bool>> confirm(InodeNumber inode);
+  Task<Result<BlockRef>> load_orphan(InodeNumber inode);
+  Task<Status> exclude_holders(InodeNumber inode);
+  void warn_unless_reclaimed(Orphan orphan, const Status& status);
+  void retry_later(Attempt attempt);
+  Task<Status> reclaim_inode(InodeNumber inode);
+  Task<Result<BlockRef>> take_xattrs_apart(BlockRef inode_block);
+  Task<Status> free_inode(BlockRef block);
+  bool free_at_once(InodeNumber inode);
+  Status log_free(const BlockRef& block, const BlockRef& xattrs,
+                  const std::vector<PinnedAllocGroup>& alloc_groups, wal::Reservation& reservation);
+  Task<Status> take_directory_apart(InodeNumber inode);
+  Task<Status> drop_entry(Orphan orphan, bool has_lock);
+  bool is_worth_waiting(TimePoint until) const;
+  Task<void> wait_for_queue(TimePoint until);
+  Task<Status> try_lock(LockName name);
+  Task<void> adopt_if_responsible();
+  Task<void> adopt_all_ownerless();
+  Task<Status> adopt_ownerless(std::vector<std::uint32_t> slots);
+  Task<Status> adopt(std::uint32_t slot);
+  Task<Status> adopt_some(BlockRef block, std::size_t first);
+  Result<LogPosition> log_reclaiming(Transaction& transaction, wal::Reservation& reservation);
+  MutableByteView edit(Transaction& transaction, std::uint64_t block);
+
+  struct Less {
+    bool operator()(const Orphan& a, const Orphan& b) const {
+      return a.kind != b.kind ? a.kind < b.kind : a.number < b.number;
+    }
+  };
+  Pin slot_pin_;
+  std::vector<BlockRef> blocks_;       // all blocks of the list, kept in memory; empty: damaged
+  std::set<format::BlockId> damaged_;  // of any list
+  // By slot: the version of its list's first block when all of the list was empty. The next entry
+  // goes to that block.
+  std::map<std::uint32_t, std::uint64_t> empty_at_;
+  std::map<Orphan, Place, Less> places_;
+  std::map<Orphan, QuotaId, Less> trees_of_;  // of those inodes that were seen to have a quota
+  std::set<Orphan, Less> meets_damage_;       // These are logged once, and not tried again.
+  std::vector<Place> free_places_;
+  std::deque<Attempt> queue_;
+  std::uint64_t attempts_begun_ = 0, attempts_ended_ = 0;  // of all that were ever in the queue
+  std::multimap<TimePoint, Attempt> retries_;  // of inodes that another mount's kernel is pruning
+  absl::btree_set<InodeNumber> held_here_;     // to be reclaimed when this mount stops holding them
+  TimePoint forget_due_{};                     // by when the kernel should have forgotten those
+  std::vector<Orphan> inherited_;              // pending segments of a former owner, or abandoned
+  Event wake_{world_.executor};
+  Mutex adopting_{world_.executor};
+  std::optional<TimePoint> reclaiming_since_;
+  bool is_discarding_ = false;  // which takes long for a large file, but needs no lock
+  TimePoint discarded_at_ = TimePoint::min();
+  // The records after the first position, up to the second, are all from log_reclaiming().
+  LogPosition before_reclaiming_{}, reclaiming_end_{};
+  bool stopping_ = false;
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,139 @@
+#include "file_system/fs/space/free_space.h"
+
+#include <optional>
+#include <utility>
+
+#include "runtime/base/testing/rare.h"
+#include "virtual_disk/disk/space.h"
+
+namespace plumeria::fs {
+namespace {
+
+// All mounts see the same free space. So each uses only one such share of it before it asks again.
+constexpr std::uint64_t space_shares = 16;
+
+// How long the disk's figure is used, and its age from which on a busy mount asks for the next.
+constexpr Duration space_lasts = 1s, space_ages = 700ms;
+
+// How long a caller repeats the write-back while others make the disk's figure uncertain again.
+constexpr Duration write_back_timeout = 4s;
+
+std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std::min(has, needs); }
+
+}  // namespace
+
+bool FreeSpace::fits_without_asking(std::uint64_t bytes) {
+  const Duration age = world_.clock.now() - space_asked_;
+  if (bytes > space_ || age > space_lasts) return false;
+  space_ -= bytes;
+  if (age > space_ages && !lease_.is_stopping() && !std::exchange(is_asking_ahead_, true)) {
+    tasks_.spawn(ask_ahead());
+  }
+  return true;
+}
+
+Task<void> FreeSpace::ask_ahead() {
+  co_await yield_to(world_.executor);  // The caller counts its bytes first.
+  const Result<Fit> fits = co_await ask(0, Reserve::kept);
+  if (!fits) expire_estimate();
+  is_asking_ahead_ = false;
+}
+
+// Asks the disk for its free space at least once a second, and counts what is promised in between.
+Task<Result<FreeSpace::Fit>> FreeSpace::fit(std::uint64_t bytes, Reserve reserve) {
+  if (fits_without_asking(bytes)) co_return Fit::surely;
+  co_return co_await ask(bytes, reserve);
+}
+
+Task<Result<FreeSpace::Fit>> FreeSpace::ask(std::uint64_t bytes, Reserve reserve) {
+  const TimePoint now = world_.clock.now();
+  if (now - space_asked_ > space_lasts) space_ = 0;  // also for callers that come before the answer
+  space_asked_ = now;
+  CO_TRY(const disk::Usage usage, co_await disk_.usage());
+  segment_max_ = usage.segment_max;
+  capacity_ = usage.total;
+  // Only the disk knows which changed blocks are new, and which pages around dirty bytes.
+  const std::uint64_t in_doubt = (cache_.status().dirty + 2 * budget_.runs()) * format::block_size;
+  const std::uint64_t left = beyond(usage.available, budget_.bytes() + space_under_way_);
+  space_ = beyond(beyond(left, disk::metadata_reserve + in_doubt), bytes) / space_shares;
+  const std::uint64_t free =
+      beyond(left, reserve == Reserve::kept ? disk::metadata_reserve : disk::metadata_reserve / 2);
+  if (bytes > free) co_return Fit::not_at_all;
+  co_return bytes <= beyond(free, in_doubt) ? Fit::surely : Fit::perhaps;
+}
+
+Task<Status> FreeSpace::take_space(std::uint64_t bytes) {
+  CO_TRY(const Fit fits, co_await fit(bytes, Reserve::kept));
+  co_return fits == Fit::not_at_all ? fail(Errc::no_space) : Status();
+}
+
+Task<Status> FreeSpace::wait_for_space(std::uint64_t bytes) {
+  return fits_without_asking(bytes) ? Task<Status>::ready() : ask_and_search(bytes);
+}
+
+Task<Status> FreeSpace::try_for_space(std::uint64_t bytes) {
+  return fits_without_asking(bytes) ? Task<Status>::ready() : ask_until_sure(bytes, Reserve::kept);
+}
+
+// A directory may need a new block although the call needs no other space.
+Task<Status> FreeSpace::try_for_space_in_reserve() {
+  const bool is_needed = co_await has_snapshots(disk_);
+  if (is_needed) co_return fail(Errc::no_space);
+  co_return co_await ask_until_sure(format::block_size, Reserve::half_used);
+}
+
+Task<Status> FreeSpace::ask_and_search(std::uint64_t bytes) {
+  if (lease_.is_read_only()) co_return fail(Errc::read_only);
+  SpaceSearch::Attempt attempt = [this, bytes] { return ask_until_sure(bytes, Reserve::kept); };
+  const Status fits = co_await attempt();
+  if (fits || fits.error().code != Errc::no_space || bytes > capacity_) co_return fits;
+  co_return co_await space_search_.retry(std::move(attempt));
+}
+
+Task<Status> FreeSpace::ask_until_sure(std::uint64_t bytes, Reserve reserve) {
+  std::optional<TimePoint> until;
+  for (;;) {
+    const std::uint64_t write_backs_before = write_backs_;
+    CO_TRY(const Fit fits, co_await fit(bytes, reserve));
+    if (fits == Fit::surely) co_return Status();
+    const TimePoint now = world_.clock.now();
+    if (!until) until = now + write_back_timeout;
+    if (lease_.is_stopping() || now > *until) co_return fail(Errc::no_space);
+    if (write_backs_ != write_backs_before) continue;  // The disk was asked before that ended.
+    rarely<"fs: space is waited for">();
+    if (is_writing_back_) {
+      co_await write_back_ended_.next();
+    } else if (fits == Fit::perhaps) {
+      CO_TRY_STATUS(co_await write_back());
+    } else {
+      co_return fail(Errc::no_space);
+    }
+  }
+}
+
+// Waits for no inode's lock, because a revoke of that lock may wait for the caller.
+Task<Status> FreeSpace::write_back() {
+  is_writing_back_ = true;
+  Status done = co_await write_back_.write_all(Reason::age);
+  if (done) done = co_await cache_.checkpoint();
+  is_writing_back_ = false;
+  ++write_backs_;
+  write_back_ended_.notify_all();
+  co_return done;
+}
+
+// Only space limits the number of inodes, so as many are free as would fit.
+Task<Result<FileSystemStatistics>> FreeSpace::statfs() {
+  const std::uint64_t inodes_used = co_await inode_count_.used();
+  CO_TRY(const disk::Usage usage, co_await disk_.usage());
+  const std::uint64_t available = beyond(disk::space_of(usage).available, budget_.bytes());
+  FileSystemStatistics statistics;
+  statistics.block_size = format::block_size;
+  statistics.blocks_total = usage.total / format::block_size;
+  statistics.blocks_free = available / format::block_size;
+  statistics.inodes_free = available / superblock_.geometry.inode_size;
+  statistics.inodes_total = inodes_used + statistics.inodes_free;
+  co_return statistics;
+}
+
+}  // namespace plumeria::fs

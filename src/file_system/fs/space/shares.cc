@@ -1,0 +1,200 @@
+#include "file_system/fs/space/shares.h"
+
+namespace plumeria::fs {
+namespace {
+
+// Until a share is returned, df(1) on other mounts and the metrics count it as used.
+constexpr Duration share_idle_max = 3s;
+// Beyond a call's need, a share is at most such a part of what is free.
+constexpr std::uint64_t share_divisor = 16;
+// A revoke may wait for this twice, which is still shorter than the revoke deadline.
+constexpr Duration freeing_for_quota_max = 10s;
+constexpr Duration adoption_pause = 1s;  // while calls are refused again and again
+constexpr Duration advance_timeout_max = 2s;
+constexpr Duration refusal_kept_for = 60s;  // if its request does not come back
+
+}  // namespace
+
+Task<Result<Pin>> Shares::pin(QuotaId id, Mode mode) {
+  Result<Pin> held = co_await clerk_.acquire(share_lock(id), mode);
+  trees_[id].used_at = world_.clock.now();
+  co_return std::move(held);
+}
+
+Task<Result<bool>> Shares::is_either_a_tree(QuotaId one, QuotaId other) {
+  CO_TRY(const bool is_first, co_await accounts_.has_tree(one));
+  if (is_first || one == other) co_return is_first;
+  co_return co_await accounts_.has_tree(other);
+}
+
+// ---- Taking ----
+
+Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
+  if (const auto earlier = refusals_.extract(claim.request_)) {
+    claim.refused_ = earlier.mapped().need;
+  }
+  if (claim.lacking_ == claim.refused_) co_return fail(Errc::quota);
+  CO_TRY(bool is_taken, co_await take(claim, Mode::shared, limit));
+  if (!is_taken) {
+    CO_TRY(is_taken, co_await take(claim, Mode::exclusive, limit));
+  }
+  if (!is_taken) {
+    co_await adopt_unless_recent(claim.lacking_->first);
+    co_await free_orphans(claim.lacking_->first);
+    CO_TRY(is_taken, co_await take(claim, Mode::exclusive, limit));
+  }
+  if (!is_taken) {
+    claim.refused_ = claim.lacking_;
+    if (claim.request_ != 0) refusals_[claim.request_] = {*claim.lacking_, world_.clock.now()};
+  }
+  claim.lacking_.reset();
+  co_return Status();
+}
+
+// The advance is given under the pins, so that the next recall waits for the share's first use.
+Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
+  const QuotaId id = claim.lacking_->first;
+  const Amount need = claim.lacking_->second;
+  CO_TRY(const Pin held, co_await pin(id, mode));
+  CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
+  if (claim.cover(id, need)) {  // Another call has taken a share meanwhile.
+    give_advance(claim, claim.take());
+    co_return true;
+  }
+  const Amount spare = ledger_.spare(id), used = account.granted.beyond(spare);
+  Amount ceiling = account.limit;
+  if (ceiling.bytes == format::no_limit) ceiling.bytes = accounts_.grantable().bytes;
+  const Amount most = limit == Limit::obeyed ? ceiling : accounts_.grantable();
+  if (!need.fits_in(most.beyond(used))) co_return false;
+
+  const Amount free = ceiling.beyond(used + need);
+  const Amount part{page_down(free.narrow_bytes() / share_divisor), free.inodes / share_divisor};
+  Amount& share = trees_[id].share;
+  Transaction transaction(cache_);
+  CO_TRY_STATUS(accounts_.save(transaction, account, need + share.at_most(part)));
+  give_advance(claim, QuotaPromise(ledger_, id, need));
+  if (need.bytes > spare.bytes) share.bytes = std::min(2 * share.bytes, share_max.bytes);
+  if (need.inodes > spare.inodes) share.inodes = std::min(2 * share.inodes, share_max.inodes);
+  // Above a limit, what removals add to the balance must not be used again.
+  const Amount excess = account.granted.beyond(ceiling);
+  ledger_.allow(
+      id, {excess.bytes > 0 ? 0 : format::no_limit, excess.inodes > 0 ? 0 : format::no_limit});
+  co_return true;
+}
+
+// The timeout grows, so that mounts cannot take each other's advances for ever.
+void Shares::give_advance(QuotaClaim& claim, QuotaPromise promise) {
+  std::vector<Advance>& advances = trees_[promise.id()].advances;
+  std::erase_if(advances, [](const Advance& one) { return one.promise.expired(); });
+  claim.advance_ = std::make_shared<QuotaPromise>(std::move(promise));
+  advances.push_back({claim.advance_, world_.clock.now() + claim.advance_timeout_});
+  claim.advance_timeout_ = std::min(2 * claim.advance_timeout_, advance_timeout_max);
+  claim.refused_.reset();
+}
+
+// Each new grant of the share lock may have waited for the recovery of a mount with a share.
+Task<void> Shares::adopt_unless_recent(QuotaId id) {
+  const std::uint64_t fence = clerk_.fence(share_lock(id));
+  const bool is_same_grant = fence != 0 && fence == trees_[id].adopted_under;
+  if (is_same_grant && world_.clock.now() - trees_[id].adopted_at < adoption_pause) co_return;
+  co_await orphans_.adopt_foreign_lists();
+  trees_[id].adopted_under = fence;
+  trees_[id].adopted_at = world_.clock.now();
+}
+
+Task<void> Shares::free_orphans(QuotaId id) {
+  const TimePoint until = world_.clock.now() + freeing_for_quota_max;
+  co_await orphans_.catch_up(until);
+  if (!orphans_.trees().contains(id)) co_return;
+  orphans_.look_at_tree(id);  // They were held at their last attempt.
+  co_await orphans_.catch_up(until);
+}
+
+Task<void> Shares::hold_for_orphans(QuotaId id) {
+  if (lease_.is_stopping() || !awaited_.insert(id).second) co_return;
+  (void)co_await pin(id, Mode::shared);
+  awaited_.erase(id);
+}
+
+// ---- Administration ----
+
+Task<Result<std::vector<Quota>>> Shares::recall(std::vector<QuotaId> ids) {
+  const bool recalls = !lease_.is_read_only() && !ids.empty();
+  if (recalls) {
+    // This waits for the recovery of dead holders, whose ledgers can then be adopted.
+    for (const QuotaId id : ids) CO_TRY_STATUS(co_await pin(id, Mode::exclusive));
+    co_await orphans_.adopt_foreign_lists();
+    co_await orphans_.catch_up(world_.clock.now() + freeing_for_quota_max);
+  }
+  std::vector<Quota> quotas;
+  for (const QuotaId id : ids) {
+    Pin held;
+    if (recalls) {
+      if (orphans_.trees().contains(id)) co_await free_orphans(id);
+      CO_TRY(held, co_await pin(id, Mode::exclusive));
+    }
+    CO_TRY(quotas.emplace_back(), co_await accounts_.read(id));
+  }
+  co_return quotas;
+}
+
+Task<Status> Shares::set_limits(QuotaId id, InodeNumber root, QuotaLimits limits) {
+  CO_TRY(const Pin held, co_await pin(id, Mode::exclusive));
+  CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
+  if (account.root != raw(root)) co_return Status();
+  account.limit = with_limits(account.limit, limits);
+  ledger_.allow(id, {});
+  Transaction transaction(cache_);
+  co_return accounts_.save(transaction, account, Amount());
+}
+
+// ---- Returning ----
+
+// An advance is no usage: another mount may extend the file first, and the call then needs less.
+// The wait is limited, because the call may be waiting for the mount that recalls.
+Task<void> Shares::end_advances(QuotaId id) {
+  const std::vector<Advance> advances = std::exchange(trees_[id].advances, {});
+  for (const Advance& advance : advances) {
+    while (!advance.promise.expired() && world_.clock.now() < advance.safe_until) {
+      co_await sleep_for(world_, 1ms);
+    }
+    if (const auto promise = advance.promise.lock()) promise->cut_to({});
+  }
+}
+
+Task<void> Shares::prepare_release(QuotaId id, Mode keep) {
+  if (keep != Mode::none) co_return;
+  co_await end_advances(id);
+  ledger_.allow(id, {});
+  trees_[id].share = share_min;
+  if (orphans_.trees().contains(id)) co_await free_orphans(id);
+  if (orphans_.trees().contains(id)) tasks_.spawn(hold_for_orphans(id));
+  co_await accounts_.give_back(ledger_, id);
+}
+
+void Shares::tend() {
+  const auto is_held = [this](QuotaId id) { return clerk_.held(share_lock(id)) != Mode::none; };
+  std::erase_if(trees_,
+                [&](const auto& one) { return !is_held(one.first) && !one.second.is_returning; });
+  ledger_.drop_empty_entries();
+  const TimePoint now = world_.clock.now();
+  std::erase_if(refusals_,
+                [now](const auto& one) { return now - one.second.at > refusal_kept_for; });
+  for (const QuotaId id : ledger_.ids()) {
+    Tree& tree = trees_[id];
+    if (ledger_.take_was_used(id)) tree.used_at = now;
+    if (!tree.is_returning) tasks_.spawn(return_excess(id, is_held(id) ? tree.share : Amount()));
+  }
+  for (const QuotaId id : orphans_.trees()) tasks_.spawn(hold_for_orphans(id));
+  for (const auto& [id, tree] : trees_) {
+    if (now - tree.used_at >= share_idle_max) clerk_.give_back(share_lock(id));
+  }
+}
+
+Task<void> Shares::return_excess(QuotaId id, Amount keep) {
+  trees_[id].is_returning = true;
+  co_await accounts_.give_back(ledger_, id, keep);
+  trees_[id].is_returning = false;
+}
+
+}  // namespace plumeria::fs

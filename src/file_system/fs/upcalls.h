@@ -1,0 +1,94 @@
+// The calls from the file system up into the kernel layer: node/fuse, or the simulator's model of a
+// kernel. `fs` asks what only that layer knows, and reports changes that no reply will show.
+// (What a mount asks of the kernel during a revoke is in mount/kernel_cache.h.)
+//
+// Invariant  A call may come while locks are pinned or a transaction is open. So no method but
+//            follow_directory() may suspend, or call back into the file system.
+// Ownership  FileSystem borrows the object, which outlives it.
+// Threads    The executor's.
+// Errors     None. The defaults suit a kernel that caches nothing. No check has a default.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "file_system/fs/operations.h"
+
+namespace plumeria::fs {
+
+// A caller's supplementary groups, and its privileges over one file (capabilities(7)).
+struct Credentials {
+  // False if the caller cannot be identified, and may have more than is listed here.
+  bool is_complete = true;
+  bool acts_as_owner = false;   // CAP_FOWNER
+  bool changes_owners = false;  // CAP_CHOWN
+  bool keeps_set_id = false;    // CAP_FSETID
+  bool overrides_mode = false;  // CAP_DAC_OVERRIDE
+  bool links_any_file = false;  // CAP_FOWNER, or the sysctl fs.protected_hardlinks is off
+  std::vector<std::uint32_t> groups;
+
+  static Credentials of_root() { return {true, true, true, true, true, true}; }
+};
+
+class Upcalls {
+ public:
+  virtual ~Upcalls() = default;
+
+  // The generation of the file that the kernel has cached under this number, which is the file that
+  // its requests mean: the number may have been reused since. 0 if it has none or cannot tell; then
+  // a request means whichever file has the number now.
+  virtual std::uint64_t cached_generation(InodeNumber) const = 0;
+
+  // Whether a process may hold the inode without a handle: by O_PATH, as its working directory, or
+  // by a bind mount. Such an inode is not freed before Operations::forget().
+  virtual bool may_hold(InodeNumber) const { return false; }
+  // All inodes that the kernel has, in an order that depends only on earlier calls.
+  virtual std::vector<InodeNumber> cached_inodes() const { return {}; }
+  // Whether the kernel has the inode, and it is a directory.
+  virtual bool is_directory(InodeNumber) const { return false; }
+  // The directory in which the kernel has last found the inode, or 0. It guides prefetches.
+  virtual InodeNumber directory_of(InodeNumber) const { return {}; }
+  // The inode has no link left. The kernel is to drop its dentries in the background, so that it
+  // forgets the inode as soon as no process holds it.
+  virtual void prune(InodeNumber) {}
+  // Another mount has renamed a directory that the kernel has, or has changed its owner. Makes the
+  // kernel move it and take its permissions, for which it uses Operations. A move that takes more
+  // than 100 ms goes on in the background. The caller has no pins.
+  virtual Task<void> follow_directory(InodeNumber /*directory*/) { co_return; }
+
+  // Whether write(2) puts the file's data into the kernel's page cache. The file system then keeps
+  // no copy of its own after write-back.
+  virtual bool caches_writes(InodeNumber) const { return false; }
+  // Whether the kernel may have valid pages of the file.
+  virtual bool may_have_pages(InodeNumber) const { return false; }
+
+  // For repeating a check that the kernel has made against a file as it had cached it
+  // (fs/xattr/owner_checks.h). It may be slow, so it is called only when the answer matters.
+  virtual Credentials credentials_of(const Caller&, const Permissions& file) const = 0;
+  // Whether the kernel has this very file under the name, and with this owner.
+  virtual bool has_cached_owner(Dentry, InodeNumber, std::uint32_t /*uid*/) const { return false; }
+
+  // An operation is about to make its first change. False if its caller has been killed, and then
+  // it changes nothing. After true, the caller stays until the operation has ended.
+  virtual bool may_take_effect(std::uint64_t request) = 0;
+
+  // Whether a rename may move `file` away from the dentry. False if the kernel has cached another
+  // file there and would move that one in its cache; the rename then fails with Errc::stale.
+  virtual bool is_rename_source(Dentry, InodeNumber file) const = 0;
+
+  // These two report a committed change to an inode that the request does not name by number,
+  // before the request is answered. `exchanged` is 0 unless the rename was an exchange.
+  virtual void renamed(Dentry /*from*/, Dentry /*to*/, InodeNumber /*moved*/,
+                       InodeNumber /*exchanged*/) {}
+  virtual void lost_link(Dentry, InodeNumber, bool /*has_links*/) {}
+
+  // No loss of the lease can undo a change of names any more that was answered before this time.
+  virtual void names_are_durable(TimePoint /*until*/) {}
+
+  // The disk has refused the file's dirty data for good, and the kernel still shows them. Its pages
+  // and attributes are to be invalidated in the background. That must not depend on a revoke, which
+  // a full disk may prevent.
+  virtual void lost_data(InodeNumber inode) = 0;
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,56 @@
+// The values that FileSystem exchanges with its mount, beyond those of fs/operations.h.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <vector>
+
+#include "file_system/fs/author.h"
+#include "file_system/fs/operations.h"
+
+namespace plumeria::fs {
+
+// An open file or directory, in the form in which it passes from one lease to the next.
+struct Handle {
+  HandleId id{};
+  InodeNumber inode{};
+  std::uint64_t generation = 0;
+  bool writable = false;
+  bool mappable = false;              // O_RDWR
+  bool writes_synchronously = false;  // O_DSYNC or O_SYNC
+  // These two are those of its file (Handles in fs/data/file/file.h).
+  bool may_be_linked = false;
+  std::uint16_t loss_epoch = 0;
+
+  void fields(auto& wire) {
+    wire(id, inode, generation, writable, mappable, writes_synchronously, may_be_linked,
+         loss_epoch);
+  }
+  friend bool operator==(const Handle&, const Handle&) = default;
+};
+
+// What the end of a lease, or a refused write, has taken from a file or a directory.
+struct Loss {
+  InodeNumber inode{};
+  std::uint64_t generation = 0;  // 0: unknown
+  bool of_changes = true;        // false: only its file locks were lost
+  Errc cause = Errc::io;
+
+  void fields(auto& wire) { wire(inode, generation, of_changes, cause); }
+  friend bool operator==(const Loss&, const Loss&) = default;
+};
+
+// Called when the disk has refused a file's dirty data for good, so that people can be told.
+using OnLoss = std::function<void(InodeNumber inode, const Error& why)>;
+
+// Called when changes are lost although the lease lasts, with their authors if those are known.
+using OnAuthorsLoss = std::function<void(const std::vector<Author>& authors)>;
+
+// What a directory entry leads to.
+struct FoundName {
+  InodeNumber inode{};
+  std::uint8_t type = 0;  // S_IFMT >> 12
+  std::uint64_t cookie = 0;
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,97 @@
+// Replays logs: brings the blocks that their records name to the newest version
+// (docs/design/log.md, "Replay"; Frangipani, section 4).
+//
+// Replay takes no locks, because the dead lease still holds them. The records of all given logs are
+// merged by block and version. A record applies when its version is higher than the block's, and a
+// delta only to the version right before its own. So repeating a replay, or a crash in the middle
+// of one, does no harm, and logs may be replayed one by one in any order.
+//
+// A block that does not decode is replaced only by an image, and only in a replay of all logs. It
+// was then torn by the power cut, since every unflushed write in place has its record in one of the
+// logs. In a replay of one log such a block is damage.
+//
+// A block that the disk refuses to read matters only if a log changes it. Even then a page of a
+// file is written if the log has all of it. Any other such block fails the replay with Errc::io,
+// because it may be newer than the log, and the error may be temporary.
+//
+// File data have no versions. They are written again in the order of their records,
+// except for those that the log declares to be in place (docs/design/log.md, "Data in the log").
+//
+// Memory     The records that are not trimmed: at most the sum of the logs' sizes.
+// Threads    The executor's.
+// Errors     Errc::corrupt names the damaged log or block. All blocks that could be brought up to
+//            date have been, but nothing has been trimmed, so the replay can be repeated.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "runtime/base/bytes.h"
+#include "runtime/base/coro/task.h"
+#include "runtime/base/result.h"
+#include "runtime/base/world.h"
+#include "schema/format/block.h"
+#include "schema/format/geometry.h"
+#include "schema/lock/lease.h"
+#include "virtual_disk/disk/disk.h"
+
+namespace plumeria::recovery {
+
+// File data from the intact part of a damaged log. They are not replayed, because its lost end may
+// have given their blocks to other files.
+struct DoubtfulData {
+  struct Write {
+    format::BlockId block;
+    std::uint64_t offset = 0;  // in the block
+    Bytes bytes;
+  };
+  std::vector<Write> writes;                              // in the order of their records
+  std::map<std::uint64_t, std::uint64_t> inode_versions;  // the last in that part, by inode
+};
+
+struct ReplayReport {
+  std::uint64_t logs = 0, records = 0, changes = 0, blocks_written = 0, bytes_read = 0;
+  Duration took{};
+  // What ReplayOptions::salvage has skipped: as messages, and as lists of logs and blocks.
+  std::vector<std::string> skipped;
+  std::vector<std::uint32_t> damaged_logs;
+  std::vector<format::BlockId> damaged_blocks;
+  // Damaged blocks that claimed to be newer than the image that has replaced them.
+  std::set<format::BlockId> set_back;
+  std::vector<DoubtfulData> doubtful_data;  // one for each damaged log
+};
+
+struct ReplayOptions {
+  std::uint64_t log_size = 0;  // of the store
+  format::Geometry geometry;   // of the store
+  lock::LeaseNumber lease{};   // of the replayer, for its writes
+  bool all_logs = false;       // every log of the store is among the slots
+  // Those of the replayed slots whose owner is gone. They are marked empty after the flush.
+  std::vector<std::uint32_t> trim;
+  // For repair: damage is not an error. The records of a damaged log count up to the damage, and
+  // the log is not trimmed. A block whose changes do not fit stays as it is. A block that does not
+  // decode is replaced by an image even if it claims to be newer.
+  bool salvage = false;
+  // For repair: the slots whose logs are known to have unreadable pages. Errc::io from one of these
+  // logs counts as damage.
+  std::set<std::uint32_t> unreadable_logs;
+  // Otherwise damage is looked for only near the end of each log (wal::DamageCheck::near_end).
+  bool searches_whole_logs = true;
+};
+
+// Replays the logs of `slots`, flushes, trims those asked for, flushes again. An empty or never
+// used log is no error. Requires that nobody writes to these logs (their leases are fenced, or
+// nobody is admitted yet).
+Task<Result<ReplayReport>> replay(World world, disk::VirtualDisk& disk,
+                                  std::vector<std::uint32_t> slots, ReplayOptions options);
+
+// The blocks that replay() would write, as it would write them; changes nothing. So a
+// store can be looked at as it will be after recovery. `lease` and `trim` do not matter.
+Task<Result<std::map<format::BlockId, Bytes>>> preview(World world, disk::VirtualDisk& disk,
+                                                       std::vector<std::uint32_t> slots,
+                                                       ReplayOptions options);
+
+}  // namespace plumeria::recovery

@@ -1,0 +1,48 @@
+// The version table, which exposes lost writes (docs/reference/format.md, "Version table").
+//
+// A disk that drops a write leaves an older block with a good checksum. So the version of each
+// metadata block is recorded a second time, in another segment. For a log, log_version() of its
+// header is recorded as the version of its block 0.
+//
+// Invariant  An entry is a lower bound: a version is recorded only when no crash can take it back.
+//            An entry that is missing, old, damaged or unreadable therefore never makes a good
+//            block look bad, and the table needs neither a lock nor a log.
+// Threads    The executor's.
+// Errors     Those of the disk.
+#pragma once
+
+#include <absl/container/btree_map.h>
+
+#include <cstdint>
+#include <vector>
+
+#include "runtime/base/world.h"
+#include "schema/format/block.h"
+#include "virtual_disk/disk/disk.h"
+
+namespace plumeria::wal {
+
+constexpr disk::Segment version_table_segment{format::version_segment};
+// So many consecutive blocks, from a multiple of this number on, have their entries side by side.
+constexpr std::uint64_t versions_per_page = 512;
+
+using Versions = absl::btree_map<format::BlockId, std::uint64_t>;
+
+// Returns the entries of `count` consecutive blocks, with 0 where there is none, or where the disk
+// refuses to read it.
+Task<Result<std::vector<std::uint64_t>>> read_versions(disk::VirtualDisk& disk,
+                                                       format::BlockId first, std::uint64_t count);
+Task<Result<Versions>> read_all_versions(disk::VirtualDisk& disk);
+
+// Sets entries, without a flush. Blocks that have no place in the table are ignored.
+Task<Status> write_versions(Executor& executor, disk::VirtualDisk& disk, Versions versions,
+                            lock::LeaseNumber lease);
+// Like write_versions(), but leaves higher entries alone. It is for callers that do not hold the
+// blocks' locks.
+Task<Status> raise_versions(Executor& executor, disk::VirtualDisk& disk, Versions versions,
+                            lock::LeaseNumber lease);
+
+// Errc::corrupt if a block whose version is `found` has lost a write.
+Status check_version(format::BlockId id, std::uint64_t found, std::uint64_t recorded);
+
+}  // namespace plumeria::wal

@@ -1,0 +1,70 @@
+// A clerk's outstanding calls for file locks. FileLockClient gets them decided, and this class
+// makes their callers wait for the answers.
+//
+// Ownership   Borrows the servers.
+// Threads     Every call comes from the executor.
+// Errors      As in clerk/clerk.h, or the error that was given to lose().
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <vector>
+
+#include "lock_service/clerk/file_locks/file_lock_client.h"
+#include "lock_service/clerk/servers/lock_servers.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/result.h"
+#include "runtime/base/world.h"
+
+namespace plumeria::clerk {
+
+class FileLockCalls {
+ public:
+  // `may_decide` is as in FileLockClient::Step.
+  // `rearm` is called when next_tick() may have changed.
+  FileLockCalls(World world, LockServers& servers, std::function<bool()> may_decide,
+                Callback rearm);
+
+  // As in Clerk. Requires: the lease is not over.
+  Task<Status> set(FileLock lock, bool wait, std::uint64_t request);
+  void cancel(std::uint64_t request);
+  Task<Result<FileLock>> test(FileLock lock);
+  Task<Status> drop(std::uint64_t inode, bool is_flock, std::uint64_t owner);
+  Task<Status> copy(lock::LeaseNumber holder, std::vector<FileLock> locks);
+  Task<Status> drop_all();
+
+  void answered(const lock::FileLockAnswer& answer);
+  void recalled(std::uint64_t inode);
+  // Sends the locks and waiting calls of all delegated files to the coordinator.
+  void return_delegations();
+  // Resends every unanswered call.
+  void ask_again();
+  // What was granted, for the report.
+  std::vector<FileLock> held() const { return client_.held(); }
+  bool is_settled() const { return client_.is_settled(); }
+  // Whether a lock on this file is held or requested.
+  bool concerns(std::uint64_t inode) const { return client_.concerns(inode); }
+  // The lease is lost, and the locks with it. All waiting calls fail with `why`.
+  void lose(const Error& why);
+
+  void tick();
+  TimePoint next_tick() const { return client_.next_tick(); }
+
+ private:
+  using Answer = Result<lock::FileLockAnswer>;
+  Task<Answer> call(lock::FileLockKind kind, FileLock lock, bool wait, std::uint64_t request);
+  Future<Answer> answer_to(CallNumber number, const FileLockClient::Step& step);
+  FileLockClient::Step begin_step() const { return {world_.clock.now(), may_decide_()}; }
+  void carry_out(const FileLockClient::Step& step);
+
+  World world_;
+  LockServers& servers_;
+  std::function<bool()> may_decide_;
+  Callback rearm_;
+  FileLockClient client_;
+  std::map<CallNumber, Promise<Answer>> waiting_;
+  Status lease_;  // the error that was given to lose()
+};
+
+}  // namespace plumeria::clerk

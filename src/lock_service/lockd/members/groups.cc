@@ -1,0 +1,462 @@
+#include "lock_service/lockd/members/groups.h"
+
+#include <absl/strings/escaping.h>
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "lock_service/lockd/rights/item_rights.h"
+#include "runtime/base/check.h"
+#include "runtime/base/log/log.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
+#include "runtime/base/testing/rare.h"
+#include "schema/lock/open_locks.h"
+
+namespace plumeria::lockd {
+
+using net::PeerId;
+
+namespace {
+
+// A fence number consists of the epoch, which no earlier server of this lock had, and a count.
+constexpr int fence_grant_bits = 40;
+// No revoke is repeated to a client with more bytes queued than this. It is well below the backlog
+// at which a connection is no longer read.
+constexpr std::size_t queued_max_to_repeat = 256u << 10;
+constexpr std::size_t quoted_item_max = 100;  // bytes of a refused item that are shown
+
+lock::Grant grant_of(const Decision& decision) {
+  lock::Grant grant{decision.name, decision.sequence, decision.mode, decision.fence,
+                    decision.range};
+  if (decision.cargo.delta) grant.delta = *decision.cargo.delta;
+  if (decision.cargo.image) grant.image = *decision.cargo.image;
+  return grant;
+}
+
+}  // namespace
+
+Groups::Groups(World world, net::Transport& transport, Duration revoke_deadline, Evict evict)
+    : world_(world),
+      transport_(transport),
+      evict_(std::move(evict)),
+      revoke_deadline_(revoke_deadline),
+      locks_({.revoke_deadline = revoke_deadline}),
+      reports_(revoke_deadline) {}
+
+void Groups::reset() {
+  links_.clear();
+  own_groups_.reset();
+  locks_.forget(~own_groups_);
+  for (const LeaseNumber lease : reports_.leases()) gone(lease);
+  reports_ = ReportTable(revoke_deadline_);
+  epoch_ = Epoch::none;
+}
+
+void Groups::install(Epoch epoch, const lock::Layout& layout, std::size_t own) {
+  flush();  // What was decided so far belongs to the epoch before.
+  const lock::GroupSet gained = layout.gained_after(own, epoch_);
+  if (gained.any() && epoch_ != Epoch::none) rarely<"lock server: it gets groups of another">();
+  if (gained.none() && !reports_.complete()) {
+    rarely<"lock server: the servers change again before everybody has reported">();
+  }
+  locks_.forget(gained | ~layout.of_server(own));
+  locks_.number_grants_from(raw(epoch) << fence_grant_bits);
+  epoch_ = epoch;
+  layout_ = layout;
+  own_ = own;
+  instance_ = own < layout.servers.size() ? layout.servers[own].instance : 0;
+  own_groups_ = layout.of_server(own);
+  reports_.begin(world_.clock.now(), epoch);
+  if (planted(Fault::gainer_grants_early)) {
+    Decisions decisions;
+    locks_.start_granting(world_.clock.now(), decisions, own_groups_);
+    carry_out(decisions);
+  }
+  finish_rebuild();
+}
+
+// ---- Leases ----
+
+void Groups::joined(LeaseNumber lease) {
+  reports_.add_new(lease);
+  links_[lease];
+}
+
+void Groups::add(LeaseNumber lease, bool dying) {
+  reports_.add(world_.clock.now(), lease, dying);
+  if (!dying) links_[lease];
+}
+
+void Groups::set_owner(LeaseNumber lease, Principal owner, bool is_read_only) {
+  links_[lease].owner = owner;
+  if (is_read_only) locks_.set_read_only(lease);
+}
+
+void Groups::dying(LeaseNumber lease) {
+  Decisions decisions;
+  reports_.dying(lease);
+  locks_.dying(world_.clock.now(), lease, decisions);
+  file_locks_.dying(lease);
+  carry_out(decisions);
+}
+
+void Groups::revive(LeaseNumber lease) {
+  reports_.revive(lease);
+  locks_.revive(lease);
+  links_[lease];
+}
+
+void Groups::gone(LeaseNumber lease) {
+  Decisions decisions;
+  FileLockTable::Output answers;
+  links_.erase(lease);
+  reports_.gone(lease);
+  locks_.gone(world_.clock.now(), lease, decisions);
+  file_locks_.gone(lease, answers);
+  carry_out(decisions);
+  carry_out(answers);
+  finish_rebuild();
+}
+
+void Groups::reached_at(LeaseNumber lease, PeerId peer) { links_[lease].peer = peer; }
+
+PeerId Groups::peer_of(LeaseNumber lease) const {
+  const auto link = links_.find(lease);
+  return link == links_.end() ? PeerId::none : link->second.peer;
+}
+
+// ---- Messages ----
+
+std::optional<lock::Message> Groups::admit(PeerId from, ByteView bytes) {
+  Result<lock::Message> message = lock::decode_message(bytes, lock::Direction::from_clerk);
+  if (!message) {
+    refusals_.line(world_.clock.now(), Severity::warning,
+                   "lock server: " + message.error().message());
+    transport_.disconnect(from, message.error().message());
+    return std::nullopt;
+  }
+  const Identity& sender = transport_.identity(from);
+  const Status allowed = check_rights(sender, *message);
+  if (allowed) return *std::move(message);
+  refusals_.line(world_.clock.now(), Severity::warning,
+                 absl::StrCat("refused to ", sender.description, ": ", allowed.error().what));
+  send_to_peer(from, message->header.lease, lock::Denied{allowed.error().what});
+  return std::nullopt;
+}
+
+// Anybody may name a lease that is not live here, because nothing is done in its name.
+Status Groups::check_rights(const Identity& sender, const lock::Message& message) const {
+  for (const lock::Item& item : message.items) {
+    if (may_send(sender.role, item)) continue;
+    if (std::holds_alternative<lock::Join>(item)) return fail(sender.refusal("a lease to write"));
+    return fail(sender.refusal(to_string(item).substr(0, quoted_item_max)));
+  }
+  const LeaseNumber lease = message.header.lease;
+  if (sender.may(Right::administer) || !reports_.live(lease)) return {};
+  const auto link = links_.find(lease);
+  if (link != links_.end() && sender.may_act_for(link->second.owner, locks_.is_read_only(lease))) {
+    return {};
+  }
+  return fail(Errc::not_permitted, absl::StrCat("lease ", raw(lease), " belongs to somebody else"));
+}
+
+// A message from a clerk with an older layout is accepted if this server has had the lock since
+// that epoch.
+bool Groups::is_about_ours(Epoch epoch, LockName name) const {
+  const lock::Layout::Group& group = layout_.of(name);
+  if (group.server == own_ && epoch >= group.since) return true;
+  rarely<"lock server: a message about a lock that was, or is, another server's">();
+  return false;
+}
+
+bool Groups::is_within_bounds(LeaseNumber from, const lock::Item& item) {
+  const Identity& sender = transport_.identity(peer_of(from));
+  const auto its_leases = [&] {
+    std::vector<LeaseNumber> leases;
+    for (const auto& [lease, link] : links_) {
+      if (link.owner == sender.principal) leases.push_back(lease);
+    }
+    return leases;
+  };
+  const TimePoint now = world_.clock.now();
+  if (bounds_.admit(now, sender, item, its_leases)) return true;
+  refusals_.line(now, Severity::warning,
+                 absl::StrCat(sender.description, " has too many locks, and has to wait for more"));
+  return false;
+}
+
+bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
+  if (!is_within_bounds(from, item)) return true;
+  const TimePoint now = world_.clock.now();
+  Decisions decisions;
+  if (!locks_.has_room_for_deltas(from, item)) {
+    // The whole item is dropped, because the lock must not move on without its delta.
+    const std::string why = "it has sent more deltas than a lock server keeps for one lease";
+    send(from, lock::Denied{why});
+    evict_(from, why);
+  } else if (const auto* request = std::get_if<lock::Request>(&item)) {
+    if (is_about_ours(epoch, request->name)) {
+      if (request->name.lock_class == lock::LockClass::open)
+        prove_open_lock(request->name, decisions);
+      locks_.request(now, from, *request, decisions);
+    }
+  } else if (const auto* release = std::get_if<lock::Release>(&item)) {
+    if (is_about_ours(epoch, release->name)) locks_.release(now, from, *release, decisions);
+  } else if (const auto* images = std::get_if<lock::ReleaseImages>(&item)) {
+    if (is_about_ours(epoch, images->name)) locks_.attach(from, *images);
+  } else if (std::get_if<lock::ImagesWanted>(&item) != nullptr) {
+    links_[from].wants_images = true;
+  } else if (const auto* keep = std::get_if<lock::Keep>(&item)) {
+    if (is_about_ours(epoch, keep->name)) locks_.keep(now, from, *keep, decisions);
+  } else if (const auto* unchanged = std::get_if<lock::Unchanged>(&item)) {
+    if (is_about_ours(epoch, unchanged->name)) locks_.unchanged(from, *unchanged);
+  } else if (const auto* page = std::get_if<lock::Report>(&item)) {
+    if (epoch == epoch_) report(from, *page);
+  } else if (const auto* call = std::get_if<lock::FileLockCall>(&item)) {
+    call_file_locks(from, *call);
+  } else if (const auto* wanted = std::get_if<lock::DelegationRequest>(&item)) {
+    call_file_locks(from, *wanted);
+  } else if (const auto* returned = std::get_if<lock::DelegationReturn>(&item)) {
+    call_file_locks(from, *returned);
+  } else if (const auto* copy = std::get_if<lock::FileLockCopy>(&item)) {
+    call_file_locks(from, *copy);
+  } else if (const auto* named = std::get_if<lock::Named>(&item)) {
+    names_.learn(
+        named->name, named->called, [this](LockName name) { return locks_.has(name); },
+        locks_.of_programs().size());
+  } else if (std::get_if<lock::Ping>(&item) != nullptr) {
+    send(from, lock::Pong{});
+  } else {
+    return false;
+  }
+  carry_out(decisions);
+  return true;
+}
+
+// During a rebuild the call gets no answer, and the clerk retries it.
+template <class Call>
+void Groups::call_file_locks(LeaseNumber from, const Call& call) {
+  FileLockTable::Output output;
+  if (locks_.granting()[0]) file_locks_.call(world_.clock.now(), from, call, output);
+  carry_out(output);
+}
+
+void Groups::recall_delegation(std::uint64_t inode) {
+  FileLockTable::Output output;
+  file_locks_.recall(world_.clock.now(), inode, output);
+  carry_out(output);
+}
+
+// A report may be older than what this server knows, so two kinds of holds are skipped: those in
+// groups that the clerk has reported in an earlier epoch, and those in groups that are granting. A
+// clerk that joined recently may have got the latter from this server before its first report.
+void Groups::report(LeaseNumber from, const lock::Report& report) {
+  const Epoch known = reports_.known(from);
+  const ReportTable::Page page = reports_.report(from, report.page, report.last);
+  if (page.accept) {
+    // Only a writer earns time with each page. Any other peer could keep a rebuild from ending.
+    const bool is_writer = transport_.identity(peer_of(from)).may(Right::write);
+    const TimePoint now = world_.clock.now();
+    if (is_writer) reports_.extend(now, from);
+    const auto is_news = [&](LockName name) {
+      const lock::Layout::Group& group = layout_.of(name);
+      if (group.server != own_ || group.since <= known) return false;
+      if (!locks_.granting(name) || planted(Fault::gainer_grants_early)) return true;
+      rarely<"lock server: a report names what was granted here">();
+      return false;
+    };
+    const bool is_trusted = is_writer && !locks_.is_read_only(from);
+    Decisions decisions;
+    for (const lock::Hold& hold : report.holds) {
+      if (!is_news(hold.name)) continue;
+      locks_.reported(from, hold);
+      if (is_trusted && !hold.range) locks_.prove(now, hold.name, hold.mode, decisions);
+    }
+    carry_out(decisions);
+    for (const lock::KeptDelta& kept : report.deltas) {
+      if (is_news(kept.name)) locks_.reported_delta(from, kept);
+    }
+    for (const lock::FileLock& file_lock : report.file_locks) {
+      const bool is_new = own_groups_[0] && layout_.groups[0].since > known;
+      if (is_new && file_lock.mode != lock::Mode::none) file_locks_.reported(from, file_lock);
+    }
+  }
+  if (!page.accept) rarely<"lock server: a page of a report is not taken">();
+  if (page.acknowledge) send(from, lock::ReportReceived{report.page});
+  finish_rebuild();
+}
+
+// A mount needs the open lock before it releases the inode's. A clerk that still has the open lock
+// exclusively can do nothing with it: it gets the inode's lock only in an epoch in which both locks
+// are here, and downgrades its open locks when it learns of that epoch.
+void Groups::prove_open_lock(LockName name, Decisions& out) {
+  const LockName inode = lock::inode_lock_of(name);
+  if (!locks_.knows_holders(inode) || layout_.of(inode).since < layout_.of(name).since) return;
+  locks_.prove(world_.clock.now(), name, Mode::shared, out);
+}
+
+void Groups::finish_rebuild() {
+  if (granting() || !reports_.complete()) return;
+  if (locks_.granting().any()) rarely<"lock server: groups are rebuilt while others are served">();
+  Decisions decisions;
+  locks_.start_granting(world_.clock.now(), decisions, own_groups_);
+  carry_out(decisions);
+  send_to_all(lock::Ready{});
+  log_info(absl::StrCat("lock server: epoch ", raw(epoch_), " grants, ", locks_.locks(),
+                        " locks of ", links_.size(), " clients are known"));
+}
+
+lock::ProgramName Groups::called(LockName name) const {
+  return names_.find(name).value_or(lock::ProgramName());
+}
+
+// Describes a lock on one line of the log, whatever bytes a program has chosen for its name.
+std::string Groups::describe(LockName name) const {
+  constexpr std::size_t shown_max = 200;
+  const auto called = names_.find(name);
+  if (!called) return to_string(name);
+  return absl::Utf8SafeCHexEscape(
+      absl::StrCat(called->table, "/", called->name.substr(0, shown_max)));
+}
+
+void Groups::send(LeaseNumber to, const lock::Item& item) {
+  const auto link = links_.find(to);
+  if (link == links_.end()) return;
+  if (link->second.outbox.empty()) to_flush_.push_back(to);
+  link->second.outbox.add(item);
+  if (flush_posted_) return;
+  flush_posted_ = true;
+  std::weak_ptr<bool> guard = alive_;
+  world_.executor.post([this, guard] {
+    if (!guard.expired()) flush();
+  });
+}
+
+void Groups::send_to_all(const lock::Item& item) {
+  for (const auto& [lease, link] : links_) send(lease, item);
+}
+
+lock::Header Groups::header_for(PeerId to, LeaseNumber lease) const {
+  lock::Header header{lock::Direction::from_server, epoch_, lease, instance_};
+  if (history_ != nullptr) {
+    header.position = history_->position();
+  } else if (recoveries_ > 0 && transport_.has_feature(to, feature_fence_sequence)) {
+    header.set_recoveries(recoveries_);
+  }
+  return header;
+}
+
+void Groups::send_to_peer(PeerId to, LeaseNumber lease, const lock::Item& item) {
+  lock::Outbox outbox;
+  outbox.add(item);
+  for (Bytes& bytes : outbox.take(header_for(to, lease))) {
+    transport_.send(to, net::Channel::lock, std::move(bytes));
+  }
+}
+
+void Groups::flush() {
+  flush_posted_ = false;
+  std::sort(to_flush_.begin(), to_flush_.end());
+  for (const LeaseNumber lease : std::exchange(to_flush_, {})) {
+    const auto found = links_.find(lease);
+    if (found == links_.end()) continue;
+    ClerkLink& link = found->second;
+    for (Bytes& bytes : link.outbox.take(header_for(link.peer, lease))) {
+      if (link.peer != PeerId::none && !silent_) {
+        transport_.send(link.peer, net::Channel::lock, std::move(bytes));
+      }
+    }
+  }
+}
+
+void Groups::hang_up(std::string_view why) {
+  for (auto& [lease, link] : links_) {
+    if (link.peer != PeerId::none) transport_.disconnect(std::exchange(link.peer, {}), why);
+  }
+}
+
+void Groups::send_images(const Decision& grant) {
+  const auto link = links_.find(grant.lease);
+  if (link == links_.end() || !link->second.wants_images) return;
+  send(grant.lease, lock::GrantImages{{grant.name, grant.fence, grant.images}});
+}
+
+void Groups::carry_out(const Decisions& decisions) {
+  for (const Decision& decision : decisions) {
+    switch (decision.kind) {
+      case Decision::Kind::grant:
+        ++grants_;
+        if (!decision.images.empty()) send_images(decision);
+        if (decision.is_intact) send(decision.lease, lock::Intact{decision.name, decision.fence});
+        send(decision.lease, grant_of(decision));
+        break;
+      case Decision::Kind::refused:
+        send(decision.lease, lock::Refused{decision.name, decision.sequence, decision.range});
+        break;
+      case Decision::Kind::expire:
+        evict_(decision.lease, absl::StrCat("it has not released ", describe(decision.name),
+                                            " within the revoke deadline"));
+        break;
+      case Decision::Kind::revoke:
+        ++revokes_;
+        send(decision.lease,
+             lock::Revoke{decision.name, decision.sequence, decision.mode, decision.is_try,
+                          decision.round, decision.range, decision.may_transfer});
+        break;
+      case Decision::Kind::recall:
+        send(decision.lease, lock::Recall{decision.name});
+        break;
+    }
+  }
+}
+
+void Groups::carry_out(const FileLockTable::Output& output) {
+  for (const auto& [lease, answer] : output.answers) send(lease, answer);
+  for (const auto& [lease, inode, age] : output.recalls) {
+    send(lease, lock::DelegationRecall{inode});
+    if (age < revoke_deadline_) continue;
+    evict_(lease, absl::StrCat("it has not returned the file locks of inode ", inode,
+                               " within the revoke deadline"));
+  }
+}
+
+void Groups::was_stopped() {
+  reports_.extend_all(world_.clock.now());
+  locks_.was_stopped(world_.clock.now());
+  file_locks_.was_stopped(world_.clock.now());
+}
+
+void Groups::tick() {
+  const TimePoint now = world_.clock.now();
+  if (!granting()) {  // Reports are only awaited during a rebuild.
+    for (LeaseNumber lease : reports_.due(now)) {
+      evict_(lease, "it has not reported its locks in time");
+    }
+  }
+  FileLockTable::Output recalls;
+  file_locks_.tick(now, recalls);
+  carry_out(recalls);
+  Decisions decisions;
+  locks_.tick(now, decisions);
+  // Repeated revokes must not sustain a backlog that keeps their own answers from being read.
+  const auto is_clogged = [this](const Decision& decision) {
+    return transport_.queued(peer_of(decision.lease)) > queued_max_to_repeat;
+  };
+  Decisions to_carry_out;
+  for (Decision& decision : decisions) {
+    if (decision.kind == Decision::Kind::expire) {
+      to_carry_out.push_back(decision);
+      if (decision.name.lock_class == lock::LockClass::program) continue;
+      // A mount in its grace period is not evicted, and may have missed the revoke.
+      decision.kind = Decision::Kind::revoke;
+    }
+    if (decision.kind != Decision::Kind::revoke || !is_clogged(decision)) {
+      to_carry_out.push_back(decision);
+    }
+  }
+  carry_out(to_carry_out);
+}
+
+}  // namespace plumeria::lockd

@@ -1,0 +1,143 @@
+// The lock groups of one lock server, and its exchange with the clerks about their locks
+// (docs/design/lock-servers.md, "Several lock servers"). The coordinator and the members both use
+// this class. They tell it which leases are live and which groups it has.
+//
+// Ownership   Borrows the world and the transport.
+// Threads     Every call comes from the executor.
+#pragma once
+
+#include <absl/container/btree_map.h>
+#include <absl/functional/any_invocable.h>
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "lock_service/lockd/file_locks/file_lock_table.h"
+#include "lock_service/lockd/members/report_table.h"
+#include "lock_service/lockd/rights/peer_bounds.h"
+#include "lock_service/lockd/table/lock_table.h"
+#include "runtime/base/log/limited_log.h"
+#include "runtime/base/rights.h"
+#include "runtime/base/world.h"
+#include "runtime/net/transport.h"
+#include "schema/lock/layout.h"
+#include "schema/lock/messages.h"
+#include "schema/lock/program_names.h"
+
+namespace plumeria::lockd {
+
+class Groups {
+ public:
+  // Called for a lease that is not to be renewed any more; may be repeated.
+  using Evict = absl::AnyInvocable<void(LeaseNumber, const std::string& why)>;
+  // A holder that does not answer a revoke, or a clerk that does not report, within
+  // `revoke_deadline` is evicted.
+  Groups(World world, net::Transport& transport, Duration revoke_deadline, Evict evict);
+  void set_program_deadline(Duration deadline) { locks_.set_program_deadline(deadline); }
+  // Only for the coordinator: sets the store whose position is sent with every message.
+  void set_history(const lock::StoreHistory* history) { history_ = history; }
+  // Sets lock::Header::recoveries() of all further messages. A recovered lease must be counted
+  // before it is gone().
+  void set_recoveries(std::uint64_t count) { recoveries_ = count; }
+  // Forgets all leases and locks, and the epoch, without sending a message.
+  void reset();
+
+  // From this epoch on this process is server number `own` of the layout. In groups that it gains,
+  // only proven locks are granted before all leases that it knows have reported, or are gone.
+  void install(Epoch epoch, const lock::Layout& layout, std::size_t own);
+  Epoch epoch() const { return epoch_; }
+  const lock::Layout& layout() const { return layout_; }
+  // Whether all groups of this server are granting, so that no rebuild is in progress.
+  bool granting() const { return (own_groups_ & ~locks_.granting()).none(); }
+
+  // A lease that has joined() in this epoch holds nothing. One given to add() may hold anything.
+  void joined(LeaseNumber lease);
+  void add(LeaseNumber lease, bool dying);
+  // To be called after joined() or add(). Until then only an administrator may use the lease.
+  void set_owner(LeaseNumber lease, Principal owner, bool is_read_only);
+  void dying(LeaseNumber lease);
+  // Undoes dying(). Only a new coordinator can cause this, and install() of its epoch must follow.
+  void revive(LeaseNumber lease);
+  void gone(LeaseNumber lease);
+  const ReportTable& reports() const { return reports_; }
+
+  // Decodes a clerk's message, and checks that its sender may send all of it, in the name of that
+  // lease. Otherwise it answers or disconnects the sender, and returns nothing.
+  std::optional<lock::Message> admit(net::PeerId from, ByteView bytes);
+  // Records the peer through which the lease's clerk is now reached.
+  void reached_at(LeaseNumber lease, net::PeerId peer);
+  net::PeerId peer_of(LeaseNumber lease) const;
+  // Handles an item whose sender knew `epoch`. Returns false if the item is not about locks.
+  // Requires: the lease is live.
+  bool receive(LeaseNumber from, Epoch epoch, const lock::Item& item);
+  void recall_delegation(std::uint64_t inode);
+
+  void send(LeaseNumber to, const lock::Item& item);
+  void send_to_all(const lock::Item& item);
+  // Sends at once, to a peer that need not have a known lease.
+  void send_to_peer(net::PeerId to, LeaseNumber lease, const lock::Item& item);
+  void flush();
+  // Ends the connections of all clerks, so that they look for another coordinator.
+  void hang_up(std::string_view why);
+  void silence() { silent_ = true; }  // Nothing is sent any more.
+
+  void tick();
+  TimePoint next_tick() const { return locks_.next_tick(); }
+  void was_stopped();  // This process was stopped for a while: restarts the deadlines.
+
+  const LockTable& locks() const { return locks_; }
+  const FileLockTable& file_locks() const { return file_locks_; }
+  lock::ProgramName called(LockName name) const;
+  std::uint64_t grants() const { return grants_; }
+  std::uint64_t revokes() const { return revokes_; }
+
+ private:
+  struct ClerkLink {
+    net::PeerId peer{};
+    lock::Outbox outbox;
+    Principal owner{};
+    bool wants_images = false;
+  };
+  Status check_rights(const Identity& sender, const lock::Message& message) const;
+  void report(LeaseNumber from, const lock::Report& report);
+  template <class Call>
+  void call_file_locks(LeaseNumber from, const Call& call);
+  void send_images(const Decision& grant);
+  void prove_open_lock(LockName name, Decisions& out);
+  void finish_rebuild();
+  lock::Header header_for(net::PeerId to, LeaseNumber lease) const;
+  std::string describe(LockName name) const;
+  bool is_about_ours(Epoch epoch, LockName name) const;
+  bool is_within_bounds(LeaseNumber from, const lock::Item& item);
+  void carry_out(const Decisions& decisions);
+  void carry_out(const FileLockTable::Output& output);
+
+  World world_;
+  net::Transport& transport_;
+  Evict evict_;
+  const Duration revoke_deadline_;
+  const lock::StoreHistory* history_ = nullptr;
+  std::uint64_t recoveries_ = 0;
+  Epoch epoch_{};
+  lock::Layout layout_;
+  std::size_t own_ = 0;
+  std::uint64_t instance_ = 0;  // of this process, in the layout
+  lock::GroupSet own_groups_;
+  LockTable locks_;
+  FileLockTable file_locks_;
+  PeerBounds bounds_{locks_, file_locks_};
+  ReportTable reports_;
+  absl::btree_map<LeaseNumber, ClerkLink> links_;
+  std::vector<LeaseNumber> to_flush_;  // whose outbox has something
+  lock::ProgramNames names_;
+  LimitedLog refusals_;
+  bool flush_posted_ = false, silent_ = false;
+  std::uint64_t grants_ = 0, revokes_ = 0;
+  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+};
+
+}  // namespace plumeria::lockd

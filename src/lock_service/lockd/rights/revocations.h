@@ -1,0 +1,43 @@
+// The certificates that the coordinator has revoked (docs/design/security.md, "Revoked
+// certificates"). It keeps them in the view, and has its transport refuse them.
+//
+// Invariant   A certificate is refused before its revocation is durable, so that a slow or full
+//             disk does not keep a machine in.
+// Ownership   Borrows the transport and the term.
+// Threads     Every call comes from the executor.
+#pragma once
+
+#include <vector>
+
+#include "lock_service/lockd/election/term.h"
+#include "runtime/base/coro/task.h"
+#include "runtime/base/rights.h"
+#include "runtime/net/transport.h"
+
+namespace plumeria::lockd {
+
+class Revocations {
+ public:
+  Revocations(net::Transport& transport, Term& term) : transport_(transport), term_(term) {}
+
+  // Takes over those that the view has from earlier terms.
+  void inherit();
+  // Errc::no_space if the list is full.
+  Status check_space_for(CertificateId certificate) const;
+  // Ends the certificate's connections and refuses new ones, for as long as this process lives.
+  // Requires: check_space_for() has succeeded.
+  void add(CertificateId certificate);
+  // Writes the list into the view. Errors: those of Term::change().
+  Task<Status> make_durable();
+
+  const std::vector<CertificateId>& all() const { return all_; }
+
+ private:
+  bool contains(CertificateId certificate) const;
+
+  net::Transport& transport_;
+  Term& term_;
+  std::vector<CertificateId> all_;
+};
+
+}  // namespace plumeria::lockd

@@ -1,0 +1,71 @@
+// The deltas that are attached to the locks of one lock server (docs/design/file-data.md, "Dirty
+// transfer"). This is a part of the lock table, which decides whose messages count. It does no I/O.
+//
+// A *keeper* is a lease that has sent or was granted a delta of the attached one's base, and so may
+// have a copy.
+//
+// Invariant   Every attached delta has a keeper. It is dropped with the last one, because nobody
+//             would commit it then, and it must not outlast a restore of the store.
+#pragma once
+
+#include <absl/container/btree_map.h>
+#include <absl/container/btree_set.h>
+
+#include <cstdint>
+#include <memory>
+#include <vector>
+
+#include "schema/lock/delta.h"
+#include "schema/lock/layout.h"
+#include "schema/lock/lease.h"
+#include "schema/lock/name.h"
+
+namespace plumeria::lockd {
+
+class AttachedDeltas {
+ public:
+  // What goes with a grant. Either may be null.
+  struct Cargo {
+    std::shared_ptr<const lock::Delta> delta;
+    std::shared_ptr<const lock::InodeImage> image;
+  };
+
+  // From so many kept deltas on, a lease hands files over and gets them through the disk.
+  static constexpr std::size_t kept_to_transfer_max = 256;
+  // A lease that brings more than this is refused. The margin is for revokes in flight, and for the
+  // deltas of other lock servers, which a rebuild brings together.
+  static constexpr std::size_t kept_max = 1024;
+
+  // The number of attached deltas of which `lease` is a keeper.
+  std::size_t kept_by(lock::LeaseNumber lease) const;
+  bool has(lock::LockName name) const { return all_.contains(name); }
+  // Requires: has(name).
+  const absl::btree_set<lock::LeaseNumber>& keepers(lock::LockName name) const;
+
+  // Attaches the delta, unless a newer one is attached.
+  void take(lock::LockName name, lock::LeaseNumber from, const lock::Delta& delta);
+  // Keeps the image for the next call of grant(). Does nothing if no delta is attached.
+  void take_image(lock::LockName name, const lock::InodeImage& image);
+  // The inode has at least this version on the disk, so a delta of a lower base is void.
+  void drop_below(lock::LockName name, std::uint64_t version);
+  // Makes `to` a keeper, if a delta is attached.
+  Cargo grant(lock::LockName name, lock::LeaseNumber to);
+
+  // Returns the locks whose delta has lost its last keeper.
+  std::vector<lock::LockName> gone(lock::LeaseNumber lease);
+  void forget(const lock::GroupSet& groups);
+
+ private:
+  struct Attached {
+    Cargo cargo;
+    absl::btree_set<lock::LeaseNumber> keepers;
+  };
+
+  void add_keeper(Attached& attached, lock::LeaseNumber lease);
+  void clear_keepers(Attached& attached);
+
+  absl::btree_map<lock::LockName, Attached> all_;
+  absl::btree_map<lock::LeaseNumber, std::size_t> kept_;
+};
+
+}  // namespace plumeria::lockd

@@ -1,0 +1,296 @@
+// Decides who holds which lock (docs/design/locks.md, "States of a lock at the server").
+//
+// A pure state machine: events and the time go in, decisions come out, to be carried out in order.
+// It does no I/O and never reads a clock. `now` never goes back.
+//
+// Invariant   No two holders of a lock conflict in any byte. For a whole lock, a lease appears at
+//             most once, as holder or in the queue; with ranges it may appear any number of times.
+//             While the table is granting, a request with no earlier one ahead of it waits only if
+//             it conflicts with a holder, or takes no delta while one is attached. Every entry has
+//             a holder or a waiter.
+// Fairness    A request waits behind every earlier one that overlaps it, except for one that can be
+//             granted only after another client has committed the lock's delta.
+// Fence       Each grant has a greater number than every earlier one.
+// Memory      About 50 bytes for a lock with one holder, and as much again during a rebuild.
+#pragma once
+
+#include <absl/container/btree_set.h>
+#include <absl/container/flat_hash_map.h>
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "lock_service/lockd/table/attached_deltas.h"
+#include "lock_service/lockd/table/attached_images.h"
+#include "lock_service/lockd/table/range_holders.h"
+#include "lock_service/lockd/table/retainers.h"
+#include "runtime/base/containers/packed_map.h"
+#include "runtime/base/time.h"
+#include "schema/lock/layout.h"
+#include "schema/lock/lease.h"
+#include "schema/lock/messages.h"
+#include "schema/lock/name.h"
+
+namespace plumeria::lockd {
+
+using lock::LeaseNumber;
+using lock::LockName;
+using lock::Mode;
+using lock::Range;
+using lock::Sequence;
+
+// What the shell is to do for `lease`.
+struct Decision {
+  enum class Kind : std::uint8_t {
+    grant,    // send lock::Grant
+    refused,  // send lock::Refused
+    revoke,   // send lock::Revoke
+    expire,   // the holder did not answer a revoke in time: let its lease run out
+    recall,   // send lock::Recall
+  };
+  Kind kind = Kind::grant;
+  LeaseNumber lease{};
+  LockName name;
+  Sequence sequence{};
+  Mode mode = Mode::none;  // the granted mode, or the mode that a revoked holder may keep
+  bool is_try = false;
+  std::uint64_t round = 0;
+  std::uint64_t fence = 0;  // of a grant
+  std::optional<Range> range;
+  bool may_transfer = false;             // of a revoke
+  AttachedDeltas::Cargo cargo;           // of a grant
+  std::vector<lock::BlockImage> images;  // of a grant
+  bool is_intact = false;                // of a grant: send lock::Intact first
+};
+using Decisions = std::vector<Decision>;
+
+struct LockTableOptions {
+  Duration revoke_again_first = 250ms;
+  Duration revoke_again_most = 2s;
+  Duration revoke_deadline = 60s;  // for locks of mounts
+  Duration try_deadline = 1s;      // for answers to a prefetch, or to a program's try
+};
+
+class LockTable {
+ public:
+  explicit LockTable(LockTableOptions options) : options_(options) {}
+
+  // Messages of a live lease.
+  void request(TimePoint now, LeaseNumber from, const lock::Request& request, Decisions& out);
+  void release(TimePoint now, LeaseNumber from, const lock::Release& release, Decisions& out);
+  void keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, Decisions& out);
+  void attach(LeaseNumber from, const lock::Images& images);
+  void unchanged(LeaseNumber from, const lock::Unchanged& item);
+  // One lock of a rebuild's report. Requires: !granting(hold.name).
+  void reported(LeaseNumber from, const lock::Hold& hold);
+  void reported_delta(LeaseNumber from, const lock::KeptDelta& kept);
+  // No lease that has yet to report holds the lock in conflict with `mode`, or can get it so from a
+  // former server. It is granted up to that mode from now on. Only the first proof counts.
+  void prove(TimePoint now, LockName name, Mode mode, Decisions& out);
+  // Whether the lock was proven exclusive in the running rebuild.
+  bool knows_holders(LockName name) const;
+
+  // Until start_granting() is called for a lock's group, requests queue and tries get no answer,
+  // unless a proof covers them.
+  bool granting(LockName name) const { return granting_[lock::group_of(name)]; }
+  const lock::GroupSet& granting() const { return granting_; }
+  void start_granting(TimePoint now, Decisions& out,
+                      const lock::GroupSet& groups = lock::GroupSet().set());
+  // Forgets all locks of these groups, because another server has them or has had them meanwhile.
+  void forget(const lock::GroupSet& groups);
+
+  // Marks a lease that gets only shared locks, until it is gone. It has a third of the revoke
+  // deadline, so that it is evicted well before a mount that waits for it with a lock pinned.
+  void set_read_only(LeaseNumber lease) { read_only_.insert(lease); }
+  bool is_read_only(LeaseNumber lease) const { return read_only_.contains(lease); }
+  // The lease is over. Its requests are dropped. Its locks stay, and are no longer revoked.
+  void dying(TimePoint now, LeaseNumber lease, Decisions& out);
+  // Undoes dying(): the lease's requests are accepted and its locks are revoked again.
+  void revive(LeaseNumber lease) { dying_.erase(lease); }
+  // The lease was recovered or has left cleanly. Its locks are dropped.
+  void gone(TimePoint now, LeaseNumber lease, Decisions& out);
+
+  // Retries revokes. If a holder was silent for too long, refuses the try or asks for its eviction.
+  void tick(TimePoint now, Decisions& out);
+  // This server was itself stopped. Holders get the full deadline again to answer revokes.
+  void was_stopped(TimePoint now);
+  // When tick() has something to do; TimePoint::max() if never.
+  TimePoint next_tick() const;
+
+  // How long the holder of a lock of programs may keep another lease waiting; zero: for ever.
+  void set_program_deadline(Duration deadline) { program_deadline_ = deadline; }
+
+  // The first grant from now on has number `fence` + 1.
+  void number_grants_from(std::uint64_t fence) { last_fence_ = fence; }
+
+  // A holder or waiter, as `plumeria locks` shows it.
+  struct Party {
+    LeaseNumber lease{};
+    Mode mode = Mode::none;
+    Mode asked_to_keep = Mode::exclusive;  // of a holder: below `mode` if it is being revoked
+    std::uint64_t fence = 0;               // of a holder; 0 if an earlier server granted it
+    TimePoint since{};                     // also 0 if an earlier server granted it
+    std::optional<Range> range;
+  };
+  struct Parties {
+    std::vector<Party> holders, waiters;
+  };
+  // Both require: has(name).
+  Parties parties(LockName name) const;
+  bool is_waited_for(LockName name) const;
+  // The numbers of all locks of class `program`.
+  const absl::btree_set<std::uint64_t>& of_programs() const { return of_programs_; }
+  bool has(LockName name) const { return entries_.contains(name); }
+  bool has_delta(LockName name) const { return deltas_.has(name); }
+
+  // Whether the deltas that `item` would attach keep its sender within AttachedDeltas::kept_max.
+  bool has_room_for_deltas(LeaseNumber from, const lock::Item& item) const;
+  std::uint64_t locks() const { return entries_.size(); }
+  std::uint64_t waiting() const { return waiting_; }
+  std::uint64_t held_by(LeaseNumber lease) const;
+  // The requests that wait, by their lease. It walks all queues.
+  std::map<LeaseNumber, std::uint64_t> waiting_by_lease() const;
+  // The holders of ranges of a lock, and the requests that wait for it.
+  std::size_t ranges_and_waiters(LockName name) const;
+  Mode mode_of(LeaseNumber lease, LockName name) const;
+  bool waits(LeaseNumber lease, LockName name) const;
+
+  // Aborts if an invariant is broken; walks the whole table.
+  void check_invariants() const;
+
+ private:
+  struct Holder {
+    LeaseNumber lease{};
+    Sequence sequence{};
+    Mode mode = Mode::none;
+    Mode asked_to_keep = Mode::exclusive;  // below `mode`: in transition
+    std::uint64_t fence = 0;
+    TimePoint since{};
+    bool in_transition() const { return asked_to_keep < mode; }
+  };
+  struct Waiter {
+    LeaseNumber lease{};
+    Sequence sequence{};
+    Mode mode = Mode::none;
+    bool is_try = false;
+    TimePoint since{};
+    std::optional<Range> range;
+    bool takes_delta = false;
+    bool is_prefetch = false;
+    std::size_t ahead = 0;   // earlier ones in the queue that overlap it
+    bool has_asked = false;  // the conflicting holders were asked; no new ones can appear
+    TimePoint asked_at{};
+    std::uint64_t round = 0;  // of a try that has asked; else 0
+    std::size_t commits = 0;  // the requests that have passed it in order to commit a delta
+    Range bytes() const { return range.value_or(lock::all_bytes); }
+  };
+  // What only a contended lock needs.
+  struct Contention {
+    std::vector<Waiter> queue;
+    // While a holder is in transition, or a try waits for answers:
+    TimePoint first_revoke{}, again_at = TimePoint::max();
+    Duration again_after{};
+  };
+  struct Entry {
+    std::vector<Holder> holders;  // of the lock as a whole, by lease
+    RangeHolders ranges;
+    std::unique_ptr<Contention> contention;
+    bool is_disputed = false;  // A false report may have left an exclusive holder beside others.
+  };
+  // The compact form of an entry with a single holder that is not being revoked.
+  struct PackedEntry {
+    std::uint64_t number = 0;
+    Sequence sequence{};
+    std::uint64_t fence = 0;
+    TimePoint since{};
+    std::uint32_t lease = 0;
+    lock::LockClass lock_class = lock::LockClass::none;
+    Mode mode = Mode::none;
+
+    static std::optional<PackedEntry> of(LockName name, const Entry& entry);
+    LockName key() const { return {lock_class, number}; }
+    Entry value() const;
+  };
+
+  static constexpr std::optional<Range> nothing_freed{};
+
+  Entry& entry_of(LockName name);  // made if there is none
+  void erase(LockName name);
+  static Parties parties_of(const Entry& entry);
+  Holder* find_holder(Entry& entry, LeaseNumber lease);
+  Waiter* find_waiter(Entry& entry, LeaseNumber lease);
+  Contention& contention_of(LockName name, Entry& entry);
+  void add_holder(Entry& entry, const Holder& holder);
+  void remove_holder(Entry& entry, LeaseNumber lease);
+  void count_less(LeaseNumber lease);
+  static Waiter* find_range_waiter(Entry& entry, LeaseNumber lease, Sequence sequence);
+  void remove_waiter(Entry& entry, const Waiter& waiter);
+  bool may_queue_try(LockName name, const Entry& entry, const Waiter& waiter) const;
+  void refuse_prefetches(LockName name, Entry& entry, const Waiter& newcomer, Decisions& out);
+  void remove_waiters(Entry& entry, LeaseNumber lease);
+  bool is_new(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
+  bool is_new_range(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
+  void repeat_answer(const Entry& entry, const Holder& holder, const lock::Request& request,
+                     Decisions& out);
+  std::optional<Range> lower_hold(Entry& entry, LeaseNumber from, const lock::Release& release);
+  bool withdraw(Entry& entry, LeaseNumber from, const lock::Release& release);
+  bool conflicts(const Entry& entry, const Waiter& waiter) const;
+  static std::size_t count_ahead(const Entry& entry, const Waiter& waiter);
+  static bool awaits_answers(const Entry& entry);
+  void serve_queue(TimePoint now, LockName name, std::optional<Range> freed, Decisions& out);
+  void grant(TimePoint now, Entry& entry, LockName name, const Waiter& to, Decisions& out);
+  static Range range_to_grant(const Entry& entry, const Waiter& waiter);
+  void make_way(TimePoint now, LockName name, Entry& entry, Waiter& waiter, Decisions& out);
+  bool ask_holders(LockName name, Entry& entry, const Waiter& waiter, Decisions& out);
+  static Decision refusal(LockName name, const Waiter& waiter);
+  void repeat_revokes(TimePoint now, LockName name, const Entry& entry, Decisions& out);
+  bool resolve_reported_conflict(Entry& entry, LeaseNumber from, Mode mode);
+  void expire_programs(TimePoint now, LockName name, const Entry& entry, Decisions& out) const;
+  void expire_silent_readers(TimePoint now, LockName name, const Entry& entry, const Waiter& tried,
+                             Decisions& out) const;
+  Duration deadline_of(LeaseNumber holder) const;
+  static void restart_deadlines(TimePoint now, Contention& contention);
+  void end_transition_if_over(LockName name, Entry& entry);
+  void schedule(LockName name, Contention& contention, TimePoint at);
+  void tick_entry(TimePoint now, LockName name, Entry& entry, Decisions& out);
+  std::vector<LockName> contended_with(LeaseNumber lease) const;
+  std::vector<LockName> names_held_by(LeaseNumber lease) const;
+  static std::uint64_t holds_in(const Entry& entry, LeaseNumber lease);
+  void check_entry(LockName name, const Entry& entry) const;
+
+  // lock_table_deltas.cc
+  enum class DeltaTurn { grant, look_again, wait };  // look again: the queue has changed
+  void take_copy(LockName name, LeaseNumber from, const lock::Delta& copy);
+  void take_inode_state(Entry& entry, LeaseNumber from, const lock::Release& release);
+  bool may_transfer(const Entry& entry, LeaseNumber holder) const;
+  DeltaTurn arrange_for_delta(TimePoint now, LockName name, Entry& entry, std::size_t at,
+                              Decisions& out);
+
+  // lock_table_proofs.cc
+  enum class Proof : std::uint8_t { none, shared, exclusive, withdrawn };
+  Proof proof_of(LockName name) const;
+  bool may_grant(LockName name, Mode mode) const;
+  void withdraw_proof(LockName name, Decisions& out);
+  void forget_proofs(const lock::GroupSet& groups);
+
+  LockTableOptions options_;
+  Duration program_deadline_{};
+  PackedMap<LockName, Entry, PackedEntry> entries_;
+  AttachedDeltas deltas_;  // also of locks without an entry
+  AttachedImages images_;  // also of locks without an entry
+  Retainers retainers_;
+  absl::btree_set<std::uint64_t> of_programs_;
+  absl::btree_set<LockName> contended_;
+  absl::btree_set<std::pair<TimePoint, LockName>> timers_;
+  absl::btree_set<LeaseNumber> dying_, read_only_;
+  absl::flat_hash_map<LeaseNumber, std::uint64_t> held_;
+  std::uint64_t waiting_ = 0;
+  std::uint64_t last_round_ = 0, last_fence_ = 0;
+  lock::GroupSet granting_;
+  absl::flat_hash_map<LockName, Proof> proofs_;  // in the other groups; also without an entry
+};
+
+}  // namespace plumeria::lockd

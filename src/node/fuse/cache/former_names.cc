@@ -1,0 +1,114 @@
+#include "node/fuse/cache/former_names.h"
+
+namespace plumeria::fuse {
+namespace {
+
+// Former names that are not active do no harm, but a file that keeps moving would collect them.
+constexpr std::size_t idle_former_names_max = 16;
+
+}  // namespace
+
+bool FormerNames::are_gone(fs::Dentry dentry, const fs::Attributes& file, bool is_covered) {
+  const fs::InodeNumber inode = file.inode;
+  if (confirmed_.contains(inode)) return true;
+  std::vector<Name> others = kernel_.names.active_names(inode, dentry);
+  const bool has_none = others.empty();
+  if (has_none) {
+    if (is_covered) confirmed_.insert(inode);
+    others = kernel_.names.names_of(inode);
+    if (others.size() <= file.links + idle_former_names_max) return true;
+    std::erase_if(others, [&](const Name& name) { return name.is(dentry); });
+  }
+  if (jobs_.try_emplace(inode, Job{.has_kept_lock = is_covered}).second) {
+    kernel_.tasks.spawn(retire(inode, std::move(others), /*may_be_links=*/file.links > 1));
+  }
+  return has_none || confirmed_.contains(inode);
+}
+
+Task<bool> FormerNames::leads_to(fs::InodeNumber inode, Name name) {
+  const std::vector<std::string> text(1, name.text);
+  const auto found = co_await kernel_.operations.find_names(name.parent, text);
+  co_return found && found->value.front() == inode;
+}
+
+// Gives up when the kernel has had a directory locked for a while, perhaps for the waiting caller.
+Task<void> FormerNames::expire(fs::InodeNumber inode, std::vector<Name> names) {
+  Connection& connection = kernel_.connection;
+  const auto is_taken = [this, inode] {
+    return !kernel_.in_flight.any(kernel_.now(), Effect::renews_name, inode, Range(),
+                                  reply_timeout);
+  };
+  (void)co_await connection.poll(reply_timeout, is_taken);
+  const auto pinned = co_await kernel_.operations.getattr(inode);  // so that no mount interrupts
+  const TimePoint began = kernel_.now();
+  const auto call = kernel_.invalidate_dentries(names, FUSE_EXPIRE_ONLY);
+  const auto is_over = [&] {
+    return call->is_done() || call->blocked_for(kernel_.now()) >= holder_timeout;
+  };
+  (void)co_await connection.poll(for_ever, is_over, &call->ended());
+  if (!call->is_done() || call->error() != 0) co_return;
+  co_await yield_to(connection.executor());  // KernelState records the expiry meanwhile.
+  for (const Name& name : names) kernel_.names.expired(began, inode, name.dentry());
+}
+
+// Nothing is pinned while a directory is read, because that may be out of the order of locks.
+Task<std::vector<Name>> FormerNames::find_former_links(fs::InodeNumber inode,
+                                                       std::vector<Name> names) {
+  std::vector<Name> former, unverified;
+  for (Name& name : names) {
+    if (!kernel_.operations.has_lock(name.parent)) {
+      unverified.push_back(std::move(name));
+      continue;
+    }
+    const bool is_true = co_await leads_to(inode, name);
+    if (!is_true) former.push_back(std::move(name));
+  }
+  if (!unverified.empty() && kernel_.options.expires_dentries) co_await expire(inode, unverified);
+  for (Name& name : unverified) {
+    if (!kernel_.names.is_active(inode, name.dentry())) continue;
+    const bool is_true = co_await leads_to(inode, name);
+    if (!is_true) former.push_back(std::move(name));
+  }
+  co_return former;
+}
+
+Task<void> FormerNames::retire(fs::InodeNumber inode, std::vector<Name> names, bool may_be_links) {
+  Job& job = jobs_.at(inode);
+  std::vector<Name> former = std::move(names);
+  if (may_be_links) former = co_await find_former_links(inode, former);
+  if (!former.empty()) {
+    // What the kernel has under such a name by now may have mounts on it. A barrier is enough.
+    std::vector<Name> dentries = former;
+    for (Name& name : dentries) {
+      if (kernel_.names.inode_at(name.dentry()) != inode) name.text.clear();
+    }
+    const TimePoint began = kernel_.now();
+    job.call = kernel_.invalidate_dentries(std::move(dentries));
+    const int error = co_await ThreadPool::finish(job.call);
+    for (const Name& name : former) {
+      if (error == 0) kernel_.names.remove(began, inode, name.dentry());
+    }
+  } else if (job.has_kept_lock) {
+    confirmed_.insert(inode);
+  }
+  jobs_.erase(inode);
+  ended_.notify_all();
+}
+
+Duration FormerNames::blocked_for(fs::InodeNumber inode) {
+  const auto job = jobs_.find(inode);
+  const bool is_calling = job != jobs_.end() && job->second.call != nullptr;
+  return is_calling ? job->second.call->blocked_for(kernel_.now()) : Duration();
+}
+
+void FormerNames::doubt(fs::InodeNumber inode) {
+  confirmed_.erase(inode);
+  if (const auto job = jobs_.find(inode); job != jobs_.end()) job->second.has_kept_lock = false;
+}
+
+void FormerNames::doubt_all() {
+  confirmed_ = {};
+  for (auto& [inode, job] : jobs_) job.has_kept_lock = false;
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,291 @@
+#include "node/fuse/cache/kernel_cache.h"
+
+#include <algorithm>
+
+#include "node/fuse/connection/thread_state.h"
+#include "runtime/base/testing/fault.h"
+
+namespace plumeria::fuse {
+namespace {
+
+// The kernel may have millions of inodes, and the lease must be renewed meanwhile.
+constexpr std::size_t inodes_at_once = 4096;
+
+template <class Record, class Restore>
+Task<void> restore_each(CacheParts* cache, const std::vector<Record>* records, Restore restore) {
+  for (std::size_t count = 0; const Record& record : *records) {
+    restore(record);
+    cache->pack();
+    if (++count % inodes_at_once == 0) co_await cache->kernel.connection.pause(cache->kernel.now());
+  }
+}
+
+}  // namespace
+
+void CacheParts::heard_from(Request& request) {
+  kernel.in_flight.heard_from(request.thread);
+  sizes.heard_from(request);
+  dentries.heard_from(request);
+  const bool is_for_owner = request.opcode == FUSE_SETATTR || request.opcode == FUSE_SETXATTR ||
+                            request.opcode == FUSE_REMOVEXATTR;
+  if (is_for_owner) permissions.locked_by(request, request.inode);
+}
+
+bool CacheParts::must_be_ignored(const fs::Attributes& file) {
+  const bool may_cut_writes =
+      kernel.handles.may_be_mapped(file.inode) && !sizes.is_exact(file.inode, file.size);
+  return may_cut_writes || pages.is_settling(file.inode) || attributes.awaits_link_drop(file.inode);
+}
+
+bool CacheParts::must_be_ignored_in_entry(const fs::Attributes& file) {
+  return must_be_ignored(file) ||
+         (kernel.handles.is_open(file.inode) && !sizes.is_exact(file.inode, file.size));
+}
+
+// The root is counted when it is found as a parent, but the kernel keeps it regardless.
+void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
+  // Lookups that remain are in flight, and the evicted inode has taken its invalidations with it.
+  if (!kernel.inodes.remove(inode, count)) return kernel.invalidate_when_made(inode);
+  if (inode == fs::root_inode) return;
+  dentries.forget(inode);
+  attributes.forget(inode);
+  kernel.retained.dropped(inode);
+  sizes.forget(inode);
+  gates.forget(inode);
+  pruner.forget(inode);
+  kernel.operations.forget(inode);
+}
+
+Task<void> CacheParts::flush_mappings(std::uint32_t uid) {
+  std::vector<fs::InodeNumber> files;
+  for (const auto& [inode, users] : kernel.handles.mappers()) {
+    if (uid == 0 || users.contains(uid) || users.contains(OpenHandles::unknown_user) ||
+        kernel.inodes.permissions(inode).uid == uid) {
+      files.push_back(inode);
+    }
+  }
+  for (const fs::InodeNumber inode : files) {
+    if (pages.may_have_dirty_pages(inode)) co_await pages.flush(inode, Range());
+  }
+}
+
+void CacheParts::pack() {
+  kernel.inodes.pack();
+  gates.pack();
+  sizes.pack();
+}
+
+void CacheParts::save(SavedSession& saved) {
+  sizes.reloader().save(saved);
+  kernel.inodes.save(saved.inodes, saved.permissions);
+  saved.sizes = sizes.save();
+  saved.closed_with_pages = gates.closed_files_with_pages();
+  saved.names = kernel.names.save();
+  saved.dentries = dentries.save();
+  saved.old_names = kernel.old_files.save(saved.names);
+  saved.handles = kernel.handles.save();
+}
+
+Task<void> CacheParts::restore(const SavedSession* saved) {
+  const TimePoint now = kernel.now();
+  const auto of_inode = [this](const auto& inode) { kernel.inodes.restore(inode); };
+  const auto of_size = [this](const SavedSize& size) { sizes.restore(size); };
+  const auto of_name = [&](const SavedName& name) { kernel.names.restore(now, name); };
+  const auto of_old_name = [&](const SavedLink& name) {
+    kernel.old_files.restore(now, name);
+    kernel.once_old.insert(name.inode);
+  };
+  const auto of_pages = [this](fs::InodeNumber inode) {
+    gates[inode].stored({0, UINT32_MAX * page_size});  // the most that a packed gate can have
+    kernel.retained.distrust(inode);
+  };
+  co_await restore_each(this, &saved->inodes, of_inode);
+  kernel.inodes.restore(SavedPermissions{.inode = fs::root_inode, .mode = S_IFDIR});
+  co_await restore_each(this, &saved->permissions, of_inode);
+  co_await restore_each(this, &saved->sizes, of_size);
+  co_await restore_each(this, &saved->names, of_name);
+  co_await restore_each(this, &saved->old_names, of_old_name);
+  co_await restore_each(this, &saved->closed_with_pages, of_pages);
+  NumberSet<fs::InodeNumber> files;
+  for (const SavedDentry& dentry : saved->dentries) {
+    dentries.restore(dentry);
+    const fs::InodeNumber inode = dentry.link.inode;
+    if (kernel.inodes.is_directory(inode) || files.contains(inode)) continue;
+    files.insert(inode);
+    attributes.expire_short_names(inode);
+  }
+  for (const SavedHandle& handle : saved->handles) {
+    kernel.handles.opening(handle.inode);
+    kernel.handles.opened(handle.inode, handle.handle, handle.flags);
+    gates.disturb(handle.inode);
+  }
+  sizes.reloader().restore(*saved);
+}
+
+CacheParts& KernelCache::begin(Connection& connection, fs::Operations& operations,
+                               CacheOptions options) {
+  CHECK(parts_ == nullptr);
+  parts_ = std::make_unique<CacheParts>(connection, operations, options);
+  for (const fs::InodeNumber inode : std::exchange(held_before_begin_, {})) hold(inode);
+  return *parts_;
+}
+
+void KernelCache::hold(fs::InodeNumber inode) {
+  if (parts_ != nullptr) return parts_->pages.hold(inode);
+  held_before_begin_.insert(inode);
+}
+
+void KernelCache::release(fs::InodeNumber inode) {
+  if (parts_ != nullptr) return parts_->pages.release(inode);
+  held_before_begin_.erase(held_before_begin_.find(inode));
+}
+
+Task<void> KernelCache::until_thawed() const {
+  return parts_ == nullptr ? Task<void>() : parts_->kernel.connection.until_thawed();
+}
+
+Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
+  co_await until_thawed();
+  if (!is_serving() || planted(Fault::kernel_invalidation_left_out)) co_return;
+  ++parts_->kernel.drops;
+  // The operation whose pin was the last is yet to send its reply.
+  co_await yield_to(parts_->kernel.connection.executor());
+  co_await parts_->attributes.wait_for_creation(inode);
+  const bool has_invalidated = co_await parts_->pages.drop(inode, what);
+  if (what.attributes || what.names) parts_->dentries.revoked(inode);
+  if (what.attributes) {
+    parts_->attributes.revoke_names(inode, /*with_lease=*/false);
+    KernelState& kernel = parts_->kernel;
+    if (!kernel.is_alone() && kernel.inodes.contains(inode) && !kernel.inodes.is_directory(inode)) {
+      if (parts_->attributes.expire_short_names(inode)) parts_->dentries.names_expire(inode);
+      parts_->sizes.reloader().prepare();
+    }
+    co_await parts_->attributes.revoke(inode, has_invalidated);
+    // KernelPermissions::rely_on_reply() must see which requests this invalidation has overtaken.
+    if (!kernel.options.opens_by_handle) kernel.connection.drain_waiting();
+    ++kernel.invalidations_of(inode);
+  }
+  --parts_->kernel.drops;
+}
+
+void KernelCache::granted(fs::InodeNumber inode, bool is_intact) {
+  if (is_serving()) parts_->pages.granted(inode, is_intact);
+}
+
+bool KernelCache::keeps_write(fs::InodeNumber inode) const {
+  const PageGate* gate = is_serving() ? parts_->gates.find(inode) : nullptr;
+  return gate != nullptr && gate->keeps_write();
+}
+
+Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
+  co_await until_thawed();
+  if (!is_serving()) co_return true;
+  parts_->dentries.revoke_all();
+  const bool is_in_time = co_await parts_->lease.run(deadline, &held_up_);
+  // This needs no deadline, because no path passes a directory until there is a lease again.
+  std::size_t count = 0;
+  for (const fs::InodeNumber inode : parts_->kernel.inodes.all()) {
+    parts_->attributes.revoke_names(inode, /*with_lease=*/true);
+    if (++count % inodes_at_once == 0) co_await yield_to(parts_->kernel.connection.executor());
+  }
+  co_return is_in_time;
+}
+
+void KernelCache::attributes_changed(fs::InodeNumber inode) {
+  if (is_serving()) parts_->kernel.invalidate_attributes(inode);
+}
+
+std::string KernelCache::path_of(fs::InodeNumber inode) const {
+  return parts_ != nullptr ? parts_->kernel.path_of(inode) : mount::KernelCache::path_of(inode);
+}
+
+std::string KernelCache::root_path() const {
+  return parts_ != nullptr ? parts_->kernel.connection.device().root_path() : "";
+}
+
+Task<void> KernelCache::follow_directory(fs::InodeNumber directory) {
+  co_await until_thawed();
+  if (is_handed_over_) missed_renames_.push_back(directory);
+  if (!is_serving()) co_return;
+  co_await parts_->dentries.follow_directory(directory);
+  const bool is_correct = co_await parts_->permissions.correct_directory(directory);
+  if (!is_correct) parts_->attributes.expire_short_names(directory);
+}
+
+std::uint64_t KernelCache::cached_generation(fs::InodeNumber inode) const {
+  return parts_ == nullptr ? 0 : parts_->kernel.inodes.generation(inode);
+}
+
+bool KernelCache::caches_writes(fs::InodeNumber inode) const {
+  return parts_ != nullptr && parts_->kernel.handles.has_cached_writer(inode);
+}
+
+bool KernelCache::may_have_pages(fs::InodeNumber inode) const {
+  const PageGate* gate = is_serving() ? parts_->gates.find(inode) : nullptr;
+  return gate != nullptr && gate->may_have_cached() && !parts_->kernel.retained.is_stale(inode);
+}
+
+bool KernelCache::may_hold(fs::InodeNumber inode) const {
+  return is_mounted() && parts_->kernel.inodes.contains(inode);
+}
+
+std::vector<fs::InodeNumber> KernelCache::cached_inodes() const {
+  return is_mounted() ? parts_->kernel.inodes.all() : std::vector<fs::InodeNumber>();
+}
+
+bool KernelCache::is_directory(fs::InodeNumber inode) const {
+  return is_mounted() && parts_->kernel.inodes.is_directory(inode);
+}
+
+fs::InodeNumber KernelCache::directory_of(fs::InodeNumber inode) const {
+  return is_serving() ? parts_->kernel.names.last_parent(inode) : no_inode;
+}
+
+void KernelCache::prune(fs::InodeNumber inode) {
+  if (is_serving() && !parts_->kernel.connection.is_frozen()) parts_->pruner.prune(inode);
+}
+
+fs::Credentials KernelCache::credentials_of(const fs::Caller& caller,
+                                            const fs::Permissions& file) const {
+  return fuse::credentials_of(caller, file);
+}
+
+// If no other mount can change a file, the kernel always has the truth.
+bool KernelCache::has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode,
+                                   std::uint32_t uid) const {
+  const KernelState& kernel = parts_->kernel;
+  return kernel.is_alone() ||
+         (kernel.names.inode_at(dentry) == inode && kernel.inodes.checked_owner(inode) == uid);
+}
+
+bool KernelCache::may_take_effect(std::uint64_t request) {
+  return parts_->kernel.connection.replies().may_take_effect(request);
+}
+
+bool KernelCache::is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const {
+  return parts_->dentries.may_rename(dentry, file);
+}
+
+void KernelCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
+                          fs::InodeNumber exchanged) {
+  parts_->dentries.renamed(from, to, moved, exchanged);
+  parts_->attributes.changed(moved);
+  if (exchanged != no_inode) parts_->attributes.changed(exchanged);
+}
+
+void KernelCache::lost_link(fs::Dentry dentry, fs::InodeNumber inode, bool has_links) {
+  parts_->dentries.changes(dentry, inode);
+  KernelState& kernel = parts_->kernel;
+  kernel.inodes.will_drop_link(kernel.is_alone() ? inode : kernel.names.inode_at(dentry));
+  if (has_links) parts_->attributes.lost_link(inode);
+}
+
+void KernelCache::names_are_durable(TimePoint until) {
+  if (is_serving()) parts_->dentries.names_are_durable(until);
+}
+
+void KernelCache::lost_data(fs::InodeNumber inode) {
+  if (is_serving()) parts_->pages.discard_soon(inode);
+}
+
+}  // namespace plumeria::fuse

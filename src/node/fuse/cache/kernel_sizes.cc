@@ -1,0 +1,284 @@
+#include "node/fuse/cache/kernel_sizes.h"
+
+#include <sys/stat.h>
+
+#include <cerrno>
+
+#include "node/fuse/timeouts.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
+
+namespace plumeria::fuse {
+namespace {
+
+// For SizeBelief, 0 means nobody. No request comes from this thread.
+std::uint32_t setter_of(const Request& request) {
+  return request.thread != 0 ? request.thread : UINT32_MAX;
+}
+
+}  // namespace
+
+KernelSizes::KernelSizes(KernelState& kernel, RequestGates& gates)
+    : kernel_(kernel),
+      gates_(gates),
+      reloader_(kernel, std::bind_front(&KernelSizes::size_replied, this)) {}
+
+void KernelSizes::entry_replied(const fs::Attributes& attributes, bool is_new) {
+  if (!S_ISREG(attributes.mode)) {
+    if (is_new) forget(attributes.inode);  // The number may have been a regular file's.
+  } else if (is_new || !sizes_.contains(attributes.inode)) {
+    sizes_.put(attributes.inode, SizeBelief(attributes.size));
+  } else {
+    size_replied(attributes.inode, attributes.size);
+  }
+}
+
+void KernelSizes::size_replied(fs::InodeNumber inode, std::uint64_t size) {
+  if (SizeBelief* belief = sizes_.find(inode)) belief->told(size);
+}
+
+void KernelSizes::will_be(const Request& request, std::uint64_t size) {
+  SizeBelief* belief = sizes_.find(request.inode);
+  if (belief == nullptr || belief->settled() == size) return;
+  belief->will_be(setter_of(request), size);
+  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::raises_size, request.inode,
+                         {0, size});
+  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, request.inode);
+}
+
+void KernelSizes::will_be_at_least(const Request& request, std::uint64_t end) {
+  overshooting_.erase(request.inode);
+  // Also a write below the end raises a size that is made smaller before its caller runs again.
+  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::raises_size, request.inode,
+                         {0, end});
+  SizeBelief* belief = sizes_.find(request.inode);
+  if (belief == nullptr || !belief->may_be_less_than(end)) return;
+  belief->will_be_at_least(setter_of(request), end);
+  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, request.inode);
+}
+
+// A thread queues behind the appender, and sets the true size when that has taken its reply.
+Task<void> KernelSizes::will_overshoot(fs::InodeNumber inode, std::uint64_t end) {
+  overshooting_.insert(inode);
+  overshot_[inode] = end;
+  co_await wait_for_reload(inode);
+  size_replied(inode, end);
+  if (!reloader_.is_kept_out(inode)) (void)co_await reload(inode, ReloadBy::setattr);
+}
+
+bool KernelSizes::awaits_appender(fs::InodeNumber inode) const {
+  return overshot_.contains(inode) && reloader_.is_kept_out(inode);
+}
+
+// The next writer may have passed the queued thread, and be waiting for a READ.
+Task<void> KernelSizes::look_for_overshoot(fs::InodeNumber inode) {
+  if (!awaits_appender(inode) || overshooting_.contains(inode)) co_return;
+  const Reloader::Outcome seen = co_await reloader_.reload(inode, ReloadBy::peek);
+  if (awaits_appender(inode) && !overshooting_.contains(inode) &&
+      seen.size >= overshot_.at(inode)) {
+    is_settled(inode);
+  }
+}
+
+bool KernelSizes::may_be_raised(fs::InodeNumber inode, std::uint64_t size) {
+  return overshooting_.contains(inode) ||
+         kernel_.in_flight.any(kernel_.now(), Effect::raises_size, inode, {size, Range::no_end},
+                               reply_timeout);
+}
+
+void KernelSizes::heard_from(const Request& request) {
+  if (SizeBelief* belief = sizes_.find(request.inode)) belief->heard_from(request.thread);
+}
+
+void KernelSizes::is_settled(fs::InodeNumber inode) {
+  overshot_.erase(inode);
+  kernel_.in_flight.taken(Effect::raises_size, inode);
+  seems_settled(inode);
+}
+
+void KernelSizes::seems_settled(fs::InodeNumber inode) {
+  if (SizeBelief* belief = sizes_.find(inode)) belief->heard_from(belief->waits_for());
+}
+
+const SizeBelief* KernelSizes::belief_about(fs::InodeNumber inode) const {
+  const bool is_off = kernel_.connection.has_ended() || planted(Fault::fuse_size_told_once);
+  return is_off ? nullptr : sizes_.find(inode);
+}
+
+std::uint64_t KernelSizes::least(fs::InodeNumber inode) const {
+  const SizeBelief* belief = sizes_.find(inode);
+  return belief == nullptr ? 0 : belief->least();
+}
+
+bool KernelSizes::may_be_more(fs::InodeNumber inode, std::uint64_t size) const {
+  const SizeBelief* belief = belief_about(inode);
+  return belief != nullptr && belief->may_be_more_than(size);
+}
+
+bool KernelSizes::may_be_less(fs::InodeNumber inode, std::uint64_t size) const {
+  const SizeBelief* belief = belief_about(inode);
+  return belief != nullptr && belief->may_be_less_than(size);
+}
+
+bool KernelSizes::may_be_believed(fs::InodeNumber inode, std::uint64_t size) const {
+  return may_be_less(inode, size + 1) && (size == 0 || may_be_more(inode, size - 1));
+}
+
+// A caller that only raises the size is not waited for: extend() does the same sooner.
+Task<void> KernelSizes::wait_for_setter(fs::InodeNumber inode) {
+  const auto is_taken = [this, inode] {
+    const SizeBelief* belief = sizes_.find(inode);
+    if (belief == nullptr || belief->waits_for() == 0) return true;
+    if (kernel_.is_in_flight(Effect::sets_size, inode)) return !belief->waits_for_setter();
+    seems_settled(inode);
+    return true;
+  };
+  (void)co_await kernel_.connection.poll(stuck_timeout, is_taken);
+}
+
+// A write(2) through a cached handle that has copied its bytes into a page which is then cut off
+// would send zeros. A SETATTR keeps such writers out, but one that is in already may be waiting for
+// the request that this is for.
+Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insists, bool extends) {
+  const fs::InodeNumber inode = attributes.inode;
+  co_await wait_for_setter(inode);
+  co_await wait_for_reload(inode);
+  co_await look_for_overshoot(inode);
+  if (may_be_more(inode, attributes.size)) {
+    const PageGate* gate = gates_.find(inode);
+    if (!may_be_raised(inode, attributes.size) && !awaits_appender(inode) &&
+        (!kernel_.handles.has_cached_writer(inode) || insists)) {
+      if (gate == nullptr || !gate->writing()) {
+        (void)co_await reload(inode, reloader_.best_way_to(inode));
+      }
+    } else if (!reloader_.is_kept_out(inode)) {
+      (void)co_await reload(inode, ReloadBy::setattr);
+    }
+  }
+  if (extends && may_be_less(inode, attributes.size)) co_await extend(inode, attributes.size);
+}
+
+Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t size) {
+  co_await wait_for_setter(inode);
+  if (may_be_less(inode, size)) co_await extend(inode, size);
+}
+
+// The kernel raises the size before it locks the last page, which an unanswered request may hold.
+Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
+  Connection& connection = kernel_.connection;
+  ++kernel_.invalidations_of(inode);
+  const SizeBelief::Growth growth = sizes_.find(inode)->begins_to_grow(size);
+  const auto call = connection.threads().start(
+      [&device = connection.device(), inode, size] { return device.extend(raw(inode), size); });
+  for (const TimePoint began = kernel_.now(); !call->is_done();) {
+    co_await connection.pause(began, &call->ended());
+    if (!call->is_done() && call->asleep_for(kernel_.now()) > Duration()) break;
+  }
+  if (call->is_done() && call->error() != 0 && call->error() != ENOENT) {
+    kernel_.report_failure(inode, "correct the size", call->error());
+  } else if (SizeBelief* belief = sizes_.find(inode)) {
+    belief->has_grown(growth);
+  }
+}
+
+Task<Reloader::Outcome> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) {
+  gates_.disturb(inode);
+  const Reloader::Outcome outcome = co_await reloader_.reload(inode, by);
+  const std::optional<std::uint64_t> size = outcome.size;
+  gates_.disturb(inode);
+  // A SETATTR comes after everybody who was changing the size.
+  if (size && by == ReloadBy::setattr) is_settled(inode);
+  SizeBelief* belief = sizes_.find(inode);
+  if (size && belief != nullptr && !overshooting_.contains(inode)) belief->is(*size);
+  co_return outcome;
+}
+
+Task<void> KernelSizes::wait_for_reload(fs::InodeNumber inode) {
+  const auto is_over = [this, inode] { return !reloader_.is_reloading(inode); };
+  (void)co_await kernel_.connection.poll(reply_timeout, is_over);
+}
+
+Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
+  (void)co_await kernel_.wait_until_taken(Effect::sets_size, inode);
+  seems_settled(inode);
+  const auto is_cut = [this, inode] {
+    if (!reloader_.is_cutting(inode)) return true;
+    kernel_.connection.drain_waiting();
+    if (!gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked_reads());
+    return false;
+  };
+  const bool has_ended = co_await kernel_.connection.poll(reply_timeout, is_cut);
+  if (!has_ended) kernel_.report_expired_wait(inode, "pages beyond the end to be cut off");
+}
+
+// Only threads that can run are waited for, so none of these waits can deadlock.
+Task<void> KernelSizes::let_readers_run(fs::InodeNumber inode, Range pages) {
+  const TimePoint began = kernel_.now();
+  const auto have_read = [this, inode, pages, began] {
+    return !kernel_.in_flight.any(kernel_.now(), Effect::pads_page, inode, pages,
+                                  unseen_caller_timeout, began);
+  };
+  const Duration timeout = has_late_readers(inode) ? Duration() : stuck_timeout;
+  const bool have_run = co_await kernel_.connection.poll(timeout, have_read);
+  if (!have_run) late_readers_[inode] = std::max(late_readers_[inode], began);
+}
+
+bool KernelSizes::has_late_readers(fs::InodeNumber inode) {
+  const auto late = late_readers_.find(inode);
+  if (late == late_readers_.end()) return false;
+  if (kernel_.in_flight.any(kernel_.now(), Effect::pads_page, inode, Range(), unseen_caller_timeout,
+                            late->second)) {
+    return true;
+  }
+  late_readers_.erase(late);
+  return false;
+}
+
+Task<void> KernelSizes::wait_for_late_readers(fs::InodeNumber inode) {
+  const auto have_run = [this, inode] { return !has_late_readers(inode); };
+  (void)co_await kernel_.connection.poll(for_ever, have_run);
+}
+
+void KernelSizes::is_up_to_date(fs::InodeNumber inode) {
+  outdated_.erase(inode);
+  grown_.erase(inode);
+}
+
+Task<void> KernelSizes::catch_up(fs::InodeNumber inode, std::uint64_t size) {
+  if (may_have_grown(inode) && may_be_less(inode, size)) co_await make_at_least(inode, size);
+  grown_.erase(inode);
+}
+
+void KernelSizes::revoked(fs::InodeNumber inode) {
+  misplaced_append(inode);
+  if (sizes_.contains(inode)) grown_.insert(inode);
+}
+
+void KernelSizes::misplaced_append(fs::InodeNumber inode) {
+  ++revokes_;
+  if (sizes_.contains(inode)) outdated_.insert(inode);
+}
+
+void KernelSizes::forget(fs::InodeNumber inode) {
+  sizes_.erase(inode);
+  is_up_to_date(inode);
+  overshot_.erase(inode);
+  late_readers_.erase(inode);
+}
+
+std::vector<SavedSize> KernelSizes::save() const {
+  std::vector<SavedSize> all;
+  sizes_.for_each([&all](fs::InodeNumber inode, const SizeBelief& belief) {
+    all.push_back({inode, belief.least(), belief.most()});
+  });
+  return all;
+}
+
+void KernelSizes::restore(const SavedSize& saved) {
+  SizeBelief belief(saved.least);
+  belief.told(saved.most);
+  sizes_.put(saved.inode, belief);
+  revoked(saved.inode);
+}
+
+}  // namespace plumeria::fuse

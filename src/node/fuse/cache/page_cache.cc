@@ -1,0 +1,396 @@
+#include "node/fuse/cache/page_cache.h"
+
+#include <absl/strings/escaping.h>
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "node/fuse/timeouts.h"
+#include "runtime/base/log/log.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
+
+namespace plumeria::fuse {
+namespace {
+
+constexpr std::uint32_t rounds_without_pause = 2;
+constexpr std::uint32_t late_cuts_max = 8;
+
+}  // namespace
+
+PageCache::PageCache(KernelState& kernel, RequestGates& gates, KernelSizes& sizes)
+    : kernel_(kernel), gates_(gates), sizes_(sizes), changed_(kernel.connection.executor()) {}
+
+Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
+  return drop(inode, what, /*is_revoke=*/true);
+}
+
+void PageCache::release(fs::InodeNumber inode) {
+  new_files_.forget(inode);
+  gates_.release(inode);
+  if (discard_at_release_.erase(inode) > 0) discard_soon(inode);
+}
+
+void PageCache::granted(fs::InodeNumber inode, bool is_intact) {
+  if (kernel_.retained.granted(inode, is_intact)) note_contention(inode);
+}
+
+Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool is_revoke) {
+  Connection& connection = kernel_.connection;
+  connection.drain_waiting();
+  PageGate& gate = gates_[inode];  // It is held, so it stays where it is.
+  if (what.may_retain && gate.may_have_cached() && kernel_.inodes.contains(inode) &&
+      !kernel_.handles.is_open(inode) && !is_discarding(inode)) {
+    kernel_.retained.retain(inode);
+    what.pages = false;
+  }
+  // Under a shared lock a file that may be mapped has no pages, and no READ may bring one.
+  const bool has_pages = what.pages && (what.is_exclusive || !kernel_.handles.may_be_mapped(inode));
+  const auto may_have_pages = [&] {
+    return has_pages && (gate.may_have_pages() || kernel_.handles.has_cached_writer(inode));
+  };
+  gates_.answer(
+      inode, is_revoke ? gate.begin_drop(has_pages, what.is_exclusive) : gate.begin_forgetting());
+  co_await gates_.wait_for_replies(inode);
+  co_await sizes_.wait_until_still(inode);
+  co_await gates_.wait_for_replies(inode);
+  // Otherwise a reader on a busy machine could lose its page each time before it has run.
+  const auto has_read = [&] { return !kernel_.is_in_flight(Effect::fills_pages, inode); };
+  if (gate.was_read_late()) (void)co_await connection.poll(reader_timeout, has_read);
+  if (!is_revoke && may_have_pages()) co_await wait_for_running_reads(inode);
+  if (!is_revoke) co_await wait_for_revoke(inode);
+  const bool everything = may_have_pages();
+  if (is_revoke && everything) note_contention(inode);
+  const bool has_invalidated =
+      co_await invalidate_in_rounds(inode, gate.begin_invalidation(everything), is_revoke);
+  // What was answered meanwhile may have set a size. A READ that has locked a page which is to be
+  // cut off is answered under this lock, or the two would wait for each other under the next.
+  for (std::uint32_t times = 0; times < late_cuts_max; ++times) {
+    if (!sizes_.reloader().is_cutting(inode) && !kernel_.is_in_flight(Effect::sets_size, inode)) {
+      break;
+    }
+    co_await sizes_.wait_until_still(inode);
+    co_await gates_.wait_for_replies(inode);
+    if (!is_revoke) co_await wait_for_revoke(inode);
+    (void)co_await invalidate_in_rounds(inode, gate.next_round(), is_revoke);
+  }
+  if (!is_revoke) co_await wait_for_revoke(inode);
+  if (what.attributes) sizes_.revoked(inode);
+  if (is_revoke) {
+    gate.end_drop();
+  } else {
+    gate.end_forgetting();
+  }
+  co_return has_invalidated;
+}
+
+void PageCache::note_contention(fs::InodeNumber inode) {
+  kernel_.contended.revoked(kernel_.now(), inode, gates_[inode]);
+  if (!kernel_.handles.may_be_mapped(inode)) return;
+  if (!kernel_.contended.revoked_from_reader(kernel_.now(), inode)) return;
+  log_warning(absl::StrCat(absl::Utf8SafeCEscape(kernel_.path_of(inode)),
+                           ": reading is slow, because the file is open O_RDWR here, and so its "
+                           "pages cannot be shared with other machines; open it O_RDONLY if it is "
+                           "only read (numpy.memmap: mode='r')"));
+}
+
+// The pages that answers have touched are the revoke's to invalidate, because it releases the lock
+// when it finds none left.
+Task<void> PageCache::wait_for_revoke(fs::InodeNumber inode) {
+  const auto is_over = [this, inode] { return !gates_[inode].dropping_for_revoke(); };
+  (void)co_await kernel_.connection.poll(for_ever, is_over);
+}
+
+// These READs have pages locked, and may wait for the store throughout an outage. An invalidation
+// would sleep behind them all that time, on a thread that cannot be killed. So it does not begin
+// yet, and kept requests are answered as if it were blocked.
+Task<void> PageCache::wait_for_running_reads(fs::InodeNumber inode) {
+  Connection& connection = kernel_.connection;
+  std::vector<DataRequest> reads = gates_[inode].reads();
+  for (const TimePoint began = kernel_.now(); !connection.has_ended();) {
+    std::erase_if(reads, [&](const DataRequest& read) {
+      return gates_.keeps(read.unique) || !connection.replies().unanswered().contains(read.unique);
+    });
+    if (reads.empty()) break;
+    if (!gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked());
+    co_await connection.pause(began);
+  }
+}
+
+Task<bool> PageCache::invalidate_in_rounds(fs::InodeNumber inode, std::vector<Range> ranges,
+                                           bool is_revoke) {
+  if (ranges.empty()) co_return false;
+  Connection& connection = kernel_.connection;
+  const TimePoint began = kernel_.now();
+  PageGate& gate = gates_[inode];
+  ++kernel_.statistics.page_drops;
+  bool is_known = false;
+  for (std::uint32_t round = 0; !ranges.empty() && !connection.has_ended(); ++round) {
+    ++kernel_.statistics.page_rounds;
+    is_known = co_await invalidate(inode, std::move(ranges), /*unblocks=*/true);
+    if (round == 0) {
+      connection.drain_waiting();
+      gates_.answer(inode, gate.seen_writes());
+    }
+    co_await gates_.wait_for_replies(inode);
+    // A caller that was answered comes back at once for the page that it has just lost. Once its
+    // new READ is here, that page needs no invalidation.
+    if (round >= rounds_without_pause) co_await connection.pause(began);
+    connection.drain_waiting();
+    if (!is_revoke) co_await wait_for_revoke(inode);
+    ranges = gate.next_round();
+  }
+  Duration& longest = kernel_.statistics.longest_drop;
+  longest = std::max(longest, kernel_.now() - began);
+  co_return is_known;
+}
+
+std::shared_ptr<BlockingCall> PageCache::start_invalidation(fs::InodeNumber inode,
+                                                            std::vector<Range> ranges) {
+  ++kernel_.invalidations_of(inode);
+  return kernel_.connection.threads().start(
+      [&device = kernel_.connection.device(), inode,
+       all = gates_.around_parked_reads(inode, std::move(ranges))] {
+        int error = 0;
+        for (const Range range : all) {
+          if (error == 0) error = device.invalidate_pages(raw(inode), range.begin, range.end);
+        }
+        return error;
+      });
+}
+
+Task<bool> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> ranges, bool unblocks) {
+  for (const TimePoint began = kernel_.now(); !kernel_.connection.has_ended();) {
+    const std::shared_ptr<BlockingCall> call = start_invalidation(inode, ranges);
+    if (unblocks) co_await unblock(inode, call);
+    // It sleeps on the page of a READ that was parked meanwhile, and is left behind.
+    if (unblocks && !call->is_done() && !kernel_.connection.has_ended()) continue;
+    const int error = co_await ThreadPool::finish(call);
+    for (const Range range : ranges) co_await sizes_.let_readers_run(inode, range);
+    if (error == 0 || error == ENOENT) co_return error == 0;
+    kernel_.report_failure(inode, "invalidate pages", error);
+    co_await kernel_.connection.pause(began);
+  }
+  co_return true;
+}
+
+Task<void> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> ranges) {
+  (void)co_await invalidate(inode, std::move(ranges), /*unblocks=*/false);
+}
+
+// Answers kept requests only when the invalidation cannot go on without them, because each answer
+// costs another round. Returns early if a READ is parked, unless a write(2) could lose the bytes
+// in its pages to an invalidation that goes on later.
+Task<void> PageCache::unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCall> call) {
+  Connection& connection = kernel_.connection;
+  const TimePoint began = kernel_.now();
+  bool is_reported = false;
+  for (TimePoint answered = began; !call->is_done() && !connection.has_ended();) {
+    co_await connection.pause(answered, &call->ended());
+    if (call->is_done()) break;
+    connection.drain_waiting();
+    if (kernel_.now() - began > cache_timeout_max && !std::exchange(is_reported, true)) {
+      kernel_.report_slow(inode, absl::StrCat("pages (", gates_[inode].description(), ")"));
+    }
+    if (gates_.is_executing(inode) || call->asleep_for(kernel_.now()) == Duration()) continue;
+    if (gates_.has_parked_read_since(inode, began) && !kernel_.handles.has_cached_writer(inode)) {
+      break;
+    }
+    const std::vector<std::uint64_t> blocking = gates_[inode].blocked();
+    if (!blocking.empty()) answered = kernel_.now();
+    gates_.answer(inode, blocking);
+  }
+}
+
+Task<void> PageCache::discard(fs::InodeNumber inode) {
+  // Under a shared lock there are no pages, or nobody who changes them.
+  const mount::Invalidation everything{.attributes = true, .pages = true, .is_exclusive = true};
+  hold(inode);
+  co_await yield_to(kernel_.connection.executor());
+  const bool has_invalidated = co_await drop(inode, everything, /*is_revoke=*/false);
+  if (!has_invalidated) kernel_.invalidate_attributes(inode);
+  release(inode);
+}
+
+// Not beside a revoke: on a full disk that may have no end, and close(2) waits for a discard.
+void PageCache::discard_soon(fs::InodeNumber inode) {
+  if (!kernel_.inodes.contains(inode) || kernel_.connection.has_ended()) return;
+  if (!is_discarding(inode) && gates_[inode].holding()) {
+    discard_at_release_.insert(inode);
+  } else {
+    want_discard(inode);
+  }
+}
+
+Task<void> PageCache::discard_retained(fs::InodeNumber inode) {
+  want_discard(inode);
+  co_await wait_until_discarded(inode);
+  kernel_.retained.dropped(inode);
+}
+
+void PageCache::want_discard(fs::InodeNumber inode) {
+  if (to_discard_.insert_or_assign(inode, true).second)
+    kernel_.tasks.spawn(discard_while_wanted(inode));
+}
+
+Task<void> PageCache::discard_while_wanted(fs::InodeNumber inode) {
+  // A drop that is under way may have passed the pages already.
+  const auto is_free = [this, inode] { return !gates_[inode].holding(); };
+  while (to_discard_.at(inode) && !kernel_.connection.has_ended()) {
+    (void)co_await kernel_.connection.poll(for_ever, is_free);
+    to_discard_.at(inode) = false;
+    co_await discard(inode);
+  }
+  to_discard_.erase(inode);
+  changed_.notify_all();
+}
+
+Task<void> PageCache::wait_until_discarded(fs::InodeNumber inode) {
+  while (is_discarding(inode)) co_await changed_.next();
+}
+
+bool PageCache::may_have_dirty_pages(fs::InodeNumber inode) {
+  const PageGate* gate = kernel_.handles.may_be_mapped(inode) ? gates_.find(inode) : nullptr;
+  return gate != nullptr && gate->may_have_cached();
+}
+
+Task<void> PageCache::flush(fs::InodeNumber inode, Range range) {
+  const std::vector<Range> pages(1, pages_touched(range));
+  const PageGate* gate = gates_.find(inode);
+  if (gate == nullptr || !gate->may_have_cached(pages.front())) co_return;
+  if (!planted(Fault::fuse_append_not_invalidated)) co_await invalidate(inode, pages);
+}
+
+Task<bool> PageCache::after_write(const Turn& turn, Range where_it_went, SharedBytes bytes) {
+  const fs::InodeNumber inode = turn.inode();
+  const DataRequest& request = turn.request();
+  PageGate& gate = gates_[inode];
+  // Neither those invalidations nor a size that is being reloaded keep a write(2) out.
+  const bool is_exposed = is_settling(inode) || kernel_.handles.may_be_mapped_directly(inode) ||
+                          sizes_.reloader().is_cutting(inode);
+  if (request.kind == DataKind::write && is_exposed) gate.disturb();
+  // The kernel itself invalidates after an asynchronous direct WRITE.
+  if (request.kind == DataKind::direct_write && kernel_.handles.has_cached_writer(inode)) {
+    gate.disturb();
+  }
+  std::vector<PageGate::OwnRange> own = gate.invalidate_before_reply(request, where_it_went);
+  if (own.empty()) return Task<bool>::ready(true);
+  pending_writes_.add(request.unique, inode, where_it_went, std::move(bytes));
+  return invalidate_own(inode, std::move(own));
+}
+
+// The kernel takes a smaller size first, and zeroes the rest of the last page when it gets that
+// page's lock. A READ may have put the bytes of this WRITE there by then.
+Task<void> PageCache::wait_for_cut(fs::InodeNumber inode) {
+  settling_.insert(inode);
+  const auto is_cut = [this, inode] { return !sizes_.reloader().is_cutting(inode); };
+  const bool has_ended = co_await kernel_.connection.poll(cache_timeout_max, is_cut);
+  if (!has_ended) kernel_.report_expired_wait(inode, "pages beyond the end to be cut off");
+  settling_.erase(settling_.find(inode));
+  changed_.notify_all();
+}
+
+Task<void> PageCache::invalidate_tail(fs::InodeNumber inode, Range range) {
+  const PageGate::OwnRange tail{pages_touched(range), /*may_wait_for_reply=*/true};
+  (void)co_await invalidate_own(inode, std::vector(1, tail));
+  // A reader that has just been given the page looks at the size only afterwards.
+  const auto has_read = [&] {
+    return !kernel_.in_flight.any(kernel_.now(), Effect::fills_pages, inode, tail.range,
+                                  follow_timeout);
+  };
+  (void)co_await kernel_.connection.poll(reply_timeout, has_read);
+}
+
+Task<void> PageCache::after_failed_write(const Turn& turn) {
+  PageGate& gate = gates_[turn.inode()];
+  gate.failed(turn.request());
+  auto own = gate.invalidate_before_reply(turn.request(), turn.request().range);
+  (void)co_await invalidate_own(turn.inode(), std::move(own));
+}
+
+Task<bool> PageCache::invalidate_own(fs::InodeNumber inode,
+                                     std::vector<PageGate::OwnRange> ranges) {
+  Connection& connection = kernel_.connection;
+  settling_.insert(inode);
+  bool has_begun = true;
+  for (const auto [range, may_wait_for_reply] : ranges) {
+    const std::vector<Range> pages(1, range);
+    if (!may_wait_for_reply) {
+      const std::uint32_t fills = gates_[inode].fills();
+      co_await invalidate(inode, pages);
+      if (!kernel_.handles.has_cached_writer(inode)) gates_[inode].invalidated(range, fills);
+      continue;
+    }
+    const std::shared_ptr<BlockingCall> call = start_invalidation(inode, pages);
+    for (const TimePoint began = kernel_.now(); !call->is_done();) {
+      co_await connection.pause(began, &call->ended());
+      connection.drain_waiting();
+      // If it sleeps, then the WRITE itself has the page locked, which therefore is not up to date.
+      // Or a READ has, which comes after the WRITE unless it is answered already.
+      if (call->asleep_for(kernel_.now()) == Duration()) continue;
+      if (!kernel_.is_in_flight(Effect::fills_pages, inode, range)) break;
+    }
+    if (call->is_done() && call->error() != 0 && call->error() != ENOENT) discard_soon(inode);
+    has_begun &= !call->is_starved();
+    co_await sizes_.let_readers_run(inode, range);
+  }
+  settling_.erase(settling_.find(inode));
+  changed_.notify_all();
+  co_return has_begun;
+}
+
+Task<void> PageCache::wait_until_settled(fs::InodeNumber inode) {
+  while (is_settling(inode)) co_await changed_.next();
+}
+
+void PageCache::watch_partial_hole(fs::InodeNumber inode) {
+  if (holes_.try_emplace(inode, false).second) kernel_.tasks.spawn(look_after_hole(inode));
+}
+
+// It looks twice, because a thread that was seen to run may not have come to the page.
+Task<void> PageCache::look_after_hole(fs::InodeNumber inode) {
+  Executor& executor = kernel_.connection.executor();
+  for (const Duration delay : {Duration(), stuck_timeout}) {
+    co_await sleep_until(executor, kernel_.now() + delay);
+    (void)co_await kernel_.wait_until_taken(Effect::sets_size, inode);
+    if (holes_.at(inode)) discard_soon(inode);
+  }
+  holes_.erase(inode);
+}
+
+void PageCache::page_written_back(fs::InodeNumber inode) {
+  if (const auto hole = holes_.find(inode); hole != holes_.end()) hole->second = true;
+}
+
+void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags,
+                       std::uint32_t uid) {
+  PageGate* gate = gates_.find(inode);
+  // The flag for mappings and the invalidation before a direct write both came with Linux 6.6.
+  // That invalidation waits for no reader.
+  if (gate != nullptr && !kernel_.handles.has_writer(inode)) {
+    gate->no_write_has_begun(/*drops_pages=*/kernel_.options.direct_may_map &&
+                             !kernel_.is_in_flight(Effect::pads_page, inode));
+  }
+  kernel_.handles.opened(inode, handle, flags, uid);
+  if (gate != nullptr && gate->may_have_pages()) kernel_.handles.has_pages(inode);
+  new_files_.forget(inode);
+}
+
+// A new file has no handle now. So no request has one of its pages locked, and the STORE cannot
+// block.
+void PageCache::closed(fs::InodeNumber inode, fs::HandleId handle) {
+  kernel_.handles.closed(inode, handle);
+  // Only truncate(2) changes the size without a handle, and a new file has not seen one.
+  const std::vector<SharedBytes> writes = new_files_.closed(inode);
+  if (!writes.empty()) sizes_.is_settled(inode);
+  std::vector<ByteView> buffers;
+  std::uint64_t size = 0;
+  for (const SharedBytes& bytes : writes) size += buffers.emplace_back(bytes.view()).size();
+  if (size == 0 || kernel_.handles.is_open(inode)) return;
+  if (!sizes_.is_exact(inode, size) || !gates_.is_quiet(inode)) return;
+  gates_[inode].stored({0, size});
+  kernel_.connection.device().store(raw(inode), buffers);  // If it fails, the file is read later.
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,91 @@
+#include "node/fuse/cache/policy/open_handles.h"
+
+#include <fcntl.h>
+#include <linux/fuse.h>
+
+#include "runtime/base/check.h"
+
+namespace plumeria::fuse {
+namespace {
+
+bool is_writable(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
+bool is_mappable(std::uint32_t flags) { return (flags & O_ACCMODE) == O_RDWR; }
+
+}  // namespace
+
+// Through the page cache an append would be one WRITE for each page, and another mount's record
+// could come between them. That weighs more than a shared mapping of such a handle.
+bool OpenHandles::is_direct(std::uint32_t flags) const {
+  if (!is_mappable(flags)) return is_writable(flags);
+  if (options_.is_alone) return options_.direct_may_map && (flags & O_APPEND) != 0;
+  return options_.direct_may_map || (flags & O_APPEND) != 0;
+}
+
+std::uint32_t OpenHandles::reply_flags(std::uint32_t flags, bool is_contended) const {
+  // FLUSH drops file locks, and lets close(2) report that a mapping's pages could not be written.
+  // The kernel itself keeps the file locks of a mount that is alone.
+  const bool flushes = is_mappable(flags) || !options_.is_alone;
+  // Under these options writable handles are direct anyway, so the counts need not know of this.
+  const bool avoids_read_ahead = is_contended && options_.direct_may_map && !options_.is_alone;
+  return FOPEN_KEEP_CACHE | (is_direct(flags) || avoids_read_ahead ? FOPEN_DIRECT_IO : 0) |
+         (flushes ? 0 : FOPEN_NOFLUSH);
+}
+
+OpenHandles::Counts OpenHandles::counts(fs::InodeNumber inode) const {
+  const auto file = files_.find(inode);
+  return file == files_.end() ? Counts() : file->second;
+}
+
+void OpenHandles::count(Counts& counts, std::uint32_t flags, int step) const {
+  if (is_writable(flags)) counts.writers += step;
+  if (is_mappable(flags)) counts.mappable += step;
+  if (is_writable(flags) && !is_direct(flags)) counts.cached_writers += step;
+  if (is_mappable(flags) && is_direct(flags)) counts.had_direct_map = true;
+}
+
+void OpenHandles::open_failed(fs::InodeNumber inode) {
+  const auto file = files_.find(inode);
+  CHECK(file != files_.end());
+  if (--file->second.handles == 0) files_.erase(file);
+}
+
+void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags,
+                         std::uint32_t uid) {
+  if (is_mappable(flags)) mappers_[handle] = uid;
+  CHECK(is_open(inode));
+  count(files_[inode], flags, 1);
+  handles_[handle] = {handle, inode, flags};
+}
+
+void OpenHandles::closed(fs::InodeNumber inode, fs::HandleId handle) {
+  const auto closed = handles_.extract(handle);
+  mappers_.erase(handle);
+  if (closed.empty() || !is_open(inode)) return;  // Both numbers come from the kernel.
+  count(files_.at(inode), closed.mapped().flags, -1);
+  if (!may_be_mapped(inode)) with_mapped_pages_.erase(inode);
+  open_failed(inode);
+}
+
+void OpenHandles::has_pages(fs::InodeNumber inode) {
+  if (may_be_mapped(inode)) with_mapped_pages_.insert(inode);
+}
+
+std::vector<fs::InodeNumber> OpenHandles::open_files() const {
+  std::vector<fs::InodeNumber> all;
+  for (const auto& file : files_) all.push_back(file.first);
+  return all;
+}
+
+std::map<fs::InodeNumber, std::set<std::uint32_t>> OpenHandles::mappers() const {
+  std::map<fs::InodeNumber, std::set<std::uint32_t>> all;
+  for (const auto& [handle, uid] : mappers_) all[handles_.at(handle).inode].insert(uid);
+  return all;
+}
+
+std::vector<SavedHandle> OpenHandles::save() const {
+  std::vector<SavedHandle> all;
+  for (const auto& handle : handles_) all.push_back(handle.second);
+  return all;
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,89 @@
+#include "node/fuse/cache/policy/replies_in_flight.h"
+
+#include <algorithm>
+
+namespace plumeria::fuse {
+
+void RepliesInFlight::sent(TimePoint now, std::uint32_t thread, Effect effect,
+                           fs::InodeNumber inode, Range pages) {
+  if (now >= next_sweep_) {  // Nothing tells that a thread has ended.
+    next_sweep_ = now + reply_timeout;
+    const TimePoint old = now - cache_timeout_max;
+    for (auto at = callers_.begin(); at != callers_.end();) {
+      const auto entry = at++;
+      if (entry->second.answered <= old &&
+          progress_of(now, entry->first, entry->second, cache_timeout_max) == Progress::taken) {
+        callers_.erase(entry);
+      }
+    }
+    absl::erase_if(unseen_, [old](const auto& entry) { return entry.second.first <= old; });
+  }
+  if (thread == 0) {
+    auto& [last, all] = unseen_.try_emplace({inode, effect}, now, pages).first->second;
+    last = now;
+    all = {std::min(all.begin, pages.begin), std::max(all.end, pages.end)};
+    return;
+  }
+  Caller& caller = callers_[thread];
+  caller.replies.push_back({effect, inode, pages});
+  caller.answered = now;
+  // No timeout would heal these.
+  if (effect == Effect::pads_page || effect == Effect::sets_attributes) caller.kept_for = stall_max;
+  caller.cpu_time.reset();
+}
+
+void RepliesInFlight::heard_from(std::uint32_t thread) { callers_.erase(thread); }
+
+RepliesInFlight::Progress RepliesInFlight::progress_of(TimePoint now, std::uint32_t thread,
+                                                       Caller& caller,
+                                                       Duration unseen_timeout) const {
+  if (now - caller.answered >= caller.kept_for) return Progress::taken;
+  // A reply wakes its caller at once, so one that sleeps has run since.
+  const std::optional<ThreadState> state = look_(thread);
+  if (state && state->activity == ThreadState::Activity::idle) return Progress::taken;
+  if (state && state->activity == ThreadState::Activity::blocked) return Progress::blocked;
+  if (!state || !state->cpu_time) {
+    return now - caller.answered >= unseen_timeout ? Progress::taken : Progress::none;
+  }
+  if (!caller.cpu_time) caller.cpu_time = state->cpu_time;
+  return *state->cpu_time - *caller.cpu_time >= poll_interval ? Progress::taken : Progress::none;
+}
+
+// A blocked thread may be waiting for a page in the middle of taking its reply, but just as well
+// for anything else. Nobody waits for it, but it is looked at again next time.
+bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages,
+                          Duration unseen_timeout, TimePoint sent_by) {
+  const auto unseen = unseen_.find({inode, effect});
+  if (unseen != unseen_.end() && now - unseen->second.first < unseen_timeout &&
+      unseen->second.first <= sent_by && unseen->second.second.overlaps(pages)) {
+    return true;
+  }
+  const auto is_meant = [&](const Reply& reply) {
+    return reply.inode == inode && reply.effect == effect && reply.pages.overlaps(pages);
+  };
+  bool is_found = false;
+  for (auto at = callers_.begin(); at != callers_.end();) {
+    const auto entry = at++;
+    if (entry->second.answered > sent_by) continue;
+    if (std::ranges::none_of(entry->second.replies, is_meant)) continue;
+    const Progress progress = progress_of(now, entry->first, entry->second, unseen_timeout);
+    if (progress == Progress::taken) callers_.erase(entry);
+    is_found = is_found || progress == Progress::none;
+  }
+  return is_found;
+}
+
+// Replies to thread 0 are not told apart, so a later one may hide one that is meant.
+bool RepliesInFlight::any_sent_by(TimePoint now, TimePoint sent_by) {
+  const auto is_recent = [=](const auto& entry) {
+    return now - std::min(entry.second.first, sent_by) < reply_timeout;
+  };
+  const auto has_not_run = [&](auto& entry) {
+    return entry.second.answered <= sent_by &&
+           progress_of(now, entry.first, entry.second, reply_timeout) == Progress::none;
+  };
+  return std::ranges::any_of(unseen_, is_recent) ||
+         std::ranges::count_if(callers_, has_not_run) > 0;
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,236 @@
+#include "node/fuse/connection/connection.h"
+
+#include <sys/epoll.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "node/fuse/mounting/outer_root.h"
+#include "node/fuse/page_size.h"
+#include "node/fuse/protocol/call_kinds.h"
+#include "node/fuse/timeouts.h"
+#include "node/fuse/watchdog/purge.h"
+#include "runtime/base/log/log.h"
+
+namespace plumeria::fuse {
+namespace {
+
+constexpr std::size_t pool_threads_kept = 16;
+constexpr std::size_t buffer_size = fs::io_size_max + FUSE_MIN_READ_BUFFER;
+constexpr std::size_t spare_buffers_max = 2;
+constexpr int nested_drains_max = 8;
+// A batch ends after either of these, so that the executor's other work gets its turn.
+constexpr std::size_t batch_requests_max = 64;
+constexpr Duration batch_time_max = 250us;
+
+// Fills in the members that only requests about a handle have.
+void describe_handle(Request& request, Arguments arguments) {
+  switch (request.opcode) {
+    case FUSE_OPEN:
+      request.open_flags = arguments.get<fuse_open_in>().flags;
+      break;
+    case FUSE_CREATE:
+    case FUSE_TMPFILE:
+      request.open_flags = arguments.get<fuse_create_in>().flags;
+      break;
+    case FUSE_WRITE:
+      request.lock_owner = arguments.get<fuse_write_in>().lock_owner;
+      break;
+    case FUSE_FLUSH: {
+      const auto in = arguments.get<fuse_flush_in>();
+      request.handle = fs::HandleId{in.fh};
+      request.lock_owner = in.lock_owner;
+      break;
+    }
+    case FUSE_RELEASE:
+      request.handle = fs::HandleId{arguments.get<fuse_release_in>().fh};
+      break;
+    default:
+      break;
+  }
+}
+
+}  // namespace
+
+Connection::Connection(os::RealExecutor& executor, std::unique_ptr<Device> device,
+                       CacheRegister& cache_register)
+    : executor_(executor),
+      device_(std::move(device)),
+      register_(cache_register),
+      threads_(executor, pool_threads_kept, device_->descriptors_to_notify()),
+      reply_threads_(executor, pool_threads_kept, device_->descriptors_to_reply()),
+      replies_(executor, *device_, reply_threads_, register_) {
+  register_.add_lookups(device_->root_node(), 1);
+}
+
+void Connection::serve(Listener listener, bool polls) {
+  CHECK(!is_served_ && !has_ended_);
+  listener_ = std::move(listener);
+  thaw();
+  is_served_ = true;
+  polls_ = polls;
+  watch();
+  if (polls) executor_.set_idle_poll([this] { return drain(); });
+  while (device_->has_early_requests() && drain()) continue;  // epoll does not report these.
+}
+
+void Connection::watch() {
+  const Status watched = executor_.watch(device_->fd(), EPOLLIN, [this] { drain(); });
+  CHECK(watched.has_value());
+}
+
+void Connection::freeze() {
+  is_frozen_ = true;
+  executor_.unwatch(device_->fd());
+}
+
+void Connection::thaw() {
+  if (is_purging_ && !has_ended_) return;
+  if (std::exchange(is_frozen_, false) && is_served_) watch();
+  thawed_.notify_all();
+}
+
+Task<void> Connection::until_thawed() {
+  while (is_frozen_) co_await thawed_.next();
+}
+
+void Connection::disown() {
+  replies_.disown_all();
+  end();
+  threads_.close_descriptors();
+  reply_threads_.close_descriptors();
+  device_->disown();
+}
+
+void Connection::close() {
+  if (!is_served_) return;
+  const Status aborted = device_->abort();
+  if (!aborted) log_warning(aborted.error().message());
+  end();
+}
+
+// If the abort is not permitted, the connection ends when the process closes the device.
+Task<void> Connection::purge_and_close() {
+  if (!is_served_ || std::exchange(is_purging_, true)) co_return;
+  freeze();
+  replies_.refuse_all();
+  Purge purge({executor_, threads_, register_, device_->clone_fd()});
+  Task<Status> purging = purge.and_abort(device_->control(), [this] { return are_threads_idle(); });
+  const Status aborted = co_await purging;
+  if (!aborted) log_warning(aborted.error().message());
+  end();
+}
+
+void Connection::end() {
+  is_served_ = false;
+  has_ended_ = true;
+  executor_.unwatch(device_->fd());
+  if (polls_) executor_.set_idle_poll({});
+  thaw();
+  if (listener_.on_end) listener_.on_end();
+}
+
+// A request may start something that drains the device in turn, so each drain has its own buffer.
+bool Connection::drain() {
+  if (!is_served_ || is_frozen_ || nested_drains_ == nested_drains_max) return false;
+  ++nested_drains_;
+  if (spare_buffers_.empty()) spare_buffers_.emplace_back(buffer_size);
+  Bytes buffer = std::move(spare_buffers_.back());
+  spare_buffers_.pop_back();
+  std::optional<TimePoint> batch_end;
+  for (std::size_t i = 0; i < batch_requests_max && is_served_; ++i) {
+    const Result<std::size_t> length = device_->read(write_buffer_.parts(buffer));
+    if (!length) {
+      if (length.error().code == Errc::shut_down) {
+        end();
+      } else {
+        log_error(length.error().message());
+        close();
+      }
+      break;
+    }
+    if (*length == 0) break;
+    handle(MutableByteView(buffer).first(*length));
+    const TimePoint handled = now();
+    if (!batch_end) batch_end = handled + batch_time_max;
+    if (handled > *batch_end) break;
+  }
+  --nested_drains_;
+  if (spare_buffers_.size() < spare_buffers_max) spare_buffers_.push_back(std::move(buffer));
+  listener_.on_pause();
+  return batch_end.has_value();
+}
+
+// A caller that is answered may be back at once, and with many of them the device is never empty.
+// So this ends after as many requests as can have been there. No lease is renewed meanwhile.
+void Connection::drain_waiting() {
+  for (const std::uint64_t before = requests_; requests_ - before < batch_requests_max;) {
+    if (!drain()) return;
+  }
+  const std::uint64_t left = device_->unanswered().value_or(batch_requests_max);
+  for (const std::uint64_t before = requests_; requests_ - before < left;) {
+    if (!drain()) return;
+  }
+}
+
+// Makes a direct WRITE look as if its caller had written only one page. The bytes of any other one
+// are in the page cache, which the kernel bounds. With FUSE_ASYNC_DIO the kernel would turn a short
+// asynchronous write into EIO.
+void Connection::cut_unless_room(MutableByteView& request, SharedBytes& data) {
+  auto header = load<fuse_in_header>(request.data());
+  auto in = load<fuse_write_in>(request.data() + sizeof header);
+  if ((in.write_flags & FUSE_WRITE_LOCKOWNER) == 0) return;
+  if ((device_->init().flags & FUSE_ASYNC_DIO) != 0) return;
+  if (held_data_.has_room_to_write(header.uid, data.size())) return;
+  request = request.first(request.size() - data.size() + page_size);
+  data = SharedBytes::copy_of(data.view().first(page_size));
+  header.len = static_cast<std::uint32_t>(request.size());
+  in.size = static_cast<std::uint32_t>(page_size);
+  store(request.data(), header);
+  store(request.data() + sizeof header, in);
+}
+
+void Connection::handle(MutableByteView bytes) {
+  SharedBytes data = write_buffer_.take(bytes);
+  if (data.size() > page_size) cut_unless_room(bytes, data);
+  Arguments arguments(bytes.first(bytes.size() - data.size()), &data);
+  auto header = arguments.get<fuse_in_header>();
+  if (!arguments.ok()) return log_error("the kernel has sent a request without a header");
+  const os::RealExecutor::Step step(executor_, stats::operation_name(operation_of(header.opcode)));
+  if (header.opcode == FUSE_SYNCFS) header.nodeid = device_->root_node();
+  if (header.nodeid == FUSE_ROOT_ID && device_->root_node() != FUSE_ROOT_ID) {
+    ++requests_;
+    return answer_for_outer_root(device_->fd(), header);
+  }
+  register_.heard(header.opcode, header.nodeid, arguments);
+  Request request;
+  request.unique = request.caller.request = header.unique;
+  request.opcode = header.opcode;
+  request.inode = inode_of_node(header.nodeid);
+  request.caller.uid = header.uid;
+  request.caller.gid = header.gid;
+  request.thread = request.caller.thread = header.pid;
+  if (header.opcode == FUSE_RENAME || header.opcode == FUSE_RENAME2) {
+    request.new_parent = inode_of_node(Arguments(arguments).get<fuse_rename_in>().newdir);
+  }
+  describe_handle(request, arguments);
+  if (needs_reply(header.opcode)) {
+    ++requests_;
+    replies_.expect(request);
+  }
+  if (header.opcode == FUSE_LOOKUP && !is_whole_name(arguments)) {
+    return replies_.failed(request, ENOENT);  // The kernel then looks the name up afresh.
+  }
+  listener_.on_request(std::move(request), arguments);
+  replies_.describe(header.unique, bytes.first(bytes.size() - data.size()), data);
+}
+
+Task<void> Connection::pause(TimePoint since, Event* event) {
+  const TimePoint end = now() + std::clamp((now() - since) / 16, poll_interval, reader_timeout);
+  if (event == nullptr) co_return co_await sleep_until(executor_, end);
+  const TimerId timer = executor_.at(end, [event] { event->notify_all(); });
+  co_await event->next();
+  executor_.cancel(timer);
+}
+
+}  // namespace plumeria::fuse

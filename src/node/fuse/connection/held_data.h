@@ -1,0 +1,73 @@
+// Counts the memory that each user's unanswered reads and writes take in the daemon. A user decides
+// how many there are, and no limit of that user's own applies to them.
+//
+// A READ waits for room before it gets its buffer. The data of a WRITE have arrived already, and to
+// stop reading requests would stop all users. So a direct WRITE beyond the bound is cut to one
+// page, and its caller gets a short count.
+//
+// Ownership  Borrows the executor, and outlives its shares.
+// Threads    The executor's.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <utility>
+
+#include "runtime/base/coro/async.h"
+
+namespace plumeria::fuse {
+
+class HeldData {
+ public:
+  // In bytes. While all users together are beyond `written_max`, each gets only `written_min`.
+  static constexpr std::uint64_t written_by_user_max = 256u << 20, written_max = 512u << 20,
+                                 written_min = 8u << 20;
+  static constexpr std::uint64_t read_by_user_max = 64u << 20;
+  // A smaller READ counts as this much, which bounds their number too.
+  static constexpr std::uint64_t read_min = 64u << 10;
+
+  // The bytes of one request, which count until the share is destroyed.
+  class Share {
+   public:
+    Share(HeldData& owner, std::uint32_t uid, std::uint64_t read, std::uint64_t written)
+        : owner_(&owner), uid_(uid), read_(read), written_(written) {}
+    Share(Share&& other) noexcept
+        : owner_(std::exchange(other.owner_, nullptr)),
+          uid_(other.uid_),
+          read_(other.read_),
+          written_(other.written_) {}
+    Share& operator=(Share&&) = delete;
+    ~Share() {
+      if (owner_ != nullptr) owner_->give_back(uid_, read_, written_);
+    }
+
+   private:
+    HeldData* owner_;
+    const std::uint32_t uid_;
+    const std::uint64_t read_, written_;
+  };
+
+  explicit HeldData(Executor& executor) : executor_(executor) {}
+
+  bool has_room_to_write(std::uint32_t uid, std::uint64_t bytes) const;
+  Share hold_written(std::uint32_t uid, std::uint64_t bytes);
+  // Waits behind the user's earlier reads. Requires: `bytes` is at most read_by_user_max.
+  Task<Share> hold_read(std::uint32_t uid, std::uint64_t bytes);
+
+ private:
+  struct User {
+    explicit User(Executor& executor) : readable(executor, read_by_user_max) {}
+    std::uint64_t requests = 0, written = 0;
+    Semaphore readable;  // bytes
+  };
+
+  User& add_request(std::uint32_t uid);
+  Task<Share> wait_to_read(std::uint32_t uid, std::uint64_t bytes);
+  void give_back(std::uint32_t uid, std::uint64_t read, std::uint64_t written);
+
+  Executor& executor_;
+  std::map<std::uint32_t, User> users_;
+  std::uint64_t written_ = 0;
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,144 @@
+// Sends replies to the kernel, knows which requests are still waiting for one, and meters them all.
+//
+// Killing    A request may be answered twice: by kill(), and later by its handler, which goes on
+//            waiting. The second reply is discarded, as if the kernel had refused it.
+// Threads    The executor's.
+// Ownership  Borrows everything that it is made with.
+// Errors     An Errc becomes an errno (fuse/protocol/errno.h). The reason for an EIO goes to the
+//            log, one line a second at most.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "node/fuse/connection/device.h"
+#include "node/fuse/connection/thread_pool.h"
+#include "node/fuse/protocol/request.h"
+#include "node/fuse/watchdog/cache_register.h"
+#include "schema/stats/meters.h"
+#include "schema/stats/pending_calls.h"
+
+namespace plumeria::fuse {
+
+// Logs warnings, and only counts those that come within a second of the last line.
+class ThrottledLog {
+ public:
+  template <class MakeLine>
+  void warn(TimePoint now, MakeLine make_line) {
+    if (is_due(now)) write(make_line());
+  }
+
+ private:
+  bool is_due(TimePoint now);
+  void write(const std::string& line);
+
+  std::optional<TimePoint> last_;
+  std::uint64_t suppressed_ = 0;
+};
+
+class Replies {
+ public:
+  struct Unanswered {
+    std::uint32_t opcode = 0, thread = 0;
+    fs::InodeNumber inode{}, new_parent{};
+    bool is_killable = true;
+    std::uint32_t uid = 0;
+    std::uint64_t lock_owner = 0;
+    TimePoint since{};
+    bool is_interrupted = false;
+    // See describe().
+    std::string name;
+    Bytes bytes;
+    SharedBytes data;
+
+    Arguments arguments() const {
+      return Arguments(ByteView(bytes).subspan(sizeof(fuse_in_header)));
+    }
+  };
+
+  Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads,
+          CacheRegister& cache_register)
+      : executor_(executor), device_(device), threads_(threads), register_(cache_register) {}
+
+  // The filter sees each reply that the executor's thread sends for a handler, and returns the
+  // errno that it is to have. It may turn only a reply without a body into an error.
+  using Filter = absl::AnyInvocable<int(const Request&, int error, ByteView body)>;
+  void set_filter(Filter filter) { filter_ = std::move(filter); }
+
+  // To be called for each request that is going to be answered.
+  void expect(const Request& request);
+  // Keeps the bytes of a request, the `data` of a WRITE, and the name that it is about, if it is
+  // still unanswered. Most are answered at once, and need no copy.
+  void describe(std::uint64_t unique, ByteView bytes, const SharedBytes& data);
+  // The kernel has sent INTERRUPT for the request, which it does only once.
+  void interrupted(std::uint64_t unique);
+  bool is_interrupted(std::uint64_t unique) const;  // also true once it is killed
+  const absl::flat_hash_map<std::uint64_t, Unanswered>& unanswered() const { return unanswered_; }
+  // For a take-over: those requests as the kernel has sent them, with their INTERRUPTs.
+  std::vector<Bytes> save() const;
+  // Another daemon answers them. For their handlers here they count as killed.
+  void disown_all();
+  // Fails them as an abort would. The kernel then refuses the replies of their handlers.
+  void refuse_all();
+  // The unanswered requests, the oldest first, without `named_inode`.
+  std::vector<stats::PendingCall> pending_calls() const;
+  // Whether an unanswered request other than a GETATTR is about this directory. Its caller may have
+  // the directory locked in the kernel.
+  bool may_lock(fs::InodeNumber directory) const;
+  // Whether a request that changes a name or looks one up has been waiting since before then.
+  bool has_name_request_since(TimePoint then) const;
+
+  // Null if the request is answered, or must not be killed. Valid until the next call.
+  const Unanswered* find_killable(std::uint64_t unique) const;
+  // Answers with an error. Requires: find_killable() finds the request.
+  void kill(std::uint64_t unique);
+  // True from kill() until the handler's own reply.
+  bool is_killed(std::uint64_t unique) const {
+    return !killed_.empty() && killed_.contains(unique);
+  }
+  std::size_t killed() const { return killed_.size(); }
+  // Returns false if the request is killed. Otherwise it cannot be killed any more.
+  bool may_take_effect(std::uint64_t unique);
+
+  // Returns 0, or the errno with which the kernel has refused the reply. ENOENT: nobody waits for
+  // it, and the kernel will never release a handle or forget an inode that it names.
+  int send(const Request& request, const void* body, std::size_t size);
+  template <class Body>
+  int with(const Request& request, const Body& body) {
+    return send(request, &body, sizeof body);
+  }
+  void done(const Request& request) { send(request, nullptr, 0); }
+  void failed(const Request& request, int error);
+  void failed(const Request& request, const Error& error);
+  void status(const Request& request, const Status& status);
+  // For a direct READ whose reply may block until other requests are answered
+  // (docs/design/kernel.md, "Direct handles"): another thread sends it.
+  void send_from_pool(const Request& request, Result<Bytes> bytes);
+
+  std::uint64_t sent() const { return sent_; }
+  std::uint64_t errors() const { return errors_; }
+  stats::Meters& meters() { return meters_; }
+  TimePoint now() const { return executor_.now(); }
+
+ private:
+  void finish(std::uint64_t unique, int error, ByteView body);
+  int transmit(const Request& request, int error, ByteView body);
+  int errno_for(const Request& request, const Error& error);
+
+  os::RealExecutor& executor_;
+  const Device& device_;
+  ThreadPool& threads_;
+  CacheRegister& register_;
+  Filter filter_;
+  absl::flat_hash_map<std::uint64_t, Unanswered> unanswered_;  // by Request::unique
+  absl::flat_hash_set<std::uint64_t> killed_;
+  std::uint64_t sent_ = 0, errors_ = 0;
+  ThrottledLog log_;
+  stats::Meters meters_;
+};
+
+}  // namespace plumeria::fuse

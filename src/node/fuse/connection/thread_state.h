@@ -1,0 +1,65 @@
+// What proc(5) tells about a thread of the daemon or of an application.
+//
+// Threads  Any. No call waits for the thread that it looks at.
+// Errors   A thread may have ended, or be hidden from the daemon. Each function says what it
+//          returns then.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "file_system/fs/upcalls.h"
+#include "runtime/base/result.h"
+#include "runtime/base/time.h"
+
+namespace plumeria::fuse {
+
+struct ThreadState {
+  enum class Activity : std::uint8_t {
+    runnable,
+    blocked,  // state D: it waits inside the kernel, for a page or a lock for example
+    idle,     // any other sleep, or it has ended
+  };
+  Activity activity = Activity::idle;
+  // The CPU time that it has used, as of the last clock tick. Nothing if the kernel keeps no
+  // scheduler statistics.
+  std::optional<Duration> cpu_time;
+};
+// Nothing if the thread exists but is hidden.
+std::optional<ThreadState> state_of(std::uint32_t thread);
+
+// Whether its wait channel shows that it sleeps for a directory's lock, or for another thread's
+// lookup of a name. False also if the kernel hides that, or has other names for those functions.
+bool waits_in_lookup(std::uint32_t thread);
+
+// Whether SIGKILL is pending for it. The kernel turns every signal that ends a process without a
+// core dump into that one. False if the thread cannot be seen.
+bool is_being_killed(std::uint32_t thread);
+
+struct ProcessState {
+  std::uint32_t pid = 0, parent = 0, uid = 0;
+  std::string command;
+};
+// The process that a thread belongs to. Nothing if the thread has ended or is hidden.
+std::optional<ProcessState> process_of(std::uint32_t thread);
+
+// Errc::not_supported unless /proc numbers threads as this process does.
+Status check_proc();
+// Errc::not_permitted, with the reason, unless that process could serve this daemon's mount: it has
+// the same user and the same PID and user namespaces, and lacks no capability that matters.
+Status check_successor(std::uint32_t process, std::uint32_t uid);
+
+// Fills in the user and the group of a caller whose request has none (-o idmap), if its thread can
+// be seen. No mount's mapping is applied to them.
+void identify(fs::Caller& caller);
+// The supplementary groups of a thread; none if it cannot be seen.
+std::vector<std::uint32_t> groups_of(std::uint32_t thread);
+// The caller's groups, and its capabilities in a user namespace that maps the ids of the file
+// (user_namespaces(7)). They are incomplete if /proc does not show the thread with the request's
+// user, as for a caller in another PID namespace, below overlayfs or nfsd, or with -o idmap. Root
+// counts as privileged then.
+fs::Credentials credentials_of(const fs::Caller& caller, const fs::Permissions& file);
+
+}  // namespace plumeria::fuse

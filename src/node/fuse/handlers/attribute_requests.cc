@@ -1,0 +1,259 @@
+#include "node/fuse/handlers/attribute_requests.h"
+
+#include <cerrno>
+
+#include "node/fuse/connection/thread_state.h"
+#include "node/fuse/timeouts.h"
+
+namespace plumeria::fuse {
+namespace {
+
+constexpr std::uint32_t attempts_min = 3;
+
+}  // namespace
+
+Task<AttributeRequests::Found> AttributeRequests::get(Turn& turn, lock::Mode mode) {
+  return turn.run([this, inode = turn.inode(), mode](fs::Access access) {
+    return access == fs::Access::under_revoke ? operations_.getattr_under_revoke(inode)
+                                              : operations_.getattr_unless_revoked(inode, mode);
+  });
+}
+
+bool AttributeRequests::would_mislead_reader(const Found& found) {
+  return found && cache_.sizes.would_mislead_reader(found->value.inode, found->value.size);
+}
+
+Task<AttributeRequests::Found> AttributeRequests::wait_and_get_again(Turn& turn, lock::Mode mode,
+                                                                     Found found) {
+  while (would_mislead_reader(found)) {
+    found->pins.clear();
+    turn.step_back();
+    co_await cache_.sizes.wait_for_late_readers(turn.inode());
+    found = co_await get(turn, mode);
+  }
+  co_return std::move(found);
+}
+
+Task<AttributeRequests::Found> AttributeRequests::get_behind_readers(Turn& turn, lock::Mode mode) {
+  Found found = co_await get(turn, mode);
+  if (would_mislead_reader(found))
+    found = co_await wait_and_get_again(turn, mode, std::move(found));
+  co_return std::move(found);
+}
+
+// Between two attempts nothing is pinned, because the caller that is in the way may need the lock.
+Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
+  const fs::InodeNumber inode = turn.inode();
+  KernelSizes& sizes = cache_.sizes;
+  // A READ cannot wait for a WRITE's invalidation, which may be waiting for the READ's pages. So it
+  // must not raise the size, which would show what those pages have beyond the old end.
+  const bool is_read = turn.request().kind == DataKind::read;
+  lock::Mode mode = lock::Mode::shared;
+  std::optional<TimePoint> first_attempt;
+  for (std::uint32_t attempts = 0;;) {
+    Found found = co_await get_behind_readers(turn, mode);
+    if (!found) co_return found;
+    const fs::Attributes attributes = found->value;
+    const auto is_settling = [&] { return !is_read && cache_.pages.is_settling(inode); };
+    if (mode == lock::Mode::shared && sizes.may_be_more(inode, attributes.size) &&
+        !cache_.gates.may_cut_pages(inode)) {
+      mode = lock::Mode::exclusive;
+      if (!is_read) turn.wait_for_next_lock();
+      continue;
+    }
+    // A reload would bring the new link count, and the caller of unlink(2) would then take one off.
+    if (cache_.attributes.awaits_link_drop(inode) &&
+        (sizes.may_be_more(inode, attributes.size) ||
+         (!is_read && cache_.permissions.need_correction(attributes)))) {
+      found->pins.clear();
+      co_await kernel_.connection.pause(kernel_.now());
+      continue;
+    }
+    bool is_last = false;
+    if (!is_settling() && !sizes.is_exact(inode, attributes.size)) {
+      if (!first_attempt) first_attempt = kernel_.now();
+      is_last = ++attempts >= attempts_min && kernel_.now() - *first_attempt >= stuck_timeout &&
+                !(sizes.may_be_more(inode, attributes.size) &&
+                  sizes.may_be_raised(inode, attributes.size));
+      co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last, /*extends=*/!is_read);
+    }
+    if (is_read && !sizes.may_be_more(inode, attributes.size)) co_return found;
+    const bool is_exact = sizes.is_exact(inode, attributes.size);
+    bool is_known = is_exact;
+    if (is_exact && !is_read && !is_settling() && cache_.permissions.need_correction(attributes)) {
+      if (!first_attempt) first_attempt = kernel_.now();
+      using enum KernelPermissions::Outcome;
+      const auto outcome = co_await cache_.permissions.try_to_correct(attributes);
+      is_known = outcome == corrected;
+      is_last = outcome == unreachable || (outcome == ignored && ++attempts >= attempts_min &&
+                                           kernel_.now() - *first_attempt >= cache_timeout_max);
+      // What is in the way may be a truncation that waits for the end of a revoke.
+      if (!is_known && !is_last) turn.wait_for_next_lock();
+    }
+    if (!is_settling() && (is_known || is_last)) {
+      if (!is_exact) kernel_.report_expired_wait(inode, "the kernel to take the file's size");
+      co_return found;
+    }
+    found->pins.clear();
+    if (is_settling()) {
+      co_await cache_.pages.wait_until_settled(inode);
+    } else {
+      co_await kernel_.connection.pause(*first_attempt);
+    }
+  }
+}
+
+Task<void> AttributeRequests::revalidate_size(Request request) {
+  if (cache_.sizes.may_be_outdated(request.inode)) co_await correct(request, request.inode);
+}
+
+Task<void> AttributeRequests::refuse(Request request, fs::InodeNumber inode, Error error) {
+  if (error.code == Errc::stale && !is_killed(request)) {
+    co_await correct(request, inode);
+    if (!is_killed(request)) kernel_.passed_barrier(inode);
+  }
+  replies_.failed(request, error);
+}
+
+Task<void> AttributeRequests::correct(Request request, fs::InodeNumber inode) {
+  Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
+  const Found found = co_await get_corrected(turn);
+  if (found && covers(found->pins, inode) && cache_.sizes.is_exact(inode, found->value.size)) {
+    cache_.sizes.is_up_to_date(inode);
+  }
+}
+
+Task<void> AttributeRequests::catch_up(Turn& turn) {
+  const fs::InodeNumber inode = turn.inode();
+  if (!cache_.sizes.may_be_outdated(inode)) co_return;
+  Found found = co_await operations_.getattr_under_revoke(inode);
+  found = co_await wait_and_get_again(turn, lock::Mode::exclusive, std::move(found));
+  if (found) co_await cache_.sizes.make_at_least(inode, found->value.size);
+}
+
+Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
+  const fs::InodeNumber inode = request.inode;
+  const std::uint32_t invalidations = kernel_.invalidations_of(inode);
+  if (cache_.pruner.must_hold_back(request)) co_await cache_.pruner.hold_back(request);
+  for (bool is_repeated = false;; is_repeated = true) {
+    Task<Status> wait = is_repeated ? cache_.dentries.wait_until_placed(request)
+                                    : cache_.dentries.wait_until_passable(request);
+    const Status passable = co_await wait;
+    if (!passable) co_return replies_.failed(request, passable.error());
+    Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
+    const Found found = co_await get_corrected(turn);
+    if (!found) co_return replies_.failed(request, found.error());
+    if (is_killed(request)) co_return replies_.done(request);
+    const fs::Attributes& attributes = found->value;
+    if (cache_.dentries.holds_back(request, attributes, is_repeated)) continue;
+
+    const bool is_covered = covers(found->pins, inode);
+    const bool is_exact = cache_.sizes.is_exact(inode, attributes.size);
+    if (is_exact && is_covered) cache_.sizes.is_up_to_date(inode);
+    if (cache_.must_be_ignored(attributes)) kernel_.invalidate_attributes(inode);
+    // The correction has failed. If the kernel ignored this reply too, it would check the caller
+    // against former permissions. After ESTALE it starts the call over.
+    if (kernel_.inodes.may_have_other_permissions(attributes) && !is_for_handle &&
+        !cache_.permissions.rely_on_reply(request, attributes, invalidations)) {
+      co_return replies_.failed(request, ESTALE);
+    }
+    kernel_.inodes.replied(attributes);
+    cache_.sizes.size_replied(inode, attributes.size);
+    const Duration timeout = cache_.attributes.grant(
+        request, attributes, is_covered && cache_.dentries.lets_paths_pass(attributes),
+        Effect::caches_attributes);
+    co_return reply_attributes(request, attributes, timeout);
+  }
+}
+
+Task<void> AttributeRequests::getattr_in_snapshots(Request request) {
+  const Found found = co_await operations_.getattr(request.inode);
+  if (!found) co_return replies_.failed(request, found.error());
+  reply_attributes(request, found->value, timeouts_in_snapshots(request.inode).attributes);
+}
+
+void AttributeRequests::direct_write_failed(const Request& request, const fuse_write_in& in) {
+  const TimePoint now = kernel_.now();
+  std::erase_if(failed_writes_,
+                [now](const auto& entry) { return now - entry.second.when > history_timeout; });
+  failed_writes_[request.thread] = {in.fh, now};
+}
+
+// The other parts of an asynchronous write may still arrive.
+void AttributeRequests::heard_from(const Request& request) {
+  if (request.thread != 0 && request.opcode != FUSE_WRITE && request.opcode != FUSE_SETATTR) {
+    failed_writes_.erase(request.thread);
+  }
+}
+
+// The kernel sends the same request as for ftruncate(2). It is harmful only if another mount may
+// have made the file longer than the kernel knows.
+bool AttributeRequests::undoes_failed_write(const Request& request, const fuse_setattr_in& in) {
+  const auto failed = failed_writes_.find(request.thread);
+  return failed != failed_writes_.end() && (in.valid & FATTR_FH) != 0 &&
+         in.fh == failed->second.handle && kernel_.now() - failed->second.when <= history_timeout &&
+         cache_.sizes.may_be_believed(request.inode, in.size);
+}
+
+Task<AttributeRequests::Found> AttributeRequests::truncate(Turn& turn, Request request,
+                                                           fs::Changes changes, bool undoes_write) {
+  cache_.pages.new_files().forget(request.inode);
+  const auto call = [&](fs::Access access) {
+    if (undoes_write && cache_.sizes.may_be_outdated(request.inode)) {
+      return access == fs::Access::under_revoke
+                 ? operations_.getattr_under_revoke(request.inode)
+                 : operations_.getattr_unless_revoked(request.inode, lock::Mode::exclusive);
+    }
+    return operations_.setattr(request.inode, changes, request.caller, access);
+  };
+  co_return co_await turn.run(call);
+}
+
+Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
+  const fs::InodeNumber inode = request.inode;
+  const fs::Changes changes = decode_changes(in);
+  if (changes.kill_suid) identify(request.caller);
+  if (changes.kill_suid && request.caller.uid != 0)
+    request.caller.groups = groups_of(request.thread);
+  cache_.sizes.is_settled(inode);
+  const bool undoes_write = undoes_failed_write(request, in);
+  Turn turn(cache_.gates, inode, {request.unique, DataKind::truncate, {in.size, Range::no_end}});
+  // What a mapping has stored is older than the time that is set, and would change it later.
+  if (changes.mtime && !changes.size && cache_.pages.may_have_dirty_pages(inode)) {
+    co_await cache_.pages.flush(inode, Range());
+  }
+  Task<Found> call = cache_.sizes.reloader().is_late(request) ? operations_.getattr(inode)
+                     : changes.size
+                         ? truncate(turn, request, changes, undoes_write)
+                         : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
+  Found done = co_await call;
+  if (would_mislead_reader(done)) {
+    done = co_await wait_and_get_again(turn, lock::Mode::exclusive, std::move(done));
+  }
+  failed_writes_.erase(request.thread);
+  if (!done && !changes.size) co_return co_await refuse(request, inode, done.error());
+  if (!done) co_return replies_.failed(request, done.error());
+  if (cache_.sizes.may_be_outdated(inode)) {
+    co_await cache_.sizes.make_at_least(inode, done->value.size);
+  }
+  if (covers(done->pins, inode)) cache_.sizes.is_up_to_date(inode);
+  cache_.permissions.will_take(request, done->value);
+  cache_.sizes.will_be(request, done->value.size);
+  // The kernel takes these attributes even if they are invalidated before the caller runs again. So
+  // they get no timeout.
+  replies_.with(request, encode_attributes(done->value, {}));
+}
+
+void AttributeRequests::save(SavedSession& saved) const {
+  for (const auto& [thread, write] : failed_writes_) {
+    saved.failed_writes.push_back({thread, write.handle, kernel_.now() - write.when});
+  }
+}
+
+void AttributeRequests::restore(const SavedSession& saved) {
+  for (const SavedFailedWrite& write : saved.failed_writes) {
+    failed_writes_[write.thread] = {write.handle, kernel_.now() - write.age};
+  }
+}
+
+}  // namespace plumeria::fuse

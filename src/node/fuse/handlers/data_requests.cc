@@ -1,0 +1,399 @@
+#include "node/fuse/handlers/data_requests.h"
+
+#include <fcntl.h>
+#include <linux/falloc.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "node/fuse/connection/thread_state.h"
+#include "runtime/base/buffer_pool.h"
+
+namespace plumeria::fuse {
+namespace {
+
+constexpr std::uint64_t seek_step_max = 1u << 30;
+constexpr std::uint32_t rereads_max = 8;
+
+// The kernel names the lock owner only when it reads or writes directly.
+bool is_direct(const fuse_read_in& in) { return (in.read_flags & FUSE_READ_LOCKOWNER) != 0; }
+bool is_direct(const fuse_write_in& in) { return (in.write_flags & FUSE_WRITE_LOCKOWNER) != 0; }
+
+bool appends(const fuse_write_in& in) { return (in.flags & O_APPEND) != 0; }
+
+bool zeroes(const fuse_fallocate_in& in) {
+  return (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0;
+}
+
+class Sender final : public fs::Unprivileged {
+ public:
+  explicit Sender(const Request& request) : request_(request) {}
+  bool is_in_group(std::uint32_t gid) const override {
+    fs::Caller caller = request_.caller;
+    identify(caller);
+    return gid == caller.gid || std::ranges::count(groups_of(request_.thread), gid) > 0;
+  }
+
+ private:
+  const Request& request_;
+};
+
+}  // namespace
+
+Task<void> DataRequests::open(Request request, std::uint32_t flags) {
+  const fs::InodeNumber inode = request.inode;
+  kernel_.handles.opening(inode);
+  const auto handle = co_await operations_.open(inode, flags);
+  if (!handle) {
+    kernel_.handles.open_failed(inode);
+    co_return replies_.failed(request, handle.error());
+  }
+  cache_.pages.opened(inode, *handle, flags, request.caller.uid);
+  cache_.attributes.opened(inode);
+  if (kernel_.retained.may_be_stale(inode)) co_await cache_.pages.discard_retained(inode);
+  const bool is_contended = kernel_.contended.contains(kernel_.now(), inode);
+  const fuse_open_out out{.fh = raw(*handle),
+                          .open_flags = kernel_.handles.reply_flags(flags, is_contended)};
+  if (replies_.with(request, out) == 0) co_return;
+  kernel_.handles.closed(inode, *handle);
+  (void)co_await operations_.release(*handle);
+}
+
+// Bytes that were never written are discarded before the locks go, or the next holder would read
+// them.
+Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
+  co_await cache_.pages.wait_until_discarded(request.inode);
+  if (!locks_.had_any(request.inode, in.lock_owner)) co_return replies_.done(request);
+  co_await locks_.flush(request, in);
+}
+
+Task<void> DataRequests::release(Request request, fuse_release_in in) {
+  const fs::HandleId handle{in.fh};
+  co_await cache_.pages.wait_until_discarded(request.inode);
+  cache_.pages.closed(request.inode, handle);
+  co_await locks_.released(request.inode, in);
+  const Status done = co_await operations_.release(handle);
+  replies_.status(request, done);
+}
+
+Task<void> DataRequests::read(Request request, fuse_read_in in) {
+  const bool needs_gate = !is_direct(in) && !is_in_snapshots(request.inode);
+  return needs_gate ? read_pages(std::move(request), in) : read_directly(std::move(request), in);
+}
+
+// The thread that replies to an asynchronous READ locks the pages of the buffer. If those are a
+// mapping of this mount, their holder may be waiting for a reply.
+Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
+  const HeldData::Share held =
+      co_await kernel_.connection.held_data().hold_read(request.caller.uid, in.size);
+  Result<Bytes> bytes = co_await operations_.read_direct(request.inode, in.offset, in.size);
+  // These bytes may tell their reader that the file has grown.
+  if (bytes && cache_.sizes.may_have_grown(request.inode)) co_await follow_growth(request);
+  if (is_direct(in) && kernel_.handles.may_have_mapped_pages()) {
+    replies_.send_from_pool(request, std::move(bytes));
+  } else if (bytes) {
+    replies_.send(request, bytes->data(), bytes->size());
+    recycle(*std::move(bytes));
+  } else {
+    replies_.failed(request, bytes.error());
+  }
+}
+
+// A correction takes the whole lock, and with it the byte ranges of all other mounts. So a reader
+// that has locked only a range first looks for a byte beyond the size that the kernel knows.
+Task<void> DataRequests::follow_growth(Request request) {
+  const fs::InodeNumber inode = request.inode;
+  if (!operations_.has_lock(inode)) {
+    const Result<Bytes> beyond =
+        co_await operations_.read_direct(inode, cache_.sizes.least(inode), 1);
+    if (beyond && beyond->empty()) co_return;
+  }
+  co_await attributes_.correct(request, inode);
+}
+
+// No pin outlasts the read, so it is repeated after each wait.
+Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
+  const fs::InodeNumber inode = request.inode;
+  const Range range = Range::of(in.offset, in.size);
+  KernelSizes& sizes = cache_.sizes;
+  cache_.pages.new_files().forget(inode);
+  Turn turn(cache_.gates, inode, {request.unique, DataKind::read, range});
+  const auto call = [&](fs::Access access) {
+    return operations_.read(inode, in.offset, in.size, access);
+  };
+  for (std::uint32_t rereads_left = rereads_max;;) {
+    // The bytes may tell their reader that the file has grown. A fault or sendfile(2) beyond the
+    // size that the kernel knows would then fail without a request.
+    if (sizes.may_have_grown(inode)) {
+      const bool is_exclusive = kernel_.handles.may_be_mapped(inode);  // as the read itself needs
+      const auto found = co_await attributes_.get_behind_readers(
+          turn, is_exclusive ? lock::Mode::exclusive : lock::Mode::shared);
+      if (!found) co_return replies_.failed(request, found.error());
+      co_await sizes.catch_up(inode, found->value.size);
+    }
+    Result<Bytes> bytes = co_await turn.run(call);
+    if (!bytes) co_return replies_.failed(request, bytes.error());
+    if (sizes.may_have_grown(inode)) continue;
+    const std::uint64_t end = in.offset + bytes->size();
+    // The kernel would zero what the page has beyond the end that it knows. While a WRITE settles,
+    // its reply brings the size, and these pages are invalidated before that.
+    const bool is_too_short =
+        !bytes->empty() && sizes.may_be_less(inode, end) && !cache_.pages.is_settling(inode);
+    // It would show zeros between the true end and the one that it knows.
+    const bool is_too_long = bytes->size() < in.size && sizes.may_be_more(inode, end);
+    // Read-ahead may fail, and a caller that wants one of its pages then asks for that page alone.
+    // So it neither keeps a writer waiting, nor leaves zeroed pages that are yet to be cut off.
+    const bool is_in_doubt =
+        is_too_long || (bytes->size() < in.size && sizes.reloader().is_cutting(inode));
+    if (is_in_doubt && in.size > page_size) co_return replies_.failed(request, EAGAIN);
+    if (is_too_short && sizes.would_mislead_reader(inode, end)) {
+      turn.step_back();
+      co_await sizes.wait_for_late_readers(inode);
+    } else if (rereads_left > 0 && is_too_short) {
+      --rereads_left;
+      co_await sizes.make_at_least(inode, end);
+    } else if (rereads_left > 0 && is_too_long) {
+      const auto found = co_await attributes_.get_corrected(turn);
+      rereads_left = found && !sizes.may_be_more(inode, found->value.size) ? rereads_left - 1 : 0;
+    } else if (is_too_long && sizes.awaits_appender(inode)) {
+      // The appender waits for this very page, and would then make its zeros part of the file.
+      co_return replies_.failed(request, EINTR);
+    } else {
+      // A short reply makes the kernel take the size, unless the inode has changed meanwhile.
+      if (is_too_long) sizes.size_replied(inode, end);
+      kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::fills_pages, inode,
+                             pages_touched(range));
+      // Several pages are read-ahead, after which a reader looks its page up again.
+      if (bytes->size() < in.size && in.size <= page_size) {
+        kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::pads_page, inode, range);
+      }
+      replies_.send(request, bytes->data(), bytes->size());
+      recycle(*std::move(bytes));
+      co_return;
+    }
+  }
+}
+
+Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes bytes) {
+  kernel_.contended.written(request.inode);
+  if ((in.write_flags & FUSE_WRITE_CACHE) != 0) {
+    return write_pages_back(std::move(request), in, std::move(bytes));
+  }
+  HeldData::Share held = kernel_.connection.held_data().hold_written(request.caller.uid, in.size);
+  return write_for_caller(std::move(request), in, std::move(bytes), std::move(held));
+}
+
+Task<void> DataRequests::write_pages_back(Request request, fuse_write_in in, SharedBytes bytes) {
+  const fs::InodeNumber inode = request.inode;
+  Turn turn(cache_.gates, inode,
+            {request.unique, DataKind::writepage, Range::of(in.offset, in.size)});
+  const auto call = [&](fs::Access access) {
+    SharedBytes pages = cache_.pages.pending_writes().lay_over(inode, in.offset, bytes);
+    return operations_.write_mapped(inode, in.offset, std::move(pages), access);
+  };
+  const auto written = co_await turn.run(call);
+  turn.written();
+  cache_.pages.page_written_back(inode);
+  if (kernel_.handles.may_be_mapped(inode)) cache_.attributes.changed(inode);
+  if (written) {
+    replies_.with(request, fuse_write_out{.size = in.size});
+    co_return;
+  }
+  replies_.failed(request, written.error());
+  // The pages stay readable, and the kernel lets go of none before the reply.
+  if (!turn.is_under_revoke()) cache_.pages.discard_soon(inode);
+}
+
+// Where the kernel does not know the true end, a mapping's dirty page around it has zeros beyond
+// it. That page must be written before the append, or it would be written over it.
+Task<void> DataRequests::flush_before_append(Turn& turn) {
+  const Range expected = turn.request().range;
+  auto found = co_await attributes_.get(turn, lock::Mode::exclusive);
+  if (!found || found->value.size == expected.begin) co_return;
+  found->pins.clear();
+  co_await cache_.pages.flush(turn.inode(),
+                              Range::of(found->value.size, expected.end - expected.begin));
+}
+
+// At the reply the kernel raises the size to the end of the WRITE as it has sent it. After another
+// mount's truncation that is too far, and readers would get the zeros that fill up the last page.
+Task<void> DataRequests::before_overshoot(Turn& turn) {
+  const fs::InodeNumber inode = turn.inode();
+  const std::uint64_t end = turn.request().range.end;
+  auto found = co_await attributes_.get(turn, lock::Mode::shared);
+  if (!found || found->value.size >= end) co_return;
+  // The READs that the former size has caused end first, because the appender may wait for them.
+  if (cache_.gates.may_cut_pages(inode)) {
+    co_await cache_.sizes.try_to_make_exact(found->value, /*insists=*/false, /*extends=*/false);
+  }
+  found->pins.clear();
+  co_await cache_.pages.invalidate(inode, std::vector(1, pages_touched({found->value.size, end})));
+  found = co_await attributes_.get(turn, lock::Mode::shared);
+  if (!found || found->value.size >= end) co_return;
+  co_await cache_.sizes.will_overshoot(inode, end);
+  co_await cache_.pages.invalidate_tail(inode, {found->value.size, end});
+}
+
+Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
+                                                      const fuse_write_in& in, SharedBytes bytes,
+                                                      fs::Access access) {
+  const fs::InodeNumber inode = request.inode;
+  PendingWrites& pending = cache_.pages.pending_writes();
+  // The bytes of a direct WRITE were never in a page.
+  if (is_direct(in) && !appends(in) && !is_killed(request)) {
+    pending.add(request.unique, inode, Range::of(in.offset, in.size), bytes);
+  }
+  const bool kills_suid = (in.write_flags & write_kill_suidgid) != 0;
+  const Sender sender(request);
+  const Sender* by = kills_suid ? &sender : nullptr;
+  // The kernel sends FSYNC after a synchronous write only if that went through its pages.
+  const bool is_durable = is_direct(in) && (in.flags & O_DSYNC) != 0;
+  auto done = co_await operations_.write(inode, in.offset, bytes, appends(in), by, is_durable,
+                                         access, request.unique);
+  if (is_killed(request)) co_return done;
+  if (done) {
+    cache_.pages.new_files().written(inode, done->offset, bytes.slice(0, done->written));
+  } else {
+    cache_.pages.new_files().forget(inode);
+    pending.remove(request.unique);
+  }
+  // The reply has no attributes. A write that fails may have come as far as the mode.
+  if (done ? done->changed_mode : kills_suid && done.error().code != Errc::again) {
+    kernel_.invalidate_attributes(inode);
+  }
+  co_return done;
+}
+
+// For a request that is done, and whose reply makes the kernel's size at least `size`. It leaves
+// the gate meanwhile, so that no revoke waits for it. Only a cached WRITE cannot: it has pages.
+Task<void> DataRequests::wait_for_late_readers(Turn& turn, std::uint64_t size) {
+  while (cache_.sizes.would_mislead_reader(turn.inode(), size)) {
+    if (turn.request().kind != DataKind::write) turn.step_back();
+    co_await cache_.sizes.wait_for_late_readers(turn.inode());
+  }
+}
+
+Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, SharedBytes bytes,
+                                          HeldData::Share) {
+  const fs::InodeNumber inode = request.inode;
+  const DataKind kind = is_direct(in) ? DataKind::direct_write : DataKind::write;
+  Turn turn(cache_.gates, inode, {request.unique, kind, Range::of(in.offset, in.size)});
+  cache_.sizes.is_settled(inode);
+  // The bytes of a cached WRITE are in the kernel's pages already, so it cannot be killed.
+  if (!is_direct(in)) (void)replies_.may_take_effect(request.unique);
+  if (is_direct(in) && appends(in) && cache_.pages.may_have_dirty_pages(inode)) {
+    co_await flush_before_append(turn);
+  }
+  const auto call = [&](fs::Access access) { return write_once(request, in, bytes, access); };
+  const auto written = co_await turn.run(call);
+  if (is_killed(request)) co_return replies_.done(request);
+  turn.written();
+  const std::uint64_t revokes = cache_.sizes.revokes();
+  const Reloader& reloader = cache_.sizes.reloader();
+  if (is_direct(in) && reloader.is_cutting(inode)) co_await cache_.pages.wait_for_cut(inode);
+  if (reloader.is_reloading(inode)) co_await cache_.sizes.wait_for_reload(inode);
+  if (!written) {
+    co_await cache_.pages.after_failed_write(turn);
+    if (is_direct(in)) attributes_.direct_write_failed(request, in);
+    co_return replies_.failed(request, written.error());
+  }
+  const Range where = Range::of(written->offset, written->written);
+  const bool is_visible = co_await cache_.pages.after_write(turn, where, bytes);
+  cache_.pages.pending_writes().remove(request.unique);
+  const std::uint64_t end = in.offset + written->written;
+  if (cache_.sizes.has_late_readers(inode)) co_await wait_for_late_readers(turn, end);
+  const bool may_overshoot = written->offset < in.offset || cache_.sizes.revokes() != revokes;
+  if (may_overshoot && is_direct(in) && appends(in)) {
+    co_await before_overshoot(turn);
+    co_await wait_for_late_readers(turn, end);
+  }
+  if (written->offset != in.offset) cache_.sizes.misplaced_append(inode);
+  if (!is_visible) {
+    if (is_direct(in)) attributes_.direct_write_failed(request, in);
+    const char* const why = "the system refuses the daemon a thread to invalidate written pages";
+    co_return replies_.failed(request, fail_because(Errc::io, why).value());
+  }
+  cache_.sizes.will_be_at_least(request, end);
+  replies_.with(request, fuse_write_out{.size = static_cast<std::uint32_t>(written->written)});
+}
+
+Task<Status> DataRequests::fallocate_once(const Request& request, const fuse_fallocate_in& in,
+                                          fs::Access access) {
+  PendingWrites& pending = cache_.pages.pending_writes();
+  if (zeroes(in) && !is_killed(request)) {
+    pending.add(request.unique, request.inode, Range::of(in.offset, in.length), {});
+  }
+  const Sender sender(request);
+  const Sender* by = request.caller.uid != 0 ? &sender : nullptr;
+  const Status done = co_await operations_.fallocate(request.inode, in.offset, in.length, in.mode,
+                                                     by, access, request.unique);
+  if (!done) pending.remove(request.unique);
+  co_return done;
+}
+
+// The kernel holds the file as for a truncation. It has sent the dirty pages of the range, and
+// drops those of a hole when this is answered.
+Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
+  const fs::InodeNumber inode = request.inode;
+  const Range range = Range::of(in.offset, in.length);
+  identify(request.caller);
+  Turn turn(cache_.gates, inode, {request.unique, DataKind::truncate, range});
+  cache_.sizes.is_settled(inode);
+  cache_.pages.new_files().forget(inode);
+  const auto call = [&](fs::Access access) { return fallocate_once(request, in, access); };
+  const Status done = co_await turn.run(call);
+  if (is_killed(request)) co_return replies_.done(request);
+  const bool extends = done && (in.mode & FALLOC_FL_KEEP_SIZE) == 0;
+  if (extends) co_await attributes_.catch_up(turn);
+  // After an error the kernel keeps its pages, although a part may have been done. And a page that
+  // a mapping has made dirty since would bring the old bytes back.
+  if (zeroes(in) && (!done || cache_.pages.may_have_dirty_pages(inode))) {
+    co_await cache_.pages.flush(inode, range);
+  }
+  cache_.pages.pending_writes().remove(request.unique);
+  if (extends) co_await wait_for_late_readers(turn, range.end);
+  if (done && zeroes(in)) {
+    kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, inode);
+    if (pages_covered(range) != range) cache_.pages.watch_partial_hole(inode);
+  }
+  if (extends) cache_.sizes.will_be_at_least(request, range.end);
+  if (request.caller.uid != 0) kernel_.invalidate_attributes(inode);  // for the set-id bits
+  cache_.attributes.changed(inode);
+  replies_.status(request, done);
+}
+
+// A page that a mapping has changed is no hole, but the kernel does not write it first. So what is
+// about to be called a hole is written, and looked at again.
+Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
+  const fs::InodeNumber inode = request.inode;
+  const bool to_hole = in.whence == SEEK_HOLE;
+  const auto call = [&](fs::Access access) {
+    return operations_.seek(inode, in.offset, to_hole, access);
+  };
+  // It writes dirty data back. Under a revoke that would happen once for each invalidated page.
+  Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}, /*waits=*/true});
+  Result<std::uint64_t> found;
+  Range flushed{0, 0};
+  for (std::uint64_t step = page_size;; step = std::min(2 * step, seek_step_max)) {
+    // This is asked first, because a revoke may have them written too late for the answer.
+    const bool had_dirty_pages = cache_.pages.may_have_dirty_pages(inode);
+    found = co_await turn.run(call);
+    if (!found && (to_hole || found.error().code != Errc::no_device)) break;
+    const Range hole =
+        to_hole ? Range::of(*found, 1) : Range{in.offset, found.value_or(Range::no_end)};
+    const bool is_sure = hole.empty() || (flushed.begin <= hole.begin && hole.end <= flushed.end);
+    if (is_sure || !had_dirty_pages) break;
+    flushed = to_hole ? Range::of(*found, step) : hole;
+    co_await cache_.pages.flush(inode, flushed);
+  }
+  if (!found) co_return replies_.failed(request, found.error());
+  replies_.with(request, fuse_lseek_out{.offset = *found});
+}
+
+Task<void> DataRequests::fsync(Request request, bool data_only) {
+  const Status done = co_await operations_.fsync(request.inode, data_only);
+  replies_.status(request, done);
+}
+
+}  // namespace plumeria::fuse

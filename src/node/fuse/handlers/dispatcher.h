@@ -1,0 +1,69 @@
+// Takes each request apart and starts the handler that answers it, as a task of its own.
+//
+// Threads    The executor's.
+// Ownership  Borrows the CacheParts. Owns the handlers and their tasks.
+#pragma once
+
+#include "node/fuse/handlers/attribute_requests.h"
+#include "node/fuse/handlers/data_requests.h"
+#include "node/fuse/handlers/killed_callers.h"
+#include "node/fuse/handlers/lock_requests.h"
+#include "node/fuse/handlers/name_requests.h"
+#include "node/fuse/handlers/statfs_requests.h"
+#include "node/fuse/handlers/sync_requests.h"
+#include "node/fuse/handlers/xattr_requests.h"
+#include "node/fuse/takeover/saved_session.h"
+
+namespace plumeria::fuse {
+
+class Dispatcher : public Handler {
+ public:
+  // `init` is the reply to INIT.
+  Dispatcher(CacheParts& cache, const fuse_init_out& init);
+
+  void dispatch(Request request, Arguments& arguments);
+  Task<Status> sync(std::uint32_t uid) { return syncs_.sync(uid); }
+  // The connection has ended, and every request that waits for the kernel or a file lock goes on.
+  void stop();
+  // Without killed requests, which may wait until the mount is stopped.
+  std::size_t running() const { return tasks_.running() - replies_.killed(); }
+
+  // Until resume(), waits for file locks are suspended, and the handlers of the requests that
+  // `holds_back` chooses start only by let_through().
+  using Filter = std::function<bool(const Request&, Arguments)>;
+  void pause(Filter holds_back);
+  void let_through(std::uint64_t unique);
+  void resume();
+  bool holds_back(std::uint64_t unique) const { return held_back_.contains(unique); }
+  bool has_suspended(std::uint64_t unique) const { return locks_.has_suspended(unique); }
+
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
+
+ private:
+  // Returns false if the request needs a reply.
+  bool dispatch_unanswered(const Request& request, Arguments& arguments);
+  void forget(fs::InodeNumber inode, std::uint64_t count);
+  // Each returns the handler, not yet started, and leaves what is not of its group to the next.
+  Task<void> handle_names(Request& request, Arguments& arguments);
+  Task<void> handle_data(Request& request, Arguments& arguments);
+  Task<void> handle_xattrs(Request& request, Arguments& arguments);
+  Task<void> handle_rest(Request& request, Arguments& arguments);
+
+  const bool is_setxattr_extended_;
+  AttributeRequests attributes_{cache_};
+  LockRequests locks_{kernel_.connection.executor(), operations_, replies_, attributes_};
+  DataRequests data_{cache_, attributes_, locks_};
+  Placeholders placeholders_{cache_};
+  NameRequests names_{cache_, attributes_, placeholders_};
+  XattrRequests xattrs_{cache_, attributes_};
+  SyncRequests syncs_{cache_};
+  StatfsRequests statfs_{cache_};
+  KilledCallers killed_callers_{cache_};
+  Filter holds_back_;
+  std::map<std::uint64_t, Task<void>> held_back_;  // by Request::unique
+  TaskScope tasks_;
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,61 @@
+// Finds the process behind each change, and fails that process's calls when the mount has lost one
+// of its changes (docs/design/leases.md, "Who hears of a loss").
+//
+// A process is identified while it makes the change, because the thread may have ended by the time
+// of the loss.
+//
+// Threads    The executor's.
+// Ownership  Borrows the executor and the replies.
+#pragma once
+
+#include <absl/container/btree_map.h>
+#include <absl/container/flat_hash_map.h>
+
+#include <optional>
+#include <utility>
+
+#include "node/fuse/connection/replies.h"
+#include "node/fuse/losses/loss_notices.h"
+#include "node/fuse/takeover/saved_session.h"
+#include "node/mount/callers.h"
+#include "runtime/base/coro/alarm.h"
+
+namespace plumeria::fuse {
+
+class LossReporter final : public mount::Callers {
+ public:
+  // `knows_users` is false with -o idmap, where most requests name no user.
+  LossReporter(os::RealExecutor& executor, const Replies& replies, bool knows_users)
+      : executor_(executor), replies_(replies), knows_users_(knows_users) {}
+
+  Result<fs::Author> begin_change(std::uint64_t request, fs::ChangeKind kind) override;
+  std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const override;
+  void changes_lost(const std::vector<fs::Author>& authors) override;
+
+  // For each reply, before it is sent. Returns the errno that it is to have: `error`, or EIO for a
+  // successful fsync or close by a process that has yet to hear of a loss.
+  int replying(const Request& request, int error, ByteView body);
+
+  // For a take-over.
+  void save(SavedSession& saved) const;
+  void restore(const SavedSession& saved);
+
+ private:
+  fs::Author author_of(std::uint32_t thread, std::uint32_t uid, std::uint64_t lock_owner);
+  void opened(const Request& request, fs::InodeNumber inode, fuse_open_out out);
+  int report(const Request& request, int error, LossNotices::Call call);
+  void forget_ended_processes();
+
+  os::RealExecutor& executor_;
+  const Replies& replies_;
+  const bool knows_users_;
+  LossNotices notices_;
+  // The handles that can write. One that can be mapped has the author who has opened it.
+  absl::btree_map<std::pair<fs::InodeNumber, fs::HandleId>, std::optional<fs::Author>> writers_;
+  // By thread; 0: it is hidden. It is cleared often, because the numbers of threads are reused.
+  absl::flat_hash_map<std::uint32_t, std::uint32_t> processes_;
+  Alarm clear_processes_{executor_, [this] { processes_.clear(); }};
+  Alarm next_check_{executor_, [this] { forget_ended_processes(); }};
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,62 @@
+// The files of one FUSE connection in the kernel's control file system, fusectl (Linux's
+// Documentation/filesystems/fuse.rst). They belong to the user who has mounted.
+//
+// The object keeps its connection's directory open. So it never reaches another connection, even
+// after the kernel has given that one the same number.
+//
+// Locks on one of these files tell every process of the machine, in whatever namespaces, whether a
+// connection is still attended (docs/design/watchdog.md, "When both processes are killed").
+//
+// Threads  Any.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+
+#include "runtime/base/result.h"
+#include "runtime/os/file/host_file.h"
+
+namespace plumeria::fuse {
+
+class ControlFiles {
+ public:
+  // Uses /sys/fs/fuse/connections. If fusectl is not mounted there, or is read-only, as in a
+  // container, it makes a mount that is attached nowhere. If that is not permitted either, the
+  // other calls fail.
+  explicit ControlFiles(std::uint32_t connection);
+  ~ControlFiles() { leave(); }
+
+  // Ends the connection, so that all its requests and notifications fail.
+  Status abort() const;
+  // The number of requests that wait for a reply, whether the daemon has read them or not.
+  std::optional<std::uint64_t> unanswered() const;
+
+  // Marks the connection as attended by this process, until leave(), the destructor, or the death
+  // of the process. A watchdog passes the id of its daemon, and the daemon itself passes 0.
+  void attend(std::uint32_t daemon_id);
+  void leave();
+  // A descriptor that each thread must keep which can sleep in a call on the connection; or -1.
+  int sleepers_mark() const { return sleepers_mark_.get(); }
+
+ private:
+  friend void abort_abandoned_connections();
+  friend bool has_watchdog(std::uint32_t daemon_id);
+
+  explicit ControlFiles(os::FileDescriptor directory);
+  static void for_each(const std::function<void(const ControlFiles&)>& visit);
+  os::FileDescriptor open(const char* name, int flags) const;
+
+  os::FileDescriptor directory_;
+  os::FileDescriptor attendance_mark_, sleepers_mark_;
+};
+
+// These two look at all connections of the machine that the caller has the right to abort.
+//
+// Aborts each connection that is kept open only by sleeping threads of a dead daemon or watchdog.
+// It never touches that of another program, or one whose daemon is merely stopped.
+void abort_abandoned_connections();
+// Whether the watchdog of this daemon has yet to finish with its connection.
+bool has_watchdog(std::uint32_t daemon_id);
+
+}  // namespace plumeria::fuse

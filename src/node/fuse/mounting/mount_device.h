@@ -1,0 +1,49 @@
+// Opens /dev/fuse, mounts it in the best way that this process is permitted, and answers INIT.
+//
+// Threads  Any; the call blocks.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "node/fuse/mounting/syncfs_route.h"
+#include "node/fuse/protocol/wire.h"
+#include "runtime/base/bytes.h"
+#include "runtime/base/result.h"
+#include "runtime/os/file/host_file.h"
+
+namespace plumeria::fuse {
+
+struct MountPoint {
+  std::string source;            // what /proc/mounts and df show
+  std::string directory;         // an existing directory
+  unsigned long flags = 0;       // MS_RDONLY and others of mount(2)
+  bool wants_syncfs = false;     // Where the kernel cannot send SYNCFS, it mounts all the same.
+  bool wants_idmap = false;      // The same holds where the kernel has no idmapped FUSE mounts.
+  bool wants_async_dio = false;  // One thread may have many direct requests under way.
+  // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.
+  bool allows_others = false;
+  bool wants_plain_root = false;  // Do without an outer root (fuse/mounting/outer_root.h).
+  std::string selinux_options;    // from add_selinux_option() of fuse/mounting/mount_flags.h
+};
+
+struct MountedDevice {
+  os::FileDescriptor fd;
+  SyncfsRoute syncfs_route = SyncfsRoute::none;
+  fuse_init_out init{};                    // the reply to INIT
+  std::uint64_t root_node = FUSE_ROOT_ID;  // of the directory at the mount point
+  Bytes early_request;                     // Unless empty, it was read and is still to be answered.
+};
+
+// Tries an inner root, then a plain mount(2), then fusermount3. `directory` is that of `where`,
+// absolute and without symbolic links. After an error nothing is mounted.
+Result<MountedDevice> mount_device(const MountPoint& where, const std::string& directory,
+                                   bool kernel_keeps_locks);
+
+// The error of a system call on a mount or its device: `what`, and the text of the errno.
+Error system_error(const std::string& what, int error);
+
+// Opens /dev/fuse. The descriptor does not block, and belongs to no connection yet.
+Result<os::FileDescriptor> open_fuse_device();
+
+}  // namespace plumeria::fuse

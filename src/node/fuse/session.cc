@@ -1,0 +1,222 @@
+#include "node/fuse/session.h"
+
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <thread>
+
+#include "node/fuse/connection/self_calls.h"
+#include "node/fuse/handlers/dispatcher.h"
+#include "node/fuse/handlers/status_request.h"
+#include "node/fuse/timeouts.h"
+#include "node/mount/subdirectory.h"
+#include "node/snapdir/router.h"
+#include "runtime/os/loop/try_thread.h"
+#include "runtime/os/process/descriptor_table.h"
+
+namespace plumeria::fuse {
+namespace {
+
+// Commit c9ba789dad15 of Linux 6.19 made FUSE_NOTIFY_INVAL_ENTRY skip negative dentries, and was
+// reverted before 7.3. Nothing in the protocol tells, so this is the one test of a version.
+bool invalidates_negative_dentries() {
+  utsname kernel{};
+  std::pair<int, int> version;
+  return ::uname(&kernel) == 0 &&
+         std::sscanf(kernel.release, "%d.%d", &version.first, &version.second) == 2 &&
+         (version < std::pair(6, 19) || version >= std::pair(7, 3));
+}
+
+// A thread that waits in umount(2) cannot be killed, so it must not keep the device open. The
+// calling thread keeps its descriptors, and can be killed while it waits for that one.
+Status unmount_without_descriptors(const Device& device, bool lazily) {
+  Status done;
+  TRY(std::thread thread, os::try_thread([&] {
+        os::keep_only_descriptors({});
+        done = device.unmount(lazily);
+      }));
+  thread.join();
+  return done;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor,
+                                               CacheRegister& cache_register,
+                                               SessionOptions options) {
+  TRY(std::unique_ptr<Device> device, options.inherited
+                                          ? Device::inherit(options.mount_point, *options.inherited)
+                                          : Device::open(options.mount_point, options.is_alone));
+  return std::unique_ptr<Session>(
+      new Session(executor, std::move(device), cache_register, std::move(options)));
+}
+
+Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device,
+                 CacheRegister& cache_register, SessionOptions options)
+    : options_(std::move(options)),
+      connection_(executor, std::move(device), cache_register),
+      losses_(executor, connection_.replies(),
+              /*knows_users=*/(connection_.device().init().flags2 & allow_idmap_2) == 0) {
+  connection_.replies().set_filter(std::bind_front(&LossReporter::replying, &losses_));
+}
+
+Session::~Session() { connection_.close(); }
+
+Task<Status> Session::show_only(fs::Operations& operations, std::string path) {
+  CO_TRY(subdirectory_, co_await mount::find_subdirectory(operations, path));
+  connection_.device().set_root(raw(subdirectory_->value.inode), std::move(path));
+  co_return Status();
+}
+
+// Unlike the root of the store, a subdirectory can be removed by another mount. A lookup that the
+// kernel never forgets keeps its number from being reused, as for a working directory.
+void Session::hold_subdirectory(KernelState& kernel) {
+  kernel.inodes.add(subdirectory_->value);
+  subdirectory_.reset();
+}
+
+void Session::start(fs::Operations& operations, Duration lease_margin, Callback ended) {
+  if (dispatcher_ == nullptr) initialize(operations, lease_margin);
+  ended_ = std::move(ended);
+  Connection::Listener listener;
+  listener.on_request = [this](Request request, Arguments& arguments) {
+    if (options_.status && asks_for_status(request, arguments)) {
+      return reply_with_status(connection_.replies(), request, arguments, options_.mount_point,
+                               options_.status());
+    }
+    dispatcher_->dispatch(std::move(request), arguments);
+  };
+  listener.on_pause = [this] {
+    if (CacheParts* parts = cache_.parts()) parts->pack();
+    heap_.follow();
+  };
+  listener.on_end = [this] { end(); };
+  connection_.serve(std::move(listener), options_.poll_before_sleeping);
+}
+
+void Session::initialize(fs::Operations& operations, Duration lease_margin) {
+  if (options_.snapshots != nullptr) {
+    const auto generation = [this] { return cache_.cached_generation(root()); };
+    const snapdir::Directory::Options place{root(), generation, ::geteuid(), ::getegid()};
+    snapshots_.emplace(connection_.executor(), connection_.executor(), *options_.snapshots, place);
+    router_ = std::make_unique<snapdir::Router>(operations, *snapshots_);
+  }
+  operations_ = router_ != nullptr ? router_.get() : &operations;
+  const Device& device = connection_.device();
+  const fuse_init_out& out = device.init();
+  const CacheOptions cache{
+      .timeout = options_.is_alone ? for_ever : std::min(cache_timeout_max, lease_margin),
+      .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,
+      .caches_absence = invalidates_negative_dentries(),
+      .allows_idmap = (out.flags2 & allow_idmap_2) != 0,
+      .expires_dentries = (out.flags2 & has_expire_only_2) != 0,
+      .opens_by_handle = may_open_by_handle()};
+  dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out);
+  if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);
+  cache_.parts()->kernel.names.set_root(root(), device.root_path());
+  // With two READs in flight, the disk works on one while the other is copied. Only root may set
+  // this, and the daemon reads ahead by itself as well.
+  const std::uint32_t reads = options_.reads_far_ahead ? 16 : 2;
+  (void)device.set_read_ahead(reads * (fs::io_size_max / 1024));
+}
+
+void Session::end() {
+  if (dispatcher_ != nullptr) dispatcher_->stop();
+  if (ended_) connection_.executor().post(std::move(ended_));
+}
+
+SessionStatistics Session::statistics() {
+  SessionStatistics statistics{connection_.requests(), connection_.replies().errors()};
+  if (const CacheParts* parts = cache_.parts()) statistics.cache = parts->kernel.statistics;
+  if (snapshots_) statistics.open_snapshots = snapshots_->open_snapshots();
+  return statistics;
+}
+
+std::vector<stats::PendingCall> Session::pending_calls() {
+  std::vector<stats::PendingCall> calls = connection_.replies().pending_calls();
+  for (stats::PendingCall& one : calls) {
+    if (one.name.empty()) continue;
+    one.named_inode = raw(last_inode_at({fs::InodeNumber{one.call.inode}, one.name}));
+  }
+  return calls;
+}
+
+fs::InodeNumber Session::last_inode_at(fs::Dentry dentry) const {
+  return cache_.parts() == nullptr ? no_inode : cache_.parts()->kernel.names.inode_at(dentry);
+}
+
+bool Session::allows_idmap() const {
+  return cache_.parts() != nullptr && cache_.parts()->kernel.options.allows_idmap;
+}
+
+std::size_t Session::running() const {
+  return dispatcher_ == nullptr || is_handed_over_ ? 0 : dispatcher_->running();
+}
+
+// umount(2) waits for dirty pages, which the executor must take meanwhile. It may also wait for a
+// sync(2) elsewhere, so the thread is not one of the pool, whose destructor would wait for it.
+Task<Status> Session::unmount(bool lazily) {
+  os::RealExecutor& executor = connection_.executor();
+  Promise<Status> promise(executor);
+  auto future = promise.future();
+  auto thread = os::try_thread([&executor, &device = connection_.device(), promise, lazily] {
+    Status done = unmount_without_descriptors(device, lazily);
+    executor.post_from_any_thread([promise, done]() mutable { promise.set(std::move(done)); });
+  });
+  if (!thread) co_return fail(std::move(thread).error());
+  thread->detach();
+  Status done = co_await future;
+  co_return done;
+}
+
+Task<void> Session::flush_mappings() {
+  if (CacheParts* parts = cache_.parts()) co_await parts->flush_mappings();
+}
+
+Task<Status> Session::sync(std::uint32_t uid) {
+  return dispatcher_ != nullptr ? dispatcher_->sync(uid) : operations_->sync_everything();
+}
+
+bool Session::is_connected() {
+  connection_.drain();
+  return operations_ != nullptr && !connection_.has_ended();
+}
+
+SavedSession Session::save() {
+  SavedSession saved{.requests = connection_.replies().save()};
+  cache_.parts()->save(saved);
+  dispatcher_->save(saved);
+  losses_.save(saved);
+  if (snapshots_) saved.next_snapshot_handle = snapshots_->next_handle();
+  return saved;
+}
+
+void Session::handed_over() {
+  is_handed_over_ = true;
+  ended_ = nullptr;
+  cache_.handed_over();
+  connection_.disown();
+}
+
+Task<void> Session::restore(fs::Operations& operations, Duration lease_margin,
+                            const SavedSession* saved) {
+  connection_.freeze();
+  initialize(operations, lease_margin);
+  register_inherited(*saved);
+  dispatcher_->restore(*saved);
+  losses_.restore(*saved);
+  if (snapshots_) snapshots_->continue_with(saved->next_snapshot_handle);
+  return cache_.parts()->restore(saved);
+}
+
+void Session::register_inherited(const SavedSession& saved) {
+  CacheRegister& shared = connection_.cache_register();
+  for (const SavedInode& one : saved.inodes) {
+    shared.add_lookups(device().swap_roots(raw(one.inode)), one.lookups);
+  }
+  for (const SavedHandle& one : saved.handles) shared.add_handle(raw(one.inode));
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,203 @@
+#include "node/fuse/watchdog/watchdog.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/epoll.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <syslog.h>
+#include <unistd.h>
+
+#include <array>
+#include <cerrno>
+#include <cstdlib>
+#include <cstring>
+#include <fstream>
+#include <optional>
+#include <string>
+
+#include "node/fuse/mounting/control_files.h"
+#include "node/fuse/timeouts.h"
+#include "node/fuse/watchdog/purge.h"
+#include "runtime/base/log/log.h"
+#include "runtime/os/net/local_sockets.h"
+#include "runtime/os/process/descriptor_table.h"
+#include "runtime/os/process/pidfd.h"
+#include "runtime/os/process/signals.h"
+
+namespace plumeria::fuse {
+namespace {
+
+// Whether the process is dying but cannot end: its first thread is gone while others are not, or it
+// waits for them in order to dump core.
+bool is_stuck(pid_t process) {
+  std::ifstream status("/proc/" + std::to_string(process) + "/status");
+  for (std::string line; std::getline(status, line);) {
+    if (line.starts_with("State:\tZ") || line.starts_with("State:\tX")) return true;
+    if (line == "CoreDumping:\t1") return true;
+  }
+  return false;
+}
+
+// Signals to the process group are meant for the daemon, and none of the daemon's files may stay
+// open here, not even its log.
+void detach_from_daemon(std::vector<int> kept) {
+  ::setsid();
+  for (const int signal : {SIGINT, SIGTERM, SIGHUP}) ::signal(signal, SIG_IGN);
+  set_log_sink([](Severity, std::string_view) {});
+  ::closelog();
+  ::prctl(PR_SET_NAME, "plumeria-guard");
+  if (::chdir("/") != 0) std::_Exit(1);
+  const int null = ::open("/dev/null", O_RDWR);
+  for (int fd = 0; fd <= STDERR_FILENO && null >= 0; ++fd) ::dup2(null, fd);
+  os::close_other_descriptors(std::move(kept));
+}
+
+Error watchdog_error(const char* what) {
+  return fail_because(Errc::io, std::string(what) + ": " + std::strerror(errno)).value();
+}
+
+// What the watchdog holds of a connection.
+struct WatchedConnection {
+  WatchedConnection(os::RealExecutor& executor, std::uint32_t number, os::FileDescriptor device)
+      : clone(std::move(device)),
+        control(number),
+        threads(executor, /*threads_kept=*/1,
+                {clone.get(), control.sleepers_mark(), mount_namespace.get()}) {}
+
+  const os::FileDescriptor mount_namespace = hold_mount_namespace();
+  const os::FileDescriptor clone;
+  ControlFiles control;
+  ThreadPool threads;
+};
+
+}  // namespace
+
+// The watchdog's side.
+class Watchdog::Child {
+ public:
+  struct Daemon {
+    pid_t pid = 0;
+    std::uint32_t id = 0;
+    const os::FileDescriptor& pidfd;
+  };
+
+  Child(Daemon daemon, const CacheRegister& shared, os::FileDescriptor from_daemon)
+      : daemon_(daemon), register_(shared), from_daemon_(std::move(from_daemon)) {}
+
+  // Returns the time that the cleanup may take, when the daemon is dead and its connection ended.
+  std::chrono::seconds run() {
+    executor_.run_until_done(watch_daemon());
+    if (watched_ && is_device_connected(watched_->clone.get())) {
+      const auto has_ended = [this] { return has_daemon_ended(); };
+      (void)executor_.run_until_done(purge().and_abort(watched_->control, has_ended));
+    }
+    return cleanup_timeout_;
+  }
+
+ private:
+  Task<void> watch_daemon() {
+    const auto wake = [this] { woken_.notify_all(); };
+    Alarm next_look(executor_, wake);
+    for (TimePoint purged_for = TimePoint::max();;) {
+      // This comes first, so that no order of a dying daemon is missed.
+      const bool is_dying = is_daemon_dying();
+      if (!obey_orders() || is_dying) co_return;
+      const TimePoint deadline = register_.deadline();
+      if (watched_ && deadline != purged_for) {
+        if (deadline <= executor_.now()) {
+          Purge stalled = purge();
+          std::function<bool()> is_over = [this] { return is_daemon_dying(); };
+          co_await stalled.beside_stalled_daemon(deadline, std::move(is_over));
+          purged_for = deadline;
+        }
+        next_look.set(deadline);
+      }
+      next_look.set(executor_.now() + watchdog_interval);
+      (void)executor_.watch(from_daemon_.fd(), EPOLLIN, wake);
+      co_await woken_.next();
+      executor_.unwatch(from_daemon_.fd());
+    }
+  }
+
+  // Returns false if the daemon has closed its socket, which it does only at its end.
+  bool obey_orders() {
+    while (from_daemon_.is_readable()) {
+      Result<os::Packet> packet = from_daemon_.receive(Duration());
+      if (!packet) return packet.error().code != Errc::unavailable;
+      const auto argument = Arguments(packet->body).get<std::uint32_t>();
+      switch (Order{packet->kind}) {
+        case Order::watch:
+          watch(argument, std::move(packet->attached));
+          break;
+        case Order::release:
+          watched_.reset();
+          break;
+        case Order::arm:
+          cleanup_timeout_ = std::chrono::seconds(argument);
+          break;
+      }
+    }
+    return true;
+  }
+
+  void watch(std::uint32_t connection, os::FileDescriptor clone) {
+    watched_.emplace(executor_, connection, std::move(clone));
+    // If the connection has ended already, its number may be another mount's.
+    if (!is_device_connected(watched_->clone.get())) return watched_.reset();
+    watched_->control.attend(daemon_.id);
+  }
+
+  bool has_daemon_ended() const { return os::wait_for_end(daemon_.pidfd, Duration()); }
+  bool is_daemon_dying() const { return has_daemon_ended() || is_stuck(daemon_.pid); }
+  Purge purge() { return Purge({executor_, watched_->threads, register_, watched_->clone.get()}); }
+
+  const Daemon daemon_;
+  const CacheRegister& register_;
+  os::PacketSocket from_daemon_;
+  os::RealExecutor executor_;
+  Event woken_{executor_};
+  std::optional<WatchedConnection> watched_;
+  std::chrono::seconds cleanup_timeout_{};
+};
+
+Result<Watchdog> Watchdog::start(std::uint32_t daemon_id, const std::function<void()>& clean_up) {
+  TRY(CacheRegister shared, CacheRegister::map());
+  std::array<int, 2> ends{};
+  if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends.data()) != 0) {
+    return fail(watchdog_error("cannot make a socket"));
+  }
+  os::FileDescriptor from_daemon(ends[0]), to_child(ends[1]);
+  const pid_t daemon = ::getpid();
+  const os::FileDescriptor pidfd = os::open_pidfd(daemon);
+  if (!pidfd) return fail(watchdog_error("cannot watch this process"));
+  const pid_t child = ::fork();
+  if (child < 0) return fail(watchdog_error("cannot fork"));
+  if (child > 0) return Watchdog(std::move(shared), std::move(to_child));
+
+  detach_from_daemon({pidfd.get(), from_daemon.get()});
+  const auto timeout = Child({daemon, daemon_id, pidfd}, shared, std::move(from_daemon)).run();
+  if (timeout > 0s) {
+    os::raise_after(SIGKILL, timeout);
+    if (os::wait_for_end(pidfd, timeout)) clean_up();
+  }
+  std::_Exit(0);
+}
+
+void Watchdog::watch(const Device& device) {
+  send(Order::watch, device.connection(), device.clone_fd());
+}
+
+void Watchdog::release() { send(Order::release); }
+
+void Watchdog::arm(std::chrono::seconds timeout) {
+  send(Order::arm, static_cast<std::uint32_t>(timeout.count()));
+}
+
+void Watchdog::send(Order order, std::uint32_t argument, int attached) {
+  const Status sent =
+      to_child_.send(static_cast<char>(order), std::as_bytes(std::span(&argument, 1)), attached);
+  if (!sent) log_warning("cannot reach the watchdog: " + sent.error().message());
+}
+
+}  // namespace plumeria::fuse

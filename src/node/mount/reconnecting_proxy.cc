@@ -1,0 +1,461 @@
+#include "node/mount/reconnecting_proxy.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "runtime/base/check.h"
+#include "runtime/base/number.h"
+#include "runtime/base/testing/rare.h"
+
+namespace plumeria::mount {
+
+using fs::Access;
+using fs::Attributes;
+using fs::Caller;
+using fs::ChangeKind;
+using fs::Covered;
+using fs::FileSystem;
+using fs::InodeNumber;
+
+namespace {
+
+template <class R>
+Task<R> one_after_the_other(Task<void> first, Task<R> second) {
+  co_await first;
+  co_return co_await second;
+}
+
+bool has_lost_changes(const FileSystem& file_system) {
+  return file_system.unsynced_loss() ||
+         std::ranges::any_of(file_system.losses(), &fs::Loss::of_changes);
+}
+
+}  // namespace
+
+ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
+                                     Callers* callers, fs::OnAuthorsLoss on_loss)
+    : kernel_(kernel),
+      lost_paths_(lost_paths),
+      callers_(callers),
+      on_loss_(std::move(on_loss)),
+      changed_(executor),
+      file_lock_gate_(executor),
+      mapped_writes_(executor, [this](InodeNumber inode, bool is_lost) {
+        if (is_lost) (void)refuse(inode);
+        kernel_.attributes_changed(inode);
+      }) {
+  kernel.on_held_up([this](InodeNumber inode) { mapped_writes_.hurry_truncations(inode); });
+}
+
+ReconnectingProxy::~ReconnectingProxy() { kernel_.on_held_up(nullptr); }
+
+void ReconnectingProxy::serve_from(FileSystem* file_system) {
+  if (file_system != nullptr) {
+    CHECK(file_system_ == nullptr);
+    CHECK(running_ == 0);
+  }
+  if (file_system_ != nullptr) previous_ = file_system_;
+  file_system_ = file_system;
+  if (file_system != nullptr) refusal_.reset();
+  changed_.notify_all();
+}
+
+void ReconnectingProxy::refuse_all(Error error) {
+  refusal_ = std::move(error);
+  changed_.notify_all();
+}
+
+void ReconnectingProxy::end() {
+  ended_ = true;
+  changed_.notify_all();
+}
+
+Task<void> ReconnectingProxy::drained() {
+  co_await mapped_writes_.drained();
+  while (running_ > 0) co_await changed_.next();
+  if (previous_ != nullptr) previous_lost_changes_ = has_lost_changes(*previous_);
+  previous_ = nullptr;
+}
+
+void ReconnectingProxy::revoke_waits(InodeNumber inode, bool waits) {
+  if (waits) {
+    revokes_.insert(inode);
+  } else {
+    revokes_.erase(inode);
+  }
+  changed_.notify_all();
+}
+
+// A call that fails with Errc::lost has changed nothing, so it is retried under the next lease. But
+// the next lease begins only after the revokes of the lost one have ended, and a revoke may be
+// waiting for this very request. To avoid that deadlock such a request returns Errc::again, or
+// Errc::lost if it is already being answered under the revoke.
+template <class Call>
+std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
+    Call call, std::optional<BlockingRequest> request, const bool* is_interrupted,
+    std::optional<Change> change) {
+  const auto is_called_off = [=] { return is_interrupted != nullptr && *is_interrupted; };
+  const auto must_leave = [&] {
+    return is_called_off() || (request && revokes_.contains(request->inode));
+  };
+  const auto leaving = [&] {
+    if (is_called_off()) return fail(Errc::interrupted);
+    return fail(request->access == Access::normal ? Errc::again : Errc::lost);
+  };
+  const auto must_wait = [&] {
+    if (file_system_ == nullptr) return !refusal_;
+    return paused_ && (!request || request->access == Access::normal);
+  };
+  for (;;) {
+    while (must_wait() && !ended_) {
+      if (must_leave()) co_return leaving();
+      co_await changed_.next();
+    }
+    if (is_called_off()) co_return leaving();
+    if (ended_) co_return fail(Errc::shut_down);
+    if (refusal_) co_return fail(*refusal_);
+    std::optional<fs::Author> author;
+    if (change && callers_ != nullptr) {
+      CO_TRY(author, begin_change(*change));
+    }
+    FileSystem* const before = file_system_;
+    ++running_;
+    auto result = co_await call(*before);
+    if (result && author) before->note_author(*author, change->kind, change->inode);
+    --running_;
+    if (running_ == 0) changed_.notify_all();
+    if (result || result.error().code != Errc::lost) co_return result;
+    while (file_system_ == before && !ended_) {
+      if (must_leave()) co_return leaving();
+      co_await changed_.next();
+    }
+  }
+}
+
+// If the call would fail for its own file anyway, one error serves for the file and for the author.
+Result<fs::Author> ReconnectingProxy::begin_change(const Change& change) {
+  Result<fs::Author> author = callers_->begin_change(change.request, change.kind);
+  if (!author && author.error().code == Errc::io)
+    TRY_STATUS(file_system_->check_lost(change.inode));
+  return author;
+}
+
+std::vector<fs::Author> ReconnectingProxy::mappers_of(InodeNumber inode) const {
+  return callers_ != nullptr ? callers_->mappers_of(inode) : std::vector<fs::Author>();
+}
+
+template <class R>
+Task<R> ReconnectingProxy::after_late_writes(std::optional<InodeNumber> inode, Task<R> call) {
+  if (!mapped_writes_.any_late()) return call;
+  return one_after_the_other(mapped_writes_.wait_for_late(inode), std::move(call));
+}
+
+Task<Result<ReconnectingProxy::LookupReply>> ReconnectingProxy::lookup(InodeNumber parent,
+                                                                       std::string name) {
+  return run([=](FileSystem& f) { return f.lookup(parent, name); });
+}
+void ReconnectingProxy::forget(InodeNumber inode) {
+  if (file_system_ != nullptr) file_system_->forget(inode);
+}
+bool ReconnectingProxy::has_lock(InodeNumber inode) const {
+  return file_system_ != nullptr && file_system_->has_lock(inode);
+}
+void ReconnectingProxy::postpone_revoke(InodeNumber inode, Duration time) {
+  if (file_system_ != nullptr) file_system_->postpone_revoke(inode, time);
+}
+Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr(InodeNumber inode) {
+  return run([=](FileSystem& f) { return f.getattr(inode); });
+}
+Task<Result<Covered<std::vector<InodeNumber>>>> ReconnectingProxy::find_names(
+    InodeNumber directory, std::vector<std::string> names) {
+  return run([=](FileSystem& f) { return f.find_names(directory, names); });
+}
+Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_under_revoke(InodeNumber inode) {
+  return run([=](FileSystem& f) { return f.getattr_under_revoke(inode); },
+             BlockingRequest{inode, Access::under_revoke});
+}
+Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_unless_revoked(InodeNumber inode,
+                                                                            lock::Mode mode) {
+  return run([=](FileSystem& f) { return f.getattr_unless_revoked(inode, mode); });
+}
+Task<Result<Covered<Attributes>>> ReconnectingProxy::setattr(InodeNumber inode, fs::Changes changes,
+                                                             Caller caller, Access access) {
+  if (!changes.size) {
+    return after_late_writes(
+        inode, run_change({ChangeKind::attributes, caller.request}, [=](FileSystem& f) {
+          return f.setattr(inode, changes, caller, access);
+        }));
+  }
+  return run_change(
+      {ChangeKind::truncation, caller.request, inode},
+      [=, this](FileSystem& f) {
+        return mapped_writes_.truncate(&f, inode, changes, caller, access);
+      },
+      BlockingRequest{inode, access});
+}
+Task<Result<std::string>> ReconnectingProxy::readlink(InodeNumber inode) {
+  return run([=](FileSystem& f) { return f.readlink(inode); });
+}
+Task<Result<Covered<Attributes>>> ReconnectingProxy::mknod(InodeNumber parent, std::string name,
+                                                           std::uint32_t mode, std::uint32_t rdev,
+                                                           Caller caller) {
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.mknod(parent, name, mode, rdev, caller); });
+}
+Task<Result<Covered<Attributes>>> ReconnectingProxy::mkdir(InodeNumber parent, std::string name,
+                                                           std::uint32_t mode, Caller caller) {
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.mkdir(parent, name, mode, caller); });
+}
+Task<Result<Covered<Attributes>>> ReconnectingProxy::symlink(InodeNumber parent, std::string name,
+                                                             std::string target, Caller caller) {
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
+}
+Task<Result<Covered<Attributes>>> ReconnectingProxy::link(InodeNumber inode, InodeNumber parent,
+                                                          std::string name, Caller caller) {
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.link(inode, parent, name, caller); });
+}
+Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::Caller caller) {
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.unlink(parent, name, caller); });
+}
+Task<Status> ReconnectingProxy::rmdir(InodeNumber parent, std::string name, fs::Caller caller) {
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.rmdir(parent, name, caller); });
+}
+Task<Status> ReconnectingProxy::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
+                                       std::string new_name, std::uint32_t flags,
+                                       fs::Caller caller) {
+  return run_change({ChangeKind::names, caller.request}, [=](FileSystem& f) {
+    return f.rename(parent, name, new_parent, new_name, flags, caller);
+  });
+}
+Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
+    InodeNumber parent, std::string name, std::uint32_t mode, std::uint32_t flags, Caller caller) {
+  return run_change({ChangeKind::names, caller.request},
+                    [=](FileSystem& f) { return f.create(parent, name, mode, flags, caller); });
+}
+Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint32_t flags) {
+  return run([=](FileSystem& f) { return f.open(inode, flags); });
+}
+// A file can be closed without a lease, so that nobody has to wait for one to unmount.
+Task<Status> ReconnectingProxy::release(fs::HandleId handle) {
+  // Late writes come first: without the handle, their file's inode number could be reused.
+  if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
+  if (file_system_ == nullptr && !ended_) {
+    released_.insert(handle);
+    co_return Status();
+  }
+  co_return co_await run([=](FileSystem& f) { return f.release(handle); });
+}
+Task<Result<Bytes>> ReconnectingProxy::read(InodeNumber inode, std::uint64_t offset,
+                                            std::uint32_t size, Access access) {
+  return after_late_writes(inode,
+                           run([=](FileSystem& f) { return f.read(inode, offset, size, access); },
+                               BlockingRequest{inode, access}));
+}
+Task<Result<Bytes>> ReconnectingProxy::read_direct(InodeNumber inode, std::uint64_t offset,
+                                                   std::uint32_t size) {
+  return after_late_writes(inode,
+                           run([=](FileSystem& f) { return f.read_direct(inode, offset, size); }));
+}
+std::vector<InodeNumber> ReconnectingProxy::take_refused() {
+  const std::set<InodeNumber> refused = std::exchange(refused_, {});
+  return {refused.begin(), refused.end()};
+}
+
+Result<fs::WriteReply> ReconnectingProxy::refuse(InodeNumber inode) {
+  rarely<"mount: a mapped page of a lost lease is refused">();
+  lost_paths_.report(inode, "what was stored into its mapping could not be written");
+  if (file_system_ != nullptr) {
+    file_system_->note_lost(inode);
+  } else {
+    refused_.insert(inode);
+  }
+  on_loss_(mappers_of(inode));
+  return fail(Errc::io, absl::StrCat("inode ", raw(inode),
+                                     ": a page that was changed under a lease that is lost"));
+}
+
+// Never retried under the next lease: the page may be older than what other mounts wrote since.
+Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
+                                                             std::uint64_t offset, SharedBytes data,
+                                                             Access access) {
+  if (ended_) co_return fail(Errc::shut_down);
+  if (refusing_mapped_ || file_system_ == nullptr) co_return refuse(inode);
+  FileSystem* const file_system = file_system_;
+  ++running_;
+  auto written = co_await mapped_writes_.write(file_system, inode, offset, std::move(data), access);
+  if (--running_ == 0) changed_.notify_all();
+  if (written) {
+    for (const fs::Author& author : mappers_of(inode)) {
+      file_system->note_author(author, ChangeKind::write, inode);
+    }
+  } else if (written.error().code == Errc::lost) {
+    co_return refuse(inode);
+  } else if (written.error().code != Errc::again) {
+    on_loss_(mappers_of(inode));
+  }
+  co_return written;
+}
+Task<Result<fs::WriteReply>> ReconnectingProxy::write(InodeNumber inode, std::uint64_t offset,
+                                                      SharedBytes data, bool append,
+                                                      const fs::Unprivileged* by, bool durable,
+                                                      Access access, std::uint64_t request) {
+  const ChangeKind kind = durable ? ChangeKind::durable_write : ChangeKind::write;
+  return after_late_writes(inode, run_change(
+                                      {kind, request, inode},
+                                      [=](FileSystem& f) {
+                                        return f.write(inode, offset, data, append, by, durable,
+                                                       access, request);
+                                      },
+                                      BlockingRequest{inode, access}));
+}
+Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offset,
+                                          std::uint64_t length, std::uint32_t mode,
+                                          const fs::Unprivileged* by, Access access,
+                                          std::uint64_t request) {
+  return after_late_writes(inode, run_change(
+                                      {ChangeKind::allocation, request, inode},
+                                      [=](FileSystem& f) {
+                                        return f.fallocate(inode, offset, length, mode, by, access,
+                                                           request);
+                                      },
+                                      BlockingRequest{inode, access}));
+}
+Task<Result<std::uint64_t>> ReconnectingProxy::seek(InodeNumber inode, std::uint64_t offset,
+                                                    bool hole, Access access) {
+  return after_late_writes(inode,
+                           run([=](FileSystem& f) { return f.seek(inode, offset, hole, access); },
+                               BlockingRequest{inode, access}));
+}
+Task<Status> ReconnectingProxy::fsync(InodeNumber inode, bool data_only) {
+  return after_late_writes(inode, run([=](FileSystem& f) { return f.fsync(inode, data_only); }));
+}
+Task<Status> ReconnectingProxy::protect_held() {
+  return run([](FileSystem& f) { return f.protect_held(); });
+}
+Task<Status> ReconnectingProxy::commit_everything() {
+  return after_late_writes({}, run([](FileSystem& f) { return f.commit_everything(); }));
+}
+// Calls that were running when the pause began can end during the first commit.
+Task<Status> ReconnectingProxy::pause_and_commit() {
+  FileSystem* const file_system = file_system_;
+  if (file_system == nullptr) co_return fail(Errc::lost);
+  paused_ = true;
+  ++running_;
+  Status status = co_await file_system->commit_everything();
+  if (status) status = co_await file_system->commit_everything();
+  --running_;
+  paused_ = false;
+  changed_.notify_all();
+  co_return status;
+}
+Task<Result<std::optional<fs::FoundName>>> ReconnectingProxy::find_entry(InodeNumber directory,
+                                                                         std::string name) {
+  return run([=](FileSystem& f) { return f.find_entry(directory, name); });
+}
+Task<Status> ReconnectingProxy::sync_everything() {
+  if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
+  if (ended_) co_return fail(Errc::shut_down);
+  if (FileSystem* const file_system = file_system_) {
+    ++running_;
+    const std::uint64_t before = file_system->losses_synced();
+    const Status synced = co_await file_system->sync_everything();
+    losses_synced_ += file_system->losses_synced() - before;
+    if (--running_ == 0) changed_.notify_all();
+    if (synced || (file_system_ == file_system && synced.error().code != Errc::lost)) {
+      co_return synced;
+    }
+    co_return fail(Errc::io, "the lease was lost during a sync");
+  }
+  if (refusal_) co_return fail(*refusal_);
+  const bool has_lost =
+      previous_ != nullptr ? has_lost_changes(*previous_) : previous_lost_changes_;
+  if (has_lost || !refused_.empty()) co_return fail(Errc::io, "changes were lost with the lease");
+  co_return Status();
+}
+Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> ReconnectingProxy::readdir(
+    InodeNumber inode, std::uint64_t cookie, std::size_t max, bool plus) {
+  return run([=](FileSystem& f) { return f.readdir(inode, cookie, max, plus); });
+}
+Task<Result<fs::FileSystemStatistics>> ReconnectingProxy::statfs() {
+  return run([](FileSystem& f) { return f.statfs(); });
+}
+Task<Result<std::optional<fs::Quota>>> ReconnectingProxy::quota_of(InodeNumber inode) {
+  return run([=](FileSystem& f) { return f.quota_of(inode); });
+}
+Task<Result<fs::Quota>> ReconnectingProxy::set_quota(InodeNumber directory,
+                                                     fs::QuotaLimits limits) {
+  return run([=](FileSystem& f) { return f.set_quota(directory, limits); });
+}
+Task<Status> ReconnectingProxy::upgrade_files() {
+  return run([](FileSystem& f) { return f.upgrade_files(); });
+}
+Task<Status> ReconnectingProxy::remove_quota(InodeNumber directory) {
+  return run([=](FileSystem& f) { return f.remove_quota(directory); });
+}
+Task<Result<std::optional<fs::Quota>>> ReconnectingProxy::find_quota(InodeNumber inode) {
+  return run([=](FileSystem& f) { return f.find_quota(inode); });
+}
+Task<Result<std::vector<fs::Quota>>> ReconnectingProxy::list_quotas() {
+  return run([](FileSystem& f) { return f.list_quotas(); });
+}
+Task<Result<Covered<std::optional<Bytes>>>> ReconnectingProxy::getxattr(InodeNumber inode,
+                                                                        std::string name) {
+  return run([=](FileSystem& f) { return f.getxattr(inode, name); });
+}
+Task<Result<std::optional<Bytes>>> ReconnectingProxy::getxattr_unless_revoked(InodeNumber inode,
+                                                                              std::string name,
+                                                                              Access access) {
+  return run([=](FileSystem& f) { return f.getxattr_unless_revoked(inode, name, access); },
+             BlockingRequest{inode, access});
+}
+Task<Result<std::vector<std::string>>> ReconnectingProxy::listxattr(InodeNumber inode) {
+  return run([=](FileSystem& f) { return f.listxattr(inode); });
+}
+Task<Status> ReconnectingProxy::setxattr(InodeNumber inode, std::string name, Bytes value,
+                                         std::uint32_t flags, bool kill_sgid, fs::Caller caller) {
+  return run_change({ChangeKind::attributes, caller.request}, [=](FileSystem& f) {
+    return f.setxattr(inode, name, value, flags, kill_sgid, caller);
+  });
+}
+Task<Status> ReconnectingProxy::removexattr(InodeNumber inode, std::string name,
+                                            fs::Caller caller) {
+  return run_change({ChangeKind::attributes, caller.request},
+                    [=](FileSystem& f) { return f.removexattr(inode, name, caller); });
+}
+Task<Status> ReconnectingProxy::set_file_lock(clerk::FileLock lock, bool wait,
+                                              std::uint64_t request) {
+  const bool& is_interrupted = lock_calls_[request];
+  if (are_file_locks_paused()) (void)co_await file_lock_gate_.lock();
+  Task<Status> call =
+      run([=](FileSystem& f) { return f.set_file_lock(lock, wait, request); }, {}, &is_interrupted);
+  Status done = co_await call;
+  lock_calls_.erase(request);
+  co_return done;
+}
+// The cancellation arrives only once, and the call may be between two leases, so it is remembered.
+void ReconnectingProxy::cancel_file_lock(std::uint64_t request) {
+  const auto call = lock_calls_.find(request);
+  if (call == lock_calls_.end()) return;
+  call->second = true;
+  changed_.notify_all();
+  if (file_system_ != nullptr) file_system_->cancel_file_lock(request);
+}
+Task<Result<clerk::FileLock>> ReconnectingProxy::test_file_lock(clerk::FileLock lock) {
+  if (are_file_locks_paused()) (void)co_await file_lock_gate_.lock();
+  co_return co_await run([=](FileSystem& f) { return f.test_file_lock(lock); });
+}
+Task<Status> ReconnectingProxy::drop_file_locks(InodeNumber inode, bool is_flock,
+                                                std::uint64_t owner) {
+  if (are_file_locks_paused()) (void)co_await file_lock_gate_.lock();
+  if (file_system_ == nullptr && refusal_) co_return Status();  // They went with the lease.
+  co_return co_await run([=](FileSystem& f) { return f.drop_file_locks(inode, is_flock, owner); });
+}
+
+}  // namespace plumeria::mount

@@ -1,0 +1,204 @@
+// The operations of a mount, across its leases. Calls go to the file system of the current lease,
+// wait while the mount joins again, and are retried if the lease was lost before they changed
+// anything.
+//
+// Invariant  At most one file system serves. The next one begins only after the previous one has
+//            been withdrawn and all calls in it have returned.
+// Ownership  Borrows the kernel cache, which outlives it, and each file system until it has been
+//            withdrawn and drained() has returned.
+// Threads    The executor's.
+// Errors     Those of the file system; that of refuse_all(); that of Callers::begin_change();
+//            Errc::shut_down after end().
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+#include "file_system/fs/file_system.h"
+#include "file_system/fs/operations.h"
+#include "node/mount/callers.h"
+#include "node/mount/kernel_cache.h"
+#include "node/mount/lost_paths.h"
+#include "node/mount/mapped_writes.h"
+#include "runtime/base/coro/async.h"
+
+namespace plumeria::mount {
+
+class ReconnectingProxy : public fs::Operations {
+ public:
+  // `kernel`, `lost_paths` and `callers` outlive it; the last may be null. `on_loss` is called when
+  // a page of a mapping is lost.
+  ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
+                    Callers* callers, fs::OnAuthorsLoss on_loss);
+  ~ReconnectingProxy() override;
+
+  // Sets the file system that serves from now on. Null withdraws the present one, and calls wait.
+  // Requires, unless null: none serves, and the previous one is drained.
+  void serve_from(fs::FileSystem* file_system);
+  // Until the next file system serves, calls fail with `error` instead of waiting or running.
+  void refuse_all(Error error);
+  // From now on calls fail with Errc::shut_down.
+  void end();
+  // Waits until no call is in the file system that served last.
+  Task<void> drained();
+
+  // Notes whether a revoke of this inode's lock is waiting for the kernel, and therefore for the
+  // kernel's requests on the inode.
+  void revoke_waits(fs::InodeNumber inode, bool waits);
+
+  // A page that a mapping has dirtied belongs to the lease under which it was dirtied. When a lease
+  // is lost, refuse_mapped() makes write_mapped() fail with Errc::io and mark the file as having
+  // lost changes. accept_mapped() ends that, once the kernel has invalidated every page of that
+  // lease.
+  void refuse_mapped() { refusing_mapped_ = true; }
+  void accept_mapped() { refusing_mapped_ = false; }
+  MappedWrites& mapped_writes() { return mapped_writes_; }
+  // The files whose mapped writes were refused while nothing served, since the last call.
+  std::vector<fs::InodeNumber> take_refused();
+  // The handles that were released while nothing served.
+  std::set<fs::HandleId> take_released() { return std::exchange(released_, {}); }
+
+  // Makes everything durable while new calls wait, so that a busy mount can give its lease up
+  // without a loss. The calls go on in a later turn of the executor.
+  Task<Status> pause_and_commit();
+  // Calls for file locks wait while the guard lasts, and then go on in their order.
+  Task<Mutex::Guard> pause_file_locks() { return file_lock_gate_.lock(); }
+  bool are_file_locks_paused() const { return file_lock_gate_.is_locked(); }
+
+  // These are as fs::FileSystem's.
+  Task<Status> protect_held();
+  Task<Status> commit_everything();
+  Task<Result<fs::Quota>> set_quota(fs::InodeNumber directory, fs::QuotaLimits limits);
+  Task<Status> remove_quota(fs::InodeNumber directory);
+  Task<Result<std::optional<fs::Quota>>> find_quota(fs::InodeNumber inode);
+  Task<Result<std::vector<fs::Quota>>> list_quotas();
+  Task<Status> upgrade_files();
+  Task<Result<std::optional<fs::FoundName>>> find_entry(fs::InodeNumber directory,
+                                                        std::string name);
+
+  Task<Result<LookupReply>> lookup(fs::InodeNumber parent, std::string name) override;
+  void forget(fs::InodeNumber inode) override;
+  void postpone_revoke(fs::InodeNumber inode, Duration time) override;
+  bool has_lock(fs::InodeNumber inode) const override;
+  Task<Result<fs::Covered<fs::Attributes>>> getattr(fs::InodeNumber inode) override;
+  Task<Result<fs::Covered<std::vector<fs::InodeNumber>>>> find_names(
+      fs::InodeNumber directory, std::vector<std::string> names) override;
+  Task<Result<fs::Covered<fs::Attributes>>> getattr_under_revoke(fs::InodeNumber inode) override;
+  Task<Result<fs::Covered<fs::Attributes>>> getattr_unless_revoked(fs::InodeNumber inode,
+                                                                   lock::Mode mode) override;
+  Task<Result<fs::Covered<fs::Attributes>>> setattr(fs::InodeNumber inode, fs::Changes changes,
+                                                    fs::Caller caller, fs::Access access) override;
+  Task<Result<std::string>> readlink(fs::InodeNumber inode) override;
+  Task<Result<fs::Covered<fs::Attributes>>> mknod(fs::InodeNumber parent, std::string name,
+                                                  std::uint32_t mode, std::uint32_t rdev,
+                                                  fs::Caller caller) override;
+  Task<Result<fs::Covered<fs::Attributes>>> mkdir(fs::InodeNumber parent, std::string name,
+                                                  std::uint32_t mode, fs::Caller caller) override;
+  Task<Result<fs::Covered<fs::Attributes>>> symlink(fs::InodeNumber parent, std::string name,
+                                                    std::string target, fs::Caller caller) override;
+  Task<Result<fs::Covered<fs::Attributes>>> link(fs::InodeNumber inode, fs::InodeNumber parent,
+                                                 std::string name, fs::Caller caller) override;
+  Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
+  Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
+  Task<Status> rename(fs::InodeNumber parent, std::string name, fs::InodeNumber new_parent,
+                      std::string new_name, std::uint32_t flags, fs::Caller caller) override;
+  Task<Result<CreateReply>> create(fs::InodeNumber parent, std::string name, std::uint32_t mode,
+                                   std::uint32_t flags, fs::Caller caller) override;
+  Task<Result<fs::HandleId>> open(fs::InodeNumber inode, std::uint32_t flags) override;
+  Task<Status> release(fs::HandleId handle) override;
+  Task<Result<Bytes>> read(fs::InodeNumber inode, std::uint64_t offset, std::uint32_t size,
+                           fs::Access access) override;
+  Task<Result<Bytes>> read_direct(fs::InodeNumber inode, std::uint64_t offset,
+                                  std::uint32_t size) override;
+  Task<Result<fs::WriteReply>> write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes data,
+                                     bool append, const fs::Unprivileged* by, bool durable,
+                                     fs::Access access, std::uint64_t request) override;
+  Task<Result<fs::WriteReply>> write_mapped(fs::InodeNumber inode, std::uint64_t offset,
+                                            SharedBytes data, fs::Access access) override;
+  Task<Status> fallocate(fs::InodeNumber inode, std::uint64_t offset, std::uint64_t length,
+                         std::uint32_t mode, const fs::Unprivileged* by, fs::Access access,
+                         std::uint64_t request) override;
+  Task<Result<std::uint64_t>> seek(fs::InodeNumber inode, std::uint64_t offset, bool hole,
+                                   fs::Access access) override;
+  Task<Status> fsync(fs::InodeNumber inode, bool data_only) override;
+  // Never waits for the next lease. What was not durable under the last one is lost, and that is
+  // reported as Errc::io.
+  Task<Status> sync_everything() override;
+  std::uint64_t losses_synced() const override { return losses_synced_; }
+  Task<Result<fs::Covered<std::vector<fs::DirectoryEntry>>>> readdir(fs::InodeNumber inode,
+                                                                     std::uint64_t cookie,
+                                                                     std::size_t max,
+                                                                     bool plus) override;
+  Task<Result<fs::FileSystemStatistics>> statfs() override;
+  Task<Result<std::optional<fs::Quota>>> quota_of(fs::InodeNumber inode) override;
+  Task<Result<fs::Covered<std::optional<Bytes>>>> getxattr(fs::InodeNumber inode,
+                                                           std::string name) override;
+  Task<Result<std::optional<Bytes>>> getxattr_unless_revoked(fs::InodeNumber inode,
+                                                             std::string name,
+                                                             fs::Access access) override;
+  Task<Result<std::vector<std::string>>> listxattr(fs::InodeNumber inode) override;
+  Task<Status> setxattr(fs::InodeNumber inode, std::string name, Bytes value, std::uint32_t flags,
+                        bool kill_sgid, fs::Caller caller) override;
+  Task<Status> removexattr(fs::InodeNumber inode, std::string name, fs::Caller caller) override;
+  Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) override;
+  void cancel_file_lock(std::uint64_t request) override;
+  Task<Result<clerk::FileLock>> test_file_lock(clerk::FileLock lock) override;
+  Task<Status> drop_file_locks(fs::InodeNumber inode, bool is_flock, std::uint64_t owner) override;
+
+ private:
+  // Describes a request that the kernel may wait for before it invalidates the inode.
+  struct BlockingRequest {
+    fs::InodeNumber inode{};
+    fs::Access access = fs::Access::normal;
+  };
+  // Describes a call that changes something, whose author has to be checked and noted.
+  struct Change {
+    fs::ChangeKind kind{};
+    std::uint64_t request = 0;
+    fs::InodeNumber inode{};  // only for a change of data
+  };
+  template <class Call>
+  std::invoke_result_t<Call, fs::FileSystem&> run(Call call,
+                                                  std::optional<BlockingRequest> request = {},
+                                                  const bool* is_interrupted = nullptr,
+                                                  std::optional<Change> change = {});
+  template <class Call>
+  auto run_change(Change change, Call call, std::optional<BlockingRequest> request = {}) {
+    return run(std::move(call), request, nullptr, change);
+  }
+  Result<fs::Author> begin_change(const Change& change);
+  std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const;
+  // Runs `call` after the late writes (mount/mapped_writes.h) of this file, or of all files.
+  template <class R>
+  Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);
+  Result<fs::WriteReply> refuse(fs::InodeNumber inode);
+
+  KernelCache& kernel_;
+  LostPaths& lost_paths_;
+  Callers* const callers_;
+  const fs::OnAuthorsLoss on_loss_;
+  fs::FileSystem* file_system_ = nullptr;
+  // While nothing serves: the file system that served last, until drained(). From then on only the
+  // fact whether it lost changes is kept.
+  fs::FileSystem* previous_ = nullptr;
+  bool previous_lost_changes_ = false;
+  std::uint64_t running_ = 0;
+  std::uint64_t losses_synced_ = 0;
+  bool paused_ = false;  // by pause_and_commit()
+  bool ended_ = false;
+  std::optional<Error> refusal_;  // see refuse_all()
+  std::set<fs::HandleId> released_;
+  std::set<fs::InodeNumber> revokes_;         // see revoke_waits()
+  std::map<std::uint64_t, bool> lock_calls_;  // under way, by request: whether it was cancelled
+  bool refusing_mapped_ = false;
+  std::set<fs::InodeNumber> refused_;
+  Event changed_;
+  Mutex file_lock_gate_;
+  MappedWrites mapped_writes_;
+};
+
+}  // namespace plumeria::mount

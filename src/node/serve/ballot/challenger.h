@@ -1,0 +1,46 @@
+// A candidate's part in the ballot against a coordinator that still beats (docs/design/election.md,
+// "The ballot"). One object serves for one term of that coordinator.
+//
+// Ownership  Borrows all constructor arguments.
+// Threads    The executor's.
+// Errors     None. A challenger that cannot use the ballot does not win.
+#pragma once
+
+#include "node/serve/ballot/electorate.h"
+#include "node/serve/candidate.h"
+#include "schema/lock/view.h"
+#include "virtual_disk/disk/prober.h"
+
+namespace plumeria::serve {
+
+class Challenger {
+ public:
+  Challenger(World world, disk::VirtualDisk& disk, disk::Prober& prober, Electorate& electorate,
+             const CandidateOptions& options, lock::LeaseNumber term)
+      : world_(world),
+        disk_(disk),
+        prober_(prober),
+        electorate_(electorate),
+        options_(options),
+        term_(term) {}
+
+  lock::LeaseNumber term() const { return term_; }
+  // To be called after each reading of the view. It takes part in the ballot if it `has_cause`, or
+  // is invited. Returns whether it has won, and so is to claim the store.
+  Task<bool> step(const lock::View& view, bool has_cause);
+
+ private:
+  static constexpr TimePoint never = TimePoint::max();
+
+  bool is_better(const lock::View& view, std::uint32_t machines_to_win) const;
+
+  World world_;
+  disk::VirtualDisk& disk_;
+  disk::Prober& prober_;
+  Electorate& electorate_;
+  const CandidateOptions& options_;
+  const lock::LeaseNumber term_;
+  TimePoint stepped_at_{}, misses_disk_since_ = never, better_since_ = never;
+};
+
+}  // namespace plumeria::serve

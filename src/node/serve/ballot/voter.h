@@ -1,0 +1,68 @@
+// A clerk's part in the ballot (docs/design/election.md, "The ballot"). It connects to the
+// challengers that it hears of, and answers their polls and those of the coordinator.
+//
+// Ownership  Borrows the transport, and sets its handlers of net::Channel::election.
+// Threads    The executor's.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "runtime/base/coro/alarm.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/net/transport.h"
+#include "schema/lock/ballot.h"
+
+namespace plumeria::serve {
+
+class Voter {
+ public:
+  struct Handlers {
+    std::function<void(const lock::Poll&)> polled;  // by the coordinator
+    std::function<void()> challenger_has_won;
+  };
+
+  Voter(World world, net::Transport& transport, lock::Vote vote, Handlers handlers);
+  ~Voter();
+  Voter(const Voter&) = delete;
+  Voter& operator=(const Voter&) = delete;
+
+  // `coordinator` is a new peer of the transport, or none.
+  void follow(net::PeerId coordinator, Duration lease_duration);
+  // Stays connected to these challengers for a while.
+  void try_challengers(const std::vector<std::string>& addresses);
+  // Repeats the first vote on the coordinator's connection, if that has not been answered.
+  void remind() { introduce(coordinator_); }
+  // Returns when the coordinator does not need this machine any more, or after `timeout`.
+  Task<void> leave(Duration timeout);
+
+ private:
+  struct Link {
+    net::PeerId peer{};
+    TimePoint until{};
+  };
+
+  bool is_candidate(net::PeerId peer) const;
+  void introduce(net::PeerId to);
+  void receive(net::PeerId from, ByteView bytes);
+  void connection(net::PeerId peer, bool connected);
+  void set_needed(bool is_needed);
+  void drop_old_links();
+
+  World world_;
+  net::Transport& transport_;
+  lock::Vote vote_;
+  const Handlers handlers_;
+  Duration lease_duration_{};
+  net::PeerId coordinator_{};
+  std::map<std::string, Link> challengers_;
+  std::set<net::PeerId> unanswered_;  // connected, and has not polled yet
+  bool is_needed_ = false;            // lock::Poll::needs_machine
+  Event changed_{world_.executor};
+  Alarm alarm_{world_.executor, [this] { drop_old_links(); }};
+};
+
+}  // namespace plumeria::serve

@@ -1,0 +1,25 @@
+// With what a process reaches stores: its identities, its timeouts, and the user whom it tells that
+// it waits. A plain value, which the command line fills in. Its paths are absolute, because a
+// daemon works in /.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "programs/access/identity.h"
+#include "runtime/base/time.h"
+#include "virtual_disk/store/rados/rados_store.h"
+
+namespace plumeria::access {
+
+struct Context {
+  void set_timeout(Duration timeout) { server_timeout = ceph.timeout = timeout; }
+
+  MachineIdentity identity;
+  Duration server_timeout = 30s;
+  stores::CephOptions ceph;
+  std::string data_pool;  // for a store that is made on a pool; may be empty
+  Tell tell = [](std::string_view) {};
+};
+
+}  // namespace plumeria::access

@@ -1,0 +1,45 @@
+// A directory store that this process holds (access/open_store.h). The lock on the directory keeps
+// every other writer out. If its holder is exiting, open() waits up to 60 s for it, because
+// umount(8) and kill(1) return before a daemon has written everything back.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "programs/access/open_store.h"
+#include "programs/access/runtime.h"
+#include "programs/admin/status.h"
+#include "virtual_disk/store/directory/directory_store.h"
+
+namespace plumeria::access {
+
+class OpenDirectory final : public OpenStore {
+ public:
+  OpenDirectory(Runtime& runtime, std::string path, Purpose purpose, OpenOptions options = {})
+      : OpenStore(runtime, std::move(path), purpose), options_(std::move(options)) {}
+
+  Task<Status> close(bool has_failed) override;
+  stores::DirectoryStore& disk() override { return *disk_; }
+  bool is_shared() const override { return false; }
+  Status check_unused() override { return {}; }
+  bool is_tentative() const override { return is_new_; }
+  std::string half_damaged() const override { return disk_->half_damaged(); }
+
+  // Requires: it has a superblock().
+  admin::StoreReport report() const;
+
+ private:
+  Status attach() override;
+  Status attach_for_restore();
+  Status create();
+  Status open_when_free(const std::string& path);
+  Status check_view();
+  bool is_read_only() const { return purpose_ <= Purpose::read; }
+
+  const OpenOptions options_;
+  std::unique_ptr<stores::DirectoryStore> disk_;
+  bool is_new_ = false;
+};
+
+}  // namespace plumeria::access

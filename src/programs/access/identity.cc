@@ -1,0 +1,91 @@
+#include "programs/access/identity.h"
+
+#include <cstdlib>
+
+#include "programs/access/certificates.h"
+#include "runtime/os/file/host_path.h"
+#include "runtime/os/net/address.h"
+#include "runtime/os/process/this_process.h"
+
+namespace plumeria::access {
+namespace {
+
+constexpr const char* no_certificate = "none";  // in place of an absolute path
+
+}  // namespace
+
+Status MachineIdentity::load(const std::string& directory, const Tell& tell) {
+  const std::string absolute = os::absolute_path(directory);
+  if (absolute == directory_) return {};
+  TRY(tls_, os::TlsIdentity::load(directory));
+  directory_ = absolute;
+  os::pass_on_variable(tls_variable, absolute);
+  if (const std::string warning = key_warning(); !warning.empty()) tell("warning: " + warning);
+  return {};
+}
+
+Status MachineIdentity::load_named(const std::string& directory, const Tell& tell) {
+  is_named_ = true;
+  return load(directory, tell);
+}
+
+Status MachineIdentity::load_from_environment(const Tell& tell) {
+  const char* const directory = std::getenv(tls_variable);
+  if (tls_ != nullptr || directory == nullptr || *directory == '\0') return {};
+  return load(directory, tell);
+}
+
+std::optional<admin::CertificateReport> MachineIdentity::report() const {
+  if (tls_ == nullptr) return std::nullopt;
+  admin::CertificateReport own = report_certificate(tls_->facts());
+  own.directory = directory_;
+  return own;
+}
+
+std::optional<os::CertificateFacts> MachineIdentity::shown_at(const std::string& address) const {
+  if (tls_ == nullptr || is_socket_address(address)) return std::nullopt;
+  return tls_->facts();
+}
+
+std::unique_ptr<os::SocketNote> MachineIdentity::publish(const std::string& admin_address) const {
+  return std::make_unique<os::SocketNote>(socket_path_of(admin_address),
+                                          tls_ ? directory_ : no_certificate);
+}
+
+Status MachineIdentity::adopt_from_mount(const std::string& admin_address, const Tell& tell) {
+  // A stranger's note could name a directory whose authority is the stranger's.
+  if (is_named_ || !os::is_socket_directory_trusted()) return {};
+  const std::optional<std::string> directory = os::SocketNote::read(socket_path_of(admin_address));
+  if (!directory) return {};
+  if (*directory == no_certificate) {
+    *this = {};
+    os::withhold_variable(tls_variable);
+    return {};
+  }
+  const Status loaded = load(*directory, tell);
+  if (loaded) return {};
+  return fail(Errc::invalid, "the mount's certificate cannot be used (" + loaded.error().what +
+                                 "); name one with --tls");
+}
+
+std::string MachineIdentity::key_warning() const {
+  if (tls_ == nullptr) return {};
+  return os::exposed_key_warning(directory_ + "/node.key");
+}
+
+std::string MachineIdentity::expiry_warning() const {
+  if (tls_ == nullptr || !tls_->expires_within(30)) return {};
+  const std::string when = tls_->expires_within(0) ? "has expired" : "expires within 30 days";
+  return "this machine's certificate " + when + "; see `plumeria cert renew`";
+}
+
+Status MachineIdentity::check_may_serve(const std::string& address, bool is_reached_there) const {
+  TRY(const os::Place place, os::parse_address(address));
+  if (tls_ == nullptr || !place.unix_path.empty()) return {};
+  if (tls_->may_serve(is_reached_there ? place.host : "")) return {};
+  return fail(Errc::invalid,
+              "the certificate is not one of a server at " + address +
+                  "; make an administrator's with `plumeria cert issue AUTHORITY DIRECTORY HOST`");
+}
+
+}  // namespace plumeria::access

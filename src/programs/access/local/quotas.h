@@ -1,0 +1,38 @@
+// Sets and reads quotas by asking the daemon of a mount of this machine.
+//
+// A directory is given by a descriptor, for which O_PATH will do, so that its inode number cannot
+// go to another file meanwhile. `name` is only for messages.
+//
+// Threads  Any. All calls block, also while the store is away. They start no process.
+// Errors   Each message begins with the name. Errc::unavailable: the daemon has not answered in
+//          time. It may still carry a change out, and every call can be repeated.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "programs/access/context.h"
+#include "programs/admin/questions.h"
+#include "runtime/base/result.h"
+#include "runtime/base/time.h"
+#include "schema/stats/quota.h"
+
+namespace plumeria::access {
+
+// Counting a tree takes as long as the tree is large.
+constexpr Duration quota_timeout = 365 * 24h;
+
+// Returns when the tree is counted, and its limits are durable and hold on all mounts.
+// Errc::version: the store or the daemon must be upgraded. Errc::in_use: older ones are in the way.
+Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
+                               const Context& context, Duration timeout = quota_timeout);
+// Errc::no_data: the directory has no quota of its own.
+Status remove_quota(int directory, const std::string& name);
+
+// The quota that applies to a file or directory, or Errc::no_data. A caller who cannot reach the
+// daemon gets the figures of df(1), without id, inode and path.
+Result<stats::Quota> quota_of(int file, const std::string& name, Duration timeout = quota_timeout);
+// All quotas of the store that has this file, by path.
+Result<std::vector<stats::Quota>> list_quotas(int file, const std::string& name);
+
+}  // namespace plumeria::access

@@ -1,0 +1,75 @@
+#include "programs/access/open_store.h"
+
+#include <absl/strings/str_cat.h>
+
+#include "file_system/fsck/scan/superblocks.h"
+#include "virtual_disk/disk/restore_mark.h"
+
+namespace plumeria::access {
+namespace {
+
+struct Checks {
+  bool superblock = false, rights = false, restore_mark = false, unused = false;
+};
+
+// A mount and a server look at the restore mark themselves, whenever they join or start.
+Checks checks_for(Purpose purpose) {
+  switch (purpose) {
+    case Purpose::inspect:
+      return {.superblock = true};
+    case Purpose::read:
+      return {.superblock = true, .unused = true};
+    case Purpose::join:
+      return {.superblock = true, .rights = true};
+    case Purpose::coordinate:
+      return {.superblock = true, .rights = true, .restore_mark = true};
+    case Purpose::repair:
+      return {.rights = true, .restore_mark = true};
+    case Purpose::rewrite:
+      return {.rights = true};
+    case Purpose::create:  // These two need the rights before there is a disk.
+    case Purpose::receive:
+    case Purpose::read_snapshots:
+    case Purpose::amend:
+      break;
+  }
+  return {};
+}
+
+}  // namespace
+
+Status OpenStore::open() {
+  TRY_STATUS(attach());
+  const Checks checks = checks_for(purpose_);
+  if (checks.superblock) {
+    TRY(superblock_, read_superblock());
+  }
+  if (checks.rights) TRY_STATUS(check_rights());
+  if (checks.restore_mark) TRY_STATUS(check_not_half_restored());
+  return checks.unused ? check_unused() : Status();
+}
+
+Error OpenStore::named(Error error) const {
+  if (error.what.starts_with(name_)) return error;
+  error.what = name_ + (error.what.empty() ? "" : ": " + error.what);
+  return error;
+}
+
+Result<format::Superblock> OpenStore::read_superblock() {
+  Result<format::Superblock> found = runtime_.run(fsck::read_superblock(disk()));
+  if (!found) return fail(named(found.error()));
+  return found;
+}
+
+Status OpenStore::check_not_half_restored() {
+  TRY_STATUS(runtime_.run(disk::check_not_half_restored(disk())));
+  return {};
+}
+
+Error beyond_repair(const Error& error, const std::string& store) {
+  if (error.code != Errc::corrupt) return error;
+  const char* const advice = ": this cannot be repaired; restore the store from a backup";
+  return fail_because(error.code, absl::StrCat(store, ": ", error.message(), advice)).value();
+}
+
+}  // namespace plumeria::access

@@ -1,0 +1,95 @@
+// The disk of a store, opened by this process for one purpose. open() decides in one place which
+// checks a purpose needs. Each kind of store only supplies them.
+//
+// Ownership  Borrows the runtime, and is destroyed only when its executor runs no more.
+// Threads    The calls that return no Task run the executor, so they must not come from a task.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "programs/access/runtime.h"
+#include "programs/admin/status.h"
+#include "runtime/base/result.h"
+#include "schema/format/superblock.h"
+#include "schema/lock/store_history.h"
+#include "virtual_disk/disk/disk.h"
+#include "virtual_disk/store/directory/salvage.h"
+
+namespace plumeria::access {
+
+enum class Purpose {
+  // These write nothing.
+  read_snapshots,  // at any time, whatever has become of the present
+  inspect,         // the superblock and the view
+  read,            // the present, while nobody uses it
+  // These may write.
+  join,        // as a mount or a server
+  coordinate,  // as a permanent candidate
+  amend,       // snapshots, rights or existence, without replaying a log
+  create,      // an empty disk
+  repair,
+  rewrite,  // in whatever state it is
+  receive,  // `create` if there is no such store, and otherwise `rewrite`
+};
+
+struct OpenOptions {
+  // Both are as in stores::DirectoryStore::Options.
+  stores::Salvage salvage;
+  bool had_broken = false;
+};
+
+class OpenStore {
+ public:
+  OpenStore(Runtime& runtime, std::string name, Purpose purpose)
+      : runtime_(runtime), name_(std::move(name)), purpose_(purpose) {}
+  virtual ~OpenStore() = default;
+
+  // The other calls require that it has succeeded.
+  Status open();
+  // With `has_failed` a store is not marked as clean unless it was found so.
+  virtual Task<Status> close(bool /*has_failed*/) { return Task<Status>::ready(); }
+
+  virtual disk::VirtualDisk& disk() = 0;
+  // Requires: the purpose is `inspect`, `read`, `join` or `coordinate`.
+  const format::Superblock& superblock() const { return superblock_; }
+  const std::string& name() const { return name_; }
+  // Puts the name of the store before the message, unless it is there.
+  Error named(Error error) const;
+
+  // Whether other processes can open the store meanwhile.
+  virtual bool is_shared() const { return true; }
+  // Errc::in_use if somebody uses the store, or has done so since the first call. What was read of
+  // a shared store counts only if a call before and a call after it succeed.
+  virtual Status check_unused() = 0;
+  // Whether this object has made the store, and removes it again after a failure.
+  virtual bool is_tentative() const { return false; }
+  // See stores::DirectoryStore::half_damaged().
+  virtual std::string half_damaged() const { return {}; }
+  // The store position seen so far, if another process serves the disk; otherwise null.
+  virtual lock::SeenPosition* seen_position() { return nullptr; }
+  // Whether the server's address now belongs to another store, or to a program that cannot talk.
+  virtual bool is_replaced() { return false; }
+  // Adds its members to the status of a mount.
+  virtual void report_to(admin::StatusReport&) {}
+
+ protected:
+  // The steps of open(). After the first, disk() can be used.
+  virtual Status attach() = 0;
+  virtual Result<format::Superblock> read_superblock();
+  virtual Status check_rights() { return {}; }  // to fence leases
+  virtual Status check_not_half_restored();
+
+  Runtime& runtime_;
+  const std::string name_;
+  const Purpose purpose_;
+
+ private:
+  format::Superblock superblock_;
+};
+
+// Adds to an Errc::corrupt that has stopped a repair of `store` what is left to do.
+Error beyond_repair(const Error& error, const std::string& store);
+
+}  // namespace plumeria::access

@@ -1,0 +1,230 @@
+#include "programs/access/scrub.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "node/mount/snapshot.h"
+#include "programs/access/snapshot_series.h"
+#include "runtime/base/coro/alarm.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/os/file/host_directory.h"
+#include "runtime/os/process/this_process.h"
+#include "virtual_disk/disk/restore_mark.h"
+#include "virtual_disk/disk/snapshot_name.h"
+#include "virtual_disk/disk/space.h"
+
+namespace plumeria::access {
+namespace {
+
+constexpr Duration scrub_space_interval = 25ms;
+constexpr Duration prompt_refusal_max = 500ms;  // half of a lock server's deadline for a try
+
+// A lock of programs, or a lock on the directory if the store has no lock service. The acts of a
+// Store block, so another thread renews the lease.
+class ScrubLock {
+ public:
+  ~ScrubLock() {
+    if (pin_) runtime_.executor.stop();
+    runtime_.pool.wait_until_idle();
+    pin_.drop();
+    if (has_lease_) (void)runtime_.run(visit_->end());
+    if (link_) (void)runtime_.run(link_->stop());
+  }
+
+  Status take(Store& store) {
+    const Status taken = try_to_take(store);
+    if (taken || taken.error().code != Errc::again) return taken;
+    return fail_because(Errc::in_use, "another scrub of " + store.name() + " is running");
+  }
+
+ private:
+  Status try_to_take(Store& store) {
+    const Location::Kind kind = store.location().kind;
+    if (kind == Location::Kind::directory || kind == Location::Kind::mounted) {
+      TRY(directory_, os::try_lock_directory(store.name() + "/segments"));
+      return {};
+    }
+    TRY(link_, store.join(runtime_, {}));
+    visit_.emplace(runtime_.world(), link_->disk(), link_->transport(), link_->lock_server(),
+                   os::process_label("scrub"), /*has_log=*/false);
+    TRY_STATUS(runtime_.run(visit_->begin(store.context().server_timeout)));
+    has_lease_ = true;
+    TRY(pin_, acquire_unless_in_use(visit_->clerk()));
+    runtime_.pool.submit([this] { runtime_.executor.run(); }, {});
+    return {};
+  }
+
+  // A holder that lives refuses a try at once. For one that was killed the lock server does, after
+  // its deadline, until the holder's lease has run out.
+  Result<clerk::Pin> acquire_unless_in_use(clerk::Clerk& clerk) {
+    const TimePoint last = runtime_.executor.now() + 3 * clerk.join_result().lease_duration;
+    for (;;) {
+      const TimePoint asked = runtime_.executor.now();
+      const lock::LockName name = clerk.program_lock(lock::scrub_name());
+      Result<clerk::Pin> pin = runtime_.run(clerk.try_acquire(name, lock::Mode::exclusive));
+      if (pin || runtime_.executor.now() - asked < prompt_refusal_max || asked > last) return pin;
+    }
+  }
+
+  os::FileDescriptor directory_;
+  Runtime runtime_;
+  std::unique_ptr<Link> link_;
+  std::optional<mount::Visit> visit_;
+  bool has_lease_ = false;
+  clerk::Pin pin_;
+};
+
+// One check, which ends early at a signal, when space runs short, or when the store is silent. It
+// does not wait for the reads in flight then.
+class ScrubRun {
+ public:
+  explicit ScrubRun(Store& store) : store_(store) {}
+
+  Status open(Purpose purpose) {
+    TRY(open_, store_.open(runtime_, purpose));
+    // Either call also tells a client without rights why it is refused.
+    if (purpose == Purpose::read) {
+      TRY_STATUS(runtime_.run(disk::check_not_half_restored(open_->disk())));
+    } else {
+      TRY_STATUS(runtime_.run(open_->disk().usage()));
+    }
+    return {};
+  }
+
+  Status check_room_for_snapshot() {
+    TRY_STATUS(runtime_.run(available_above(0)));
+    return {};
+  }
+
+  Result<ScrubOutcome> check(const fsck::Options& options) {
+    const TimePoint begun = runtime_.executor.now();
+    runtime_.wind_up_at_signal([this] { end(fail_because(Errc::interrupted, "stopped")); });
+    Result<fsck::Report> report = runtime_.run(check_until_ended(options));
+    runtime_.signals.let_through();
+    TRY_STATUS(report);
+    admin::ScrubResult result{.finished = runtime_.executor.wall(),
+                              .duration = runtime_.executor.now() - begun,
+                              .files = report->files,
+                              .unreadable = report->unreadable.size(),
+                              .damaged = report->problem_count};
+    if (options.scrub->reads_data) result.bytes = report->data_bytes;
+    (void)runtime_.run(open_->close(/*has_failed=*/false));
+    return ScrubOutcome{*std::move(report), result};
+  }
+
+ private:
+  void end(Result<fsck::Report> report) {
+    if (!ended_.is_set()) ended_.set(std::move(report));
+  }
+
+  Task<Result<fsck::Report>> check_until_ended(fsck::Options options) {
+    if (options.snapshot != disk::SnapshotId::none) tasks_.spawn(watch_space());
+    tasks_.spawn(check_to_end(options));
+    Future<Result<fsck::Report>> ending = ended_.future();
+    Result<fsck::Report> report = co_await ending;
+    co_return report;
+  }
+
+  Task<void> check_to_end(fsck::Options options) {
+    Result<fsck::Report> report = co_await fsck::run(runtime_.world(), open_->disk(), options);
+    if (!report &&
+        (report.error().code == Errc::corrupt || report.error().code == Errc::not_a_store)) {
+      const std::string finding = report.error().message() + "; the rest was not checked";
+      report = fsck::Report{.problems = {finding}, .problem_count = 1};
+    }
+    if (options.snapshot != disk::SnapshotId::none) {
+      const auto all = co_await open_->disk().list_snapshots();
+      if (all && std::ranges::count(*all, options.snapshot, &disk::Snapshot::id) == 0) {
+        report = fail_because(Errc::stale, "the scrub's snapshot was deleted; run it again");
+      }
+    }
+    end(std::move(report));
+  }
+
+  // A snapshot takes its reserve from the writers at once, and then keeps what they overwrite.
+  Task<Result<std::uint64_t>> available_above(std::uint64_t least) {
+    CO_TRY(const disk::Usage usage, co_await open_->disk().usage());
+    const disk::Space space = disk::space_of(usage);
+    least = std::max(least, std::min(space.total / 10, 2 * disk::snapshot_reserve_max));
+    if (space.available >= least) co_return space.available;
+    co_return fail_because(
+        Errc::no_space,
+        absl::StrCat(store_.name(), " has only ", space.available >> 20,
+                     " MiB of space left, so the scrub gives way to the writers; make room, or "
+                     "scrub when less is written"));
+  }
+
+  Task<void> watch_space() {
+    std::optional<std::uint64_t> at_first;
+    while (!ended_.is_set()) {
+      silence_.set(runtime_.executor.now() + store_.context().server_timeout);
+      const Result<std::uint64_t> available = co_await available_above(at_first.value_or(0) / 2);
+      silence_.cancel();
+      if (!available) co_return end(fail(available.error()));
+      if (!at_first) at_first = *available;
+      co_await sleep_for(runtime_.world(), scrub_space_interval);
+    }
+  }
+
+  Store& store_;
+  Runtime runtime_;
+  std::unique_ptr<OpenStore> open_;
+  const Promise<Result<fsck::Report>> ended_{runtime_.executor};
+  Alarm silence_{runtime_.executor,
+                 [this] { end(fail(Errc::unavailable, store_.name() + " does not answer")); }};
+  TaskScope tasks_;
+};
+
+Status delete_scrub_snapshots(Store& store) {
+  std::vector<std::string> deleted;
+  return prune_series(store, *SnapshotSeries::of(disk::scrub_series), 0, deleted);
+}
+
+Result<ScrubOutcome> scrub_unused(Store& store, ScrubLock& lock, const fsck::Options& options) {
+  std::optional<ScrubRun> run(store);
+  TRY_STATUS(run->open(Purpose::read));
+  TRY_STATUS(lock.take(store));
+  TRY(ScrubOutcome outcome, run->check(options));
+  run.reset();  // It holds the directory.
+  outcome.snapshot_deleted = delete_scrub_snapshots(store);
+  return outcome;
+}
+
+Result<ScrubOutcome> scrub_in_use(Store& store, ScrubLock& lock, fsck::Options options) {
+  ScrubRun run(store);
+  TRY_STATUS(run.open(Purpose::read_snapshots));
+  TRY_STATUS(lock.take(store));
+  TRY_STATUS(delete_scrub_snapshots(store));
+  TRY_STATUS(run.check_room_for_snapshot());
+  TRY(const admin::NewSnapshot snapshot,
+      create_next(store, *SnapshotSeries::of(disk::scrub_series)));
+  options.snapshot = snapshot.id;
+  Result<ScrubOutcome> outcome = run.check(options);
+  const bool is_silent = !outcome && outcome.error().code == Errc::unavailable;
+  const Status deleted = is_silent ? fail(outcome.error()) : store.delete_snapshot(snapshot.name);
+  if (deleted || deleted.error().code == Errc::no_entry) return outcome;
+  const Error& why = outcome ? deleted.error() : outcome.error();
+  const auto left = fail_because(why.code, absl::StrCat(why.message(), "; snapshot ", snapshot.name,
+                                                        " stays until the next scrub"));
+  if (!outcome) return left;
+  outcome->snapshot_deleted = left;
+  return outcome;
+}
+
+}  // namespace
+
+Result<ScrubOutcome> scrub(Store& store, const fsck::Options& options) {
+  if (store.traits().is_read_only) {
+    return fail_because(Errc::not_permitted, "a scrub needs an administrator's certificate");
+  }
+  ScrubLock lock;
+  Result<ScrubOutcome> outcome = store.location().kind == Location::Kind::directory
+                                     ? scrub_unused(store, lock, options)
+                                     : scrub_in_use(store, lock, options);
+  if (outcome) outcome->recorded = store.record_scrub(outcome->result);
+  return outcome;
+}
+
+}  // namespace plumeria::access

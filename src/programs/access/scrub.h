@@ -1,0 +1,28 @@
+// Scrubs a store of any kind, and records the result in it (plumeria-scrub(1)).
+//
+// A store that may be in use is checked through a snapshot, which is deleted afterwards. A lock
+// keeps a second scrub out, so whoever has it may delete the snapshots of scrubs that were killed.
+// A directory that nobody uses is read as it is.
+//
+// Threads  Blocks, and takes the signals of the process.
+// Errors   Errc::in_use: another scrub runs. Errc::no_space: it has given way to the writers.
+//          Errc::interrupted: by a signal. After an error nothing is recorded.
+#pragma once
+
+#include "file_system/fsck/scan/check.h"
+#include "programs/access/store.h"
+#include "programs/admin/scrub_result.h"
+
+namespace plumeria::access {
+
+struct ScrubOutcome {
+  fsck::Report report;
+  admin::ScrubResult result;
+  // What follows the check. Its findings hold even if these have failed.
+  Status snapshot_deleted, recorded;
+};
+
+// Requires: options.scrub is set.
+Result<ScrubOutcome> scrub(Store& store, const fsck::Options& options);
+
+}  // namespace plumeria::access

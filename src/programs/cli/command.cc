@@ -1,0 +1,207 @@
+#include "programs/cli/command.h"
+
+#include <absl/strings/ascii.h>
+#include <absl/strings/numbers.h>
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_format.h>
+
+#include <cstdio>
+
+#include "programs/access/pool/ceph_access.h"
+#include "runtime/base/number.h"
+#include "runtime/os/http/http_server.h"
+
+namespace plumeria::cli {
+namespace {
+
+std::optional<double> seconds_of_unit(std::string_view unit) {
+  constexpr std::pair<std::string_view, double> units[] = {
+      {"ms", 0.001}, {"s", 1}, {"m", 60}, {"min", 60}, {"h", 3600}, {"d", 86400}};
+  for (const auto& [name, seconds] : units) {
+    if (name == unit) return seconds;
+  }
+  return std::nullopt;
+}
+
+// Parses a plain number of seconds, or the sum of numbers that each have a unit.
+std::optional<double> parse_seconds(const std::string& text) {
+  double sum = 0;
+  if (absl::SimpleAtod(text, &sum)) return sum;
+  constexpr const char* of_number = "0123456789.";
+  sum = 0;
+  for (std::size_t at = 0;;) {
+    const std::size_t unit_at = text.find_first_not_of(of_number, at);
+    if (unit_at == text.npos) return std::nullopt;
+    const std::size_t next = text.find_first_of(of_number, unit_at);
+    const std::optional<double> unit = seconds_of_unit(text.substr(unit_at, next - unit_at));
+    double number = 0;
+    if (!unit || !absl::SimpleAtod(text.substr(at, unit_at - at), &number)) return std::nullopt;
+    sum += number * *unit;
+    if (next == text.npos) return sum;
+    at = next;
+  }
+}
+
+std::string what_is_wrong(const Status& status) { return status ? "" : status.error().what; }
+
+}  // namespace
+
+Exit Invocation::show(const std::string& text, json::Visit describe) const {
+  return print(wants_json ? json::write(describe, json::Layout::indented) : text);
+}
+
+Exit print(std::string_view text) {
+  std::fwrite(text.data(), 1, text.size(), stdout);
+  return Exit::ok;
+}
+
+// ---- Options ----
+
+void add_json_flag(Command command, const char* help) {
+  command.flag("--json", command.invocation().wants_json, help);
+}
+
+void add_ceph_options(Command command) {
+  access::Context& context = command.invocation().context;
+  const auto add = [&](const std::string& name, const char* type, const char* help) {
+    const auto set = [name, &context](const std::string& text) {
+      access::set_ceph_option(name, text, context.ceph);
+    };
+    command.setting("--ceph-" + name, type, set, help).not_empty();
+  };
+  add("conf", "FILE",
+      "for rados://: Ceph's configuration (default: CEPH_CONF, or /etc/ceph/ceph.conf)");
+  add("user", "NAME", "for rados://: the Ceph user (default: as in CEPH_ARGS, or admin)");
+  add("keyring", "FILE",
+      "for rados://: the file with that user's key (default: as Ceph's configuration says)");
+  if (command.has_option("--timeout")) return;
+  const auto set = [&context](const std::string& text) { context.set_timeout(duration_of(text)); };
+  command
+      .setting("--timeout", "DURATION", set, "for rados://: how long to wait for the Ceph cluster")
+      .convert(seconds_between(0.1, 86400))
+      .shows_default("30");
+}
+
+void add_data_pool_option(Command command) {
+  command
+      .option("--data-pool", "POOL", command.invocation().context.data_pool,
+              "for a new store on rados://: a second pool for the data of large files, which may "
+              "be erasure-coded")
+      .not_empty();
+}
+
+void add_tls_option(Command command) {
+  access::Context& context = command.invocation().context;
+  // If the variable is set but unusable, the command fails rather than connect without TLS.
+  command.check_environment(access::tls_variable, [&context] {
+    return what_is_wrong(context.identity.load_from_environment(context.tell));
+  });
+  command
+      .setting("--tls", "DIRECTORY", {},
+               "directory with this machine's certificate (see plumeria cert)")
+      .check([&context](const std::string& directory) {
+        return what_is_wrong(context.identity.load_named(directory, context.tell));
+      });
+}
+
+void add_access_options(Command command) {
+  add_ceph_options(command);
+  add_tls_option(command);
+}
+
+void add_launch_options(Command command, daemon::LaunchOptions& options, bool raises_priority) {
+  options.raises_priority = raises_priority;
+  options.complain = complain;
+  options.exit_code_of = [](const Error& error) { return raw(exit_of(error)); };
+  const Option foreground =
+      command.flag("-f,--foreground", options.foreground,
+                   "stay in the foreground and print messages to the terminal");
+  command
+      .option("--log", "FILE", options.log,
+              "file that gets the daemon's messages, or \"syslog\" (not with --foreground); "
+              "without it plumeria.log in /var/log, or for a user in ~/.local/state")
+      .excludes(foreground);
+  command.option("--pid-file", "FILE", options.pid_file,
+                 "file that gets the number of the process");
+  command
+      .option("--nice", "N", options.nice,
+              raises_priority
+                  ? "priority, -20 (first) to 19; without it -10, or what nice(1) has set"
+                  : "priority, -20 (first) to 19")
+      .between(-20, 19);
+}
+
+void add_metrics_option(Command command, daemon::LaunchOptions& options) {
+  command
+      .option("--metrics", "ADDR:PORT", options.metrics,
+              "offer metrics to Prometheus at this address; see plumeria-metrics(7)")
+      .check(an_http_address);
+}
+
+void add_lock_options(Command command, std::string& store, std::string& table) {
+  table = "default";
+  command.option("--store", "STORE|HOST:PORT", store,
+                 "its directory, a mount of it, rados://POOL/NAME, or HOST:PORT of `plumeria "
+                 "serve` (default: the environment's PLUMERIA_STORE)");
+  command.option("--table", "TABLE", table, "the table (namespace) of the lock")
+      .not_empty()
+      .shows_default();
+}
+
+void add_any_store(Command command, const char* name, std::string& store) {
+  command.argument(name, store,
+                   "a store, any path in a mount of one, or HOST[:PORT] of `plumeria serve`");
+}
+
+// ---- Values ----
+
+Conversion seconds_between(double low, double high) {
+  return [low, high](std::string& text) -> std::string {
+    const std::optional<double> seconds = parse_seconds(text);
+    if (!seconds) {
+      return absl::StrCat("\"", text, "\" is not a duration (such as 30, 500ms, 3s, 5m, 2h or 1d)");
+    }
+    if (!(*seconds >= low && *seconds <= high)) {  // It may be NaN.
+      return absl::StrCat("\"", text, "\" is not between ", low, " and ",
+                          static_cast<std::uint64_t>(high), " seconds");
+    }
+    text = absl::StrFormat("%.3f", *seconds);
+    return {};
+  };
+}
+
+Conversion size_between(std::uint64_t low, std::uint64_t high, std::uint64_t multiple_of) {
+  return [=](std::string& text) -> std::string {
+    const std::size_t digits = text.find_first_not_of("0123456789");
+    const std::string unit = digits == text.npos ? "" : absl::AsciiStrToUpper(text.substr(digits));
+    const std::size_t power = unit.empty() ? 0 : std::string_view("KMGT").find(unit[0]) + 1;
+    std::uint64_t number = 0;
+    const bool known =
+        unit.empty() ||
+        (power > 0 && (unit.size() == 1 || unit.substr(1) == "B" || unit.substr(1) == "IB"));
+    if (!known || !absl::SimpleAtoi(text.substr(0, digits), &number) ||
+        number > (~std::uint64_t{0} >> 10 * power)) {
+      return absl::StrCat("\"", text, "\" is not a size (such as 4194304, 512K, 64M or 2G)");
+    }
+    number <<= 10 * power;
+    if (number < low || number > high || number % multiple_of != 0) {
+      return absl::StrCat("\"", text, "\" is not between ", low, " and ", high, " bytes",
+                          multiple_of > 1 ? absl::StrCat(", in multiples of ", multiple_of) : "");
+    }
+    text = absl::StrCat(number);
+    return {};
+  };
+}
+
+std::string an_address(const std::string& text) { return what_is_wrong(os::check_address(text)); }
+
+std::string an_http_address(const std::string& text) {
+  return what_is_wrong(os::check_http_address(text));
+}
+
+Status check_lock_name(const lock::ProgramName& name) {
+  if (lock::is_valid(name)) return {};
+  return fail(Errc::invalid, "a name has 1 to 4096 bytes, the name of a table 1 to 255");
+}
+
+}  // namespace plumeria::cli

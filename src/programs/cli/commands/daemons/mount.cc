@@ -1,0 +1,225 @@
+// plumeria mount TARGET DIR, and plumeria snapshot mount TARGET NAME DIR
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_join.h>
+#include <absl/strings/str_replace.h>
+
+#include <algorithm>
+
+#include "node/fuse/mounting/mount_flags.h"
+#include "node/mount/subdirectory.h"
+#include "programs/access/local/mounts.h"
+#include "programs/access/served/discovery.h"
+#include "programs/cli/command.h"
+#include "programs/cli/commands/commands.h"
+
+namespace plumeria::cli {
+namespace {
+
+constexpr std::uint64_t cache_size_max = 1ull << 50;
+
+// Options that are accepted and have no effect, as are those that begin with "x-".
+constexpr std::string_view ignored_options[] = {
+    // They are for mount(8) or systemd.
+    "defaults", "_netdev", "auto", "noauto", "nofail", "user", "nouser", "users", "nousers",
+    "owner", "noowner", "group", "nogroup", "comment", "uhelper",
+    // They are always in effect, or are mere optimizations elsewhere.
+    "lazytime", "nolazytime", "iversion", "noiversion", "nomand", "silent", "loud", "acl",
+    "user_xattr", "default_permissions",
+    // The kernel lists them for a mount, and mount(8) repeats them in a remount.
+    "user_id", "group_id", "max_read", "blksize", "seclabel",
+    // Earlier versions had it, so it may still be in /etc/fstab.
+    "name-cache"};
+
+struct MountArguments {
+  std::optional<Command> command;
+  bool is_fake = false;
+  std::string target;
+  std::vector<std::string> options;  // of -o
+  bool is_remount = false, no_transfer = false;
+  std::optional<Duration> timeout;
+  daemon::MountSettings settings{.point = {.wants_syncfs = true}};
+  daemon::LaunchOptions launch;
+};
+
+tl::unexpected<Error> wrong_option(const std::string& why) {
+  return fail(Errc::invalid, "-o: " + why);
+}
+
+// Returns false unless `option` is one of those that have no value.
+bool apply_switch(const std::string& option, MountArguments& arguments) {
+  daemon::MountSettings& settings = arguments.settings;
+  const std::tuple<const char*, bool*, bool> switches[] = {
+      {"remount", &arguments.is_remount, true},
+      {"dirsync", &settings.mount.syncs_names, true},
+      {"syncfs", &settings.point.wants_syncfs, true},
+      {"nosyncfs", &settings.point.wants_syncfs, false},
+      {"snapdir", &settings.has_snapshot_directory, true},
+      {"nosnapdir", &settings.has_snapshot_directory, false},
+      {"idmap", &settings.point.wants_idmap, true},
+      {"asyncdio", &settings.point.wants_async_dio, true},
+      {"plainroot", &settings.point.wants_plain_root, true},
+      {"allow_other", &settings.point.allows_others, true},
+      {"nonempty", &settings.over_files, true}};
+  for (const auto& [name, setting, value] : switches) {
+    if (option != name) continue;
+    *setting = value;
+    return true;
+  }
+  return fuse::apply_flag(option, settings.point.flags);
+}
+
+bool is_ignored(std::string_view name) {
+  return name.starts_with("x-") || name.starts_with("X-") ||
+         std::ranges::count(ignored_options, name) > 0;
+}
+
+// NAME=VALUE stands for --NAME VALUE, and NAME for --NAME.
+Status apply_long_option(const fuse::MountOption& option, Command command) {
+  const std::string name = "--" + absl::StrReplaceAll(option.name, {{"_", "-"}});
+  if (name == "--help" || !command.has_option(name.c_str())) {
+    return wrong_option(absl::StrCat("unknown mount option \"", option.name,
+                                     option.value ? "=" : "", option.value.value_or(""),
+                                     "\" (see plumeria-mount(1))"));
+  }
+  const std::string wrong = command.set_option(name, option.value);
+  return wrong.empty() ? Status() : wrong_option(wrong);
+}
+
+Status apply_option(const fuse::MountOption& option, MountArguments& arguments) {
+  const std::string &name = option.name, value = option.value.value_or("");
+  if (is_ignored(name) || (!option.value && apply_switch(name, arguments))) return {};
+  if (name == "snapshot") {
+    if (value.empty()) return wrong_option("snapshot= needs the name of a snapshot");
+    arguments.settings.snapshot = value;
+  } else if (name == "subdir") {
+    if (value.empty()) return wrong_option("subdir= needs the path of a directory in the store");
+    const Result<std::string> normal = mount::normal_subdirectory(value);
+    if (!normal) return wrong_option(normal.error().message());
+    arguments.settings.subdirectory = *normal;
+  } else if (name == "onloss") {
+    if (value != "report" && value != "fail") return wrong_option("onloss= needs report or fail");
+    arguments.settings.fails_after_loss = value == "fail";
+  } else if (fuse::is_selinux_option(name)) {
+    if (value.empty() || value.find('"') != value.npos) {
+      return wrong_option(name + "= needs a security context of SELinux");
+    }
+    fuse::add_selinux_option(name, value, arguments.settings.point.selinux_options);
+  } else {
+    return apply_long_option(option, *arguments.command);
+  }
+  return {};
+}
+
+Status apply_options(const std::string& list, MountArguments& arguments) {
+  for (const fuse::MountOption& option : fuse::split_options(list)) {
+    TRY_STATUS(apply_option(option, arguments));
+  }
+  return {};
+}
+
+Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
+  access::Context& context = invocation.context;
+  daemon::MountSettings& settings = arguments.settings;
+  const std::string options = absl::StrJoin(arguments.options, ",");
+  TRY_STATUS(apply_options("noatime," + options, arguments));  // No read changes an access time.
+  if (settings.point.directory.empty()) {
+    if (!settings.takes_over) return wrong_usage("DIR is required", "plumeria mount");
+    settings.point.directory = std::exchange(arguments.target, "");
+  }
+  if (arguments.is_fake) return Exit::ok;
+  if (arguments.is_remount) {
+    TRY_STATUS(access::remount_at(settings.point.directory, options, settings.snapshot));
+    return Exit::ok;
+  }
+  if (!settings.snapshot.empty()) {
+    // A snapshot may hold set-id programs that have since been replaced for security reasons.
+    fuse::apply_flags(absl::StrCat("nosuid,nodev,", options, ",ro"), settings.point.flags);
+  }
+  if (arguments.timeout) context.set_timeout(*arguments.timeout);
+  settings.mount.join_timeout = context.server_timeout;
+  settings.mount.transfers = !arguments.no_transfer;
+  // A word that is no directory and no host is mostly a mistake, so by default that shows soon.
+  const Duration label_timeout = arguments.timeout.value_or(access::discovery_timeout);
+  std::string target;
+  if (!arguments.target.empty()) {
+    TRY(target, access::resolve_label(arguments.target, label_timeout, context));
+  }
+  TRY(const int code, daemon::become_mount(target, context, settings, arguments.launch));
+  return Exit{code};
+}
+
+// Adds the arguments that `mount` and `snapshot mount` take after the thing to mount. Returns DIR.
+Option add_arguments(Command command, MountArguments& arguments) {
+  arguments.command = command;
+  Option directory = command.option("DIR", "", arguments.settings.point.directory,
+                                    "the mount point, an existing directory");
+  command.option("-o", "OPTIONS", arguments.options, "mount options, separated by commas")
+      .one_at_a_time();
+  command.flag("--fake", arguments.is_fake, "only check the options, and mount nothing");
+  command
+      .option("--cache-size", "SIZE", arguments.settings.cache_size,
+              "memory for cached metadata and file data, at least 8M, e.g. 512M")
+      .convert(size_between(daemon::cache_size_min, cache_size_max, 1))
+      .shows_default("256M");
+  command
+      .option("--timeout", "DURATION", arguments.timeout,
+              "how long to try to reach the server, or the Ceph cluster")
+      .convert(seconds_between(0.1, 86400))
+      .shows_default("30");
+  add_launch_options(command, arguments.launch);
+  add_ceph_options(command);
+  return directory.not_empty();
+}
+
+}  // namespace
+
+void add_mount(Command parent) {
+  Command command = parent.add(
+      "mount", "Mount a store of this machine or on a pool, or what a server shares",
+      "Returns when the mount can be used; the daemon stays until it is unmounted. Options of -o:\n"
+      "ro, rw, suid, nosuid, dev, nodev, exec, noexec and others that mount(8) has for all file\n"
+      "systems (default: rw,suid,dev,exec,noatime); remount to change them while it is mounted,\n"
+      "nonempty to mount over a directory that is not empty, nosyncfs to keep sync(2) from\n"
+      "reaching the daemon and waiting for it, idmap to allow idmapped mounts of it, allow_other\n"
+      "to open a user's mount to other users, and snapshot=NAME to mount a snapshot, read-only.\n"
+      "subdir=PATH mounts only that directory of the store. With dirsync, a change of a directory\n"
+      "is durable when its call returns. plainroot keeps the NFS handles of earlier versions.\n"
+      "Snapshots appear in the hidden directory DIR/.snapshots, unless nosnapdir is given.\n"
+      "asyncdio lets one thread queue many direct reads and writes; trust all users with it.\n"
+      "With onloss=fail, all calls fail after a loss of changes, until it is mounted again.\n"
+      "context=LABEL is for SELinux. Every --NAME VALUE above can be given as -o NAME=VALUE.\n"
+      "  plumeria mount /srv/store /mnt\n"
+      "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"
+      "  plumeria mount --take-over /mnt\n"
+      "  plumeria mount rados://plumeria/home /home\n");
+  auto& arguments = command.runs(run_mount);
+  command.argument("TARGET", arguments.target,
+                   "a store (an existing directory, or rados://POOL/NAME), HOST[:PORT] of "
+                   "`plumeria serve` (port 7411), or a LABEL that `plumeria discover` lists");
+  add_arguments(command, arguments);
+  command.option("--coordinator-listen", "HOST:PORT", arguments.settings.coordinator_listen,
+                 "for rados://: where a coordinator that this mount starts listens; "
+                 "0.0.0.0:PORT fixes only the port");
+  command.flag("--no-transfer", arguments.no_transfer,
+               "write a file back before another mount gets it, however little has changed");
+  command.flag("--take-over", arguments.settings.takes_over,
+               "replace the daemon of the mount at DIR without unmounting; TARGET and options that "
+               "are left out stay as they are");
+  add_metrics_option(command, arguments.launch);
+  add_tls_option(command);
+}
+
+void add_mount_of_snapshot(Command parent) {
+  Command command = parent.add(
+      "mount", "Mount a snapshot, read-only, beside the store in use",
+      "As `plumeria mount TARGET DIR -o snapshot=NAME`. It is unmounted like any mount. While a\n"
+      "snapshot of a store that nobody uses is mounted, the store cannot be.\n"
+      "  plumeria snapshot mount /mnt monday /mnt.monday\n");
+  auto& arguments = command.runs(run_mount);
+  add_any_store(command, "TARGET", arguments.target);
+  command.argument("NAME", arguments.settings.snapshot, "of the snapshot");
+  add_arguments(command, arguments).required();
+  add_tls_option(command);
+}
+
+}  // namespace plumeria::cli

@@ -1,0 +1,49 @@
+#include "programs/cli/output/byte_meter.h"
+
+#include <absl/strings/str_format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <cstdio>
+
+#include "runtime/os/process/this_process.h"
+
+namespace plumeria::cli {
+namespace {
+
+constexpr Duration meter_interval = 250ms;
+
+}  // namespace
+
+std::string in_mebibytes(std::uint64_t bytes) {
+  return absl::StrFormat("%.1f MiB", static_cast<double>(bytes) / (1 << 20));
+}
+
+ByteMeter::ByteMeter(const Clock& clock, std::string what)
+    : clock_(clock),
+      what_(std::move(what)),
+      is_shown_(os::is_terminal(stderr)),
+      begun_(clock.now()) {}
+
+void ByteMeter::show(std::uint64_t bytes) {
+  bytes_ = bytes;
+  if (!is_shown_ || clock_.now() < next_) return;
+  next_ = clock_.now() + meter_interval;
+  is_on_screen_ = true;
+  print();
+}
+
+void ByteMeter::finish() {
+  if (!std::exchange(is_on_screen_, false)) return;
+  print();
+  std::fputs("\n", stderr);
+}
+
+void ByteMeter::print() const {
+  const std::chrono::duration<double> taken = std::max<Duration>(clock_.now() - begun_, 1ms);
+  const auto rate = static_cast<std::uint64_t>(static_cast<double>(bytes_) / taken.count());
+  std::fprintf(stderr, "\r%s: %s, %s/s\033[K", what_.c_str(), in_mebibytes(bytes_).c_str(),
+               in_mebibytes(rate).c_str());
+}
+
+}  // namespace plumeria::cli

@@ -1,0 +1,86 @@
+#include "programs/cli/output/check_report.h"
+
+#include <absl/strings/escaping.h>
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_format.h>
+#include <absl/strings/str_join.h>
+
+#include <chrono>
+#include <cstdio>
+
+#include "programs/cli/output/status_report.h"
+#include "runtime/os/process/this_process.h"
+
+namespace plumeria::cli {
+namespace {
+
+constexpr Duration progress_interval = 250ms;
+constexpr std::uint64_t progress_bar_width = 20;
+
+}  // namespace
+
+CheckProgress::CheckProgress(const Clock& clock)
+    : clock_(clock), is_shown_(os::is_terminal(stderr)) {}
+
+void CheckProgress::progress(std::string_view phase, std::uint64_t done) {
+  if (is_due()) show(absl::StrCat(std::string(phase), ": ", done));
+}
+
+void CheckProgress::data_progress(std::uint64_t done, std::uint64_t total) {
+  if (!data_begun_) {
+    data_begun_ = next_ = clock_.now();
+    done_at_first_ = done;
+  }
+  if (!is_due()) return;
+  std::string bar(progress_bar_width * done / total, '#');
+  bar.resize(progress_bar_width, '.');
+  std::string line = absl::StrFormat("[%s] %3d%% of %s", bar, 100 * done / total,
+                                     short_bytes(static_cast<double>(total)));
+  if (done > done_at_first_) {
+    const std::chrono::duration<double> taken = clock_.now() - *data_begun_;
+    const double rate = static_cast<double>(done - done_at_first_) / taken.count();
+    const auto left = static_cast<std::uint64_t>(static_cast<double>(total - done) / rate);
+    absl::StrAppendFormat(&line, ", %s/s, %d:%02d:%02d left", short_bytes(rate), left / 3600,
+                          left / 60 % 60, left % 60);
+  }
+  show(line);
+}
+
+void CheckProgress::show(const std::string& line) {
+  next_ = clock_.now() + progress_interval;
+  std::fprintf(stderr, "\r%s\033[K", line.c_str());
+  is_on_screen_ = true;
+}
+
+void CheckProgress::clear() {
+  if (is_on_screen_) std::fputs("\r\033[K", stderr);
+  is_on_screen_ = false;
+}
+
+std::string findings_text(const char* kind, const std::vector<std::string>& findings,
+                          std::uint64_t count) {
+  std::string text;
+  for (const std::string& finding : findings) absl::StrAppend(&text, kind, ": ", finding, "\n");
+  if (count > findings.size()) {
+    absl::StrAppend(&text, kind, ": … and ", count - findings.size(), " more\n");
+  }
+  return text;
+}
+
+std::string unreadable_text(const fsck::Report& report) {
+  std::string text;
+  for (const auto& [inode, file] : report.unreadable) {
+    const std::string ranges =
+        absl::StrJoin(file.ranges, ", ", [](std::string* to, disk::Extent at) {
+          absl::StrAppend(to, at.offset, "-", at.offset + at.length - 1);
+        });
+    absl::StrAppend(&text, "unreadable: inode ", inode, " (", absl::Utf8SafeCEscape(file.path),
+                    "): ", ranges.empty() ? "" : "bytes " + ranges + ": ", file.reason, "\n");
+  }
+  if (!report.notices_missing_data) {
+    text += "note: until `plumeria upgrade`, data that this store loses read as zeros, unnoticed\n";
+  }
+  return text;
+}
+
+}  // namespace plumeria::cli

@@ -1,0 +1,15 @@
+// The text that `plumeria status` prints. These functions do no I/O.
+#pragma once
+
+#include <string>
+
+#include "programs/admin/status.h"
+
+namespace plumeria::cli {
+
+std::string status_text(const admin::StatusReport& report);
+
+// "512 B", "1.5 GiB"
+std::string short_bytes(double bytes);
+
+}  // namespace plumeria::cli

@@ -1,0 +1,56 @@
+#include "programs/csi/arguments.h"
+
+#include <absl/strings/ascii.h>
+#include <absl/strings/numbers.h>
+#include <absl/strings/str_cat.h>
+#include <sys/mount.h>
+
+#include <algorithm>
+
+#include "node/fuse/mounting/mount_flags.h"
+#include "schema/format/quota.h"
+
+namespace plumeria::csi {
+
+Result<VolumeId> VolumeId::parse(const std::string& text) {
+  constexpr std::size_t bytes_max = 128;  // as in the specification
+  const auto is_forbidden = [](char one) { return one == '/' || absl::ascii_iscntrl(one); };
+  if (text.empty() || text.size() > bytes_max || text.starts_with('.') ||
+      std::ranges::any_of(text, is_forbidden)) {
+    return fail(Errc::invalid,
+                "the name or id of a volume must have 1 to 128 bytes, and no slash, control "
+                "character or leading dot");
+  }
+  return VolumeId(text);
+}
+
+Result<std::int64_t> CapacityRange::choose() const {
+  constexpr std::int64_t page = 4096, usual = 1 << 30;
+  constexpr std::int64_t least = 3 * page;  // the volume's two directories, and one file
+  constexpr std::int64_t most = format::no_limit - page;
+  if (required < 0 || limit < 0) return fail(Errc::invalid, "a capacity cannot be negative");
+  std::int64_t bytes = required;
+  if (bytes == 0) bytes = admits(usual) ? usual : limit / page * page;
+  bytes = (std::clamp(bytes, least, most) + page - 1) / page * page;
+  if (admits(bytes)) return bytes;
+  return fail_because(Errc::range, absl::StrCat("the capacity must be a multiple of ", page,
+                                                " bytes, from ", least, " to ", most));
+}
+
+Result<PublishOptions> PublishOptions::parse(std::string_view flags, const std::string& group) {
+  PublishOptions options;
+  for (const auto& [name, value] : fuse::split_options(flags)) {
+    if (value || name == "sync" || !fuse::apply_flag(name, options.flags)) {
+      return fail(Errc::invalid, "a volume has no mount option " + name +
+                                     "; it takes ro, nosuid, nodev and noexec, and shares all "
+                                     "others with the node's `plumeria mount`");
+    }
+  }
+  options.flags &= MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;  // Reading never updates atime.
+  if (!group.empty() && !absl::SimpleAtoi(group, &options.group.emplace())) {
+    return fail(Errc::invalid, "the group " + group + " is not a number");
+  }
+  return options;
+}
+
+}  // namespace plumeria::csi

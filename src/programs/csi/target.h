@@ -1,0 +1,53 @@
+// A path of this node at which one volume is published for one pod, by a bind mount.
+//
+// Invariant  The mount table is the only state, and a mount appears there with all its flags. So a
+//            call may be killed anywhere, and then repeated.
+// Crashes    The mount of a daemon that has died is covered with a new one, for containers that
+//            start later. It is not removed first, because one that started just then would write
+//            to the node's own disk. It also records that older containers are still cut off.
+// Ownership  Borrows the volumes.
+// Threads    Any, but one at a time for each path. Only mounting waits for a store that is away.
+// Errors     Errc::invalid: the path is not absolute and direct, or lies in a Plumeria mount.
+//            Errc::exist, in_use: something else is there. Otherwise those of csi/volumes.h.
+#pragma once
+
+#include <sys/statvfs.h>
+
+#include <optional>
+#include <string>
+
+#include "node/fuse/mounting/mount_table.h"
+#include "programs/csi/volumes.h"
+
+namespace plumeria::csi {
+
+class Target {
+ public:
+  struct Condition {
+    struct statvfs usage{};  // all zeros if it is not known
+    std::string problem;     // empty if the volume is healthy
+  };
+
+  Target(const Volumes& volumes, VolumeId id, std::string path)
+      : volumes_(volumes), id_(std::move(id)), path_(std::move(path)) {}
+
+  // Makes the directory, whose parent must exist, and mounts the volume there.
+  Status publish(const PublishOptions& options) const;
+  // Removes the mounts and the directory, if there are any. It needs no daemon.
+  Status unpublish() const;
+  // Also covers a dead mount. Errc::no_entry: the volume is not published here.
+  Result<Condition> examine() const;
+
+ private:
+  Status check_path() const;
+  // The topmost mount at the path, if it shows this volume.
+  std::optional<fuse::MountEntry> find() const;
+  bool is_in_its_place(const fuse::MountEntry& entry) const;
+  Status cover_if_dead(const fuse::MountEntry& entry) const;
+
+  const Volumes& volumes_;
+  const VolumeId id_;
+  const std::string path_;
+};
+
+}  // namespace plumeria::csi

@@ -1,0 +1,33 @@
+// Ends the lease of a mount whose daemon has died on this machine, so that other mounts need not
+// wait for it to run out (docs/design/leases.md, "The death of a daemon").
+//
+// Errors  None. If the store is out of reach, the lease runs out as that of a dead machine does.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "programs/access/link.h"
+#include "runtime/base/time.h"
+#include "runtime/base/world.h"
+
+namespace plumeria::daemon {
+
+// What the view records of the daemon with each of its leases (mount::MountOptions).
+struct DaemonName {
+  std::string label;
+  std::uint32_t id = 0;
+};
+
+// They are looked up in the view, because a number would mean another mount's lease in another
+// store. The link outlives the task.
+Task<Result<std::vector<lock::LeaseNumber>>> live_leases_of(access::Link& link, DaemonName daemon);
+
+constexpr Duration abandon_timeout = 60s;
+
+// Returns when no lease of the daemon is live, or `abandon_timeout` after its death. It begins no
+// request once `*is_link_stopped` is true. The link and that flag, if any, outlive the task.
+Task<void> abandon_leases(World world, access::Link& link, DaemonName dead, TimePoint dead_since,
+                          const bool* is_link_stopped = nullptr);
+
+}  // namespace plumeria::daemon

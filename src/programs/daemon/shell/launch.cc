@@ -1,0 +1,77 @@
+#include "programs/daemon/shell/launch.h"
+
+#include "programs/access/certificates.h"
+#include "runtime/base/log/log.h"
+
+namespace plumeria::daemon {
+namespace {
+
+os::DaemonOptions with_name(const LaunchOptions& options, const std::string& name) {
+  os::DaemonOptions named = static_cast<const os::DaemonOptions&>(options);
+  named.name = name;
+  return named;
+}
+
+}  // namespace
+
+Launch::Launch(const LaunchOptions& options, const std::string& name, access::Context& context)
+    : Daemon(with_name(options, name), options.complain),
+      settings_(options),
+      tls_(context.identity.tls()) {
+  context.tell = [this](std::string_view text) { still_waits(text); };
+  // The terminal has had this warning already, when the key was loaded.
+  const std::string exposed = context.identity.key_warning();
+  if (!exposed.empty() && !options.foreground) log_warning(exposed);
+  const std::string warning = context.identity.expiry_warning();
+  if (!warning.empty()) still_waits(warning);
+}
+
+int Launch::finish(const Status& outcome) {
+  if (outcome) return 0;
+  const int exit_code = settings_.exit_code_of(outcome.error());
+  failed(outcome.error(), exit_code);
+  return exit_code;
+}
+
+void RealProcess::on_stop(std::function<void(int)> handler) {
+  runtime_.on_signal([this, stop = std::move(handler)](int signal) {
+    if (!launch_.take_signal(signal)) return;
+    launch_.end_if_starting(signal);
+    stop(signal);
+  });
+}
+
+RealProcess::RealProcess(Launch& launch) : launch_(launch) {
+  runtime_.executor.on_slow_step(std::bind_front(&RealProcess::note_slow_step, this));
+}
+
+// It is no warning, because a busy machine or a slow disk is the usual cause.
+void RealProcess::note_slow_step(const char* kind, Duration took) {
+  ++slow_steps_;
+  slow_step_log_.line(runtime_.executor.now(), Severity::info,
+                      absl::StrCat("slow step: one ", kind, " has taken ", took / 1ms, " ms"));
+}
+
+std::optional<admin::CertificateReport> RealProcess::certificate() const {
+  if (launch_.tls() == nullptr) return std::nullopt;
+  return access::report_certificate(launch_.tls()->facts());
+}
+
+void RealProcess::offer_metrics(std::function<observe::DaemonSample()> sample) {
+  metrics_.offer([this, of_daemon = std::move(sample)] {
+    observe::DaemonSample taken = of_daemon();
+    if (launch_.tls() != nullptr) taken.certificate_expires = launch_.tls()->facts().expires;
+    taken.slow_steps = slow_steps_;
+    return taken;
+  });
+}
+
+Result<std::string> listen_for_clients(os::AsioTransport& transport, const std::string& address) {
+  Result<std::string> listening = transport.listen(address);
+  if (!listening && listening.error().code == Errc::not_permitted) {
+    listening.error().what += " (see --tls and --insecure)";
+  }
+  return listening;
+}
+
+}  // namespace plumeria::daemon

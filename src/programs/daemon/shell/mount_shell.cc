@@ -1,0 +1,378 @@
+// A MountDaemon under the real kernel.
+#include <absl/strings/numbers.h>
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <chrono>
+#include <csignal>
+#include <cstdlib>
+
+#include "node/fuse/connection/thread_state.h"
+#include "node/fuse/mounting/mount_flags.h"
+#include "node/fuse/protocol/wire.h"
+#include "node/fuse/session.h"
+#include "node/fuse/timeouts.h"
+#include "node/fuse/watchdog/watchdog.h"
+#include "node/mount/kernel_cache.h"
+#include "node/snapdir/in_process_snapshots.h"
+#include "programs/access/local/mounts.h"
+#include "programs/access/local/sockets.h"
+#include "programs/access/pool/ceph_access.h"
+#include "programs/daemon/dead_daemon.h"
+#include "programs/daemon/mount_daemon.h"
+#include "programs/daemon/shell/launch.h"
+#include "programs/daemon/shell/predecessor.h"
+#include "programs/daemon/shell/successor.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/log/log.h"
+#include "runtime/os/net/transfer_meter.h"
+#include "runtime/os/process/life_note.h"
+#include "schema/stats/meters.h"
+#include "schema/stats/mount_figures.h"
+#include "schema/stats/pending_calls.h"
+
+namespace plumeria::daemon {
+namespace {
+
+using As = access::JoinOptions::As;
+
+// For the watchdog of a daemon that has ended, which also bounds the time.
+[[noreturn]] void abandon_leases_and_exit(access::Store& store, const DaemonName& dead) {
+  store.context().tell = [](std::string_view) {};
+  store.context().set_timeout(abandon_timeout);
+  access::Runtime runtime;
+  const TimePoint dead_since = runtime.executor.now();
+  const auto link = store.join(runtime, {.as = As::watchdog});
+  if (link) runtime.run(abandon_leases(runtime.world(), **link, dead, dead_since));
+  std::_Exit(EXIT_SUCCESS);
+}
+
+std::string port_in(const std::string& address) { return address.substr(address.rfind(':') + 1); }
+
+class MountShell final : public MountHost {
+ public:
+  // `offer` is that of the daemon whose mount this one takes over, if any.
+  MountShell(Launch& launch, fuse::Watchdog& watchdog, access::Store& store,
+             const MountSettings& settings, const std::optional<take_over::Offer>& offer)
+      : launch_(launch), watchdog_(watchdog), store_(store), settings_(settings), offer_(offer) {}
+  // The session may have to unmount, which can wait for as long as the watchdog has the device.
+  ~MountShell() override { watchdog_.release(); }
+
+  Status run() {
+    const Status has_port = process_.listen_for_metrics();
+    awaits_metrics_port_ =
+        !has_port && offer_ && port_in(offer_->metrics) == port_in(launch_.metrics_address());
+    if (!awaits_metrics_port_) TRY_STATUS(has_port);
+    // logind sends SIGHUP along with SIGTERM, and they arrive in either order: that is one request.
+    process_.on_stop(
+        [this](int signal) { signal == SIGHUP ? daemon_->stop() : daemon_->insist_on_stop(); });
+    TRY(link_, join());
+    if (!offer_) succeed_dead_daemon();
+    if (offer_ && !may_be_same_store()) {
+      (void)runtime_.run(link_->stop());
+      return fail_because(Errc::mismatch,
+                          settings_.point.directory + " is a mount of another store or snapshot");
+    }
+    TRY(session_,
+        fuse::Session::open(runtime_.executor, watchdog_.cache_register(), session_options()));
+    if (!offer_) watchdog_.watch(session_->device());
+    MountDaemonOptions options{.store = store_.name(),
+                               .directory = settings_.point.directory,
+                               .snapshot = settings_.snapshot,
+                               .subdirectory = settings_.subdirectory,
+                               .mount = settings_.mount,
+                               .ceph = access::describe_ceph_access(store_.context().ceph),
+                               .takes_over = offer_.has_value()};
+    options.mount.callers = &session_->callers();
+    options.mount.is_transferring = [meter = os::TransferMeter()](TimePoint now) mutable {
+      return meter.is_transferring(now);
+    };
+    return runtime_.run(daemon_.emplace(process_, *this, *link_, std::move(options)).run());
+  }
+
+ private:
+  Result<std::unique_ptr<access::Link>> join() {
+    if (!settings_.snapshot.empty()) return store_.join_snapshot(runtime_, settings_.snapshot);
+    const As as = fuse::is_read_only(settings_.point.flags) ? As::read_only_mount : As::mount;
+    return store_.join(runtime_, {as, settings_.mount.label, settings_.coordinator_listen,
+                                  launch_.log_for_another()});
+  }
+
+  // Ends the lease of the former daemon of this store and directory, whose watchdog may have died
+  // with it, as in a container. The note tells the next daemon of this one's death. Its name lacks
+  // that of the host, which may change with the container.
+  void succeed_dead_daemon() {
+    if (!link_->traits().is_shared) return;
+    os::make_socket_directory();
+    if (!os::is_socket_directory_trusted()) return;
+    const std::string place = store_.name() + ":" + settings_.point.directory;
+    life_note_.emplace(
+        absl::StrCat(os::socket_directory(), "/", absl::Hex(checksum(as_bytes(place))), ".life"),
+        absl::StrCat(settings_.mount.daemon_id, " ", settings_.mount.label));
+    const std::string& left = life_note_->of_predecessor();
+    const std::size_t space = left.find(' ');
+    DaemonName dead;
+    if (space == std::string::npos || !absl::SimpleAtoi(left.substr(0, space), &dead.id)) return;
+    dead.label = left.substr(space + 1);
+    tasks_.spawn(abandon_after_purge(dead));
+  }
+
+  // If the dead daemon's watchdog lives, it may still be invalidating the kernel's caches.
+  Task<void> abandon_after_purge(DaemonName dead) {
+    const TimePoint dead_since = runtime_.executor.now();
+    while (fuse::has_watchdog(dead.id))
+      co_await sleep_for(runtime_.world(), fuse::watchdog_interval);
+    co_await abandon_leases(runtime_.world(), *link_, dead, dead_since, &is_link_stopped_);
+  }
+
+  // Keeps the watchdog's deadline at the time at which the mount would be suspended. A daemon that
+  // runs then invalidates the kernel's caches by itself, so it goes on postponing the deadline.
+  Task<void> feed_watchdog(Duration lease_margin) {
+    fuse::CacheRegister& shared = watchdog_.cache_register();
+    for (;;) {
+      const TimePoint now = runtime_.executor.now();
+      const Duration usable_for = daemon_->mount().lease_left() - lease_margin;
+      const bool was_stalled = shared.deadline() <= now;
+      shared.set_deadline(now + std::max(usable_for, lease_margin / 2));
+      if (was_stalled && usable_for > Duration()) tasks_.spawn(repeat_purge(now + lease_margin));
+      co_await sleep_for(runtime_.world(), lease_margin / 4);
+    }
+  }
+
+  // The daemon's records of the kernel must reflect what the watchdog has invalidated. Usually a
+  // suspension sees to that, but after a short stall there is none.
+  Task<void> repeat_purge(TimePoint deadline) {
+    (void)co_await kernel_cache().invalidate_all(deadline);
+  }
+
+  fuse::SessionOptions session_options() {
+    const access::Link::Traits traits = link_->traits();
+    fuse::SessionOptions options{.mount_point = settings_.point,
+                                 .is_alone = !traits.is_shared,
+                                 .poll_before_sleeping = true,
+                                 .reads_far_ahead = link_->disk().traits().is_write_through};
+    // A store that is only mounted read-only can be remounted, so it still needs syncfs.
+    options.mount_point.wants_syncfs &=
+        !settings_.mount.is_read_only && (traits.holds_store || traits.is_shared);
+    if (offer_) options.inherited = offer_->device;
+    options.status = [this] {
+      admin::StatusReport status = daemon_->status();
+      status.hides_lost_paths = true;
+      return json::encode(status, json::Layout::indented);
+    };
+    disk::VirtualDisk* const disk = link_->disk_with_snapshots();
+    if (disk == nullptr || !settings_.has_snapshot_directory) return options;
+    const snapdir::InProcessSnapshots::Options each{
+        .label = settings_.mount.label,
+        .cache_size = std::max(settings_.mount.cache_size / 8, cache_size_min)};
+    options.snapshots = &snapshots_.emplace(runtime_.world(), *disk, each);
+    return options;
+  }
+
+  // ---- Take-over ----
+
+  disk::SnapshotId snapshot_id() {
+    admin::StatusReport report;
+    link_->report_to(report);
+    return report.snapshot ? report.snapshot->id : disk::SnapshotId::none;
+  }
+
+  // The old daemon of a shared store checks that itself.
+  bool may_be_same_store() {
+    if (settings_.snapshot.empty()) return link_->traits().is_shared;
+    return store_.name() == offer_->store && snapshot_id() == offer_->snapshot_id;
+  }
+
+  take_over::Offer make_offer() {
+    return {.pid = os::process_id(),
+            .device = session_->device().save(),
+            .store = store_.name(),
+            .directory = settings_.point.directory,
+            .snapshot = settings_.snapshot,
+            .snapshot_id = snapshot_id(),
+            .allows_others = settings_.point.allows_others,
+            .wants_idmap = settings_.point.wants_idmap,
+            .has_snapshot_directory = settings_.has_snapshot_directory,
+            .syncs_names = settings_.mount.syncs_names,
+            .transfers = settings_.mount.transfers,
+            .cache_size = settings_.mount.cache_size,
+            .coordinator_listen = settings_.coordinator_listen,
+            .log = launch_.log_for_another(),
+            .pid_file = launch_.pid_file(),
+            .metrics = launch_.metrics_address(),
+            .nice = launch_.nice(),
+            .fails_after_loss = settings_.mount.fails_after_loss};
+  }
+
+  Task<Status> take_device(Duration lease_margin) override {
+    successor_.emplace(take_over::SuccessorUses{runtime_.executor, launch_, *session_, watchdog_,
+                                                settings_, *offer_});
+    return successor_->take_device(daemon_->mount(), lease_margin);
+  }
+
+  Task<void> finish_start() override {
+    if (!successor_) co_return listen_for_successor();
+    log_info(absl::StrCat("took over from process ", offer_->pid));
+    succeed_dead_daemon();
+    const Status has_port = awaits_metrics_port_ ? process_.listen_for_metrics() : Status();
+    if (!has_port) launch_.still_waits("warning: " + has_port.error().message());
+    co_await daemon_->mount().protect_inherited();
+    listen_for_successor();
+    co_await successor_->relieve();
+  }
+
+  void listen_for_successor() {
+    if (!session_->is_connected()) return;  // Its number may be another mount's by now.
+    const auto free_resources = [this] {
+      process_.stop_metrics();
+      life_note_.reset();
+    };
+    predecessor_.emplace(take_over::PredecessorUses{runtime_, *link_, *session_, watchdog_,
+                                                    *daemon_, [this] { return make_offer(); },
+                                                    free_resources});
+  }
+
+  // ---- observe::CallSource ----
+
+  stats::Meters& meters() override { return session_->meters(); }
+  std::vector<stats::PendingCall> pending_calls() override { return session_->pending_calls(); }
+  mount::KernelCache& kernel_cache() override { return session_->kernel_cache(); }
+  fs::InodeNumber root() const override { return session_->root(); }
+  stats::Process daemon_process() const override {
+    return process_with(static_cast<std::uint32_t>(os::process_id()), os::user_id(), 0);
+  }
+  stats::Process process_with(std::uint32_t thread, std::uint32_t uid,
+                              std::size_t ancestors) const override {
+    stats::Process process{.pid = thread};
+    if (uid != fuse::unknown_id) process.uid = uid;
+    std::optional<fuse::ProcessState> state = fuse::process_of(thread);
+    if (!state) return process;
+    process.pid = state->pid;
+    process.command = state->command;
+    if (!process.uid) process.uid = state->uid;
+    while (state && state->parent > 1 && process.ancestors.size() < ancestors) {
+      process.ancestors.push_back(state->parent);
+      state = fuse::process_of(state->parent);
+    }
+    return process;
+  }
+
+  // ---- MountHost ----
+
+  Task<Status> show_only(fs::Operations& operations, std::string path) override {
+    return session_->show_only(operations, std::move(path));
+  }
+  void start(fs::Operations& operations, Duration lease_margin, Callback ended) override {
+    session_->start(operations, lease_margin, std::move(ended));
+    if (link_->traits().is_shared) tasks_.spawn(feed_watchdog(lease_margin));
+    const std::string warning = fuse::request_timeout_warning();
+    if (!warning.empty()) launch_.still_waits(warning);
+    if (settings_.point.wants_idmap && !session_->allows_idmap()) {
+      launch_.still_waits("warning: -o idmap has no effect, because it needs Linux 6.12");
+    }
+  }
+  Task<Status> sync(bool is_for_root) override {
+    return session_->sync(is_for_root ? 0 : os::user_id());
+  }
+  Task<Status> unmount(bool lazily) override { return session_->unmount(lazily); }
+  Task<void> flush_mappings() override { return session_->flush_mappings(); }
+  void abort() override { session_->abort(); }
+  bool is_connected() override { return session_->is_connected(); }
+  std::size_t running() const override { return session_->running(); }
+  void leave_link() override { is_link_stopped_ = true; }
+  void arm_watchdog(Duration timeout) override {
+    watchdog_.arm(std::chrono::ceil<std::chrono::seconds>(timeout));
+  }
+  net::Transport& admin_transport() override { return transport_; }
+  void listen() override {
+    const std::string address = access::admin_address(session_->connection());
+    access::listen_for(transport_, settings_.point.directory, address);
+    certificate_note_ = store_.context().identity.publish(address);
+    id_note_ = access::publish_daemon_id(address, settings_.mount.daemon_id);
+    if (!link_->traits().holds_store) return;
+    access::listen_for(transport_, store_.name(), access::admin_address(store_.name()));
+  }
+  void report_to(admin::StatusReport& report) override {
+    const fuse::SessionStatistics all = session_->statistics();
+    report.receives_syncfs = session_->receives_syncfs();
+    report.open_snapshots = all.open_snapshots;
+    report.kernel =
+        admin::StatusReport::Kernel{all.cache.failed_invalidations, all.cache.expired_waits};
+  }
+
+  Launch& launch_;
+  fuse::Watchdog& watchdog_;
+  access::Store& store_;
+  const MountSettings& settings_;
+  const std::optional<take_over::Offer>& offer_;
+  bool awaits_metrics_port_ = false;  // The old daemon has it.
+  bool is_link_stopped_ = false;
+  RealProcess process_{launch_};
+  access::Runtime& runtime_ = process_.runtime();
+  os::AsioTransport transport_{runtime_.executor, runtime_.random, {}};
+  std::unique_ptr<os::SocketNote> certificate_note_, id_note_;
+  std::optional<os::LifeNote> life_note_;
+  std::unique_ptr<access::Link> link_;
+  std::optional<snapdir::InProcessSnapshots> snapshots_;
+  std::unique_ptr<fuse::Session> session_;
+  std::optional<MountDaemon> daemon_;
+  // This daemon in each of the two roles.
+  std::optional<take_over::Successor> successor_;
+  std::optional<take_over::Predecessor> predecessor_;
+  TaskScope tasks_;
+};
+
+// Also completes the mount point.
+Status check_place(const std::string& target, access::Store& store, MountSettings& settings) {
+  fuse::MountPoint& point = settings.point;
+  TRY_STATUS(fuse::check_proc());
+  const std::string named = access::directory_path(target).value_or(store.name());
+  TRY_STATUS(access::check_coordinator_address(settings.coordinator_listen));
+  TRY(point.directory, access::directory_path(point.directory));
+  const std::string one = point.directory + "/", other = named + "/";
+  if (one.starts_with(other) || other.starts_with(one)) {
+    return fail(Errc::invalid, "store and mount point are inside one another");
+  }
+  point.source = store.name() + (settings.snapshot.empty() ? "" : "@" + settings.snapshot);
+  if (settings.takes_over) return {};
+  return access::check_mount_point(point.directory, settings.over_files);
+}
+
+}  // namespace
+
+Result<int> become_mount(std::string target, access::Context context, MountSettings settings,
+                         LaunchOptions options) {
+  fuse::abort_abandoned_connections();
+  std::optional<take_over::Offer> offer;
+  if (settings.takes_over) {
+    TRY(offer, take_over::inherit_settings(!target.empty(), settings, options, context));
+    if (target.empty()) target = offer->store;
+  }
+  const auto naming = settings.snapshot.empty() ? access::Naming::server : access::Naming::mount;
+  TRY(const auto store, access::find_store(target, naming, std::move(context)));
+  if (store->location().is_named_by_part && settings.subdirectory.empty()) {
+    options.complain("warning: " + target +
+                     " is only a part of its store, but the whole snapshot is "
+                     "mounted; -o subdir=PATH mounts one directory");
+  }
+  TRY_STATUS(check_place(target, *store, settings));
+  mount::MountOptions& mount = settings.mount;
+  mount.cache_size = settings.cache_size.value_or(mount.cache_size);
+  mount.fails_after_loss = settings.fails_after_loss.value_or(mount.fails_after_loss);
+  mount.label = absl::StrCat(os::host_name(), ":", settings.point.directory);
+  mount.daemon_id = static_cast<std::uint32_t>(os::RealRandom().next() | 1);
+  mount.is_read_only = settings.snapshot.empty() && store->traits().is_read_only;
+  if (mount.is_read_only && !offer && !fuse::is_read_only(settings.point.flags)) {
+    options.complain("warning: the certificate is read-only, so the store is mounted read-only");
+    fuse::apply_flag("ro", settings.point.flags);
+  }
+  Launch launch(options, "mount " + settings.point.directory, store->context());
+  auto watchdog = fuse::Watchdog::start(
+      mount.daemon_id, [&] { abandon_leases_and_exit(*store, {mount.label, mount.daemon_id}); });
+  if (!watchdog) return launch.finish(fail(watchdog.error()));
+  MountShell shell(launch, *watchdog, *store, settings, offer);
+  const Status ended = shell.run();
+  return launch.finish(ended ? ended : fail(access::with_hint(ended.error(), store->location())));
+}
+
+}  // namespace plumeria::daemon

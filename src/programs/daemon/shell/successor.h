@@ -1,0 +1,47 @@
+// The new daemon's side of a take-over (docs/design/take-over.md).
+//
+// Ownership  Borrows what it uses, and is destroyed when the executor runs no more.
+// Threads    The executor's. inherit_settings() blocks, and comes before any thread.
+// Errors     Each names the mount point, and leaves the old daemon serving.
+#pragma once
+
+#include <optional>
+
+#include "node/fuse/session.h"
+#include "node/fuse/watchdog/watchdog.h"
+#include "programs/daemon/shell/launch.h"
+#include "programs/daemon/shell/take_over_messages.h"
+
+namespace plumeria::daemon::take_over {
+
+// Asks the daemon of the mount at `settings.point` how it was started, and fills in from that what
+// the user has not set. Fails if the user has set something that a take-over cannot change.
+// Credentials in the environment count as set only if the user has named the store (`has_target`).
+Result<Offer> inherit_settings(bool has_target, MountSettings& settings, LaunchOptions& launch,
+                               access::Context& context);
+
+struct SuccessorUses {
+  os::RealExecutor& executor_;
+  Launch& launch_;
+  fuse::Session& session_;
+  fuse::Watchdog& watchdog_;
+  const MountSettings& settings_;
+  const Offer& offer_;
+};
+
+class Successor : private SuccessorUses {
+ public:
+  explicit Successor(SuccessorUses uses) : SuccessorUses(uses) {}
+
+  // Returns when the session has the device and may be started. `mount` has been started.
+  Task<Status> take_device(mount::Mount& mount, Duration lease_margin);
+  // Lets the old daemon leave, and waits briefly for that. Requires: Mount::protect_inherited().
+  Task<void> relieve();
+
+ private:
+  Task<Status> negotiate(mount::Mount& mount, Duration lease_margin);
+
+  std::optional<os::PacketSocket> socket_;
+};
+
+}  // namespace plumeria::daemon::take_over

@@ -1,0 +1,42 @@
+// Lets a mount's daemon put questions to the lock servers of its store.
+//
+// Ownership  Borrows the link. Outlives its tasks, unless the executor was stopped.
+// Threads    The executor's.
+// Errors     Errc::unavailable, with a message that names the server, within two seconds.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "lock_service/lockd/versions/upgrade_report.h"
+#include "programs/access/link.h"
+#include "programs/admin/client.h"
+#include "programs/admin/message.h"
+
+namespace plumeria::observe {
+
+class LockServiceClient {
+ public:
+  LockServiceClient(World world, access::Link& link);
+
+  // False if the mount has its lock server in its own process. Nothing can be asked then.
+  bool is_remote() const { return client_.has_value(); }
+  // An empty `address` means the coordinator. Requires: is_remote().
+  template <class Question>
+  Task<admin::AnswerTo<Question>> ask(std::string address, Question question) {
+    Task<Result<std::string>> asking = exchange(address, admin::Request::of(question));
+    const Result<std::string> text = co_await asking;
+    co_return admin::decode_answer<Question>(text);
+  }
+  // As lockd::LockServer::upgrade(). Unlike ask() it may take long, and keeps the code of an error.
+  // Requires: is_remote(), and `wanted` has feature_quotas, since 1.0 does not number its answer.
+  Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits wanted);
+
+ private:
+  Task<Result<std::string>> exchange(std::string address, admin::Request request);
+
+  const access::Link& link_;
+  std::optional<admin::Client> client_;
+};
+
+}  // namespace plumeria::observe

@@ -1,0 +1,28 @@
+// Writes lines to the log that a peer can cause at will, at a limited rate: a burst, and then one
+// line for each interval. The next line that is written says how many were left out.
+//
+// Threads    One at a time. Reads no clock; `now` never goes back.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "runtime/base/log/log.h"
+#include "runtime/base/time.h"
+
+namespace plumeria {
+
+class LimitedLog {
+ public:
+  static constexpr int burst = 50;
+  static constexpr Duration interval = 60s;
+
+  void line(TimePoint now, Severity severity, std::string text);
+
+ private:
+  // Each line moves this on by one interval. Lines are left out while it is a burst ahead.
+  TimePoint paid_until_ = TimePoint::min();
+  std::uint64_t left_out_ = 0;
+};
+
+}  // namespace plumeria

@@ -1,0 +1,100 @@
+// Who is at the other end of a connection, and what it may do (docs/design/security.md, "Rights").
+//
+// The transport gives each peer a PeerRole. Every kind of request, on every channel, names the
+// Right that it needs, and its server asks allows() before it acts.
+//
+// Threads    Any.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "runtime/base/result.h"
+#include "runtime/base/version.h"
+
+namespace plumeria {
+
+// In order of trust.
+enum class PeerRole : std::uint8_t {
+  none,
+  unprivileged,  // another user of the server's machine, on loopback without TLS
+  read_only,
+  read_write,
+  administrator,
+};
+
+enum class Right : std::uint8_t {
+  inquire,        // status and lists; a lease without a log; shared locks of programs
+  lock_programs,  // exclusive locks of programs
+  read,           // files and their names: the disk, its snapshots, shared locks of files
+  write,          // a log, exclusive locks, changes of the disk, new snapshots
+  administer,     // deleting snapshots, eviction, revocation, being a lock server
+};
+
+constexpr bool allows(PeerRole role, Right right) {
+  switch (right) {
+    case Right::inquire:
+      return role >= PeerRole::unprivileged;
+    case Right::lock_programs:
+      return role == PeerRole::unprivileged || role >= PeerRole::read_write;
+    case Right::read:
+      return role >= PeerRole::read_only;
+    case Right::write:
+      return role >= PeerRole::read_write;
+    case Right::administer:
+      return role == PeerRole::administrator;
+  }
+  return false;
+}
+
+// "read-only", "read-write", "administrator", …
+const char* role_name(PeerRole role);
+
+// Identifies a certificate by its public key.
+enum class CertificateId : std::uint64_t { none = 0 };
+std::string to_string(CertificateId id);  // 16 hexadecimal digits
+
+// The owner of leases and disk sessions: a name together with a role. Unlike a CertificateId it
+// stays the same when a machine's certificate is renewed.
+enum class Principal : std::uint64_t { none = 0 };
+
+struct Identity {
+  // `name` is that of the machine in its certificate, or "user N". `address` may be empty.
+  static Identity of(PeerRole role, std::string_view name, CertificateId certificate = {},
+                     std::string_view address = {});
+  // The identity of a peer on a transport that does not authenticate, as within one process.
+  static const Identity& trusted();
+  // The identity of a peer that is not known, or not any more. It has no rights.
+  static const Identity& unknown();
+
+  bool may(Right right) const { return allows(role, right); }
+  // Whether it may use a lease or a session of `owner`. A reader and a writer whose names are short
+  // can have the same principal, so it also matters whether the owner is read-only.
+  bool may_act_for(Principal owner, bool is_read_only) const {
+    if (role == PeerRole::read_only && !is_read_only) return false;
+    return may(Right::administer) || principal == owner;
+  }
+  // How many of a server's `total` connections, sessions or leases it may take. A peer that may
+  // not write must leave enough for the others.
+  std::size_t quota_of(std::size_t total) const {
+    constexpr std::size_t of_local_user_max = 512;
+    if (may(Right::write)) return total;
+    return may(Right::read) ? total / 4 : std::min(total / 4, of_local_user_max);
+  }
+  // Why `what` is not allowed to this peer, in words for its user. Errc::not_permitted.
+  Error refusal(std::string_view what) const;
+
+  PeerRole role = PeerRole::none;
+  Principal principal{};
+  CertificateId certificate{};  // none: it has shown none
+  std::string description;      // for the log: "node7 (read-only, certificate 5f…) at HOST:PORT"
+  std::string name;
+  ProgramVersion version{};  // as its handshake claims
+};
+
+// Writes the line "audit: <act> by <who>: <outcome>" to the log. It is never left out.
+void audit(const Identity& who, std::string_view act, const Status& outcome);
+
+}  // namespace plumeria

@@ -1,0 +1,67 @@
+// A binary format that lasts across versions: numbered sections, each with its length.
+//
+//   u16 number | u64 length | values, as in base/codec.h but with u32 counts
+//
+// A type lists its sections in `void sections(auto&& section)`, by calling
+// `section(number, values...)`. The layout of a section never changes. A later version adds new
+// ones instead: with an odd number if a reader may skip them, and with an even number if not.
+//
+// Errors  The decoder accepts untrusted bytes. Missing sections leave their values as they are.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <type_traits>
+
+#include "runtime/base/codec.h"
+#include "runtime/base/result.h"
+
+namespace plumeria::codec {
+
+struct SectionDialect : DefaultDialect {
+  using ListCount = std::uint32_t;
+};
+
+// Whether the argument of sections() belongs to the decoder. A type that writes a section only when
+// it is needed must always list it for the decoder. Unlike the encoder, that takes no temporaries.
+template <class Section>
+constexpr bool is_decoding(const Section&) {
+  return !std::is_invocable_v<Section, std::uint16_t, bool&&>;
+}
+
+template <class T>
+Bytes encode_sections(const T& value) {
+  Bytes bytes;
+  const_cast<T&>(value).sections([&bytes](std::uint16_t number, const auto&... values) {
+    Encoder<SectionDialect> measure;
+    measure(values...);
+    const std::uint64_t length = measure.size(), at = bytes.size();
+    bytes.resize(at + sizeof number + sizeof length + length);
+    Encoder<SectionDialect>{MutableByteView(bytes).subspan(at)}(number, length, values...);
+  });
+  return bytes;
+}
+
+// Errc::version: a section with an even number is unknown. Errc::corrupt: one makes no sense.
+template <class T>
+Result<T> decode_sections(ByteView bytes) {
+  T value;
+  for (Reader reader(bytes); !reader.finished();) {
+    const auto found = reader.get<std::uint16_t>();
+    Decoder<SectionDialect> wire(reader.get_raw(reader.get<std::uint64_t>()));
+    bool is_known = false;
+    value.sections([&](std::uint16_t number, auto&... values) {
+      if (number != found) return;
+      is_known = true;
+      wire(values...);
+    });
+    const std::string name = "section " + std::to_string(found) + " of a message";
+    if (!reader.ok() || (is_known && !wire.finished())) return fail(Errc::corrupt, name);
+    if (!is_known && found % 2 == 0) {
+      return fail_because(Errc::version, name + " needs a later version of the program");
+    }
+  }
+  return value;
+}
+
+}  // namespace plumeria::codec

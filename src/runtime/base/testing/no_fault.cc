@@ -1,0 +1,7 @@
+#include "runtime/base/testing/fault.h"
+
+namespace plumeria {
+
+bool planted(Fault) { return false; }
+
+}  // namespace plumeria

@@ -1,0 +1,729 @@
+#include "runtime/os/net/asio_transport.h"
+
+#include <absl/strings/str_cat.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <asio/basic_socket_acceptor.hpp>
+#include <asio/generic/stream_protocol.hpp>
+#include <asio/io_context.hpp>
+#include <asio/ip/tcp.hpp>
+#include <asio/local/stream_protocol.hpp>
+#include <cstring>
+#include <deque>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "runtime/base/check.h"
+#include "runtime/base/log/limited_log.h"
+#include "runtime/base/log/log.h"
+#include "runtime/base/number.h"
+#include "runtime/os/loop/blocked_signals.h"
+#include "runtime/os/net/connection.h"
+#include "runtime/os/net/peer_user.h"
+#include "runtime/os/net/pending_connections.h"
+
+namespace plumeria::os {
+
+using net::Channel;
+using net::PeerId;
+
+namespace {
+
+using Endpoint = asio::generic::stream_protocol::endpoint;
+using Acceptor = asio::basic_socket_acceptor<asio::generic::stream_protocol>;
+
+constexpr std::string_view local_peer = "unix socket";
+
+std::string describe_endpoint(const Endpoint& endpoint) {
+  if (endpoint.protocol().family() == AF_UNIX) return std::string(local_peer);
+  asio::ip::tcp::endpoint tcp;
+  if (endpoint.size() > tcp.capacity()) return "?";
+  std::memcpy(tcp.data(), endpoint.data(), endpoint.size());
+  tcp.resize(endpoint.size());
+  const std::string host = tcp.address().to_string();
+  return absl::StrCat(tcp.address().is_v6() ? "[" + host + "]" : host, ":", tcp.port());
+}
+
+// What the connections of one machine have in common: its IPv4 address or, because it can have any
+// number of IPv6 addresses, the first half of those.
+std::string source_of(const Endpoint& endpoint) {
+  const auto* const address = endpoint.data();
+  if (address->sa_family == AF_INET) {
+    const in_addr& v4 = reinterpret_cast<const sockaddr_in*>(address)->sin_addr;
+    return {reinterpret_cast<const char*>(&v4), sizeof v4};
+  }
+  if (address->sa_family != AF_INET6) return {};
+  const in6_addr& v6 = reinterpret_cast<const sockaddr_in6*>(address)->sin6_addr;
+  return {reinterpret_cast<const char*>(&v6),
+          IN6_IS_ADDR_V4MAPPED(&v6) ? sizeof v6 : sizeof v6 / 2};
+}
+
+ino_t inode_at(const std::string& path) {
+  struct stat status{};
+  return ::lstat(path.c_str(), &status) == 0 ? status.st_ino : 0;
+}
+
+// Whether only processes on this machine can reach the endpoint.
+bool is_of_this_machine(const Endpoint& endpoint) {
+  if (endpoint.protocol().family() == AF_UNIX) return true;
+  const auto* const address = endpoint.data();
+  if (address->sa_family == AF_INET) {
+    in_addr v4{};
+    std::memcpy(&v4, &reinterpret_cast<const sockaddr_in*>(address)->sin_addr, sizeof v4);
+    return (ntohl(v4.s_addr) >> 24) == IN_LOOPBACKNET;
+  }
+  return IN6_IS_ADDR_LOOPBACK(&reinterpret_cast<const sockaddr_in6*>(address)->sin6_addr) != 0;
+}
+
+}  // namespace
+
+struct AsioTransport::State final : public ConnectionOwner,
+                                    public std::enable_shared_from_this<State> {
+  struct Peer {
+    std::string address;  // the server's address; empty for an accepted connection
+    std::string description;
+    std::shared_ptr<Connection> connection;  // null while there is none
+    std::uint64_t attempts = 0;  // counts attempts to connect; identifies the current one
+    Duration retry{};
+    std::string last_error;
+    std::string last_end;  // the message about the end of its previous connection
+    TimePoint last_end_at{};
+    Failure last_failure;
+    bool is_foreign = false;     // the last answer came from an incompatible server
+    std::uint64_t identity = 0;  // of the store that it served at first contact
+    Identity who = Identity::unknown();
+    bool has_refused_as_revoked = false;
+    bool was_trusted = false;  // a local server that was run by root or by this user
+  };
+  struct Listener {
+    Acceptor acceptor;
+    std::string address;
+    std::string unix_path;
+    ino_t unix_inode = 0;  // Another process may take the name over.
+  };
+
+  State(RealExecutor& e, Random& r, Options o)
+      : executor(e), random(r), options(o), io(e.io_context()), resolver(io) {
+    own_fields.protocol_version = o.protocol_version;
+    own_fields.features = o.features;
+    own_fields.identity = o.identity;
+    own_fields.version = program_version();
+  }
+
+  Status accepts(Connection& connection) override;
+  Result<Identity> authenticate(Peer& peer, Connection& connection);
+  Result<Identity> look_at_user(Peer& peer, Socket& socket);
+  void established(Connection& connection) override;
+  void message(Connection& connection, Channel channel, ByteView head, Bytes payload) override;
+  void ended(Connection& connection, const Error& reason) override;
+
+  Result<std::string> listen(std::string_view address);
+  Result<std::vector<Endpoint>> endpoints_to_listen(const Place& place);
+  void accept(const std::shared_ptr<Listener>& listener);
+  void accepted(Socket socket);
+  std::shared_ptr<Connection> new_connection(PeerId peer, Socket socket, const std::string& server);
+  void disconnect(PeerId peer, std::string_view reason);
+  void report_incompatible(Peer& client, Connection& connection);
+  void log_end(Peer& peer, const Connection& connection, const Error& reason);
+
+  void begin_attempt(PeerId peer);
+  void try_endpoints(PeerId peer, std::uint64_t attempt,
+                     std::shared_ptr<std::vector<Endpoint>> endpoints, std::size_t index);
+  void attempt_failed(PeerId peer, std::uint64_t attempt, const std::string& why,
+                      Failure::Cause cause = {});
+  void retry_later(PeerId peer);
+  // Returns null if `attempt` is no longer the current one.
+  Peer* find(PeerId peer, std::uint64_t attempt);
+
+  void look_for_timeout();
+  void report(PeerId peer, bool connected);
+  void shut_down();
+
+  RealExecutor& executor;
+  Random& random;
+  const Options options;
+  asio::io_context& io;
+  asio::ip::tcp::resolver resolver;
+  HandshakeFields own_fields;
+  std::array<std::shared_ptr<SplitHandler>, net::channels> message_handlers;
+  std::array<std::shared_ptr<ConnectionHandler>, net::channels> connection_handlers;
+  IncompatibleHandler incompatible_handler;
+  std::map<PeerId, Peer> peers;
+  std::uint64_t last_peer = 0;
+  std::size_t accepted_count = 0;
+  PendingConnections pending;
+  std::map<Principal, std::size_t> established_by;  // how many accepted connections each has
+  const std::shared_ptr<RevokedCertificates> revoked = std::make_shared<RevokedCertificates>();
+  // Two logs, so that a flood of strangers does not hide what happens to clients.
+  LimitedLog strangers_log, clients_log;
+  std::vector<std::shared_ptr<Listener>> listeners;
+  TimerId timeout_timer{};
+  bool has_warned_of_users = false;
+};
+
+AsioTransport::AsioTransport(RealExecutor& executor, Random& random, Options options)
+    : state_(std::make_shared<State>(executor, random, options)) {}
+
+AsioTransport::~AsioTransport() { state_->shut_down(); }
+
+void AsioTransport::State::shut_down() {
+  for (auto& [id, peer] : peers) {
+    if (peer.connection) peer.connection->close();
+  }
+  peers.clear();
+  asio::error_code ignored;
+  for (const auto& listener : listeners) {
+    // Unlink before closing, because afterwards another process may have taken the name.
+    const std::string& path = listener->unix_path;
+    if (!path.empty() && inode_at(path) == listener->unix_inode) ::unlink(path.c_str());
+    listener->acceptor.close(ignored);
+  }
+  listeners.clear();
+  executor.cancel(timeout_timer);
+  resolver.cancel();
+  message_handlers = {};
+  connection_handlers = {};
+  incompatible_handler = {};
+}
+
+// ---- listening
+
+Result<std::string> AsioTransport::listen(std::string_view address) {
+  return state_->listen(address);
+}
+
+Result<std::vector<Endpoint>> AsioTransport::State::endpoints_to_listen(const Place& place) {
+  std::vector<Endpoint> endpoints;
+  if (!place.unix_path.empty()) {
+    const asio::local::stream_protocol::endpoint endpoint(place.unix_path);
+    // A file that nobody listens at is left over from a process that died.
+    Socket probe(io);
+    asio::error_code error;
+    probe.connect(endpoint, error);
+    if (!error) return fail(Errc::in_use, absl::StrCat("unix:", place.unix_path));
+    struct stat status{};
+    if (error == asio::error::connection_refused &&
+        ::lstat(place.unix_path.c_str(), &status) == 0 && S_ISSOCK(status.st_mode)) {
+      ::unlink(place.unix_path.c_str());
+    }
+    endpoints.emplace_back(endpoint);
+    return endpoints;
+  }
+  asio::error_code error;
+  const auto resolved =
+      resolver.resolve(place.host, place.port, asio::ip::resolver_base::passive, error);
+  if (error) {
+    return fail(Errc::unavailable,
+                absl::StrCat("cannot find host ", place.host, " (", error.message(), ")"));
+  }
+  for (const auto& entry : resolved) endpoints.emplace_back(entry.endpoint());
+  return endpoints;
+}
+
+Result<std::string> AsioTransport::State::listen(std::string_view address) {
+  TRY(const Place place, parse_address(address));
+  TRY(const std::vector<Endpoint> endpoints, endpoints_to_listen(place));
+  asio::error_code error;
+  for (const Endpoint& endpoint : endpoints) {
+    auto listener = std::make_shared<Listener>(Listener{Acceptor(io), {}, place.unix_path});
+    Acceptor& acceptor = listener->acceptor;
+    error = {};
+    acceptor.open(endpoint.protocol(), error);
+    if (!error) acceptor.set_option(Acceptor::reuse_address(true), error);
+    if (!error) acceptor.bind(endpoint, error);
+    if (!error && !options.tls && !options.listens_in_the_clear && !is_of_this_machine(endpoint)) {
+      return fail(Errc::not_permitted,
+                  absl::StrCat("listening at ", std::string(address), " without TLS"));
+    }
+    if (!error && !place.unix_path.empty()) (void)::chmod(place.unix_path.c_str(), 0600);
+    if (!error) acceptor.listen(Acceptor::max_listen_connections, error);
+    if (error) continue;
+    if (listeners.empty()) look_for_timeout();
+    listener->unix_inode = inode_at(place.unix_path);
+    listener->address = place.unix_path.empty() ? describe_endpoint(acceptor.local_endpoint())
+                                                : "unix:" + place.unix_path;
+    listeners.push_back(listener);
+    accept(listener);
+    return listener->address;
+  }
+  if (error.value() == EADDRNOTAVAIL) {
+    return fail(Errc::invalid, absl::StrCat("cannot listen at ", std::string(address),
+                                            ", which is no address of this machine"));
+  }
+  const Errc code = error == asio::error::address_in_use  ? Errc::in_use
+                    : error == asio::error::access_denied ? Errc::access
+                    : error.value() == ENOENT             ? Errc::no_entry
+                                                          : Errc::io;
+  const std::string why = code == Errc::io ? absl::StrCat(" (", error.message(), ")") : "";
+  return fail(code, absl::StrCat("cannot listen at ", std::string(address), why));
+}
+
+void AsioTransport::State::accept(const std::shared_ptr<Listener>& listener) {
+  listener->acceptor.async_accept([weak = weak_from_this(), listener](asio::error_code error,
+                                                                      Socket socket) {
+    const auto state = weak.lock();
+    if (!state || !listener->acceptor.is_open()) return;
+    if (!error) {
+      state->accepted(std::move(socket));
+      return state->accept(listener);
+    }
+    // Out of descriptors or memory. Other connections may close meanwhile.
+    state->strangers_log.line(state->executor.now(), Severity::warning,
+                              absl::StrCat("cannot accept connections at ", listener->address, " (",
+                                           error.message(), "); trying again in a second"));
+    state->executor.at(state->executor.now() + 1s, [weak, listener] {
+      const auto still_there = weak.lock();
+      if (still_there && listener->acceptor.is_open()) still_there->accept(listener);
+    });
+  });
+}
+
+// Runs periodically while the transport listens.
+void AsioTransport::State::look_for_timeout() {
+  std::vector<std::shared_ptr<Connection>> accepted_ones;
+  for (const auto& [id, peer] : peers) {
+    if (peer.address.empty() && peer.connection) accepted_ones.push_back(peer.connection);
+  }
+  for (const auto& connection : accepted_ones) connection->look_for_timeout(options);
+  const Duration often = std::min({options.silence_max, options.pause_max, Duration(20s)}) / 4;
+  timeout_timer = executor.at(executor.now() + often, [weak = weak_from_this()] {
+    if (const auto state = weak.lock()) state->look_for_timeout();
+  });
+}
+
+void AsioTransport::State::accepted(Socket socket) {
+  asio::error_code error;
+  const Endpoint remote = socket.remote_endpoint(error);
+  if (error) return;
+  const bool is_full =
+      accepted_count >= options.connections_max || pending.size() >= options.pending_max;
+  if (is_full && pending.size() == 0) {
+    return strangers_log.line(executor.now(), Severity::warning,
+                              absl::StrCat("refused a connection of ", describe_endpoint(remote),
+                                           ": ", accepted_count, " are open already"));
+  }
+  if (is_full) disconnect(pending.first_to_give_way(), "it had not authenticated, and gave way");
+  ++accepted_count;
+  const PeerId id{++last_peer};
+  Peer& peer = peers[id];
+  peer.description = describe_endpoint(remote);
+  pending.add(id, source_of(remote));
+  peer.connection = new_connection(id, std::move(socket), "");
+  // An incompatible client hangs up at our handshake, and a closed socket does not tell its user.
+  if (incompatible_handler && !peer.connection->has_tls()) {
+    peer.who = authenticate(peer, *peer.connection).value_or(peer.who);
+  }
+  peer.connection->start(options.handshake_timeout);
+}
+
+std::shared_ptr<Connection> AsioTransport::State::new_connection(PeerId peer, Socket socket,
+                                                                 const std::string& server) {
+  std::unique_ptr<TlsSession> tls;
+  if (options.tls && !is_unix(socket)) {
+    tls = std::make_unique<TlsSession>(*options.tls, server, revoked);
+  }
+  HandshakeFields fields = own_fields;
+  if (!server.empty()) fields.features_needed = options.features_needed;
+  return std::make_shared<Connection>(executor, *this, peer, std::move(socket), fields,
+                                      std::move(tls), server);
+}
+
+// ---- connecting
+
+PeerId AsioTransport::connect(std::string_view address) { return connect_to_store(address, 0); }
+
+PeerId AsioTransport::connect_to_store(std::string_view address, std::uint64_t identity) {
+  const PeerId id{++state_->last_peer};
+  State::Peer& peer = state_->peers[id];
+  peer.address = peer.description = std::string(address);
+  peer.identity = identity;
+  peer.retry = state_->options.retry_min;
+  state_->executor.post([weak = std::weak_ptr<State>(state_), id] {
+    if (const auto state = weak.lock()) state->begin_attempt(id);
+  });
+  return id;
+}
+
+AsioTransport::State::Peer* AsioTransport::State::find(PeerId peer, std::uint64_t attempt) {
+  const auto found = peers.find(peer);
+  if (found == peers.end() || found->second.attempts != attempt) return nullptr;
+  return &found->second;
+}
+
+void AsioTransport::State::begin_attempt(PeerId id) {
+  const auto found = peers.find(id);
+  if (found == peers.end()) return;
+  Peer& peer = found->second;
+  const std::uint64_t attempt = ++peer.attempts;
+  const Result<Place> place = parse_address(peer.address);
+  if (!place) return attempt_failed(id, attempt, place.error().message());
+  auto endpoints = std::make_shared<std::vector<Endpoint>>();
+  if (!place->unix_path.empty()) {
+    endpoints->emplace_back(asio::local::stream_protocol::endpoint(place->unix_path));
+    return try_endpoints(id, attempt, endpoints, 0);
+  }
+  const BlockedSignals blocked;  // The first call starts the thread of the resolver.
+  resolver.async_resolve(
+      place->host, place->port,
+      [weak = weak_from_this(), id, attempt, endpoints, host = place->host](
+          asio::error_code error, const asio::ip::tcp::resolver::results_type& results) {
+        const auto state = weak.lock();
+        if (!state) return;
+        if (error) {
+          return state->attempt_failed(
+              id, attempt, absl::StrCat("cannot find host ", host, ": ", error.message()),
+              Failure::Cause::unknown_host);
+        }
+        for (const auto& entry : results) {
+          endpoints->emplace_back(entry.endpoint());
+        }
+        state->try_endpoints(id, attempt, endpoints, 0);
+      });
+}
+
+void AsioTransport::State::try_endpoints(PeerId id, std::uint64_t attempt,
+                                         std::shared_ptr<std::vector<Endpoint>> endpoints,
+                                         std::size_t index) {
+  if (find(id, attempt) == nullptr) return;
+  if (index >= endpoints->size()) return attempt_failed(id, attempt, "has no address");
+  auto socket = std::make_shared<Socket>(io);
+  const TimerId timeout = executor.at(executor.now() + options.handshake_timeout, [socket] {
+    asio::error_code ignored;
+    socket->close(ignored);
+  });
+  socket->async_connect(endpoints->at(index), [weak = weak_from_this(), id, attempt, endpoints,
+                                               index, socket, timeout](asio::error_code error) {
+    const auto state = weak.lock();
+    if (!state) return;
+    state->executor.cancel(timeout);
+    Peer* const peer = state->find(id, attempt);
+    if (peer == nullptr) return;
+    if (!error && socket->is_open()) {
+      const auto place = parse_address(peer->address);
+      const std::string host = place->unix_path.empty() ? place->host : place->unix_path;
+      peer->connection = state->new_connection(id, std::move(*socket), host);
+      return peer->connection->start(state->options.handshake_timeout);
+    }
+    if (index + 1 < endpoints->size()) {
+      return state->try_endpoints(id, attempt, endpoints, index + 1);
+    }
+    const bool timed_out = error == asio::error::operation_aborted;
+    state->attempt_failed(id, attempt, timed_out ? "no answer" : error.message());
+  });
+}
+
+void AsioTransport::State::attempt_failed(PeerId id, std::uint64_t attempt, const std::string& why,
+                                          Failure::Cause cause) {
+  Peer* const peer = find(id, attempt);
+  if (peer == nullptr) return;
+  if (peer->last_error != why) {
+    log_info(absl::StrCat("cannot connect to ", peer->address, " (", why, "); trying again"));
+  }
+  peer->last_error = why;
+  peer->last_failure = {cause, why};
+  peer->is_foreign = false;
+  retry_later(id);
+}
+
+void AsioTransport::State::retry_later(PeerId id) {
+  Peer& peer = peers.at(id);
+  // Jitter keeps the clients of a restarted server from all reconnecting at once.
+  const auto jitter =
+      Duration(random.below(static_cast<std::uint64_t>(peer.retry.count()) / 4 + 1));
+  const TimePoint when = executor.now() + peer.retry + jitter;
+  peer.retry = std::min(2 * peer.retry, options.retry_max);
+  executor.at(when, [weak = weak_from_this(), id, attempt = peer.attempts] {
+    const auto state = weak.lock();
+    if (state && state->find(id, attempt) != nullptr) state->begin_attempt(id);
+  });
+}
+
+// ---- what connections report
+
+Status AsioTransport::State::accepts(Connection& connection) {
+  Peer& peer = peers.at(connection.peer());
+  TRY(peer.who, authenticate(peer, connection));
+  peer.who.version = connection.theirs().version;
+  if (peer.address.empty() && !peer.who.may(Right::write)) {
+    connection.limit_messages(net::message_without_data_max);
+    const auto open = established_by.find(peer.who.principal);
+    if (open != established_by.end() &&
+        open->second >= peer.who.quota_of(options.connections_max)) {
+      return fail(Errc::unavailable, absl::StrCat("it has ", open->second, " connections already"));
+    }
+  }
+  if (peer.identity == 0) peer.identity = connection.theirs().identity;
+  if (peer.identity == connection.theirs().identity) return {};
+  return fail(Errc::corrupt, "serves another store than before");
+}
+
+Result<Identity> AsioTransport::State::authenticate(Peer& peer, Connection& connection) {
+  if (const std::optional<CertificateFacts> shown = connection.certificate()) {
+    // It may have been revoked since TLS looked at it.
+    if (revoked->contains(shown->id)) return fail(Errc::access, "TLS: certificate revoked");
+    return Identity::of(shown->role, shown->name, shown->id, peer.description);
+  }
+  if (!is_unix(connection.socket())) return look_at_user(peer, connection.socket());
+  // The mode of the socket's file lets in only root and the user who listens.
+  TRY(const LocalPeer local, local_peer_of(connection.socket().native_handle()));
+  return Identity::of(PeerRole::administrator, absl::StrCat("user ", local.user), {},
+                      absl::StrCat("process ", local.process));
+}
+
+// Checks which user runs the peer. Unlike a socket file, a loopback port is open to all users: any
+// of them can connect to it, or listen on it while the server is down.
+Result<Identity> AsioTransport::State::look_at_user(Peer& peer, Socket& socket) {
+  asio::error_code error;
+  const Endpoint ours = socket.local_endpoint(error);
+  if (error) return fail(Errc::unavailable, error.message());
+  const Identity anybody = Identity::of(PeerRole::administrator, "anonymous", {}, peer.description);
+  if (options.listens_in_the_clear || !is_of_this_machine(ours)) return anybody;
+  const bool is_server = !peer.address.empty();
+  const Result<std::uint32_t> user = user_of_peer(socket.native_handle());
+  if (!user && user.error().code == Errc::not_supported) {
+    if (is_server || std::exchange(has_warned_of_users, true)) return anybody;
+    log_warning(absl::StrCat("without the kernel's ", user.error().what, " all users of this ",
+                             "machine can change the store; use a Unix socket, or --tls"));
+    return anybody;
+  }
+  const bool is_trusted = user && (*user == 0 || *user == ::geteuid());
+  if (is_server && !peer.was_trusted) {
+    peer.was_trusted = is_trusted;
+    return anybody;
+  }
+  if (!user && (is_server || user.error().code != Errc::no_entry)) {
+    return fail(Errc::unavailable, "cannot tell whose it is: " + user.error().message());
+  }
+  if (is_server && !is_trusted) {
+    return fail(Errc::corrupt, absl::StrCat("is run by another user than before (", *user, ")"));
+  }
+  return Identity::of(is_trusted ? PeerRole::administrator : PeerRole::unprivileged,
+                      user ? absl::StrCat("user ", *user) : "an unknown user", {},
+                      peer.description);
+}
+
+void AsioTransport::State::established(Connection& connection) {
+  Peer& peer = peers.at(connection.peer());
+  peer.last_error.clear();
+  peer.last_failure = {};
+  peer.is_foreign = peer.has_refused_as_revoked = false;
+  peer.retry = options.retry_min;
+  pending.remove(connection.peer());
+  if (peer.address.empty()) ++established_by[peer.who.principal];
+  log_debug(absl::StrCat("connected: ", peer.description));
+  report(connection.peer(), true);
+}
+
+void AsioTransport::State::message(Connection& connection, Channel channel, ByteView head,
+                                   Bytes payload) {
+  const auto handler = message_handlers.at(raw(channel));
+  if (handler) (*handler)(connection.peer(), head, std::move(payload));
+}
+
+void AsioTransport::State::log_end(Peer& peer, const Connection& connection, const Error& reason) {
+  const bool is_accepted = peer.address.empty(), was_established = connection.is_established();
+  std::string text = absl::StrCat("connection with ", peer.description, " ended: ", reason.what);
+  // Commands that query a local daemon disconnect as soon as they have their answer.
+  if (is_accepted && peer.description == local_peer &&
+      connection.ending() == Connection::Ending::by_peer) {
+    return log_debug(text);
+  }
+  const Severity severity =
+      reason.code == Errc::unavailable && was_established ? Severity::info : Severity::warning;
+  const bool is_known = peer.who.certificate != CertificateId::none && peer.who.may(Right::write);
+  // During an outage a client ends its connection again and again, for the same reason.
+  constexpr Duration same_outage_within = 30s;
+  const bool is_soon =
+      executor.now() - std::exchange(peer.last_end_at, executor.now()) < same_outage_within;
+  const bool is_repeated = std::exchange(peer.last_end, text) == text && is_soon;
+  if (is_repeated && connection.ending() != Connection::Ending::by_peer) return log_debug(text);
+  if (!is_accepted || (was_established && is_known)) return log_line(severity, text);
+  (was_established ? clients_log : strangers_log).line(executor.now(), severity, std::move(text));
+}
+
+void AsioTransport::State::report_incompatible(Peer& client, Connection& connection) {
+  if (!incompatible_handler) return;
+  if (connection.has_tls()) client.who = authenticate(client, connection).value_or(client.who);
+  if (!client.who.may(Right::write)) return;
+  executor.post([weak = weak_from_this(), why = client.last_error] {
+    const auto state = weak.lock();
+    if (state && state->incompatible_handler) state->incompatible_handler(why);
+  });
+}
+
+void AsioTransport::State::ended(Connection& connection, const Error& reason) {
+  const PeerId id = connection.peer();
+  Peer& peer = peers.at(id);
+  const std::string why = reason.code == Errc::version || reason.code == Errc::corrupt
+                              ? absl::StrCat(peer.description, " ", reason.what)
+                              : reason.what;
+  const bool first_time = peer.last_error != why;
+  peer.last_error = why;
+  peer.last_failure = {.reason = reason.what};
+  if (connection.ending() == Connection::Ending::by_tls)
+    peer.last_failure.cause = Failure::Cause::tls;
+  if (reason.code == Errc::version) peer.last_failure.cause = Failure::Cause::version;
+  peer.is_foreign = !connection.is_established() && reason.code != Errc::unavailable;
+  if (reason.code == Errc::not_permitted) peer.has_refused_as_revoked = true;
+  if (first_time) log_end(peer, connection, reason);
+  peer.connection = nullptr;
+  if (peer.address.empty()) {
+    if (reason.code == Errc::version) report_incompatible(peer, connection);
+    if (connection.is_established() && --established_by.at(peer.who.principal) == 0) {
+      established_by.erase(peer.who.principal);
+    }
+    pending.remove(id);
+    peers.erase(id);
+    --accepted_count;
+  } else {
+    retry_later(id);
+  }
+  if (!connection.is_established()) return;
+  // Report it in a later event: the caller of disconnect() does not expect its own handlers to run.
+  executor.post([weak = weak_from_this(), id] {
+    if (const auto state = weak.lock()) state->report(id, false);
+  });
+}
+
+void AsioTransport::State::report(PeerId peer, bool connected) {
+  const auto self = shared_from_this();  // A handler may end the transport.
+  for (std::size_t channel = 0; channel < net::channels; ++channel) {
+    const auto handler = connection_handlers.at(channel);
+    if (handler && *handler) (*handler)(peer, connected);
+  }
+}
+
+// ---- Transport
+
+void AsioTransport::send(PeerId to, Channel channel, Bytes head, SharedBytes payload) {
+  CHECK(head.size() + payload.size() <= net::message_size_max);
+  const auto found = state_->peers.find(to);
+  if (found == state_->peers.end() || !found->second.connection) return;
+  found->second.connection->send(channel, std::move(head), std::move(payload));
+}
+
+void AsioTransport::on_message(Channel channel, MessageHandler handler) {
+  if (!handler) return state_->message_handlers.at(raw(channel)).reset();
+  on_split_message(channel,
+                   [whole = std::move(handler)](PeerId from, ByteView head, Bytes payload) mutable {
+                     if (payload.empty()) return whole(from, head);
+                     payload.insert(payload.begin(), head.begin(), head.end());
+                     whole(from, payload);
+                   });
+}
+
+void AsioTransport::on_split_message(Channel channel, SplitHandler handler) {
+  state_->message_handlers.at(raw(channel)) = std::make_shared<SplitHandler>(std::move(handler));
+}
+
+void AsioTransport::on_connection(Channel channel, ConnectionHandler handler) {
+  state_->connection_handlers.at(raw(channel)) =
+      std::make_shared<ConnectionHandler>(std::move(handler));
+}
+
+std::size_t AsioTransport::queued(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  if (found == state_->peers.end() || !found->second.connection) return 0;
+  return found->second.connection->queued();
+}
+
+const Identity& AsioTransport::identity(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() ? Identity::unknown() : found->second.who;
+}
+
+std::optional<FeatureBits> AsioTransport::features(PeerId peer) const {
+  if (contact(peer) != Contact::standing) return std::nullopt;
+  return state_->peers.at(peer).connection->theirs().features;
+}
+
+bool AsioTransport::is_incompatible(PeerId server) const {
+  return last_failure(server).cause == Failure::Cause::version;
+}
+
+void AsioTransport::on_incompatible(IncompatibleHandler handler) {
+  state_->incompatible_handler = std::move(handler);
+}
+
+void AsioTransport::set_revoked(const std::vector<CertificateId>& certificates) {
+  RevokedCertificates all(certificates.begin(), certificates.end());
+  if (all == *state_->revoked) return;
+  *state_->revoked = std::move(all);
+  std::vector<std::shared_ptr<Connection>> to_end;
+  for (const auto& [id, peer] : state_->peers) {
+    const bool is_revoked = state_->revoked->contains(peer.who.certificate);
+    if (is_revoked && peer.address.empty()) to_end.push_back(peer.connection);
+  }
+  for (const auto& connection : to_end) {
+    connection->flush();
+    disconnect(connection->peer(), "its certificate has been revoked");
+  }
+}
+
+void AsioTransport::disconnect_clients(std::string_view reason) {
+  std::vector<PeerId> clients;
+  for (const auto& [id, peer] : state_->peers) {
+    if (peer.address.empty()) clients.push_back(id);
+  }
+  for (const PeerId id : clients) disconnect(id, reason);
+}
+
+bool AsioTransport::is_revoked_at(PeerId server) const {
+  const auto found = state_->peers.find(server);
+  return found != state_->peers.end() && found->second.has_refused_as_revoked;
+}
+
+void AsioTransport::disconnect(PeerId peer, std::string_view reason) {
+  state_->disconnect(peer, reason);
+}
+
+void AsioTransport::State::disconnect(PeerId peer, std::string_view reason) {
+  const auto found = peers.find(peer);
+  if (found == peers.end() || !found->second.connection) return;
+  const std::shared_ptr<Connection> connection = found->second.connection;
+  connection->close();
+  ended(*connection, Error{Errc::unavailable, std::string(reason)});
+}
+
+void AsioTransport::forget(PeerId peer) {
+  const auto found = state_->peers.find(peer);
+  if (found == state_->peers.end()) return;
+  CHECK(!found->second.address.empty());
+  if (found->second.connection) found->second.connection->close();
+  state_->peers.erase(found);
+}
+
+std::string AsioTransport::last_error(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() ? std::string() : found->second.last_error;
+}
+
+AsioTransport::Failure AsioTransport::last_failure(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() ? Failure() : found->second.last_failure;
+}
+
+AsioTransport::Contact AsioTransport::contact(PeerId id) const {
+  const auto found = state_->peers.find(id);
+  if (found == state_->peers.end()) return Contact::none;
+  const State::Peer& peer = found->second;
+  if (peer.connection && peer.connection->is_established()) return Contact::standing;
+  return peer.is_foreign ? Contact::foreign : Contact::none;
+}
+
+std::uint64_t AsioTransport::identity_of(PeerId id) const {
+  const auto found = state_->peers.find(id);
+  return found == state_->peers.end() ? 0 : found->second.identity;
+}
+
+std::string AsioTransport::describe(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() ? std::string("?") : found->second.description;
+}
+
+}  // namespace plumeria::os

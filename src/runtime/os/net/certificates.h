@@ -1,0 +1,87 @@
+// A minimal certificate authority: for sites that have none (`plumeria cert`), and for each store
+// on a pool. Certificates and keys are texts in PEM format.
+//
+// A certificate has its role in its subject, as an organizational unit such as
+// "plumeria-read-only", so that any other authority can give one too. Without such a unit it is an
+// administrator's.
+//
+// Threads     All calls block.
+// Errors      The message names the file. No existing directory is overwritten (Errc::exist).
+#pragma once
+
+#include <array>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "runtime/base/result.h"
+#include "runtime/base/rights.h"
+#include "runtime/base/time.h"
+
+namespace plumeria::os {
+
+// Anyone who has the key can grant access.
+struct Authority {
+  std::string certificate;  // Those of equally trusted authorities may follow its own.
+  std::string key;
+};
+// The identity of one machine or process.
+struct Credentials {
+  std::string authority;  // the certificates that it trusts
+  std::string certificate, key;
+};
+
+constexpr std::array<PeerRole, 3> certificate_roles = {PeerRole::read_only, PeerRole::read_write,
+                                                       PeerRole::administrator};
+
+// What a machine's certificate says.
+struct CertificateFacts {
+  CertificateId id{};
+  std::string name;  // of the machine; printable
+  PeerRole role = PeerRole::none;
+  WallTime expires{};
+  bool has_hosts = false;  // as a server's must
+};
+
+Authority new_authority(int days);
+// The same arguments always give the same authority, byte for byte, and it is valid at all times.
+// Its certificate tells nothing about `secret`, which must be too long to guess.
+Authority derive_authority(const std::string& name, const std::string& secret);
+// 32 bytes that nobody can guess.
+std::string new_secret();
+
+// `names` are the host names or addresses by which others connect to the machine. A pure client
+// needs none, and only an administrator's certificate can be a server's. Errc::invalid for a name
+// that is none, Errc::corrupt for an unreadable authority. Without `days` it is valid at all times.
+Result<Credentials> issue_credentials(const Authority& authority, const std::string& machine,
+                                      const std::vector<std::string>& names,
+                                      std::optional<int> days,
+                                      PeerRole role = PeerRole::administrator);
+// Signs the certificate in this file again, to be valid for `days` from now, and replaces the file
+// in one step. Key, ID, name, hosts and role stay. Returns the new text. Errc::invalid unless one
+// of the authority's certificates has signed the old one.
+Result<std::string> renew_file(const Authority& authority, const std::string& path, int days);
+// The single certificates in a text that has any number of them.
+std::vector<std::string> split_certificates(const std::string& text);
+// Errc::invalid if the text or the file has no certificate.
+Result<CertificateFacts> facts_in(const std::string& certificate);
+Result<CertificateFacts> read_facts(const std::string& path);
+
+// Creates `directory` with ca.crt and ca.key.
+Status make_authority(const std::string& directory, int days);
+Result<Authority> read_authority(const std::string& directory);
+// Creates `directory` with ca.crt, node.crt and node.key.
+Status write_credentials(const Credentials& credentials, const std::string& directory);
+// Keeps a copy of a certificate in the directory of the authority that has issued it, so that it
+// can be revoked when its machine is gone. read_issued() returns them all, ordered by name.
+Status record_issued(const std::string& certificate, const std::string& directory);
+Result<std::vector<CertificateFacts>> read_issued(const std::string& directory);
+std::string issued_path(CertificateId id, const std::string& directory);
+// Notes beside that copy that a store has revoked the certificate.
+Status record_revoked(CertificateId id, const std::string& directory);
+bool is_recorded_as_revoked(CertificateId id, const std::string& directory);
+
+// A warning if the mode of the key's file lets other users read it; otherwise empty.
+std::string exposed_key_warning(const std::string& path);
+
+}  // namespace plumeria::os

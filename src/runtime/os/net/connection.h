@@ -1,0 +1,156 @@
+// One connected socket of an AsioTransport (docs/reference/wire.md, "Connections").
+//
+// Threads  The executor's.
+#pragma once
+
+#include <asio/buffer.hpp>
+#include <asio/generic/stream_protocol.hpp>
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "runtime/net/transport.h"
+#include "runtime/os/loop/real_world.h"
+#include "runtime/os/net/asio_transport.h"
+#include "runtime/os/net/frame.h"
+#include "runtime/os/net/tls.h"
+
+namespace plumeria::os {
+
+using Socket = asio::generic::stream_protocol::socket;
+
+class Connection;
+
+// What a connection reports to its transport.
+class ConnectionOwner {
+ public:
+  // Called when the peer's handshake has arrived. An error closes the connection.
+  virtual Status accepts(Connection& connection) = 0;
+  virtual void established(Connection& connection) = 0;
+  // See net::Transport::SplitHandler.
+  virtual void message(Connection& connection, net::Channel channel, ByteView head,
+                       Bytes payload) = 0;
+  virtual void ended(Connection& connection, const Error& reason) = 0;
+
+ protected:
+  ~ConnectionOwner() = default;
+};
+
+// Performs the handshake, then sends and receives frames. close() is final: the owner gets no more
+// calls after it. Pending operations on the socket keep the object alive.
+class Connection final : public std::enable_shared_from_this<Connection> {
+ public:
+  // `server` is the host or socket file that this side connected to; empty for an accepted
+  // connection. `tls` is null for a connection in the clear.
+  Connection(RealExecutor& executor, ConnectionOwner& owner, net::PeerId peer, Socket socket,
+             const HandshakeFields& fields, std::unique_ptr<TlsSession> tls,
+             const std::string& server);
+
+  void start(Duration handshake_timeout);
+  // The connection ends when the peer announces a longer message.
+  void limit_messages(std::size_t bytes) { message_size_max_ = bytes; }
+  void send(net::Channel channel, Bytes head, SharedBytes payload);
+  // Writes what is queued, as far as the socket takes it now. That may end the connection.
+  void flush();
+  void close();
+
+  net::PeerId peer() const { return peer_; }
+  Socket& socket() { return socket_; }
+  std::size_t queued() const { return queued_; }
+  const HandshakeFields& theirs() const { return theirs_; }  // all zero until it has arrived
+  bool has_tls() const { return tls_ != nullptr; }
+  // The certificate that the peer has shown, if any. Requires: its handshake has arrived.
+  std::optional<CertificateFacts> certificate() const;
+  // Closes the connection if the peer has exceeded one of the timeouts in `options`.
+  void look_for_timeout(const AsioTransport::Options& options);
+  bool is_established() const { return established_; }
+  enum class Ending {
+    other,
+    by_peer,  // The peer has closed it, with or without unread data.
+    by_tls,   // TLS has failed, or only one side speaks it.
+  };
+  Ending ending() const { return ending_; }
+
+ private:
+  struct Outgoing {
+    FrameHeader header;
+    std::size_t header_size;
+    Bytes head;
+    SharedBytes payload;
+    bool holds_reading_up = false;
+    std::size_t size() const { return header_size + head.size() + payload.size(); }
+  };
+
+  // A message whose payload is received into a buffer of its own.
+  struct Split {
+    net::Channel channel{};
+    Bytes head;
+    Bytes payload;  // not cleared beyond `received`
+    std::size_t received = 0;
+  };
+
+  bool is_within_message() const { return begin_ < end_ || split_; }
+  MutableByteView free_part();
+  void end(Error reason, Ending ending = Ending::other);
+  void read_more();
+  void resume_reading();
+  void came(std::size_t count);
+  void came_encrypted(std::size_t count);
+  // Both stop when back-pressure suspends reading.
+  void take_messages();
+  void take_decrypted();
+  void tell_that_tls_is_wanted();
+  // These return false if the next part has not fully arrived.
+  bool take_handshake();
+  bool take_message();
+  bool take_split_message();
+  bool may_split(const Frame& frame) const;
+  void begin_split(const Frame& frame, ByteView body_so_far);
+  void deliver(net::Channel channel, ByteView head, Bytes payload);
+  void reserve_buffer(std::size_t wanted);
+  void schedule_write();
+  void write_now();
+  void write_encrypted();
+  Status encrypt_some();
+  void wait_to_write();
+  void consume(std::size_t written);
+  std::size_t gather(std::vector<asio::const_buffer>& buffers) const;
+
+  RealExecutor& executor_;
+  ConnectionOwner* owner_;  // null: closed
+  const net::PeerId peer_;
+  Socket socket_;
+  const HandshakeFields own_fields_;
+  bool established_ = false;
+  Ending ending_ = Ending::other;
+  HandshakeFields theirs_;
+  TimerId handshake_timer_{};
+
+  const bool is_client_;
+  std::unique_ptr<TlsSession> tls_;    // null: in the clear
+  Bytes encrypted_;                    // receive buffer for TLS records
+  bool has_filled_encrypted_ = false;  // at the last read
+  Bytes buffer_;
+  std::size_t begin_ = 0, end_ = 0;  // bytes received and not yet consumed
+  bool has_spoken_ = false;          // a whole message has come
+  TimePoint since_{};  // time of the handshake, the last whole message, or the start of this one
+  TimePoint last_came_{};
+  int small_messages_ = 0;
+  std::size_t message_size_max_ = net::message_size_max;
+  std::optional<Split> split_;                    // `buffer_` is empty meanwhile
+  std::size_t last_size_ = 0, longest_size_ = 0;  // of the messages that have come
+
+  std::deque<Outgoing> outgoing_;
+  std::size_t front_written_ = 0;  // bytes of the first one
+  std::size_t queued_ = 0;
+  std::size_t backlog_ = 0;  // the part of queued_ that counts for back-pressure
+  bool reading_waits_ = false;
+  bool write_scheduled_ = false;
+};
+
+bool is_unix(const Socket& socket);
+
+}  // namespace plumeria::os

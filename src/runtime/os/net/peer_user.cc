@@ -1,0 +1,100 @@
+#include "runtime/os/net/peer_user.h"
+
+#include <errno.h>
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/socket.h>
+
+#include <cstring>
+
+#include "runtime/os/file/host_file.h"
+
+namespace plumeria::os {
+namespace {
+
+union SocketEnd {
+  sockaddr any;
+  sockaddr_in v4;
+  sockaddr_in6 v6;
+};
+
+void put_end(const SocketEnd& end, __be32* address, __be16& port) {
+  if (end.any.sa_family == AF_INET) {
+    std::memcpy(address, &end.v4.sin_addr, sizeof end.v4.sin_addr);
+    port = end.v4.sin_port;
+  } else {
+    std::memcpy(address, &end.v6.sin6_addr, sizeof end.v6.sin6_addr);
+    port = end.v6.sin6_port;
+  }
+}
+
+Error netlink_error(int number) {
+  const bool lasts =
+      number == EAFNOSUPPORT || number == EPROTONOSUPPORT || number == EPERM || number == EACCES;
+  return lasts ? Error{Errc::not_supported, "sock_diag"} : host_error(number, "ask", "sock_diag");
+}
+
+// Looks up the socket at `from` that is connected to `to`, or else one that listens at `from`.
+Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& to) {
+  const FileDescriptor kernel(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
+  if (kernel.get() < 0) return fail(netlink_error(errno));
+  struct {
+    nlmsghdr header;
+    inet_diag_req_v2 about;
+  } question{{sizeof question, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, {}};
+  question.about.sdiag_family = static_cast<std::uint8_t>(from.any.sa_family);
+  question.about.sdiag_protocol = IPPROTO_TCP;
+  inet_diag_sockid& id = question.about.id;
+  put_end(from, id.idiag_src, id.idiag_sport);
+  put_end(to, id.idiag_dst, id.idiag_dport);
+  id.idiag_cookie[0] = id.idiag_cookie[1] = INET_DIAG_NOCOOKIE;
+  struct {
+    nlmsghdr header;
+    inet_diag_msg found;
+  } answer{};
+  if (::send(kernel.get(), &question, sizeof question, 0) < 0 ||
+      ::recv(kernel.get(), &answer, sizeof answer, MSG_DONTWAIT) < 0) {
+    return fail(netlink_error(errno));
+  }
+  if (answer.header.nlmsg_type != SOCK_DIAG_BY_FAMILY) return fail(Errc::no_entry, "its socket");
+  return answer.found;
+}
+
+bool find_ends(int socket, SocketEnd& ours, SocketEnd& theirs) {
+  socklen_t length = sizeof(SocketEnd);
+  return ::getsockname(socket, &ours.any, &length) == 0 &&
+         ::getpeername(socket, &theirs.any, &length) == 0;
+}
+
+}  // namespace
+
+Result<std::uint32_t> user_of_peer(int socket) {
+  SocketEnd ours{}, theirs{};
+  if (!find_ends(socket, ours, theirs)) return fail(Errc::no_entry, "its socket");
+  const Result<inet_diag_msg> other = ask_about_socket(theirs, ours);
+  if (other) {
+    // A closed socket may be reported as root's, while the data that it sent can still be read.
+    if (other->idiag_inode != 0 && other->idiag_state != TCP_LISTEN) return other->idiag_uid;
+    return fail(Errc::no_entry, "its socket");
+  }
+  // A kernel without the module tcp_diag finds no socket at all, not even this connected one.
+  const Result<inet_diag_msg> own = ask_about_socket(ours, theirs);
+  if (!own && own.error().code == Errc::no_entry && find_ends(socket, ours, theirs)) {
+    return fail(Errc::not_supported, "tcp_diag");
+  }
+  return fail(other.error());
+}
+
+Result<LocalPeer> local_peer_of(int socket) {
+  ucred peer{};
+  socklen_t size = sizeof peer;
+  if (::getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) {
+    return fail(Errc::unavailable, "cannot tell whose the socket is");
+  }
+  return LocalPeer{peer.uid, peer.pid};
+}
+
+}  // namespace plumeria::os

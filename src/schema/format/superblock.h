@@ -1,0 +1,82 @@
+// The superblock: the parameters of a store, written once by mkfs (docs/reference/format.md,
+// "Superblock").
+//
+//  32  u32 format_version        readers refuse another one
+//  36  u32 inode_size            bytes; 0 without feature_small_inodes
+//  40  u64 features              bits; a reader refuses those that it does not know
+//  48  u64 log_size              bytes of each slot's log
+//  56  u64 lease_milliseconds
+//  64  u64 hash_seed             of directory cookies
+//  72  i64 created               ns since 1970-01-01 UTC
+//  80  u8[16] uuid
+//  96  u8 label length, then up to 63 bytes of label
+// 160  u8 has_spare              1: these very bytes are also at spare_superblock_id
+// 161  u8 upgrades_on_demand     1: its first quota may upgrade the store
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <string>
+
+#include "runtime/base/bytes.h"
+#include "runtime/base/features.h"
+#include "runtime/base/result.h"
+#include "schema/format/block.h"
+#include "schema/format/geometry.h"
+
+namespace plumeria::format {
+
+constexpr std::uint32_t format_version = 1;
+// Symbolic links may have targets that do not fit into their inode.
+constexpr std::uint64_t feature_long_links = 1;
+// Log records may hold data of small files.
+constexpr std::uint64_t feature_logged_data = 2;
+// Inodes take less than a block.
+constexpr std::uint64_t feature_small_inodes = 4;
+// Extended attributes may take more than one block.
+constexpr std::uint64_t feature_xattr_chains = 8;
+// Log records may hold any bytes of files.
+constexpr std::uint64_t feature_data_ranges = 16;
+// Inodes may be charged to the accounts of quotas.
+constexpr std::uint64_t feature_accounts = 32;
+// Inodes may say which of their data are on the disk, so every writer has to keep that true.
+constexpr std::uint64_t feature_expected_data = 64;
+// Inodes may be charged for their blocks of metadata, the sums of quotas may exceed 64 bits, and
+// orphan lists may name tails.
+constexpr std::uint64_t feature_charged_blocks = 128;
+constexpr std::uint64_t known_features =
+    feature_long_links | feature_logged_data | feature_small_inodes | feature_xattr_chains |
+    feature_data_ranges | feature_accounts | feature_expected_data | feature_charged_blocks;
+// `plumeria upgrade` visits the files of a store whose superblock lacks one of these.
+constexpr std::uint64_t features_of_files = feature_expected_data | feature_charged_blocks;
+// What a store with these lock::View::features may contain, whatever its superblock says.
+constexpr std::uint64_t features_implied_by(FeatureBits of_view) {
+  if (!has_all(of_view, feature_1_0)) return 0;
+  return feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges |
+         (has_all(of_view, feature_quotas) ? feature_accounts : 0) |
+         (has_all(of_view, feature_missing_data) ? feature_expected_data : 0) |
+         (has_all(of_view, feature_full_charges) ? feature_charged_blocks : 0);
+}
+constexpr std::size_t label_max = 63;
+
+struct Superblock {
+  std::uint64_t features = 0;
+  std::uint64_t log_size = 0;  // bytes
+  std::uint64_t lease_milliseconds = 0;
+  std::uint64_t hash_seed = 0;
+  std::int64_t created = 0;
+  std::array<std::uint64_t, 2> uuid{};
+  std::string label;
+  Geometry geometry;
+  bool has_spare = false;
+  bool upgrades_on_demand = false;
+};
+
+constexpr BlockId superblock_id{superblock_segment, 0};
+constexpr BlockId spare_superblock_id{spare_superblock_segment, 0};
+
+Bytes encode_superblock(const Superblock& superblock);  // sealed
+// Errc::not_a_store for zeros, Errc::corrupt, Errc::version.
+Result<Superblock> decode_superblock(ByteView block);
+
+}  // namespace plumeria::format

@@ -1,0 +1,91 @@
+// Decides calls for flock and fcntl locks as Linux does (docs/design/application-locks.md, "File
+// locks"). It is a pure state machine, which the coordinator runs for all clients, and a clerk for
+// the files that are delegated to it.
+//
+// An owner is a lease together with an owner number within that client. fcntl and flock locks do
+// not conflict with each other.
+//
+// Invariant   Locks of one kind on one file that have different owners do not conflict where they
+//             overlap, unless one is a copy of the other. No call waits that could be granted.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "schema/lock/file_locks.h"
+#include "schema/lock/lease.h"
+#include "schema/lock/messages.h"
+
+namespace plumeria::lock {
+
+class FileLockArbiter {
+ public:
+  struct Owner {
+    LeaseNumber lease{};
+    std::uint64_t number = 0;
+    friend auto operator<=>(const Owner&, const Owner&) = default;
+  };
+  struct Waiting {
+    LeaseNumber lease{};
+    CallNumber call{};
+    FileLock lock;
+    Owner blocker;  // the owner that was last found to block it
+  };
+  struct Answer {
+    LeaseNumber lease{};
+    FileLockAnswer answer;
+  };
+  using Answers = std::vector<Answer>;
+
+  // Appends the call's answer unless it must wait, and then those of the waiters that it lets in.
+  void decide(LeaseNumber from, const FileLockCall& call, Answers& out);
+  // Drops the lease's locks. Requires: none of its calls waits.
+  void drop_lease(LeaseNumber lease, Answers& out);
+
+  // These record what was decided elsewhere. They check for no conflict, and wake nobody.
+  void change(LeaseNumber from, const FileLock& lock);
+  void drop(LeaseNumber from, const FileLock& lock);  // all locks of its owner, kind and file
+  void drop_file(std::uint64_t inode);
+  // Removes these waiting calls without an answer, and returns them.
+  std::vector<Waiting> take_waiting(absl::FunctionRef<bool(const Waiting&)> is_taken);
+
+  // The first lock that the owner of `lock` has in its range, or null. Valid until the next change.
+  const FileLock* own(LeaseNumber from, const FileLock& lock) const;
+  // The other owners whose locks conflict with `lock`.
+  std::vector<Owner> blockers(LeaseNumber from, const FileLock& lock) const;
+  // Whether `owner` is among them.
+  bool blocks(Owner owner, LeaseNumber from, const FileLock& lock) const;
+  // Adds the number of locks that each lease has to `counts`.
+  void count_locks(std::map<LeaseNumber, std::uint64_t>& counts) const;
+  bool is_locked(std::uint64_t inode) const;
+  // Calls `visit` with the locks of each owner and kind on a file.
+  using Visit = absl::FunctionRef<void(LeaseNumber, const std::vector<FileLock>&)>;
+  void for_each_owner(std::uint64_t inode, Visit visit) const;
+  std::vector<FileLock> locks() const;
+  const std::vector<Waiting>& waiting() const { return waiting_; }  // in order of arrival
+  void check_invariants() const;                                    // Requires: no lock has a copy.
+
+ private:
+  struct File {
+    std::uint64_t inode = 0;
+    bool is_flock = false;
+    friend auto operator<=>(const File&, const File&) = default;
+  };
+  using Owners = std::map<Owner, std::vector<FileLock>>;  // disjoint ranges, by start
+
+  static File file_of(const FileLock& lock) { return {lock.inode, lock.is_flock}; }
+  const FileLock* conflicting(LeaseNumber from, const FileLock& lock) const;
+  bool would_deadlock(LeaseNumber from, const FileLock& lock) const;
+  void set(LeaseNumber from, const FileLockCall& call, Answers& out);
+  FileLock test(LeaseNumber from, FileLock lock) const;
+  bool is_blocked(Waiting& waiting) const;
+  void wake(File file, Answers& out);
+
+  std::map<File, Owners> files_;
+  std::vector<Waiting> waiting_;
+};
+
+}  // namespace plumeria::lock

@@ -1,0 +1,617 @@
+// The messages between clerks and lock servers, with their encoding and decoding
+// (docs/reference/wire.md, "Lock messages"). A transport message is a header and any number of
+// items.
+//
+// A new item is a struct here, with its `type` and its fields() (base/codec.h), and an entry in
+// `Item`. If clerks send it, lockd/rights/item_rights.h must say who may. Programs refuse items
+// that they do not know, so it also needs a new feature bit. An existing item never changes.
+//
+// Invariant   An encoded message has at most lock_message_max bytes.
+// Errors      The decoder accepts untrusted bytes and never reads beyond them. It returns
+//             Errc::corrupt or Errc::version for a bad message. Its result takes no more memory
+//             than a small multiple of the message.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "runtime/base/bytes.h"
+#include "runtime/base/features.h"
+#include "runtime/base/result.h"
+#include "schema/lock/delta.h"
+#include "schema/lock/file_locks.h"
+#include "schema/lock/images.h"
+#include "schema/lock/layout.h"
+#include "schema/lock/lease.h"
+#include "schema/lock/lease_clock.h"
+#include "schema/lock/name.h"
+#include "schema/lock/program_name.h"
+#include "schema/lock/range.h"
+#include "schema/lock/store_history.h"
+#include "schema/lock/view.h"
+
+namespace plumeria::lock {
+
+constexpr std::uint16_t layout_version = 9;
+constexpr std::size_t lock_message_max = 64u << 10;  // bytes
+constexpr std::size_t figures_size_max = 60'000;     // bytes
+
+// The number of a request. It comes from the clerk's own counter and grows with every request.
+enum class Sequence : std::uint64_t { none = 0 };
+// The number of a file lock call, from the clerk's own counter.
+enum class CallNumber : std::uint64_t { none = 0 };
+
+enum class Direction : std::uint16_t { from_clerk = 1, from_server = 2 };
+
+struct ItemType {
+  std::uint8_t number;      // precedes the item on the wire
+  const char* name;         // for to_string()
+  FeatureBits feature = 0;  // It is sent only to a peer that has this bit.
+  constexpr Direction direction() const {
+    return number > 64 ? Direction::from_server : Direction::from_clerk;
+  }
+};
+
+// Only items about the whole lock of an inode may have any field of dirty transfer set.
+inline bool is_whole_inode(LockName name, const std::optional<Range>& range) {
+  return name.lock_class == LockClass::inode && !range;
+}
+
+// ---- Items that a clerk or a member sends ----
+
+struct Join {
+  static constexpr ItemType type{1, "join"};
+  std::uint64_t instance = 0;
+  TimePoint sent{};
+  std::string label;
+  bool has_log = true;  // true for a mount, which needs a log slot
+  void fields(auto& wire) { wire(instance, sent, label, has_log); }
+  friend bool operator==(const Join&, const Join&) = default;
+};
+struct Renew {
+  static constexpr ItemType type{2, "renew"};
+  TimePoint sent{};
+  void fields(auto& wire) { wire(sent); }
+  friend bool operator==(const Renew&, const Renew&) = default;
+};
+// Goes with a renewal if a long discard of the mount has made progress since the last one, so that
+// the mount is not taken for hung. Only mounts of a store on a pool send it.
+struct Working {
+  static constexpr ItemType type{15, "working"};
+  friend bool operator==(const Working&, const Working&) = default;
+};
+// Goes with a renewal while all locks that the mount is slow to release may be pinned by operations
+// that wait for another client's lock (docs/design/leases.md, "Eviction").
+struct Waiting {
+  static constexpr ItemType type{30, "waiting", feature_waiting};
+  friend bool operator==(const Waiting&, const Waiting&) = default;
+};
+// Precedes a renewal while the store, or a part of it, does not answer the mount.
+struct Stalled {
+  static constexpr ItemType type{18, "stalled"};
+  Duration silence{};
+  bool is_wanted = false;  // A lock server keeps repeating a revoke.
+  void fields(auto& wire) { wire(silence, is_wanted); }
+  friend bool operator==(const Stalled&, const Stalled&) = default;
+};
+// The store's time as a mount knows it. It precedes the renewals in a new epoch, until one of them
+// is answered.
+struct StoreTime {
+  static constexpr ItemType type{17, "store time"};
+  WallTime wall{};
+  void fields(auto& wire) { wire(wall); }
+  friend bool operator==(const StoreTime&, const StoreTime&) = default;
+};
+// A mount's report about itself, which the coordinator keeps without looking into it.
+struct Figures {
+  static constexpr ItemType type{16, "figures"};
+  Bytes encoded;
+  void fields(auto& wire) {
+    wire(encoded);
+    wire.require(encoded.size() <= figures_size_max);
+  }
+  friend bool operator==(const Figures&, const Figures&) = default;
+};
+struct Leave {
+  static constexpr ItemType type{3, "leave"};
+  friend bool operator==(const Leave&, const Leave&) = default;
+};
+// Asks the coordinator to end the lease at once, although the mount has not written everything
+// back. It is sent in epoch 0, and not through the clerk.
+struct Abandon {
+  static constexpr ItemType type{10, "abandon"};
+  std::string why;
+  void fields(auto& wire) { wire(why); }
+  friend bool operator==(const Abandon&, const Abandon&) = default;
+};
+// Every item about one lock has a range if the request with its sequence number had one. Requests
+// with and without a range are numbered separately.
+struct Request {
+  static constexpr ItemType type{4, "request"};
+  LockName name;
+  Sequence sequence{};
+  Mode mode = Mode::none;
+  bool is_try = false;
+  std::optional<Range> range;
+  // These two only for the whole lock of an inode.
+  bool takes_delta = false;    // the feature bit: the sender adopts and commits deltas
+  std::optional<Delta> delta;  // the sender's copy
+  bool is_prefetch = false;    // a try for which the holders are asked, and which delays nobody
+
+  bool concerns_deltas() const { return takes_delta || delta; }
+  void fields(auto& wire) {
+    std::uint8_t try_kind = is_prefetch ? 2 : is_try;
+    wire(name, sequence, mode, try_kind, takes_delta, delta, range);
+    if (wire.is_decoding) {
+      is_try = try_kind > 0;
+      is_prefetch = try_kind == 2;
+    }
+    wire.require(try_kind <= (name.lock_class == LockClass::inode ? 2 : 1));
+    wire.require(mode != Mode::none && sequence != Sequence::none);
+    wire.require(!concerns_deltas() || is_whole_inode(name, range));
+  }
+  friend bool operator==(const Request&, const Request&) = default;
+};
+struct Release {
+  static constexpr ItemType type{5, "release"};
+  LockName name;
+  Sequence sequence{};
+  Mode keep = Mode::none;
+  std::optional<Range> range;
+  // These three only for the whole lock of an inode.
+  std::optional<Delta> delta;  // the sender's copy
+  std::uint64_t version = 0;   // deltas of a lower base are void
+  std::optional<InodeImage> image;
+
+  bool concerns_deltas() const { return delta || version != 0 || image; }
+  void fields(auto& wire) {
+    wire(name, sequence, keep, delta, version, image, range);
+    wire.require(keep != Mode::exclusive);
+    wire.require(!concerns_deltas() || is_whole_inode(name, range));
+  }
+  friend bool operator==(const Release&, const Release&) = default;
+};
+// Precedes a release. The disk has the same blocks.
+struct ReleaseImages : Images {
+  static constexpr ItemType type{23, "release images"};
+};
+// Asks this server for GrantImages from now on. It precedes requests, and is not acknowledged.
+struct ImagesWanted {
+  static constexpr ItemType type{24, "images wanted"};
+  friend bool operator==(const ImagesWanted&, const ImagesWanted&) = default;
+};
+struct Keep {
+  static constexpr ItemType type{6, "keep"};
+  LockName name;
+  Sequence sequence{};
+  std::uint64_t round = 0;
+  std::optional<Range> range;
+  void fields(auto& wire) { wire(name, sequence, round, range); }
+  friend bool operator==(const Keep&, const Keep&) = default;
+};
+// Precedes the release or downgrade of an inode's whole lock, if the sender has not changed the
+// file's data in this mode (docs/design/file-data.md, "Data that outlast a revoke").
+struct Unchanged {
+  static constexpr ItemType type{27, "unchanged"};
+  LockName name;
+  Sequence sequence{};
+  Mode held = Mode::none;
+  std::uint64_t fence = 0;  // of the grant
+  bool retains = false;     // The sender keeps cached data, and asks for Intact.
+  void fields(auto& wire) {
+    wire(name, sequence, held, fence, retains);
+    wire.require(name.lock_class == LockClass::inode && held != Mode::none);
+  }
+  friend bool operator==(const Unchanged&, const Unchanged&) = default;
+};
+struct Hold {
+  LockName name;
+  Sequence sequence{};
+  Mode mode = Mode::none;
+  std::optional<Range> range;
+  void fields(auto& wire) {
+    wire(name, sequence, mode, range);
+    wire.require(mode != Mode::none);
+  }
+  friend bool operator==(const Hold&, const Hold&) = default;
+};
+struct Report {
+  static constexpr ItemType type{7, "report"};
+  std::uint32_t page = 0;
+  bool last = false;
+  std::vector<Hold> holds;
+  std::vector<FileLock> file_locks;
+  std::vector<KeptDelta> deltas;
+  void fields(auto& wire) { wire(page, last, holds, file_locks, deltas); }
+  friend bool operator==(const Report&, const Report&) = default;
+};
+// The text name of a program's lock. It is sent before each request for the lock, and with each
+// report.
+struct Named {
+  static constexpr ItemType type{9, "named"};
+  LockName name;
+  ProgramName called;
+  void fields(auto& wire) {
+    wire(name, called.table, called.name);
+    if (wire.is_decoding) wire.require(is_valid(called) && name == lock_of(called));
+  }
+  friend bool operator==(const Named&, const Named&) = default;
+};
+// Asks a lock server whether it is up and knows this lease.
+struct Ping {
+  static constexpr ItemType type{11, "ping"};
+  friend bool operator==(const Ping&, const Ping&) = default;
+};
+// Tells the coordinator that another lock server does not answer this clerk.
+struct Unreachable {
+  static constexpr ItemType type{12, "unreachable"};
+  std::uint64_t instance = 0;  // of that server
+  void fields(auto& wire) { wire(instance); }
+  friend bool operator==(const Unreachable&, const Unreachable&) = default;
+};
+enum class FileLockKind : std::uint8_t { set = 1, test = 2, drop = 3, cancel = 4 };
+constexpr bool is_known(FileLockKind kind) {
+  return kind >= FileLockKind::set && kind <= FileLockKind::cancel;
+}
+struct FileLockCall {
+  static constexpr ItemType type{8, "file lock"};
+  CallNumber call{};        // for a cancel: the call that it ends
+  CallNumber done_below{};  // all calls below have been answered, and the answers received
+  FileLockKind kind = FileLockKind::set;
+  bool wait = false;
+  FileLock lock;
+  void fields(auto& wire) { wire(call, done_below, kind, wait, lock); }
+  friend bool operator==(const FileLockCall&, const FileLockCall&) = default;
+};
+// Asks for the right to decide the file locks of one file (docs/design/application-locks.md,
+// "Delegations"). It is numbered and answered like a FileLockCall: ok, or again for a refusal.
+struct DelegationRequest {
+  static constexpr ItemType type{19, "delegation request"};
+  CallNumber call{}, done_below{};
+  std::uint64_t inode = 0;
+  void fields(auto& wire) { wire(call, done_below, inode); }
+  friend bool operator==(const DelegationRequest&, const DelegationRequest&) = default;
+};
+// One page of the locks on a delegated file, numbered and answered like a FileLockCall. The
+// delegation ends when `total` locks have arrived.
+struct DelegationReturn {
+  static constexpr ItemType type{20, "delegation return"};
+  CallNumber call{}, done_below{};
+  std::uint64_t inode = 0;
+  CallNumber delegation{};  // the call that has asked for it
+  std::uint64_t total = 0;
+  std::vector<FileLock> locks;
+  void fields(auto& wire) {
+    wire(call, done_below, inode, delegation, total, locks);
+    for (const FileLock& one : locks) wire.require(one.inode == inode && one.mode != Mode::none);
+  }
+  friend bool operator==(const DelegationReturn&, const DelegationReturn&) = default;
+};
+// Asks for copies of another lease's file locks (docs/design/application-locks.md, "Copies"). It is
+// numbered and answered like a FileLockCall: ok, or again if that lease lacks any of them.
+struct FileLockCopy {
+  static constexpr ItemType type{29, "file lock copy", feature_1_0};
+  CallNumber call{}, done_below{};
+  LeaseNumber holder{};
+  std::vector<FileLock> locks;
+  void fields(auto& wire) { wire(call, done_below, holder, locks); }
+  friend bool operator==(const FileLockCopy&, const FileLockCopy&) = default;
+};
+
+// A member's heartbeat to the coordinator, sent as long as it takes part or wants to.
+struct Serve {
+  static constexpr ItemType type{13, "serve"};
+  std::uint64_t instance = 0;
+  std::string address;  // where clerks reach it
+  bool leaves = false;  // it wants to have no groups any more
+  bool known = false;   // in this epoch every lease has reported to it: it can have groups
+  // Epoch and version of the newest membership list that it has.
+  Epoch epoch{};
+  std::uint64_t version = 0;
+  std::uint64_t locks = 0;  // how many locks it knows, for status reports
+  void fields(auto& wire) {
+    wire(instance, address, leaves, known, epoch, version, locks);
+    wire.require(instance != 0 && !address.empty() && address.size() <= server_address_max);
+  }
+  friend bool operator==(const Serve&, const Serve&) = default;
+};
+// A member asks the coordinator to stop renewing this lease.
+struct Evict {
+  static constexpr ItemType type{14, "evict"};
+  Epoch epoch{};  // the epoch that the member knows
+  LeaseNumber lease{};
+  std::string why;
+  void fields(auto& wire) { wire(epoch, lease, why); }
+  friend bool operator==(const Evict&, const Evict&) = default;
+};
+
+// ---- Items that a server sends ----
+
+struct Joined {
+  static constexpr ItemType type{65, "joined"};
+  std::uint64_t instance = 0;
+  TimePoint sent{};  // of the Join
+  LeaseNumber lease{};
+  std::uint32_t slot = 0;
+  LeaseTerms terms;
+  WallTime wall{};
+  Layout layout;
+  bool is_read_only = false;  // the lease gets only shared locks
+  void fields(auto& wire) {
+    wire(instance, sent, lease, slot, terms, wall, layout, is_read_only);
+    wire.require(lease != LeaseNumber::none);
+  }
+  friend bool operator==(const Joined&, const Joined&) = default;
+};
+struct JoinRefused {
+  static constexpr ItemType type{66, "join refused"};
+  std::uint64_t instance = 0;
+  std::string why;
+  void fields(auto& wire) { wire(instance, why); }
+  friend bool operator==(const JoinRefused&, const JoinRefused&) = default;
+};
+// The only answer to a message that its sender has no right to send. Nothing of it was carried out.
+struct Denied {
+  static constexpr ItemType type{85, "denied"};
+  std::string why;
+  void fields(auto& wire) { wire(why); }
+  friend bool operator==(const Denied&, const Denied&) = default;
+};
+struct Renewed {
+  static constexpr ItemType type{67, "renewed"};
+  TimePoint sent{};  // of the Renew
+  LeaseTerms terms;
+  WallTime wall{};
+  void fields(auto& wire) { wire(sent, terms, wall); }
+  friend bool operator==(const Renewed&, const Renewed&) = default;
+};
+// View::features, if there are any. It is sent when they grow, and before Joined and Renewed.
+struct StoreFeatures {
+  static constexpr ItemType type{99, "store features", feature_1_0};
+  FeatureBits features = 0;
+  void fields(auto& wire) { wire(features); }
+  friend bool operator==(const StoreFeatures&, const StoreFeatures&) = default;
+};
+// The answer to a stalled mount's renewal, if the store answers the coordinator. It renews nothing.
+struct Withheld {
+  static constexpr ItemType type{86, "withheld"};
+  friend bool operator==(const Withheld&, const Withheld&) = default;
+};
+// The lock servers, or their groups, have changed.
+struct Rejoin {
+  static constexpr ItemType type{68, "rejoin"};
+  Layout layout;
+  void fields(auto& wire) { wire(layout); }
+  friend bool operator==(const Rejoin&, const Rejoin&) = default;
+};
+struct Lost {
+  static constexpr ItemType type{69, "lost"};
+  std::string why;
+  void fields(auto& wire) { wire(why); }
+  friend bool operator==(const Lost&, const Lost&) = default;
+};
+struct Left {
+  static constexpr ItemType type{70, "left"};
+  friend bool operator==(const Left&, const Left&) = default;
+};
+struct Grant {
+  static constexpr ItemType type{71, "grant"};
+  LockName name;
+  Sequence sequence{};
+  Mode mode = Mode::none;
+  std::uint64_t fence = 0;  // greater than that of every earlier grant of this lock
+  std::optional<Range> range;
+  std::optional<Delta> delta;  // only if the request takes one
+  std::optional<InodeImage> image;
+
+  bool concerns_deltas() const { return delta || image; }
+  void fields(auto& wire) {
+    wire(name, sequence, mode, fence, delta, image, range);
+    wire.require(mode != Mode::none && sequence != Sequence::none);
+    wire.require(!concerns_deltas() || is_whole_inode(name, range));
+  }
+  friend bool operator==(const Grant&, const Grant&) = default;
+};
+// Precedes the grant with the same fence number, and is valid only for that.
+struct GrantImages : Images {
+  static constexpr ItemType type{91, "grant images"};
+};
+// Precedes the grant with this fence number, if the data that its receiver has retained are valid.
+struct Intact {
+  static constexpr ItemType type{95, "intact"};
+  LockName name;
+  std::uint64_t fence = 0;
+  void fields(auto& wire) { wire(name, fence); }
+  friend bool operator==(const Intact&, const Intact&) = default;
+};
+struct Refused {
+  static constexpr ItemType type{72, "refused"};
+  LockName name;
+  Sequence sequence{};
+  std::optional<Range> range;
+  void fields(auto& wire) { wire(name, sequence, range); }
+  friend bool operator==(const Refused&, const Refused&) = default;
+};
+struct Revoke {
+  static constexpr ItemType type{73, "revoke"};
+  LockName name;
+  Sequence sequence{};
+  Mode keep = Mode::none;
+  bool is_try = false;
+  std::uint64_t round = 0;  // for a try: echoed in Keep
+  std::optional<Range> range;
+  bool may_transfer = false;  // the next holder takes a delta
+  void fields(auto& wire) {
+    wire(name, sequence, keep, is_try, round, may_transfer, range);
+    wire.require(keep != Mode::exclusive);
+  }
+  friend bool operator==(const Revoke&, const Revoke&) = default;
+};
+// Asks a clerk to take the lock and commit its delta, because a client waits that takes none.
+struct Recall {
+  static constexpr ItemType type{83, "recall"};
+  LockName name;
+  void fields(auto& wire) { wire(name); }
+  friend bool operator==(const Recall&, const Recall&) = default;
+};
+struct ReportReceived {
+  static constexpr ItemType type{74, "report received"};
+  std::uint32_t page = 0;
+  void fields(auto& wire) { wire(page); }
+  friend bool operator==(const ReportReceived&, const ReportReceived&) = default;
+};
+struct Ready {
+  static constexpr ItemType type{75, "ready"};
+  friend bool operator==(const Ready&, const Ready&) = default;
+};
+struct Pong {
+  static constexpr ItemType type{77, "pong"};
+  friend bool operator==(const Pong&, const Pong&) = default;
+};
+// The coordinator tells the members the layout and all leases that are not gone. The list has as
+// many pages as the leases need.
+struct MembershipList {
+  static constexpr ItemType type{78, "membership list"};
+  std::uint64_t version = 0;  // grows within an epoch
+  std::uint32_t page = 0;
+  bool last = false;
+  Layout layout;
+  struct Lease {
+    LeaseNumber lease{};
+    bool dying = false;
+    Principal owner{};
+    bool is_read_only = false;
+    void fields(auto& wire) { wire(lease, dying, owner, is_read_only); }
+    friend bool operator==(const Lease&, const Lease&) = default;
+  };
+  std::vector<Lease> leases;
+  Duration program_deadline{};         // revoke deadline for locks of programs; zero: none
+  std::vector<CertificateId> revoked;  // only on the first page
+  void fields(auto& wire) { wire(version, page, last, layout, leases, program_deadline, revoked); }
+  friend bool operator==(const MembershipList&, const MembershipList&) = default;
+};
+// The coordinator tells a member that it does not, or no longer, take part.
+struct Removed {
+  static constexpr ItemType type{79, "removed"};
+  std::uint64_t instance = 0;
+  std::string why;  // empty: the member asked to leave
+  void fields(auto& wire) { wire(instance, why); }
+  friend bool operator==(const Removed&, const Removed&) = default;
+};
+// The coordinator's only answer to a message whose position is not in the history of its store.
+struct RolledBack {
+  static constexpr ItemType type{80, "rolled back"};
+  std::uint64_t id = 0;  // of that position
+  void fields(auto& wire) { wire(id); }
+  friend bool operator==(const RolledBack&, const RolledBack&) = default;
+};
+// Asks a mount to send its figures now, with all that it knows about this inode (0: none).
+struct FiguresWanted {
+  static constexpr ItemType type{81, "figures wanted"};
+  std::uint64_t inode = 0;
+  void fields(auto& wire) { wire(inode); }
+  friend bool operator==(const FiguresWanted&, const FiguresWanted&) = default;
+};
+// An administrator has evicted this lease. It lasts until it runs out or is abandoned.
+struct Evicted {
+  static constexpr ItemType type{82, "evicted"};
+  std::string why;
+  void fields(auto& wire) { wire(why); }
+  friend bool operator==(const Evicted&, const Evicted&) = default;
+};
+// Asks a clerk to return its delegation of this file.
+struct DelegationRecall {
+  static constexpr ItemType type{87, "delegation recall"};
+  std::uint64_t inode = 0;
+  void fields(auto& wire) { wire(inode); }
+  friend bool operator==(const DelegationRecall&, const DelegationRecall&) = default;
+};
+enum class FileLockResult : std::uint8_t {
+  ok = 1,
+  again = 2,
+  deadlock = 3,
+  interrupted = 4,
+  delegated = 5,  // Nothing was done, because the caller has the file's delegation.
+};
+constexpr bool is_known(FileLockResult result) {
+  return result >= FileLockResult::ok && result <= FileLockResult::delegated;
+}
+struct FileLockAnswer {
+  static constexpr ItemType type{76, "file lock answer"};
+  CallNumber call{};
+  FileLockResult result = FileLockResult::ok;
+  // For a test, the first conflicting lock. For an interrupted call, the owner's first lock. If
+  // there is no such lock, the mode is none.
+  FileLock lock;
+  CallNumber after{};  // the call of this client that was answered just before; 0: none
+  void fields(auto& wire) { wire(call, result, lock, after); }
+  friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
+};
+
+using Item =
+    std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined,
+                 JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived,
+                 Ready, FileLockAnswer, Named, Ping, Unreachable, Serve, Evict, Pong,
+                 MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
+                 Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
+                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact,
+                 StoreFeatures, FileLockCopy, Waiting>;
+
+struct Header {
+  Direction direction = Direction::from_clerk;
+  Epoch epoch{};
+  LeaseNumber lease{};
+  std::uint64_t server = 0;  // the instance of the lock server, whoever sends; 0: the coordinator
+  // The coordinator sends the position of its store. Others send the newest that they have seen.
+  StorePosition position{};
+
+  // A server that has no position, as on a pool, uses its place for the number of leases that the
+  // coordinator has recovered. The number never falls within an epoch. It is sent only to a peer
+  // with feature_fence_sequence (docs/design/pool.md, "If the blocklist is cleared").
+  std::uint64_t recoveries() const { return position.id == 0 ? position.count : 0; }
+  void set_recoveries(std::uint64_t count) { position = {.count = count}; }
+
+  void fields(auto& wire) { wire(direction, epoch, lease, server, position); }
+  friend bool operator==(const Header&, const Header&) = default;
+};
+struct Message {
+  Header header;
+  std::vector<Item> items;
+};
+
+// Items for one receiver, encoded into as few messages as possible, in order.
+class Outbox {
+ public:
+  void add(const Item& item);
+  bool empty() const { return bodies_.empty(); }
+  // The messages to send, each with this header; the outbox is empty afterwards.
+  std::vector<Bytes> take(const Header& header);
+
+ private:
+  std::vector<Bytes> bodies_;  // each starts with space for the header
+};
+
+// An item that belongs to the other direction makes the message corrupt.
+Result<Message> decode_message(ByteView bytes, Direction from);
+
+const ItemType& type_of(const Item& item);
+
+// Whether a clerk's message has a join, a renewal or a leave, which a coordinator answers promptly.
+bool asks_about_lease(const Message& message);
+// Whether a coordinator's message has the answer to one of these.
+bool answers_about_lease(const Message& message);
+
+// How many entries fit into one page of a report or of a membership list.
+constexpr std::size_t report_holds_max = 1800;
+constexpr std::size_t report_file_locks_max = 1000;
+constexpr std::size_t report_delta_bytes_max = 60u << 10;  // by encoded_delta_bound()
+constexpr std::size_t membership_leases_max = 2000;        // of one page
+
+// One line, for refusals, transcripts and traces.
+std::string to_string(const Item& item);
+std::string to_string(const FileLock& lock);
+
+}  // namespace plumeria::lock

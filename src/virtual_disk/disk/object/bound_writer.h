@@ -1,0 +1,77 @@
+// The instance through which one lease changes data and index objects, so that a fence can
+// blocklist it without harming anything else in its process.
+//
+// It also keeps the writer's side of snapshots (docs/design/pool.md, "Snapshots on a pool"). Each
+// notification on `control` pauses it, and it answers once its changes in flight have ended. It
+// goes on when a read of `control` that began after the last notification shows no freeze, and
+// takes its snapshot context from that read. A new writer begins paused.
+//
+// A fence raises the sequence of that context without a pause. A change that is refused for its
+// sequence is repeated with the new one, which only an admitted lease can read.
+//
+// Ownership  Borrows the control object. It may be destroyed after unbind(), or when the executor
+//            has stopped.
+// Errors     Those of the instance; Errc::fenced once it is blocklisted or finds its lease gone.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+
+#include "runtime/base/coro/alarm.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/base/coro/shared_sync.h"
+#include "virtual_disk/disk/object/control_object.h"
+#include "virtual_disk/disk/object/lease_records.h"
+#include "virtual_disk/disk/object/sequence_raiser.h"
+#include "virtual_disk/disk/object/snapshot_records.h"
+
+namespace plumeria::disk::object {
+
+class BoundWriter {
+ public:
+  // Connects an instance, and records it as a writer of `lease`. Errc::fenced unless that is
+  // admitted.
+  static Task<Result<std::unique_ptr<BoundWriter>>> bind(World world, const ControlObject& control,
+                                                         LeaseNumber lease);
+  // Requires: no call is in flight, and none follows.
+  Task<Status> unbind();
+
+  // Waits while the writer is paused, and supplies the snapshot context of the object's pool.
+  Task<Status> change(ObjectName object, ObjectChange change);
+  // No change is sent from now on before the snapshot context has been read again.
+  void invalidate_context();
+  // Reads the context unless it is valid. Waits while the writers are frozen.
+  Task<Status> load_context();
+  // For reads that must fail once the lease is fenced.
+  ObjectStore& instance() { return *instance_; }
+
+ private:
+  BoundWriter(World world, const ControlObject& control, LeaseNumber lease,
+              std::unique_ptr<ObjectStore> instance);
+  Task<Bytes> pause();
+  Task<Status> resume();
+  Task<Status> record(std::string address, bool was_blocklisted);
+  Task<Status> check_for_escape();
+
+  World world_;
+  const LeaseRecords leases_;
+  SnapshotRecords snapshots_;
+  SequenceRaiser sequence_;
+  const std::string& store_name_;
+  const LeaseNumber lease_;
+  std::string key_;
+  Status standing_;  // An error once the instance has been answered in spite of its fence.
+  bool is_paused_ = true;
+  std::uint64_t invalidations_ = 0;
+  std::uint64_t blocklisted_addresses_ = 0;  // former ones of the instance
+  std::size_t unanswered_ = 0;               // notifications
+  std::size_t in_flight_ = 0;                // changes
+  PerPool<SnapshotContext> contexts_;
+  Event woken_;  // by a notification, by the alarm, or when the last change in flight ends
+  Alarm poll_;
+  SharedSync resumption_, escape_check_;
+  std::unique_ptr<ObjectStore> instance_;  // Last, because its watcher uses the other members.
+};
+
+}  // namespace plumeria::disk::object

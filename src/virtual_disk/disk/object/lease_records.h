@@ -1,0 +1,71 @@
+// Which leases may change a disk on a pool, and through which instances they do it: admission and
+// the fence (docs/design/pool.md, "The fence on a pool").
+//
+// An update of `control` asserts its lease. A write to another object cannot do that, so it goes
+// through an instance that is recorded as a *writer* of the lease, and the fence blocklists those.
+//
+// Invariant  A writer is recorded before its first request, and only while its lease is admitted.
+//            Its record goes only when none of its requests can land any more.
+// Ownership  Borrows the control object, and has no state of its own.
+// Errors     Errc::fenced if a lease is not admitted, which includes that the store was removed.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "runtime/base/world.h"
+#include "virtual_disk/disk/object/control_object.h"
+
+namespace plumeria::disk::object {
+
+// What a change reports if it cannot read `control`: the removal of a store ends its leases.
+tl::unexpected<Error> as_error_of_change(const Error& error);
+
+class LeaseRecords {
+ public:
+  static constexpr std::size_t remembered_entries_max = 1000;
+
+  explicit LeaseRecords(const ControlObject& control) : control_(control) {}
+
+  Task<Status> admit(LeaseNumber lease) const;
+  Task<Status> check(LeaseNumber lease) const;
+  // ControlObject::read() and update(), but only while `lease` is admitted.
+  Task<Result<ObjectKeys>> read_as(LeaseNumber lease, std::vector<std::string> keys) const;
+  Task<Result<bool>> update_as(LeaseNumber lease, ControlUpdate update) const;
+
+  // The steps of a fence (fencer.h), which anybody may repeat. The first ends the admission for
+  // ever, so that no writer is added. The others take the keys of writers. retire() removes their
+  // records, and requires that an ObjectStore::probe() has followed blocklist().
+  Task<Status> end_admission(std::vector<LeaseNumber> leases) const;
+  Task<Status> blocklist(std::vector<std::string> keys) const;
+  Task<Status> retire(std::vector<std::string> keys) const;
+  // For a store that is being removed.
+  Task<Status> shut_out_all_writers() const;
+  // See ObjectDisk::restore_blocklist().
+  Task<Result<std::vector<std::string>>> restore_blocklist(Executor& executor) const;
+  // Whether `instance` can still read although the writer `key` has been shut out. Errc::fenced if
+  // it is blocklisted.
+  static Task<Result<bool>> has_escaped(ObjectStore& instance, LeaseNumber lease, std::string key);
+
+  // Identifies the instance with that address as a writer of `lease`.
+  static std::string writer_key(LeaseNumber lease, const std::string& address);
+  Task<Status> add_writer(LeaseNumber lease, std::string address) const;
+  // Gives the writer `key` a new address. Requires: no request from the former one can land.
+  Task<Status> move_writer(LeaseNumber lease, std::string key, std::string address,
+                           bool was_blocklisted) const;
+  // Requires: the writer has no request in flight, and will send none.
+  Task<Status> remove_writer(std::string key) const;
+  Task<Result<std::vector<std::string>>> writers() const;  // their keys
+  Task<Result<std::vector<std::string>>> writers_of(LeaseNumber lease) const;
+  // The writers of admitted leases whose program is older than version 1.2. They fail a change that
+  // is refused for its snapshot sequence, so they must be paused while the sequence is raised.
+  Task<Result<std::vector<std::string>>> legacy_writers() const;
+
+ private:
+  // The update that turns the records of writers into records of their blocklist entries.
+  Task<Result<ControlUpdate>> retirement_of(std::vector<std::string> keys) const;
+
+  const ControlObject& control_;
+};
+
+}  // namespace plumeria::disk::object

@@ -1,0 +1,88 @@
+// What the object `control` says about snapshots: their list, and whether the writers are frozen
+// (docs/design/pool.md, "Snapshots on a pool").
+//
+// Ownership  Borrows the control object and the clock.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "runtime/base/world.h"
+#include "virtual_disk/disk/object/control_object.h"
+
+namespace plumeria::disk::object {
+
+// The id of a snapshot is that of the main pool's snapshot behind it.
+inline PoolSnapshot in_pool(SnapshotId id) { return static_cast<PoolSnapshot>(id); }
+
+struct SnapshotList {
+  PoolSnapshot sequence{};            // the highest id of any snapshot or fence so far
+  std::vector<Snapshot> snapshots;    // oldest first
+  std::vector<PoolSnapshot> deleted;  // The pool may still have these.
+  // The data pool's id for each of the ids above; empty if the store has no data pool.
+  std::map<PoolSnapshot, PoolSnapshot> in_data_pool;
+
+  bool has(SnapshotId id) const;
+  // Requires: `id` is one of the list.
+  SnapshotIds ids_of(PoolSnapshot id) const;
+  // Whether a snapshot can get these ids. An OSD clones only for an id above all earlier ones.
+  bool can_add(SnapshotIds ids) const;
+  // Both require can_add(ids).
+  void add(Snapshot snapshot, SnapshotIds ids);
+  void raise_sequence(SnapshotIds ids);
+  PerPool<SnapshotContext> contexts() const;
+  Bytes encode() const;
+  static std::optional<SnapshotList> decode(ByteView bytes);
+};
+
+struct SnapshotState {
+  SnapshotList list;
+  std::optional<Bytes> freeze;
+};
+
+// ObjectStore::create_snapshot_id() and remove_snapshot_id() for each pool.
+Task<Result<SnapshotIds>> create_snapshot_ids(Executor& executor, ObjectStore& store);
+Task<Status> remove_snapshot_ids(ObjectStore& store, SnapshotIds ids);
+
+class SnapshotRecords {
+ public:
+  static constexpr char list_key[] = "snapshots";
+  static constexpr char freeze_key[] = "freeze";  // Its value differs for each freeze.
+  // A freeze that has lasted so long is taken to be abandoned.
+  static constexpr Duration freeze_timeout = 5s;
+  // How often those who wait for the end of a freeze look, in case they miss the notification.
+  static constexpr Duration poll_interval = 100ms;
+
+  SnapshotRecords(const Clock& clock, const ControlObject& control)
+      : clock_(clock), control_(control) {}
+
+  Task<Result<SnapshotList>> read() const;
+  // If a lease is named, the same request verifies that it is admitted: Errc::fenced otherwise.
+  Task<Result<SnapshotState>> read_state(LeaseNumber reader = LeaseNumber::none) const;
+  // Returns nothing if there is a freeze. Ends one that these calls have seen for freeze_timeout,
+  // which is always safe: its snapshot then cannot be made.
+  Task<Result<std::optional<SnapshotList>>> read_unless_frozen(
+      LeaseNumber reader = LeaseNumber::none);
+  // Does nothing unless `freeze` is the present one.
+  Task<Status> end_freeze(Bytes freeze) const;
+
+  // The update that replaces `before`, if the list still is that.
+  static ControlUpdate replacement(const SnapshotList& before, const SnapshotList& after);
+  // The update that begins `freeze`, if there is no other and the list is still `list`.
+  static ControlUpdate freezing(const SnapshotList& list, const Bytes& freeze);
+  // The replacement() that also ends `freeze`, and has no effect unless that has lasted until then.
+  static ControlUpdate thawing(const SnapshotList& before, const SnapshotList& after,
+                               const Bytes& freeze);
+
+ private:
+  Result<SnapshotList> list_in(const ObjectKeys& values) const;
+
+  const Clock& clock_;
+  const ControlObject& control_;
+  Bytes seen_freeze_;
+  TimePoint seen_since_{};
+};
+
+}  // namespace plumeria::disk::object

@@ -1,0 +1,48 @@
+// Writes and their flush in a single call, for disks that support it. Over a network this saves a
+// round trip, which takes about as long as the flush of a fast disk.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "runtime/base/world.h"
+#include "virtual_disk/disk/disk.h"
+
+namespace plumeria::disk {
+
+struct Write {
+  Address to;
+  SharedBytes data;
+};
+
+// Stands for three steps: the writes with Durability::retain, in any order; a flush; and
+// allocated() of the segment `measured`, whose answer is the result. Without one the result is 0.
+struct Batch {
+  std::vector<Write> writes;  // Requires: fits_in_batch().
+  // For flush_segments(), including those of the writes. Empty means flush_retained().
+  std::vector<Segment> flushed;
+  std::optional<Segment> measured;
+};
+
+// Whether there are at most 255 writes, of at most transfer_max bytes together.
+bool fits_in_batch(const std::vector<Write>& writes);
+
+// Implemented, beside VirtualDisk, by disks that can combine those steps.
+class FlushesWrites {
+ public:
+  virtual Task<Result<std::uint64_t>> write_batch(Batch batch, LeaseNumber lease) = 0;
+
+ protected:
+  ~FlushesWrites() = default;
+};
+
+// Uses FlushesWrites if `disk` implements it, and otherwise makes the calls in turn.
+Task<Result<std::uint64_t>> write_batch(VirtualDisk& disk, Batch batch, LeaseNumber lease);
+// A batch of one write.
+Task<Status> write_and_flush(VirtualDisk& disk, Address to, SharedBytes data, LeaseNumber lease,
+                             std::vector<Segment> segments = {});
+// Makes any number of writes side by side, without a flush. Returns when all have ended.
+Task<Status> write_all(Executor& executor, VirtualDisk& disk, std::vector<Write> writes,
+                       LeaseNumber lease, Durability durability);
+
+}  // namespace plumeria::disk

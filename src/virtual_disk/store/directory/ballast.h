@@ -1,0 +1,48 @@
+// Space of the host that is held back for metadata. If something else fills the host's disk, a new
+// inode or directory block could not be written. Its lock could then not be released, and other
+// mounts could not even remove files.
+//
+// The space is in a file without a name, so it is no part of the store and ends with the process.
+//
+// Threads    The store's executor.
+// Errors     None. A host that cannot make such a file, or has little space, gets no ballast.
+#pragma once
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cstdint>
+#include <string>
+
+#include "runtime/os/file/host_file.h"
+
+namespace plumeria::stores {
+
+class Ballast {
+ public:
+  void open(const std::string& directory) {
+    file_ = os::FileDescriptor(::open(directory.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
+  }
+  // Returns how many of the host's `available` bytes it has taken.
+  std::uint64_t refill(std::uint64_t available) {
+    const std::uint64_t missing = size_max - size_;
+    if (!file_ || missing == 0 || available < 2 * size_max) return 0;
+    if (::fallocate(file_.get(), 0, 0, size_max) != 0) return 0;
+    size_ = size_max;
+    return missing;
+  }
+  // Frees a little if `attempt` has failed for lack of space. Returns whether to try again.
+  bool makes_room_for(const Status& attempt) {
+    if (attempt || attempt.error().code != Errc::no_space || size_ == 0) return false;
+    size_ -= step;
+    return ::ftruncate(file_.get(), static_cast<off_t>(size_)) == 0;
+  }
+
+ private:
+  static constexpr std::uint64_t size_max = 4u << 20, step = os::host_block;  // bytes
+
+  os::FileDescriptor file_;
+  std::uint64_t size_ = 0;
+};
+
+}  // namespace plumeria::stores

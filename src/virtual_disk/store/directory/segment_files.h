@@ -1,0 +1,87 @@
+// The open segment files of a directory store: a bounded cache of file descriptors. It also caches
+// each file's length, which only this process changes.
+//
+// Threads     Calls come from the executor's thread. Other threads may read and write a SegmentFile
+//             to which they hold a pointer.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <list>
+#include <memory>
+#include <mutex>
+#include <string>
+
+#include "runtime/os/file/host_file.h"
+#include "virtual_disk/disk/disk.h"
+
+namespace plumeria::stores {
+
+struct SegmentFile {
+  disk::Segment segment{};
+  std::string path;
+  os::FileDescriptor file;
+  std::uint64_t length = 0;  // only grows, until the file is unlinked
+  std::mutex sync_mutex;     // guards sync_segment() and sync_failed
+  bool sync_failed = false;
+  std::atomic<std::uint32_t> syncs = 0;
+  std::uint64_t filled_from = 0, filled_end = 0;  // known to have no holes; see fill_ahead()
+  std::atomic<std::uint64_t> unsent = 0;  // bytes written since the host last began to write it out
+};
+using SegmentFilePointer = std::shared_ptr<SegmentFile>;
+
+// Describes an offset in the file, for messages.
+std::string place_in(const SegmentFile& file, std::uint64_t offset);
+// Frees the space of [from, end), which then reads as zeros.
+Status punch(const SegmentFile& file, std::uint64_t from, std::uint64_t end);
+// Makes the writes to the file durable. Errc::io if an earlier sync of it has failed. `path` is the
+// file's current location.
+Status sync_segment(SegmentFile& file, const std::string& path);
+
+class SegmentFiles {
+ public:
+  // While `is_in_place` is false, the path `store` may lead to a copy of the store, so files that
+  // are not open already are treated as if the directory had been removed.
+  SegmentFiles(std::string store, bool read_only, std::size_t open_files_max,
+               std::function<bool()> is_in_place)
+      : store_(std::move(store)),
+        read_only_(read_only),
+        open_files_max_(open_files_max),
+        is_in_place_(std::move(is_in_place)) {}
+
+  // Null if the segment has no file.
+  Result<SegmentFilePointer> find(disk::Segment segment);
+  // Creates the file if there is none, and reports that in `made`.
+  Result<SegmentFilePointer> find_or_make(disk::Segment segment, bool* made);
+  // Unlinks the file and returns it, or null if there was none. Dropping the last pointer frees its
+  // blocks, which can take long and is best done in the pool.
+  Result<SegmentFilePointer> unlink(disk::Segment segment);
+  // Moves the file to `path` on the same host file system. Returns null if there is no file.
+  Result<SegmentFilePointer> move_to(disk::Segment segment, const std::string& path);
+  // Empties the cache. Each file closes with its last pointer. Requires: no change follows.
+  void forget_all();
+  // Calls os::drop_cached() for every open file.
+  void drop_cached_pages() const;
+
+ private:
+  struct Entry {
+    SegmentFilePointer file;
+    std::list<disk::Segment>::iterator place;
+  };
+  Result<SegmentFilePointer> open(disk::Segment segment, int flags);
+  SegmentFilePointer cached(disk::Segment segment);
+  void forget(disk::Segment segment);
+  void evict_unused();
+
+  const std::string store_;
+  const bool read_only_;
+  const std::size_t open_files_max_;
+  const std::function<bool()> is_in_place_;
+  absl::flat_hash_map<disk::Segment, Entry> entries_;  // never iterated
+  std::list<disk::Segment> recent_;                    // the one used last comes first
+};
+
+}  // namespace plumeria::stores

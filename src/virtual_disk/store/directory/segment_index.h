@@ -1,0 +1,46 @@
+// An index in memory of the segments of a directory store that may have a file.
+//
+// Every mount lists some segments every few seconds, and the store has a host file for each large
+// file. So the store's directories are read only once, at the first request.
+//
+// Memory      About ten bytes for each file.
+// Threads     Every call comes from the executor's thread.
+#pragma once
+
+#include <absl/container/btree_set.h>
+
+#include <string>
+#include <vector>
+
+#include "runtime/os/loop/real_world.h"
+#include "virtual_disk/disk/disk.h"
+
+namespace plumeria::stores {
+
+class SegmentIndex {
+ public:
+  SegmentIndex(Executor& executor, os::ThreadPool& pool, std::string store, bool skips_missing)
+      : pool_(pool), store_(std::move(store)), skips_missing_(skips_missing), loading_(executor) {}
+
+  void made(disk::Segment segment) { segments_.insert(segment); }
+  void removed(disk::Segment segment) { segments_.erase(segment); }
+
+  // Reads the directories that have not been read.
+  Task<Status> load();
+  // Returns up to `limit` segments from `first` on, ascending, without stand-ins
+  // (overflow_files.h). A candidate's file may be empty, or may have been removed while its
+  // directory was read. Requires: load() has succeeded.
+  std::vector<disk::Segment> candidates(disk::Segment first, std::size_t limit) const;
+  // Like candidates(), but only segments whose file exists and is not empty. Calls load() itself.
+  Task<Result<std::vector<disk::Segment>>> stored(disk::Segment first, std::size_t limit);
+
+ private:
+  os::ThreadPool& pool_;
+  const std::string store_;
+  const bool skips_missing_;  // directories, which are an error otherwise
+  Mutex loading_;
+  int directories_read_ = 0;
+  absl::btree_set<disk::Segment> segments_;
+};
+
+}  // namespace plumeria::stores

@@ -1,0 +1,586 @@
+// Tests of a directory store's snapshot files, beyond what disk/test_contract.h checks.
+#include <absl/strings/str_cat.h>
+#include <fcntl.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <random>
+
+#include "runtime/base/check.h"
+#include "runtime/base/coro/async.h"
+#include "runtime/os/file/host_file.h"
+#include "virtual_disk/store/directory/control_files.h"
+#include "virtual_disk/store/directory/directory_store.h"
+#include "virtual_disk/store/directory/snapshots/snapshot_files.h"
+
+namespace plumeria::stores {
+namespace {
+
+using disk::LeaseNumber;
+using disk::Segment;
+using disk::SnapshotId;
+
+constexpr std::uint64_t to_the_end = ~std::uint64_t{0};
+
+Bytes filled(std::size_t size, int value) { return Bytes(size, static_cast<std::byte>(value)); }
+
+class SnapshotsTest : public testing::Test {
+ protected:
+  SnapshotsTest() {
+    std::string name = testing::TempDir() + "plumeria-snapshots-XXXXXX";
+    CHECK(mkdtemp(name.data()) != nullptr);
+    dir = name;
+    path = dir + "/store";
+    store = *DirectoryStore::create(executor, pool, path, {});
+    CHECK(wait(store->admit(me)));
+  }
+  ~SnapshotsTest() override {
+    store.reset();
+    std::filesystem::remove_all(dir);
+  }
+  template <class T>
+  T wait(Task<T> task) {
+    return executor.run_until_done(std::move(task));
+  }
+  void write(disk::Address to, Bytes data) {
+    const Status written =
+        wait(store->write(to, SharedBytes(std::move(data)), me, disk::Durability::retain));
+    ASSERT_TRUE(written) << written.error().message();
+  }
+  SnapshotId make(const std::string& name) {
+    const auto made = wait(store->create_snapshot(name, WallTime{1}, me));
+    EXPECT_TRUE(made) << made.error().message();
+    return *made;
+  }
+  Bytes read(SnapshotId id, disk::Address from, std::uint64_t length) {
+    const auto bytes = wait(store->read_snapshot(id, from, length));
+    EXPECT_TRUE(bytes) << bytes.error().message();
+    return bytes ? *bytes : Bytes();
+  }
+  Status reopen(bool clean) {
+    if (clean) {
+      EXPECT_TRUE(wait(store->close()));
+    }
+    store.reset();
+    auto opened = DirectoryStore::open(executor, pool, path, {});
+    if (!opened) return fail(opened.error());
+    store = *std::move(opened);
+    return {};
+  }
+  // Closes the store cleanly after damage that prevents opening it, and returns what salvage
+  // reports.
+  std::vector<std::string> salvage() {
+    std::vector<std::string> lines;
+    // The first refusal must not make the damage look like what a crash leaves.
+    for (int i = 0; i < 2; ++i) EXPECT_EQ(reopen(false).error().code, Errc::corrupt);
+    DirectoryStore::Options options;
+    options.salvage = [&lines](Salvaged outcome, std::string_view what) {
+      lines.push_back((outcome == Salvaged::lost ? "lost: " : "repaired: ") + std::string(what));
+    };
+    store = DirectoryStore::open(executor, pool, path, options).value();
+    EXPECT_TRUE(reopen(true));
+    return lines;
+  }
+  std::string directory_of(SnapshotId id) const {
+    return absl::StrCat(path, "/snapshots/",
+                        absl::Hex(static_cast<std::uint64_t>(id), absl::kZeroPad16));
+  }
+  std::uint64_t space_of(SnapshotId id) const {
+    return *os::space_in(directory_of(id)) + *os::space_in(directory_of(id) + "/segments");
+  }
+  std::string format() const {
+    std::ifstream identity(path + "/store");
+    std::string line;
+    std::getline(identity, line);
+    std::getline(identity, line);
+    return line;
+  }
+  std::size_t directories() const {
+    std::size_t count = 0;
+    for (const auto& entry : std::filesystem::directory_iterator(path + "/snapshots")) {
+      count += entry.is_directory() ? 1 : 0;
+    }
+    return count;
+  }
+  // Makes reads of the segment fail until the store is reopened, by way of a write-only descriptor.
+  void make_unreadable(Segment segment) const {
+    const std::string name = segment_path(path, segment);
+    const os::FileDescriptor for_writing = *os::open_file(name, O_WRONLY);
+    for (const auto& entry : std::filesystem::directory_iterator("/proc/self/fd")) {
+      if (!std::filesystem::equivalent(entry, name)) continue;
+      CHECK(::dup2(for_writing.get(), std::stoi(entry.path().filename())) >= 0);
+    }
+  }
+  static void flip_bit(const std::string& name, std::streamoff at) {
+    std::fstream stream(name, std::ios::in | std::ios::out | std::ios::binary);
+    stream.seekg(at);
+    const char c = static_cast<char>(stream.get() ^ 1);
+    stream.seekp(at);
+    stream.put(c);
+  }
+
+  static constexpr LeaseNumber me{1};
+  static constexpr Segment region{2}, file{1ull << 63}, gone{(1ull << 63) + 1};
+  std::string dir, path;
+  os::RealExecutor executor;
+  os::ThreadPool pool{executor, 3};
+  std::unique_ptr<DirectoryStore> store;
+};
+
+TEST_F(SnapshotsTest, SurviveTheEndOfTheProcess) {
+  for (const bool clean : {true, false}) {
+    write({region, 0}, filled(8192, 1));
+    write({gone, 0}, filled(8192, 2));
+    const SnapshotId id = make(clean ? "a" : "b");
+    write({region, 4096}, filled(4096, 3));
+    ASSERT_TRUE(wait(store->discard({gone, 0}, to_the_end, me)));
+    write({file, 0}, filled(4096, 4));
+    ASSERT_TRUE(reopen(clean));
+    EXPECT_EQ(read(id, {region, 0}, 8192), filled(8192, 1));
+    EXPECT_EQ(read(id, {gone, 0}, 8192), filled(8192, 2));
+    EXPECT_TRUE(all_zero(read(id, {file, 0}, 4096)));
+    write({region, 0}, filled(8192, 5));
+    EXPECT_EQ(read(id, {region, 0}, 8192), filled(8192, 1));
+    ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
+    ASSERT_TRUE(wait(store->discard({file, 0}, to_the_end, me)));
+  }
+}
+
+TEST_F(SnapshotsTest, OlderProgramsRefuseTheStoreWhileThereAreAny) {
+  EXPECT_EQ(format(), "format 1");
+  const SnapshotId a = make("a"), b = make("b");
+  EXPECT_EQ(format(), "format 2");
+  ASSERT_TRUE(reopen(true));
+  ASSERT_TRUE(wait(store->delete_snapshot(a, me)));
+  EXPECT_EQ(format(), "format 2");
+  ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
+  EXPECT_EQ(format(), "format 1");
+  EXPECT_EQ(directories(), 0u);
+  ASSERT_TRUE(reopen(false));
+}
+
+// Space in the file system is what st_blocks says.
+TEST_F(SnapshotsTest, TheOneInTheMiddleGivesBackWhatOnlyItNeeds) {
+  constexpr std::uint64_t size = 1u << 20;
+  write({file, 0}, filled(2 * size, 1));
+  const SnapshotId a = make("a");
+  write({file, 0}, filled(size, 2));  // a keeps the first half
+  const SnapshotId b = make("b");
+  write({file, 0}, filled(2 * size, 3));  // b keeps both, of which a needs the second
+  const SnapshotId c = make("c");
+  const auto kept = [&](std::size_t i) { return (*wait(store->list_snapshots()))[i].bytes; };
+  EXPECT_GE(kept(1), 2 * size);
+  ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
+  struct stat data{};
+  ASSERT_EQ(::stat((directory_of(b) + "/data").c_str(), &data), 0);
+  EXPECT_LT(static_cast<std::uint64_t>(data.st_blocks) * 512, size + size / 2);
+  EXPECT_EQ(read(a, {file, 0}, 2 * size), filled(2 * size, 1));
+  EXPECT_EQ(read(c, {file, 0}, 2 * size), filled(2 * size, 3));
+  ASSERT_TRUE(wait(store->delete_snapshot(a, me)));
+  EXPECT_FALSE(std::filesystem::exists(directory_of(b)));
+  EXPECT_EQ(directories(), 1u);
+}
+
+TEST_F(SnapshotsTest, NeighboursThatAreDeletedGiveBackWhatNoOlderOneNeeds) {
+  constexpr std::uint64_t size = 1u << 20;
+  write({file, 0}, filled(2 * size, 1));
+  const SnapshotId first = make("first");
+  write({file, size}, filled(size, 2));  // Of the second half a needs more than the first one.
+  const SnapshotId a = make("a");
+  write({file, 0}, filled(size, 3));
+  write({gone, 0}, filled(size, 3));
+  const SnapshotId b = make("b"), c = make("c");
+  write({file, 0}, filled(2 * size, 4));
+  ASSERT_TRUE(wait(store->discard({gone, 0}, to_the_end, me)));
+  ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
+  ASSERT_TRUE(wait(store->delete_snapshot(c, me)));
+  for (int life = 0; life < 2; ++life) {
+    EXPECT_LT(space_of(c), size + size / 2);
+    EXPECT_TRUE(read(first, {file, 0}, 2 * size) == filled(2 * size, 1));
+    EXPECT_TRUE(read(a, {file, 0}, size) == filled(size, 1));
+    EXPECT_TRUE(read(a, {file, size}, size) == filled(size, 2));
+    EXPECT_TRUE(all_zero(read(a, {gone, 0}, size)));
+    ASSERT_TRUE(reopen(false));
+  }
+}
+
+TEST_F(SnapshotsTest, WhatWasAppendedGoesWithItsFileAndTheSnapshotThatShowsIt) {
+  constexpr std::uint64_t size = 1u << 20;
+  for (const bool file_goes_first : {true, false}) {
+    write({file, 0}, filled(size, 1));
+    const SnapshotId a = make("a");
+    write({file, size}, filled(size, 2));
+    const SnapshotId b = make("b");
+    if (!file_goes_first) {
+      ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
+    }
+    ASSERT_TRUE(wait(store->discard({file, 0}, to_the_end, me)));
+    if (file_goes_first) {
+      ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
+    }
+    EXPECT_LT(space_of(b), size + size / 2) << file_goes_first;
+    ASSERT_TRUE(reopen(false));
+    EXPECT_TRUE(read(a, {file, 0}, size) == filled(size, 1));
+    EXPECT_TRUE(all_zero(read(a, {file, size}, size)));
+    ASSERT_TRUE(wait(store->delete_snapshot(a, me)));
+  }
+}
+
+TEST_F(SnapshotsTest, WhatWasPreallocatedSinceGoesWithItsFile) {
+  constexpr std::uint64_t size = 4u << 20;
+  write({file, 0}, filled(100, 1));
+  for (const Segment segment : {gone, file}) {
+    const SnapshotId id = make(segment == gone ? "new" : "longer");
+    ASSERT_TRUE(wait(store->preallocate({segment, 0}, size, me)));
+    ASSERT_TRUE(wait(store->discard({segment, 0}, to_the_end, me)));
+    EXPECT_LT(space_of(id), size / 2);
+    EXPECT_EQ(read(id, {file, 0}, 100), filled(100, 1));
+  }
+}
+
+TEST_F(SnapshotsTest, RestsForgetWhatNobodyNeeds) {
+  write({file, 0}, filled(20 * 4096, 1));
+  make("old");
+  write({file, 0}, filled(4096, 2));
+  for (std::uint64_t i = 1; i <= 5; ++i) {
+    const SnapshotId id = make("hourly");
+    for (const std::uint64_t at : {0ul, i * 8192}) write({file, at}, filled(4096, 3));
+    ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
+  }
+  make("new");
+  ASSERT_TRUE(wait(store->close()));
+  SnapshotFiles files = SnapshotFiles::open(path, false, true, {}).value();
+  ASSERT_TRUE(files.tidy(true));
+  for (std::size_t i = 1; i <= 5; ++i) EXPECT_EQ(files.chain().at(i)->kept[file].size(), 1u);
+}
+
+TEST_F(SnapshotsTest, RestsOfWhichNothingIsNeededDoNotPileUp) {
+  write({file, 0}, filled(4096, 1));
+  const SnapshotId old = make("old");
+  for (int i = 2; i < 10; ++i) {
+    write({file, 0}, filled(4096, i));
+    const SnapshotId id = make("hourly");
+    write({file, 0}, filled(4096, 0));
+    ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
+  }
+  EXPECT_EQ(directories(), 2u);
+  ASSERT_TRUE(reopen(false));
+  EXPECT_EQ(read(old, {file, 0}, 4096), filled(4096, 1));
+}
+
+TEST_F(SnapshotsTest, EachShowsItsMomentWhicheverOthersAreDeleted) {
+  constexpr std::uint64_t pages = 12, size = pages * 4096;
+  std::mt19937 random(1);
+  std::map<SnapshotId, Bytes> shown;
+  for (int step = 0; step < 400; ++step) {
+    const std::uint64_t choice = random() % 16, at = random() % pages * 4096;
+    if (choice < 7) {
+      write({file, at}, filled(1 + random() % 8192, step));
+    } else if (choice == 7) {
+      ASSERT_TRUE(wait(store->discard({file, random() % 2 * at}, to_the_end, me)));
+    } else if (choice == 8) {
+      ASSERT_TRUE(wait(store->preallocate({file, at}, 4096, me)));
+    } else if (choice == 9) {
+      ASSERT_TRUE(reopen(random() % 2 == 0));
+    } else if (shown.size() < 4) {
+      shown[make(absl::StrCat("s", step))] = *wait(store->read({file, 0}, size));
+    } else {
+      const auto one = std::next(shown.begin(), static_cast<int>(random() % 4));
+      ASSERT_TRUE(wait(store->delete_snapshot(one->first, me)));
+      shown.erase(one);
+    }
+    for (const auto& [id, bytes] : shown) ASSERT_TRUE(read(id, {file, 0}, size) == bytes) << step;
+  }
+}
+
+TEST_F(SnapshotsTest, NoneIsMadeThatDoesNotFitIntoTheList) {
+  const SnapshotId old = make("old");
+  ASSERT_TRUE(wait(store->close()));
+  SnapshotFiles files = SnapshotFiles::open(path, false, true, {}).value();
+  // One long name stands for many snapshots, which fill a slot of 4 MiB.
+  for (const std::size_t length : {1u << 20, (4u << 20) - 80}) {
+    files.newest()->name.resize(length, 'x');
+    ASSERT_TRUE(files.write_both_slots());
+  }
+  ASSERT_TRUE(reopen(false));
+  const auto made = wait(store->create_snapshot(std::string(64, 'n'), WallTime{1}, me));
+  const Status opened = reopen(true);
+  ASSERT_TRUE(opened) << opened.error().message();
+  ASSERT_FALSE(made);
+  EXPECT_THAT(made.error().what, testing::HasSubstr("delete the oldest"));
+  ASSERT_TRUE(wait(store->delete_snapshot(old, me)));
+  make("new");
+}
+
+TEST_F(SnapshotsTest, WhatACrashLeavesBehindIsRemoved) {
+  const SnapshotId id = make("a");
+  std::filesystem::create_directories(path + "/snapshots/00000000000000ff/segments");
+  ASSERT_TRUE(reopen(false));
+  EXPECT_EQ(directories(), 1u);
+  EXPECT_TRUE(std::filesystem::exists(directory_of(id)));
+}
+
+TEST_F(SnapshotsTest, ATornEndOfTheIndexIsCutOff) {
+  write({region, 0}, filled(8192, 1));
+  const SnapshotId id = make("a");
+  write({region, 0}, filled(10, 2));
+  {
+    std::ofstream index(directory_of(id) + "/index", std::ios::app | std::ios::binary);
+    index << std::string(100, 'x');
+  }
+  ASSERT_TRUE(reopen(false));
+  write({region, 4096}, filled(10, 2));
+  ASSERT_TRUE(reopen(false));
+  EXPECT_EQ(read(id, {region, 0}, 8192), filled(8192, 1));
+}
+
+TEST_F(SnapshotsTest, ADamagedIndexIsNotTakenForATornOne) {
+  write({region, 0}, filled(5 * 4096, 1));
+  const SnapshotId id = make("a");
+  write({region, 0}, filled(10, 2));
+  write({region, 8192}, filled(10, 2));
+  flip_bit(directory_of(id) + "/index", 3);
+  const Status opened = reopen(false);
+  ASSERT_FALSE(opened);
+  EXPECT_EQ(opened.error().code, Errc::corrupt);
+  EXPECT_THAT(opened.error().what, testing::HasSubstr("index"));
+  flip_bit(directory_of(id) + "/index", 3);
+  ASSERT_TRUE(reopen(false));
+  // After a clean end nothing can be torn.
+  EXPECT_TRUE(wait(store->close()));
+  flip_bit(directory_of(id) + "/index", 48 + 3);
+  EXPECT_FALSE(reopen(false));
+}
+
+// Snapshots a, b and c, and a clean end. Each keeps one page; a needs that of b, too.
+class DamagedSnapshotsTest : public SnapshotsTest {
+ protected:
+  DamagedSnapshotsTest() {
+    write({region, 0}, filled(9 * 4096, 1));
+    std::uint64_t at = 0;
+    for (const auto& [id, name] : {std::pair(&a, "a"), {&b, "b"}, {&c, "c"}}) {
+      *id = make(name);
+      write({region, at += 8192}, filled(4096, 2));
+    }
+    EXPECT_TRUE(wait(store->close()));
+  }
+  std::string names() {
+    std::string all;
+    const std::vector<disk::Snapshot> listed = wait(store->list_snapshots()).value();
+    for (const disk::Snapshot& one : listed) all += one.name;
+    return all;
+  }
+  SnapshotId a{}, b{}, c{};
+};
+
+using testing::ElementsAre;
+using testing::StartsWith;
+
+TEST_F(DamagedSnapshotsTest, AnIndexTakesTheOlderOnesAlong) {
+  flip_bit(directory_of(b) + "/index", 3);
+  EXPECT_THAT(salvage(),
+              ElementsAre(StartsWith("lost: snapshot a"), StartsWith("lost: snapshot b")));
+  EXPECT_EQ(names(), "c");
+  EXPECT_EQ(directories(), 1u);
+  EXPECT_EQ(read(c, {region, 6 * 4096}, 4096), filled(4096, 1));
+}
+
+TEST_F(DamagedSnapshotsTest, RegistersAreOfOneAlone) {
+  flip_bit(directory_of(b) + "/registers", 3);
+  EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: snapshot b")));
+  EXPECT_EQ(names(), "ac");
+  EXPECT_EQ(read(a, {region, 0}, 9 * 4096), filled(9 * 4096, 1));
+}
+
+TEST_F(DamagedSnapshotsTest, AnEmptiedIndexDoesNotShowThePresent) {
+  std::filesystem::resize_file(directory_of(c) + "/index", 0);
+  EXPECT_THAT(salvage(), testing::SizeIs(3));
+  EXPECT_EQ(format(), "format 1");
+}
+
+TEST_F(DamagedSnapshotsTest, ADirectoryIsMissed) {
+  std::filesystem::remove_all(directory_of(a));
+  EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: snapshot a")));
+  EXPECT_EQ(names(), "bc");
+}
+
+TEST_F(DamagedSnapshotsTest, TheListIsMissed) {
+  std::filesystem::remove(path + "/snapshots/list");
+  EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: all snapshots")));
+  EXPECT_EQ(directories(), 0u);
+}
+
+TEST_F(DamagedSnapshotsTest, EitherCopyOfTheListWillDo) {
+  const std::string list = path + "/snapshots/list";
+  for (const std::uintmax_t slot : {std::uintmax_t{0}, std::filesystem::file_size(list) / 2}) {
+    flip_bit(list, static_cast<std::streamoff>(slot + 40));
+    EXPECT_THAT(salvage(), ElementsAre(StartsWith("repaired: ")));
+    EXPECT_EQ(names(), "abc");
+    EXPECT_TRUE(wait(store->close()));
+  }
+}
+
+TEST_F(SnapshotsTest, TheyKeepNoDescriptors) {
+  const auto descriptors = [] {
+    return std::distance(std::filesystem::directory_iterator("/proc/self/fd"), {});
+  };
+  make("first");
+  const auto before = descriptors();
+  for (int i = 0; i < 5; ++i) make(absl::StrCat("s", i));
+  EXPECT_EQ(descriptors(), before);
+}
+
+TEST_F(SnapshotsTest, ADiscardOfManyStepsKeepsAllAndNothingElse) {
+  constexpr std::uint64_t size = 4u << 20, far = 1ull << 40;
+  for (const std::uint64_t at : {0ul, size, 2 * size, far}) write({file, at}, filled(size, 1));
+  const SnapshotId id = make("a");
+  ASSERT_TRUE(wait(store->discard({file, 100}, far, me)));
+  for (const std::uint64_t at : {0ul, size, 2 * size, far}) {
+    EXPECT_TRUE(read(id, {file, at}, size) == filled(size, 1));
+  }
+  EXPECT_EQ(std::ranges::count(*wait(store->read({file, 0}, size)), std::byte{1}), 100);
+  EXPECT_EQ(std::ranges::count(*wait(store->read({file, far}, size)), std::byte{0}), 100);
+  EXPECT_LT(*wait(store->allocated(file)), size + 65536);
+}
+
+TEST_F(SnapshotsTest, ManyChangesAtOnceAllKeepWhatWasThere) {
+  constexpr std::uint64_t blocks = 300;
+  write({region, 0}, filled(blocks * 4096, 1));
+  const SnapshotId id = make("a");
+  SnapshotId second{};
+  std::vector<Task<Status>> writes;
+  for (std::uint64_t i = 0; i < blocks; ++i) {
+    const std::uint64_t block = (i * 7) % blocks;
+    writes.push_back(store->write({region, block * 4096}, SharedBytes(filled(4096, 2)), me,
+                                  disk::Durability::logged));
+  }
+  struct Both {
+    static Task<bool> run(os::RealExecutor* executor, DirectoryStore* store,
+                          std::vector<Task<Status>> all, SnapshotId* made) {
+      TaskScope scope;
+      scope.spawn(snapshot(store, made));
+      for (const Status& status : co_await gather(*executor, std::move(all))) {
+        if (!status) co_return false;
+      }
+      while (*made == SnapshotId::none) co_await yield_to(*executor);
+      co_return true;
+    }
+    static Task<void> snapshot(DirectoryStore* store, SnapshotId* made) {
+      const auto id = co_await store->create_snapshot("second", WallTime{2}, me);
+      if (id) *made = *id;
+    }
+  };
+  ASSERT_TRUE(wait(Both::run(&executor, store.get(), std::move(writes), &second)));
+  EXPECT_EQ(read(id, {region, 0}, blocks * 4096), filled(blocks * 4096, 1));
+  const Bytes between = read(second, {region, 0}, blocks * 4096);
+  write({region, 0}, filled(blocks * 4096, 3));
+  EXPECT_EQ(read(second, {region, 0}, blocks * 4096), between);
+  EXPECT_EQ(read(id, {region, 0}, blocks * 4096), filled(blocks * 4096, 1));
+}
+
+// A file that is discarded goes to the snapshot, without what was kept of it before. Here that is
+// every other page, so it takes a while, and the snapshot's directory has to stay till then.
+TEST_F(SnapshotsTest, OneIsDeletedWhileAFileGoesToIt) {
+  constexpr std::uint64_t size = 64u << 20, page = 4096;
+  for (std::uint64_t at = 0; at < size; at += disk::transfer_max) {
+    write({file, at}, filled(disk::transfer_max, 1));
+  }
+  const SnapshotId id = make("a");
+  std::vector<Task<Status>> changes;
+  for (std::uint64_t at = 0; at < size; at += 2 * page) {
+    changes.push_back(
+        store->write({file, at}, SharedBytes(filled(page, 2)), me, disk::Durability::retain));
+  }
+  for (const Status& done : wait(gather(executor, std::move(changes)))) ASSERT_TRUE(done);
+  std::vector<Task<Status>> both;
+  both.push_back(store->discard({file, 0}, to_the_end, me));
+  both.push_back(store->delete_snapshot(id, me));
+  for (const Status& done : wait(gather(executor, std::move(both)))) {
+    ASSERT_TRUE(done) << done.error().message();
+  }
+  EXPECT_EQ(directories(), 0u);
+}
+
+TEST_F(SnapshotsTest, WhatCannotBeReadCanBeReplacedAndStaysUnreadableInTheSnapshot) {
+  for (const Segment segment : {region, file, gone}) write({segment, 0}, filled(4096, 1));
+  const SnapshotId id = make("a");
+  make_unreadable(gone);
+  std::vector<Task<Status>> writes;  // The last two wait for the first, and share a round.
+  for (const Segment segment : {region, file, gone}) {
+    writes.push_back(
+        store->write({segment, 0}, SharedBytes(filled(4096, 2)), me, disk::Durability::retain));
+  }
+  const std::vector<Status> done = wait(gather(executor, std::move(writes)));
+  EXPECT_TRUE(done[0] && done[1] && done[2]);
+  for (const bool clean : {false, true}) {
+    ASSERT_TRUE(wait(store->flush()));
+    ASSERT_TRUE(reopen(clean));
+    for (const Segment segment : {region, file}) {
+      EXPECT_EQ(read(id, {segment, 0}, 4096), filled(4096, 1));
+    }
+    const Result<Bytes> kept = wait(store->read_snapshot(id, {gone, 100}, 1));
+    ASSERT_FALSE(kept);
+    EXPECT_EQ(kept.error().code, Errc::io);
+    EXPECT_EQ(wait(store->next_snapshot_extent(id, gone, 0)).value(), (disk::Extent{0, 4096}));
+    EXPECT_EQ(read(id, {gone, 4096}, 4096), Bytes(4096));
+    EXPECT_EQ(wait(store->read({gone, 0}, 4096)).value(), filled(4096, 2));
+  }
+}
+
+TEST_F(SnapshotsTest, AReaderOfTheStoreSeesThem) {
+  write({region, 0}, filled(4096, 1));
+  const SnapshotId id = make("a");
+  write({region, 0}, filled(4096, 2));
+  EXPECT_TRUE(wait(store->close()));
+  store = *DirectoryStore::open(executor, pool, path, {.read_only = true});
+  EXPECT_EQ(read(id, {region, 0}, 4096), filled(4096, 1));
+  EXPECT_EQ(wait(store->delete_snapshot(id, me)).error().code, Errc::read_only);
+}
+
+// On ext4 the first bytes lie in two files, and the last ones in a third.
+TEST_F(SnapshotsTest, OnlyWhatWasChangedBetweenTwoSnapshotsIsListed) {
+  constexpr Segment changed{0x8000'0000'0000'0001}, untouched{0x8000'0000'0000'0002};
+  for (const Segment segment : {changed, untouched}) write({segment, 0}, filled(1u << 20, 1));
+  make("before");
+  write({changed, 0}, filled(4096, 2));
+  const SnapshotId older = make("older");
+  write({changed, 40960}, filled(4096, 3));
+  const SnapshotId newer = make("newer");
+  write({changed, 81920}, filled(4096, 4));
+  const disk::SegmentRange expected{changed, 40960, 45056};
+  EXPECT_THAT(*wait(store->list_changes(older, newer, {}, 10)), testing::ElementsAre(expected));
+}
+
+TEST_F(SnapshotsTest, WhatIsBeyondTheLongestFileOfTheHostIsKeptLikeAllElse) {
+  constexpr Segment segment{0x8000'0000'0000'0077};
+  const disk::Address across{segment, (std::uint64_t{1} << 44) - 8192};
+  const disk::Address last{segment, disk::segment_limit - 4095};
+  write(across, filled(16384, 1));
+  write(last, filled(4095, 2));
+  const SnapshotId id = make("one");
+  write(last, filled(4095, 3));
+  ASSERT_TRUE(wait(store->flush_segments({segment})));
+  ASSERT_TRUE(reopen(false));
+  EXPECT_EQ(*wait(store->read(across, 16384)), filled(16384, 1));
+  EXPECT_EQ(*wait(store->read(last, 4095)), filled(4095, 3));
+  EXPECT_GE(*wait(store->allocated(segment)), 16384u + 4096);
+  EXPECT_EQ(*wait(store->list_segments(Segment{0}, 10)), std::vector{segment});
+
+  ASSERT_TRUE(wait(store->discard({segment, 0}, to_the_end, me)));
+  ASSERT_TRUE(reopen(true));
+  EXPECT_TRUE(all_zero(*wait(store->read(last, 4095))));
+  EXPECT_TRUE(wait(store->list_segments(Segment{0}, 10))->empty());
+  EXPECT_EQ(read(id, across, 16384), filled(16384, 1));
+  EXPECT_EQ(read(id, last, 4095), filled(4095, 2));
+  EXPECT_EQ(*wait(store->list_snapshot_segments(id, Segment{0}, 10)), std::vector{segment});
+  const auto extent = *wait(store->next_snapshot_extent(id, segment, std::uint64_t{1} << 50));
+  EXPECT_EQ(extent.value().offset, last.offset);
+}
+
+}  // namespace
+}  // namespace plumeria::stores

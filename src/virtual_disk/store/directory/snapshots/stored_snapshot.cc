@@ -1,0 +1,376 @@
+#include "virtual_disk/store/directory/snapshots/stored_snapshot.h"
+
+#include <absl/strings/numbers.h>
+#include <absl/strings/str_cat.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+
+#include "runtime/base/check.h"
+#include "runtime/base/checksum.h"
+#include "runtime/base/log/log.h"
+#include "runtime/base/number.h"
+#include "virtual_disk/store/directory/control_files.h"
+
+namespace plumeria::stores {
+
+using disk::Segment;
+using disk::SnapshotId;
+
+namespace {
+
+constexpr std::uint64_t registers_magic = 0x31474552'4e53504cu;  // "LPSNREG1"
+constexpr std::uint64_t index_magic = 0x31584449'4e53504cu;      // "LPSNIDX1"
+constexpr std::size_t record_size = 48;
+constexpr std::size_t copy_size = 1u << 20;
+constexpr std::size_t registers_size_max = 64u << 20;
+constexpr std::uint64_t index_size_max = 16ull << 30;
+
+std::uint64_t seed_of(SnapshotId id, std::uint64_t position) {
+  return index_magic ^ (raw(id) << 40) ^ position;
+}
+
+// `durable` is the length of the index that was known to be durable when the record was written.
+Bytes encode_record(SnapshotId id, std::uint64_t position, std::uint64_t durable,
+                    const NowKept& kept) {
+  Writer writer(record_size);
+  writer.put(kept.segment);
+  writer.put(kept.range.from);
+  writer.put(kept.range.end);
+  writer.put(kept.place);
+  writer.put(durable);
+  writer.put(checksum(writer.view(), seed_of(id, position)));
+  return writer.take();
+}
+
+struct Record {
+  NowKept kept;
+  std::uint64_t durable = 0;
+};
+std::optional<Record> decode_record(SnapshotId id, std::uint64_t position, ByteView bytes) {
+  Reader reader(bytes);
+  Record record;
+  record.kept.segment = reader.get<Segment>();
+  record.kept.range.from = reader.get<std::uint64_t>();
+  record.kept.range.end = reader.get<std::uint64_t>();
+  record.kept.place = reader.get<std::uint64_t>();
+  record.durable = reader.get<std::uint64_t>();
+  const auto sum = reader.get<std::uint64_t>();
+  const bool is_good = reader.finished() && record.kept.range.from < record.kept.range.end &&
+                       sum == checksum(bytes.first(record_size - 8), seed_of(id, position));
+  if (!is_good) return std::nullopt;
+  return record;
+}
+
+Bytes encode_registers(const Registers& registers) {
+  Writer writer;
+  writer.put(registers_magic);
+  for (const auto& [name, content] : registers) {
+    writer.put_text(name);
+    writer.put(content.version);
+    writer.put_blob(content.value);
+  }
+  writer.put(checksum(writer.view()));
+  return writer.take();
+}
+
+Result<Registers> registers_in(const std::string& path) {
+  TRY(const Bytes bytes, os::read_file(path, registers_size_max));
+  if (bytes.size() < 16) return fail(Errc::corrupt, path);
+  const ByteView body = ByteView(bytes).first(bytes.size() - 8);
+  Reader reader(body);
+  const auto magic = reader.get<std::uint64_t>();
+  if (magic != registers_magic ||
+      load<std::uint64_t>(bytes.data() + body.size()) != checksum(body)) {
+    return fail(Errc::corrupt, path);
+  }
+  Registers registers;
+  while (reader.left() > 0) {
+    std::string name = reader.get_text();
+    disk::Register content;
+    content.version = reader.get<std::uint64_t>();
+    content.value = to_bytes(reader.get_blob());
+    registers.emplace(std::move(name), std::move(content));
+  }
+  if (!reader.finished()) return fail(Errc::corrupt, path);
+  return registers;
+}
+
+// A power cut may leave torn records that were never acknowledged; they are ignored. A bad record
+// is damage if a later record shows that it was durable, or if the store was shut down cleanly.
+Status read_index(StoredSnapshot& snapshot, bool was_clean) {
+  const std::string path = snapshot.index_path();
+  TRY(const Bytes bytes, os::read_file(path, index_size_max));
+  std::uint64_t at = 0;
+  const auto record_at = [&](std::uint64_t position) {
+    return decode_record(snapshot.id, position, ByteView(bytes).subspan(position, record_size));
+  };
+  for (; at + record_size <= bytes.size(); at += record_size) {
+    const auto record = record_at(at);
+    if (!record) break;
+    const NowKept& kept = record->kept;
+    if (snapshot.kept[kept.segment].gaps(kept.range.from, kept.range.end) !=
+        std::vector<Range>{kept.range}) {
+      return fail(Errc::corrupt, path);
+    }
+    snapshot.kept[kept.segment].insert(kept.range, kept.place);
+    if (CowExtents::is_in_data_file(kept.place)) {
+      snapshot.data_length =
+          std::max(snapshot.data_length, kept.place + (kept.range.end - kept.range.from));
+    }
+  }
+  snapshot.index_length = at;
+  if (was_clean && at != bytes.size()) {
+    return fail(Errc::corrupt, absl::StrCat(path, " at ", at));
+  }
+  for (std::uint64_t later = at + record_size; later + record_size <= bytes.size();
+       later += record_size) {
+    const auto record = record_at(later);
+    if (record && record->durable > at) {
+      return fail(Errc::corrupt, absl::StrCat(path, " at ", at));
+    }
+  }
+  return {};
+}
+
+Status cut_off(const std::string& path, std::uint64_t length) {
+  TRY(const std::uint64_t before, os::length_of(path));
+  if (before <= length) return {};
+  TRY(const os::FileDescriptor file, os::open_file(path, O_RDWR));
+  if (::ftruncate(file.get(), static_cast<off_t>(length)) != 0) {
+    return fail(os::host_error(errno, "truncate", path));
+  }
+  return os::sync_data(file.get(), path);
+}
+
+// A snapshot's `data` file, open for appending.
+struct DataFile {
+  std::string path;
+  os::FileDescriptor file;
+  std::uint64_t end = 0;
+  UnreadablePages pages{};
+};
+
+// Marks a failure to read live data, as opposed to one of the snapshot's files (see copy_away()).
+Error unreadable(Error error) { return Error{Errc::corrupt, std::move(error.what)}; }
+
+// Copies a run of a segment file that contains data.
+Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t place) {
+  Bytes buffer(std::min<std::uint64_t>(copy_size, run.end - run.from));
+  for (std::uint64_t at = run.from; at < run.end;) {
+    const std::uint64_t part = std::min<std::uint64_t>(buffer.size(), run.end - at);
+    const MutableByteView bytes = MutableByteView(buffer).first(part);
+    const Status read = os::read_at(from.file->file.get(), from.file->path, at, bytes);
+    if (!read) return fail(unreadable(read.error()));
+    TRY_STATUS(os::write_at(to.file.get(), to.path, place + (at - run.from), bytes));
+    at += part;
+  }
+  return {};
+}
+
+// Copies a run to the end of the data file. If it cannot be read, and unreadable pages are to be
+// recorded, each half is tried by itself.
+Status append_run(DataFile& data, const ToKeep& part, Range run, std::vector<NowKept>& kept) {
+  const std::uint64_t place =
+      (data.end + os::host_block - 1) / os::host_block * os::host_block + run.from % os::host_block;
+  const Status copied = copy_run(data, part, run, place);
+  if (copied) {
+    data.end = place + (run.end - run.from);
+    kept.push_back({part.segment, run, place});
+    return {};
+  }
+  if (copied.error().code != Errc::corrupt || data.pages == UnreadablePages::fail) return copied;
+  const std::uint64_t first = run.from / os::host_block, last = (run.end - 1) / os::host_block;
+  if (first == last) {
+    log_warning(copied.error().what + "; the snapshots that have this page cannot read it either");
+    kept.push_back({part.segment, run, CowExtents::unreadable});
+    return {};
+  }
+  const std::uint64_t middle = (first + last + 1) / 2 * os::host_block;
+  TRY_STATUS(append_run(data, part, {run.from, middle}, kept));
+  return append_run(data, part, {middle, run.end}, kept);
+}
+
+// Copies one range. Holes are recorded as zeros and take no space.
+Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept) {
+  const std::uint64_t stored = std::clamp(part.stored, part.range.from, part.range.end);
+  std::uint64_t at = part.range.from;
+  const auto are_zeros = [&](std::uint64_t end) {
+    if (at < end) kept.push_back({part.segment, {at, end}, CowExtents::zeros});
+    at = std::max(at, end);
+  };
+  while (at < stored) {
+    const int fd = part.file->file.get();
+    const off_t found = ::lseek(fd, static_cast<off_t>(at), SEEK_DATA);
+    if (found < 0 && errno != ENXIO) {
+      return fail(unreadable(os::host_error(errno, "seek", part.file->path)));
+    }
+    const auto begin = found < 0 ? stored : std::min(static_cast<std::uint64_t>(found), stored);
+    are_zeros(begin);
+    if (begin == stored) break;
+    // Avoid SEEK_HOLE for a single page: the host may scan all the extents of a large file.
+    const bool is_one_page = stored - begin <= os::host_block;
+    const off_t hole = is_one_page ? static_cast<off_t>(stored)
+                                   : ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
+    if (hole < 0) return fail(unreadable(os::host_error(errno, "seek", part.file->path)));
+    const Range run{begin, std::min(static_cast<std::uint64_t>(hole), stored)};
+    TRY_STATUS(append_run(data, part, run, kept));
+    at = run.end;
+  }
+  are_zeros(part.range.end);
+  return {};
+}
+
+Status write_index(StoredSnapshot& snapshot, const std::vector<NowKept>& kept) {
+  const std::string path = snapshot.index_path();
+  TRY(const os::FileDescriptor index, os::open_file(path, O_WRONLY));
+  Bytes records;
+  for (const NowKept& one : kept) {
+    const Bytes record = encode_record(snapshot.id, snapshot.index_length + records.size(),
+                                       snapshot.index_length, one);
+    records.insert(records.end(), record.begin(), record.end());
+  }
+  TRY_STATUS(os::write_at(index.get(), path, snapshot.index_length, records));
+  TRY_STATUS(os::sync_data(index.get(), path));
+  snapshot.index_length += records.size();
+  return {};
+}
+
+Result<std::vector<NowKept>> copy_round(StoredSnapshot& snapshot, const std::vector<ToKeep>& all,
+                                        UnreadablePages pages) {
+  std::vector<NowKept> kept;
+  DataFile data{snapshot.data_path(), {}, snapshot.data_length, pages};
+  TRY(data.file, os::open_file(data.path, O_WRONLY));
+  for (const ToKeep& part : all) TRY_STATUS(copy_part(data, part, kept));
+  // Sync the data first, so that no index record is ever durable without its bytes.
+  if (data.end > snapshot.data_length) TRY_STATUS(os::sync_data(data.file.get(), data.path));
+  TRY_STATUS(write_index(snapshot, kept));
+  snapshot.data_length = data.end;
+  return kept;
+}
+
+void punch_if_possible(const std::string& path, const std::vector<Range>& ranges) {
+  if (ranges.empty()) return;
+  const auto file = os::open_file(path, O_RDWR);
+  const auto length = os::length_of(path);
+  if (!file || !length) return;
+  // A hole that ends beyond the host's longest file is refused as a whole (ext4: EFBIG).
+  const std::uint64_t page_end = (*length + os::host_block - 1) / os::host_block * os::host_block;
+  for (Range range : ranges) {
+    range.end = std::min(range.end, page_end);
+    if (range.from >= range.end) continue;
+    (void)!::fallocate(file->get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                       static_cast<off_t>(range.from), static_cast<off_t>(range.end - range.from));
+  }
+}
+
+}  // namespace
+
+std::string StoredSnapshot::whole_path(Segment segment) const {
+  return absl::StrCat(dir, "/segments/", absl::Hex(raw(segment), absl::kZeroPad16));
+}
+
+std::vector<Range> StoredSnapshot::gaps(Segment segment, Range range) const {
+  if (whole.contains(segment)) return {};
+  const auto found = kept.find(segment);
+  if (found == kept.end()) return {range};
+  return found->second.gaps(range.from, range.end);
+}
+
+std::string directory_of_snapshot(const std::string& dir, SnapshotId id) {
+  return absl::StrCat(dir, "/", absl::Hex(raw(id), absl::kZeroPad16));
+}
+
+Status cut_off_unfinished(const StoredSnapshot& snapshot) {
+  TRY_STATUS(cut_off(snapshot.index_path(), snapshot.index_length));
+  return cut_off(snapshot.data_path(), snapshot.data_length);
+}
+
+Status read_kept(StoredSnapshot& snapshot, bool was_clean) {
+  TRY_STATUS(read_index(snapshot, was_clean));
+  TRY(const std::uint64_t length, os::length_of(snapshot.data_path()));
+  if (length < snapshot.data_length || (was_clean && length > 0 && snapshot.index_length == 0)) {
+    return fail(Errc::corrupt,
+                absl::StrCat(snapshot.data_path(), " (has ", length, " bytes, its index tells of ",
+                             snapshot.data_length, ")"));
+  }
+  TRY(const std::vector<std::string> names, os::names_in(snapshot.dir + "/segments"));
+  for (const std::string& name : names) {
+    std::uint64_t number = 0;
+    if (absl::SimpleHexAtoi(name, &number)) snapshot.whole.insert(Segment{number});
+  }
+  return {};
+}
+
+Status read_registers(StoredSnapshot& snapshot) {
+  TRY(snapshot.registers, registers_in(snapshot.dir + "/registers"));
+  return {};
+}
+
+Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vector<ToKeep>& all,
+                                       UnreadablePages pages) {
+  Result<std::vector<NowKept>> kept = copy_round(snapshot, all, pages);
+  if (kept) return kept;
+  const Status cut = cut_off_unfinished(snapshot);
+  if (!cut) return fail(Errc::io, cut.error().what);  // Errc::io breaks the store.
+  return kept;
+}
+
+Result<StoredSnapshotPointer> make_snapshot_files(const std::string& store, SnapshotId id,
+                                                  std::string name, WallTime created,
+                                                  Registers registers) {
+  const std::string dir = store + "/snapshots";
+  if (::mkdir(dir.c_str(), 0700) == 0) {
+    TRY_STATUS(os::sync_directory(store));
+  } else if (errno != EEXIST) {
+    return fail(os::host_error(errno, "make directory", dir));
+  }
+  auto made = std::make_shared<StoredSnapshot>();
+  made->id = id;
+  made->name = std::move(name);
+  made->created = created;
+  made->dir = directory_of_snapshot(dir, id);
+  made->registers = std::move(registers);
+  // Remove what a failed attempt may have left.
+  std::error_code ignored;
+  std::filesystem::remove_all(made->dir, ignored);
+  TRY_STATUS(os::make_directory(made->dir));
+  TRY_STATUS(os::make_directory(made->dir + "/segments"));
+  TRY_STATUS(os::open_file(made->index_path(), O_RDWR | O_CREAT | O_EXCL));
+  TRY_STATUS(os::open_file(made->data_path(), O_RDWR | O_CREAT | O_EXCL));
+  // All writers wait for this. The syncs come last, because the first one lets the host's journal
+  // commit all the earlier changes together.
+  const std::string of_registers = made->dir + "/registers";
+  TRY(const os::FileDescriptor file, os::open_file(of_registers, O_WRONLY | O_CREAT | O_EXCL));
+  TRY_STATUS(os::write_at(file.get(), of_registers, 0, encode_registers(made->registers)));
+  if (::fsync(file.get()) != 0) return fail(os::host_error(errno, "sync", of_registers));
+  TRY_STATUS(os::sync_directory(made->dir));
+  TRY_STATUS(os::sync_directory(dir));
+  return made;
+}
+
+void remove_snapshot_files(const StoredSnapshot& snapshot) {
+  std::error_code ignored;
+  std::filesystem::remove_all(snapshot.dir, ignored);
+}
+
+std::uint64_t space_of(const StoredSnapshot& snapshot) {
+  return os::space_in(snapshot.dir).value_or(0) +
+         os::space_in(snapshot.dir + "/segments").value_or(0);
+}
+
+void give_back(const Unneeded& unneeded) {
+  punch_if_possible(unneeded.rest->data_path(), unneeded.of_data);
+  for (const Segment segment : unneeded.whole) {
+    (void)!::unlink(unneeded.rest->whole_path(segment).c_str());
+  }
+  for (const auto& [segment, ranges] : unneeded.parts_of_whole) {
+    punch_if_possible(unneeded.rest->whole_path(segment), ranges);
+  }
+}
+
+}  // namespace plumeria::stores
