@@ -40,7 +40,8 @@ target_include_directories(plumeria_options SYSTEM INTERFACE ${ASIO_INCLUDE_DIR}
   ${TL_EXPECTED_INCLUDE_DIR})
 target_compile_options(plumeria_options INTERFACE -Wall -Wextra -Wshadow -Wnon-virtual-dtor
   -Woverloaded-virtual -Wno-missing-field-initializers -fcoroutines -fno-omit-frame-pointer)
-# A newer compiler has new warnings, which must not stop a user's build. ./test turns this on.
+# A newer compiler has new warnings, which must not stop a user's build. ./test turns this on,
+# and so does ./run for as long as the build succeeds with it.
 option(PLUMERIA_WERROR "Treat warnings as errors" OFF)
 if(PLUMERIA_WERROR)
   target_compile_options(plumeria_options INTERFACE -Werror)
