@@ -6,7 +6,7 @@
 levels     no include points to a later group, or to a directory of the same or a higher level
            (ARCHITECTURE.md has the map), and the product includes no helper of the tests
 seams      no clock, randomness, sleep, thread, mutex, socket or file call outside os, store, fuse,
-           csi; nor in fuse/cache/policy, which counts as a directory of its own
+           bench, csi; nor in fuse/cache/policy, which counts as a directory of its own
 contracts  a header that another directory includes opens with a comment
 names      no two files of a layer have names that differ only by underscores
 words      no retired word, and nothing that is left for later
@@ -32,7 +32,7 @@ GROUPS = {
     "lock_service": ["clerk", "lockd", "library"],
     "file_system": ["wal", "cache", "recovery", "fs", "fsck", "backup"],
     "node": ["mount", "serve", "snapdir", "fuse"],
-    "programs": ["admin", "access", "observe", "csi", "daemon", "cli"],
+    "programs": ["admin", "access", "observe", "bench", "csi", "daemon", "cli"],
 }
 GROUP_OF = {directory: group for group, directories in GROUPS.items() for directory in directories}
 # The levels of ARCHITECTURE.md. A directory includes only directories of lower levels, and itself.
@@ -48,7 +48,7 @@ LEVELS = {
     "snapdir": 8, "admin": 8,
     "fuse": 9, "library": 9,
     "access": 10,
-    "observe": 11, "csi": 11,
+    "observe": 11, "bench": 11, "csi": 11,
     "daemon": 12,
     "shell": 13, "sim": 13,
     "cli": 14,
@@ -71,7 +71,7 @@ WORLD = "sim/world/"
 # Tests that are kept as text files, which their players read.
 TRANSCRIPTS = "sim/transcripts"
 # Directories whose business is the operating system.
-WORLDLY = {"os", "store", "fuse", "csi", "tests"}
+WORLDLY = {"os", "store", "fuse", "bench", "csi", "tests"}
 # Directories that put parts together for a real process. They may include those, but make no
 # system call themselves. Their unit tests run in the real world.
 PROGRAMS = {"access", "shell", "cli", "library"}

@@ -29,7 +29,6 @@ add_layer(daemonize SOURCES process/daemon.cc process/log_writer.cc
 # Apart from `os`, so that libplumeria-lock does not need Avahi and D-Bus.
 pkg_check_modules(AVAHI REQUIRED IMPORTED_TARGET avahi-client)
 add_layer(dns_sd SOURCES net/dns_sd.cc LINKS base os absl::strings PkgConfig::AVAHI)
-add_subdirectory(bench)
 add_subdirectory(http)
 # It needs the kernel's tcp_info, whose header conflicts with the one that Asio includes.
 set_source_files_properties(net/transfer_meter.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

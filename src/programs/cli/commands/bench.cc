@@ -37,7 +37,7 @@ class Watch {
   Watch(const Watch&) = delete;
   Watch& operator=(const Watch&) = delete;
 
-  bool operator()(const os::BenchProgress& progress) {
+  bool operator()(const bench::BenchProgress& progress) {
     if (on_terminal_) show(progress);
     if (std::exchange(done_, progress.done) != progress.done) last_progress_ = clock_.now();
     if (signal_) {
@@ -57,7 +57,7 @@ class Watch {
   }
 
  private:
-  static void show(const os::BenchProgress& progress) {
+  static void show(const bench::BenchProgress& progress) {
     std::string line = absl::StrFormat("%s: %s", progress.group, progress.name);
     if (progress.all > 0)
       absl::StrAppendFormat(&line, ", %d %%", progress.done * 100 / progress.all);
@@ -79,13 +79,13 @@ class Watch {
 
 Result<Exit> run_bench(BenchArguments& arguments, Invocation& invocation) {
   if (arguments.directory.empty()) return wrong_usage("DIR is required", "plumeria bench");
-  os::BenchPlan plan;
+  bench::BenchPlan plan;
   TRY(plan.directory, access::directory_path(arguments.directory));
   plan.threads = arguments.threads;
   plan.files = arguments.files.value_or(arguments.quick ? quick_files : plan.files);
   plan.size = arguments.size.value_or(arguments.quick ? quick_size : plan.size);
   Watch watch;
-  const auto figures = os::bench_directory(plan, std::ref(watch));
+  const auto figures = bench::bench_directory(plan, std::ref(watch));
   watch.clear();
   TRY_STATUS(figures);
   return invocation.show(bench_table(plan, *figures),
@@ -100,7 +100,7 @@ struct BenchLockArguments {
 
 Result<Exit> run_bench_lock(BenchLockArguments& arguments, Invocation& invocation) {
   if (!arguments.contended.empty()) {
-    access::contend_for_lock(arguments.store, invocation.context, arguments.contended);
+    bench::contend_for_lock(arguments.store, invocation.context, arguments.contended);
     return Exit::ok;
   }
   TRY(const auto store, invocation.store(arguments.store, access::Naming::lock_service));
@@ -109,7 +109,7 @@ Result<Exit> run_bench_lock(BenchLockArguments& arguments, Invocation& invocatio
                                    store->name() +
                                    ", with --tls and a certificate from `plumeria cert issue`");
   }
-  TRY(const auto parts, access::bench_locks(store->name(), store->context(), arguments.count));
+  TRY(const auto parts, bench::bench_locks(store->name(), store->context(), arguments.count));
   return invocation.show(bench_table(parts), [&](json::Coder to) { put_bench(to, parts); });
 }
 

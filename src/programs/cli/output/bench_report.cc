@@ -22,7 +22,7 @@ std::string time_text(double microseconds) {
                              : absl::StrFormat("%.1f s", microseconds / 1e6);
 }
 
-void put_figure(json::Coder to, const os::Figure& figure) {
+void put_figure(json::Coder to, const bench::Figure& figure) {
   to.put("group", figure.group);
   to.put("name", figure.name);
   to.put("unit", figure.unit + "/s");
@@ -34,7 +34,7 @@ void put_figure(json::Coder to, const os::Figure& figure) {
   to.put("max_us", figure.max_us);
 }
 
-void put_part(json::Coder to, access::LockFigure part) {
+void put_part(json::Coder to, bench::LockFigure part) {
   to.put("name", part.name);
   to.put("count", part.count);
   to.put("per_second", part.per_second);
@@ -44,7 +44,8 @@ void put_part(json::Coder to, access::LockFigure part) {
 
 }  // namespace
 
-void put_bench(json::Coder to, const os::BenchPlan& plan, const std::vector<os::Figure>& figures) {
+void put_bench(json::Coder to, const bench::BenchPlan& plan,
+               const std::vector<bench::Figure>& figures) {
   to.put("directory", plan.directory);
   to.put("threads", plan.threads);
   to.put("files", plan.files);
@@ -52,12 +53,12 @@ void put_bench(json::Coder to, const os::BenchPlan& plan, const std::vector<os::
   to.member("figures").put_each(figures, put_figure);
 }
 
-std::string bench_table(const os::BenchPlan& plan, const std::vector<os::Figure>& figures) {
+std::string bench_table(const bench::BenchPlan& plan, const std::vector<bench::Figure>& figures) {
   std::string text =
       absl::StrFormat("%s: %d thread%s, %d files, large files of %d MiB\n", plan.directory,
                       plan.threads, plan.threads == 1 ? "" : "s", plan.files, plan.size >> 20);
   std::string group;
-  for (const os::Figure& figure : figures) {
+  for (const bench::Figure& figure : figures) {
     if (figure.group != group) {
       absl::StrAppendFormat(&text, "\n%-22s %12s %-12s %10s %10s %10s\n", figure.group, "rate", "",
                             "median", "99 %", "slowest");
@@ -71,13 +72,13 @@ std::string bench_table(const os::BenchPlan& plan, const std::vector<os::Figure>
   return text;
 }
 
-void put_bench(json::Coder to, const std::vector<access::LockFigure>& parts) {
+void put_bench(json::Coder to, const std::vector<bench::LockFigure>& parts) {
   to.member("parts").put_each(parts, put_part);
 }
 
-std::string bench_table(const std::vector<access::LockFigure>& parts) {
+std::string bench_table(const std::vector<bench::LockFigure>& parts) {
   std::string text = absl::StrFormat("%-36s%12s%10s%10s\n", "", "a second", "p50 us", "p99 us");
-  for (const access::LockFigure& part : parts) {
+  for (const bench::LockFigure& part : parts) {
     absl::StrAppendFormat(&text, "%-36s%12.0f", part.name, part.per_second);
     if (part.p50_us) absl::StrAppendFormat(&text, "%10.1f%10.1f", *part.p50_us, *part.p99_us);
     text += "\n";

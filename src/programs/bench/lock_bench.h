@@ -11,7 +11,7 @@
 #include "programs/access/context.h"
 #include "runtime/base/result.h"
 
-namespace plumeria::access {
+namespace plumeria::bench {
 
 struct LockFigure {
   const char* name;
@@ -21,9 +21,10 @@ struct LockFigure {
 };
 
 // Takes `count` locks singly, which also scales the other parts.
-Result<std::vector<LockFigure>> bench_locks(const std::string& address, const Context& context,
-                                            std::uint64_t count);
+Result<std::vector<LockFigure>> bench_locks(const std::string& address,
+                                            const access::Context& context, std::uint64_t count);
 // Acquires a lock again and again, in the second process that bench_locks() starts.
-void contend_for_lock(const std::string& address, const Context& context, const std::string& name);
+void contend_for_lock(const std::string& address, const access::Context& context,
+                      const std::string& name);
 
-}  // namespace plumeria::access
+}  // namespace plumeria::bench

@@ -1,4 +1,4 @@
-#include "runtime/os/bench/directory_bench.h"
+#include "programs/bench/directory_bench.h"
 
 #include <absl/strings/str_cat.h>
 #include <dirent.h>
@@ -26,10 +26,10 @@
 #include "runtime/os/file/host_file.h"
 #include "runtime/os/loop/real_world.h"
 
-namespace plumeria::os {
+namespace plumeria::bench {
 namespace {
 
-using Clock = std::chrono::steady_clock;
+using SteadyClock = std::chrono::steady_clock;
 using Seconds = std::chrono::duration<double>;
 using Microseconds = std::chrono::duration<double, std::micro>;
 
@@ -70,7 +70,7 @@ class Worker {
   }
   Status create(std::uint64_t i) {
     const std::string path = name("f", i);
-    TRY(const FileDescriptor file, open_file(path, O_WRONLY | O_CREAT | O_EXCL));
+    TRY(const os::FileDescriptor file, open_file(path, O_WRONLY | O_CREAT | O_EXCL));
     return {};
   }
   Status stat(std::uint64_t i) {
@@ -105,7 +105,7 @@ class Worker {
   Status write_synced(std::uint64_t i) { return write_whole(name("y", i), /*sync=*/true); }
   Status read_small(std::uint64_t i) {
     const std::string path = name("s", i);
-    TRY(const FileDescriptor file, open_file(path, O_RDONLY));
+    TRY(const os::FileDescriptor file, open_file(path, O_RDONLY));
     return read_all(file.get(), path, 0, small_size);
   }
 
@@ -145,7 +145,7 @@ class Worker {
   }
 
   Status write_whole(const std::string& path, bool sync) {
-    TRY(const FileDescriptor file, open_file(path, O_WRONLY | O_CREAT | O_EXCL));
+    TRY(const os::FileDescriptor file, open_file(path, O_WRONLY | O_CREAT | O_EXCL));
     TRY_STATUS(write_at(file.get(), path, 0, ByteView(bytes_).first(small_size)));
     return sync ? check(::fsync(file.get()), "fsync", path) : Status{};
   }
@@ -164,9 +164,9 @@ class Worker {
 
   const std::string directory_;
   const Share share_;
-  RealRandom random_;
+  os::RealRandom random_;
   Bytes bytes_;
-  FileDescriptor large_;
+  os::FileDescriptor large_;
 };
 
 struct Step {
@@ -226,21 +226,21 @@ class Round {
 
  private:
   struct Timing {
-    Clock::time_point begin, end;
+    SteadyClock::time_point begin, end;
     std::vector<float> calls_us;
   };
 
   void work(Worker& worker, Timing& timing) {
     timing.calls_us.reserve(step_.calls);
     ready_.arrive_and_wait();
-    Clock::time_point last = timing.begin = Clock::now();
+    SteadyClock::time_point last = timing.begin = SteadyClock::now();
     for (std::uint64_t i = 0; i < step_.calls && !stop_; ++i) {
       const Status status = (worker.*step_.call)(i);
       if (!status) {
         note_error(status.error());
         break;
       }
-      const Clock::time_point now = Clock::now();
+      const SteadyClock::time_point now = SteadyClock::now();
       timing.calls_us.push_back(static_cast<float>(Microseconds(now - last).count()));
       last = now;
       done_.fetch_add(1, std::memory_order_relaxed);
@@ -278,7 +278,7 @@ class Round {
 
   Figure figure(const std::vector<Timing>& timings) const {
     std::vector<float> calls;
-    Clock::time_point begin = timings[0].begin, end = timings[0].end;
+    SteadyClock::time_point begin = timings[0].begin, end = timings[0].end;
     for (const Timing& timing : timings) {
       begin = std::min(begin, timing.begin);
       end = std::max(end, timing.end);
@@ -377,4 +377,4 @@ Result<std::vector<Figure>> bench_directory(const BenchPlan& plan, const BenchWa
   return figures;
 }
 
-}  // namespace plumeria::os
+}  // namespace plumeria::bench

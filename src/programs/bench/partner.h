@@ -14,7 +14,7 @@
 #include "runtime/base/result.h"
 #include "runtime/os/file/host_file.h"
 
-namespace plumeria::os {
+namespace plumeria::bench {
 
 class Partner {
  public:
@@ -39,7 +39,7 @@ class LoopbackEcho {
 
  private:
   std::optional<Partner> partner_;
-  FileDescriptor socket_;
+  os::FileDescriptor socket_;
 };
 
-}  // namespace plumeria::os
+}  // namespace plumeria::bench

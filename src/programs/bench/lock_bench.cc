@@ -1,4 +1,4 @@
-#include "programs/access/programs/lock_bench.h"
+#include "programs/bench/lock_bench.h"
 
 #include <absl/strings/str_cat.h>
 
@@ -8,13 +8,13 @@
 #include "lock_service/clerk/clerk.h"
 #include "programs/access/identity.h"
 #include "programs/access/runtime.h"
+#include "programs/bench/partner.h"
 #include "runtime/base/coro/async.h"
 #include "runtime/base/number.h"
-#include "runtime/os/bench/partner.h"
 #include "runtime/os/process/this_process.h"
 #include "schema/lock/name.h"
 
-namespace plumeria::access {
+namespace plumeria::bench {
 namespace {
 
 constexpr const char* bench_table = "plumeria bench";
@@ -50,7 +50,7 @@ class Times {
 
 // Measures a bare TCP round trip on this machine, as a baseline.
 Result<LockFigure> bare_round_trips(const Clock& clock, std::uint64_t count) {
-  os::LoopbackEcho echo;
+  LoopbackEcho echo;
   TRY_STATUS(echo.start());
   Times times(clock);
   for (std::uint64_t i = 0; i < count; ++i) {
@@ -64,9 +64,10 @@ Result<LockFigure> bare_round_trips(const Clock& clock, std::uint64_t count) {
 // A client that releases an unused lock as soon as it is revoked.
 class Client final : public clerk::RevokeHandler {
  public:
-  Client(Runtime& runtime, const std::string& address, const Context& context)
+  Client(access::Runtime& runtime, const std::string& address, const access::Context& context)
       : tell_(context.tell),
-        transport_(runtime.executor, runtime.random, client_options(context.identity.tls())),
+        transport_(runtime.executor, runtime.random,
+                   access::client_options(context.identity.tls())),
         clerk_(runtime.world(), transport_, transport_.connect(address), options()) {
     clerk_.set_handler(this);
   }
@@ -115,7 +116,7 @@ Task<Status> contend_for_ever(Executor& executor, Client& client, std::string na
 
 class Bench {
  public:
-  Bench(std::string address, const Context& context, std::uint64_t count)
+  Bench(std::string address, const access::Context& context, std::uint64_t count)
       : count_(count),
         address_(std::move(address)),
         run_(absl::StrCat(os::process_id(), "-", raw(runtime_.executor.wall()), "-")),
@@ -192,7 +193,7 @@ class Bench {
     const std::string name = run_ + "contended";
     const std::vector<std::string> words = {"plumeria", "bench",     "lock",
                                             address_,   "--contend", name};
-    const os::Partner other(words);
+    const Partner other(words);
     const lock::LockName lock = client_.lock(name);
     // The first rounds are not counted, because the other process is still starting.
     const std::uint64_t first = 10, all = first + count_ / 4;
@@ -210,23 +211,24 @@ class Bench {
 
   const std::uint64_t count_;
   const std::string address_;
-  Runtime runtime_;
+  access::Runtime runtime_;
   const std::string run_;  // the prefix of all lock names
   Client client_;
 };
 
 }  // namespace
 
-Result<std::vector<LockFigure>> bench_locks(const std::string& address, const Context& context,
-                                            std::uint64_t count) {
+Result<std::vector<LockFigure>> bench_locks(const std::string& address,
+                                            const access::Context& context, std::uint64_t count) {
   TRY(const LockFigure bare, bare_round_trips(os::RealExecutor(), count));
   return Bench(address, context, count).run(bare);
 }
 
-void contend_for_lock(const std::string& address, const Context& context, const std::string& name) {
-  Runtime runtime;
+void contend_for_lock(const std::string& address, const access::Context& context,
+                      const std::string& name) {
+  access::Runtime runtime;
   Client client(runtime, address, context);
   (void)runtime.run(contend_for_ever(runtime.executor, client, name));
 }
 
-}  // namespace plumeria::access
+}  // namespace plumeria::bench

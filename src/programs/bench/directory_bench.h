@@ -16,7 +16,7 @@
 
 #include "runtime/base/result.h"
 
-namespace plumeria::os {
+namespace plumeria::bench {
 
 struct BenchPlan {
   std::string directory;
@@ -45,4 +45,4 @@ using BenchWatch = std::function<bool(const BenchProgress&)>;
 // Figures in the order in which they were taken.
 Result<std::vector<Figure>> bench_directory(const BenchPlan& plan, const BenchWatch& watch);
 
-}  // namespace plumeria::os
+}  // namespace plumeria::bench

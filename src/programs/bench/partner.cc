@@ -1,4 +1,4 @@
-#include "runtime/os/bench/partner.h"
+#include "programs/bench/partner.h"
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -9,7 +9,7 @@
 
 #include <csignal>
 
-namespace plumeria::os {
+namespace plumeria::bench {
 namespace {
 
 constexpr std::size_t message_size = 64;
@@ -55,7 +55,7 @@ Partner::~Partner() {
 }
 
 Status LoopbackEcho::start() {
-  FileDescriptor listener(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  os::FileDescriptor listener(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   sockaddr_in address{};
   address.sin_family = AF_INET;
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
@@ -67,7 +67,7 @@ Status LoopbackEcho::start() {
   }
   partner_.emplace([&listener] { echo(listener.get()); });
   listener.reset();
-  socket_ = FileDescriptor(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  socket_ = os::FileDescriptor(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   set_no_delay(socket_.get());
   if (::connect(socket_.get(), any, size) != 0) return fail(Errc::io, "loopback");
   return {};
@@ -82,4 +82,4 @@ Status LoopbackEcho::round_trip() {
   return {};
 }
 
-}  // namespace plumeria::os
+}  // namespace plumeria::bench

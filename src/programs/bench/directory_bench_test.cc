@@ -1,4 +1,4 @@
-#include "runtime/os/bench/directory_bench.h"
+#include "programs/bench/directory_bench.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -7,7 +7,7 @@
 #include <filesystem>
 #include <set>
 
-namespace plumeria::os {
+namespace plumeria::bench {
 namespace {
 
 using testing::HasSubstr;
@@ -85,4 +85,4 @@ TEST_F(DirectoryBench, AnErrorNamesTheFileAndLeavesNothing) {
 }
 
 }  // namespace
-}  // namespace plumeria::os
+}  // namespace plumeria::bench
