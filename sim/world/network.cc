@@ -347,7 +347,7 @@ SimTransport::SimTransport(SimNetwork& network, Node& node)
   network_.transports_[node.name()] = this;
   network_.features_.try_emplace(node.name(), own_features);
   if (auto& random = network_.feature_random_) {
-    network_.set_features(node.name(), feature_base | random->next());
+    network_.set_features(node.name(), feature_base | feature_1_0 | random->next());
   }
   if (!network_.sides_of_.try_emplace(node.index()).second) return;
   node.on_crash([&network, &node] {

@@ -23,7 +23,7 @@ SMALL_CEPH = "--no-manager"
 TWO_OSDS = f"{SMALL_CEPH} --osds 2"
 DURABLE_CEPH = f"{SMALL_CEPH} --bluestore"
 TICKET_SECONDS = 20
-VERSION_1_1 = "13a8a35316efe7b66f989317dcafacba6baccee1"
+VERSION_1_1 = "1.1.0"
 
 STORE_UNREACHABLE = "store-unreachable"
 STORE_DOWN = "store-down"

@@ -13,14 +13,14 @@
 #include "schema/format/layout.h"
 #include "schema/format/superblock.h"
 #include "sim/cluster/cluster.h"
-#include "sim/scenarios/stores/test_older_store.h"
 
 namespace plumeria::sim::logged_data_test {
 namespace {
 
 using testing::IsEmpty;
 
-constexpr std::uint64_t file_size = 8192;  // two small blocks
+constexpr std::uint64_t file_size = 8192;           // two small blocks
+constexpr std::uint64_t too_much_to_log = 200'000;  // bytes of one fsync, which go in place
 constexpr Duration until_written_back = 3s;
 // Then a run takes ten times as long, and some of them have to do.
 #ifdef __SANITIZE_ADDRESS__
@@ -64,45 +64,21 @@ TEST(LoggedDataTest, AnFsyncOfNewDataTakesOneFlush) {
   EXPECT_EQ(flushes_of({"file", 'd'}), 1u);
 }
 
-// A program that does not know such records must be able to read the log.
-TEST(LoggedDataTest, AnOlderStoreGetsNoSuchRecords) {
-  Cluster cluster({.mounts = 1, .embedded = true});
-  cluster.start();
-  make_older(cluster, format::feature_logged_data);
-  ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"other", 'o'})));
-  const std::uint64_t before = cluster.disk().flushes();
-  ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
-  EXPECT_EQ(cluster.disk().flushes(), before + 2) << "one for the data, one for the record";
-}
-
-TEST(LoggedDataTest, AStoreWithoutDataRangesRetiresWhatIsOverwritten) {
-  Cluster cluster({.mounts = 1, .embedded = true});
-  cluster.start();
-  make_older(cluster, format::feature_data_ranges);
-  ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
-  const std::uint64_t before = cluster.disk().flushes();
-  ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b'})));
-  EXPECT_EQ(cluster.disk().flushes(), before + 3);
-}
-
 // As SQLite does with its journal for each transaction.
 TEST(LoggedDataTest, WhoWritesOverWhatWasJustSyncedLosesLittle) {
-  std::uint64_t flushes[2];
-  for (const bool older : {false, true}) {
-    Cluster cluster({.mounts = 1, .embedded = true});
-    cluster.start();
-    if (older) make_older(cluster, format::feature_logged_data);
-    const std::uint64_t before = cluster.disk().flushes();
-    for (int i = 0; i < 500; ++i) {
-      ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"journal", 'a', 0, 5000})));
-      ASSERT_TRUE(cluster.run(
-          0, carry_out(&cluster.kernel(0),
-                       {.path = "journal", .letter = 'b', .size = 12, .data_only = true})));
-      ASSERT_TRUE(cluster.run(0, cluster.kernel(0).unlink("journal")));
-    }
-    flushes[older] = cluster.disk().flushes() - before;
+  constexpr std::uint64_t transactions = 500;
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  const std::uint64_t before = cluster.disk().flushes();
+  for (std::uint64_t i = 0; i < transactions; ++i) {
+    ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"journal", 'a', 0, 5000})));
+    ASSERT_TRUE(cluster.run(
+        0, carry_out(&cluster.kernel(0),
+                     {.path = "journal", .letter = 'b', .size = 12, .data_only = true})));
+    ASSERT_TRUE(cluster.run(0, cluster.kernel(0).unlink("journal")));
   }
-  EXPECT_LT(static_cast<double>(flushes[false]), 1.05 * static_cast<double>(flushes[true]));
+  // Without data in the log the first fsync would take two flushes, and the second one.
+  EXPECT_LT(cluster.disk().flushes() - before, 3 * transactions * 105 / 100);
 }
 
 Task<Result<Bytes>> read_all(Kernel* kernel, std::string path) {
@@ -136,10 +112,9 @@ TEST(LoggedDataTest, AFailedFlushBeforeDataAreWrittenOverLosesNothing) {
   for (const std::uint32_t errors : {1u, 2u, 3u}) {
     Cluster cluster({.mounts = 1, .embedded = true});
     cluster.start();
-    make_older(cluster, format::feature_data_ranges);
     ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
     cluster.disk().fail_next(DiskOperation::flush, Errc::io, errors);
-    EXPECT_FALSE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b'})));
+    EXPECT_FALSE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b', 0, too_much_to_log})));
     cluster.simulation().run_for(5s);  // A mount that cannot write joins anew.
     EXPECT_EQ(cluster.run(0, read_all(&cluster.kernel(0), "file")).value_or(Bytes{}),
               Bytes(file_size, std::byte{'a'}))
@@ -206,7 +181,6 @@ TEST(LoggedDataTest, WhatWasCutOffDoesNotComeBackWithNewData) {
   for (std::uint64_t seed = 1; seed <= (is_slow ? 10 : 60); ++seed) {
     Cluster cluster({.seed = seed, .mounts = 1, .embedded = true});
     cluster.start();
-    if (seed % 2 == 0) make_older(cluster, format::feature_data_ranges);
     Kernel& kernel = cluster.kernel(0);
     ASSERT_TRUE(cluster.run(0, carry_out(&kernel, {"file", 'f'})));
     ASSERT_TRUE(cluster.run(0, carry_out(&kernel, {"new", 'o'})));

@@ -1,5 +1,5 @@
 // The greatest size of a file and number of links (docs/reference/format.md, "Limits"), which no
-// test with a real disk can reach; and the lower limits of older stores.
+// test with a real disk can reach; and the features that a store must have.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -7,8 +7,9 @@
 
 #include "runtime/base/number.h"
 #include "schema/format/inode.h"
+#include "schema/format/layout.h"
+#include "schema/format/superblock.h"
 #include "sim/cluster/cluster.h"
-#include "sim/scenarios/stores/test_older_store.h"
 
 namespace plumeria::sim::limits_test {
 namespace {
@@ -77,25 +78,20 @@ TEST_F(LimitsTest, TheLastLinkIsMadeAndOneMoreRefused) {
   EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).stat("last")).value().links, links);
 }
 
-TEST(OlderStoreTest, GetsNothingThatItsProgramCouldNotRead) {
-  Cluster cluster({.mounts = 1, .embedded = true});
-  cluster.start();
-  make_older(cluster, format::feature_xattr_chains | format::feature_long_links);
-  Kernel& kernel = cluster.kernel(0);
-  const auto refusal = [&](Task<Status> call) {
-    const Status done = cluster.run(0, std::move(call));
-    return done ? std::nullopt : std::optional(done.error().code);
-  };
-  const Bytes value(4056 - 4 - 6, std::byte{1});  // With its name it fills a block.
-  ASSERT_TRUE(cluster.run(0, kernel.mkdir("d", 0755)));
-  EXPECT_EQ(refusal(kernel.setxattr("d", "user.a", value, 0)), std::nullopt);
-  EXPECT_EQ(refusal(kernel.setxattr("d", "user.a", Bytes(value.size() + 1), 0)), Errc::no_space);
-  EXPECT_EQ(refusal(kernel.setxattr("d", "user.b", {}, 0)), Errc::no_space);
-  EXPECT_EQ(cluster.run(0, kernel.getxattr("d", "user.a")).value(), value);
-  EXPECT_EQ(refusal(kernel.symlink(std::string(3776, 'x'), "short")), std::nullopt);
-  EXPECT_EQ(refusal(kernel.symlink(std::string(3777, 'x'), "long")), Errc::name_too_long);
-  ASSERT_TRUE(cluster.stop_mount(0));
-  EXPECT_THAT(cluster.check(), testing::IsEmpty());
+TEST(BasicFeaturesTest, AStoreThatLacksOneIsRefusedWithAdvice) {
+  for (const std::uint64_t lacking : {format::feature_long_links, format::feature_logged_data,
+                                      format::feature_xattr_chains, format::feature_data_ranges}) {
+    Cluster cluster({.mounts = 1});
+    const disk::Address place{disk::Segment{format::superblock_segment}, 0};
+    cluster.start();
+    ASSERT_TRUE(cluster.stop_mount(0));
+    auto superblock = format::decode_superblock(cluster.disk().peek(place, format::block_size));
+    superblock.value().features &= ~lacking;
+    cluster.disk().poke(place, format::encode_superblock(*superblock));
+    cluster.start_mount(0);
+    cluster.simulation().run_for(10s);
+    EXPECT_THAT(cluster.start_error(0).value().message(), testing::HasSubstr("plumeria upgrade"));
+  }
 }
 
 }  // namespace

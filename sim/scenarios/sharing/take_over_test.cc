@@ -116,11 +116,10 @@ class TakeOverTest : public testing::TestWithParam<StoreKind> {
     wait(5s);
     ASSERT_EQ(status(mount).rejoins, 1u);
   }
-  void replace_coordinator(FeatureBits features = own_features) {
+  void replace_coordinator() {
     const std::vector<Node*> candidates = is_pool() ? cluster_.pool_backend().candidate_nodes()
                                                     : std::vector{&cluster_.server_node()};
     for (Node* node : candidates) {
-      cluster_.network().set_features(node->name(), features);
       if (node->alive()) node->crash();
     }
     cluster_.backend().restart_what_is_down();
@@ -206,19 +205,6 @@ TEST_P(TakeOverTest, LocksThatHaveEndedWithTheirLeaseAreNotCopied) {
   lose_lease(serving_);
   EXPECT_FALSE(cluster_.mount(serving_).may_hand_over(inheritance));
   EXPECT_EQ(error_of(inherit(inheritance)), Errc::again);
-}
-
-TEST_P(TakeOverTest, AnOldCoordinatorAllowsItOnlyWithoutFileLocks) {
-  ASSERT_TRUE(set(serving_, guard));
-  const mount::Inheritance inheritance = bequeath();
-  replace_coordinator(feature_base);
-  EXPECT_EQ(error_of(inherit(inheritance)), Errc::version);
-  resume();
-  cluster_.crash_mount(next_);
-  let_rival_wait();
-  expect_rival_gets_it_only_now();
-  cluster_.start();
-  take_over();
 }
 
 TEST_P(TakeOverTest, FilesWithoutNamesLastUntilTheyAreClosed) {

@@ -166,7 +166,7 @@ class Receiver {
     format::Superblock superblock = header_.superblock;
     for (std::uint64_t& half : superblock.uuid) half = world_.random.next();
     superblock.has_spare = true;
-    superblock.features |= format::feature_logged_data | format::feature_data_ranges;
+    superblock.features |= format::basic_features;
     return superblock;
   }
 

@@ -49,7 +49,7 @@ struct FileSystem::Parts {
   InodeCount inode_count{{world, disk, cache, clerk, allocator}};
   Discarder discarder{{world, disk, cache, clerk, superblock, lease, tasks, allocator,
       options.discards_eagerly}};
-  XattrStore xattr_store{{log, cache, superblock, allocator}};
+  XattrStore xattr_store{{log, cache, allocator}};
   Directories directories{{world.executor, cache, superblock, allocator}};
   LookAhead look_ahead{{world, cache, clerk, upcalls, lease, tasks, files, inodes, data_cache,
       directories}};
@@ -101,7 +101,7 @@ struct FileSystem::Parts {
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, files, inodes, lost_data, directories, look_ahead, loader,
       related_locks, attributes}};
-  Creation creation{{cache, clerk, superblock, upcalls, lease, files, lost_data, allocator,
+  Creation creation{{cache, clerk, upcalls, lease, files, lost_data, allocator,
       xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
       attributes, lookup, shares}};
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,

@@ -252,9 +252,9 @@ Status Store::upgrade_files() {
 }
 
 Result<Upgrade> Store::upgrade_from(Result<lockd::UpgradeReport> answer, std::string coordinator) {
-  if (answer) return Upgrade{*std::move(answer)};
+  if (answer) return answer;
   if (answer.error().code != Errc::version) return fail(answer.error());
-  return Upgrade{{.too_old = {{"coordinator", std::move(coordinator)}}}};
+  return Upgrade{.too_old = {{"coordinator", std::move(coordinator)}}};
 }
 
 Task<Status> Store::write_file_system(World world, disk::VirtualDisk& disk,

@@ -59,9 +59,7 @@ struct SeatOptions {
 // Errc::invalid unless `address` is empty, or one at which other machines can reach a coordinator.
 Status check_coordinator_address(const std::string& address);
 
-struct Upgrade : lockd::UpgradeReport {
-  bool has_new_authority = false;  // The store's certificates must be issued anew.
-};
+using Upgrade = lockd::UpgradeReport;
 
 class Store {
  public:

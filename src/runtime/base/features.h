@@ -10,7 +10,7 @@ using FeatureBits = std::uint64_t;
 
 // Delegations, images, retained data and batches of writes. Clients require it of their servers.
 constexpr FeatureBits feature_base = 1;
-// Store features, and the take-over of mounts.
+// Store features, and the take-over of mounts. Clients require it of their servers too.
 constexpr FeatureBits feature_1_0 = 2;
 // Quotas: ids in inodes, accounts, ledgers, and their locks.
 constexpr FeatureBits feature_quotas = 4;

@@ -7,7 +7,7 @@
 
 namespace plumeria {
 
-// major << 24 | minor << 16 | patch. Programs before 1.0 do not tell theirs.
+// major << 24 | minor << 16 | patch. `unknown` stands for a peer that is not connected.
 enum class ProgramVersion : std::uint32_t { unknown = 0 };
 
 ProgramVersion program_version();

@@ -44,16 +44,17 @@ constexpr std::uint64_t feature_expected_data = 64;
 // Inodes may be charged for their blocks of metadata, the sums of quotas may exceed 64 bits, and
 // orphan lists may name tails.
 constexpr std::uint64_t feature_charged_blocks = 128;
-constexpr std::uint64_t known_features =
-    feature_long_links | feature_logged_data | feature_small_inodes | feature_xattr_chains |
-    feature_data_ranges | feature_accounts | feature_expected_data | feature_charged_blocks;
+// Every store that version 1.0 or a later one has made has these, and a mount requires them.
+constexpr std::uint64_t basic_features =
+    feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges;
+constexpr std::uint64_t known_features = basic_features | feature_small_inodes | feature_accounts |
+                                         feature_expected_data | feature_charged_blocks;
 // `plumeria upgrade` visits the files of a store whose superblock lacks one of these.
 constexpr std::uint64_t features_of_files = feature_expected_data | feature_charged_blocks;
 // What a store with these lock::View::features may contain, whatever its superblock says.
 constexpr std::uint64_t features_implied_by(FeatureBits of_view) {
   if (!has_all(of_view, feature_1_0)) return 0;
-  return feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges |
-         (has_all(of_view, feature_quotas) ? feature_accounts : 0) |
+  return basic_features | (has_all(of_view, feature_quotas) ? feature_accounts : 0) |
          (has_all(of_view, feature_missing_data) ? feature_expected_data : 0) |
          (has_all(of_view, feature_full_charges) ? feature_charged_blocks : 0);
 }

@@ -6,7 +6,6 @@ import harness
 from harness import PLUMERIA, earlier, run
 from harness.quotas import counted, quota, until_refused, usage
 
-COMMIT = "e2f2be65f4332ae3e5818f273d5920bcf154b675"  # version 1.1.0
 LIMIT = 1 << 20
 
 
@@ -15,7 +14,7 @@ class EarlierQuotas(harness.Case):
 
     @classmethod
     def setUpClass(cls):
-        cls.earlier = earlier.program(COMMIT)
+        cls.earlier = earlier.program("1.1.0")
 
     def test_links_that_were_not_charged_count_after_the_upgrade(self):
         with earlier.running(self.earlier):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""This program opens the stores and the streams that the program of an earlier commit has made."""
+"""This program opens the stores and the streams that each earlier release has made."""
 import hashlib
 import os
 import shutil
@@ -8,8 +8,6 @@ import stat
 import harness
 from harness import PLUMERIA, earlier, run
 from harness.loads import write_synced
-
-COMMIT = "b23672be406aacecebb17d4119039bd3c62e2c8e"  # version 0.1.0
 
 
 def fill(top):
@@ -24,9 +22,11 @@ def fill(top):
         file.write(b"end")
     os.link(top / "small", top / "many/link")
     os.symlink("many/link", top / "symlink")
+    os.symlink("x" * 4095, top / "long symlink")
     os.mkfifo(top / "fifo")
     os.chown(top / "inline", 12, 34)
     os.setxattr(top / "large", "user.long", os.urandom(3000))
+    os.setxattr(top / "small", "user.chain", os.urandom(20_000))
 
 
 def change(top):
@@ -49,12 +49,13 @@ def tree(top):
     return {str(path.relative_to(top)): describe(path) for path in top.rglob("*")}
 
 
-class EarlierVersion(harness.Case):
+class EarlierVersion:
+    """To be mixed into a harness.Case that has a `version`."""
     seconds = 600
 
     @classmethod
     def setUpClass(cls):
-        cls.earlier = earlier.program(COMMIT)
+        cls.earlier = earlier.program(cls.version)
 
     def setUp(self):
         super().setUp()
@@ -62,6 +63,7 @@ class EarlierVersion(harness.Case):
             self.store = self.world.mkfs("store", "--log-size", "8M")
             self.server = self.world.serve(self.store)
             self.old = self.world.mount(self.server, "old")
+        self.assertEqual(self.old.status()["version"], self.version)
         fill(self.old / "d")
 
     def make_snapshots_and_stop(self):
@@ -114,6 +116,10 @@ class EarlierVersion(harness.Case):
                 self.earlier, self.store, PLUMERIA, copy)
         self.check_and_use(copy, trees["tuesday"], trees)
 
+
+for release in earlier.COMMITS:
+    case = "Version" + release.replace(".", "_")
+    globals()[case] = type(case, (EarlierVersion, harness.Case), {"version": release})
 
 if __name__ == "__main__":
     harness.main()

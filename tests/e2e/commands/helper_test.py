@@ -168,21 +168,21 @@ class Helper(harness.Case):
         self.assertNotIn(str(self.point), notes.read_text())
 
     def test_fstab(self):
-        self.use_fstab("defaults,name-cache=never")  # an option of earlier versions
+        self.use_fstab("defaults")
 
     def test_fstab_with_the_plain_type(self):
         self.use_fstab("nosyncfs")
 
     def test_fstab_with_a_plain_root(self):
-        self.use_fstab("plainroot")
+        self.use_fstab("defaults", harness.TREE / "tests/e2e/harness/without_fsopen.py")
 
-    def use_fstab(self, option):
+    def use_fstab(self, option, *launcher):
         fstab = self.world.directory / "fstab"
         fstab.write_text(f"{self.store} {self.point} fuse.plumeria nofail,noexec,log={self.log},"
                          f"{option},x-systemd.requires=network.target 0 0\n")
         environment = {"env": {**os.environ, "LIBMOUNT_FSTAB": str(fstab)}}
         for _ in range(2):  # The second time everything is mounted already.
-            run("mount", "-a", **environment)
+            run(*launcher, "mount", "-a", **environment)
             self.assertIn("noexec", self.options())
         self.assertEqual(len(harness.mounts_below(self.world.directory)), 1)
         if option == "nosyncfs":

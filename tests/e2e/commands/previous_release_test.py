@@ -9,7 +9,6 @@ from harness.file_locks import holder_of
 from harness.loads import FsyncLoad, go_on, start_loads
 from harness.quotas import PAGE, counted, fill, quota, usage
 
-COMMIT = "1016944c15b73f48762e1e4596dc297bf20aebad"  # version 1.0.0
 PAUSE = 0.02  # seconds between the steps of a load
 
 
@@ -18,7 +17,7 @@ class PreviousRelease(harness.Case):
 
     @classmethod
     def setUpClass(cls):
-        cls.previous = earlier.program(COMMIT)
+        cls.previous = earlier.program("1.0.0")
 
     def old_store(self):
         with earlier.running(self.previous):

@@ -57,8 +57,9 @@ class Successors(harness.Case):
 
     def test_each_kind_of_mount(self):
         """A smaller size needs the private directory, which the kernel has from the old daemon."""
-        for options, name in (("subdir=part", "file"), ("ro,plainroot,nosyncfs", "part/file")):
-            mount = self.world.mount(self.server, options[:2], "-o", options)
+        for make, options, name in ((self.world.mount, "subdir=part", "file"),
+                                    (self.world.mount_plain, "ro,nosyncfs", "part/file")):
+            mount = make(self.server, options[:2], "-o", options)
             fd = self.open(mount / name, os.O_RDONLY)
             for text in (b"the longest", b"shorter", b"short"):
                 mount.take_over()

@@ -161,7 +161,7 @@ class Surroundings(harness.Case):
                            (8 * MIB, resource.getrlimit(resource.RLIMIT_STACK)[1]))
         server = self.world.serve(self.world.mkfs())
         # Mounting otherwise takes a thread, whose stack the C library would use again.
-        a = self.world.mount(server, "a", "-o", "nosyncfs,plainroot")
+        a = self.world.mount_plain(server, "a", "-o", "nosyncfs")
         b = self.world.mount(server, "b")
         (b / "f").write_bytes(b"old")
         reader = os.open(a / "f", os.O_RDONLY)  # Only the pages of open files need a thread to go.

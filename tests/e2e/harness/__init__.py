@@ -528,6 +528,15 @@ class World:
     def mount(self, target, name, *options):
         return Mount(self, getattr(target, "address", target), name, *options)
 
+    def mount_plain(self, target, name, *options):
+        """A mount with a plain root, as a daemon makes it where the new mount API is forbidden."""
+        launcher = (pathlib.Path(__file__).with_name("without_fsopen.py"), PLUMERIA)
+        kind = type("PlainMount", (Mount,), {"command": launcher})
+        mount = kind(self, getattr(target, "address", target), name, *options)
+        root = run("findmnt", "-no", "FSROOT", mount.path).stdout
+        assert root == "/\n", root
+        return mount
+
     def served_pair(self, *mkfs_options, **serve_options):
         """A store, its server, and two mounts of it."""
         server = self.serve(self.mkfs("store", *mkfs_options), **serve_options)

@@ -1,15 +1,16 @@
-"""The programs of earlier commits. PLUMERIA_EARLIER names one to use instead of building any."""
+"""The programs of earlier releases, built from the commits that the file RELEASES names."""
 import contextlib
-import os
 
 import harness
 
+COMMITS = dict(line.split() for line in (harness.TREE / "RELEASES").read_text().splitlines()
+               if not line.startswith("#"))
 
-def program(commit):
+
+def program(version):
     """Its path. The first call takes minutes, so make it before a World's watchdog runs."""
-    if "PLUMERIA_EARLIER" in os.environ:
-        return os.environ["PLUMERIA_EARLIER"]
-    return harness.run(harness.TREE / "tools/build_commit", commit, timeout=7200).stdout.strip()
+    built = harness.run(harness.TREE / "tools/build_commit", COMMITS[version], timeout=7200)
+    return built.stdout.strip()
 
 
 @contextlib.contextmanager

@@ -160,32 +160,13 @@ class Keys(KeyCase):
         (mount / "f").touch()
         self.assertEqual(mount.status()["mount"]["rejoins"], 0)
 
-    @harness.slow
-    def test_an_upgrade_makes_the_former_authority_worthless(self):
-        run(PLUMERIA, "cert", "init", self.path("ca"))
-        value = self.path("ca/ca.crt").read_bytes() + self.path("ca/ca.key").read_bytes()
-        value += struct.pack("<Q", wire.checksum(value, wire.checksum(b"setting/authority")))
-        self.path("value").write_bytes(value)
-        run("sh", "-c", '"$@" <"$0"', self.path("value"), "rados", "-p", POOL, "-N",
-            namespace_of(self.store), "setomapval", "control", "setting/authority")
+    def test_a_store_without_a_secret_is_refused_with_advice(self):
+        """Builds before version 1.0 kept one authority's key in its place."""
         self.control("rmomapkey", "setting/secret")
-        stolen = self.path("stolen")
-        run(PLUMERIA, "cert", "issue", self.path("ca"), stolen)
-
-        mount = self.world.mount(self.store, "m")
-        self.assertIn("plumeria upgrade", mount.messages())
-        self.assertNotIn("denied", self.client(stolen).ask("evict"))
-        (mount / "f").write_text("kept")
-        run(PLUMERIA, "snapshot", "create", self.store, "before")
-        self.assertEqual(run(PLUMERIA, "upgrade", self.store, check=False).returncode, 3)
-        mount.umount()
-        self.assertIn("is upgraded", run(PLUMERIA, "upgrade", self.store).stdout)
-        run(PLUMERIA, "snapshot", "rollback", self.store, "before")
-        self.assertIn("up to date", run(PLUMERIA, "upgrade", self.store).stdout)
-
-        self.assertEqual((self.world.mount(self.store, "n") / "f").read_text(), "kept")
-        (stolen / "ca.crt").write_bytes(self.setting("writers"))
-        self.assertRaises(OSError, self.client, stolen)
+        self.path("m").mkdir()
+        done = run(PLUMERIA, "mount", self.store, self.path("m"), "--foreground", check=False)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("`plumeria upgrade` of version 1.1", done.stderr)
 
 
 if __name__ == "__main__":

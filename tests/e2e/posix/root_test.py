@@ -67,28 +67,28 @@ class Paths(harness.Case):
         server = self.world.serve(self.store)
         a = self.world.mount(server, "a")
         make_file(a)
-        for options, root, path in (("defaults", a.path, "d/f"), ("subdir=d", a / "d", "f"),
-                                    ("plainroot", a.path, "d/f")):
-            b = self.world.mount(server, options, "-o", options)
+        for b, root, path in ((self.world.mount(server, "whole"), a.path, "d/f"),
+                              (self.world.mount(server, "part", "-o", "subdir=d"), a / "d", "f"),
+                              (self.world.mount_plain(server, "plain"), a.path, "d/f")):
             for rights in (5, 0, 5, 4, 1):  # The mode stays as it is.
                 os.setxattr(root, ACCESS, acl((OWNER, 7), (USER, rights, NOBODY), (OWNING_GROUP, 5),
                                               (MASK, 5), (OTHER, 5)))
                 with harness.nobody():
-                    self.assertEqual(os.path.exists(b / path), bool(rights & os.X_OK), options)
+                    self.assertEqual(os.path.exists(b / path), bool(rights & os.X_OK), b.path)
 
 
 class InnerAndPlain(harness.Case):
     def test_they_have_the_same_flags(self):
         server = self.world.serve(self.world.mkfs())
         for flags in ("rw", "ro,nosuid,noatime", "nodev,noexec,sync,strictatime,nodiratime"):
-            mounts = [self.world.mount(server, options, "-o", options)
-                      for options in (flags, f"{flags},plainroot")]
+            mounts = [self.world.mount(server, flags, "-o", flags),
+                      self.world.mount_plain(server, f"plain,{flags}", "-o", flags)]
             self.assertEqual(*(run("findmnt", "-nvo", "SOURCE,FSTYPE,OPTIONS", mount.path).stdout
                                for mount in mounts))
 
     def test_only_the_handle_of_the_root_differs(self):
         server, a, b = self.world.served_pair()
-        plain = self.world.mount(server, "plain", "-o", "plainroot")
+        plain = self.world.mount_plain(server, "plain")
         self.assertEqual(content_of(b, handle_of(make_file(plain))), b"content")
         for mount, source, path in ((b, a, ""), (b, plain, "d"), (plain, plain, "")):
             fd = open_handle(mount, handle_of(source / path))

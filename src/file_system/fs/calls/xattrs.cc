@@ -117,7 +117,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   CO_TRY(XattrBlocks all, co_await xattr_store_.load_xattrs(block));
   std::uint32_t mode = InodeView(block.bytes()).mode();
   CO_TRY_STATUS((*edit)(all.xattrs, mode, InodeView(block.bytes())));
-  if (!xattr_store_.may_have(all.xattrs)) co_return fail(Errc::no_space);
+  if (!XattrStore::may_have(all.xattrs)) co_return fail(Errc::no_space);
   const Needs needs{.directory_blocks = all.blocks_missing()};
   const InodeView view(block.bytes());
   if (needs.directory_blocks > blocks_promised ||

@@ -75,7 +75,7 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
 Result<XattrBlocks> Creation::first_xattrs(format::Xattrs inherited, const InodeView& parent,
                                            const NewInode& kind) {
   // A directory inherits a long list twice.
-  if (!xattr_store_.may_have(inherited)) return fail(Errc::no_space);
+  if (!XattrStore::may_have(inherited)) return fail(Errc::no_space);
   if (kind.target.size() > parent.inline_capacity()) {
     inherited.emplace(format::target_end_name,
                       to_bytes(as_bytes(kind.target).subspan(parent.inline_capacity())));
@@ -198,12 +198,6 @@ Task<Result<Covered<Attributes>>> Creation::symlink(InodeNumber parent, std::str
                                                     std::string target, Caller caller) {
   if (target.empty()) co_return fail(Errc::no_entry);
   if (target.size() > symlink_max) co_return fail(Errc::name_too_long);
-  if (target.size() > format::inline_max &&
-      (superblock_.features & format::feature_long_links) == 0) {
-    log_warning(absl::StrCat("this store was made by a version whose symbolic links hold at most ",
-                             format::inline_max, " bytes; one of ", target.size(), " was refused"));
-    co_return fail(Errc::name_too_long);
-  }
   NewInode kind{.mode = S_IFLNK | 0777, .target = std::move(target), .caller = std::move(caller)};
   co_return co_await make(parent, std::move(name), std::move(kind));
 }

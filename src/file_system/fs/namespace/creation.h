@@ -11,14 +11,12 @@
 #include "file_system/fs/calls/open_files.h"
 #include "file_system/fs/namespace/lookup.h"
 #include "file_system/fs/space/free_space.h"
-#include "schema/format/superblock.h"
 
 namespace plumeria::fs {
 
 struct CreationUses {
   cache::BlockCache& cache_;
   clerk::Clerk& clerk_;
-  const format::Superblock& superblock_;
   Upcalls& upcalls_;
   Lease& lease_;
   FileTable& files_;

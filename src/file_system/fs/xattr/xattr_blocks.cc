@@ -87,8 +87,7 @@ Task<Result<std::optional<Bytes>>> XattrStore::load_xattr(BlockRef inode_block, 
 }
 
 bool XattrStore::may_have(const format::Xattrs& xattrs) {
-  const bool has_chains = (superblock_.features & format::feature_xattr_chains) != 0;
-  return format::blocks_for(xattrs) <= (has_chains ? format::xattr_blocks_max : 1);
+  return format::blocks_for(xattrs) <= format::xattr_blocks_max;
 }
 
 // Uses the log's reserve for revokes: the caller pins a lock, for which others may be waiting while

@@ -13,7 +13,6 @@
 #include <vector>
 
 #include "file_system/fs/alloc/allocator.h"
-#include "schema/format/superblock.h"
 #include "schema/format/xattrs.h"
 
 namespace plumeria::fs {
@@ -32,7 +31,6 @@ struct XattrBlocks {
 struct XattrStoreUses {
   wal::Log& log_;
   cache::BlockCache& cache_;
-  const format::Superblock& superblock_;
   Allocator& allocator_;
 };
 
@@ -44,8 +42,8 @@ class XattrStore : private XattrStoreUses {
   // Reads no further than it must. The system's attributes sort first.
   Task<Result<std::optional<Bytes>>> load_xattr(BlockRef inode_block, std::string name);
 
-  // Whether an inode of this store can hold these attributes.
-  bool may_have(const format::Xattrs& xattrs);
+  // Whether these attributes fit into the longest chain that an inode may have.
+  static bool may_have(const format::Xattrs& xattrs);
 
   // Replaces `reservation` by a larger one if the record that saves the attributes may be longer
   // than that of an ordinary operation. Requires: no allocation group is pinned.

@@ -22,14 +22,7 @@ FileLockCalls::FileLockCalls(World world, LockServers& servers, std::function<bo
 
 void FileLockCalls::carry_out(const FileLockClient::Step& step) {
   for (const FileLockSession::Message& message : step.messages) {
-    const auto* copying = std::get_if<lock::FileLockCopy>(&message);
-    if (copying == nullptr) {
-      std::visit([this](const auto& item) { servers_.send(item); }, message);
-    } else if (servers_.coordinator_lacks(feature_1_0)) {
-      answered({copying->call, lock::FileLockResult::again});
-    } else {
-      servers_.send_if_known(*copying, feature_1_0);
-    }
+    std::visit([this](const auto& item) { servers_.send(item); }, message);
   }
   for (const lock::FileLockAnswer& answer : step.ended) {
     const auto waiting = waiting_.extract(answer.call);
@@ -97,13 +90,9 @@ Task<Status> FileLockCalls::copy(lock::LeaseNumber holder, std::vector<FileLock>
     FileLockClient::Step step = begin_step();
     auto future = answer_to(client_.begin_copy(holder, {first, next}, step), step);
     CO_TRY(const lock::FileLockAnswer answer, co_await future);
-    if (answer.result == lock::FileLockResult::ok) continue;
-    if (!servers_.coordinator_lacks(feature_1_0)) {
+    if (answer.result != lock::FileLockResult::ok) {
       co_return fail_because(Errc::again, "the file locks have ended with their lease");
     }
-    co_return fail_because(Errc::version,
-                           "the coordinator is too old to pass file locks on; upgrade `plumeria "
-                           "serve` or `plumeria lockd` first");
   }
   co_return lease_;
 }

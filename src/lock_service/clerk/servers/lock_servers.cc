@@ -105,11 +105,6 @@ void LockServers::send_if_known(const lock::Item& item, FeatureBits feature) {
   flush();
 }
 
-bool LockServers::coordinator_lacks(FeatureBits feature) const {
-  const net::PeerId peer = servers_[coordinator].peer;
-  return transport_.features(peer) && !transport_.has_feature(peer, feature);
-}
-
 void LockServers::request(const lock::Request& request) {
   send_name(request.name);
   send(request.name, request);

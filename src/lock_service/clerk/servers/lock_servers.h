@@ -43,7 +43,6 @@ class LockServers {
   void send(const lock::Item& item) { send_to(coordinator, item); }
   // The same for an item that needs a feature. It is dropped unless the coordinator has shown that.
   void send_if_known(const lock::Item& item, FeatureBits feature);
-  bool coordinator_lacks(FeatureBits feature) const;  // false while there is no connection
   // Sends to the server that has this lock. request() also sends the name of a program's lock.
   void send(lock::LockName about, const lock::Item& item);
   void request(const lock::Request& request);

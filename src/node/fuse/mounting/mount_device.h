@@ -23,8 +23,7 @@ struct MountPoint {
   bool wants_async_dio = false;  // One thread may have many direct requests under way.
   // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.
   bool allows_others = false;
-  bool wants_plain_root = false;  // Do without an outer root (fuse/mounting/outer_root.h).
-  std::string selinux_options;    // from add_selinux_option() of fuse/mounting/mount_flags.h
+  std::string selinux_options;  // from add_selinux_option() of fuse/mounting/mount_flags.h
 };
 
 struct MountedDevice {

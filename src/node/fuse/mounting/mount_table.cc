@@ -277,9 +277,7 @@ Status sync_through_mount(const std::string& path) {
   }
   const os::FileDescriptor file(::open(opened.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
   if (file && ::ioctl(file.get(), ioctl_sync) == 0) return {};
-  const char* const why = errno == ENOTTY ? "its daemon is of an earlier version; mount it again"
-                                          : std::strerror(errno);
-  return fail_because(Errc::io, absl::StrCat("cannot sync ", path, ": ", why));
+  return fail_because(Errc::io, absl::StrCat("cannot sync ", path, ": ", std::strerror(errno)));
 }
 
 // Until the kernel has asked the daemon, the root of a mount has the number 1, even with `subdir`.

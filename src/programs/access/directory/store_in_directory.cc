@@ -72,7 +72,7 @@ class StoreInDirectory final : public Store {
       return {};
     };
     TRY_STATUS(amend(change));
-    return Upgrade{report};
+    return report;
   }
 
   Status record_scrub(const admin::ScrubResult& result) override {

@@ -13,9 +13,6 @@ namespace plumeria::access {
 namespace {
 
 constexpr const char* secret_setting = "secret";
-// The setting of a store that awaits its upgrade: a certificate and then its key, in PEM format.
-constexpr const char* authority_setting = "authority";
-constexpr std::string_view key_begins = "-----BEGIN PRIVATE KEY-----";
 
 // Does nothing if the store has one. Requires: the disk's connection is encrypted.
 Task<Result<bool>> add_secret(disk::ObjectDisk& disk) {
@@ -202,19 +199,18 @@ Task<Result<OpenPool::Secrets>> OpenPool::read_secrets(Connection connection) {
   found.key = stores::key_of(*connection);
   CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
          co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), name_));
-  const Result<Bytes> authority = co_await encrypted->setting(authority_setting);
   const Result<Bytes> secret = co_await encrypted->setting(secret_setting);
   (void)co_await encrypted->close();  // It has written nothing.
-  CO_TRY_STATUS(authority);
   CO_TRY_STATUS(secret);
-  const std::string text(as_text(*authority));
-  if (const std::size_t key = text.find(key_begins); key != std::string::npos) {
-    found.shared_authority = os::Authority{text.substr(0, key), text.substr(key)};
-  } else if (secret->empty()) {
-    co_return fail(Errc::corrupt, name_ + ": certificate authority");
-  } else {
-    found.of_store = as_text(*secret);
+  if (secret->empty()) {
+    co_return fail_because(
+        Errc::corrupt,
+        name_ +
+            " lacks the secret of its certificates. If a build before version 1.0 has made "
+            "it, run `plumeria upgrade` of version 1.1 on it. If its creation was interrupted, "
+            "`plumeria destroy` removes it");
   }
+  found.of_store = as_text(*secret);
   co_return found;
 }
 
@@ -223,23 +219,6 @@ Task<Result<OpenPool::Secrets>> OpenPool::read_secrets(Connection connection) {
 Result<OpenPool::Secrets> OpenPool::secrets() {
   TRY(Connection connection, connect(/*encrypts=*/true));
   return run_in_time(read_secrets(std::move(connection)));
-}
-
-// The removal of the authority is the step that counts, for programs of either version.
-Task<Status> OpenPool::write_secret(Connection connection) {
-  CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
-         co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), name_));
-  const Result<bool> added = co_await add_secret(*encrypted);
-  (void)co_await encrypted->close();  // It has no lease.
-  CO_TRY_STATUS(added);
-  CO_TRY(Bytes authority, co_await disk_->setting(authority_setting));
-  CO_TRY_STATUS(co_await disk_->replace_setting(authority_setting, std::move(authority), Bytes()));
-  co_return Status();
-}
-
-Status OpenPool::replace_authority() {
-  TRY(Connection connection, connect(/*encrypts=*/true));
-  return run_in_time(write_secret(std::move(connection)));
 }
 
 }  // namespace plumeria::access

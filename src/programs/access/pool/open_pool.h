@@ -34,8 +34,7 @@ class OpenPool final : public OpenStore {
  public:
   // What the certificate authorities come from (access/pool/pool_trust.h).
   struct Secrets {
-    std::string of_store;                           // Whoever may read the store knows it.
-    std::optional<os::Authority> shared_authority;  // instead, in a store that awaits its upgrade
+    std::string of_store;  // Whoever may read the store knows it.
     stores::CephKey key;
   };
 
@@ -58,9 +57,6 @@ class OpenPool final : public OpenStore {
   // Errc::in_use if somebody uses the store. See fsck::observe_use() for how long that takes.
   Result<fsck::StoreUse> observe_unused();
   Result<Secrets> secrets();
-  // Gives the store a secret in place of its shared authority. It can be repeated if it was
-  // interrupted. Requires: nobody uses the store.
-  Status replace_authority();
 
   // These four may also follow an open() that has failed. See disk::ObjectDisk for the last two.
   bool is_open() const { return is_open_; }
@@ -87,7 +83,6 @@ class OpenPool final : public OpenStore {
   Status open_disk();
   Status create();
   Task<Result<Secrets>> read_secrets(Connection connection);
-  Task<Status> write_secret(Connection connection);
   Error no_answer(Duration timeout) const;
   void tell_of_wait() const;
 

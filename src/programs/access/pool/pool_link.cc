@@ -20,10 +20,9 @@ class PoolLink final : public Link {
         starter_(runtime.executor, url, options, context.ceph),
         store_(runtime, url, Purpose::join, context) {}
 
-  Status start(const JoinOptions& joining, const Tell& tell) {
+  Status start(const JoinOptions& joining) {
     TRY_STATUS(store_.open());
     TRY_STATUS(trust_.load(PeerRole::administrator));
-    if (!trust_.warning().empty()) tell("warning: " + trust_.warning());
     TRY(const Tls tls, trust_.identity({}));
     trust_.follow_as_client();
     TRY_STATUS(check_listen_address(joining.listen, tls));
@@ -136,7 +135,6 @@ class PoolSeat final : public Seat {
       published_own_host_ = own_host;
     }
     TRY_STATUS(trust_.load(PeerRole::administrator));
-    if (!trust_.warning().empty()) log_warning(trust_.warning());
     TRY(const Tls tls, trust_.identity({host}));
     transport_.emplace(runtime_.executor, runtime_.random, client_options(tls));
     trust_.follow_as_server([this] { transport_->disconnect_clients("a Ceph key was revoked"); });
@@ -159,7 +157,7 @@ class PoolSeat final : public Seat {
 Result<std::unique_ptr<Link>> start_pool_link(Runtime& runtime, const std::string& url,
                                               const Context& context, const JoinOptions& options) {
   auto link = std::make_unique<PoolLink>(runtime, url, context, options);
-  TRY_STATUS(link->start(options, context.tell));
+  TRY_STATUS(link->start(options));
   return link;
 }
 

@@ -22,13 +22,6 @@ Status PoolTrust::load(PeerRole role) {
   TRY(const OpenPool::Secrets secrets, store_.secrets());
   role_ = role;
   user_ = secrets.key.user;
-  if (secrets.shared_authority) {
-    if (role != PeerRole::read_only) TRY_STATUS(store_.check_rights());
-    awaits_upgrade_ = true;
-    own_ = *secrets.shared_authority;
-    writers_ = own_.certificate;
-    return {};
-  }
   own_ = os::derive_authority(readers_name, secrets.of_store);
   readers_ = own_.certificate;
   if (role == PeerRole::read_only) {
@@ -53,14 +46,6 @@ Task<Status> PoolTrust::enter(std::string key) {
   };
   CO_TRY_STATUS(co_await change_writers(std::move(add)));
   co_return Status();
-}
-
-std::string PoolTrust::warning() const {
-  if (!awaits_upgrade_) return {};
-  return absl::StrCat(
-      "whoever may read this store can change it through its coordinator; unmount it "
-      "everywhere, and run `plumeria upgrade ",
-      store_.name(), "`");
 }
 
 os::Authority PoolTrust::authority() const {
@@ -127,7 +112,7 @@ Task<Status> PoolTrust::follow_key() {
   co_return Status();
 }
 
-// The list stays as it is while the pool is away. Before an upgrade there is none.
+// The list stays as it is while the pool is away.
 Task<void> PoolTrust::follow(Duration interval, std::function<void()> on_revocation) {
   for (;;) {
     alarm_.set(world_.clock.now() + interval);
@@ -144,7 +129,6 @@ Task<void> PoolTrust::follow(Duration interval, std::function<void()> on_revocat
 }
 
 Task<Status> PoolTrust::revoke(std::string user) {
-  if (awaits_upgrade_) co_return fail_because(Errc::invalid, warning());
   std::set<std::string> others;
   Change remove = [&](std::vector<std::string>& all) {
     std::erase_if(all, [&](const std::string& one) {

@@ -33,8 +33,6 @@ class PoolTrust {
   // Finds this process's authority; all other calls require that. For PeerRole::read_only it writes
   // nothing. For any other role it enters the Ceph key into the list, or fails with Errc::access.
   Status load(PeerRole role);
-  // Empty unless the store awaits its upgrade.
-  std::string warning() const;
 
   // This process's, which trusts the writers that are in the list now. Requires: it is a writer.
   os::Authority authority() const;
@@ -66,7 +64,6 @@ class PoolTrust {
   std::string user_, store_secret_;
   std::optional<std::string> followed_key_;  // that the store's connection had at the last look
   std::vector<std::string> hosts_;           // of the identity
-  bool awaits_upgrade_ = false;
   os::Authority own_;
   std::string writers_, readers_;  // certificates of authorities
   std::shared_ptr<os::TlsIdentity> identity_;

@@ -99,12 +99,20 @@ class StoreOnPool final : public Store {
     return store.finish_removal();
   }
 
+  // The lease makes sure that the store has a coordinator meanwhile.
   Result<Upgrade> upgrade() override {
-    TRY(const bool has_new_authority, retire_shared_authority());
-    TRY(Upgrade upgrade, ask_for_upgrade());
-    upgrade.has_new_authority = has_new_authority;
-    upgrade.has_changed |= has_new_authority;
-    return upgrade;
+    Runtime runtime;
+    TRY(const std::unique_ptr<Link> link, join(runtime, {}));
+    mount::Visit visit(runtime.world(), link->disk(), link->transport(), link->lock_server(),
+                       os::process_label("upgrade"));
+    TRY_STATUS(runtime.run(visit.begin(context_.server_timeout)));
+    const std::string coordinator = link->coordinator_address();
+    admin::Client client(runtime.world(), *link->admin_transport(), {});
+    const admin::Request request = admin::Request::of(admin::AskUpgrade{store_features});
+    const auto answer = runtime.run(client.exchange(coordinator, request, upgrade_timeout()));
+    (void)runtime.run(visit.end());  // The lease runs out otherwise.
+    (void)runtime.run(link->stop());
+    return upgrade_from(admin::decode_answer<admin::AskUpgrade>(answer), coordinator);
   }
 
   Result<admin::CoordinatorReport> move_coordinator(const std::string& to) override {
@@ -143,41 +151,6 @@ class StoreOnPool final : public Store {
   std::unique_ptr<OpenStore> prepare(Runtime& runtime, Purpose purpose,
                                      const OpenOptions&) override {
     return std::make_unique<OpenPool>(runtime, name(), purpose, context_);
-  }
-
-  // The claim deposes a coordinator that is only paused, and ends every lease that was granted
-  // under the shared authority. Returns whether the store had one.
-  Result<bool> retire_shared_authority() {
-    Runtime runtime;
-    OpenPool store(runtime, name(), Purpose::rewrite, context_);
-    TRY_STATUS(store.open());
-    TRY(const OpenPool::Secrets secrets, store.secrets());
-    if (!secrets.shared_authority) return false;
-    context_.tell(name() + " needs new keys, and nobody may use it while it gets them");
-    TRY(fsck::StoreUse use, store.observe_unused());
-    fsck::StoreClaim claim(runtime.world(), store.disk());
-    Status upgraded = runtime.run(claim.take(std::move(use), os::process_label("upgrade")));
-    if (upgraded) upgraded = store.replace_authority();
-    const Status released = runtime.run(claim.release());
-    TRY_STATUS(upgraded);
-    TRY_STATUS(released);
-    return true;
-  }
-
-  // The lease makes sure that the store has a coordinator meanwhile.
-  Result<Upgrade> ask_for_upgrade() {
-    Runtime runtime;
-    TRY(const std::unique_ptr<Link> link, join(runtime, {}));
-    mount::Visit visit(runtime.world(), link->disk(), link->transport(), link->lock_server(),
-                       os::process_label("upgrade"));
-    TRY_STATUS(runtime.run(visit.begin(context_.server_timeout)));
-    const std::string coordinator = link->coordinator_address();
-    admin::Client client(runtime.world(), *link->admin_transport(), {});
-    const admin::Request request = admin::Request::of(admin::AskUpgrade{store_features});
-    const auto answer = runtime.run(client.exchange(coordinator, request, upgrade_timeout()));
-    (void)runtime.run(visit.end());  // The lease runs out otherwise.
-    (void)runtime.run(link->stop());
-    return upgrade_from(admin::decode_answer<admin::AskUpgrade>(answer), coordinator);
   }
 
   Result<admin::CoordinatorReport> await_successor(const lock::Coordinator& former) {

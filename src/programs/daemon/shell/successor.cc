@@ -35,10 +35,6 @@ Result<Offer> ask_for_offer(const fuse::MountEntry& mount) {
   if (mount.owner != os::user_id()) {
     return fail_because(Errc::not_permitted, "it is not yours" + access::other_owner_hint(mount));
   }
-  if (access::may_ask(access::admin_address(mount.connection))) {
-    return fail_because(Errc::version,
-                        "its daemon is of an earlier version; unmount it, and mount it again");
-  }
   if (fuse::is_dead_mount(mount.directory)) {
     return fail(Errc::unavailable, "its daemon has died; mount it again");
   }
@@ -58,7 +54,6 @@ Status check_unchanged(const MountSettings& given, const fuse::MountEntry& mount
       {"idmap", point.wants_idmap && !old.wants_idmap},
       {"asyncdio", point.wants_async_dio && (old.device.flags & FUSE_ASYNC_DIO) == 0},
       {"allow_other", point.allows_others && !old.allows_others && os::user_id() != 0},
-      {"plainroot", point.wants_plain_root && old.device.root_node != FUSE_ROOT_ID},
       {"context",
        !point.selinux_options.empty() && point.selinux_options != old.device.selinux_options}};
   for (const auto& [what, is_changed] : changes) {

@@ -473,8 +473,7 @@ Task<ExpectedData> DataWriter::plan_expected(const File& file, BlockRef block, P
 
 bool DataWriter::may_defer(const File& file, const std::vector<disk::Write>& writes) const {
   const cache::DirtyData& data = file.data();
-  return (superblock_.features & format::feature_data_ranges) != 0 &&
-         logged_data_.may_defer(writes) && !file.refusal() &&
+  return logged_data_.may_defer(writes) && !file.refusal() &&
          data.bytes() <= deferred_commit_bytes && data.runs().size() <= deferred_commit_runs &&
          data.end() <= format::data_range_limit;
 }
@@ -493,7 +492,6 @@ void DataWriter::choose_logged(const File& file, const FileView& map, Plan& plan
   }
   plan.logs_all = plan.direct.empty() && map.segment() == 0 &&
                   !has_unflushed_overwrites(file.inode()) &&
-                  (superblock_.features & format::feature_logged_data) != 0 &&
                   (plan.pages.empty() ? !plan.deferred.empty() : logged_data_.is_worth_it());
 }
 

@@ -26,9 +26,7 @@ constexpr std::string_view ignored_options[] = {
     "lazytime", "nolazytime", "iversion", "noiversion", "nomand", "silent", "loud", "acl",
     "user_xattr", "default_permissions",
     // The kernel lists them for a mount, and mount(8) repeats them in a remount.
-    "user_id", "group_id", "max_read", "blksize", "seclabel",
-    // Earlier versions had it, so it may still be in /etc/fstab.
-    "name-cache"};
+    "user_id", "group_id", "max_read", "blksize", "seclabel"};
 
 struct MountArguments {
   std::optional<Command> command;
@@ -57,7 +55,6 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
       {"nosnapdir", &settings.has_snapshot_directory, false},
       {"idmap", &settings.point.wants_idmap, true},
       {"asyncdio", &settings.point.wants_async_dio, true},
-      {"plainroot", &settings.point.wants_plain_root, true},
       {"allow_other", &settings.point.allows_others, true},
       {"nonempty", &settings.over_files, true}};
   for (const auto& [name, setting, value] : switches) {
@@ -183,7 +180,7 @@ void add_mount(Command parent) {
       "reaching the daemon and waiting for it, idmap to allow idmapped mounts of it, allow_other\n"
       "to open a user's mount to other users, and snapshot=NAME to mount a snapshot, read-only.\n"
       "subdir=PATH mounts only that directory of the store. With dirsync, a change of a directory\n"
-      "is durable when its call returns. plainroot keeps the NFS handles of earlier versions.\n"
+      "is durable when its call returns.\n"
       "Snapshots appear in the hidden directory DIR/.snapshots, unless nosnapdir is given.\n"
       "asyncdio lets one thread queue many direct reads and writes; trust all users with it.\n"
       "With onloss=fail, all calls fail after a loss of changes, until it is mounted again.\n"

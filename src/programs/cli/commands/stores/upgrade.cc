@@ -21,12 +21,11 @@ Result<Exit> run_upgrade(std::string& named, Invocation& invocation) {
   if (upgrade.has_changed)
     text = named + " is upgraded and up to date; earlier versions can no longer use it\n";
   if (upgrade.is_refused()) text.clear();
-  if (upgrade.has_new_authority) text += "issue the certificates of its programs anew\n";
   invocation.show(text, [&](json::Coder to) {
     to.put(upgrade);
     to.put("store", store->name());
     to.put("up_to_date", !upgrade.is_refused());
-    to.put("new_authority", upgrade.has_new_authority);
+    to.put("new_authority", false);  // No key is ever taken out of the JSON of version 1.0.
   });
   if (!upgrade.is_refused()) return Exit::ok;
   return fail_because(Errc::in_use,
