@@ -12,7 +12,7 @@
 //                         write, or after what had made the file reach that far
 //
 // A write that goes, or may go, behind the end is `loose` until the next one: a store there may be
-// lost, or appear later, and Linux may lose such a write(2) (docs/guide/limits.md).
+// lost, or appear later, and Linux may lose such a write(2) (docs/reference/linux.md).
 #pragma once
 
 #include <atomic>

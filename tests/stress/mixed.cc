@@ -135,7 +135,7 @@ Found look(const MixedFile& file, std::size_t offset, std::size_t length, bool b
 }
 
 // While a process of the same mount makes the file longer, the kernel takes no size, and a read may
-// end early (docs/guide/limits.md); but not for long.
+// end early (docs/reference/linux.md, K5); but not for long.
 void mixed_reader(const MixedFile& file) {
   while (!stopping()) {
     const std::size_t offset = below(mixed_long) & ~(sizeof(Word) - 1);

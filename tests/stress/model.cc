@@ -165,7 +165,7 @@ void model_write(Model* model, ModelFile& file, bool append) {
   note(model, append ? "append" : "pwrite", offset, length);
   Call call(append ? "model append" : "model pwrite");
   // Linux 6.18 loses a write(2) that makes the file longer if a page that a mapping made dirty, and
-  // into which it goes, is written back at the same moment: docs/guide/limits.md.
+  // into which it goes, is written back at the same moment: docs/reference/linux.md.
   if (offset + length > model->size) fsync(file.fd);
   const ssize_t put = append ? write(file.append_fd, buffer, length)
                              : pwrite(file.fd, buffer, length, static_cast<off_t>(offset));

@@ -241,7 +241,7 @@ class Locks(harness.SharedCase):
         mount.umount()
 
     def test_a_flock_on_a_directory_holds_within_its_mount(self):
-        """The kernel keeps it: docs/guide/limits.md."""
+        """The kernel keeps it: docs/reference/linux.md."""
         held, beside, elsewhere = (self.open(side, os.O_RDONLY)
                                    for side in (self.a, self.a, self.b))
         fcntl.flock(held, EXCLUSIVE)

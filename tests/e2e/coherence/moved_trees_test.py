@@ -85,7 +85,7 @@ class MovedTrees(harness.SharedCase):
                     call = dice.choice([*CALLS, *MOVES * 4])
                     one, other, side = trees.path(), trees.path(), dice.choice((1, 2))
                     wanted, got = (outcome(CALLS[call], one[i], other[i]) for i in (0, side))
-                    # docs/guide/limits.md: a loop that is none any more.
+                    # docs/reference/linux.md, K9: a loop that is none any more.
                     if got != wanted and call in MOVES and got in ("EINVAL", "ENOTEMPTY"):
                         trees.walk_up(side)
                         got = outcome(CALLS[call], one[side], other[side])

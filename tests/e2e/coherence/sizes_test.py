@@ -107,8 +107,8 @@ class Sizes(harness.SharedCase):
             self.assertEqual(os.pread(self.open(side / "f", os.O_RDONLY), PAGE, 0), wanted)
 
     def assert_stalled_write_survived_cut(self):
-        """Before Linux 6.6 the cut zeroes what the write copied beyond it (docs/guide/limits.md).
-        Both mounts must still agree."""
+        """Before Linux 6.6 the cut zeroes what the write copied beyond it
+        (docs/reference/linux.md). Both mounts must still agree."""
         page = (self.b / "f").read_bytes()[:PAGE]
         is_zeroed = harness.KERNEL < (6, 6) and page[-1] == 0
         self.assert_first_page((b"y" * 100).ljust(PAGE, b"\0" if is_zeroed else b"y"))

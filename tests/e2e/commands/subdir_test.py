@@ -84,7 +84,7 @@ class Subdirectory(harness.Case):
         self.assertEqual(os.readlink(f"/proc/self/fd/{fd}"), str(self.part / "unseen"))
         os.close(fd)
         self.assertErrno(errno.ESTALE, open_handle, self.part, handle_of(self.whole / "home"))
-        # This is why docs/guide/limits.md calls it no boundary.
+        # This is why docs/guide/nfs.md calls it no boundary.
         self.assertEqual(content_of(self.part, handle_of(self.whole / "outside")), b"outside")
         self.assert_sound()
 

@@ -247,7 +247,7 @@ class CopyInUse(RollbackCase):
                 image = self.copy_of(disk.image)
             finally:
                 run("fsfreeze", "--unfreeze", disk.path)
-        time.sleep(1)  # The window that docs/guide/limits.md names.
+        time.sleep(1)  # The window that docs/reference/defects.md names.
         overwrite_durably(fd, b"new")
         self.server.kill()
         disk.image = image

@@ -169,7 +169,7 @@ class FailedWrites(harness.Case):
             finally:
                 self.a.signal(signal.SIGCONT)
             writer.kill()
-            if harness.KERNEL >= (6, 6):  # Before, the bytes stay cached (docs/guide/limits.md).
+            if harness.KERNEL >= (6, 6):  # Before, the bytes stay cached (docs/reference/linux.md).
                 self.assertEqual(set(mapping[:]), set(b"o"))
         self.assertEqual(set((self.b / "f").read_bytes()), set(b"o"))
         self.assertTrue(self.agree("f"))

@@ -419,7 +419,7 @@ def sticky_directories(t):
                     t.chmod("s", sticky)
                     t.mkdir("mine")
                     t.chown("mine", OWNER, OWNER)
-                    # A kernel learns of a new owner by looking at the file (docs/guide/limits.md).
+                    # A kernel learns of a new owner by a stat (docs/reference/linux.md, K4).
                     for name in ("s/f", "s/f", "s/g", "s/g"):
                         t.lstat(name)
                     with t.user(OWNER, OWNER):
@@ -850,7 +850,7 @@ ALL = {script.__name__: script for script in (
     permissions, removal, opening, pipes, sizes, space, time_stamps, birth, extended_attributes,
     access_lists, inherited_access_lists, limits, running_programs, leases, locks, listing,
     sockets, times_of_the_future)}
-# The kernel of each mount decides these alone (docs/guide/limits.md).
+# The kernel of each mount decides these alone (docs/reference/linux.md, docs/guide/limits.md).
 OF_ONE_KERNEL = (pipes, running_programs, leases)
 
 
