@@ -8,7 +8,9 @@
 namespace plumeria::fuse {
 namespace {
 
-// Whether an invalidation of the file's pages may have to wait for this request.
+// Whether an invalidation of the file's pages may have to wait for this request. That is true of a
+// READ or WRITE that goes through the page cache, and of a truncation. The kernel names a lock
+// owner only in direct reads and writes.
 bool may_block_pages(std::uint32_t opcode, Arguments arguments) {
   switch (opcode) {
     case FUSE_READ:
@@ -22,7 +24,8 @@ bool may_block_pages(std::uint32_t opcode, Arguments arguments) {
   }
 }
 
-// Whether the request has no effect before Replies::may_take_effect().
+// Whether the request's handler calls Replies::may_take_effect() before it changes anything. If
+// such a request is still killable, it is known to have changed nothing.
 bool asks_before_effect(const Replies::Unanswered& request) {
   if (request.opcode == FUSE_WRITE) return !may_block_pages(FUSE_WRITE, request.arguments());
   constexpr std::uint32_t others[] = {FUSE_FLUSH, FUSE_RELEASE,  FUSE_SETLK,  FUSE_SETLKW,
@@ -40,7 +43,8 @@ Task<Status> Pause::until(std::function<bool()> is_done) {
   co_return fail_because(Errc::shut_down, "the mount has ended");
 }
 
-// Data that the disk refuses must be found before their lock is given back, which would lose them.
+// The changes are made durable before any lock is given back. If the disk refuses some data, this
+// step fails while they are still in memory; giving their lock back would lose them.
 Task<Status> Pause::prepare() {
   kernel_.is_leaving = true;
   const auto are_taken = [this, sent_by = kernel_.now()] {
@@ -51,7 +55,8 @@ Task<Status> Pause::prepare() {
   co_await cache_.flush_mappings();
   CO_TRY_STATUS(co_await mount_.make_durable());
 
-  // Dropping gigabytes of pages takes seconds. The pause then finds only those read since.
+  // Dropping gigabytes of pages takes seconds, so it is done now, while calls are still served.
+  // freeze() then has to drop only the pages that were read in between.
   std::vector<fs::InodeNumber> files = kernel_.handles.open_files();
   std::erase_if(files, [this](fs::InodeNumber inode) { return !give_pages_back(inode); });
   const auto are_dropped = [&] {
@@ -61,7 +66,9 @@ Task<Status> Pause::prepare() {
   co_return co_await until(are_dropped);
 }
 
-// Revokes go on during the commit, which may need them, and they can let a kept WRITE through.
+// Revokes must go on during make_durable(), because it may depend on them. But a revoke can answer
+// a WRITE that was kept at a gate, and that is a new change. So the loop repeats until no reply has
+// been sent between the start of make_durable() and the next standstill.
 Task<Status> Pause::freeze() {
   CHECK(!is_resumed_);
   dispatcher_.pause(std::bind_front(&Pause::holds_back, this));
@@ -92,7 +99,9 @@ void Pause::resume() {
   dispatcher_.resume();
 }
 
-// What may block pages waits at its file's gate instead, where a revoke can answer it.
+// Whether the request's handler must not be started during the pause. Requests of the daemon's own
+// threads are always started. So is a request that may block the pages of an open file: it then
+// waits at the file's gate, where a revoke can answer it if the invalidation needs that.
 bool Pause::holds_back(const Request& request, Arguments arguments) const {
   if (connection_.threads().has_thread(request.thread)) return false;
   return !may_block_pages(request.opcode, arguments) || !kernel_.handles.is_open(request.inode) ||
@@ -111,7 +120,8 @@ Pause::Progress Pause::progress_of(std::uint64_t unique, const Replies::Unanswer
   return is_stalled ? Progress::stalled : Progress::running;
 }
 
-// Returns whether the kernel may still have pages of this open file.
+// If the kernel may have pages of this open file, begins to release the file's lock, which
+// invalidates them. Returns true if the kernel may have pages and the lock is still held.
 bool Pause::give_pages_back(fs::InodeNumber inode) {
   const PageGate* gate = cache_.gates.find(inode);
   const bool may_have_pages =
@@ -119,7 +129,9 @@ bool Pause::give_pages_back(fs::InodeNumber inode) {
   return may_have_pages && mount_.give_back(inode);
 }
 
-// Returns whether all open files have a closed gate and no pages.
+// Closes the gates of the open files, and has their pages dropped. A gate stays open while a
+// running request needs its file (`in_use`), or while the file's pages are being discarded. Returns
+// true once every open file has a closed gate and no pages.
 bool Pause::close_gates(const std::set<fs::InodeNumber>& in_use) {
   for (const fs::InodeNumber inode : in_use) open_gate(inode);
   bool is_done = true;
@@ -139,8 +151,10 @@ void Pause::open_gate(fs::InodeNumber inode) {
   if (closed_gates_.erase(inode) > 0) cache_.pages.release(inode);
 }
 
-// A thread of the daemon may need a lock of the kernel that a waiting caller has. Nothing tells
-// which one, so they go on in turn. The threads of a revoke mostly wait for the store instead.
+// Resolves a deadlock of the pause: a thread of the daemon sleeps on a lock in the kernel, and the
+// holder of that lock is a caller whose request the pause holds back. Nothing tells which caller
+// that is. So each call of this function lets the oldest such request through, until the thread is
+// free. The timeout is longer during a revoke, whose threads are mostly waiting for the store.
 void Pause::unblock() {
   const Duration timeout = kernel_.drops > 0 ? reply_timeout : stuck_timeout;
   if (!connection_.threads().is_any_blocked(timeout) &&
@@ -159,11 +173,12 @@ void Pause::unblock() {
   dispatcher_.let_through(oldest.first);
 }
 
+// A number that grows whenever the daemon sends a reply or starts a call in the thread pool.
 std::uint64_t Pause::activity() const {
   return connection_.replies().sent() + connection_.threads().started();
 }
 
-// One step towards the standstill. Returns whether that is reached.
+// Takes one step towards the standstill, and returns whether the standstill has been reached.
 bool Pause::advance() {
   connection_.drain_waiting();
   const TimePoint now = kernel_.now();
@@ -183,7 +198,8 @@ bool Pause::advance() {
       kernel_.in_flight.any_sent_by(now, TimePoint::max()) || !is_intact()) {
     return false;
   }
-  // Work that goes for so long without a reply or a thread is waiting for another machine.
+  // Handlers or background tasks may still be unfinished. If they have neither replied nor started
+  // a call for stalled_call_timeout, they are taken to be waiting for another machine.
   return (dispatcher_.running() == waiting && kernel_.tasks.running() == 0) ||
          now - still_since_ >= stalled_call_timeout;
 }

@@ -1,14 +1,17 @@
-// Brings a connection to a standstill at which another daemon can take it over
-// (docs/design/take-over.md, "The pause").
+// Brings a FUSE connection to a standstill, so that another daemon, the successor, can take it over
+// (docs/design/take-over.md, "The pause"). The successor begins without any lock. So the kernel
+// must be left as if every lock had been revoked, and no request may be half done.
 //
-//   serving ── prepare() ──► caching no attributes ── freeze() ──► frozen
+//   serving ── prepare() ──► serving, but the kernel caches no attributes ── freeze() ──► frozen
 //
-// Invariant  While the connection is frozen and is_intact(), every change is durable, the kernel
-//            has no attributes and no pages of open files, and no unanswered request has had an
-//            effect.
+// Invariant  While the connection is frozen and is_intact() is true, every change is durable, the
+//            kernel has cached no attributes and no pages of open files, and no unanswered request
+//            has had an effect. The successor can therefore start each of them afresh.
 // Threads    The executor's.
-// Ownership  Borrows everything that it is made with. Serves one attempt, and outlives its tasks.
-// Errors     No wait has a timeout. resume() ends them, and must follow any error.
+// Ownership  Borrows the arguments of its constructor. An object serves for one attempt at a
+//            take-over, and must outlive the tasks that it returns.
+// Errors     No wait has a timeout; the owner ends a wait by calling resume(). The owner must also
+//            call resume() after any error.
 #pragma once
 
 #include <set>
@@ -25,20 +28,26 @@ class Pause {
   Pause(CacheParts& cache, Dispatcher& dispatcher, mount::Mount& mount)
       : cache_(cache), dispatcher_(dispatcher), mount_(mount) {}
 
-  // Does what may take long, while calls go on.
+  // Does the slow work while applications are still being served: invalidates all attributes, makes
+  // all changes durable, and has the pages of open files dropped.
   Task<Status> prepare();
-  // Holds new requests back, lets the others end, and then stops reading the device.
+  // Holds new requests back, waits for the running ones to end, and then stops reading requests
+  // from the device. A call that has waited for stalled_call_timeout without changing anything is
+  // not waited for; it stays unanswered, and passes to the successor.
   Task<Status> freeze();
-  // False if a call that had been waiting for another machine has gone on since freeze().
+  // Whether the standstill that freeze() has reached still holds. It is broken if a call that was
+  // waiting for another machine has gone on since. The take-over must then be called off.
   bool is_intact() const;
-  // Serves as before. The two tasks fail soon, unless they are waiting for the store.
+  // Calls the pause off, and serves requests as before. A running prepare() or freeze() fails soon
+  // afterwards, unless it is waiting for the store.
   void resume();
 
  private:
+  // How far an unanswered request has come. Only `running` prevents the standstill.
   enum class Progress {
-    held_back,  // Its handler has not started.
-    waiting,    // Its handler waits for the end of the pause, and has done nothing.
-    stalled,    // It has been waiting for long, and has done nothing so far.
+    held_back,  // Its handler has not been started.
+    waiting,    // Its handler has changed nothing, and waits for the end of the pause.
+    stalled,    // Its handler has changed nothing, and has taken stalled_call_timeout or more.
     running,
   };
 
@@ -57,7 +66,9 @@ class Pause {
   mount::Mount& mount_;
   KernelState& kernel_ = cache_.kernel;
   Connection& connection_ = kernel_.connection;
+  // The files whose gate this pause holds closed, so that no request brings their pages back.
   std::set<fs::InodeNumber> closed_gates_;
+  // The value of activity() at the last look, and the time at which it was last seen to change.
   std::uint64_t last_activity_ = 0;
   TimePoint still_since_{};
   bool is_resumed_ = false;

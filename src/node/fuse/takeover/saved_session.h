@@ -1,6 +1,8 @@
-// All that a daemon needs to go on serving a connection that another one has served
-// (docs/design/take-over.md). Plain values, which base/sections.h encodes. The fields of each
-// record are frozen, because the successor may be of another version.
+// The state that a daemon sends to its successor in a take-over: everything that the successor
+// needs to go on serving the same FUSE connection (docs/design/take-over.md).
+//
+// These are plain values, which base/sections.h encodes. The successor may be of another version,
+// so the fields of a record must never change. New state goes into a new section.
 #pragma once
 
 #include <cstdint>
@@ -15,14 +17,14 @@
 
 namespace plumeria::fuse {
 
-// The owner of fcntl locks of a file, and the handle by which it has locked last.
+// An owner that has had fcntl locks on a file, and the handle through which it locked last.
 struct SavedLockOwner {
   fs::InodeNumber inode{};
   std::uint64_t owner = 0, handle = 0;
   void fields(auto& wire) { wire(inode, owner, handle); }
 };
 
-// For reports: which user has held a file lock for how long.
+// A file lock, the user who holds it, and for how long it has been held. It serves only reports.
 struct SavedLockUser {
   lock::FileLock lock;
   std::uint32_t uid = 0;
@@ -30,6 +32,8 @@ struct SavedLockUser {
   void fields(auto& wire) { wire(lock, uid, age); }
 };
 
+// A placeholder that the kernel still has (fuse/handlers/placeholders.h). `node` is its own node
+// id, and `link` is the name and the real inode that it stands for.
 struct SavedPlaceholder {
   fs::InodeNumber node{}, former_parent{};
   SavedLink link;
@@ -38,7 +42,8 @@ struct SavedPlaceholder {
   void fields(auto& wire) { wire(node, former_parent, link, generation, mode); }
 };
 
-// A direct write that the kernel may yet undo.
+// A direct write that failed `age` ago. The kernel may yet try to undo it by a truncation from the
+// same thread, which the daemon has to recognize.
 struct SavedFailedWrite {
   std::uint32_t thread = 0;
   std::uint64_t handle = 0;
@@ -46,7 +51,8 @@ struct SavedFailedWrite {
   void fields(auto& wire) { wire(thread, handle, age); }
 };
 
-// Who has opened a handle that can be mapped for writing.
+// The process that has opened an O_RDWR handle. It may have mapped the file, so it is told if the
+// changes of a mapping are lost (fuse/losses/loss_reporter.h).
 struct SavedMapper {
   fs::InodeNumber inode{};
   fs::HandleId handle{};
@@ -56,18 +62,20 @@ struct SavedMapper {
 
 struct SavedSession {
   mount::Inheritance mount;
-  // Those that were read and not answered, as the kernel has sent them, the oldest first.
+  // The requests that the old daemon has read but not answered, byte for byte as the kernel sent
+  // them. The oldest comes first.
   std::vector<Bytes> requests;
 
-  fs::Attributes root;  // as the kernel has them, without size and times
-  std::string private_directory;
+  fs::Attributes root;  // those of the mount's root as the kernel has them, without size and times
+  std::string private_directory;  // the name of the directory that Reloader uses
   std::vector<SavedInode> inodes;
   std::vector<SavedPermissions> permissions;
   std::vector<SavedSize> sizes;
-  std::vector<fs::InodeNumber> closed_with_pages;  // Open files have none.
+  // The closed files of which the kernel may still have pages. Those of open files were dropped.
+  std::vector<fs::InodeNumber> closed_with_pages;
   std::vector<SavedName> names;
   std::vector<SavedDentry> dentries;
-  std::vector<SavedLink> old_names;  // They may have long_timeout.
+  std::vector<SavedLink> old_names;  // the names that the kernel may have cached with long_timeout
 
   std::vector<SavedHandle> handles;
   std::uint64_t next_snapshot_handle = 0;
@@ -76,9 +84,11 @@ struct SavedSession {
 
   std::vector<SavedPlaceholder> placeholders;
   std::uint64_t placeholders_given = 0;
+  // The names whose creation was recently refused with ESTALE. The kernel will try each once more.
   std::vector<SavedLink> refused_creates;
   std::vector<SavedFailedWrite> failed_writes;
-  // The loss that syncfs(2) reports to all but these users.
+  // The last loss of changes, if any. syncfs(2) reports it to every user who is not in
+  // `users_told`.
   std::optional<Errc> sync_loss;
   std::vector<std::uint32_t> users_told;
   std::vector<LossNotice> loss_notices;

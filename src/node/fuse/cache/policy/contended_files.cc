@@ -5,7 +5,7 @@
 namespace plumeria::fuse {
 namespace {
 
-// A kernel that has no pages beyond this offset has not read ahead much.
+// If the kernel has no pages beyond this offset, it has read ahead too little to matter.
 constexpr std::uint64_t little_read_ahead = 64u << 10;
 constexpr std::uint32_t revokes_worth_a_warning = 20;
 

@@ -1,8 +1,14 @@
-// Remembers the files whose pages other mounts keep revoking (docs/design/kernel.md, "Contended
-// files"). Their new read-only handles are direct, because the kernel's read-ahead cannot be turned
-// off for one file. Does no I/O and reads no clock; `now` never goes back.
+// Remembers the *contended* files: those whose cached pages keep being invalidated because other
+// mounts want their lock (docs/design/kernel.md, "Contended files").
 //
-// Memory     The files that have lost pages within twenty seconds before the last one did.
+// The kernel's read-ahead is wasted on such a file, and each revoke has to wait for it. FUSE cannot
+// turn read-ahead off for a single file. So new read-only handles of a contended file are made
+// direct, and bypass the page cache.
+//
+// Does no I/O and reads no clock. The time `now` must never go back.
+//
+// Memory     One entry for each file that has recently lost its pages. Entries that are older than
+//            `duration` are removed when a revoke is recorded, at most once in that time.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -18,16 +24,21 @@ class ContendedFiles {
   // A file is contended for `duration` after its pages were revoked twice within `interval`.
   static constexpr Duration interval = 1s, duration = 10s;
 
-  // A revoke is about to invalidate all pages of the file that has this gate.
+  // Records that a revoke is about to invalidate all pages of the file. The revoke counts only if
+  // the file's `gate` shows that pages beyond the first 64 KiB may be cached.
   void revoked(TimePoint now, fs::InodeNumber inode, const PageGate& gate);
-  // The same, of a file that is open O_RDWR here. Returns true, once, when that keeps happening
-  // although this mount only reads it.
+  // Records such a revoke of a file that is open with O_RDWR on this mount. Returns true at the
+  // twentieth one without a write by this mount in between, and not again while the file has its
+  // entry. The caller then logs the advice to open the file read-only.
   bool revoked_from_reader(TimePoint now, fs::InodeNumber inode);
+  // Records a write by this mount, which restarts the count of revoked_from_reader().
   void written(fs::InodeNumber inode);
+  // Whether the file is contended.
   bool contains(TimePoint now, fs::InodeNumber inode) const;
 
  private:
   struct File {
+    // A revoke before `revoke_counts_until` is the second one within `interval`.
     TimePoint revoke_counts_until{}, contended_until{}, kept_until{};
     std::uint32_t revokes_from_reader = 0;
   };

@@ -59,8 +59,9 @@ Duration DentryTable::replied(TimePoint now, fs::Dentry dentry, fs::InodeNumber 
   }
   const Entry* earlier = find(dentry);
   if (earlier == nullptr) return {};
-  // A positive dentry that a LOOKUP contradicts stays in use until the caller has taken the reply.
-  // The caller then sends a second LOOKUP.
+  // If a LOOKUP contradicts a cached positive dentry, the kernel goes on using that dentry until
+  // the caller has taken the reply. So the old entry stays in the table. The caller will drop the
+  // dentry and send a second LOOKUP.
   const bool is_still_used = !is_new && earlier->inode != no_inode && earlier->is_cached;
   if (earlier->inode == inode || is_still_used) {
     const bool stays_stale = earlier->is_stale && earlier->inode != inode;
@@ -151,7 +152,7 @@ DentryTable::Check DentryTable::begin_check(TimePoint now, fs::InodeNumber direc
   for (const auto& [name, entry] : found->second.entries) {
     if (is_kept(now, entry.kept_until)) check.names.push_back(name);
   }
-  std::ranges::sort(check.names);  // The order of a hash map must not show.
+  std::ranges::sort(check.names);  // The result must not depend on the order of a hash map.
   return check;
 }
 
@@ -183,6 +184,8 @@ std::vector<std::string> DentryTable::end_check(fs::InodeNumber directory,
   return stale;
 }
 
+// Removes the entries that need not be remembered any longer, at most once in cache_timeout_max. A
+// mount that is alone keeps those whose change is not durable yet, or whose directory is unchecked.
 void DentryTable::sweep(TimePoint now) {
   if (now < next_sweep_) return;
   next_sweep_ = now + cache_timeout_max;

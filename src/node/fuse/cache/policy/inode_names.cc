@@ -10,15 +10,17 @@
 namespace plumeria::fuse {
 namespace {
 
-// Last names were recorded at different times, and may form a cycle.
+// Last names were recorded at different times, and may form a cycle. This bound ends path_of()
+// then.
 constexpr std::size_t logged_path_max = 4096;
-// A timeout begins only when the caller takes the reply.
+// Twice the longest timeout, because the kernel starts a timeout only when the caller takes the
+// reply.
 constexpr Duration cached_name_lifetime = 2 * cache_timeout_max;
 
 }  // namespace
 
-// The parent's number would be a bad seed. XXH3 combines a seed and a short input by XOR, so short
-// names would collide between directories with nearby numbers.
+// The parent's number is hashed as input, and not used as the seed. XXH3 combines a seed and a
+// short input by XOR, so short names would collide between directories with nearby numbers.
 std::uint64_t InodeNames::hash_of(fs::Dentry dentry) {
   return checksum(std::as_bytes(std::span(&dentry.parent, 1)), checksum(as_bytes(dentry.name)));
 }
@@ -33,8 +35,9 @@ void InodeNames::add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs
   const std::uint64_t hash = hash_of(dentry);
   const bool is_young = std::exchange(by_name_[hash], inode) != inode;
   if (is_young) {
-    // Records that mean nothing any more go now. The search ends at the first live one of a file,
-    // which may have thousands.
+    // The inode has a new name, so this is the time to erase its records that are no longer active.
+    // A file may have thousands of links, so the search stops at the first other name that still
+    // leads to it. A directory has only one name, so its other names no longer lead to it.
     for (auto at = by_inode_.lower_bound({inode, 0});
          at != by_inode_.end() && at->first.first == inode;) {
       const bool is_current = inode_at(at->second.name.dentry()) == inode;
@@ -49,7 +52,8 @@ void InodeNames::add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs
   Record& record = at->second;
   if (is_new) record.name = Name(dentry);
   if (is_young) record.serial = ++last_serial_;
-  record.given = now + Duration(1);  // A barrier of this very instant may have come first.
+  // One tick is added, because a barrier with the same time may have come before this reply.
+  record.given = now + Duration(1);
   record.usable_until =
       std::max(record.usable_until, is_cached ? now + cached_name_lifetime : record.given);
   TimePoint& latest = directories_[dentry.parent].usable_until;
@@ -78,8 +82,9 @@ void InodeNames::remove(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry
   if (inode_at(dentry) == inode) contradict(dentry);
   found->second.usable_until = {};
   found->second.is_kept_active = false;
+  // The record of the name that was given last is kept, because last_name() needs it.
   const auto is_later = [&](const auto& other) { return other.second.given > found->second.given; };
-  if (std::ranges::any_of(records_of(inode), is_later)) by_inode_.erase(found);  // for last_name()
+  if (std::ranges::any_of(records_of(inode), is_later)) by_inode_.erase(found);
 }
 
 void InodeNames::forget(fs::InodeNumber inode) {
@@ -95,7 +100,7 @@ void InodeNames::passed_barrier(TimePoint when, fs::InodeNumber directory) {
   if (found != directories_.end()) found->second.barrier = std::max(found->second.barrier, when);
 }
 
-// A directory that the kernel has forgotten has no dentries.
+// A directory without a record has been forgotten by the kernel, so no name in it can be active.
 TimePoint InodeNames::barrier_of(fs::InodeNumber directory) const {
   const auto found = directories_.find(directory);
   return found == directories_.end() ? TimePoint::max() : found->second.barrier;

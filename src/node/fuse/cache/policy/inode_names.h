@@ -1,12 +1,18 @@
-// The names under which the kernel may hold each inode, whether or not their timeouts have passed
-// (docs/design/kernel.md, "Two renames"). Does no I/O and reads no clock.
+// Records the names under which the kernel may have each inode, whether or not their timeouts have
+// passed (docs/design/kernel.md, "Two renames"). Does no I/O and reads no clock.
 //
-// A name is *active* while a rename(2) may have it, or could get it without a LOOKUP. A rename
-// keeps its directories locked. So a name stays active until somebody else has locked its directory
-// after the name's timeout, whatever later LOOKUPs of it were told.
+// If both arguments of rename(2) lead to the same inode, the kernel reports success without asking
+// the daemon. So the daemon must not give the kernel a file under its new name while a rename could
+// still reach that file by a former name. This class tells when that danger is over.
+//
+// A name is *active* while a rename(2) may have resolved it already, or could resolve it without a
+// LOOKUP. A rename keeps its directories locked in the kernel from its lookups to its end. So a
+// name stops being active at the first *barrier* after its timeout, which is a moment at which
+// somebody else is known to have locked its directory. It also stops when the kernel drops or
+// expires the dentry under that lock. A later LOOKUP with another result does not end it.
 //
 // Invariant  Every positive dentry of the kernel is among names_of() its inode. The reverse does
-//            not hold: the kernel drops dentries without notice.
+//            not hold, because the kernel drops dentries without telling the daemon.
 // Memory     About 120 bytes for each name.
 #pragma once
 
@@ -43,81 +49,97 @@ class RecentNames;
 
 class InodeNames {
  public:
-  // The mount shows this directory of the store, and the kernel has no name for it.
+  // Sets the directory that is the root of the mount, and its path in the store. path_of() needs
+  // them, because the kernel has no name for its root.
   void set_root(fs::InodeNumber inode, std::string path);
-  // A reply gives the kernel this inode under the name. A directory leaves its former name.
+  // Records that a reply gives the kernel the inode under this name. `is_cached`: the name gets a
+  // timeout. A directory has only one name, so its former name no longer leads to it.
   void add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs::Dentry dentry,
            bool is_cached);
-  // A reply says that the name no longer leads to its inode. It stays active.
+  // Records that a reply tells the kernel that the name no longer leads to its former inode. The
+  // name stays active for that inode, because a rename may have resolved it before.
   void contradict(fs::Dentry dentry) { by_name_.erase(hash_of(dentry)); }
-  // The name has a long timeout, so no barrier counts for it until timed_out() or remove().
+  // Keeps the name active, whatever barriers pass, until timed_out() or remove(). It is for a name
+  // that the kernel has cached with long_timeout.
   void keep_active(fs::InodeNumber inode, fs::Dentry dentry);
+  // Ends keep_active(). The name then stays active until a barrier at `when` or later.
   void timed_out(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
-  // The kernel has ended the dentry's timeout under its directory's lock, at `when` or later. Does
-  // nothing if a reply has given it since.
+  // Records that the kernel has expired the dentry under its directory's lock, at `when` or later.
+  // That makes the name inactive, unless keep_active() holds. The call does nothing if a reply has
+  // given the name again since `when`.
   void expired(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
-  // The kernel has dropped or moved the dentry under its directory's lock, at `when` or later. Does
-  // nothing if a reply has given it since.
+  // Records that the kernel has dropped or moved the dentry under its directory's lock, at `when`
+  // or later. That makes the name inactive. The call does nothing if a reply has given the name
+  // again since `when`.
   void remove(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
+  // Records that the kernel has forgotten the inode.
   void forget(fs::InodeNumber inode);
-  // Every call that had the directory locked at `when` has ended, or has sent its last request.
+  // Records a barrier: every call that had the directory locked at `when` has ended, or has sent
+  // its last request.
   void passed_barrier(TimePoint when, fs::InodeNumber directory);
-  // Another mount may change the directory, or any, from now on.
+  // Record that another mount may change this directory, or all directories, from now on.
   void revoked(fs::InodeNumber directory);
   void revoke_all();
 
+  // The inode that the kernel was last given under this name, or no_inode.
   fs::InodeNumber inode_at(fs::Dentry dentry) const;
+  // All names for which inode_at() returns this inode.
   std::vector<Name> names_of(fs::InodeNumber inode) const;
-  // The active names of the inode other than `but`.
+  // The active names of the inode, except for the name `but`. They include contradicted ones.
   std::vector<Name> active_names(fs::InodeNumber inode, fs::Dentry but) const;
   bool is_active(fs::InodeNumber inode, fs::Dentry dentry) const {
     const auto found = by_inode_.find({inode, hash_of(dentry)});
     return found != by_inode_.end() && is_active(found->second);
   }
-  // When a reply last gave this name. Requires: it is among names_of().
+  // When a reply last gave the inode under this name. Requires: the name is among names_of().
   TimePoint given_at(fs::InodeNumber inode, fs::Dentry dentry) const {
     return by_inode_.at({inode, hash_of(dentry)}).given;
   }
-  // Until when the kernel may use this name without a LOOKUP, unless it has a long timeout.
-  // Requires: it is among names_of().
+  // Until when the kernel may use this name without a LOOKUP. The result does not allow for
+  // long_timeout. Requires: the name is among names_of().
   TimePoint usable_until(fs::InodeNumber inode, fs::Dentry dentry) const {
     return by_inode_.at({inode, hash_of(dentry)}).usable_until;
   }
-  // How many of the inode's names the kernel has got later than this one.
+  // How many of names_of() the inode began to lead to it later than this name did.
   std::size_t count_younger(fs::InodeNumber inode, fs::Dentry dentry) const;
-  // Whether the inode was given under another name than `but` after `when`.
+  // Whether a reply after `when` has given the inode under any name except `but`.
   bool is_given_since(TimePoint when, fs::InodeNumber inode, fs::Dentry but) const;
-  // Whether a reply that gave this name may not have been taken by a caller that locks its parent.
+  // Whether a reply has given this name since the last barrier of its directory. The caller of that
+  // request may still have the directory locked, and may not have taken the reply yet.
   bool may_be_in_flight(fs::InodeNumber inode, fs::Dentry dentry) const;
-  // Whether the directory has been revoked with active names in it since barrier_tried().
+  // Whether the directory had active names at its last revoke, and no barrier has been tried since.
+  // The daemon then passes one early, so that those names are inactive when a LOOKUP needs that.
   bool wants_barrier(fs::InodeNumber directory) const;
   void barrier_tried(fs::InodeNumber directory) { directories_[directory].is_revoked = false; }
-  // The name that was added last, even if it has been removed since. That is where the kernel has a
-  // directory which is still in use.
+  // The name under which the inode was given last, even if that name has been removed since. For a
+  // directory that is still in use, this is its place in the kernel's tree.
   std::optional<Name> last_name(fs::InodeNumber inode) const;
   fs::InodeNumber last_parent(fs::InodeNumber inode) const {
     return last_name(inode).value_or(Name()).parent;
   }
-  // For messages: the path in the store by last names, or from the nearest inode without a name.
-  // `recent`, if given, is asked for the names that are missing here.
+  // The inode's path in the store, put together from last names, for messages. If an ancestor has
+  // no known name, the path begins with "inode N". `recent`, unless null, supplies missing names.
   std::string path_of(fs::InodeNumber inode, const RecentNames* recent = nullptr) const;
 
-  // For a take-over. An active name counts as just cached, and its directory as revoked.
+  // For a take-over. restore() treats an active name as if it had just been cached, and its
+  // directory as revoked.
   std::vector<SavedName> save() const;
   void restore(TimePoint now, const SavedName& saved);
 
  private:
   struct Record {
     Name name;
-    TimePoint given{}, usable_until{};
+    TimePoint given{}, usable_until{};  // see given_at() and usable_until()
     bool is_kept_active = false;
-    std::uint32_t serial = 0;  // orders the names by when they began to lead to their inodes
+    std::uint32_t serial = 0;  // Grows in the order in which names began to lead to their inodes.
   };
   struct Directory {
-    TimePoint barrier{}, usable_until{};  // the latest of each
+    // The time of the last barrier, and the latest `usable_until` of any name in the directory.
+    TimePoint barrier{}, usable_until{};
     bool is_revoked = false;
   };
-  using Key = std::pair<fs::InodeNumber, std::uint64_t>;  // with hash_of() the name
+  using Key =
+      std::pair<fs::InodeNumber, std::uint64_t>;  // an inode, and hash_of() one of its names
 
   static std::uint64_t hash_of(fs::Dentry dentry);
   auto records_of(fs::InodeNumber inode) const {

@@ -15,7 +15,8 @@ std::uint16_t checksum_of(fs::Permissions permissions) {
   return static_cast<std::uint16_t>(checksum(std::as_bytes(std::span(all))));
 }
 
-// Whether they differ in something that the kernel consults without refreshing the inode first.
+// Whether the permissions differ in the owner, the group, the sticky bit or the set-id bits. Calls
+// such as chmod(2), link(2) and unlink(2) check those without refreshing the inode first.
 bool differ_for_owners(fs::Permissions one, fs::Permissions other) {
   return one.uid != other.uid || one.gid != other.gid || ((one.mode ^ other.mode) & S_ISVTX) != 0 ||
          one.raises_privileges() != other.raises_privileges();
@@ -68,7 +69,9 @@ bool KnownInodes::remove(fs::InodeNumber inode, std::uint64_t count) {
   if (known == nullptr) return false;
   if (known->count > count) {
     known->count -= count;
-    known->record.is_certain = false;  // An earlier reply in flight may make the inode anew.
+    // The remaining lookups belong to replies in flight. One of them may create the kernel's inode
+    // anew, with the permissions of that earlier reply.
+    known->record.is_certain = false;
     return false;
   }
   inodes_.erase(inode);
@@ -115,7 +118,8 @@ void KnownInodes::passed_barrier(fs::InodeNumber inode) {
     record->needs_barrier = record->has_new_owner = false;
 }
 
-// Until the first reply about the root, the kernel grants no permission on it.
+// The root's record has the mode 0 until the first reply about it. That needs no correction,
+// because the kernel grants no permission on the root until then.
 bool KnownInodes::may_have_other_permissions(const fs::Attributes& attributes) const {
   const Record* record = find(attributes.inode, attributes.generation);
   return record != nullptr &&
@@ -128,7 +132,7 @@ bool KnownInodes::depends_on_reply(fs::InodeNumber inode) const {
   return record != nullptr && record->depends_on_reply;
 }
 
-// The kernel never counts the links of a directory down.
+// Directories are left out, because the kernel never decrements their link count.
 bool KnownInodes::may_have_fewer_links(const fs::Attributes& attributes) const {
   const Record* record = find(attributes.inode, attributes.generation);
   return record != nullptr && !S_ISDIR(attributes.mode) && record->links_min < attributes.links;

@@ -144,7 +144,8 @@ fs::InodeNumber OldFiles::uncovered_at(fs::Dentry dentry) const {
   return entry == nullptr || !entry->is_uncovered ? no_inode : entry->file;
 }
 
-// The pauses double, so a stalled thread leaves a name stale for no longer than it was stalled.
+// The pause before the next expiry grows with the age of the last reply, by doubling. If a stalled
+// thread takes that reply late, the name is thus stale for no longer than the thread was stalled.
 void OldFiles::expired(TimePoint when, fs::Dentry dentry, Stamp stamp) {
   const std::optional<Entry> entry = take(when, dentry, stamp);
   if (!entry || entry->times_out != TimePoint::max()) return;

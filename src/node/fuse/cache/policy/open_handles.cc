@@ -13,8 +13,11 @@ bool is_mappable(std::uint32_t flags) { return (flags & O_ACCMODE) == O_RDWR; }
 
 }  // namespace
 
-// Through the page cache an append would be one WRITE for each page, and another mount's record
-// could come between them. That weighs more than a shared mapping of such a handle.
+// A write-only handle is always direct, and a read-only one is not. An O_RDWR handle has to be
+// mappable, which a direct handle is only with `direct_may_map`. On a shared store, an O_RDWR
+// handle with O_APPEND is direct even without that, at the price that it cannot be mapped shared.
+// Through the page cache, one append would become one WRITE for each page, and another mount's
+// append could land between them.
 bool OpenHandles::is_direct(std::uint32_t flags) const {
   if (!is_mappable(flags)) return is_writable(flags);
   if (options_.is_alone) return options_.direct_may_map && (flags & O_APPEND) != 0;
@@ -22,10 +25,12 @@ bool OpenHandles::is_direct(std::uint32_t flags) const {
 }
 
 std::uint32_t OpenHandles::reply_flags(std::uint32_t flags, bool is_contended) const {
-  // FLUSH drops file locks, and lets close(2) report that a mapping's pages could not be written.
-  // The kernel itself keeps the file locks of a mount that is alone.
+  // The daemon needs FLUSH to drop a process's file locks, and to let close(2) report that the
+  // pages of a mapping could not be written. A mount that is alone leaves file locks to the kernel,
+  // so it needs FLUSH only for handles that can be mapped.
   const bool flushes = is_mappable(flags) || !options_.is_alone;
-  // Under these options writable handles are direct anyway, so the counts need not know of this.
+  // Under these options all writable handles are direct anyway. So this affects only read-only
+  // handles, for which Counts does not distinguish between direct and cached ones.
   const bool avoids_read_ahead = is_contended && options_.direct_may_map && !options_.is_alone;
   return FOPEN_KEEP_CACHE | (is_direct(flags) || avoids_read_ahead ? FOPEN_DIRECT_IO : 0) |
          (flushes ? 0 : FOPEN_NOFLUSH);
@@ -60,7 +65,8 @@ void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32
 void OpenHandles::closed(fs::InodeNumber inode, fs::HandleId handle) {
   const auto closed = handles_.extract(handle);
   mappers_.erase(handle);
-  if (closed.empty() || !is_open(inode)) return;  // Both numbers come from the kernel.
+  // The kernel has supplied both numbers, so an unknown one is no reason for a CHECK.
+  if (closed.empty() || !is_open(inode)) return;
   count(files_.at(inode), closed.mapped().flags, -1);
   if (!may_be_mapped(inode)) with_mapped_pages_.erase(inode);
   open_failed(inode);

@@ -1,5 +1,6 @@
-// Decides which handles go past the kernel's page cache, and counts the handles of each file by
-// what they can do to its pages (docs/design/kernel.md, "Direct handles"). Does no I/O.
+// Decides which handles are direct, which means that their reads and writes bypass the kernel's
+// page cache (docs/design/kernel.md, "Direct handles"). It also counts each file's open handles by
+// what they can do to its cached pages. Does no I/O.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -22,34 +23,38 @@ class OpenHandles {
   };
   explicit OpenHandles(Options options) : options_(options) {}
 
-  // The FOPEN_* flags for a handle with these flags of open(2). `is_contended`: the file is among
-  // the ContendedFiles.
+  // The FOPEN_* flags for the reply to an OPEN or CREATE. `flags` are those of open(2), and
+  // `is_contended` is the result of ContendedFiles::contains().
   std::uint32_t reply_flags(std::uint32_t flags, bool is_contended = false) const;
 
-  // A handle counts as in use from when it is asked for, until it fails or is closed.
+  // A file counts as open from opening() on, before the file system has made the handle. Either
+  // open_failed() follows, or opened() and later closed().
   void opening(fs::InodeNumber inode) { ++files_[inode].handles; }
   void open_failed(fs::InodeNumber inode);
   static constexpr std::uint32_t unknown_user = ~0u;
   void opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags,
               std::uint32_t uid = unknown_user);
   void closed(fs::InodeNumber inode, fs::HandleId handle);
-  // The kernel has pages of the file, or is given some.
+  // Records that the kernel has pages of the file, or is being given some.
   void has_pages(fs::InodeNumber inode);
 
   bool is_open(fs::InodeNumber inode) const { return files_.contains(inode); }
   bool has_writer(fs::InodeNumber inode) const { return counts(inode).writers > 0; }
-  // Whether a handle is open for reading and writing. Only such a one can be mapped for writing.
+  // Whether the file has an O_RDWR handle. Only such a handle allows a shared writable mapping, and
+  // the kernel does not tell the daemon whether there is one.
   bool may_be_mapped(fs::InodeNumber inode) const { return counts(inode).mappable > 0; }
-  // Whether write(2) may change pages before the daemon hears of it.
+  // Whether the file has a writable handle that is not direct. A write(2) through it changes the
+  // cached pages before the daemon gets the WRITE.
   bool has_cached_writer(fs::InodeNumber inode) const { return counts(inode).cached_writers > 0; }
-  // Whether the file has had a direct handle that can be mapped since it was opened. Each mmap(2)
-  // of one invalidates all pages without a request.
+  // Whether the file has had a direct O_RDWR handle since it was last without any handle. Each
+  // mmap(2) of a direct handle invalidates all the file's pages, and sends no request.
   bool may_be_mapped_directly(fs::InodeNumber inode) const { return counts(inode).had_direct_map; }
-  // Whether any memory of any process may be a writable mapping of a file of this mount.
+  // Whether any file has both an O_RDWR handle and cached pages. If so, the buffer of any read(2)
+  // on this machine may be a writable mapping of this mount.
   bool may_have_mapped_pages() const { return !with_mapped_pages_.empty(); }
 
   std::vector<fs::InodeNumber> open_files() const;  // in no order
-  // The files that may be mapped for writing, each with the users who have opened it so.
+  // The files that have O_RDWR handles, each with the users who have opened those handles.
   std::map<fs::InodeNumber, std::set<std::uint32_t>> mappers() const;
   std::vector<SavedHandle> save() const;  // for a take-over
 
@@ -64,8 +69,10 @@ class OpenHandles {
 
   const Options options_;
   absl::flat_hash_map<fs::InodeNumber, Counts> files_;
-  absl::flat_hash_map<fs::HandleId, SavedHandle> handles_;    // as opened; fcntl(2) changes flags
-  absl::flat_hash_map<fs::HandleId, std::uint32_t> mappers_;  // the user of each such handle
+  // Each handle with the flags that it was opened with. The flags in later requests may differ,
+  // because fcntl(2) changes them.
+  absl::flat_hash_map<fs::HandleId, SavedHandle> handles_;
+  absl::flat_hash_map<fs::HandleId, std::uint32_t> mappers_;  // the user of each O_RDWR handle
   absl::flat_hash_set<fs::InodeNumber> with_mapped_pages_;
 };
 

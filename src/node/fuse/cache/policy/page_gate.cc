@@ -63,7 +63,8 @@ void PageGate::leaves(const DataRequest& request) {
   std::erase_if(reads_, [&](const DataRequest& read) { return read.unique == request.unique; });
 }
 
-// The kernel numbers requests in the order in which it makes them.
+// Whether an unfinished cached WRITE to one of the request's pages was made before the request. The
+// kernel numbers its requests in the order in which it makes them.
 bool PageGate::is_after_a_write(const DataRequest& request) const {
   const Range pages = pages_touched(request.range);
   return std::any_of(writes_.begin(), writes_.end(), [&](const DataRequest& write) {
@@ -77,7 +78,7 @@ std::vector<std::uint64_t> PageGate::written(const DataRequest& request) {
   std::erase_if(kept_, [&](const DataRequest& kept) {
     if (is_after_a_write(kept) || (holds_ > 0 && !kept.is_due)) return false;
     free.push_back(kept.unique);
-    if (holds_ == 0) leaves(kept);  // It arrives again.
+    if (holds_ == 0) leaves(kept);  // It starts over, and will be counted again.
     return true;
   });
   return free;
@@ -155,12 +156,12 @@ std::vector<std::uint64_t> PageGate::blocked_truncations() {
 
 std::vector<Range> PageGate::next_round() {
   if (planted(Fault::fuse_no_repeat)) return {};
-  // A page that a kept READ wants is locked and empty: it is not stale, and to wait for it would
-  // mean to answer that READ for nothing.
+  // The pages of a kept READ are locked and empty, so they cannot be stale. They are left out,
+  // because their invalidation would block until that READ is answered, and need yet another round.
   for (const DataRequest& request : kept_) {
     if (request.kind == DataKind::read) touched_.remove(pages_touched(request.range));
   }
-  // The pages of a kept WRITE stay in the round, because it locks only its last one.
+  // The pages of a kept WRITE stay in the round, because the WRITE locks only its last page.
   std::vector<Range> again = touched_.ranges();
   touched_.clear();
   return again;
@@ -208,7 +209,7 @@ std::vector<std::uint64_t> PageGate::release() {
   if (--holds_ > 0) return all;
   for (const DataRequest& request : kept_) {
     all.push_back(request.unique);
-    leaves(request);  // It arrives again.
+    leaves(request);  // It starts over, and will be counted again.
   }
   kept_.clear();
   read_late_ = false;
@@ -243,8 +244,10 @@ void PageGate::replying(const DataRequest& request) {
     case DataKind::truncate:
       break;
   }
-  // A page that a WRITE fills in part, the kernel has up to date only if a READ filled it; and that
-  // READ is remembered, or the page goes with the round that runs.
+  // While the whole file is being dropped, a page that a WRITE covers only in part needs no further
+  // round. The kernel counts such a page as up to date only if a READ has filled it. If that READ
+  // was answered during this round, it has added the page to `touched_` itself. If it was answered
+  // earlier, the running round invalidates the page.
   const bool in_part = request.kind == DataKind::write && dropping_everything_;
   if (drops_ > 0) {
     touched_.add(in_part ? pages_covered(request.range) : pages_touched(request.range));
@@ -256,8 +259,8 @@ std::vector<PageGate::OwnRange> PageGate::invalidate_before_reply(const DataRequ
   std::vector<OwnRange> result;
   if (request.kind == DataKind::direct_write) {
     if (!filled_ && where_it_went.begin == request.range.begin) return result;
-    // A kernel that invalidates these pages once more does so only when the writer runs again.
-    // Until then others would find the old bytes in them, or zeros beyond the old end.
+    // Some kernels invalidate these pages again after the reply, but only when the writer's thread
+    // runs. Until then other processes would find the old bytes there, or zeros beyond the old end.
     const Range pages = pages_touched(where_it_went);
     if (!planted(Fault::fuse_append_not_invalidated) && cached_.overlaps(pages)) {
       result.push_back({pages, false});
@@ -268,8 +271,9 @@ std::vector<PageGate::OwnRange> PageGate::invalidate_before_reply(const DataRequ
   if (relocated && planted(Fault::fuse_append_not_invalidated)) return result;
   const bool own = disturbed_ && !planted(Fault::fuse_write_range_not_invalidated);
   if (relocated) {
-    // The kernel has put the bytes where it thought the end was; and its copy of the page of the
-    // true end shows zeros beyond it.
+    // An append has landed elsewhere than the kernel expected, so two ranges are wrong. The kernel
+    // has copied the bytes to where it thought the end was. And its page at the true end shows
+    // zeros in place of those bytes.
     result.push_back({pages_covered(request.range), false});
     result.push_back({pages_touched(where_it_went), true});
   } else if (own) {
@@ -277,8 +281,9 @@ std::vector<PageGate::OwnRange> PageGate::invalidate_before_reply(const DataRequ
     if (cached_.overlaps(covered)) result.push_back({covered, false});
   }
   if (relocated || own) {
-    // Pages written in part. Those that no READ or WRITE can have filled are not up to date; the
-    // kernel holds such a page locked until our reply and fetches it afterwards.
+    // The first and the last page may be written only in part. Such a page needs no invalidation if
+    // no READ or WRITE can have filled it. It is not up to date then: the kernel keeps it locked
+    // until the reply, and reads it from the daemon when it is next needed.
     const Range touched = pages_touched(request.range);
     const Range covered = pages_covered(request.range);
     const Range head{touched.begin, std::min(touched.end, touched.begin + page_size)};
@@ -319,6 +324,9 @@ std::string PageGate::description() const {
                       may_change_ ? " of an exclusive lock" : " of a shared lock");
 }
 
+// Takes the kept requests of this kind from the gate, so that they can be answered under the
+// revoked lock. A READ that waits for an earlier WRITE stays and is marked as due; written()
+// returns it.
 std::vector<std::uint64_t> PageGate::take(DataKind kind) {
   std::vector<std::uint64_t> taken;
   std::erase_if(kept_, [&](DataRequest& request) {

@@ -1,15 +1,26 @@
-// Decides, for one inode, which requests wait while its lock is revoked, which are answered under
-// that lock, and which pages must be invalidated (docs/design/kernel.md, "Revoking pages"). Does no
-// I/O and reads no clock: events go in, decisions come out.
+// The *gate* of one file, through which its requests pass. It decides which requests wait while the
+// file's lock is being revoked, which are still answered under that lock, and which pages must be
+// invalidated (docs/design/kernel.md, "Revoking pages"). Does no I/O and reads no clock.
+//
+// The gate prevents this deadlock:
+//
+//   caller                           daemon
+//   locks a page, sends READ ──────► the READ waits until the lock has been granted again
+//                                    the revoke invalidates the pages, and waits for that page
+//
+// A WRITE of a part of a page keeps its page locked too. So during a revoke, requests do not ask
+// for the lock, but are *kept* at the gate. If the invalidation is blocked, kept requests are
+// answered under the lock that is being revoked. The pages that those answers have touched are
+// invalidated in a further *round*. All rounds of one revoke together are its *drop*.
 //
 //   open ── hold() ──► held ── begin_drop() ──► dropping ── end_drop() ──► held
 //                        └────────────── release() ──► open
 //
-// A READ, and a WRITE of a part of a page, keep pages locked in the kernel, and an invalidation
-// waits for those. If such a request waited for the next lock, the revoke would never end. So it is
-// kept here, where it can still be answered under the lock that is being revoked.
+// A gate is *disturbed* if an invalidation may have removed a page into which a write(2) had
+// already copied its bytes. A READ may then have refilled that page with older bytes. So at a
+// disturbed gate a WRITE has its own pages invalidated before its reply.
 //
-// Requests are named by their numbers (Request::unique).
+// Methods that return a vector of numbers return requests, by their Request::unique.
 #pragma once
 
 #include <cstdint>
@@ -22,26 +33,32 @@
 namespace plumeria::fuse {
 
 enum class DataKind {
-  attributes,    // GETATTR and others that touch no page
-  read,          // a READ that fills pages; direct ones do not pass the gate
-  write,         // by write(2) through a cached handle, whose bytes are in the pages already
-  direct_write,  // by write(2) past the page cache
-  writepage,     // of a page that a mapping has made dirty
-  truncate,      // SETATTR of the size, or FALLOCATE; no dirty page is sent until it is answered
+  attributes,    // GETATTR, and other requests that touch no page
+  read,          // a READ that fills pages; direct READs do not pass the gate
+  write,         // a write(2) through a cached handle; its bytes are in the pages already
+  direct_write,  // a write(2) that bypasses the page cache
+  writepage,     // the write-back of a page that a mapping has made dirty
+  truncate,      // SETATTR of the size, or FALLOCATE; the kernel holds dirty pages back meanwhile
 };
 
 struct DataRequest {
   std::uint64_t unique = 0;
   DataKind kind = DataKind::read;
   Range range;
-  bool waits = false;   // for `attributes`: it is not to be answered under a revoked lock
-  bool is_due = false;  // set by the gate: it would have been answered but for a WRITE
+  // Only for the kind `attributes`: the request must not be answered under a lock that is being
+  // revoked, and waits for the next grant.
+  bool waits = false;
+  // The gate sets this for a kept READ that the drop wants answered, but that still has to wait for
+  // an earlier WRITE to the same pages.
+  bool is_due = false;
 };
 
 class PageGate {
  public:
+  // What a request does when it arrives: it takes the lock as usual, waits at the gate, or is
+  // answered at once under the lock that is being revoked.
   enum class Verdict { run, keep, run_under_revoke };
-  // All that a quiet gate knows, if at most the pages [first, end) are cached.
+  // The compact form of a gate. The cached pages lie within the page numbers [first, end).
   struct Memory {
     std::uint32_t first = 0, end = 0;
     bool disturbed = false, filled = false;
@@ -49,95 +66,120 @@ class PageGate {
 
   PageGate() = default;
   explicit PageGate(const Memory& memory);
+  // Returns nothing unless the gate is quiet() and its cached pages fit into one such range.
   std::optional<Memory> memory() const;
 
-  // Requests. Each that has arrived leaves by withdrawn() or replying(), or is returned to start
-  // over.
+  // ---- Requests ----
+  // A request that has arrived leaves again by withdrawn(), killed() or replying(), or by being
+  // told to start over. To start over means to call arrives() again.
   //
-  // A READ of a page that an earlier WRITE changes is kept until that WRITE is done. Otherwise the
-  // page would lack its bytes, and a store into it would bring the old ones back.
+  // Even without a revoke, a READ is kept while an earlier cached WRITE to one of its pages is not
+  // done. Otherwise the READ would fill the page without the WRITE's bytes. A store into a mapping
+  // could then make that page dirty, and its write-back would undo the WRITE.
   Verdict arrives(const DataRequest& request);
-  // A WRITE is done. Returns the READs that waited for it. Without a revoke they start over;
-  // otherwise they are to be answered under the revoked lock.
+  // Records that a WRITE is done, and returns the READs that were waiting for it. If the gate is
+  // open they start over. If it is held they are to be answered under the lock that is being
+  // revoked.
   std::vector<std::uint64_t> written(const DataRequest& request);
-  // The request did nothing, because the lock was revoked before it could be used.
+  // The request leaves without a reply, for example because a revoke began before it had the lock.
   void withdrawn(const DataRequest& request);
-  // The kernel has had an early reply, and has unlocked the request's pages. A request that is kept
-  // leaves now, and then the result is true.
+  // The request's caller was killed and has had an early reply, at which the kernel has unlocked
+  // the request's pages. If the request is kept, it leaves now, and the result is true.
   bool killed(std::uint64_t unique);
+  // The request leaves with its reply. The gate records which pages the kernel may have afterwards.
   void replying(const DataRequest& request);
 
-  // A revoke. Except for release(), the requests returned are to be answered under its lock.
+  // ---- A revoke ----
+  // The requests that these methods return are to be answered under the lock that is being revoked.
+  // Only those of release() start over instead.
   //
+  // Closes the gate. Holds are counted, and each needs its release().
   void hold();
-  // Returns what is answered before the first invalidation: dirty pages, WRITEs whose bytes others
-  // may have read, and requests that tell the kernel a size. `reads`: READs may be answered, now
-  // and later. `changes`: the lock is exclusive, so that changes may be answered too.
+  // Begins the drop, and returns the kept requests to answer before the first invalidation:
+  // requests for attributes, READs, write-backs of dirty pages, and the WRITEs of seen_writes().
+  // `reads`: READs may be answered during this drop.
+  // `changes`: the lock is held exclusively, so WRITEs and truncations may be answered too.
   std::vector<std::uint64_t> begin_drop(bool reads, bool changes);
-  // The ranges to invalidate first: `everything`, or what the answers have touched.
+  // Returns the ranges for the first round: the whole file if `everything` is set, and otherwise
+  // the pages that answers have touched since the drop began.
   std::vector<Range> begin_invalidation(bool everything);
-  // WRITEs that have come since, whose bytes others may have read before the invalidation.
+  // Returns the kept cached WRITEs, if changes may be answered. Their bytes are in the page cache
+  // already, where other processes may have read them. So they must take effect under this lock.
   std::vector<std::uint64_t> seen_writes();
-  // The invalidation makes no progress. Returns the first kind that is kept: READs, truncations,
-  // WRITEs.
+  // For an invalidation that makes no progress: returns the kept requests that may be blocking it.
+  // Those are the READs; if there are none, the truncations; and failing those, the cached WRITEs.
   std::vector<std::uint64_t> blocked();
   std::vector<std::uint64_t> blocked_reads();
   std::vector<std::uint64_t> blocked_truncations();
-  // What is to be invalidated again, because requests were answered since the last call.
+  // Returns the ranges for the next round, which are the pages that answers have touched since the
+  // last round began. The drop can end when there are none.
   std::vector<Range> next_round();
   void end_drop();
-  // Returns all that is still kept. It starts over, and asks for the lock again.
+  // Ends one hold(). The last one opens the gate, and returns all requests that are still kept.
+  // They start over, and so ask for the lock again.
   std::vector<std::uint64_t> release();
 
-  // A drop without a revoke, as at the end of a lease. It may run beside a revoke, whose
-  // restrictions then apply, and which alone may begin invalidations and ask for rounds.
+  // Begin and end a drop that belongs to no revoke, as at the end of a lease. It may overlap the
+  // drop of a revoke. The revoke's `reads` and `changes` then apply to both, and only the revoke
+  // may call begin_invalidation() and next_round(). Requires: the gate is held.
   std::vector<std::uint64_t> begin_forgetting();
   void end_forgetting();
-  // For when READs may never be answered: all pages but those that requests have locked.
+  // Returns the whole file except for the pages of unanswered READs and unfinished cached WRITEs,
+  // and disturbs the gate. It is for an outage, in which those pages may stay locked indefinitely.
   std::vector<Range> invalidate_around_requests();
-  // Those of the rest that may be cached all the same. A WRITE locks its last page at most.
+  // Returns the pages of those WRITEs. They may be readable although invalidate_around_requests()
+  // leaves them out, because a WRITE keeps at most its last page locked.
   std::vector<Range> cached_under_requests() const;
-  // While a drop is late, no kept READ is answered beside one that is running. The drop may wait
-  // for that one beyond the lease, and would not come back to the new pages. It ends with the drop.
+  // A drop is *late* when the lease is about to end. No kept READ is then answered while another
+  // READ is running. The drop may have to wait for the running READ beyond the end of the lease,
+  // and the pages of the answered one would stay cached all that time. The end of the drop resets
+  // this.
   void set_late(bool is_late) { is_late_ = is_late; }
 
-  // A WRITE's own pages.
-  //
+  // ---- The pages that a WRITE has changed ----
   struct OwnRange {
     Range range;
-    bool may_wait_for_reply = false;  // The WRITE itself may have this page locked.
+    // The WRITE itself may have this page locked. An invalidation would then sleep until the WRITE
+    // is answered, so the reply must not wait for it.
+    bool may_wait_for_reply = false;
   };
-  // The pages to invalidate between the end of a WRITE and its reply. An append may have gone
-  // elsewhere than the kernel expected.
+  // Returns the pages that may lack the bytes of a finished WRITE, and must be invalidated before
+  // its reply. `where_it_went` is the range of the file that was really written. For an append that
+  // can differ from the request's range, because another mount may have changed the size.
   std::vector<OwnRange> invalidate_before_reply(const DataRequest& request, Range where_it_went);
-  // Those pages are invalidated. `fills_before` is fills() from before that began.
+  // Records that these pages have been invalidated. `fills_before` is the value that fills() had
+  // before the invalidation began. If any page was filled since, the pages still count as cached.
   void invalidated(Range pages, std::uint32_t fills_before);
   std::uint32_t fills() const { return fills_; }
-  // The WRITE has failed. The kernel may leave its bytes in the pages.
+  // Records that a WRITE has failed. The kernel may leave its bytes in the cached pages.
   void failed(const DataRequest& request);
-  // The kernel may drop pages by itself now, with bytes that a write(2) has just put there.
+  // Disturbs the gate, because pages may be removed now by something other than this gate's drop.
   void disturb() { disturbed_ = true; }
-  // No write is under way, so none has met an invalidation that is over. `drops_pages`: the kernel
-  // invalidates the pages of a direct write before it sends the WRITE.
+  // For the OPEN of a file that has no writable handle. No write(2) can be under way, so the
+  // invalidations that are over no longer disturb the gate. `drops_pages`: the kernel can be relied
+  // on to invalidate the present pages itself before it sends a direct WRITE to them.
   void no_write_has_begun(bool drops_pages) {
     disturbed_ = drops_ > 0;
     filled_ = filled_ && !drops_pages;
   }
-  // The kernel is given these bytes without having asked. Requires: quiet().
+  // Records that the daemon puts these bytes into the page cache by a notification. Requires:
+  // quiet().
   void stored(Range range) { fill(pages_touched(range)); }
 
   bool holding() const { return holds_ > 0; }
-  // Whether requests that arrive now are kept from asking for the lock.
+  // Whether a request that arrives now is kept from asking for the lock. It equals holding(),
+  // unless a test has planted a fault.
   bool keeps_back() const;
-  // Whether a kept request is going to ask for the lock exclusively.
+  // Whether a kept request is going to ask for the lock exclusively when it starts over.
   bool keeps_write() const;
   bool dropping() const { return drops_ > 0; }
   bool dropping_for_revoke() const { return dropping_for_revoke_; }
   // Whether READs may be answered under the lock that is being revoked.
   bool may_read() const { return drops_ > 0 && may_read_; }
-  // Whether a READ was answered since hold().
+  // Whether a READ has been answered since hold(). Its caller may not have used the pages yet.
   bool was_read_late() const { return read_late_; }
-  // Whether a write(2) has put bytes into pages that the file does not have yet.
+  // Whether a cached WRITE is unfinished, so that pages have bytes which the file does not have
+  // yet.
   bool writing() const { return !writes_.empty(); }
   bool reading() const { return !reads_.empty(); }
   const std::vector<DataRequest>& reads() const { return reads_; }  // kept or running
@@ -159,17 +201,21 @@ class PageGate {
   std::vector<DataRequest> kept_;
   std::vector<DataRequest> writes_;  // arrived and not yet done
   std::vector<DataRequest> reads_;   // arrived and not yet replied
-  RangeSet cached_;                  // what READs and WRITEs may have left in the page cache
-  RangeSet touched_;                 // by answers since the current drop began
+  RangeSet cached_;                  // the pages that the kernel may have cached
+  RangeSet touched_;  // the pages that answers have touched since the last round began
   std::uint32_t holds_ = 0, drops_ = 0, fills_ = 0;
-  // Requests that have arrived and not left, and those of them that go through the page cache.
+  // How many requests have arrived and not left, and how many of those use the page cache.
   std::uint32_t under_way_ = 0, paged_under_way_ = 0;
   bool dropping_everything_ = false, dropping_for_revoke_ = false;
   bool is_late_ = false;
-  bool may_read_ = true, may_change_ = true;  // false only from a revoke's drop to its release
+  // The arguments of begin_drop(). Both are false from end_drop() on, and true again after
+  // release().
+  bool may_read_ = true, may_change_ = true;
   bool read_late_ = false;
-  bool disturbed_ = false;  // a page invalidation began or ended since the last WRITE's reply
-  bool filled_ = false;     // there may be pages that the kernel leaves at a direct write
+  bool disturbed_ = false;  // The reply to a cached WRITE resets it, unless a drop is running.
+  // Pages may have been filled at a time when the kernel's own invalidation before a direct WRITE
+  // would miss them.
+  bool filled_ = false;
 };
 
 }  // namespace plumeria::fuse

@@ -114,8 +114,8 @@ TEST(PageGateTest, UnderASharedLockOnlyReadsAreAnswered) {
   EXPECT_THAT(gate.blocked(), IsEmpty());
 }
 
-// A page that a READ was given could be stored into; and to invalidate it again would mean to wait
-// for a WRITE that cannot be answered under this lock.
+// A mapping could store into a page that a READ has filled. Invalidating that page would then wait
+// for its write-back, which cannot be answered under a shared lock.
 TEST(PageGateTest, UnderASharedLockWithAWriterNoReadIsAnswered) {
   PageGate gate;
   gate.hold();
@@ -131,8 +131,9 @@ TEST(PageGateTest, UnderASharedLockWithAWriterNoReadIsAnswered) {
   EXPECT_THAT(gate.release(), ElementsAre(1, 2, 3));
 }
 
-// The kernel has copied the WRITE into a page that is gone by now. Were the READ that brings it
-// back answered first, a store into that page would bring the old bytes over the new ones.
+// The kernel has copied a WRITE's bytes into a page that has been invalidated since. If the READ
+// that refills the page were answered first, the page would have the old bytes. A store into it
+// would then write them back over the new ones.
 TEST(PageGateTest, AReadWaitsForTheWriteThatChangesItsPage) {
   PageGate gate;
   const DataRequest write = request(5, DataKind::write, 100, 200);
@@ -188,7 +189,7 @@ TEST(PageGateTest, MappedDirtyPagesRunAsSoonAsTheInvalidationDoes) {
   EXPECT_EQ(gate.arrives(request(2, DataKind::writepage, 0, 4096)), Verdict::run_under_revoke);
 }
 
-// The kernel ignores a size that it asked for before an invalidation and is told after it.
+// The kernel ignores the size in a reply if an invalidation came between the request and the reply.
 TEST(PageGateTest, WhatTellsSizesIsAnsweredBeforeTheInvalidation) {
   PageGate gate;
   gate.hold();
@@ -200,8 +201,8 @@ TEST(PageGateTest, WhatTellsSizesIsAnsweredBeforeTheInvalidation) {
   EXPECT_EQ(gate.arrives(request(5, DataKind::read, 0, 4096)), Verdict::keep);
 }
 
-// A lock that is released without its pages (a writer has none under a shared lock) must not leave
-// those behind which READs were given on this occasion.
+// A revoke may have no reason to invalidate the whole file. It must still invalidate the pages of
+// the READs that it has answered itself.
 TEST(PageGateTest, PagesOfReadsThatWereAnsweredFirstAreDroppedEvenIfOthersStay) {
   PageGate gate;
   gate.hold();
@@ -213,8 +214,9 @@ TEST(PageGateTest, PagesOfReadsThatWereAnsweredFirstAreDroppedEvenIfOthersStay) 
   EXPECT_THAT(gate.next_round(), IsEmpty());
 }
 
-// Otherwise a caller that writes a part of a page again and again would keep the lock for ever:
-// each of its WRITEs locks the page, is answered because it blocks, and asks for another round.
+// If such a WRITE needed a further round, a caller that keeps writing a part of a page would keep
+// the lock for ever. Each of its WRITEs would lock the page, block the round, be answered, and
+// cause the next round.
 TEST(PageGateTest, AWriteOfAPartNeedsNoFurtherRound) {
   PageGate gate;
   gate.hold();
@@ -272,8 +274,9 @@ TEST(PageGateTest, WriteThatMetNoInvalidationLeavesItsPagesAlone) {
   EXPECT_THAT(gate.invalidate_before_reply(write, write.range), IsEmpty());
 }
 
-// 1. the WRITE's bytes are in the page; 2. the page is dropped; 3. a READ fills it with what was
-// before; 4. the WRITE is ordered. Without invalidation the page lacks it from then on.
+// The kernel copies a WRITE's bytes into a page. The page is invalidated, and a READ refills it
+// with the older bytes. Only then does the WRITE reach the file. Unless the page is invalidated
+// again, it lacks the WRITE's bytes for good.
 TEST(PageGateTest, WriteThatMetAnInvalidationDropsWhatReadsFilledMeanwhile) {
   PageGate gate;
   gate.hold();

@@ -22,12 +22,14 @@ struct Range {
   bool operator==(const Range&) const = default;
 };
 
-// The pages that `range` touches, and those that it covers wholly.
+// Both return bytes, on page boundaries. pages_touched() rounds the range outwards, and
+// pages_covered() rounds it inwards, which can leave it empty.
 Range pages_touched(Range range);
 Range pages_covered(Range range);
 
-// A few disjoint ranges in order. If add() makes them more than `limit`, they become one. So the
-// set may contain more than was added, but never less.
+// A set of bytes, kept as a few disjoint ranges in ascending order. If add() would make them more
+// than `limit`, they are merged into one that spans them all. So the set may contain more bytes
+// than were added, but never fewer.
 class RangeSet {
  public:
   static constexpr std::size_t limit = 32;

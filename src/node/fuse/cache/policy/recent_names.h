@@ -1,9 +1,10 @@
-// The names of recently used inodes that InodeNames lacks: files of a mount that is alone, and
-// inodes that the kernel has forgotten. They serve only messages, so a name may be missing or out
-// of date. Does no I/O.
+// Remembers the names of recently used inodes, so that a message can show a path instead of an
+// inode number. It supplements InodeNames, which has no names for inodes that the kernel has
+// forgotten, nor for the files of a mount that is alone. A name here may be missing or out of date,
+// so nothing but messages may depend on it. Does no I/O.
 //
-// Memory     A fixed table of 1.5 MB from the first name on, and the text of long names. A name
-//            displaces that of any inode with the same slot.
+// Memory     A table of 1.5 MB, allocated at the first add(), plus the text of long names. The
+//            inode number selects the slot, and a new name displaces the one that was there.
 #pragma once
 
 #include <cstddef>
@@ -18,10 +19,12 @@ namespace plumeria::fuse {
 
 class RecentNames {
  public:
-  // More than a mount creates between two write-backs. It gets consecutive numbers for them.
+  // This is more than the number of files that a mount creates between two write-backs. New files
+  // get consecutive inode numbers, so they do not displace each other before they are durable.
   static constexpr std::size_t slots = 1u << 15;
 
-  // The name of an open file is not displaced, because that file may yet be written.
+  // Does nothing if the slot holds the name of another file that is open. That file may yet be
+  // written, and a message about a lost write would need its name.
   void add(fs::InodeNumber inode, fs::Dentry dentry, const OpenHandles& handles) {
     if (slots_.empty()) slots_.resize(slots);
     Slot& slot = slots_[raw(inode) % slots];

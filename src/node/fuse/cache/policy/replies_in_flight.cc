@@ -6,7 +6,8 @@ namespace plumeria::fuse {
 
 void RepliesInFlight::sent(TimePoint now, std::uint32_t thread, Effect effect,
                            fs::InodeNumber inode, Range pages) {
-  if (now >= next_sweep_) {  // Nothing tells that a thread has ended.
+  // Nothing tells the daemon that a thread has ended, so old entries are swept out now and then.
+  if (now >= next_sweep_) {
     next_sweep_ = now + reply_timeout;
     const TimePoint old = now - cache_timeout_max;
     for (auto at = callers_.begin(); at != callers_.end();) {
@@ -27,7 +28,8 @@ void RepliesInFlight::sent(TimePoint now, std::uint32_t thread, Effect effect,
   Caller& caller = callers_[thread];
   caller.replies.push_back({effect, inode, pages});
   caller.answered = now;
-  // No timeout would heal these.
+  // If one of these replies is taken too late, no timeout repairs the harm. So they are tracked for
+  // much longer than the others.
   if (effect == Effect::pads_page || effect == Effect::sets_attributes) caller.kept_for = stall_max;
   caller.cpu_time.reset();
 }
@@ -38,7 +40,7 @@ RepliesInFlight::Progress RepliesInFlight::progress_of(TimePoint now, std::uint3
                                                        Caller& caller,
                                                        Duration unseen_timeout) const {
   if (now - caller.answered >= caller.kept_for) return Progress::taken;
-  // A reply wakes its caller at once, so one that sleeps has run since.
+  // A reply makes its caller runnable at once. So a caller that is asleep has run since the reply.
   const std::optional<ThreadState> state = look_(thread);
   if (state && state->activity == ThreadState::Activity::idle) return Progress::taken;
   if (state && state->activity == ThreadState::Activity::blocked) return Progress::blocked;
@@ -49,8 +51,9 @@ RepliesInFlight::Progress RepliesInFlight::progress_of(TimePoint now, std::uint3
   return *state->cpu_time - *caller.cpu_time >= poll_interval ? Progress::taken : Progress::none;
 }
 
-// A blocked thread may be waiting for a page in the middle of taking its reply, but just as well
-// for anything else. Nobody waits for it, but it is looked at again next time.
+// A blocked thread may be waiting for a page in the middle of taking its reply, but it may as well
+// be waiting for something unrelated. Its replies therefore do not count now. They stay recorded,
+// and count again if the thread is found runnable later.
 bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages,
                           Duration unseen_timeout, TimePoint sent_by) {
   const auto unseen = unseen_.find({inode, effect});
@@ -73,7 +76,8 @@ bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, R
   return is_found;
 }
 
-// Replies to thread 0 are not told apart, so a later one may hide one that is meant.
+// Only the time of the last reply to thread 0 is known. If that is after `sent_by`, there may have
+// been an earlier one too, which is assumed to have been sent at `sent_by`.
 bool RepliesInFlight::any_sent_by(TimePoint now, TimePoint sent_by) {
   const auto is_recent = [=](const auto& entry) {
     return now - std::min(entry.second.first, sent_by) < reply_timeout;

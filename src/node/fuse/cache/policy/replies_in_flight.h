@@ -1,9 +1,14 @@
-// The replies that have been sent, but that the kernel may not have acted on. It does so only when
-// the caller's thread runs again, which may be after an invalidation that was meant to come later
+// Tracks the replies that the daemon has sent, but that the kernel may not have acted on yet
 // (docs/design/kernel.md, "Replies in flight"). Does no I/O and reads no clock.
 //
-// A reply counts as taken when its thread sends another request, is seen asleep, or has had a CPU
-// since it was first looked at. If the thread cannot be seen, only time can tell.
+// The kernel acts on a reply, or *takes* it, only when the caller's thread runs again. An
+// invalidation that the daemon sends after a reply can therefore take effect before it. Where that
+// order matters, the daemon waits until this class no longer finds the reply.
+//
+// The kernel does not report that a reply was taken. A reply counts as taken once its thread has
+// sent another request, is seen asleep, or has used CPU time since it was first looked at. If the
+// thread cannot be seen in /proc, a timeout decides. All callers outside the daemon's PID namespace
+// have the thread id 0, and cannot be told apart.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -22,35 +27,40 @@ namespace plumeria::fuse {
 
 // What the kernel does when it takes a reply.
 enum class Effect : std::uint8_t {
-  caches_attributes,  // unless they were invalidated since the request
-  creates,            // It caches the attributes of a new inode, even if they were invalidated.
-  renews_name,        // It gives a dentry of the inode a new timeout.
-  caches_name,        // It may put a dentry with a timeout into this directory.
-  drops_link,         // It takes one off the number of links that it has.
-  sets_size,          // It sets or raises the size, and may cut pages off.
-  raises_size,        // It would raise a size that has been made smaller meanwhile.
-  fills_pages,        // It unlocks pages that have been read.
-  pads_page,          // It fills the last page up with zeros, and only then looks at the size.
-  sets_attributes,    // It overwrites the attributes of an inode, even if it has newer ones.
+  caches_attributes,  // It caches the attributes, unless they were invalidated since the request.
+  creates,            // It creates the inode with these attributes, despite any invalidation.
+  renews_name,        // It gives an existing dentry of the inode a new timeout.
+  caches_name,        // It may put a dentry with a timeout into the inode, which is a directory.
+  drops_link,         // It decrements its link count of the inode.
+  sets_size,          // It sets or raises the size, and may cut cached pages off.
+  raises_size,        // It raises the size again, if that has been made smaller in the meantime.
+  fills_pages,        // It unlocks the pages that a READ has filled.
+  pads_page,          // It pads the file's last page with zeros; the reader then looks at the size.
+  sets_attributes,    // It overwrites the inode's attributes, even if it has newer ones.
 };
 
 class RepliesInFlight {
  public:
+  // Returns the state of a thread, or nothing if the thread is hidden from the daemon.
   using Look = std::function<std::optional<ThreadState>(std::uint32_t thread)>;
   explicit RepliesInFlight(Look look) : look_(std::move(look)) {}
 
+  // Records a reply to `thread` that will have this effect on these bytes of the inode. A reply
+  // with several effects is recorded once for each.
   void sent(TimePoint now, std::uint32_t thread, Effect effect, fs::InodeNumber inode,
             Range pages = Range());
-  // The thread has sent a request.
+  // Records that the thread has sent a new request, which proves that it has taken its replies.
   void heard_from(std::uint32_t thread);
-  // Such replies to thread 0 are proven to be taken.
+  // Records that all replies to thread 0 with this effect on the inode are known to be taken.
   void taken(Effect effect, fs::InodeNumber inode) { unseen_.erase({inode, effect}); }
-  // Whether there may be such a reply. Looks at the threads concerned. `unseen_timeout`, which is
-  // at most cache_timeout_max, is how long a thread may take that cannot be seen. Threads that have
-  // been answered after `sent_by` do not count.
+  // Whether a reply with this effect on these bytes of the inode may still be in flight. It looks
+  // at the threads concerned. A thread that is blocked inside the kernel does not count, and
+  // neither does one that was answered after `sent_by`. A thread that cannot be seen counts for
+  // `unseen_timeout` after its reply, which must be at most cache_timeout_max.
   bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range(),
            Duration unseen_timeout = unseen_caller_timeout, TimePoint sent_by = TimePoint::max());
-  // Like any(), for every effect and inode, and with reply_timeout for unseen threads.
+  // Whether any reply at all that was sent by the time `sent_by` may still be in flight. A thread
+  // that cannot be seen counts for reply_timeout.
   bool any_sent_by(TimePoint now, TimePoint sent_by);
 
  private:
@@ -62,8 +72,9 @@ class RepliesInFlight {
   struct Caller {
     absl::InlinedVector<Reply, 2> replies;
     TimePoint answered{};
-    Duration kept_for = cache_timeout_max;
-    std::optional<Duration> cpu_time;  // at the first look
+    Duration kept_for =
+        cache_timeout_max;             // After this time the replies count as taken in any case.
+    std::optional<Duration> cpu_time;  // of the thread, when it was first looked at after the reply
   };
   enum class Progress { none, blocked, taken };
 
@@ -72,7 +83,7 @@ class RepliesInFlight {
 
   Look look_;
   absl::flat_hash_map<std::uint32_t, Caller> callers_;  // by thread
-  // When the last such reply was sent to thread 0, and a range that covers all recent ones.
+  // The replies to thread 0: when the last one was sent, and one range that spans all recent ones.
   absl::flat_hash_map<std::pair<fs::InodeNumber, Effect>, std::pair<TimePoint, Range>> unseen_;
   TimePoint next_sweep_{};
 };

@@ -1,7 +1,15 @@
-// The files whose pages the kernel has kept without their lock, because they were not open
+// Tracks the files whose pages have stayed in the kernel's cache after their lock was released
 // (docs/design/kernel.md, "Pages of closed files"). Does no I/O.
 //
-// Invariant  No handle is given to the kernel with pages that may_be_stale().
+// A revoke may leave the pages of a file that is not open, because no process can reach them
+// without an OPEN. The next grant of the lock tells whether the file's data are *intact*, which
+// means that no other mount can have changed them. If they are, the pages are valid again:
+//
+//   valid ── retain() ──► undecided ── granted(), intact ──► valid
+//                             └─────── granted(), not intact ──► stale ── dropped() ──► no pages
+//
+// Invariant  No OPEN gives a process access to pages that may_be_stale(). They are invalidated
+//            first.
 #pragma once
 
 #include "file_system/fs/operations.h"
@@ -11,20 +19,20 @@ namespace plumeria::fuse {
 
 class RetainedPages {
  public:
-  // The lock is released, and its next grant will tell whether the pages are valid.
+  // Records that the file's lock is released while its pages stay cached.
   void retain(fs::InodeNumber inode) {
     if (!is_stale(inode)) undecided_.insert(inode);
   }
-  // Returns whether this shows retained pages to be stale.
+  // Records a grant of the file's lock. Returns true if it shows that retained pages are stale.
   bool granted(fs::InodeNumber inode, bool is_intact) {
     if (!undecided_.contains(inode)) return false;
     undecided_.erase(inode);
     if (!is_intact) distrust(inode);
     return !is_intact;
   }
-  // No grant will vouch for the pages.
+  // Marks the file's pages as stale whatever the next grant says, as after the end of a lease.
   void distrust(fs::InodeNumber inode) { stale_.insert(inode); }
-  // The kernel no longer has them.
+  // Records that the kernel no longer has any of the retained pages.
   void dropped(fs::InodeNumber inode) {
     undecided_.erase(inode);
     stale_.erase(inode);

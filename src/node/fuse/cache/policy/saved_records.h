@@ -1,5 +1,6 @@
-// What a daemon tells its successor about the kernel's caches (docs/design/take-over.md). The
-// fields of each record are frozen, because the successor may be of another version.
+// The records in which a daemon describes the kernel's caches to its successor in a take-over
+// (docs/design/take-over.md). The successor may be of another version, so the fields of a record
+// must never change.
 #pragma once
 
 #include <cstdint>
@@ -10,18 +11,20 @@
 
 namespace plumeria::fuse {
 
+// An inode that the kernel has, from KnownInodes.
 struct SavedInode {
   fs::InodeNumber inode{};
   std::uint64_t lookups = 0, generation = 0;
   std::uint32_t owner = 0;
-  std::uint16_t permissions = 0;  // a checksum of mode, owner and group, for daemons before 1.2
+  // A checksum of the mode, owner and group. Only successors before version 1.2 use it.
+  std::uint16_t permissions = 0;
   bool is_directory = false, is_reused = false;
   void fields(auto& wire) {
     wire(inode, lookups, generation, owner, permissions, is_directory, is_reused);
   }
 };
 
-// The record of an inode's permissions in KnownInodes.
+// The permissions that the kernel has for an inode. The fields are those of KnownInodes::Record.
 struct SavedPermissions {
   fs::InodeNumber inode{};
   std::uint32_t uid = 0, gid = 0, links_min = 0;
@@ -31,14 +34,14 @@ struct SavedPermissions {
   void fields(auto& wire) { wire(inode, uid, gid, links_min, mode, is_certain, needs_barrier); }
 };
 
-// The bounds of the size that the kernel believes a regular file to have.
+// The kernel's size of a regular file lies within [least, most] bytes (SizeBelief).
 struct SavedSize {
   fs::InodeNumber inode{};
   std::uint64_t least = 0, most = 0;
   void fields(auto& wire) { wire(inode, least, most); }
 };
 
-// A name in a directory, and the inode that the kernel has there (0: none).
+// A name in a directory, and the inode that the kernel has under that name (0 if it has none).
 struct SavedLink {
   fs::InodeNumber parent{};
   std::string name;
@@ -47,14 +50,15 @@ struct SavedLink {
   void fields(auto& wire) { wire(parent, name, inode); }
 };
 
-// A record of InodeNames.
+// A name from InodeNames. `is_current`: the name still leads to this inode in the kernel.
+// `is_active`: a rename(2) may still use it. `is_last`: it is the inode's last_name().
 struct SavedName {
   SavedLink link;
   bool is_current = false, is_active = false, is_last = false;
   void fields(auto& wire) { wire(link, is_current, is_active, is_last); }
 };
 
-// An entry of DentryTable.
+// An entry of DentryTable. `kept_for` is the time for which it still has to be remembered.
 struct SavedDentry {
   SavedLink link;
   Duration kept_for{};

@@ -1,9 +1,13 @@
-// What size the kernel may believe a file to have, as far as that follows from the replies. Does no
-// I/O.
+// Tracks which size the kernel may believe one regular file to have, as far as that follows from
+// the daemon's replies (docs/design/kernel.md, "Sizes"). All sizes are in bytes. Does no I/O.
 //
-// The kernel takes a size from a reply only when the caller runs again. It ignores the size if the
-// inode was invalidated since the request, or while another caller writes (docs/design/kernel.md,
-// "Sizes"). So all that is known are bounds, until the kernel is made to reload the size.
+// The kernel takes the size from a reply only when the caller's thread runs again. It ignores the
+// size if the inode was invalidated since the request, or while another caller writes. So the
+// daemon knows only a lower and an upper bound. For example:
+//
+//   the first LOOKUP is answered with 100       SizeBelief(100)   [100, 100]
+//   a GETATTR is answered with 300              told(300)         [100, 300]
+//   a reload shows that the kernel has 300      is(300)           [300, 300]
 #pragma once
 
 #include <algorithm>
@@ -14,21 +18,22 @@ namespace plumeria::fuse {
 
 class SizeBelief {
  public:
-  // The reply that first names the inode is never ignored.
+  // `size` is that of the reply which creates the kernel's inode. The kernel never ignores it.
   explicit SizeBelief(std::uint64_t size) : now_{size, size}, then_(now_) {}
 
-  // Whether the kernel may believe in less, or in more, than `size`.
+  // Whether the kernel's size may be smaller, or larger, than `size`.
   bool may_be_less_than(std::uint64_t size) const { return now_.least < size; }
   bool may_be_more_than(std::uint64_t size) const { return now_.most > size; }
   std::uint64_t least() const { return now_.least; }
   std::uint64_t most() const { return now_.most; }
 
-  // A reply names this size, and may be ignored.
+  // Records a reply with this size, which the kernel may either take or ignore.
   void told(std::uint64_t size) {
     now_.widen(size);
     then_.widen(size);
   }
-  // The kernel sets the size when `thread` takes the reply. heard_from() shows that it has.
+  // Records a reply that the kernel never ignores, such as that to a SETATTR. The kernel's size
+  // becomes `size` when `thread` takes the reply. The bounds narrow to it at heard_from().
   void will_be(std::uint32_t thread, std::uint64_t size) {
     now_.widen(size);
     then_ = {size, size};
@@ -36,6 +41,8 @@ class SizeBelief {
     ++sets_;
     thread_ = thread;
   }
+  // Records a reply, such as that to a WRITE, which raises the kernel's size to at least `end` when
+  // `thread` takes it.
   void will_be_at_least(std::uint32_t thread, std::uint64_t end) {
     then_ = now_;
     then_.at_least(end);
@@ -43,23 +50,24 @@ class SizeBelief {
     thread_sets_ = false;
     thread_ = thread;
   }
-  // A thread sends a request, so it has taken all earlier replies.
+  // Records that a thread has sent a request, which proves that it has taken its earlier replies.
   void heard_from(std::uint32_t thread) {
     if (thread != thread_) return;
     now_ = then_;
     thread_ = 0;
   }
-  // The size, if it is known exactly and nobody is about to set it.
+  // The kernel's size, if it is known exactly and no reply in flight is about to change it.
   std::optional<std::uint64_t> settled() const {
     const Bounds exactly{now_.least, now_.least};
     if (thread_ != 0 || now_ != exactly || then_ != exactly) return {};
     return now_.least;
   }
-  // The thread that is going to change the size; 0: none.
+  // The thread whose reply is going to change the size, or 0 if there is none.
   std::uint32_t waits_for() const { return thread_; }
-  // Whether that thread may make the size smaller.
+  // Whether that thread's reply was recorded by will_be(), and so may make the size smaller.
   bool waits_for_setter() const { return thread_ != 0 && thread_sets_; }
-  // The kernel was seen to believe in exactly this.
+  // Records that the kernel was seen to have exactly this size. A reply in flight may still change
+  // it.
   void is(std::uint64_t size) {
     now_ = {size, size};
     ++sets_;
@@ -70,8 +78,9 @@ class SizeBelief {
       now_.widen(then_.most);
     }
   }
-  // The kernel is made to believe in at least `size`, at some moment between these two. If a size
-  // is set meanwhile, there is no saying which came last.
+  // A notification raises the kernel's size to at least `size`, at some moment between
+  // begins_to_grow() and has_grown(). If the size is also set during that time, the order of the
+  // two is unknown, and has_grown() leaves the lower bound as it is.
   struct Growth {
     std::uint64_t size = 0;
     std::uint32_t sets = 0;
@@ -110,10 +119,10 @@ class SizeBelief {
   }
 
   Bounds now_;
-  Bounds then_;  // when `thread_` has taken its reply
+  Bounds then_;  // the bounds that will hold once `thread_` has taken its reply
   std::uint32_t thread_ = 0;
-  std::uint32_t sets_ = 0;
-  bool thread_sets_ = false;  // else it can only make the file longer
+  std::uint32_t sets_ = 0;    // Counts the calls of will_be() and is().
+  bool thread_sets_ = false;  // If it is false, the reply to `thread_` can only raise the size.
 };
 
 }  // namespace plumeria::fuse
