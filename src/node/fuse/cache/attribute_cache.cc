@@ -16,8 +16,9 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
   if (timeout == Duration()) return {};
   cached_.insert(inode);
   kernel_.in_flight.sent(kernel_.now(), request.thread, effect, inode);
-  // The kernel makes the root without any permission. If a revoke made it ignore the first reply,
-  // it would refuse that caller with EACCES.
+  // The kernel creates the root with a mode that permits nothing. If a revoke made it ignore the
+  // first reply about the root, it would refuse that caller with EACCES. So a revoke must wait for
+  // this reply, as for one that creates an inode.
   if (inode == kernel_.connection.root() && !std::exchange(has_told_root_, true)) {
     kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::creates, inode);
   }
@@ -27,7 +28,9 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
   return long_timeout;
 }
 
-// A list has no timeout, but the kernel does not cache one that was invalidated since the request.
+// An access control list has no timeout that could be set to zero. To keep it out of the cache
+// before a take-over, the inode is invalidated: the kernel does not cache a list if an invalidation
+// came between the request and the reply.
 void AttributeCache::acl_replied(fs::InodeNumber inode) {
   cached_.insert(inode);
   if (kernel_.is_leaving) kernel_.invalidate_attributes(inode);
@@ -68,7 +71,8 @@ Task<void> AttributeCache::wait_for_creation(fs::InodeNumber inode) {
   if (!is_taken) kernel_.tasks.spawn(invalidate_late(inode));
 }
 
-// The kernel does not have an inode until the caller has taken the reply that first names it.
+// Returns false if the attempt has to be repeated, because the kernel does not have the inode yet.
+// It gets the inode only when the caller takes the first reply that names it.
 bool AttributeCache::try_to_invalidate(fs::InodeNumber inode) {
   return kernel_.invalidate_attributes(inode) || !kernel_.inodes.contains(inode) ||
          kernel_.inodes.is_reused(inode) || planted(Fault::fuse_unknown_not_told_again);
@@ -108,6 +112,8 @@ void AttributeCache::forget(fs::InodeNumber inode) {
   kernel_.once_old.erase(inode);
 }
 
+// Goes on trying in the background after a revoke has given up waiting, for history_timeout at
+// most.
 Task<void> AttributeCache::invalidate_late(fs::InodeNumber inode) {
   const auto is_invalidated = [this, inode] {
     return !kernel_.is_in_flight(Effect::creates, inode) && try_to_invalidate(inode);

@@ -1,9 +1,10 @@
-// Which attributes the kernel may have cached, and their invalidation (docs/design/kernel.md,
-// "Attributes").
+// Decides for how long the kernel may cache the attributes in each reply, remembers for which
+// inodes it may have done so, and invalidates them (docs/design/kernel.md, "Attributes").
 //
 // Threads    The executor's.
 // Ownership  Borrows the KernelState.
-// Errors     An invalidation that finds no inode is repeated. Any other failure is reported.
+// Errors     An invalidation is repeated if the kernel does not have the inode yet, because the
+//            reply that creates it may be in flight. Any other failure is counted and logged.
 #pragma once
 
 #include <vector>
@@ -17,35 +18,48 @@ class AttributeCache {
  public:
   explicit AttributeCache(KernelState& kernel) : kernel_(kernel) {}
 
-  // The timeout for attributes in a reply that is sent next. `may_cache`: their lock is pinned, and
-  // nothing else forbids it. `effect` is caches_attributes or creates.
+  // Returns the timeout for the attributes in the reply that is about to be sent, and records that
+  // reply. Zero means that they are not cached.
+  // `may_cache`: the inode's lock is pinned, and the handler knows no other reason against caching.
+  // `effect`: Effect::creates for a request that creates or links the file, and otherwise
+  // Effect::caches_attributes.
   Duration grant(const Request& request, const fs::Attributes& attributes, bool may_cache,
                  Effect effect);
-  // The kernel caches an access control list, or that there is none, along with the attributes.
+  // Records a reply that gives the kernel the inode's access control list, or says that it has
+  // none. The kernel caches that answer, and drops it when the attributes are invalidated.
   void acl_replied(fs::InodeNumber inode);
+  // The inodes whose attributes or access control list the kernel may have cached.
   std::vector<fs::InodeNumber> cached() const;
 
-  // Before the reply to a request of this mount that has changed the attributes. The kernel then
-  // expires its copy, but would still take an older reply that is in flight.
+  // To be called before the reply to a request that has changed the inode's attributes. The kernel
+  // marks its copy as stale by itself then. But it would still accept an older reply that is in
+  // flight, and only an invalidation makes it ignore that.
   void changed(fs::InodeNumber inode);
-  // Before the reply to an OPEN. Writers change attributes in too many ways for a long timeout.
+  // To be called before the reply to an OPEN. If the file has a writer now, this invalidates
+  // attributes that have long_timeout, because a writer changes them in too many ways to track.
   void opened(fs::InodeNumber inode);
-  // A removal has left the file with other links. removal_replied() follows.
+  // Records that an UNLINK or RENAME has removed one name of a file that has further links.
+  // removal_replied() must follow, just before the reply to that request.
   void lost_link(fs::InodeNumber inode) { lost_links_.push_back(inode); }
   void removal_replied(const Request& request);
-  // Whether the kernel is still going to take one off the number of links. It must not be given the
-  // present number before that.
+  // Whether the kernel has yet to decrement its link count for such a removal. Until it has, it
+  // must not be given the new count, or it would count the removal twice.
   bool awaits_link_drop(fs::InodeNumber inode);
 
-  // A revoke: first waits for the replies that no invalidation could overrule.
+  // The first step of a revoke. Waits, for reply_timeout at most, until the kernel has taken the
+  // replies that create the inode. The kernel caches their attributes despite any invalidation.
   Task<void> wait_for_creation(fs::InodeNumber inode);
-  // `is_done`: an invalidation of pages has invalidated the attributes already.
+  // The last step of a revoke: invalidates the attributes if they may be cached. `is_done`: the
+  // revoke has invalidated pages, which has invalidated the attributes too.
   Task<void> revoke(fs::InodeNumber inode, bool is_done);
-  // Makes every path to a name of the file that has a long timeout begin with a GETATTR of its
-  // directory. See OldFiles::revoked().
+  // If names of the file have long_timeout, schedules their expiry (OldFiles::revoked()), and
+  // invalidates the attributes of their directories. Every path to those names then begins with a
+  // GETATTR, which waits for the expiry.
   void revoke_names(fs::InodeNumber file, bool with_lease);
-  // The same for the names with a short timeout. Returns whether there are any.
+  // Does what revoke_names() does, but for the inode's names whose short timeout may still be
+  // running. Returns whether there were any.
   bool expire_short_names(fs::InodeNumber inode);
+  // The kernel has forgotten the inode.
   void forget(fs::InodeNumber inode);
 
  private:
@@ -55,8 +69,8 @@ class AttributeCache {
 
   KernelState& kernel_;
   NumberSet<fs::InodeNumber> cached_;
-  NumberSet<fs::InodeNumber> old_;  // Their attributes may have long_timeout.
-  std::vector<fs::InodeNumber> lost_links_;
+  NumberSet<fs::InodeNumber> old_;           // the inodes whose attributes may have long_timeout
+  std::vector<fs::InodeNumber> lost_links_;  // from lost_link() until removal_replied()
   bool has_told_root_ = false;
 };
 

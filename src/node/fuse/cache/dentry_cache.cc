@@ -11,7 +11,8 @@
 namespace plumeria::fuse {
 namespace {
 
-// Only the lookups of file handles (name_to_handle_at(2)) ask for these. They make no dentry.
+// The kernel sends a LOOKUP of "." or ".." only to resolve a file handle (open_by_handle_at(2)). It
+// makes no dentry of that name.
 bool is_dot(std::string_view name) { return name == "." || name == ".."; }
 
 }  // namespace
@@ -25,7 +26,8 @@ DentryCache::DentryCache(KernelState& kernel, Reloader& reloader)
       checks_(kernel, table_, moves_) {}
 
 void DentryCache::lists(const Request& request) {
-  constexpr std::size_t listings_max = 256;  // Nothing tells that a thread has ended.
+  // Nothing tells the daemon that a thread has ended, so the map needs a bound.
+  constexpr std::size_t listings_max = 256;
   if (listings_.size() >= listings_max) listings_.clear();
   listings_[request.thread] = request.inode;
 }
@@ -54,7 +56,8 @@ void DentryCache::heard_from(const Request& request) {
   if (request.thread != 0 || request.new_parent != no_inode) restart_ends(request.thread);
 }
 
-// See Documentation/filesystems/directory-locking.rst of Linux.
+// For a request whose caller has these directories locked exclusively in the kernel (Linux's
+// Documentation/filesystems/directory-locking.rst). Its arrival is a barrier for both.
 void DentryCache::locked(fs::InodeNumber directory, fs::InodeNumber other) {
   if (kernel_.is_alone()) return;
   const TimePoint now = kernel_.now();
@@ -87,12 +90,15 @@ Task<Status> DentryCache::make_way_and_check(Request request) {
   co_return co_await checks_.wait(request.inode);
 }
 
-// A LOOKUP has its directory locked, so it is too late then to end a former name in the same one.
-// With this barrier, only a call that races with another mount's rename meets a placeholder.
+// Has a thread lock the directory in the kernel, which makes the timed-out names in it inactive.
+// This is done at the first GETATTR after a revoke. During a LOOKUP it would be too late, because
+// that LOOKUP's caller has the directory locked itself. With this early barrier, only a call that
+// really races with another mount's rename gets a placeholder.
 Task<void> DentryCache::pass_barrier(fs::InodeNumber directory) {
   Connection& connection = kernel_.connection;
   kernel_.names.barrier_tried(directory);
-  // A caller of getdents(2) has the directory locked while it waits for a page of its buffer.
+  // The barrier is left out if a caller may have the directory locked. That includes a caller of
+  // getdents(2) that has had its reply, but may be waiting for a page of its buffer.
   const auto may_be_listing = [directory](const auto& one) {
     if (one.second != directory || one.first == 0) return false;
     return ::kill(static_cast<pid_t>(one.first), 0) == 0 || errno != ESRCH;
@@ -171,7 +177,8 @@ fs::InodeNumber DentryCache::displaced(fs::Dentry dentry, fs::InodeNumber found)
   return moves_.is_following(held) ? held : no_inode;
 }
 
-// The first round may take long. The second catches up with what has changed meanwhile.
+// There are two rounds. The first may take long, so the second deals with whatever another mount
+// has changed during the first.
 Task<void> DentryCache::prepare_restart(Request request, Name name, fs::InodeNumber inode,
                                         fs::InodeNumber former_parent) {
   for (int round = 0; round < 2; ++round) {
@@ -182,7 +189,8 @@ Task<void> DentryCache::prepare_restart(Request request, Name name, fs::InodeNum
     inode = file.inode;
     if (may_give(request, name.dentry(), file, covers(found->pins, file.inode))) break;
     found->pins.clear();
-    // Of the calls that ask about a file, only link(2) has a directory locked.
+    // Among the calls that can get here with a file, only link(2) has a directory locked. It may be
+    // blocking the work itself, so it waits only briefly.
     const Duration timeout = request.opcode == FUSE_LINK ? holder_timeout : history_timeout;
     Task<bool> wait = S_ISDIR(file.mode) ? moves_.wait_unless_in_the_way(request, file.inode)
                                          : settle(file.inode, timeout);
@@ -192,8 +200,10 @@ Task<void> DentryCache::prepare_restart(Request request, Name name, fs::InodeNum
   co_await keep_locks(request.thread, inode, name.parent, former_parent);
 }
 
-// They are taken in the order of locks. Otherwise another mount's rename could wait for one of them
-// while it has pinned another that the second try needs.
+// Takes the locks of the file and of both directories, and postpones their revokes for the thread's
+// second try. They are taken in the order of locks, by ascending inode number. Otherwise another
+// mount's rename could be waiting for one of them while it has pinned another that the second try
+// needs.
 Task<void> DentryCache::keep_locks(std::uint32_t thread, fs::InodeNumber file,
                                    fs::InodeNumber parent, fs::InodeNumber former_parent) {
   std::set<fs::InodeNumber> inodes{file, parent, former_parent};
@@ -249,7 +259,7 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
     if (file != nullptr) {
       restart.has_found |= inode == restart.file;
     } else if (!restart.has_found) {
-      restart_ends(request.thread);  // with ENOENT
+      restart_ends(request.thread);  // The second try ends with ENOENT.
     }
   }
   const bool is_move = moves_.is_moved_by_reply(request.thread, inode);
@@ -272,7 +282,8 @@ void DentryCache::will_cache_name(const Request& request, fs::InodeNumber direct
   kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::caches_name, directory);
 }
 
-// The kernel adjusts the links and times of the inode that it has, which may be a placeholder.
+// After the reply, the kernel adjusts the link count and the times of the inode that it has under
+// the name. That may be a stale inode or a placeholder, and then neither inode is right.
 void DentryCache::changes(fs::Dentry dentry, fs::InodeNumber inode) {
   const fs::InodeNumber held = kernel_.names.inode_at(dentry);
   if (kernel_.is_alone() || held == inode) return;
@@ -293,15 +304,17 @@ bool DentryCache::may_rename(fs::Dentry dentry, fs::InodeNumber file) const {
   return kernel_.is_alone() || table_.cached_at(kernel_.now(), dentry).value_or(file) == file;
 }
 
-// The second try gets dentries without a timeout, and is not refused.
+// No dentry in the two directories is cached for a while. The second try thus finds only dentries
+// that it has just looked up, and may_rename() does not refuse those.
 void DentryCache::rename_refused(const Request& request, fs::Dentry target) {
   for (const fs::InodeNumber directory : {request.inode, target.parent}) {
     table_.set_contended(kernel_.now(), directory);
   }
 }
 
-// If the kernel has another file under a name, it moves that one. The next use of the new name
-// puts that right, but a directory also has to find its true parent.
+// The kernel moves the inode that it has under the old name, which may not be the one that was
+// really moved. For a file, the next use of the new name corrects that. A directory must also be
+// moved to its true parent.
 void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
                           fs::InodeNumber exchanged) {
   const fs::InodeNumber source = kernel_.names.inode_at(from);
@@ -340,6 +353,7 @@ void DentryCache::names_expire(fs::InodeNumber file) {
   moving_until_.emplace_back(kernel_.now() + kernel_.options.timeout, file);
 }
 
+// Whether names_expire() still forbids caching the names of this file.
 bool DentryCache::is_moving(fs::InodeNumber file) {
   while (!moving_until_.empty() && moving_until_.front().first <= kernel_.now()) {
     moving_files_.erase(moving_until_.front().second);

@@ -1,13 +1,20 @@
-// The kernel's dentries: what the handlers of names, the file system and a revoke have to tell
-// about them and to ask (docs/design/kernel.md, "Dentries" and "Two renames").
+// Keeps the kernel's dentries coherent (docs/design/kernel.md, "Dentries" and "Two renames"). The
+// handlers of requests tell this class about each reply and change that concerns a name, and ask it
+// whether a reply may be sent yet. Revokes are reported to it too. It has four parts:
 //
-// Invariant  While a directory may have stale dentries or a former parent, the kernel has not
-//            cached its attributes. Whoever replies with attributes sees to that, by
-//            lets_paths_pass().
-//            No LOOKUP gives the kernel an inode of which it has an active former name.
-//            Thread ids and timeouts decide only how long a caller waits, and whether it fails.
+//   DentryTable       which dentries the kernel has cached, and with which timeouts
+//   DirectoryChecks   invalidates the stale dentries of a directory after a revoke
+//   FormerNames       takes a file's former names from the kernel before it gets the new one
+//   DirectoryMoves    makes the kernel follow a directory that another mount has renamed
+//
+// Invariant  While a directory may contain stale dentries, or may be under a former parent in the
+//            kernel, its attributes are not cached. Every path through it then sends a GETATTR.
+//            Each handler that replies with attributes ensures this by asking lets_paths_pass().
+//            No LOOKUP gives the kernel an inode of which it still has an active former name.
+//            Guesses from thread ids and timeouts decide only how long a caller waits, and whether
+//            it fails. They never make a call succeed with a wrong result.
 // Threads    The executor's.
-// Ownership  Borrows the KernelState.
+// Ownership  Borrows the KernelState and the Reloader.
 #pragma once
 
 #include <deque>
@@ -24,67 +31,90 @@ class DentryCache {
  public:
   DentryCache(KernelState& kernel, Reloader& reloader);
 
-  // For every request, when it arrives.
+  // To be called for every request when it arrives.
   void heard_from(const Request& request);
-  void lists(const Request& request);  // A READDIR is answered with at least one entry.
+  // To be called when a READDIR is answered with at least one entry. Its caller may keep the
+  // directory locked for a while after that reply.
+  void lists(const Request& request);
 
-  // For a GETATTR: waits until its caller may walk through the inode, if that is a directory.
-  // Requires: nothing is pinned.
+  // For a GETATTR. If the inode is a directory, waits until a path through it can meet no stale
+  // dentry. An error is to be passed on to the kernel. Requires: nothing is pinned.
   Task<Status> wait_until_passable(const Request& request);
-  // Whether the GETATTR must not be answered with these attributes yet. Its handler then drops its
-  // pins, calls wait_until_placed(), and gets them again.
+  // Whether the reply to a GETATTR has to wait, although its handler has these attributes already.
+  // That happens if the kernel has the directory under a former parent, or if names in it must
+  // first be expired or pass a barrier. The handler then drops its pins, calls wait_until_placed(),
+  // and fetches the attributes again, this time with `is_repeated`.
   bool holds_back(const Request& request, const fs::Attributes& attributes, bool is_repeated);
-  // Errc::stale: the directory cannot be moved to its place, at least while this caller waits.
+  // Waits until the reason for holds_back() is gone. Errc::stale: the kernel cannot move the
+  // directory to its new parent, at least not while this caller is waiting.
   Task<Status> wait_until_placed(Request request);
-  // Whether these attributes may be cached, as far as paths are concerned.
+  // Whether paths may pass through this inode without a GETATTR, so that its attributes may be
+  // cached. It is always true for an inode that is not a directory.
   bool lets_paths_pass(const fs::Attributes& attributes) const;
 
-  // Whether the request comes from a thread of the daemon, which others wait for.
+  // Whether the request comes from a thread of the daemon that is moving a directory or
+  // revalidating dentries. Other requests wait for such a thread, so it must not wait for them.
   bool is_own(const Request& request) const;
-  // Whether the LOOKUP must be answered with what the kernel has, and without a timeout.
+  // Whether this LOOKUP comes from a thread of the daemon that is revalidating dentries in the
+  // directory. It must be answered with the inode that the kernel has, and a timeout of zero.
   bool is_revalidation(const Request& request) const {
     return checks_.revalidated_by(request.thread) == request.inode;
   }
-  // Whether a reply may give the kernel this file under this name. If not, the work begins that
-  // settle() waits for. `is_covered`: the file's lock is pinned.
+  // Whether a reply may give the kernel this file under this name. It may not while the kernel has
+  // an active former name of the file, or has the directory in another place. In that case the work
+  // to correct this is started, and settle() waits for it. `is_covered`: the file's lock is pinned.
   bool may_give(const Request& request, fs::Dentry dentry, const fs::Attributes& file,
                 bool is_covered);
-  // Returns false once that work has waited so long for a lock of the kernel. Requires: nothing is
-  // pinned.
+  // Waits for the work that may_give() or displaced() has started. Returns false as soon as that
+  // work has been blocked by a lock in the kernel for `blocked_max`, because the waiting caller may
+  // be the one that holds it. Requires: nothing is pinned.
   Task<bool> settle(fs::InodeNumber inode, Duration blocked_max);
-  // The directory that the kernel has under this name, unless that is `found`; else no_inode. It
-  // should move before a reply contradicts the name, which would detach the mounts inside it.
+  // For a LOOKUP that has `found` an inode (or no_inode) under this name. If the kernel has another
+  // directory there, starts to move that directory to its new place, and returns it. Otherwise
+  // returns no_inode. The reply should wait for the move, because contradicting the name makes the
+  // kernel detach whatever is mounted inside that directory.
   fs::InodeNumber displaced(fs::Dentry dentry, fs::InodeNumber found);
-  // Before a request for a placeholder of this name gets ESTALE. The kernel starts a call over only
-  // once, so the second try should find the name settled.
+  // To be called before a request about a placeholder gets ESTALE. The kernel restarts a call only
+  // once, so its second try must not meet a placeholder again. This waits until the real file can
+  // be given under `name`, and briefly postpones revokes of the file and its directories.
   Task<void> prepare_restart(Request request, Name name, fs::InodeNumber inode,
                              fs::InodeNumber former_parent);
-  // A reply is about to tell the kernel what a name leads to (null: nothing). Returns the name's
-  // timeout. `is_covered`: the directory's lock is pinned. `is_old`: so is that of an old file.
+  // To be called before a reply tells the kernel that a name leads to `file`, which is null if the
+  // name does not exist. Records that, and returns the timeout for the dentry.
+  // `is_covered`: the directory's lock is pinned.
+  // `is_old`: the file is old, and its own lock is pinned too.
   Duration replied(const Request& request, fs::Dentry dentry, const fs::Attributes* file,
                    bool is_covered, bool is_old = false);
-  // Its caller may put a dentry with a timeout into the directory, as after a RENAME.
+  // Records that the caller may put a dentry with a timeout into the directory when it takes its
+  // reply, as it does after a RENAME.
   void will_cache_name(const Request& request, fs::InodeNumber directory);
 
-  // Changes by this mount, before their replies.
+  // ---- Changes by this mount, which are reported before their replies ----
   //
-  // The name that is removed or renamed leads to this inode, whichever the kernel has there.
+  // The name that is being removed or renamed really leads to `inode`. If the kernel has another
+  // inode under it, the attributes of both are invalidated.
   void changes(fs::Dentry dentry, fs::InodeNumber inode);
   void removed(fs::Dentry dentry);
-  // Whether a RENAME may move this file away from the dentry. The kernel moves whatever it has
-  // there, with its timeout.
+  // Whether a RENAME may move `file` away from this name. It may not if the kernel has cached
+  // another inode there, because the kernel would move that stale dentry, with its timeout.
   bool may_rename(fs::Dentry dentry, fs::InodeNumber file) const;
+  // To be called when a RENAME gets ESTALE, so that its second try is not refused as well.
   void rename_refused(const Request& request, fs::Dentry target);
   void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved, fs::InodeNumber exchanged);
 
-  // The caller invalidates the attributes of the inode, or of all, next.
+  // ---- Other events ----
+  //
+  // The lock of this inode, or every lock, is being revoked. The caller must invalidate the
+  // attributes next, so that paths through a revoked directory send a GETATTR.
   void revoked(fs::InodeNumber inode);
   void revoke_all();
-  // A revoke has had to expire names of the file. Until their timeout would have passed, none of
-  // its names is cached, so that further revokes cost nothing.
+  // Records that a revoke has had to expire cached names of the file. For the length of one short
+  // timeout no name of the file is cached again, so that further revokes need no expiry.
   void names_expire(fs::InodeNumber file);
-  // See fs::Upcalls.
+  // Makes the kernel move a directory that another mount has renamed. Waits for follow_timeout at
+  // most, after which the move goes on in the background.
   Task<void> follow_directory(fs::InodeNumber directory);
+  // The kernel has forgotten the inode.
   void forget(fs::InodeNumber inode);
 
   // For a take-over.
@@ -94,13 +124,14 @@ class DentryCache {
   void restore(const SavedDentry& saved) { table_.restore(kernel_.now(), saved); }
 
  private:
-  // A call that has got ESTALE. The locks of `inodes` are kept for its second try.
+  // A call that has got ESTALE, and that the kernel is going to try once more. Revokes of `inodes`
+  // are postponed until the time `ends`, or until the second try is seen to be over.
   struct Restart {
     fs::InodeNumber file{};
     std::set<fs::InodeNumber> inodes;
     TimePoint ends{};
     bool has_begun = false;
-    bool has_found = false;  // the file that it was about
+    bool has_found = false;  // A LOOKUP of the second try has found `file`.
   };
 
   void place(fs::InodeNumber inode, fs::Dentry dentry, bool is_cached);
@@ -118,12 +149,14 @@ class DentryCache {
   FormerNames former_names_;
   DirectoryMoves moves_;
   DirectoryChecks checks_;
-  // The files of names_expire(), and when each may have cached names again, in that order.
+  // The files of names_expire(), as a set, and as a queue in the order of the times from which
+  // their names may be cached again.
   NumberSet<fs::InodeNumber> moving_files_;
   std::deque<std::pair<TimePoint, fs::InodeNumber>> moving_until_;
   std::set<fs::InodeNumber> barriers_;  // the directories for which pass_barrier() runs
-  std::map<std::uint32_t, fs::InodeNumber> listings_;  // by thread, until its next request
-  std::map<std::uint32_t, Restart> restarts_;          // by thread
+  // The directory that each thread has listed, from lists() until that thread's next request.
+  std::map<std::uint32_t, fs::InodeNumber> listings_;
+  std::map<std::uint32_t, Restart> restarts_;  // by thread
 };
 
 }  // namespace plumeria::fuse

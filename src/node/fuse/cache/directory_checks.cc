@@ -11,7 +11,8 @@ namespace plumeria::fuse {
 namespace {
 
 constexpr std::size_t revalidators_of_a_check_max = 32;
-// A revalidation costs four requests, so the next batch tries the notification again.
+// A revalidation costs four requests for each name. So names are expired in batches, and each batch
+// first tries the cheaper notification.
 constexpr std::size_t names_expired_together = 256;
 
 }  // namespace
@@ -60,6 +61,8 @@ Task<Status> DirectoryChecks::compare_and_retire(fs::InodeNumber directory) {
   co_return Status();
 }
 
+// Takes the stale dentries out of use, in whichever way succeeds first: by the invalidation, by
+// revalidation, or by waiting until they have timed out.
 Task<void> DirectoryChecks::retire(fs::InodeNumber directory, std::vector<Name> stale) {
   kernel_.statistics.invalidated_dentries += stale.size();
   std::shared_ptr<BlockingCall> call;
@@ -67,7 +70,8 @@ Task<void> DirectoryChecks::retire(fs::InodeNumber directory, std::vector<Name> 
   const auto is_invalidated = [&] {
     return covers_all && (call == nullptr || (call->is_done() && call->error() == 0));
   };
-  // A reply that is taken after the revalidation would give the dentry its timeout back.
+  // Revalidation waits for replies in flight that renew these dentries. If such a reply were taken
+  // afterwards, it would give the dentry its timeout back.
   const auto may_be_renewed = [this](const Name& name) {
     return kernel_.in_flight.any(kernel_.now(), Effect::renews_name,
                                  kernel_.names.inode_at(name.dentry()), Range(), reply_timeout);
@@ -85,7 +89,8 @@ Task<void> DirectoryChecks::retire(fs::InodeNumber directory, std::vector<Name> 
     std::erase(*threads, nullptr);
     return threads->empty() || stale.empty();
   };
-  // The names may have timed out, or been removed, before a thread could get to them.
+  // A thread may be left over merely because its names have timed out or were removed before it got
+  // to them. That is reported only if the thread never started, has ended, or has had enough time.
   const auto has_failed = [this, began = kernel_.now()](const auto& one) {
     return one->call == nullptr || one->call->is_done() || kernel_.now() - began >= reply_timeout;
   };
@@ -95,10 +100,12 @@ Task<void> DirectoryChecks::retire(fs::InodeNumber directory, std::vector<Name> 
   }
 }
 
-// Returns when `call` has ended or is blocked, and whether it leaves no stale dentry out.
+// Starts the invalidation of the stale dentries as `*call`, and returns when that has ended or is
+// blocked. The result is false if some stale dentry is not part of the call, because a directory is
+// still being moved away from that name, or because the call could not be started.
 Task<bool> DirectoryChecks::invalidate(fs::InodeNumber directory, std::vector<Name> stale,
                                        std::shared_ptr<BlockingCall>* call) {
-  // To invalidate the old name of a renamed directory would detach the mounts inside it.
+  // A renamed directory is moved instead. Invalidating its old name would detach the mounts in it.
   std::vector<fs::InodeNumber> inodes;
   for (const Name& name : stale)
     moves_.start(inodes.emplace_back(kernel_.names.inode_at(name.dentry())));
@@ -122,7 +129,9 @@ Task<bool> DirectoryChecks::invalidate(fs::InodeNumber directory, std::vector<Na
   co_return covers_all;
 }
 
-// Behind a thread that waits for one slow LOOKUP, all others in the directory would wait too.
+// Waits briefly until no unanswered request may have the directory locked, and returns whether that
+// is so. An invalidation that queued for the lock behind one slow LOOKUP would make all later
+// LOOKUPs in the directory queue behind it.
 Task<bool> DirectoryChecks::wait_until_free(fs::InodeNumber directory) {
   return kernel_.connection.poll(reader_timeout, [this, directory] {
     return kernel_.is_alone() || !kernel_.connection.replies().may_lock(directory);
@@ -141,7 +150,8 @@ Task<Status> DirectoryChecks::expire_old_names(fs::InodeNumber directory) {
        kernel_.old_files.due_at(directory) <= began && !connection.has_ended();) {
     kernel_.old_files.drop_timed_out(kernel_.now(), directory);
     if (kernel_.old_files.due_at(directory) > began) break;
-    // A reply that is taken after the expiry would give the dentry its timeout back.
+    // The expiry waits for replies in flight that renew these dentries. If such a reply were taken
+    // afterwards, it would give the dentry its timeout back.
     const auto may_be_renewed = [this](const Name& name) {
       return kernel_.is_in_flight(Effect::renews_name, kernel_.names.inode_at(name.dentry()));
     };
@@ -160,7 +170,8 @@ Task<Status> DirectoryChecks::expire_old_names(fs::InodeNumber directory) {
       advanced = kernel_.now();
     } else if (kernel_.now() - advanced < history_timeout) {
       co_await connection.pause(advanced);
-    } else {  // The directory's holder lets go of it, and starts its call over.
+    } else {
+      // ESTALE makes the caller that holds the directory unlock it, and start its call over.
       kernel_.report_expired_wait(directory, "the names of old files to expire");
       co_return fail(Errc::stale);
     }
@@ -168,7 +179,7 @@ Task<Status> DirectoryChecks::expire_old_names(fs::InodeNumber directory) {
   co_return Status();
 }
 
-// Returns false if it has failed for all of the names.
+// Expires the names by revalidating them. Returns false if that has failed for all of them.
 Task<bool> DirectoryChecks::expire_by_revalidation(fs::InodeNumber directory,
                                                    std::vector<Name> names) {
   OldFiles& old_files = kernel_.old_files;
@@ -192,7 +203,8 @@ Task<bool> DirectoryChecks::expire_by_revalidation(fs::InodeNumber directory,
   const TimePoint now = kernel_.now();
   for (std::size_t i = 0; i < done.value_or(0); ++i)
     old_files.expired(now, {directory, one->names[i]}, stamp);
-  kernel_.names.revoked(directory);  // They stay active until a barrier.
+  // A revalidation does not lock the directory, so the names stay active. This asks for a barrier.
+  kernel_.names.revoked(directory);
   co_return done.value_or(0) > 0;
 }
 
@@ -225,13 +237,19 @@ void DirectoryChecks::start(const std::shared_ptr<Revalidator>& one) {
   revalidators_.push_back(one);
 }
 
+// Whether a reply in flight may still put a dentry into the directory. A mount that is alone does
+// not track such replies, and has to assume so.
 bool DirectoryChecks::may_get_dentry(fs::InodeNumber directory) {
   return kernel_.is_alone() || kernel_.in_flight.any(kernel_.now(), Effect::caches_name, directory,
                                                      Range(), reply_timeout);
 }
 
-// How many of its names are out of use, once the thread has ended or another would get further. It
-// waits for the directory only at a name without a usable dentry. The kernel drops a negative one.
+// Returns how many of the thread's names are out of use, once the thread has ended or is blocked
+// for good. Returns nothing while it is worth waiting for.
+//
+// A thread blocks on the directory's lock only at a name of which the kernel has no usable dentry;
+// a negative dentry is dropped first. So that name counts as done too, unless a reply in flight may
+// have created its dentry after the thread looked.
 std::optional<std::size_t> DirectoryChecks::names_done(Revalidator& one) {
   const std::size_t begun = one.begun;
   if (one.call->is_done()) return one.call->error() == 0 || begun == 0 ? begun : begun - 1;
@@ -241,13 +259,14 @@ std::optional<std::size_t> DirectoryChecks::names_done(Revalidator& one) {
     return begun;
   }
   if (blocked < reader_timeout) return {};
-  // It may also sleep for memory.
+  // The thread may be sleeping for another reason, such as a lack of memory.
   if (blocked < reply_timeout && !waits_in_lookup(one.call->thread())) return {};
   if (one.follows_replies) return begun;
   return may_get_dentry(one.directory) ? std::nullopt : std::optional(begun - 1);
 }
 
-// Replaces a blocked thread with one for the names that it has left.
+// Whether the thread has taken all its names out of use. If it is blocked before the end, `one` is
+// replaced with a new thread for the remaining names.
 bool DirectoryChecks::has_succeeded(std::shared_ptr<Revalidator>& one) {
   const std::optional<std::size_t> done = one->call == nullptr ? std::nullopt : names_done(*one);
   if (done == one->names.size()) return true;

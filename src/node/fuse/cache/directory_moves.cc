@@ -15,8 +15,9 @@ namespace plumeria::fuse {
 namespace {
 
 constexpr std::size_t entries_at_once = 1024;
-// The parents that are recorded for a directory which could not be moved to its path: it has been
-// taken out of the tree, or it is still in a former parent.
+// What is recorded as the parent of a directory that could not be moved to its path. With
+// `no_parent` it has been taken out of the tree, and with `unknown_parent` it is still in some
+// former parent.
 constexpr fs::InodeNumber no_parent = Reloader::private_directory, unknown_parent = no_inode;
 
 }  // namespace
@@ -47,7 +48,8 @@ bool DirectoryMoves::is_misplaced(const fs::Attributes& directory) const {
   return place && place->parent != directory.parent && place->parent != no_parent;
 }
 
-// Within one parent the kernel never refuses a move.
+// Any thread may be given a new name within the same parent, because the kernel never refuses such
+// a move. A new parent may be given only to the mover.
 bool DirectoryMoves::may_give(std::uint32_t thread, fs::Dentry dentry,
                               fs::InodeNumber directory) const {
   if (const auto found = moves_.find(directory); found != moves_.end()) {
@@ -106,7 +108,8 @@ void DirectoryMoves::renamed(const Request& request) {
   renamers_[request.thread] = {now, request.inode, request.new_parent};
 }
 
-// Whether another thread has lately renamed between directories that no move concerns.
+// Whether a thread other than `caller` has recently renamed between two directories that are part
+// of no move. Such a thread may be holding the rename mutex.
 bool DirectoryMoves::has_bystander(std::uint32_t caller) const {
   return std::ranges::any_of(renamers_, [&](const auto& entry) {
     const auto& [thread, renamer] = entry;
@@ -115,7 +118,8 @@ bool DirectoryMoves::has_bystander(std::uint32_t caller) const {
   });
 }
 
-// A thread that waits for a CPU may have the kernel's rename mutex, and sends no request meanwhile.
+// Whether a thread that has recently renamed is waiting for a CPU. It may be holding the kernel's
+// rename mutex, and sends no request by which the daemon would notice that.
 bool DirectoryMoves::is_a_renamer_starved() {
   return std::ranges::any_of(renamers_, [this](auto& entry) {
     auto& [thread, renamer] = entry;
@@ -128,7 +132,8 @@ bool DirectoryMoves::is_a_renamer_starved() {
   });
 }
 
-// The caller is not what the move waits for as long as others rename, or wait for the store.
+// The caller is blamed for a blocked move only if nothing else explains it. The time does not count
+// while other threads rename between directories, or while other requests for names are waiting.
 Task<bool> DirectoryMoves::wait_unless_in_the_way(Request request, fs::InodeNumber directory) {
   Connection& connection = kernel_.connection;
   const TimePoint began = kernel_.now();
@@ -140,7 +145,8 @@ Task<bool> DirectoryMoves::wait_unless_in_the_way(Request request, fs::InodeNumb
     if (connection.replies().has_name_request_since(now - stuck_timeout)) others_waited = now;
     const Duration timeout =
         is_suspect ? 4 * holder_timeout : reply_timeout * (1 + 4 * move.failed_calls);
-    // The mover may be short of CPU too, so only the time counts in which it has really tried.
+    // The mover may be waiting for a CPU too. So only the time counts up to its last refused
+    // attempt, or up to now if it is sleeping on a lock.
     const bool is_asleep = move.call != nullptr && move.call->blocked_for(now) > Duration();
     const Duration tried =
         (is_asleep ? now : move.last_refused) - std::max(others_waited, renamed_across_);
@@ -177,9 +183,11 @@ void DirectoryMoves::locked(fs::InodeNumber directory, fs::InodeNumber other) {
   if (directory != other) renamed_across_ = kernel_.now();
 }
 
-// A call checks a directory's permissions before it locks it, and once more afterwards. No request
-// says which of the two it is. So each is delayed for a short and random time. If another caller is
-// seen with the lock meanwhile, this one does not have it, and is kept out. That empties the queue.
+// A call checks a directory's permissions twice: before it locks the directory, and again with the
+// lock held. A GETATTR does not say which of the two it is. Delaying the first helps the mover, but
+// delaying the second keeps the lock from it. So every GETATTR is first delayed for a short, random
+// time. If another caller is seen to hold the lock meanwhile, this one cannot be holding it, and is
+// delayed for longer. The queue for the lock thereby empties, and the mover gets its turn.
 Task<void> DirectoryMoves::make_way(Request request, bool has_no_lock) {
   const fs::InodeNumber inode = request.inode;
   const TimePoint began = kernel_.now();
@@ -234,7 +242,7 @@ Task<void> DirectoryMoves::follow(fs::InodeNumber directory) {
   ended_.notify_all();
 }
 
-// Returns an errno, or 0. ESTALE: it is to be repeated.
+// One attempt to move the directory. Returns 0 or an errno; ESTALE means that it must be repeated.
 Task<int> DirectoryMoves::try_to_move(fs::InodeNumber directory, Move* move) {
   InodeNames& names = kernel_.names;
   const Result<std::vector<PathStep>> path = co_await path_to(directory, move->hint.text);
@@ -246,7 +254,8 @@ Task<int> DirectoryMoves::try_to_move(fs::InodeNumber directory, Move* move) {
   const fs::Dentry target = move->target.dentry();
   if (names.inode_at(target) == directory && may_give(0, target, directory)) co_return 0;
 
-  // A caller that has yet to take a former name would move the directory back there.
+  // A caller that has yet to take a reply with a former name would move the directory back there.
+  // So the move first passes a barrier in each such parent.
   const TimePoint began = kernel_.now();
   std::vector<Name> barriers = names.active_names(directory, target);
   std::erase_if(barriers, [&](const Name& name) {
@@ -273,7 +282,9 @@ Task<int> DirectoryMoves::try_to_move(fs::InodeNumber directory, Move* move) {
   co_return 0;
 }
 
-// Paths from the directory downwards go on working, and those through ".." fail.
+// For a directory that has no path which the daemon can walk. If the kernel has it under a wrong
+// parent, it is moved into the private directory of Reloader. Paths from it downwards then still
+// work, and paths through its ".." fail. Otherwise only its former names are invalidated.
 Task<int> DirectoryMoves::take_out_of_the_tree(fs::InodeNumber directory) {
   auto found = co_await kernel_.operations.getattr(directory);
   if (!found) co_return found.error().code == Errc::stale ? 0 : errno_of(found.error().code);
@@ -303,17 +314,18 @@ Task<int> DirectoryMoves::take_out_of_the_tree(fs::InodeNumber directory) {
   co_return 0;
 }
 
-// No lock is kept from one step to the next, so the steps may not fit together.
+// No lock is held from one step to the next, so a concurrent rename can make the steps
+// inconsistent.
 Task<Result<std::vector<PathStep>>> DirectoryMoves::path_to(fs::InodeNumber directory,
                                                             std::string hint) {
   std::vector<PathStep> path;
-  constexpr std::size_t steps_at_once = 1024;  // A user chooses the depth.
+  constexpr std::size_t steps_at_once = 1024;  // Paths can be arbitrarily deep.
   absl::flat_hash_set<fs::InodeNumber> passed;
   for (fs::InodeNumber inode = directory; inode != kernel_.connection.root();) {
     if (path.size() % steps_at_once == steps_at_once - 1) {
       co_await yield_to(kernel_.connection.executor());
     }
-    if (inode == fs::root_inode) {  // It has left the subdirectory that is mounted.
+    if (inode == fs::root_inode) {  // The directory is outside the mounted subdirectory.
       path.clear();
       co_return path;
     }
@@ -337,7 +349,8 @@ Task<Result<std::vector<PathStep>>> DirectoryMoves::path_to(fs::InodeNumber dire
 
 Task<Result<std::string>> DirectoryMoves::name_in_parent(fs::InodeNumber directory,
                                                          fs::InodeNumber parent, std::string hint) {
-  // Most moves keep the last part of the name, so the parent need not be searched.
+  // Most renames keep the last component of the path. So the hint and the known name are tried
+  // first, which saves reading the whole parent.
   std::vector<std::string> names;
   if (!hint.empty()) names.push_back(std::move(hint));
   if (std::optional<Name> known = kernel_.names.last_name(directory)) names.push_back(known->text);

@@ -1,16 +1,21 @@
-// Makes the kernel move a directory that another mount has renamed, by looking up its new path
-// (docs/design/kernel.md, "Renamed directories").
+// Makes the kernel move a directory that another mount has renamed to its new place in the kernel's
+// tree (docs/design/kernel.md, "Renamed directories"). FUSE has no notification for that, and
+// invalidating the old name would detach the mounts and working directories inside. So a thread of
+// the daemon, the *mover*, looks the new path up. When a LOOKUP returns a directory that the kernel
+// has elsewhere, the kernel moves it.
 //
-// The kernel refuses the move while the old parent is locked, or while any rename between
-// directories runs. It is repeated until it succeeds, and other calls make way for it.
+// The kernel refuses the move while the old parent is locked, or while any rename between two
+// directories holds its rename mutex. So the move is repeated until it succeeds, and other calls
+// are delayed to make way for it.
 //
-// Invariant  The last name of a directory in InodeNames is where the kernel has it, unless a thread
-//            of this class is just moving it. Only that thread learns whether the kernel has made
-//            a move, so no other is given a directory in a new parent.
-// Threads    The executor's. The lookups run on threads of the pool.
-// Ownership  Borrows everything that it is made with.
-// Errors     A directory whose new path the daemon cannot walk is moved into the private directory
-//            of Reloader. If even that fails, it is reported, and stays misplaced.
+// Invariant  InodeNames::last_name() of a directory is where the kernel has it, except while a
+//            mover is at work on it. Only a mover learns whether the kernel has really made a move.
+//            So no other thread is given a directory under a new parent.
+// Threads    The executor's. Movers run in the thread pool.
+// Ownership  Borrows the arguments of its constructor.
+// Errors     If the daemon cannot walk a directory's new path, it moves the directory into the
+//            private directory of Reloader. If that fails too, the failure is logged, and the
+//            directory stays under its former parent.
 #pragma once
 
 #include <map>
@@ -30,37 +35,49 @@ class DirectoryMoves {
   DirectoryMoves(KernelState& kernel, const DentryTable& table, Reloader& reloader, Event& ended)
       : kernel_(kernel), table_(table), reloader_(reloader), ended_(ended) {}
 
-  // Starts to follow the inode, if it is a directory. `hint`: as much as is known of its new name.
+  // Begins to *follow* the directory, which means to find its present path and move it there. Does
+  // nothing for other inodes, for the root, or if the mount is alone. `hint` has as much as is
+  // known of the new name: nothing, the parent, or both parts.
   void start(fs::InodeNumber directory, fs::Dentry hint = {});
   bool is_following(fs::InodeNumber directory) const { return moves_.contains(directory); }
-  fs::InodeNumber new_parent_of(fs::InodeNumber directory) const {  // no_inode: not known
+  // The parent to which the directory is being moved, or no_inode if that is not known.
+  fs::InodeNumber new_parent_of(fs::InodeNumber directory) const {
     return is_following(directory) ? moves_.at(directory).target.parent : no_inode;
   }
-  // Whether the kernel may have the directory in another parent than these attributes say.
+  // Whether the kernel may have the directory under another parent than its attributes name.
   bool is_misplaced(const fs::Attributes& directory) const;
-  // Whether a reply to this thread may give the directory under its present name.
+  // Whether a reply to this thread may give the kernel the directory under the name `dentry`.
   bool may_give(std::uint32_t thread, fs::Dentry dentry, fs::InodeNumber directory) const;
-  // For such a reply. Returns whether it is part of a move, which then records the name itself.
+  // To be called before such a reply. Returns true if it goes to the mover, and attempts the move.
+  // The caller must then not record the new name; this class does so once the move has succeeded.
   bool is_moved_by_reply(std::uint32_t thread, fs::InodeNumber directory);
   bool is_mover(std::uint32_t thread) const;
 
-  // For how long the move has been kept back by locks of the kernel.
+  // For how long locks in the kernel have been preventing the move of this directory.
   Duration blocked_for(fs::InodeNumber directory);
   bool is_any_blocked();
-  // Both require that nothing is pinned. The first waits for follow_timeout at most. The second
-  // returns false if the request's own caller seems to be in the way.
+  // Waits until the move has ended or is blocked, for follow_timeout at most. Requires: nothing is
+  // pinned.
   Task<void> wait_unless_blocked(fs::InodeNumber directory);
+  // Waits until the move has ended. Returns false instead if the request's own caller seems to hold
+  // the lock that prevents the move. Requires: nothing is pinned.
   Task<bool> wait_unless_in_the_way(Request request, fs::InodeNumber directory);
 
-  // Whether GETATTRs of the directory make_way(). Its attributes must not be cached then.
+  // Whether callers that pass through this directory may be in the way of a move. Its attributes
+  // must then not be cached, and each GETATTR of it must call make_way().
   bool concerns(fs::InodeNumber directory) const;
-  // Delays such a GETATTR as long as that helps a move or the caller. Requires: nothing is pinned.
+  // Delays such a GETATTR, so that the mover gets its turn at the kernel's locks. `has_no_lock`:
+  // the caller is known to hold none of them, and can safely wait longer. Requires: nothing is
+  // pinned.
   Task<void> make_way(Request request, bool has_no_lock);
-  // A GETATTR of a directory is being answered.
+  // To be called when a GETATTR of a directory is answered. Its caller may lock that directory
+  // next.
   void passes(const Request& request);
-  // A request is being answered whose caller has locked these directories exclusively.
+  // To be called for a request whose caller has locked these directories exclusively. They are the
+  // same unless it is a rename between two directories.
   void locked(fs::InodeNumber directory, fs::InodeNumber other);
-  void renamed(const Request& request);  // any rename, when it arrives
+  // To be called for every RENAME when it arrives.
+  void renamed(const Request& request);
 
  private:
   struct Move {
@@ -68,20 +85,21 @@ class DirectoryMoves {
     Name target, hint;
     std::shared_ptr<BlockingCall> call;
     std::optional<TimePoint> refused_since;
-    TimePoint last_refused{};   // when the last attempt that was refused began
+    TimePoint last_refused{};   // the start of the last attempt that the kernel refused
     bool is_outdated = false;   // The directory may have been renamed again.
     bool is_uncertain = false;  // The kernel may have moved it since its last name was recorded.
-    // Only for the length of waits: the threads that may have locked the old parent, and how many
-    // other calls have been failed as being in the way.
+    // The threads that may have locked the old parent, and the number of other calls that were
+    // failed because they seemed to be in the way. Both only decide how long a caller waits.
     std::set<std::uint32_t> suspects;
     std::uint32_t failed_calls = 0;
   };
 
-  // The last rename between directories of one thread, or of all that cannot be seen.
+  // The last rename between two directories by one thread. Callers that the daemon cannot see share
+  // the entry of thread 0.
   struct Renamer {
     TimePoint at{};
     fs::InodeNumber from{}, to{};
-    std::optional<Duration> cpu_time;  // at the first look since then
+    std::optional<Duration> cpu_time;  // of the thread, when it was first looked at afterwards
   };
 
   bool has_bystander(std::uint32_t caller) const;
@@ -91,7 +109,8 @@ class DirectoryMoves {
   Task<int> take_out_of_the_tree(fs::InodeNumber directory);
   void set_target(Move& move, fs::Dentry target);
   bool is_part_of_a_move(fs::InodeNumber directory) const;
-  // Empty if the directory has no path in this mount. Errc::stale: it was renamed meanwhile.
+  // The directory's present path from the mount's root. It is empty if the directory has been
+  // removed, or lies outside the mount. Errc::stale: something was renamed during the search.
   Task<Result<std::vector<PathStep>>> path_to(fs::InodeNumber directory, std::string hint);
   Task<Result<std::string>> name_in_parent(fs::InodeNumber directory, fs::InodeNumber parent,
                                            std::string hint);
@@ -101,7 +120,8 @@ class DirectoryMoves {
   Reloader& reloader_;
   Event& ended_;
   std::map<fs::InodeNumber, Move> moves_;
-  // While there are moves: when each directory was last seen locked, and the rename mutex held.
+  // These two are updated only while there are moves. They tell when each directory was last seen
+  // locked, and when a rename between two directories was last seen to hold the rename mutex.
   std::map<fs::InodeNumber, TimePoint> locked_;
   TimePoint renamed_across_{};
   std::map<std::uint32_t, Renamer> renamers_;

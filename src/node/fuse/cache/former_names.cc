@@ -3,7 +3,8 @@
 namespace plumeria::fuse {
 namespace {
 
-// Former names that are not active do no harm, but a file that keeps moving would collect them.
+// Former names that are not active do no harm. But a file that is renamed again and again would
+// accumulate them, so they are invalidated when there are more than this many.
 constexpr std::size_t idle_former_names_max = 16;
 
 }  // namespace
@@ -31,7 +32,9 @@ Task<bool> FormerNames::leads_to(fs::InodeNumber inode, Name name) {
   co_return found && found->value.front() == inode;
 }
 
-// Gives up when the kernel has had a directory locked for a while, perhaps for the waiting caller.
+// Expires these names of the file. It stops waiting once the expiry has been blocked by the
+// kernel's lock of a directory for holder_timeout, because the caller that waits for this may hold
+// that lock.
 Task<void> FormerNames::expire(fs::InodeNumber inode, std::vector<Name> names) {
   Connection& connection = kernel_.connection;
   const auto is_taken = [this, inode] {
@@ -39,7 +42,8 @@ Task<void> FormerNames::expire(fs::InodeNumber inode, std::vector<Name> names) {
                                   reply_timeout);
   };
   (void)co_await connection.poll(reply_timeout, is_taken);
-  const auto pinned = co_await kernel_.operations.getattr(inode);  // so that no mount interrupts
+  // The file's lock is pinned, so that no other mount can change its names during the expiry.
+  const auto pinned = co_await kernel_.operations.getattr(inode);
   const TimePoint began = kernel_.now();
   const auto call = kernel_.invalidate_dentries(names, FUSE_EXPIRE_ONLY);
   const auto is_over = [&] {
@@ -51,7 +55,8 @@ Task<void> FormerNames::expire(fs::InodeNumber inode, std::vector<Name> names) {
   for (const Name& name : names) kernel_.names.expired(began, inode, name.dentry());
 }
 
-// Nothing is pinned while a directory is read, because that may be out of the order of locks.
+// Returns those of `names` that no longer lead to the file. Nothing is pinned while a directory is
+// read, because taking the directory's lock after the file's may violate the order of locks.
 Task<std::vector<Name>> FormerNames::find_former_links(fs::InodeNumber inode,
                                                        std::vector<Name> names) {
   std::vector<Name> former, unverified;
@@ -77,7 +82,8 @@ Task<void> FormerNames::retire(fs::InodeNumber inode, std::vector<Name> names, b
   std::vector<Name> former = std::move(names);
   if (may_be_links) former = co_await find_former_links(inode, former);
   if (!former.empty()) {
-    // What the kernel has under such a name by now may have mounts on it. A barrier is enough.
+    // If the kernel has another inode under such a name by now, that dentry must stay, because
+    // something may be mounted on it. An empty text asks only for a barrier, which is enough.
     std::vector<Name> dentries = former;
     for (Name& name : dentries) {
       if (kernel_.names.inode_at(name.dentry()) != inode) name.text.clear();

@@ -1,15 +1,18 @@
-// Takes from the kernel the names of a file that no longer lead to it, so that the file can be
-// given under its present one (docs/design/kernel.md, "Two renames"). DirectoryMoves does the same
-// for directories.
+// Takes from the kernel the *former names* of a file, which no longer lead to it because another
+// mount has renamed or removed them (docs/design/kernel.md, "Two renames"). The kernel may be given
+// the file under its present name only when no former name is active any more. DirectoryMoves does
+// the corresponding work for directories.
 //
-// The other names of a file with several links are mostly true, and must not be dropped, because
-// something may be mounted on them. They are verified if their directory's lock is here. Otherwise
-// they are expired, which needs no other mount.
+// If a file has one link, all its other names are former ones, and are invalidated. If it has
+// several links, its other names are mostly still valid. Those must not be invalidated, because
+// that would detach whatever is mounted on them. So each is looked up if this mount has the lock of
+// its directory. Otherwise it is expired, which keeps the dentry and involves no other mount. Only
+// a name that is still active after that is looked up at the cost of fetching the lock.
 //
-// Threads    The executor's. Invalidations sleep in the kernel on threads of the pool.
-// Ownership  Borrows everything that it is made with.
-// Errors     A name that cannot be checked counts as a former one. One that cannot be invalidated
-//            stays active.
+// Threads    The executor's. Invalidations, which can sleep in the kernel, run in the thread pool.
+// Ownership  Borrows the arguments of its constructor.
+// Errors     A name that cannot be looked up counts as a former name. A name that cannot be
+//            invalidated stays active.
 #pragma once
 
 #include <map>
@@ -26,21 +29,23 @@ class FormerNames {
   // `ended` is notified whenever the work on a file ends.
   FormerNames(KernelState& kernel, Event& ended) : kernel_(kernel), ended_(ended) {}
 
-  // Whether all active names of the file lead to it, as `dentry` does. If that is not known, the
-  // work on it begins. `is_covered`: the file's lock is pinned.
+  // Whether the file is known to have no active former name, so that the kernel may be given it
+  // under the name `dentry`. If not, the work on its names is started in the background.
+  // `is_covered`: the file's lock is pinned, so that the answer can be remembered until a revoke.
   bool are_gone(fs::Dentry dentry, const fs::Attributes& file, bool is_covered);
   bool is_working(fs::InodeNumber inode) const { return jobs_.contains(inode); }
-  // For how long that work has been waiting for the lock of a directory in the kernel.
+  // For how long the work on this file has been waiting for the kernel's lock of a directory.
   Duration blocked_for(fs::InodeNumber inode);
 
-  // The names of this file, or of any, may change or have changed without this mount's doing.
+  // Forget what is known about the names of this file, or of all files, because another mount may
+  // have changed them or may do so from now on.
   void doubt(fs::InodeNumber inode);
   void doubt_all();
 
  private:
   struct Job {
     std::shared_ptr<BlockingCall> call;
-    bool has_kept_lock = false;
+    bool has_kept_lock = false;  // The file's lock has been held since the job began.
   };
 
   Task<std::vector<Name>> find_former_links(fs::InodeNumber inode, std::vector<Name> names);
@@ -50,7 +55,8 @@ class FormerNames {
 
   KernelState& kernel_;
   Event& ended_;
-  // The files whose active names were all true at some time, and whose lock has stayed here since.
+  // The files that were found to have no active former name, and whose lock has been held ever
+  // since.
   NumberSet<fs::InodeNumber> confirmed_;
   std::map<fs::InodeNumber, Job> jobs_;
 };

@@ -8,7 +8,8 @@
 namespace plumeria::fuse {
 namespace {
 
-// The kernel may have millions of inodes, and the lease must be renewed meanwhile.
+// A loop over all inodes pauses after this many. There may be millions, and the executor has to
+// renew the lease meanwhile.
 constexpr std::size_t inodes_at_once = 4096;
 
 template <class Record, class Restore>
@@ -42,9 +43,11 @@ bool CacheParts::must_be_ignored_in_entry(const fs::Attributes& file) {
          (kernel.handles.is_open(file.inode) && !sizes.is_exact(file.inode, file.size));
 }
 
-// The root is counted when it is found as a parent, but the kernel keeps it regardless.
+// The root gets lookups when it is found as a parent, but the kernel keeps it even when those are
+// forgotten. So its records stay.
 void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
-  // Lookups that remain are in flight, and the evicted inode has taken its invalidations with it.
+  // Lookups that remain belong to replies in flight, which will create the kernel's inode anew. Any
+  // invalidation since those replies was lost with the evicted inode, and has to be repeated.
   if (!kernel.inodes.remove(inode, count)) return kernel.invalidate_when_made(inode);
   if (inode == fs::root_inode) return;
   dentries.forget(inode);
@@ -96,7 +99,9 @@ Task<void> CacheParts::restore(const SavedSession* saved) {
     kernel.once_old.insert(name.inode);
   };
   const auto of_pages = [this](fs::InodeNumber inode) {
-    gates[inode].stored({0, UINT32_MAX * page_size});  // the most that a packed gate can have
+    // Which pages are cached is not known, so this is the largest range that a packed gate can
+    // hold.
+    gates[inode].stored({0, UINT32_MAX * page_size});
     kernel.retained.distrust(inode);
   };
   co_await restore_each(this, &saved->inodes, of_inode);
@@ -148,7 +153,7 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
   co_await until_thawed();
   if (!is_serving() || planted(Fault::kernel_invalidation_left_out)) co_return;
   ++parts_->kernel.drops;
-  // The operation whose pin was the last is yet to send its reply.
+  // The operation that held the last pin has not sent its reply yet. It must do so first.
   co_await yield_to(parts_->kernel.connection.executor());
   co_await parts_->attributes.wait_for_creation(inode);
   const bool has_invalidated = co_await parts_->pages.drop(inode, what);
@@ -161,7 +166,8 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
       parts_->sizes.reloader().prepare();
     }
     co_await parts_->attributes.revoke(inode, has_invalidated);
-    // KernelPermissions::rely_on_reply() must see which requests this invalidation has overtaken.
+    // Requests that are waiting in the device are read before the counter grows. That lets
+    // KernelPermissions::rely_on_reply() see that this invalidation came after them.
     if (!kernel.options.opens_by_handle) kernel.connection.drain_waiting();
     ++kernel.invalidations_of(inode);
   }
@@ -182,7 +188,8 @@ Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
   if (!is_serving()) co_return true;
   parts_->dentries.revoke_all();
   const bool is_in_time = co_await parts_->lease.run(deadline, &held_up_);
-  // This needs no deadline, because no path passes a directory until there is a lease again.
+  // Expiring the names of old files may go on beyond the deadline. The attributes of all
+  // directories are invalidated, so no path passes through one until the mount has a lease again.
   std::size_t count = 0;
   for (const fs::InodeNumber inode : parts_->kernel.inodes.all()) {
     parts_->attributes.revoke_names(inode, /*with_lease=*/true);
@@ -250,7 +257,7 @@ fs::Credentials KernelCache::credentials_of(const fs::Caller& caller,
   return fuse::credentials_of(caller, file);
 }
 
-// If no other mount can change a file, the kernel always has the truth.
+// If the mount is alone, the kernel has seen every change, and so has the true owner.
 bool KernelCache::has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode,
                                    std::uint32_t uid) const {
   const KernelState& kernel = parts_->kernel;

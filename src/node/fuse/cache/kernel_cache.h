@@ -1,17 +1,16 @@
-// What the kernel of one mount has cached: the parts of this directory, put together.
-// docs/design/kernel.md explains them.
+// Keeps the caches of one mount's kernel coherent with other mounts. This header puts the parts of
+// fuse/cache together; docs/design/kernel.md explains the races that they prevent.
 //
-//   decide (policy/)        act
-//   DentryTable             DentryCache, DirectoryChecks
-//   OldFiles
-//   InodeNames              FormerNames, DirectoryMoves
-//   RepliesInFlight         AttributeCache
-//   PageGate                RequestGates, PageCache, LeaseInvalidation
-//   OpenHandles
-//   ContendedFiles
-//   RetainedPages
-//   SizeBelief              KernelSizes, Reloader
-//   KnownInodes             KernelPermissions
+// The classes in policy/ keep records and decide, without any I/O. The others act on the decisions:
+//
+//   subject       records and decisions         actions
+//   dentries      DentryTable, OldFiles         DentryCache, DirectoryChecks
+//   renames       InodeNames                    FormerNames, DirectoryMoves
+//   attributes    RepliesInFlight               AttributeCache
+//   permissions   KnownInodes                   KernelPermissions, Reloader
+//   sizes         SizeBelief                    KernelSizes, Reloader
+//   pages         PageGate, OpenHandles,        RequestGates, PageCache, LeaseInvalidation
+//                 ContendedFiles, RetainedPages
 //
 // Threads    The executor's.
 // Ownership  Borrows the connection and the operations, which outlive it.
@@ -33,28 +32,37 @@
 
 namespace plumeria::fuse {
 
-// Exists from Session::start() on.
+// All parts, as the handlers of requests use them. It exists once the session has been started, or
+// has been restored in a take-over.
 struct CacheParts {
   CacheParts(Connection& connection, fs::Operations& operations, CacheOptions options)
       : kernel(connection, operations, options) {}
 
-  // For every request, when it arrives.
+  // To be called for every request when it arrives.
   void heard_from(Request& request);
-  // Whether the kernel must be kept from taking these attributes from a GETATTR or a LOOKUP. It
-  // keeps no writer out while it cuts pages off, and a WRITE may still be invalidating its own.
+  // Whether the kernel must be made to ignore these attributes in the reply to a GETATTR or LOOKUP.
+  // The handler does that by invalidating the inode just before it replies. There are three
+  // reasons:
+  // - The size may differ from the kernel's while the file has an O_RDWR handle. The kernel would
+  //   cut pages off without keeping writers out.
+  // - A WRITE is still invalidating its pages, and its new size must not be seen before that ends.
+  // - The kernel has yet to decrement the link count for a removal.
   bool must_be_ignored(const fs::Attributes& file);
-  // A LOOKUP or READDIRPLUS must not change the size of an open file at all. Its caller would cut
-  // the pages off at a time that the daemon does not learn, perhaps after the next append.
+  // The stricter test for a LOOKUP or READDIRPLUS, which must never change the size of an open
+  // file. Its caller would cut the pages off at a time that the daemon does not learn, perhaps only
+  // after the next append.
   bool must_be_ignored_in_entry(const fs::Attributes& file);
-  // FORGET, or a reply that named the inode and was not taken.
+  // Takes `count` lookups from the inode, and forgets it in all parts if none is left. It is for a
+  // FORGET, and for a reply that named the inode but that the kernel has refused.
   void forget(fs::InodeNumber inode, std::uint64_t count);
-  // Has the kernel write what mappings have changed, which also takes their clean pages away. So
-  // for any user but root it covers only the files that this user has opened, or owns.
+  // Has the kernel write back the pages that mappings have made dirty. That also evicts the clean
+  // pages of those files. So unless `uid` is root, it covers only the files that this user owns or
+  // has opened with O_RDWR.
   Task<void> flush_mappings(std::uint32_t uid = 0);
-  // Packs what is known of idle inodes. To be called between requests.
+  // Moves the records of idle inodes into their compact form. To be called between requests.
   void pack();
-  // For a take-over, with the connection frozen. The successor has no lock yet, so all that is
-  // restored counts as revoked. `saved` outlives the task.
+  // For a take-over, while the connection is frozen. The successor has no lock yet, so restore()
+  // treats everything as revoked. `saved` must outlive the task.
   void save(SavedSession& saved);
   Task<void> restore(const SavedSession* saved);
 
@@ -69,15 +77,17 @@ struct CacheParts {
   Pruner pruner{kernel, sizes};
 };
 
-// Takes the calls of the mount and of the file system to the parts. Until begin(), the kernel has
-// nothing cached and they do nothing.
+// Passes the calls of the mount (mount/kernel_cache.h) and of the file system (fs::Upcalls) on to
+// the parts. Before begin() the kernel has cached nothing, so a revoke has nothing to invalidate.
 class KernelCache final : public mount::KernelCache {
  public:
   CacheParts& begin(Connection& connection, fs::Operations& operations, CacheOptions options);
   CacheParts* parts() const { return parts_.get(); }
-  // The connection is another daemon's. The kernel's inodes still count as held.
+  // Records that a successor has taken the connection over. The kernel's inodes still count as held
+  // by this mount, so that no other mount frees them before the successor protects them.
   void handed_over() { is_handed_over_ = true; }
-  // The directories that the kernel has not been made to follow since then.
+  // The directories that other mounts have renamed since handed_over(). The successor has to make
+  // the kernel follow them.
   const std::vector<fs::InodeNumber>& missed_renames() const { return missed_renames_; }
 
   void hold(fs::InodeNumber inode) override;

@@ -6,7 +6,8 @@
 
 namespace plumeria::fuse {
 
-// A link count must not be corrected while the kernel is about to take one off it.
+// The link count is left alone while the kernel is about to decrement it for a removal. It would
+// otherwise decrement the corrected count.
 bool KernelPermissions::need_correction(const fs::Attributes& file) {
   if (kernel_.connection.has_ended()) return false;
   return kernel_.inodes.may_have_other_permissions(file) ||
@@ -48,13 +49,15 @@ Task<bool> KernelPermissions::correct_directory(fs::InodeNumber directory) {
   co_return false;
 }
 
-// Linux ignores a reply if the inode was invalidated or written since the request. Effect::creates
-// makes the next revoke wait until the reply is taken.
+// Linux ignores the attributes in a reply if the inode was invalidated or written since the
+// request. The reply is recorded with Effect::creates, because a revoke waits for replies with that
+// effect.
 bool KernelPermissions::rely_on_reply(const Request& request, const fs::Attributes& file,
                                       std::uint32_t invalidations) {
   const fs::InodeNumber inode = file.inode;
   if (kernel_.invalidations_of(inode) != invalidations || kernel_.handles.has_writer(inode)) {
-    kernel_.operations.postpone_revoke(inode, stuck_timeout);  // for the caller's second try
+    // The caller tries once more after ESTALE, and no revoke should overtake that try as well.
+    kernel_.operations.postpone_revoke(inode, stuck_timeout);
     return false;
   }
   kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::creates, inode);
@@ -75,7 +78,8 @@ void KernelPermissions::locked_by(Request& request, fs::InodeNumber inode) {
   kernel_.passed_barrier(inode);
 }
 
-// The caller of a CREATE that has found a file does not lock that file.
+// A CREATE that has found an existing file is no barrier, because its caller does not lock that
+// file. So KnownInodes is not told of it here.
 void KernelPermissions::will_take(const Request& request, const fs::Attributes& file) {
   if (request.opcode != FUSE_CREATE) kernel_.inodes.will_take(file);
   if (kernel_.is_alone()) return;

@@ -11,7 +11,8 @@
 namespace plumeria::fuse {
 namespace {
 
-// For SizeBelief, 0 means nobody. No request comes from this thread.
+// SizeBelief takes the thread 0 to mean that no reply is in flight. So a caller that the daemon
+// cannot see gets an id from which no request ever comes.
 std::uint32_t setter_of(const Request& request) {
   return request.thread != 0 ? request.thread : UINT32_MAX;
 }
@@ -48,7 +49,8 @@ void KernelSizes::will_be(const Request& request, std::uint64_t size) {
 
 void KernelSizes::will_be_at_least(const Request& request, std::uint64_t end) {
   overshooting_.erase(request.inode);
-  // Also a write below the end raises a size that is made smaller before its caller runs again.
+  // This is recorded even for a write within the present size. If the size is lowered before the
+  // caller takes the reply, the kernel raises it to `end` again.
   kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::raises_size, request.inode,
                          {0, end});
   SizeBelief* belief = sizes_.find(request.inode);
@@ -57,7 +59,8 @@ void KernelSizes::will_be_at_least(const Request& request, std::uint64_t end) {
   kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, request.inode);
 }
 
-// A thread queues behind the appender, and sets the true size when that has taken its reply.
+// The reload by SETATTR needs the kernel's lock of the inode, which the appender holds until it has
+// taken its reply. So the thread sets the true size after the appender has raised it.
 Task<void> KernelSizes::will_overshoot(fs::InodeNumber inode, std::uint64_t end) {
   overshooting_.insert(inode);
   overshot_[inode] = end;
@@ -70,7 +73,9 @@ bool KernelSizes::awaits_appender(fs::InodeNumber inode) const {
   return overshot_.contains(inode) && reloader_.is_kept_out(inode);
 }
 
-// The next writer may have passed the queued thread, and be waiting for a READ.
+// Finds out whether the appender has taken its reply, by looking at the kernel's size. The thread
+// of will_overshoot() cannot be relied on to show that: the next writer may have got the inode's
+// lock ahead of it, and be waiting for a READ.
 Task<void> KernelSizes::look_for_overshoot(fs::InodeNumber inode) {
   if (!awaits_appender(inode) || overshooting_.contains(inode)) co_return;
   const Reloader::Outcome seen = co_await reloader_.reload(inode, ReloadBy::peek);
@@ -124,7 +129,8 @@ bool KernelSizes::may_be_believed(fs::InodeNumber inode, std::uint64_t size) con
   return may_be_less(inode, size + 1) && (size == 0 || may_be_more(inode, size - 1));
 }
 
-// A caller that only raises the size is not waited for: extend() does the same sooner.
+// Waits briefly for a reply in flight that sets the size. One that can only raise the size is not
+// waited for, because extend() achieves the same sooner.
 Task<void> KernelSizes::wait_for_setter(fs::InodeNumber inode) {
   const auto is_taken = [this, inode] {
     const SizeBelief* belief = sizes_.find(inode);
@@ -136,9 +142,10 @@ Task<void> KernelSizes::wait_for_setter(fs::InodeNumber inode) {
   (void)co_await kernel_.connection.poll(stuck_timeout, is_taken);
 }
 
-// A write(2) through a cached handle that has copied its bytes into a page which is then cut off
-// would send zeros. A SETATTR keeps such writers out, but one that is in already may be waiting for
-// the request that this is for.
+// Cutting pages off is dangerous beside a write(2) through a cached handle. If the page into which
+// it has copied its bytes is cut, its WRITE carries zeros. A reload by SETATTR is safe, because the
+// kernel keeps writers out during it. But a writer that has the inode locked already may be waiting
+// for the very request that needs this correction. That is why the last attempt `insists`.
 Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insists, bool extends) {
   const fs::InodeNumber inode = attributes.inode;
   co_await wait_for_setter(inode);
@@ -163,7 +170,8 @@ Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t size)
   if (may_be_less(inode, size)) co_await extend(inode, size);
 }
 
-// The kernel raises the size before it locks the last page, which an unanswered request may hold.
+// Raises the kernel's size by a notification. The kernel raises the size first, and then locks the
+// last page, which an unanswered request may hold. So a thread that is asleep has done its job.
 Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
   Connection& connection = kernel_.connection;
   ++kernel_.invalidations_of(inode);
@@ -186,7 +194,7 @@ Task<Reloader::Outcome> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) 
   const Reloader::Outcome outcome = co_await reloader_.reload(inode, by);
   const std::optional<std::uint64_t> size = outcome.size;
   gates_.disturb(inode);
-  // A SETATTR comes after everybody who was changing the size.
+  // The SETATTR had the inode locked, so everybody who was changing the size before has finished.
   if (size && by == ReloadBy::setattr) is_settled(inode);
   SizeBelief* belief = sizes_.find(inode);
   if (size && belief != nullptr && !overshooting_.contains(inode)) belief->is(*size);
@@ -211,7 +219,8 @@ Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
   if (!has_ended) kernel_.report_expired_wait(inode, "pages beyond the end to be cut off");
 }
 
-// Only threads that can run are waited for, so none of these waits can deadlock.
+// A reader that is blocked in the kernel does not count as in flight. So these waits are only for
+// threads that can run, and cannot deadlock.
 Task<void> KernelSizes::let_readers_run(fs::InodeNumber inode, Range pages) {
   const TimePoint began = kernel_.now();
   const auto have_read = [this, inode, pages, began] {

@@ -1,8 +1,15 @@
-// The sizes that the kernel believes regular files to have, and how it is made to believe the true
-// ones (docs/design/kernel.md, "Sizes"). SizeBelief keeps the bounds; this class acts on them.
+// Makes the kernel believe the true size of each regular file (docs/design/kernel.md, "Sizes").
+// SizeBelief keeps the bounds of the kernel's size for one file; this class acts on them.
+//
+// The kernel ends a read at its own size, and may ignore the size in a reply. With too small a size
+// a read ends early, and with too large a one it returns zeros beyond the end. So handlers correct
+// the size before they reply. A notification can raise it. Lowering it takes a reload (Reloader),
+// at which the kernel also *cuts* the cached pages beyond the new end off.
+//
+// All sizes are in bytes.
 //
 // Threads    The executor's.
-// Ownership  Borrows everything that it is made with.
+// Ownership  Borrows the arguments of its constructor.
 #pragma once
 
 #include <map>
@@ -21,82 +28,112 @@ class KernelSizes {
  public:
   KernelSizes(KernelState& kernel, RequestGates& gates);
 
-  // Replies, before they are sent.
+  // ---- Replies, which are reported before they are sent ----
   //
-  // One names the file. The kernel may ignore the size, unless the inode `is_new` to it.
+  // A reply gives the kernel this inode. It may ignore the size, unless the inode `is_new` to it.
   void entry_replied(const fs::Attributes& attributes, bool is_new);
+  // A reply has this size, which the kernel may either take or ignore.
   void size_replied(fs::InodeNumber inode, std::uint64_t size);
-  // When the caller takes this one, the kernel sets the size, or makes it at least `end`.
+  // When the caller takes this reply, the kernel sets its size to `size`, or raises it to `end`.
   void will_be(const Request& request, std::uint64_t size);
   void will_be_at_least(const Request& request, std::uint64_t end);
-  // The reply to an append is going to raise the size to `end`, which is beyond the true one. No
-  // size counts as exact until will_be_at_least(). Requires: the lock stays held.
+  // For an append after another mount has truncated the file. Its reply is going to raise the
+  // kernel's size to `end`, which is beyond the true end. This queues a thread behind the appender
+  // to set the true size afterwards. No size counts as exact until will_be_at_least() is called for
+  // that reply. Requires: the file's lock stays held throughout.
   Task<void> will_overshoot(fs::InodeNumber inode, std::uint64_t end);
 
-  // Requests, when they arrive.
+  // ---- Requests, which are reported when they arrive ----
   void heard_from(const Request& request);
-  // The kernel has let the next caller in, so no earlier one is still changing the size.
+  // Records that no earlier caller is still about to change the size. That is known when the kernel
+  // has let the next writer or truncation have its lock of the inode.
   void is_settled(fs::InodeNumber inode);
 
-  std::uint64_t least(fs::InodeNumber inode) const;  // the smallest size that the kernel may have
+  // ---- What the kernel believes ----
+  //
+  // The smallest size that the kernel may have.
+  std::uint64_t least(fs::InodeNumber inode) const;
+  // Whether the kernel's size may be larger, or smaller, than `size`.
   bool may_be_more(fs::InodeNumber inode, std::uint64_t size) const;
   bool may_be_less(fs::InodeNumber inode, std::uint64_t size) const;
   bool is_exact(fs::InodeNumber inode, std::uint64_t size) const {
     return !may_be_more(inode, size) && !may_be_less(inode, size);
   }
-  // Whether a caller may yet take a reply that undoes a correction to this size.
+  // Whether a reply in flight may yet raise the kernel's size above `size`, undoing a correction.
   bool may_be_raised(fs::InodeNumber inode, std::uint64_t size);
-  // Whether the thread that will_overshoot() has queued is still waiting for its turn.
+  // Whether the thread that will_overshoot() has queued is still waiting behind the appender.
   bool awaits_appender(fs::InodeNumber inode) const;
+  // Whether `size` lies within the bounds of the kernel's size.
   bool may_be_believed(fs::InodeNumber inode, std::uint64_t size) const;
 
-  // One attempt to make the kernel believe the size of these attributes. `insists`: pages are cut
-  // off although a write(2) may be copying into them. Without `extends` a size that is too small is
-  // left.
-  // Requires: the lock stays held, in a mode that allows RequestGates::may_cut_pages().
+  // ---- Corrections ----
+  //
+  // Makes one attempt to give the kernel the size in `attributes`; is_exact() tells the result.
+  // `insists`: cut pages off even though a write(2) through a cached handle may be copying into
+  // them.
+  // `extends`: also raise a size that is too small.
+  // Requires: the file's lock stays held throughout, in a mode for which
+  // RequestGates::may_cut_pages() is true.
   Task<void> try_to_make_exact(fs::Attributes attributes, bool insists, bool extends);
+  // Raises the kernel's size to `size` if it may be smaller.
   Task<void> make_at_least(fs::InodeNumber inode, std::uint64_t size);
-  // See Reloader::reload().
+  // Runs Reloader::reload(), and records the size that the kernel has taken.
   Task<Reloader::Outcome> reload(fs::InodeNumber inode, ReloadBy by);
-  // Before a reply that changes the size: no reload may be taken after it.
+  // Waits until no reload of the file is running, for reply_timeout at most. It is called before a
+  // reply that changes the size, because a reload that ended later would bring the old size back.
   Task<void> wait_for_reload(fs::InodeNumber inode);
 
-  // During a drop: waits until no caller is about to set the size and no pages are still to be cut
-  // off. Otherwise that would hit what is read under the next lock.
+  // For a drop: waits until no reply in flight is about to set the size, and no pages remain to be
+  // cut off. A cut that came after the revoke would hit pages that were read under the next lock.
   Task<void> wait_until_still(fs::InodeNumber inode);
-  // Another mount may change the size from now on.
+  // ---- Changes by other mounts ----
+  //
+  // Records that another mount may change the size from now on.
   void revoked(fs::InodeNumber inode);
-  std::uint64_t revokes() const { return revokes_; }  // of all files
-  // Whether that has happened since the kernel was last known to have the true size.
+  // Counts the calls of revoked() and misplaced_append(), for all files together.
+  std::uint64_t revokes() const { return revokes_; }
+  // Whether one of those calls has come for this file since the last is_up_to_date(), by which a
+  // handler records that the kernel has the true size.
   bool may_be_outdated(fs::InodeNumber inode) const { return outdated_.contains(inode); }
   void is_up_to_date(fs::InodeNumber inode);
-  // An append has landed elsewhere than the kernel expected, so the size is outdated.
+  // Records that an append has landed elsewhere than the kernel expected, so its size is outdated.
   void misplaced_append(fs::InodeNumber inode);
   // Whether another mount may have made the file longer than the kernel knows. The kernel has no
-  // pages of such a file, because each READ ends this state first.
+  // pages of such a file, because every READ that fills pages calls catch_up() first.
   bool may_have_grown(fs::InodeNumber inode) const { return grown_.contains(inode); }
-  // Ends that state. Requires: the lock stays held, and `size` is the true one.
+  // Raises the kernel's size to `size` if needed, and ends may_have_grown(). Requires: the file's
+  // lock stays held throughout, and `size` is the true size.
   Task<void> catch_up(fs::InodeNumber inode, std::uint64_t size);
 
-  // A reader keeps the last page that it has asked for through an invalidation. If the size rose
-  // before it has looked at that, it would take the zeros beyond the former end for data
-  // (docs/design/kernel.md, "The last page").
+  // ---- Late readers (docs/design/kernel.md, "The last page") ----
   //
-  // After an invalidation of these pages: waits briefly for such readers. Those that remain are
-  // *late*, and the kernel must not be given a larger size until they have run.
+  // A read(2) first gets its page, and only then looks at the kernel's size:
+  //
+  //   reader                                     appender
+  //   gets the last page: 100 bytes, then zeros
+  //   (not scheduled)                            invalidates the page, raises the size to 200
+  //   copies 200 bytes from the page it has
+  //
+  // So the size must not rise until the readers of an invalidated last page have run.
+  //
+  // To be called after these pages were invalidated. Waits for such readers, for stuck_timeout at
+  // most. Those that have not run by then are *late*.
   Task<void> let_readers_run(fs::InodeNumber inode, Range pages);
   bool has_late_readers(fs::InodeNumber inode);
+  // Whether giving the kernel this size now could make a late reader return zeros as data.
   bool would_mislead_reader(fs::InodeNumber inode, std::uint64_t size) {
     return has_late_readers(inode) && may_be_less(inode, size);
   }
-  // Requires: nothing is pinned, and no revoke waits for the caller.
+  // Waits until the file has no late readers. Requires: nothing is pinned, and no revoke is waiting
+  // for the caller, because this can take until stall_max.
   Task<void> wait_for_late_readers(fs::InodeNumber inode);
 
+  // ---- Other ----
   Reloader& reloader() { return reloader_; }
   void forget(fs::InodeNumber inode);
   void pack() { sizes_.pack(); }
 
-  // For a take-over. A restored size may be outdated.
+  // For a take-over. restore() treats the file as revoked.
   std::vector<SavedSize> save() const;
   void restore(const SavedSize& saved);
 
@@ -113,7 +150,8 @@ class KernelSizes {
     SizeBelief value() const { return SizeBelief(size); }
   };
 
-  const SizeBelief* belief_about(fs::InodeNumber inode) const;  // null: nothing to correct
+  // Null if there is nothing to correct, for example because the inode is no regular file.
+  const SizeBelief* belief_about(fs::InodeNumber inode) const;
   void seems_settled(fs::InodeNumber inode);
   Task<void> look_for_overshoot(fs::InodeNumber inode);
   Task<void> wait_for_setter(fs::InodeNumber inode);
@@ -123,9 +161,13 @@ class KernelSizes {
   RequestGates& gates_;
   Reloader reloader_;
   PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
+  // The files that may_be_outdated(), that may_have_grown(), and whose append is between
+  // will_overshoot() and will_be_at_least().
   NumberSet<fs::InodeNumber> outdated_, grown_, overshooting_;
-  std::map<fs::InodeNumber, std::uint64_t> overshot_;  // the ends, until is_settled()
-  std::map<fs::InodeNumber, TimePoint> late_readers_;  // They were answered before this time.
+  // The argument `end` of will_overshoot(), until is_settled().
+  std::map<fs::InodeNumber, std::uint64_t> overshot_;
+  // For each file with late readers, the time by which their READs had been answered.
+  std::map<fs::InodeNumber, TimePoint> late_readers_;
   std::uint64_t revokes_ = 0;
 };
 

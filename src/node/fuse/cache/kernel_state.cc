@@ -44,7 +44,8 @@ void KernelState::invalidate_when_made(fs::InodeNumber inode) {
   if (unmade_.size() == 1) tasks.spawn(invalidate_unmade());
 }
 
-// It takes a thread, because nothing keeps the kernel from evicting these inodes meanwhile.
+// These invalidations run in the thread pool. Nothing keeps the kernel from evicting the inodes
+// meanwhile, and an invalidation can then block.
 Task<void> KernelState::invalidate_unmade() {
   for (const TimePoint began = now(); !unmade_.empty() && !connection.has_ended();) {
     co_await connection.pause(began);
@@ -69,7 +70,7 @@ std::shared_ptr<BlockingCall> KernelState::invalidate_dentries(std::vector<Name>
   auto call = connection.threads().start([&device = connection.device(), dentries, flags] {
     int first_error = 0;
     for (const Name& name : dentries) {
-      // No dentry has a slash in its name.
+      // For a barrier alone, the name "/" is used, which no dentry can have.
       const int error =
           device.invalidate_dentry(raw(name.parent), name.text.empty() ? "/" : name.text, flags);
       if (first_error == 0 && error != ENOENT && error != ENOTDIR) first_error = error;
@@ -97,7 +98,8 @@ Task<void> KernelState::record_invalidation(std::shared_ptr<BlockingCall> call,
   for (const Name& name : dentries) {
     if (flags == FUSE_EXPIRE_ONLY) {
       old_files.expired(began, name.dentry(), stamp);
-      // The reply to a revalidation takes no lock, and would give the dentry its timeout back.
+      // A reply in flight that renews the name needs no lock of the directory. If the kernel took
+      // it after the expiry, the dentry would have its timeout back. So such a name stays active.
       const fs::InodeNumber inode = names.inode_at(name.dentry());
       if (!renewed.contains(inode)) names.expired(began, inode, name.dentry());
     } else {

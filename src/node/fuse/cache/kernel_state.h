@@ -1,7 +1,8 @@
-// What the daemon knows of its kernel, and the means to reach it. Every part of fuse/cache that
-// acts borrows this one object.
+// The state that all acting classes of fuse/cache share: the records of what the kernel has cached,
+// the connection to the kernel, and the basic operations on it, such as invalidating attributes.
 //
-// Threads  The executor's.
+// Threads    The executor's.
+// Ownership  Borrows the connection and the operations. Owns the background tasks of all parts.
 #pragma once
 
 #include <algorithm>
@@ -23,13 +24,14 @@
 namespace plumeria::fuse {
 
 struct CacheOptions {
-  // Of dentries and attributes. It is for_ever if no other mount can change the files.
+  // The timeout of cached dentries and attributes, except those of old files. It is for_ever if the
+  // mount is alone, which means that no other mount can change the files.
   Duration timeout{};
-  bool direct_may_map = false;    // The kernel is Linux 6.6 or later.
-  bool caches_absence = true;     // It can invalidate negative dentries.
-  bool allows_idmap = false;      // The ids in requests are unknown, or are those of a mapping.
+  bool direct_may_map = false;    // Direct handles can be mapped shared (Linux 6.6 and later).
+  bool caches_absence = true;     // The kernel can invalidate negative dentries.
+  bool allows_idmap = false;      // -o idmap: the ids in requests are missing, or are mapped.
   bool expires_dentries = false;  // The kernel knows FUSE_EXPIRE_ONLY.
-  bool opens_by_handle = false;   // See may_open_by_handle().
+  bool opens_by_handle = false;   // The daemon may use open_by_handle_at(2).
 
   // Whether old files get long_timeout.
   bool keeps_old_files() const {
@@ -38,15 +40,16 @@ struct CacheOptions {
 };
 
 struct CacheStatistics {
-  std::uint64_t failed_invalidations = 0;  // The kernel has refused them.
-  std::uint64_t expired_waits = 0;         // Bounded waits that have run out.
+  std::uint64_t failed_invalidations = 0;  // notifications and reloads that the kernel has refused
+  std::uint64_t expired_waits = 0;         // waits that have ended by their timeout
   std::uint64_t page_drops = 0, page_rounds = 0;
   std::uint64_t invalidated_dentries = 0;
   std::uint64_t placeholders = 0;
   Duration longest_drop{};
 };
 
-// Whether the inode's lock is among the pins, so that what it covers may be cached.
+// Whether one of the pins holds the inode's lock. Only then may the kernel be allowed to cache what
+// a reply says about the inode.
 inline bool covers(const std::vector<clerk::Pin>& pins, fs::InodeNumber inode) {
   const lock::LockName name{lock::LockClass::inode, raw(inode)};
   return std::ranges::any_of(
@@ -59,58 +62,69 @@ class KernelState {
 
   bool is_alone() const;
   TimePoint now() const { return connection.now(); }
-  // Whether a reply whose pins cover the file may give it long_timeout.
+  // Whether the file is old, so that a reply may give it long_timeout while its lock is pinned.
   bool is_old(const fs::Attributes& file) const;
 
-  // Invalidates the attributes at once. A reply to GETATTR or LOOKUP that the kernel has not taken
-  // yet is then passed on to its caller, but not cached. Returns false if the kernel does not have
-  // the inode. It would wait for an inode that is evicted with dirty pages, so the file must be
-  // open, be held by an unanswered request, or have no pages.
+  // Invalidates the inode's attributes at once, on the executor's thread. If a reply to a GETATTR
+  // or LOOKUP is still in flight, its caller gets those attributes, but the kernel does not cache
+  // them. Returns false if the kernel does not have the inode.
+  //
+  // Requires: the file is open, or an unanswered request holds it, or it has no pages. Otherwise
+  // the kernel might be evicting the inode and writing its dirty pages back, and this would
+  // deadlock.
   bool invalidate_attributes(fs::InodeNumber inode);
-  // A reply in flight may be about to make the inode, with old attributes. If those can have a long
-  // timeout, they are invalidated as soon as the kernel has it.
+  // For an inode that the kernel does not have, but that a reply in flight may be about to create
+  // with outdated attributes. If those can have long_timeout, the invalidation is repeated in the
+  // background until the kernel has the inode. A short timeout is left to run out.
   void invalidate_when_made(fs::InodeNumber inode);
-  // Invalidates these dentries on a thread, and removes them from `names` afterwards. The kernel
-  // locks each parent for that, so the call is also a barrier; with an empty text it is only that.
-  // With FUSE_EXPIRE_ONLY in `flags` the dentries stay, and only lose their timeouts.
+  // Starts to invalidate these dentries in the thread pool, and updates `names` and `old_files`
+  // when that has succeeded. The kernel locks each parent directory for it, so the call is also a
+  // barrier in each. A Name with an empty text asks for the barrier alone. With FUSE_EXPIRE_ONLY in
+  // `flags` the dentries are expired: they stay, but their next use sends a LOOKUP.
   std::shared_ptr<BlockingCall> invalidate_dentries(std::vector<Name> dentries,
                                                     std::uint32_t flags = 0);
-  // Counts what can make the kernel ignore the attributes in a reply about the inode. Some inodes
-  // share their counter.
+  // A counter of the events that make the kernel ignore the attributes in replies about the inode.
+  // If it has not changed since a request arrived, no such event has come between. Several inodes
+  // share each counter, so it can also change without reason.
   std::uint32_t& invalidations_of(fs::InodeNumber inode) {
     return invalidations_[raw(inode) % invalidations_.size()];
   }
-  // A caller that has the inode locked in the kernel is waiting for its reply.
+  // Records a barrier for the inode: a caller that has it locked in the kernel is waiting for its
+  // reply. All earlier holders of that lock have therefore taken theirs.
   void passed_barrier(fs::InodeNumber inode);
-  // Answers a LOOKUP or GETATTR of the daemon's own thread without the inode's lock, which may be
-  // at a mount that is busy or dead. The kernel is made to ignore the attributes. Returns false,
-  // without a reply, if the kernel does not have the inode.
+  // Answers a LOOKUP or GETATTR from one of the daemon's own threads without taking the inode's
+  // lock, which a busy or dead mount may hold. The reply has made-up attributes, and the inode is
+  // invalidated first, so that the kernel ignores them. Returns false, without sending a reply, if
+  // the kernel does not have the inode.
   bool reply_without_lock(const Request& request, fs::InodeNumber inode);
-  // How a thread of the daemon gets to an inode that the kernel has. Only a directory has a path.
+  // Tells a thread of the daemon how to open an inode that the kernel has: by its file handle, and
+  // for a directory also by its path in the kernel's tree, if that is known.
   Route route_to(fs::InodeNumber inode) const;
 
-  // Whether there is such a reply in flight.
+  // Whether a reply with this effect on the inode may still be in flight (RepliesInFlight::any()).
   bool is_in_flight(Effect effect, fs::InodeNumber inode, Range pages = Range()) {
     return in_flight.any(now(), effect, inode, pages);
   }
-  // Waits until there is none. Returns false, and reports it, if reply_timeout passes first.
+  // Waits until is_in_flight() is false. If reply_timeout passes first, logs that and returns
+  // false.
   Task<bool> wait_until_taken(Effect effect, fs::InodeNumber inode);
 
   std::string path_of(fs::InodeNumber inode) const { return names.path_of(inode, &recent_names); }
-  // These count the event, and log it with the file's path. `what` completes "cannot …".
+  // Counts a failure, and logs it with the inode's path. `what` completes "cannot …".
   void report_failure(fs::InodeNumber inode, std::string_view what, int error);
-  // `what` completes "gave up waiting for …".
+  // Counts a wait that has timed out, and logs it likewise. `what` completes "gave up waiting for
+  // …".
   void report_expired_wait(fs::InodeNumber inode, std::string_view what);
-  // Only logs. `what` completes "still waiting for …".
+  // Logs a wait that is taking long, without counting it. `what` completes "still waiting for …".
   void report_slow(fs::InodeNumber inode, std::string_view what);
 
   Connection& connection;
   fs::Operations& operations;
   const CacheOptions options;
   KnownInodes inodes;
-  InodeNames names;  // of directories only, if the mount is alone
+  InodeNames names;  // If the mount is alone, it has only the names of directories.
   OldFiles old_files;
-  // The files whose attributes have had long_timeout since the kernel got them.
+  // The files whose attributes have had long_timeout at some time since the kernel got the inode.
   NumberSet<fs::InodeNumber> once_old;
   RecentNames recent_names;
   OpenHandles handles;
@@ -119,8 +133,8 @@ class KernelState {
   RepliesInFlight in_flight{state_of};
   CacheStatistics statistics;
   TaskScope tasks;        // the background work of all parts
-  std::size_t drops = 0;  // the running calls of KernelCache::drop()
-  // Another daemon is about to take over. No attributes are cached, and no inodes are pruned.
+  std::size_t drops = 0;  // how many calls of KernelCache::drop() are running
+  // A take-over is being prepared. No more attributes are cached, and no inodes are pruned.
   bool is_leaving = false;
 
  private:
@@ -129,7 +143,8 @@ class KernelState {
                                  std::uint32_t flags);
   Task<void> invalidate_unmade();
 
-  std::vector<fs::InodeNumber> unmade_;  // invalidate_unmade() runs while there are any.
+  // The inodes of invalidate_when_made(). invalidate_unmade() runs for as long as there are any.
+  std::vector<fs::InodeNumber> unmade_;
   std::array<std::uint32_t, 4093> invalidations_{};
   ThrottledLog log_;
 };

@@ -22,7 +22,7 @@ void LeaseInvalidation::add(const Unfinished& unfinished, Task<void> task) {
   kernel_.tasks.spawn(count_down_after(std::move(task), unfinished));
 }
 
-// Leaves packed what is packed, because there may be a million.
+// This must not unpack the gates of idle files, because there may be a million of them.
 bool LeaseInvalidation::is_in_use(fs::InodeNumber inode) {
   return kernel_.handles.is_open(inode) || !gates_.is_quiet(inode) ||
          sizes_.reloader().is_cutting(inode);
@@ -65,9 +65,10 @@ Task<bool> LeaseInvalidation::run(TimePoint deadline, mount::KernelCache::HeldUp
   bool is_any_revoked = false;
   for (const fs::InodeNumber inode : all) {
     if (!is_in_use(inode)) {
-      // Nobody gets at the pages of a file without opening it, so they can wait until then. They
-      // take ten times as long as attributes, which is too long for a large tree. The target of a
-      // symbolic link is a page too, but has no gate.
+      // The pages of a closed file are left until its next OPEN, before which nobody can reach
+      // them. Invalidating them takes ten times as long as attributes, which is too long for a
+      // large tree. A symbolic link needs no OPEN, and its target is a cached page. It has no gate,
+      // and so loses that page now.
       batch.push_back({inode, gates_.contains(inode)});
       if (batch.back().keeps_pages) kernel_.retained.distrust(inode);
       sizes_.revoked(inode);
@@ -77,9 +78,11 @@ Task<bool> LeaseInvalidation::run(TimePoint deadline, mount::KernelCache::HeldUp
       continue;
     }
     in_use.push_back(inode);
-    kernel_.invalidate_when_made(inode);  // Its pages may be held up, and its attributes must not.
+    // The invalidation of its pages may be held up, so attributes with long_timeout get their own.
+    kernel_.invalidate_when_made(inode);
     PageGate& gate = gates_[inode];
-    // A revoke that is dropping the pages does it, unless it waits for a request as well.
+    // If a revoke is dropping the pages already, no second drop is started. But that revoke may be
+    // blocked by a request, so the pages around the requests are invalidated here.
     const bool is_revoked = gate.dropping();
     is_any_revoked = is_any_revoked || is_revoked;
     if (is_revoked || gate.reading()) {
@@ -93,7 +96,8 @@ Task<bool> LeaseInvalidation::run(TimePoint deadline, mount::KernelCache::HeldUp
   if (connection.has_ended() || (is_early && !is_any_revoked)) co_return true;
   force(in_use, *held_up);
   const bool is_in_time = co_await connection.poll(deadline - kernel_.now(), is_done);
-  // For the pages of READs that were running at half time. No further ones get past the deadline.
+  // READs that were running at half time may have filled pages since, which are invalidated now. No
+  // other READ has been answered beside them (PageGate::set_late()).
   if (!is_in_time && !connection.has_ended()) force(in_use, *held_up);
   for (const fs::InodeNumber inode : in_use) {
     if (PageGate* gate = gates_.find(inode)) gate->set_late(false);
@@ -101,7 +105,8 @@ Task<bool> LeaseInvalidation::run(TimePoint deadline, mount::KernelCache::HeldUp
   co_return is_in_time;
 }
 
-// For the files whose drop is held up by a request that has come since.
+// For the files whose drop has not ended, because a request is blocking it. Invalidates all their
+// pages that can be invalidated without waiting for that request.
 void LeaseInvalidation::force(const std::vector<fs::InodeNumber>& in_use,
                               mount::KernelCache::HeldUp& held_up) {
   std::vector<fs::InodeNumber> late;
@@ -112,12 +117,14 @@ void LeaseInvalidation::force(const std::vector<fs::InodeNumber>& in_use,
   for (const fs::InodeNumber inode : late) {
     gates_[inode].set_late(true);
     if (held_up) held_up(inode);
-    // The drop answers one thing after the other, and dirty pages wait for a truncation.
+    // A drop answers no kept request while another one is executing. But the kernel writes no dirty
+    // page back while a truncation is unanswered, so truncations are answered now.
     if (gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked_truncations());
     kernel_.tasks.spawn(
         invalidate_beside_requests(inode, gates_[inode].invalidate_around_requests()));
   }
-  // These come last, and each by itself, because they may be locked.
+  // The pages of unfinished WRITEs may be locked. So they come last, and each range gets a thread
+  // of its own, where it blocks nothing else.
   for (const fs::InodeNumber inode : late) {
     for (const Range range : gates_[inode].cached_under_requests()) {
       kernel_.tasks.spawn(invalidate_beside_requests(inode, std::vector(1, range)));

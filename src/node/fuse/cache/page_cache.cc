@@ -39,13 +39,14 @@ void PageCache::granted(fs::InodeNumber inode, bool is_intact) {
 Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool is_revoke) {
   Connection& connection = kernel_.connection;
   connection.drain_waiting();
-  PageGate& gate = gates_[inode];  // It is held, so it stays where it is.
+  PageGate& gate = gates_[inode];  // A held gate stays at its address.
   if (what.may_retain && gate.may_have_cached() && kernel_.inodes.contains(inode) &&
       !kernel_.handles.is_open(inode) && !is_discarding(inode)) {
     kernel_.retained.retain(inode);
     what.pages = false;
   }
-  // Under a shared lock a file that may be mapped has no pages, and no READ may bring one.
+  // While a file has an O_RDWR handle, READs fill pages only under the exclusive lock. So under a
+  // shared lock such a file has no pages, and no READ may be answered that would give it one.
   const bool has_pages = what.pages && (what.is_exclusive || !kernel_.handles.may_be_mapped(inode));
   const auto may_have_pages = [&] {
     return has_pages && (gate.may_have_pages() || kernel_.handles.has_cached_writer(inode));
@@ -55,7 +56,8 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   co_await gates_.wait_for_replies(inode);
   co_await sizes_.wait_until_still(inode);
   co_await gates_.wait_for_replies(inode);
-  // Otherwise a reader on a busy machine could lose its page each time before it has run.
+  // A reader that has just been answered gets a moment to use its page. On a busy machine it could
+  // otherwise lose the page each time before it has run, and never make progress.
   const auto has_read = [&] { return !kernel_.is_in_flight(Effect::fills_pages, inode); };
   if (gate.was_read_late()) (void)co_await connection.poll(reader_timeout, has_read);
   if (!is_revoke && may_have_pages()) co_await wait_for_running_reads(inode);
@@ -64,8 +66,9 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   if (is_revoke && everything) note_contention(inode);
   const bool has_invalidated =
       co_await invalidate_in_rounds(inode, gate.begin_invalidation(everything), is_revoke);
-  // What was answered meanwhile may have set a size. A READ that has locked a page which is to be
-  // cut off is answered under this lock, or the two would wait for each other under the next.
+  // A request that was answered during the rounds may have lowered the size, so that pages still
+  // have to be cut off. A READ that has locked such a page must be answered under this lock. Under
+  // the next one, the READ would wait for the cut, and the cut for the READ.
   for (std::uint32_t times = 0; times < late_cuts_max; ++times) {
     if (!sizes_.reloader().is_cutting(inode) && !kernel_.is_in_flight(Effect::sets_size, inode)) {
       break;
@@ -95,16 +98,16 @@ void PageCache::note_contention(fs::InodeNumber inode) {
                            "only read (numpy.memmap: mode='r')"));
 }
 
-// The pages that answers have touched are the revoke's to invalidate, because it releases the lock
-// when it finds none left.
+// Makes a discard wait while a revoke is dropping the same file. The revoke releases the lock when
+// PageGate::next_round() has no more pages for it, so a discard must not take any of them.
 Task<void> PageCache::wait_for_revoke(fs::InodeNumber inode) {
   const auto is_over = [this, inode] { return !gates_[inode].dropping_for_revoke(); };
   (void)co_await kernel_.connection.poll(for_ever, is_over);
 }
 
-// These READs have pages locked, and may wait for the store throughout an outage. An invalidation
-// would sleep behind them all that time, on a thread that cannot be killed. So it does not begin
-// yet, and kept requests are answered as if it were blocked.
+// Waits for the READs that are past the gate. They have pages locked, and may wait for the store
+// throughout an outage. An invalidation would sleep behind them all that time, on a thread that
+// cannot be killed, so it is not started yet. Kept requests are answered as if it were blocked.
 Task<void> PageCache::wait_for_running_reads(fs::InodeNumber inode) {
   Connection& connection = kernel_.connection;
   std::vector<DataRequest> reads = gates_[inode].reads();
@@ -134,8 +137,8 @@ Task<bool> PageCache::invalidate_in_rounds(fs::InodeNumber inode, std::vector<Ra
       gates_.answer(inode, gate.seen_writes());
     }
     co_await gates_.wait_for_replies(inode);
-    // A caller that was answered comes back at once for the page that it has just lost. Once its
-    // new READ is here, that page needs no invalidation.
+    // A reader that was answered and has lost its page again sends a new READ at once. The pause
+    // lets that READ arrive. Its page is then locked and empty, and needs no further round.
     if (round >= rounds_without_pause) co_await connection.pause(began);
     connection.drain_waiting();
     if (!is_revoke) co_await wait_for_revoke(inode);
@@ -164,7 +167,8 @@ Task<bool> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> range
   for (const TimePoint began = kernel_.now(); !kernel_.connection.has_ended();) {
     const std::shared_ptr<BlockingCall> call = start_invalidation(inode, ranges);
     if (unblocks) co_await unblock(inode, call);
-    // It sleeps on the page of a READ that was parked meanwhile, and is left behind.
+    // The thread is asleep on the page of a READ that was parked after it began. It is left behind,
+    // and a new invalidation goes around that page.
     if (unblocks && !call->is_done() && !kernel_.connection.has_ended()) continue;
     const int error = co_await ThreadPool::finish(call);
     for (const Range range : ranges) co_await sizes_.let_readers_run(inode, range);
@@ -179,9 +183,10 @@ Task<void> PageCache::invalidate(fs::InodeNumber inode, std::vector<Range> range
   (void)co_await invalidate(inode, std::move(ranges), /*unblocks=*/false);
 }
 
-// Answers kept requests only when the invalidation cannot go on without them, because each answer
-// costs another round. Returns early if a READ is parked, unless a write(2) could lose the bytes
-// in its pages to an invalidation that goes on later.
+// Waits for an invalidation, and answers kept requests only when it is asleep, because each answer
+// costs another round. It returns before the end of the invalidation if a READ has been parked
+// meanwhile. It does not do so if the file has a cached writer: the thread that is left behind goes
+// on at some later time, and could then remove a page into which a write(2) has just copied.
 Task<void> PageCache::unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCall> call) {
   Connection& connection = kernel_.connection;
   const TimePoint began = kernel_.now();
@@ -204,7 +209,8 @@ Task<void> PageCache::unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCal
 }
 
 Task<void> PageCache::discard(fs::InodeNumber inode) {
-  // Under a shared lock there are no pages, or nobody who changes them.
+  // `is_exclusive` is right even if the lock is shared. The file then either has no pages, or no
+  // handle through which they could be changed.
   const mount::Invalidation everything{.attributes = true, .pages = true, .is_exclusive = true};
   hold(inode);
   co_await yield_to(kernel_.connection.executor());
@@ -213,7 +219,8 @@ Task<void> PageCache::discard(fs::InodeNumber inode) {
   release(inode);
 }
 
-// Not beside a revoke: on a full disk that may have no end, and close(2) waits for a discard.
+// The discard does not begin while a revoke is under way. On a full disk that revoke may never end,
+// and close(2), which waits for a discard that has begun, would then hang.
 void PageCache::discard_soon(fs::InodeNumber inode) {
   if (!kernel_.inodes.contains(inode) || kernel_.connection.has_ended()) return;
   if (!is_discarding(inode) && gates_[inode].holding()) {
@@ -235,7 +242,7 @@ void PageCache::want_discard(fs::InodeNumber inode) {
 }
 
 Task<void> PageCache::discard_while_wanted(fs::InodeNumber inode) {
-  // A drop that is under way may have passed the pages already.
+  // A drop that is under way is no substitute, because it may have passed the wrong pages already.
   const auto is_free = [this, inode] { return !gates_[inode].holding(); };
   while (to_discard_.at(inode) && !kernel_.connection.has_ended()) {
     (void)co_await kernel_.connection.poll(for_ever, is_free);
@@ -266,11 +273,13 @@ Task<bool> PageCache::after_write(const Turn& turn, Range where_it_went, SharedB
   const fs::InodeNumber inode = turn.inode();
   const DataRequest& request = turn.request();
   PageGate& gate = gates_[inode];
-  // Neither those invalidations nor a size that is being reloaded keep a write(2) out.
+  // In each of these cases the kernel may have removed pages without keeping write(2) out: another
+  // WRITE invalidates its pages, mmap(2) of a direct handle invalidates all, or a reload cuts some.
   const bool is_exposed = is_settling(inode) || kernel_.handles.may_be_mapped_directly(inode) ||
                           sizes_.reloader().is_cutting(inode);
   if (request.kind == DataKind::write && is_exposed) gate.disturb();
-  // The kernel itself invalidates after an asynchronous direct WRITE.
+  // After an asynchronous direct WRITE the kernel invalidates pages by itself, which can hit a
+  // write(2) through the cached handle.
   if (request.kind == DataKind::direct_write && kernel_.handles.has_cached_writer(inode)) {
     gate.disturb();
   }
@@ -280,8 +289,9 @@ Task<bool> PageCache::after_write(const Turn& turn, Range where_it_went, SharedB
   return invalidate_own(inode, std::move(own));
 }
 
-// The kernel takes a smaller size first, and zeroes the rest of the last page when it gets that
-// page's lock. A READ may have put the bytes of this WRITE there by then.
+// When the kernel takes a smaller size, it sets the size first. It zeroes the rest of the last page
+// only once it has that page's lock. If this WRITE were answered before then, a READ could put its
+// bytes into that page, and the cut would zero them.
 Task<void> PageCache::wait_for_cut(fs::InodeNumber inode) {
   settling_.insert(inode);
   const auto is_cut = [this, inode] { return !sizes_.reloader().is_cutting(inode); };
@@ -294,7 +304,8 @@ Task<void> PageCache::wait_for_cut(fs::InodeNumber inode) {
 Task<void> PageCache::invalidate_tail(fs::InodeNumber inode, Range range) {
   const PageGate::OwnRange tail{pages_touched(range), /*may_wait_for_reply=*/true};
   (void)co_await invalidate_own(inode, std::vector(1, tail));
-  // A reader that has just been given the page looks at the size only afterwards.
+  // A reader that has just been given the page looks at the size only afterwards, and must do so
+  // before the append's reply raises it.
   const auto has_read = [&] {
     return !kernel_.in_flight.any(kernel_.now(), Effect::fills_pages, inode, tail.range,
                                   follow_timeout);
@@ -326,8 +337,10 @@ Task<bool> PageCache::invalidate_own(fs::InodeNumber inode,
     for (const TimePoint began = kernel_.now(); !call->is_done();) {
       co_await connection.pause(began, &call->ended());
       connection.drain_waiting();
-      // If it sleeps, then the WRITE itself has the page locked, which therefore is not up to date.
-      // Or a READ has, which comes after the WRITE unless it is answered already.
+      // If the thread is asleep, the page is locked, and mostly there is no need to wait. Either
+      // the WRITE itself has locked it, and then it is not up to date. Or an unanswered READ has,
+      // which will see the WRITE's bytes. Only a READ that was answered already has to be waited
+      // for.
       if (call->asleep_for(kernel_.now()) == Duration()) continue;
       if (!kernel_.is_in_flight(Effect::fills_pages, inode, range)) break;
     }
@@ -348,7 +361,8 @@ void PageCache::watch_partial_hole(fs::InodeNumber inode) {
   if (holes_.try_emplace(inode, false).second) kernel_.tasks.spawn(look_after_hole(inode));
 }
 
-// It looks twice, because a thread that was seen to run may not have come to the page.
+// It looks twice. A caller counts as having taken its reply once it has been seen to run, but it
+// may not have reached the page by then.
 Task<void> PageCache::look_after_hole(fs::InodeNumber inode) {
   Executor& executor = kernel_.connection.executor();
   for (const Duration delay : {Duration(), stuck_timeout}) {
@@ -366,8 +380,9 @@ void PageCache::page_written_back(fs::InodeNumber inode) {
 void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags,
                        std::uint32_t uid) {
   PageGate* gate = gates_.find(inode);
-  // The flag for mappings and the invalidation before a direct write both came with Linux 6.6.
-  // That invalidation waits for no reader.
+  // Since Linux 6.6, which `direct_may_map` indicates, the kernel invalidates the pages of a direct
+  // write before it sends the WRITE. But it does not wait for a reader of the last page
+  // (Effect::pads_page), so the daemon relies on it only if there is no such reader.
   if (gate != nullptr && !kernel_.handles.has_writer(inode)) {
     gate->no_write_has_begun(/*drops_pages=*/kernel_.options.direct_may_map &&
                              !kernel_.is_in_flight(Effect::pads_page, inode));
@@ -377,11 +392,13 @@ void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t
   new_files_.forget(inode);
 }
 
-// A new file has no handle now. So no request has one of its pages locked, and the STORE cannot
-// block.
+// If the bytes of a new file were collected (NewFiles), they are put into the page cache here. That
+// notification can be sent from the executor's thread: the file has no handle any more, so no
+// request has one of its pages locked.
 void PageCache::closed(fs::InodeNumber inode, fs::HandleId handle) {
   kernel_.handles.closed(inode, handle);
-  // Only truncate(2) changes the size without a handle, and a new file has not seen one.
+  // The size of a collected file is settled now. Without a handle only truncate(2) can change it,
+  // and that would have ended the collection.
   const std::vector<SharedBytes> writes = new_files_.closed(inode);
   if (!writes.empty()) sizes_.is_settled(inode);
   std::vector<ByteView> buffers;

@@ -1,10 +1,14 @@
-// Invalidates the kernel's pages: all of a file at a revoke, and single ones that a write has made
-// stale (docs/design/kernel.md, "Revoking pages"). PageGate decides; this class acts.
+// Invalidates the kernel's cached pages (docs/design/kernel.md, "Revoking pages"). The PageGate of
+// each file decides; this class acts. There are three occasions:
 //
-// Threads    The executor's. Invalidations sleep in the kernel on threads of the pool.
-// Ownership  Borrows everything that it is made with.
-// Errors     An invalidation that the kernel refuses is reported and repeated, because no timeout
-//            would end a stale page.
+// - A revoke *drops* all pages of the file.
+// - A *discard* does the same without a revoke, because the pages may differ from the file.
+// - A WRITE has those pages invalidated that may lack its bytes, before it is answered.
+//
+// Threads    The executor's. Invalidations, which can sleep in the kernel, run in the thread pool.
+// Ownership  Borrows the arguments of its constructor.
+// Errors     If the kernel refuses an invalidation, that is logged, and the invalidation is
+//            repeated. Pages never time out, so a stale one would otherwise stay for good.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -25,49 +29,59 @@ class PageCache {
  public:
   PageCache(KernelState& kernel, RequestGates& gates, KernelSizes& sizes);
 
-  // A revoke, as in mount::KernelCache. drop() returns whether it has invalidated the attributes,
-  // which the kernel does along with pages.
+  // The three steps of a revoke, and the next grant, as mount/kernel_cache.h describes them. drop()
+  // returns true if it has invalidated pages, with which the kernel invalidates the attributes too.
   void hold(fs::InodeNumber inode) { gates_[inode].hold(); }
   Task<bool> drop(fs::InodeNumber inode, mount::Invalidation what);
   void release(fs::InodeNumber inode);
   void granted(fs::InodeNumber inode, bool is_intact);
 
-  // Invalidates all pages and the attributes without a revoke, while others may be writing.
+  // Invalidates all pages and the attributes of the file without a revoke. Processes on this
+  // machine may go on writing meanwhile.
   Task<void> discard(fs::InodeNumber inode);
-  // The same in the background, because the pages have bytes that the file has not.
+  // Starts a discard() in the background, because the pages have bytes that the file does not have,
+  // as after a failed write-back. If a revoke is under way, the discard begins after it.
   void discard_soon(fs::InodeNumber inode);
-  // The same for retained pages. It begins after a revoke that is under way, and is waited for.
-  // Requires: a handle is being opened, and nothing is pinned.
+  // Discards pages that have stayed from before a revoke and may be stale (RetainedPages), and
+  // waits until that is done. Requires: a handle of the file is being opened, and nothing is
+  // pinned.
   Task<void> discard_retained(fs::InodeNumber inode);
+  // Whether a discard that one of these two has started is unfinished.
   bool is_discarding(fs::InodeNumber inode) const { return to_discard_.contains(inode); }
   Task<void> wait_until_discarded(fs::InodeNumber inode);
-  // Invalidates these pages, and answers no request for it. Dirty ones are written first.
+  // Invalidates these pages; the kernel writes dirty ones back first. Unlike a drop, this answers
+  // no kept request that may be blocking it.
   Task<void> invalidate(fs::InodeNumber inode, std::vector<Range> ranges);
-  // The same for the pages of the range that the kernel may have.
+  // Calls invalidate() for the pages of `range`, unless the kernel is known to have none of them.
   Task<void> flush(fs::InodeNumber inode, Range range);
   // Whether a mapping on this machine may have made pages dirty.
   bool may_have_dirty_pages(fs::InodeNumber inode);
 
-  // Between the end of a WRITE and its reply: invalidates the pages that may lack its bytes.
-  // False if that could not begin for lack of a thread. The write must then not pass for done.
+  // To be called between the end of a WRITE and its reply. Invalidates the pages that may lack its
+  // `bytes`, which were written to the range `where_it_went` of the file. Returns false if the
+  // system has refused a thread for that. The WRITE must then fail, because readers could miss it.
   Task<bool> after_write(const Turn& turn, Range where_it_went, SharedBytes bytes);
-  // For a direct WRITE, before after_write(): waits until the kernel has cut its pages to a size
-  // that was reloaded. Nobody is told the new size meanwhile.
+  // For a direct WRITE, before after_write(). If a reload has lowered the kernel's size, waits
+  // until the kernel has cut off the pages beyond it. The file is_settling() meanwhile.
   Task<void> wait_for_cut(fs::InodeNumber inode);
-  // Invalidates these pages at the end of a file, up to one that an unanswered READ has locked.
+  // Invalidates these pages at the end of the file, and lets their readers run. It does not wait
+  // beyond a page that an unanswered READ has locked.
   Task<void> invalidate_tail(fs::InodeNumber inode, Range range);
+  // To be called before the reply to a failed WRITE. Invalidates pages that may have its bytes.
   Task<void> after_failed_write(const Turn& turn);
-  // Meanwhile nobody may be told the size that the WRITE has made, because they would look for its
-  // bytes in those pages.
+  // Whether a WRITE is still invalidating its pages. No reply may reveal the file's new size during
+  // that time, because a reader would then look for the new bytes in the stale pages.
   bool is_settling(fs::InodeNumber inode) const { return settling_.contains(inode); }
   Task<void> wait_until_settled(fs::InodeNumber inode);
-  // Before the reply to a hole that covers a part of a page. The kernel zeroes that part after the
-  // reply, and does not write it. If a mapping has stored there and the page was written back in
-  // between, the page differs from the file and is discarded.
+  // To be called before the reply to a FALLOCATE that has zeroed a part of a page. The kernel
+  // zeroes that part of its cached page after the reply, and does not mark the page dirty. If a
+  // mapping stores into that part, and the page is written back before the kernel zeroes it, the
+  // file has the stored bytes and the page does not. So the file's pages are discarded if
+  // page_written_back() is called during that time.
   void watch_partial_hole(fs::InodeNumber inode);
   void page_written_back(fs::InodeNumber inode);
 
-  // Handles, before the replies to OPEN or CREATE, and to RELEASE.
+  // To be called before the reply to an OPEN or CREATE, and before that to a RELEASE.
   void opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags, std::uint32_t uid);
   void closed(fs::InodeNumber inode, fs::HandleId handle);
 
@@ -75,10 +89,11 @@ class PageCache {
   PendingWrites& pending_writes() { return pending_writes_; }
 
  private:
-  // `is_revoke`: the lock is held and is being revoked. Otherwise it is discard().
+  // `is_revoke`: the file's lock is being revoked, and is still held. It is false for discard().
   Task<bool> drop(fs::InodeNumber inode, mount::Invalidation what, bool is_revoke);
   Task<bool> invalidate_in_rounds(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoke);
-  // Returns false if the kernel does not have the inode. `unblocks`: answers what blocks it.
+  // Returns false if the kernel does not have the inode. With `unblocks`, it answers the kept
+  // requests that block the invalidation.
   Task<bool> invalidate(fs::InodeNumber inode, std::vector<Range> ranges, bool unblocks);
   Task<void> unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCall> call);
   std::shared_ptr<BlockingCall> start_invalidation(fs::InodeNumber inode,
@@ -97,10 +112,11 @@ class PageCache {
   NewFiles new_files_;
   PendingWrites pending_writes_;
   std::multiset<fs::InodeNumber> settling_;
-  std::map<fs::InodeNumber, bool> to_discard_;  // true: another discard() has to begin
+  std::map<fs::InodeNumber, bool> to_discard_;  // true: a further discard() still has to begin
   std::set<fs::InodeNumber> discard_at_release_;
-  std::map<fs::InodeNumber, bool> holes_;  // true: a page was written back
-  Event changed_;                          // of `settling_` or `to_discard_`
+  // The files under watch_partial_hole(). The value is true once a page has been written back.
+  std::map<fs::InodeNumber, bool> holes_;
+  Event changed_;  // notified when a file leaves `settling_` or `to_discard_`
 };
 
 }  // namespace plumeria::fuse

@@ -5,7 +5,7 @@
 namespace plumeria::fuse {
 namespace {
 
-// Not more, because a directory that was free when the thread began may be locked meanwhile.
+// A batch is small, because a directory that was free at its start may get locked while it runs.
 constexpr std::size_t names_pruned_together = 64;
 
 }  // namespace
@@ -18,7 +18,8 @@ void Pruner::prune(fs::InodeNumber inode) {
   if (!std::exchange(is_pruning_overdue_, true)) kernel_.tasks.spawn(prune_overdue());
 }
 
-// The request that has their directory locked may be waiting for the room that they take.
+// Prunes without locking any directory. The caller that has a directory locked may be waiting for
+// the space of exactly these files.
 Task<void> Pruner::prune_overdue() {
   while (!overdue_.empty() && !kernel_.is_leaving && !kernel_.connection.has_ended()) {
     const auto call = kernel_.connection.threads().start(
@@ -41,7 +42,8 @@ bool Pruner::prune_after_reply(const Request& request) {
   if (names.empty() || kernel_.connection.is_frozen()) return false;
   std::erase_if(awaited_, [](const auto& one) { return one.second->is_done(); });
   awaited_[request.thread] = kernel_.invalidate_dentries(std::move(names));
-  kernel_.invalidate_attributes(request.inode);  // so that even a relative path needs a request
+  // This makes the second try begin with a request that can be held back, even for a relative path.
+  kernel_.invalidate_attributes(request.inode);
   return true;
 }
 
@@ -53,8 +55,8 @@ Task<void> Pruner::hold_back(const Request& request) {
   }
 }
 
-// An inode whose directory may be locked is left for the next prune(). Behind a thread that waits
-// for one slow request, all other LOOKUPs in that directory would wait too.
+// An inode is skipped, until its next prune(), if a caller may have its directory locked. A thread
+// that queued for that lock behind one slow request would make all later LOOKUPs there wait too.
 Task<void> Pruner::prune_queued() {
   const auto may_be_locked = [this](const Name& name) {
     return kernel_.connection.replies().may_lock(name.parent);
@@ -75,8 +77,9 @@ Task<void> Pruner::prune_queued() {
   is_pruning_ = false;
 }
 
-// An inotify watch keeps an inode without a dentry. The kernel ends the watch when it drops a
-// dentry of an inode that it knows to have no links, as it does at the end of a reload.
+// An inotify watch keeps an inode in the kernel even without a dentry. The kernel ends the watch
+// when it drops a dentry of an inode whose link count it knows to be zero. A reload by name brings
+// about both: it gives the kernel the link count, and ends by dropping its temporary dentry.
 Task<void> Pruner::end_watches(fs::InodeNumber inode) {
   if (!kernel_.inodes.contains(inode) || kernel_.inodes.is_directory(inode)) co_return;
   if (kernel_.handles.is_open(inode) || kernel_.connection.has_ended()) co_return;

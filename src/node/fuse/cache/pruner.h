@@ -1,11 +1,13 @@
-// Makes the kernel drop inodes that have lost their last link, so that it forgets them as soon as
-// no process holds them (docs/design/kernel.md, "Removed files").
+// *Prunes* the inodes of removed files: it makes the kernel drop their dentries, so that the kernel
+// forgets each inode as soon as no process uses it (docs/design/kernel.md, "Removed files"). A
+// removed file's space cannot be freed before that.
 //
-// One task works for all of them, so that the removal of a large tree does not start thousands of
-// threads. It passes many names to one thread, because waking that costs more than dropping a name.
+// One background task works for all inodes, so that the removal of a large tree does not start
+// thousands of threads. It passes many names to a thread at once, because waking the thread costs
+// more than dropping a name.
 //
 // Threads    The executor's.
-// Ownership  Borrows everything that it is made with.
+// Ownership  Borrows the arguments of its constructor.
 #pragma once
 
 #include <map>
@@ -22,14 +24,17 @@ class Pruner {
  public:
   Pruner(KernelState& kernel, KernelSizes& sizes) : kernel_(kernel), sizes_(sizes) {}
 
-  // See fs::Upcalls::prune(). It is called again for an inode that the kernel still has.
+  // Queues an inode that has no link left. If it is called again while the kernel still has the
+  // inode, it also sends FUSE_NOTIFY_PRUNE, which needs no lock of a directory.
   void prune(fs::InodeNumber inode);
   void forget(fs::InodeNumber inode) { unwanted_.erase(inode); }
-  // For a request that has its directory locked: drops the dentries there of the inodes that are
-  // left, as soon as it is answered. Returns whether there are any.
+  // For a creation that lacks room in its quota. Its caller has the directory locked, which keeps
+  // the kernel from dropping the dentries of removed files there. This starts a thread that drops
+  // them as soon as the request has been answered. Returns whether there are any such dentries.
   bool prune_after_reply(const Request& request);
-  // Delays the next LOOKUP or GETATTR of that thread until then, or it would lock the directory
-  // again first. Requires: must_hold_back().
+  // Delays the next LOOKUP or GETATTR from the thread of that creation until those dentries are
+  // dropped, for cache_timeout_max at most. Its second try could otherwise lock the directory again
+  // first. Requires: must_hold_back().
   Task<void> hold_back(const Request& request);
   bool must_hold_back(const Request& request) const { return awaited_.contains(request.thread); }
 
@@ -42,8 +47,9 @@ class Pruner {
   KernelSizes& sizes_;
   std::set<fs::InodeNumber> queued_;
   std::set<fs::InodeNumber> unwanted_;  // from prune() until forget()
-  std::vector<std::uint64_t> overdue_;  // those that prune() was called for again
-  std::map<std::uint32_t, std::shared_ptr<BlockingCall>> awaited_;  // by the thread to hold back
+  std::vector<std::uint64_t> overdue_;  // the inodes for which prune() was called again
+  // For each thread that must be held back, the invalidation that it waits for.
+  std::map<std::uint32_t, std::shared_ptr<BlockingCall>> awaited_;
   bool is_pruning_ = false, is_pruning_overdue_ = false;
 };
 

@@ -18,7 +18,8 @@ std::string random_name() {
   return absl::StrFormat(".plumeria-%016x%016x", random.next(), random.next());
 }
 
-// A user namespace may show the ids differently. But an equal ctime proves them equal too.
+// Whether the kernel's `cached` attributes are those that were `sent`. In a user namespace statx(2)
+// may show other ids than were sent, so an equal ctime is accepted as proof too.
 bool has_taken_permissions(const fs::Attributes& cached, const fs::Attributes& sent) {
   return cached.mode == sent.mode && (S_ISDIR(sent.mode) || cached.links == sent.links) &&
          (cached.permissions() == sent.permissions() || cached.ctime == sent.ctime);
@@ -74,7 +75,8 @@ Task<void> Reloader::wait_for(std::shared_ptr<Reload> reload) {
       continue;
     }
     const Duration asleep = reload->call->asleep_for(kernel_.now());
-    // Once it has found the file, it sleeps only behind a writer or a locked page.
+    // Once the thread has been given the file, it sleeps only behind a writer or on a locked page.
+    // Either can last long, so it is not waited for.
     if (asleep > (reload->is_looked_up ? Duration() : reply_timeout)) break;
   }
   reload->is_wanted = false;
@@ -97,7 +99,8 @@ Task<Reloader::Outcome> Reloader::reload(fs::InodeNumber inode, ReloadBy by) {
   } else if (!is_done && !reload->is_looked_up && !kernel_.connection.has_ended()) {
     kernel_.report_expired_wait(inode, "the root directory, to correct size or mode");
   } else if (is_done && !reload->route && kernel_.inodes.contains(inode)) {
-    // A route can fail for good reasons: the inode is being evicted, or the path is closed.
+    // Only a failed reload by name is reported. One by route can fail for harmless reasons: the
+    // inode is being evicted, or the daemon may not search its path.
     kernel_.report_failure(inode, "correct size or mode", reload->call->error());
   }
   co_return outcome;
@@ -110,7 +113,7 @@ Task<void> Reloader::pass_barrier(fs::InodeNumber inode) {
   if (!is_queued) co_await wait_for(start(inode, ReloadBy::barrier));
 }
 
-// The kernel drops a dentry that is not used, so this is repeated now and then.
+// The kernel may evict a dentry that is not in use, so this is repeated after stall_max.
 void Reloader::prepare() {
   if (kernel_.options.opens_by_handle || kernel_.is_leaving || kernel_.now() < prepared_until_)
     return;
@@ -150,7 +153,8 @@ std::shared_ptr<Reloader::Reload> Reloader::reload_of(std::uint32_t thread) cons
 }
 
 bool Reloader::owns(const Request& request) const {
-  // A write-back can drop the last reference to a file.
+  // A reload's thread can drop the last reference to an open file when it writes pages back. That
+  // RELEASE is for the ordinary handler.
   if (request.opcode == FUSE_RELEASE || request.opcode == FUSE_RELEASEDIR) return false;
   return request.inode == private_directory ||
          (reload_of(request.thread) != nullptr && !is_late(request));
@@ -161,7 +165,8 @@ bool Reloader::is_late(const Request& request) const {
   return reload != nullptr && !reload->is_wanted && reload->by != ReloadBy::barrier;
 }
 
-// The directories on the way are answered as the kernel has them. Returns false without a reply.
+// Answers a request that the thread sends on its way to the inode. The directories on that way are
+// given as the kernel has them, without their locks. Returns false if it has sent no reply.
 bool Reloader::answer_on_route(const Request& request, const Reload& reload) {
   if (request.opcode == FUSE_GETATTR) return kernel_.reply_without_lock(request, request.inode);
   if (request.opcode == FUSE_OPENDIR) {
@@ -199,8 +204,10 @@ Task<void> Reloader::answer(Request request) {
   } else if (asks_for_file && reload->is_wanted) {
     co_await answer_with_file(request, reload);
   } else if (asks_for_file || !answer_on_route(request, *reload)) {
-    // After any error but EINTR the kernel drops a dentry. Unlike ENODATA, EAGAIN is not cached as
-    // the absence of an access control list.
+    // The errors are chosen for their side effects. A LOOKUP that fails with anything but EINTR
+    // makes the kernel drop the dentry, which is wanted only in the private directory. Other
+    // requests get EAGAIN, because the kernel would cache ENODATA as the absence of an access
+    // control list.
     replies.failed(request, !is_lookup ? EAGAIN : is_private ? ENOENT : EINTR);
   }
 }
@@ -219,7 +226,9 @@ Task<void> Reloader::answer_with_file(Request request, std::shared_ptr<Reload> r
   kernel_.inodes.replied(found->value);
   const bool is_lookup = request.opcode == FUSE_LOOKUP;
   if (is_lookup && reload->by != ReloadBy::lookup) {
-    kernel_.invalidate_attributes(reload->inode);  // No page may be cut off before the SETATTR.
+    // This LOOKUP only leads the thread to the file. The kernel must ignore its size, because no
+    // page may be cut off before the SETATTR keeps writers out.
+    kernel_.invalidate_attributes(reload->inode);
   } else {
     reload->sent = found->value;
     reload->meets_link_drop = kernel_.is_in_flight(Effect::drops_link, reload->inode);

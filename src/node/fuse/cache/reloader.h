@@ -1,13 +1,18 @@
-// Makes the kernel take the attributes of an inode, for which FUSE has no notification
-// (docs/design/kernel.md, "Reloads"). A thread of the daemon asks for them, and then looks at what
-// the kernel has. It gets at the inode in one of two ways:
+// A *reload* makes the kernel take the present attributes of an inode (docs/design/kernel.md,
+// "Reloads"). FUSE has no notification that sets attributes. So a thread of the daemon makes a
+// system call on the daemon's own mount, which sends a request for them. The thread then reads the
+// kernel's cached inode, which shows whether the kernel has taken the reply.
 //
-//   by route  It opens the inode's file handle, or else walks the path of a directory.
-//   by name   It looks up a name in a private directory of the root, and is answered with the
-//             inode. That directory has a random name, is not listed, and answers no other thread.
-//             A directory that is reloaded so stays there, and its ".." leads nowhere.
+// The thread reaches the inode in one of two ways:
 //
-// Threads    The executor's.
+//   by route  It opens the inode by its file handle. Without the privilege for that, it can still
+//             reach a directory by walking its path.
+//   by name   It looks up a name in a private directory below the root, and the daemon answers
+//             with the inode. The private directory has a random name, is not listed, and answers
+//             no other thread. A directory that is reloaded by name is thereby moved there, and
+//             its ".." leads nowhere.
+//
+// Threads    The executor's. The system calls run in the thread pool.
 // Ownership  Borrows the KernelState.
 #pragma once
 
@@ -30,42 +35,47 @@ class Reloader {
   static constexpr fs::InodeNumber private_directory{1ull << 63};
   static_assert(!snapdir::is_in_snapshots(private_directory));
 
-  // `on_answer` is called with a size before the reply that the kernel may take it from.
+  // `on_answer` is called before each reply to a reload from which the kernel may take a size.
   using OnAnswer = std::function<void(fs::InodeNumber, std::uint64_t size)>;
   Reloader(KernelState& kernel, OnAnswer on_answer);
 
   struct Outcome {
-    bool is_reached = false;  // The thread has got at the inode.
-    // The size that the kernel has taken. Pages beyond it may not be cut off yet, because a READ
-    // has them locked. Nothing if the reply was ignored, or if a writer keeps the thread out.
+    bool is_reached = false;  // The thread has reached the inode, and the daemon has answered it.
+    // The size that the kernel has taken. The pages beyond it may not be cut off yet, if a READ has
+    // them locked. It is empty if the kernel has ignored the reply, or if the thread is still
+    // waiting behind a writer.
     std::optional<std::uint64_t> size;
-    // The file's attributes, if the kernel was seen to have their permissions and links.
+    // The file's attributes, if the kernel was seen to have their permissions and link count.
     std::optional<fs::Attributes> confirmed;
   };
-  // Requires: the file's lock stays held.
+  // Reloads the inode with the kind of request that `by` names. Returns when the thread has its
+  // result or is blocked; a blocked thread goes on later. Requires: the file's lock stays held.
   Task<Outcome> reload(fs::InodeNumber inode, ReloadBy by);
-  // `getattr` if the inode has a route, and else `lookup`.
+  // ReloadBy::getattr if the inode can be reached by route, and otherwise ReloadBy::lookup.
   ReloadBy best_way_to(fs::InodeNumber inode) const;
-  // Has a thread lock the inode in the kernel, and then calls KernelState::passed_barrier().
-  // Returns earlier if the thread has to wait for another caller.
+  // Has a thread take the kernel's lock of the inode, and calls KernelState::passed_barrier() when
+  // it has. If another caller holds that lock, this returns early, and the thread stays queued.
   Task<void> pass_barrier(fs::InodeNumber inode);
-  // Makes the kernel cache the name of the private directory, if files are reloaded by name. To
-  // look that name up later would need the root's lock, which the waiting caller may have.
+  // Makes the kernel cache the dentry of the private directory, if files have to be reloaded by
+  // name. Looking that name up during a reload would need the kernel's lock of the root, which the
+  // caller that waits for the reload may be holding.
   void prepare();
 
   // Whether reload() is running for the file.
   bool is_reloading(fs::InodeNumber inode) const;
-  // Whether that is so, or pages are still to be cut off.
+  // Whether reload() is running for the file, or the kernel has got a reload's reply and may still
+  // be cutting off the pages beyond the new size.
   bool is_cutting(fs::InodeNumber inode) const;
-  // Whether a thread is still queued behind a writer of the file.
+  // Whether the thread of an earlier reload() is still waiting behind a writer of the file.
   bool is_kept_out(fs::InodeNumber inode) const;
 
-  // Whether the request comes from such a thread, or is about the private directory. It must then
-  // go to answer(), which never waits for a lock.
+  // Whether the request comes from the thread of a reload, or is about the private directory. Such
+  // a request must be passed to answer(), which never waits for a lock.
   bool owns(const Request& request) const;
   Task<void> answer(Request request);
-  // Whether this is the SETATTR of a thread that a writer has kept out. It is not owned, and is to
-  // be answered with the file's present attributes.
+  // Whether this is the SETATTR of a thread that had to wait behind a writer, and whose reload()
+  // has returned. The file's lock may be gone by now, so owns() is false for it. The ordinary
+  // handler must answer it with the file's present attributes.
   bool is_late(const Request& request) const;
   // For a take-over.
   void save(SavedSession& saved) const;
@@ -76,10 +86,13 @@ class Reloader {
     fs::InodeNumber inode{};
     ReloadBy by{};
     std::shared_ptr<BlockingCall> call;
-    std::optional<Route> route;  // nothing: by name
+    std::optional<Route> route;  // empty for a reload by name
     ReloadProgress progress;
-    std::optional<fs::Attributes> sent;  // in a reply that the kernel may take
-    bool meets_link_drop = false;
+    std::optional<fs::Attributes> sent;  // the attributes of the reply that the kernel may take
+    bool meets_link_drop = false;        // The kernel may yet decrement the link count in `sent`.
+    // `is_wanted`: somebody is still waiting for the result. `is_looked_up`: the daemon has
+    // answered the thread with the file. `is_being_answered`: it is fetching the attributes for
+    // that.
     bool is_wanted = true, is_looked_up = false, is_being_answered = false;
   };
 

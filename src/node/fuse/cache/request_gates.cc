@@ -17,7 +17,8 @@ bool RequestGates::is_quiet(fs::InodeNumber inode) const {
          gates_.look_at(inode, [](const PageGate& gate) { return gate.quiet(); });
 }
 
-// A file with retained pages counts as open while its OPEN waits.
+// A file whose OPEN is still waiting for retained pages to be discarded counts as open already. It
+// is included all the same, because no process has its handle yet.
 std::vector<fs::InodeNumber> RequestGates::closed_files_with_pages() const {
   std::vector<fs::InodeNumber> all;
   gates_.for_each([&](fs::InodeNumber inode, const PageGate& gate) {
@@ -49,7 +50,8 @@ std::vector<Range> RequestGates::around_parked_reads(fs::InodeNumber inode,
   if (reads == parked_.end()) return ranges;
   const Replies& replies = kernel_.connection.replies();
   for (const auto& [unique, read] : reads->second) {
-    // An early reply has unlocked the pages, and another READ may have filled them.
+    // If the READ has had an early reply, its pages are unlocked, and another READ may have filled
+    // them. They must then be invalidated like any others.
     if (replies.is_killed(unique) || !replies.unanswered().contains(unique)) continue;
     for (const Range range : std::exchange(ranges, {})) {
       const Range before{range.begin, std::min(range.end, read.pages.begin)};
@@ -102,7 +104,8 @@ bool RequestGates::is_executing(fs::InodeNumber inode) const {
   return found != under_revoke_.end() && found->second.executing > 0;
 }
 
-// A WRITE may wait with its reply for a page that a kept READ has locked.
+// Kept requests may have to be answered here too: a WRITE invalidates its pages before its reply,
+// and a kept READ may have one of them locked.
 Task<void> RequestGates::wait_for_replies(fs::InodeNumber inode) {
   const auto is_done = [this, inode] { return !under_revoke_.contains(inode); };
   const TimePoint began = kernel_.now();
@@ -146,8 +149,9 @@ void Turn::count_executing(int step) {
   gates_.under_revoke_.at(inode_).executing += step;
 }
 
-// The revoke may have begun in the file system and not yet here. If it has begun here, the request
-// must be back at once, or it could miss each lock that it has asked for.
+// For a call that has failed because a revoke has begun. If the gate is not held yet, the request
+// pauses, so that it does not spin until then. If the gate is held, the request must return to it
+// at once. Otherwise it could be absent at each release, and miss every grant of the lock.
 Task<void> Turn::withdraw() {
   const bool is_kept_next = !is_under_revoke() && gates_[inode_].keeps_back();
   leave(/*is_replying=*/false);
@@ -172,7 +176,7 @@ void Turn::leave(bool is_replying) {
   gates_.replied_.notify_all();
 }
 
-// The kernel may have forgotten the inode while the request waited.
+// A killed request no longer holds its inode, so the kernel may have forgotten that meanwhile.
 void Turn::leave_killed() {
   leave(/*is_replying=*/false);
   if (!gates_.kernel_.inodes.contains(inode_)) gates_.forget(inode_);

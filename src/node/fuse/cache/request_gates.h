@@ -1,9 +1,12 @@
-// The PageGate of each inode, and the requests that wait at it or run under a revoked lock.
+// Holds the PageGate of each file, and suspends and resumes the handlers of the requests that those
+// gates keep (docs/design/kernel.md, "Revoking pages").
 //
-// A handler passes the gate with a Turn. PageCache and KernelSizes let kept requests through.
+// A handler takes its request through the gate with a Turn, which is declared below. During a
+// revoke, PageCache and KernelSizes choose kept requests and pass them to answer(). Those handlers
+// then run under the lock that is being revoked. All others wait until release().
 //
 // Threads    The executor's.
-// Ownership  Borrows the KernelState. Outlives its Turns.
+// Ownership  Borrows the KernelState. Must outlive its Turns.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -26,40 +29,47 @@ class RequestGates {
   explicit RequestGates(KernelState& kernel)
       : kernel_(kernel), replied_(kernel.connection.executor()) {}
 
-  // A reference lasts until the next suspension, unless the gate is not quiet().
+  // Returns the file's gate, which it creates if necessary. A quiet() gate may be packed or erased,
+  // so a reference to one is valid only until the caller next suspends.
   PageGate& operator[](fs::InodeNumber inode) { return gates_[inode]; }
   PageGate* find(fs::InodeNumber inode) { return gates_.find(inode); }
   bool contains(fs::InodeNumber inode) const { return gates_.contains(inode); }
-  bool is_quiet(fs::InodeNumber inode) const;  // Leaves a packed gate packed.
+  // Whether the file has no gate, or a quiet() one. Unlike find(), this does not unpack the gate.
+  bool is_quiet(fs::InodeNumber inode) const;
   bool keeps(std::uint64_t unique) const { return kept_.contains(unique); }
+  // For a take-over: the files that may have cached pages, but no handle that can reach them.
   std::vector<fs::InodeNumber> closed_files_with_pages() const;
   // See PageGate::disturb().
   void disturb(fs::InodeNumber inode);
-  // Whether the kernel may be given a smaller size under the lock as it is held. That cuts pages
-  // off, for which READs must be answered, and those need the lock exclusively if the file may be
-  // mapped.
+  // Whether the kernel may be given a smaller size without first taking the lock exclusively. To
+  // cut pages off it has to lock them, so their READs must be answered. If the file has an O_RDWR
+  // handle, READs need the exclusive lock; the result is then true only during a drop that may
+  // answer them.
   bool may_cut_pages(fs::InodeNumber inode);
 
-  // Lets all kept requests start over.
+  // Ends one hold of the gate. After the last one, all kept requests start over.
   void release(fs::InodeNumber inode);
-  // Lets kept requests run under the lock that is being revoked.
+  // Resumes these kept requests, which then run under the lock that is being revoked.
   void answer(fs::InodeNumber inode, const std::vector<std::uint64_t>& uniques);
-  // Whether one of those is inside the file system. An invalidation may be waiting for that one.
+  // Whether a request that runs under the revoked lock is inside the file system now. An
+  // invalidation that is asleep may just be waiting for that request, and need no further answers.
   bool is_executing(fs::InodeNumber inode) const;
-  // Waits until all of them are replied to. Answers what blocks them.
+  // Waits until all requests that run under the revoked lock have sent their replies. If that takes
+  // long, it answers the kept requests that may be blocking them.
   Task<void> wait_for_replies(fs::InodeNumber inode);
 
-  // A READ that has stepped back keeps its pages locked and empty, and reads the file anew later.
-  // So no invalidation has to wait for those. Returns what is left of `ranges` without them.
+  // Returns `ranges` without the pages of *parked* READs, which are those that have left the gate
+  // by Turn::step_back(). A parked READ keeps its pages locked and empty, and reads the file afresh
+  // later. So its pages need no invalidation, and one would only block on them.
   std::vector<Range> around_parked_reads(fs::InodeNumber inode, std::vector<Range> ranges) const;
   bool has_parked_read_since(fs::InodeNumber inode, TimePoint then) const;
 
-  // See PageGate::killed(). The request's Turn fails with Errc::interrupted.
+  // The request's caller was killed. If the request is kept, its Turn fails with Errc::interrupted.
   void killed(fs::InodeNumber inode, std::uint64_t unique);
 
   void forget(fs::InodeNumber inode);
   void pack() { gates_.pack(); }
-  // The connection has ended, and all kept requests go on.
+  // To be called when the connection has ended. Resumes all kept requests.
   void stop();
 
  private:
@@ -72,6 +82,8 @@ class RequestGates {
     fs::InodeNumber key() const { return inode; }
     PageGate value() const { return PageGate(memory); }
   };
+  // Counts a file's requests that run under the revoked lock: those that are inside the file
+  // system, and those that have not sent their reply.
   struct UnderRevoke {
     std::uint32_t executing = 0, unreplied = 0;
   };
@@ -92,8 +104,9 @@ class RequestGates {
   Event replied_;
 };
 
-// One request's passage through the gate of its file. It must be destroyed in the same step of the
-// executor in which the reply is sent.
+// The passage of one request through the gate of its file. A handler creates a Turn, and makes its
+// calls of the file system through run(). The destructor tells the gate that the request has been
+// answered, so the handler must not suspend between sending the reply and destroying the Turn.
 class Turn {
  public:
   Turn(RequestGates& gates, fs::InodeNumber inode, DataRequest request)
@@ -105,9 +118,11 @@ class Turn {
   Turn(const Turn&) = delete;
   Turn& operator=(const Turn&) = delete;
 
-  // Waits until the request may run, and awaits `call(access)`, which makes a Task of a Result. It
-  // is repeated for as long as it finds the lock being revoked (Errc::again). May be used many
-  // times. Errc::interrupted: the request was killed.
+  // Waits until the gate lets the request pass, and then awaits `call(access)`, which returns a
+  // Task of a Result. `access` says whether to take the lock as usual, or to use the one that is
+  // being revoked. If the call fails with Errc::again, because a revoke has begun, the request goes
+  // back to the gate, and the call is repeated. run() may be used several times for one request.
+  // Errc::interrupted: the request's caller was killed.
   template <class Call>
   std::invoke_result_t<Call, fs::Access> run(Call call) {
     for (;;) {
@@ -129,11 +144,13 @@ class Turn {
       co_await withdraw();
     }
   }
-  // A WRITE is done, with or without success. What reads its pages may go on.
+  // To be called when a WRITE is done, with or without success. READs of its pages may then go on.
   void written();
-  // Leaves the gate for a long wait, so that no revoke waits with it. run() passes it again.
+  // Leaves the gate before a long wait, so that no revoke has to wait for this request. A READ is
+  // parked meanwhile. The next run() passes the gate again.
   void step_back();
-  // For a request of the kind `attributes`: from now on it runs under no revoked lock.
+  // Leaves the gate, and makes sure that the next run() does not use a lock that is being revoked.
+  // Requires: the request is of the kind `attributes`.
   void wait_for_next_lock();
 
   fs::InodeNumber inode() const { return inode_; }
@@ -141,7 +158,7 @@ class Turn {
   bool is_under_revoke() const { return access_ == fs::Access::under_revoke; }
 
  private:
-  std::optional<Future<fs::Access>> arrive();  // Nothing: it may run at once.
+  std::optional<Future<fs::Access>> arrive();  // Returns nothing if the request may run at once.
   void count_executing(int step);
   Task<void> withdraw();
   void leave(bool is_replying);
@@ -152,7 +169,7 @@ class Turn {
   RequestGates& gates_;
   const fs::InodeNumber inode_;
   DataRequest request_;
-  std::optional<fs::Access> access_;  // while it is past the gate
+  std::optional<fs::Access> access_;  // set while the request is past the gate
 };
 
 }  // namespace plumeria::fuse

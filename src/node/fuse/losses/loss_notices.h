@@ -1,10 +1,14 @@
-// Which authors have yet to hear that a change of theirs was lost, and which of their calls fail
-// for that. Does no I/O.
+// Keeps a *notice* for each process that has yet to be told that one of its changes was lost, and
+// decides which of that process's calls fail in order to tell it. Does no I/O.
 //
-// One error is not always enough. mv(1) only warns if it cannot set a file's times or owner, and
-// then removes its source. So the error of such a call does not end the notice, and merely is not
-// repeated for that kind of call. The next close(2) then fails too, because it may be the program's
-// last call. That does not end the notice either, since other programs ignore its result.
+// One failed call is not always enough. For example, mv(1) only warns if it cannot set the times or
+// the owner of its copy, and then removes the source. So the effect depends on the kind of call:
+//
+//   essential    The call fails, and that ends the notice.
+//   attributes   The first such call fails, and later ones succeed. The notice stays.
+//   close        After a call of the kind `attributes` has failed, one close(2) fails too, because
+//                it may be the program's last call. The notice stays, because many programs ignore
+//                the result of close(2).
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -17,11 +21,14 @@
 
 namespace plumeria::fuse {
 
-// The fields are frozen, because a take-over passes them on.
+// The notice of one author, and which of its calls have failed so far. A take-over passes notices
+// on to a daemon of another version, so the fields must never change.
 struct LossNotice {
   fs::Author author;
   bool has_failed_attributes = false, has_failed_close = false;
-  void fields(auto& wire) { wire(author, has_failed_attributes, has_failed_close); }
+  void fields(auto& wire) {
+    wire(author, has_failed_attributes, has_failed_close);
+  }  // a change of attributes, or fallocate(2), which programs mostly use as a hint
 };
 
 class LossNotices {
@@ -29,15 +36,17 @@ class LossNotices {
   enum class Call : std::uint8_t {
     essential,   // a change of data or names, or an fsync
     attributes,  // also fallocate(2), which is mostly a hint
-    close,       // of a descriptor that can write
+    close,       // the closing of a descriptor that can write
   };
 
   bool empty() const { return notices_.empty(); }
-  // An author with a lock owner is recognized only by some of its requests. So its user gets a
-  // notice too, which any unseen caller of that user takes.
+  // Gives the author a notice. A caller that the daemon cannot see in /proc is known only by its
+  // user and, in some requests, by its lock owner. An author with a lock owner therefore gets a
+  // second notice under its user alone, which any unseen caller of that user can take.
   void add(const fs::Author& author);
-  // Returns whether this call has to fail, and then counts it as having done so.
+  // Returns whether this call of the author has to fail. If so, the notice records that it has.
   bool take(const fs::Author& author, Call call);
+  // Removes the notices of the authors for which `is_gone` returns true.
   void remove_if(absl::FunctionRef<bool(const fs::Author&)> is_gone);
 
   std::vector<LossNotice> save() const;

@@ -12,7 +12,8 @@
 namespace plumeria::fuse {
 namespace {
 
-// The kernel gives out the numbers of threads in a cycle, and does not complete one this quickly.
+// How long the process of a thread is cached. The kernel assigns thread ids cyclically, and does
+// not come round to the same id this quickly.
 constexpr Duration thread_number_lifetime = 100ms;
 constexpr Duration ended_process_check_interval = 1s;
 
@@ -33,7 +34,8 @@ fs::Author LossReporter::author_of(std::uint32_t thread, std::uint32_t uid,
 
 Result<fs::Author> LossReporter::begin_change(std::uint64_t request, fs::ChangeKind kind) {
   const auto found = replies_.unanswered().find(request);
-  if (found == replies_.unanswered().end()) return fail(Errc::interrupted);  // It has been killed.
+  // A request that is answered already has had an early reply, because its caller was killed.
+  if (found == replies_.unanswered().end()) return fail(Errc::interrupted);
   const Replies::Unanswered& call = found->second;
   const fs::Author author = author_of(call.thread, call.uid, call.lock_owner);
   const bool is_minor = kind == fs::ChangeKind::attributes || kind == fs::ChangeKind::allocation;
@@ -58,7 +60,8 @@ void LossReporter::changes_lost(const std::vector<fs::Author>& authors) {
   next_check_.set(executor_.now());
 }
 
-// A later process with the same number must not get the notice.
+// Removes the notices of processes that have ended, so that a later process with the same id does
+// not inherit one. It repeats itself for as long as there are notices.
 void LossReporter::forget_ended_processes() {
   notices_.remove_if([](const fs::Author& author) {
     return author.process != 0 && ::kill(static_cast<pid_t>(author.process), 0) != 0 &&

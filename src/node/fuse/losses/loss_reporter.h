@@ -1,11 +1,12 @@
-// Finds the process behind each change, and fails that process's calls when the mount has lost one
-// of its changes (docs/design/leases.md, "Who hears of a loss").
+// Tells a process when the mount has lost one of its changes, by failing its next calls with EIO
+// (docs/design/leases.md, "Who hears of a loss"). LossNotices decides which calls fail.
 //
-// A process is identified while it makes the change, because the thread may have ended by the time
-// of the loss.
+// A FUSE request names only a thread. This class finds the thread's process, the *author*, at the
+// time of the change, because the thread may have ended by the time of the loss. The file system
+// keeps the author until the change is durable, and passes it to changes_lost() if that fails.
 //
 // Threads    The executor's.
-// Ownership  Borrows the executor and the replies.
+// Ownership  Borrows the executor and the Replies.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -32,8 +33,8 @@ class LossReporter final : public mount::Callers {
   std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const override;
   void changes_lost(const std::vector<fs::Author>& authors) override;
 
-  // For each reply, before it is sent. Returns the errno that it is to have: `error`, or EIO for a
-  // successful fsync or close by a process that has yet to hear of a loss.
+  // To be called for each reply, before it is sent. Returns the errno that the reply is to have.
+  // That is `error`, except that a successful fsync or close gets EIO if a notice demands it.
   int replying(const Request& request, int error, ByteView body);
 
   // For a take-over.
@@ -50,9 +51,11 @@ class LossReporter final : public mount::Callers {
   const Replies& replies_;
   const bool knows_users_;
   LossNotices notices_;
-  // The handles that can write. One that can be mapped has the author who has opened it.
+  // All open handles that can write. For an O_RDWR handle, which can be mapped, the value is the
+  // process that has opened it.
   absl::btree_map<std::pair<fs::InodeNumber, fs::HandleId>, std::optional<fs::Author>> writers_;
-  // By thread; 0: it is hidden. It is cleared often, because the numbers of threads are reused.
+  // A cache of the process id of each thread; 0 means that /proc does not show the thread. It is
+  // cleared often, because the kernel reuses thread ids.
   absl::flat_hash_map<std::uint32_t, std::uint32_t> processes_;
   Alarm clear_processes_{executor_, [this] { processes_.clear(); }};
   Alarm next_check_{executor_, [this] { forget_ended_processes(); }};

@@ -10,8 +10,9 @@
 namespace plumeria::fuse {
 namespace {
 
-// An inode and its dentry take about 1 KiB of the kernel's memory. So a table with a slot for every
-// 256 bytes cannot fill up. The minimum is for small virtual machines that get more memory later.
+// The capacity of the table. An inode and its dentry take about 1 KiB of the kernel's memory, so a
+// table with one slot for every 256 bytes of memory cannot fill up. The lower limit is for small
+// virtual machines that are given more memory later.
 std::uint32_t kernel_inodes_max() {
   return std::clamp<std::uint64_t>(os::physical_memory() / 256, 1u << 24, UINT32_MAX);
 }
@@ -74,16 +75,19 @@ void CacheRegister::note_writer(std::uint64_t node) {
   if (Inode* const inode = inodes_.find(node)) inode->may_be_dirty = true;
 }
 
+// Adds a lookup for each entry in the reply to a READDIRPLUS.
 void CacheRegister::add_listing(ByteView entries) {
   for (Arguments rest(entries); rest.ok() && !rest.rest().empty();) {
     const std::uint64_t node = rest.get<fuse_entry_out>().nodeid;
     const std::uint32_t length = rest.get<fuse_dirent>().namelen;
     const std::string_view name = as_text(rest.bytes(FUSE_DIRENT_ALIGN(length))).substr(0, length);
-    if (name != "." && name != "..") add_lookups(node, 1);  // The kernel does not count these two.
+    if (name != "." && name != "..")
+      add_lookups(node, 1);  // The kernel counts no lookup for these.
   }
 }
 
-// The node id 0 stands for a missing name, or for an entry of a listing without attributes.
+// A reply has the node id 0 for a name that does not exist, and for an entry of a listing that
+// comes without attributes.
 void CacheRegister::add_lookups(std::uint64_t node, std::uint64_t count) {
   if (node == 0 || snapdir::is_in_snapshots(fs::InodeNumber{node})) return;
   inodes_.find_or_add(node).lookups += static_cast<std::uint32_t>(count);

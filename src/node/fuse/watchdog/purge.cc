@@ -31,7 +31,7 @@ int invalidate_node(int device, std::uint64_t node, std::int64_t offset) {
 
 }  // namespace
 
-// One pass over a list of inodes. Its threads share it, and may outlast the Purge.
+// One pass over a list of inodes. The threads that work on it share it, and may outlast the Purge.
 struct Purge::Pass {
   explicit Pass(std::vector<CachedNode> all, std::optional<TimePoint> its_deadline = {})
       : nodes(std::move(all)), deadline(its_deadline), is_missing(nodes.size()) {}
@@ -45,7 +45,8 @@ struct Purge::Pass {
   }
 
   const std::vector<CachedNode> nodes;
-  const std::optional<TimePoint> deadline;    // The pass ends when the register has another.
+  // If it is set, the pass ends as soon as the register has another deadline.
+  const std::optional<TimePoint> deadline;
   std::vector<std::atomic<bool>> is_missing;  // for each of `nodes`: the kernel did not have it
   std::atomic<std::size_t> next = 0;
 };
@@ -57,21 +58,25 @@ Task<void> Purge::beside_stalled_daemon(TimePoint deadline, std::function<bool()
   for (const std::uint64_t node : blocked) co_await invalidate_behind_blocked_pages(node);
 }
 
-// The kernel accepts no new notification after an abort. But those that are blocked go on then,
-// because the abort ends every request, also those that a dying daemon still has.
+// The abort must come after the purge, because the kernel accepts no new notification after an
+// abort. A notification that is already blocked does go on: the abort ends every request, including
+// those that a dying daemon has read, and so unlocks their pages.
 Task<Status> Purge::and_abort(const ControlFiles& control, std::function<bool()> may_leave) {
   const TimePoint began = executor_.now();
   request_.resize(fs::io_size_max + FUSE_MIN_READ_BUFFER);
   (void)executor_.watch(clone_, EPOLLIN, [this] { refuse_request(); });
   const auto first = std::make_shared<Pass>(register_.nodes());
   (void)co_await invalidate(first);
-  // The kernel makes an inode only when its caller takes the reply, which may still be in flight.
+  // The kernel creates an inode only when the caller takes the reply. If that reply was still in
+  // flight, the first pass has missed the inode. So the missing ones are tried again a little
+  // later.
   const auto second = std::make_shared<Pass>(first->missing());
   if (!second->nodes.empty()) {
     co_await sleep_until(executor_, began + reply_timeout);
     (void)co_await invalidate(second);
   }
-  // A thread may have been asleep for another reason, before its notification was accepted.
+  // A thread may have been left behind while it slept for some other reason, before the kernel had
+  // accepted its notification. The abort would make that notification fail, so it gets some time.
   const TimePoint enough = executor_.now() + reply_timeout;
   while (!std::ranges::all_of(blocked_calls_, &BlockingCall::is_done) && executor_.now() < enough) {
     co_await sleep_until(executor_, executor_.now() + purge_look_interval);
@@ -83,12 +88,13 @@ Task<Status> Purge::and_abort(const ControlFiles& control, std::function<bool()>
   co_return aborted;
 }
 
-// Returns the inodes at which a thread was left behind.
+// Invalidates the inodes of the pass. Returns the node ids at which a thread was left behind.
 Task<std::vector<std::uint64_t>> Purge::invalidate(std::shared_ptr<Pass> pass) {
   std::vector<std::uint64_t> blocked;
   while (pass->next < pass->nodes.size() && !must_end_()) {
-    // The node id that the thread is at. It is set to 0 when the thread is left behind, which then
-    // takes no further inode, so that none is under way unnoticed when this function returns.
+    // The node id that the thread is working on. The executor sets it to 0 when it leaves the
+    // thread behind. The thread then stops taking inodes from the list, so that it cannot still be
+    // working through them, unnoticed, after this function has returned.
     const auto current = std::make_shared<std::atomic<std::uint64_t>>(FUSE_ROOT_ID);
     BlockingCall::Work work = [pass, current, device = clone_, &shared = register_] {
       for (std::size_t i = 0; *current != 0 && (i = pass->next++) < pass->nodes.size();) {
@@ -108,8 +114,10 @@ Task<std::vector<std::uint64_t>> Purge::invalidate(std::shared_ptr<Pass> pass) {
   co_return blocked;
 }
 
-// The thread that was left behind has invalidated the pages up to the first one that blocks. A
-// binary search finds the last such page, and thereby invalidates all that follow it.
+// The thread that was left behind has invalidated the file up to the first page that blocks. This
+// function invalidates what lies behind the last page that blocks. It finds that page by a binary
+// search: an invalidation from some offset to the end of the file completes only if no page in that
+// part blocks.
 Task<void> Purge::invalidate_behind_blocked_pages(std::uint64_t node) {
   std::uint64_t blocks_from = 0, is_clear_from = fs::file_size_max / page_size;  // page numbers
   while (blocks_from + 1 < is_clear_from && !must_end_()) {
@@ -122,8 +130,9 @@ Task<void> Purge::invalidate_behind_blocked_pages(std::uint64_t node) {
   }
 }
 
-// Returns false if the call has fallen asleep in the kernel. It goes on when it is woken.
-// The system may refuse further threads until a daemon answers, so that wait ends with the purge.
+// Runs `work` in the thread pool. Returns true when it is done, and false as soon as its thread is
+// seen asleep in the kernel; the work then goes on whenever the thread is woken. If the system
+// refuses a new thread, which may last until a daemon answers again, the wait ends with the purge.
 Task<bool> Purge::run_unless_blocked(BlockingCall::Work work) {
   const std::shared_ptr<BlockingCall> call = threads_.start(std::move(work));
   Alarm next_look(executor_, [&call] { call->ended().notify_all(); });
@@ -136,7 +145,8 @@ Task<bool> Purge::run_unless_blocked(BlockingCall::Work work) {
   co_return false;
 }
 
-// The executor calls it again for as long as there are more requests.
+// Reads one request, and fails it with ENOTCONN. The executor calls this function again for as long
+// as the device has more requests.
 void Purge::refuse_request() {
   if (::read(clone_, request_.data(), request_.size()) < 0) {
     if (errno == ENODEV || errno == ECONNABORTED) executor_.unwatch(clone_);

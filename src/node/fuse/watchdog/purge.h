@@ -1,12 +1,15 @@
-// Invalidates all attributes and reachable pages of a mount while no daemon answers its requests
-// (docs/design/watchdog.md, "The purge"). It needs only the register and a clone of the device.
+// A *purge* invalidates the attributes of all inodes of a mount, and all pages that a process could
+// read without a request (docs/design/watchdog.md, "The purge"). It is for times when no daemon
+// answers the mount's requests, so it needs only the register and a clone of the FUSE device.
 //
-// An invalidation sleeps at a page that an unanswered request has locked, and at a dirty one. Its
-// thread is then left behind, and another goes on with the next inode.
+// An invalidation sleeps in the kernel at a page that an unanswered request has locked. It also
+// sleeps at a dirty page, which the kernel wants to write back first. The purge does not wait for
+// such a thread. It leaves the thread behind, and goes on with the next inode on another one.
 //
-// Life       An object serves for one call of either method.
-// Threads    The executor's.
-// Ownership  Borrows what it uses. Calls in the pool may outlast it, and go on using `clone_`.
+// Life       An object serves for a single call of one of its two methods.
+// Threads    The executor's. The invalidations run in the thread pool.
+// Ownership  Borrows everything in PurgeUses. Threads that were left behind may outlast the object,
+//            and go on using the descriptor `clone_`.
 #pragma once
 
 #include <functional>
@@ -30,14 +33,15 @@ class Purge : private PurgeUses {
  public:
   explicit Purge(PurgeUses uses) : PurgeUses(uses) {}
 
-  // For a daemon that has let the register's `deadline` pass, but may run again. It leaves all
-  // requests to that daemon, and ends early when the register has another deadline, or when
-  // `is_dying()` returns true.
+  // Purges for a daemon that has let the register's `deadline` pass, but that may run again, such
+  // as a stopped one. It reads no request, so callers go on waiting for that daemon. It ends early
+  // if the daemon sets another deadline, or if `is_dying()` returns true.
   Task<void> beside_stalled_daemon(TimePoint deadline, std::function<bool()> is_dying);
 
-  // For a connection that will never be served again. Refuses its requests with ENOTCONN, purges,
-  // and aborts it. If the abort fails, it goes on refusing until `may_leave()`, and returns the
-  // error. The kernel's caches are invalidated in either case.
+  // Purges a connection that will never be served again, and then aborts it. Meanwhile it fails
+  // every request with ENOTCONN. If the abort fails, it goes on failing requests until
+  // `may_leave()` returns true, and then returns the error of the abort. The caches are invalidated
+  // in either case.
   Task<Status> and_abort(const ControlFiles& control, std::function<bool()> may_leave);
 
  private:
@@ -49,7 +53,8 @@ class Purge : private PurgeUses {
   void refuse_request();
 
   std::function<bool()> must_end_ = [] { return false; };
-  std::vector<std::shared_ptr<BlockingCall>> blocked_calls_;
+  std::vector<std::shared_ptr<BlockingCall>>
+      blocked_calls_;  // those whose threads were left behind
   Bytes request_;
 };
 

@@ -1,14 +1,14 @@
-// A table of records in shared memory. One thread changes it, and other threads and forked
-// processes may read it at any time, even if the writer has been stopped or killed in the middle of
-// a change. So there is no lock, and a record never moves.
+// A table of records in shared memory, with one writer and any number of readers. Other threads and
+// forked processes may read it at any time, even if the writer has been stopped or killed in the
+// middle of a change. For that reason it has no lock, and a record never moves.
 //
-// A `Record` has a member `std::atomic<std::uint64_t> key`, which is 0 in a free slot, and a method
-// clear() that resets its other members. Members that readers use beside a running writer must be
-// atomic too.
+// The type `Record` must have a member `std::atomic<std::uint64_t> key`, which is 0 in a free slot,
+// and a method clear() that resets its other members. Any member that readers use while the writer
+// runs must be atomic too.
 //
-// Invariant  for_each() visits every record that exists during the whole call.
-// Memory     A slot for each record, and 6 to 12 bytes in the writer's private index. Free slots
-//            are used again, but not returned to the system.
+// Invariant  for_each() visits every record that exists from the start of the call to its end.
+// Memory     One slot for each record, and 6 to 12 bytes in an index that only the writer has. Free
+//            slots are used again, but their memory is not returned to the system.
 #pragma once
 
 #include <absl/container/flat_hash_set.h>
@@ -52,10 +52,12 @@ class SharedTable {
 
   // ---- For any reader ----
 
-  // Calls `visit(key, record)`. If a record is removed meanwhile, its slot may show another one.
+  // Calls `visit(key, record)` for each record. If the writer removes a record during its visit,
+  // `record` may already show the members of another one that has taken the slot.
   template <class Visit>
   void for_each(Visit visit) const {
-    for (std::uint32_t slot = 0; slot < header_->slots_used; ++slot) {
+    for (std::uint32_t slot = 0; slot < header_->slots_used;
+         ++slot) {  // Slots from this number on have never been used.
       const Record& record = records_[slot];
       if (const std::uint64_t key = record.key; key != 0) visit(key, record);
     }
@@ -67,7 +69,8 @@ class SharedTable {
   struct alignas(Record) Header {
     std::atomic<std::uint32_t> slots_used;  // No slot behind these has ever had a record.
   };
-  // The hash function and the comparison of the index, which stores no keys of its own.
+  // The hash function and the comparison of the index. The index stores only slot numbers, and
+  // reads their keys from the records.
   struct ByKey {
     using is_transparent = void;
     const Record* records;

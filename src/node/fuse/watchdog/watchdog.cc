@@ -28,8 +28,8 @@
 namespace plumeria::fuse {
 namespace {
 
-// Whether the process is dying but cannot end: its first thread is gone while others are not, or it
-// waits for them in order to dump core.
+// Whether the process is dying but cannot end, because one of its threads sleeps in the kernel. Its
+// main thread is then a zombie, or the process is waiting for its threads in order to dump core.
 bool is_stuck(pid_t process) {
   std::ifstream status("/proc/" + std::to_string(process) + "/status");
   for (std::string line; std::getline(status, line);) {
@@ -39,8 +39,9 @@ bool is_stuck(pid_t process) {
   return false;
 }
 
-// Signals to the process group are meant for the daemon, and none of the daemon's files may stay
-// open here, not even its log.
+// Separates the forked watchdog from the daemon. It must survive signals that are sent to the
+// daemon's process group. And it must not keep any of the daemon's files open, not even the log, so
+// it closes all descriptors but those in `kept`.
 void detach_from_daemon(std::vector<int> kept) {
   ::setsid();
   for (const int signal : {SIGINT, SIGTERM, SIGHUP}) ::signal(signal, SIG_IGN);
@@ -73,7 +74,7 @@ struct WatchedConnection {
 
 }  // namespace
 
-// The watchdog's side.
+// The watchdog's side, which runs in the forked process.
 class Watchdog::Child {
  public:
   struct Daemon {
@@ -85,7 +86,8 @@ class Watchdog::Child {
   Child(Daemon daemon, const CacheRegister& shared, os::FileDescriptor from_daemon)
       : daemon_(daemon), register_(shared), from_daemon_(std::move(from_daemon)) {}
 
-  // Returns the time that the cleanup may take, when the daemon is dead and its connection ended.
+  // Watches the daemon until it is dead or dying, and then purges and aborts its connection.
+  // Returns the time that the cleanup may take, or zero if the cleanup is not armed.
   std::chrono::seconds run() {
     executor_.run_until_done(watch_daemon());
     if (watched_ && is_device_connected(watched_->clone.get())) {
@@ -100,7 +102,8 @@ class Watchdog::Child {
     const auto wake = [this] { woken_.notify_all(); };
     Alarm next_look(executor_, wake);
     for (TimePoint purged_for = TimePoint::max();;) {
-      // This comes first, so that no order of a dying daemon is missed.
+      // The daemon is looked at before its orders are read. In the opposite order it could send a
+      // last order and die in between, and that order would be missed.
       const bool is_dying = is_daemon_dying();
       if (!obey_orders() || is_dying) co_return;
       const TimePoint deadline = register_.deadline();
@@ -120,7 +123,8 @@ class Watchdog::Child {
     }
   }
 
-  // Returns false if the daemon has closed its socket, which it does only at its end.
+  // Carries out the orders that have arrived. Returns false if the daemon has closed its socket,
+  // which it does only when it ends.
   bool obey_orders() {
     while (from_daemon_.is_readable()) {
       Result<os::Packet> packet = from_daemon_.receive(Duration());
@@ -143,7 +147,8 @@ class Watchdog::Child {
 
   void watch(std::uint32_t connection, os::FileDescriptor clone) {
     watched_.emplace(executor_, connection, std::move(clone));
-    // If the connection has ended already, its number may be another mount's.
+    // If the connection has ended already, the kernel may have given its number to another mount.
+    // The control files that were just opened would then be that mount's.
     if (!is_device_connected(watched_->clone.get())) return watched_.reset();
     watched_->control.attend(daemon_.id);
   }

@@ -1,15 +1,20 @@
-// A second process that acts for a mount's daemon when that cannot (docs/design/watchdog.md).
+// The *watchdog* is a second process that protects the readers of a mount when its daemon cannot
+// (docs/design/watchdog.md). The kernel serves cached pages without asking the daemon. Somebody
+// must therefore invalidate them before the lease ends and other mounts can change the files.
 //
-// If the daemon dies, the watchdog invalidates the kernel's caches, aborts the connection, and only
-// then runs the cleanup that ends the daemon's lease. If the daemon lets the register's deadline
-// pass, as a stopped one does, the watchdog only invalidates.
+// - If the daemon dies, the watchdog invalidates the kernel's caches, and aborts the FUSE
+//   connection. Only then does it run the cleanup, with which the program ends the dead daemon's
+//   lease.
+// - If the daemon lets the deadline in the register pass, as a stopped daemon does, the watchdog
+//   invalidates the kernel's caches and does nothing else.
 //
-// This class is the daemon's side. Its calls do not wait for the watchdog, which obeys all of them
-// before it acts on the daemon's death.
+// This class is the daemon's side. watch(), release() and arm() send an order and return without
+// waiting. The watchdog carries out all orders that it was sent before it acts on the daemon's
+// death.
 //
-// Life     The watchdog ends when the daemon has, or after the cleanup if it is armed.
-// Threads  Call start() before the program starts any.
-// Errors   An order that cannot be sent, because the watchdog has been killed, is logged.
+// Life       The watchdog ends after the daemon has ended, and after the cleanup if that is armed.
+// Threads    start() forks, so it must be called before the program starts any thread.
+// Errors     If an order cannot be sent, because the watchdog has been killed, that is only logged.
 #pragma once
 
 #include <cstdint>
@@ -26,17 +31,23 @@ namespace plumeria::fuse {
 
 class Watchdog {
  public:
-  // Forks the watchdog of this process. `daemon_id` is not 0, and names it for has_watchdog() in
-  // fuse/mounting/control_files.h. `clean_up` runs there, on the memory as it is now and without
-  // any open file, if all threads of the daemon have ended while the watchdog was armed.
+  // Forks the watchdog of this process. `daemon_id`, which must not be 0, is the number by which
+  // has_watchdog() of fuse/mounting/control_files.h finds it.
+  //
+  // `clean_up` runs in the watchdog once all threads of the daemon have ended, provided that arm()
+  // was in force. It sees the memory as it was at this call, and has none of the daemon's open
+  // files.
   static Result<Watchdog> start(std::uint32_t daemon_id, const std::function<void()>& clean_up);
 
   CacheRegister& cache_register() { return register_; }
 
-  // Gives the watchdog a clone of the device, which keeps the connection open until release().
+  // Gives the watchdog a clone of the device, with which it can invalidate. The clone keeps the
+  // connection open, even beyond the daemon's death.
   void watch(const Device& device);
+  // Makes the watchdog close its clone, and leave the connection alone.
   void release();
-  // The cleanup is cut short after `timeout`, and zero disarms it.
+  // Enables the cleanup, and limits it to `timeout`, after which the watchdog is killed. A timeout
+  // of zero disables the cleanup, as it is at the start.
   void arm(std::chrono::seconds timeout);
 
  private:
