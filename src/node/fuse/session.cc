@@ -29,8 +29,9 @@ bool invalidates_negative_dentries() {
          (version < std::pair(6, 19) || version >= std::pair(7, 3));
 }
 
-// A thread that waits in umount(2) cannot be killed, so it must not keep the device open. The
-// calling thread keeps its descriptors, and can be killed while it waits for that one.
+// Unmounts on a new thread that has closed all descriptors. A thread that waits in umount(2) cannot
+// be killed, so it must not keep the device open. The calling thread keeps its descriptors, but it
+// only waits for the new thread, and can be killed.
 Status unmount_without_descriptors(const Device& device, bool lazily) {
   Status done;
   TRY(std::thread thread, os::try_thread([&] {

@@ -110,15 +110,16 @@ class Session {
   // ---- A take-over (docs/design/take-over.md) ----
 
   const Device& device() { return connection_.device(); }
-  // The old daemon. save() and handed_over() require that its Pause is frozen and intact.
+  // For the old daemon. save() and handed_over() require that the Pause is frozen and intact.
   Pause pause(mount::Mount& mount) { return {*cache_.parts(), *dispatcher_, mount}; }
   SavedSession save();
-  // The successor has the device. `ended` is never called.
+  // Records that the successor has the device now. The callback `ended` is then never called.
   void handed_over();
   const std::vector<fs::InodeNumber>& missed_renames() const { return cache_.missed_renames(); }
 
-  // The new daemon. `saved` outlives the task. Revokes wait from then on, until own() and start()
-  // have followed, or else disown().
+  // For the successor. restore() loads the old daemon's state; `saved` must outlive the task. From
+  // then on revokes wait, until either own() and start() complete the take-over, or disown() calls
+  // it off.
   Task<void> restore(fs::Operations& operations, Duration lease_margin, const SavedSession* saved);
   Status own(os::FileDescriptor device, std::vector<Bytes> requests) {
     return connection_.device().own(std::move(device), std::move(requests));

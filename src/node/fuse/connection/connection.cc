@@ -173,9 +173,9 @@ void Connection::drain_waiting() {
   }
 }
 
-// Makes a direct WRITE look as if its caller had written only one page. The bytes of any other one
-// are in the page cache, which the kernel bounds. With FUSE_ASYNC_DIO the kernel would turn a short
-// asynchronous write into EIO.
+// Shortens a direct WRITE to one page if its user holds too much memory already (HeldData). Other
+// WRITEs are left alone, because their bytes are in the page cache, which the kernel bounds.
+// Nothing is shortened under FUSE_ASYNC_DIO, where the kernel would turn a short write into EIO.
 void Connection::cut_unless_room(MutableByteView& request, SharedBytes& data) {
   auto header = load<fuse_in_header>(request.data());
   auto in = load<fuse_write_in>(request.data() + sizeof header);

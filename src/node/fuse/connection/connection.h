@@ -1,10 +1,11 @@
-// One FUSE connection while it is served: reads requests and hands them on, and offers what all
-// who answer them need, namely replies, threads for blocking calls, and polling.
+// One FUSE connection while it is being served. It reads requests from the device and passes them
+// to a listener. It also gives the handlers what they all need: Replies, a thread pool for calls
+// that can block, and ways to poll for a condition.
 //
-// Life       Requests queue in the kernel until serve(). The connection ends when the file system
-//            is unmounted or aborted; every wait of this class returns then.
+// Life       Requests queue in the kernel until serve() is called. The connection ends when the
+//            file system is unmounted or aborted, and every wait of this class then returns.
 // Threads    The executor's.
-// Ownership  Owns the device. Borrows the executor and the register.
+// Ownership  Owns the device. Borrows the executor and the watchdog's register.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -34,23 +35,24 @@ class Connection {
   Connection(os::RealExecutor& executor, std::unique_ptr<Device> device,
              CacheRegister& cache_register);
 
-  // `polls`: the executor asks the device before it sleeps, which one connection at most may do.
+  // Begins to read requests. With `polls`, the executor checks the device for requests before it
+  // goes to sleep. At most one connection of an executor may ask for that.
   void serve(Listener listener, bool polls);
   // Aborts the connection if it is being served, so that no thread of the pool stays blocked.
   void close();
-  // Ends a connection whose files may still be open. Their calls fail, and what the kernel has
-  // cached of them is invalidated before the abort. Revokes wait meanwhile.
+  // Ends a connection on which files may still be open. It fails all their calls, invalidates the
+  // kernel's caches (fuse/watchdog/purge.h), and then aborts. Revokes wait until it is done.
   Task<void> purge_and_close();
   bool has_ended() const { return has_ended_; }
 
-  // For a take-over. A frozen connection reads no request. It thaws also when it is first served,
-  // and when it ends.
+  // For a take-over. A frozen connection reads no requests. Besides thaw(), serve() and the end of
+  // the connection thaw it too.
   void freeze();
   void thaw();
   bool is_frozen() const { return is_frozen_; }
   Task<void> until_thawed();
-  // Ends it for this daemon alone, without a reply, an abort or an unmount. Requires: no thread of
-  // the pool is busy.
+  // Ends the connection for this daemon only, because a successor has it. Nothing is answered,
+  // aborted or unmounted. Requires: the thread pools are idle.
   void disown();
 
   // Handles a batch of requests. Returns whether there was any.
@@ -58,8 +60,8 @@ class Connection {
   // Handles every request that is waiting in the device now.
   void drain_waiting();
 
-  // One pause of a polling loop that has seen no progress `since` then. The longer ago that is, the
-  // longer is the pause. It ends early when `event` is notified.
+  // Sleeps once between two looks of a polling loop. `since` is when the loop last saw progress;
+  // the longer ago that is, the longer is the sleep. It ends early when `event` is notified.
   Task<void> pause(TimePoint since, Event* event = nullptr);
   // Waits until `is_done()`. Returns false if `timeout` passes first.
   template <class IsDone>
@@ -80,7 +82,8 @@ class Connection {
     return fs::InodeNumber{device_->swap_roots(node)};
   }
   ThreadPool& threads() { return threads_; }
-  // The threads of Replies::send_from_pool(), which alone have the descriptor for replies.
+  // The threads for Replies::send_from_pool(). Unlike those of threads(), they have the descriptor
+  // on which replies must be written.
   ThreadPool& reply_threads() { return reply_threads_; }
   bool are_threads_idle() const { return threads_.is_idle() && reply_threads_.is_idle(); }
   CacheRegister& cache_register() { return register_; }
@@ -102,7 +105,7 @@ class Connection {
   HeldData held_data_{executor_};
   Listener listener_;
   bool is_served_ = false, polls_ = false, has_ended_ = false, is_frozen_ = false;
-  bool is_purging_ = false;  // It stays frozen until its end.
+  bool is_purging_ = false;  // purge_and_close() runs, and keeps the connection frozen.
   Event thawed_{executor_};
   int nested_drains_ = 0;
   std::vector<Bytes> spare_buffers_;

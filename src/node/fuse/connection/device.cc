@@ -111,7 +111,8 @@ SavedDevice Device::save() const {
           has_loop_device, root_node_,  root_,       root_path_,   selinux_options_};
 }
 
-// The device takes the number of the unconnected descriptor, which descriptors_to_reply() names.
+// The received descriptor replaces the unconnected one under the same number, because
+// descriptors_to_reply() has handed that number out already.
 Status Device::own(os::FileDescriptor fd, std::vector<Bytes> requests) {
   CHECK(::dup3(fd.get(), fd_.get(), O_CLOEXEC) >= 0);
   std::ranges::move(requests, std::back_inserter(early_requests_));

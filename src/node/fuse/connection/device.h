@@ -1,14 +1,16 @@
-// The device of one FUSE connection: it opens /dev/fuse and mounts it, reads requests, and writes
+// The device of one FUSE connection. It opens /dev/fuse and mounts it, reads requests, and writes
 // replies and notifications.
 //
-// It has two descriptors. Requests are read from the first, and must be answered there. The second,
-// a *clone* (FUSE_DEV_IOC_CLONE), serves for all else. Threads that can block have only the clone.
-// So the daemon's death closes the first, which ends the requests that those threads wait for.
+// It has two descriptors. Requests are read from the first, and their replies must be written
+// there. The second is a *clone* of it (FUSE_DEV_IOC_CLONE), and is used for notifications. Threads
+// that can block in a notification have only the clone. If the daemon is killed, such a thread
+// therefore does not keep the first descriptor open. Its closing fails all requests that the daemon
+// had read, which frees the threads that were waiting for them.
 //
-// Threads     read() belongs to the executor's thread. Replies and notifications may come from any.
-// Danger      A thread that is blocked in a notification cannot be killed, and neither can its
-//             process. abort() is the only way out: every request and notification then fails.
-// Ownership   Owns the file descriptors and the mount.
+// Threads    Only the executor's thread may call read(). Any thread may reply or notify.
+// Danger     A thread that is blocked in a notification cannot be killed, and neither can its
+//            process. abort() always frees it, because every request and notification then fails.
+// Ownership  Owns the file descriptors and the mount.
 #pragma once
 
 #include <sys/types.h>
@@ -32,7 +34,8 @@
 
 namespace plumeria::fuse {
 
-// What never changes about a connection, for a daemon that takes it over. The fields are frozen.
+// The constant properties of a connection, which a daemon sends to its successor in a take-over.
+// The successor may be of another version, so the fields must never change.
 struct SavedDevice {
   std::uint32_t connection = 0;
   std::uint32_t minor = 0, flags = 0, flags2 = 0, max_write = 0;  // of the reply to INIT
@@ -54,15 +57,17 @@ class Device {
  public:
   // Mounts with mount_device(). Errors name the directory and the reason.
   static Result<std::unique_ptr<Device>> open(const MountPoint& where, bool kernel_keeps_locks);
-  // Stands for another daemon's connection, and can do nothing until own(). Errc::version: that
-  // daemon has agreed with the kernel on something that this one cannot do.
+  // Creates the Device for a connection that is going to be taken over from another daemon. It can
+  // do nothing until own(). Errc::version: that daemon's reply to INIT has turned on a feature
+  // which this one lacks.
   static Result<std::unique_ptr<Device>> inherit(const MountPoint& where, const SavedDevice& saved);
   ~Device();  // Unmounts lazily if it is still mounted.
   Device(const Device&) = delete;
   Device& operator=(const Device&) = delete;
 
   SavedDevice save() const;
-  // `requests` were read by the other daemon, and read() returns them first.
+  // Completes inherit() with the descriptor that the other daemon has sent. `requests` are those
+  // that it had read but not answered; read() returns them first.
   Status own(os::FileDescriptor fd, std::vector<Bytes> requests);
   bool has_early_requests() const { return !early_requests_.empty(); }
   // Closes the descriptors, and leaves the mount alone from now on.
@@ -70,8 +75,9 @@ class Device {
 
   int fd() const { return fd_.get(); }
   int clone_fd() const { return clone_.get(); }
-  // The descriptors that a thread with a table of its own needs: for notifications and open_root(),
-  // and for reply(). They are valid even before own().
+  // Threads of a ThreadPool have their own tables of descriptors. These are the descriptors that
+  // such a thread needs for notifications and open_root(), or for reply(). The numbers are valid
+  // even before own().
   std::vector<int> descriptors_to_notify() const;
   std::vector<int> descriptors_to_reply() const;
   SyncfsRoute syncfs_route() const { return syncfs_route_; }
@@ -144,7 +150,8 @@ class Device {
   os::FileDescriptor open_if_root(int directory, const std::string& name) const;
 
   os::FileDescriptor fd_, clone_;
-  bool is_owned_ = false;            // Until then the two descriptors belong to no connection.
+  // While this is false, the two descriptors belong to no connection.
+  bool is_owned_ = false;
   const os::FileDescriptor parent_;  // the directory that the mount point is in
   const std::string directory_;
   const std::uint32_t connection_;

@@ -6,7 +6,8 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr std::size_t idle_users_max = 64;  // They are kept so that a call allocates nothing.
+// The entries of this many users stay even when they are idle, so that a call allocates nothing.
+constexpr std::size_t idle_users_max = 64;
 
 }  // namespace
 

@@ -1,11 +1,12 @@
-// Counts the memory that each user's unanswered reads and writes take in the daemon. A user decides
-// how many there are, and no limit of that user's own applies to them.
+// Bounds the memory that each user's unanswered reads and writes occupy in the daemon. A user can
+// have any number of them, and none of that user's own resource limits covers the daemon's memory.
 //
-// A READ waits for room before it gets its buffer. The data of a WRITE have arrived already, and to
-// stop reading requests would stop all users. So a direct WRITE beyond the bound is cut to one
-// page, and its caller gets a short count.
+// A direct READ waits until its user is below the bound, before it gets a buffer. A WRITE cannot
+// wait, because its data arrive with the request, and the daemon cannot stop reading requests
+// without stopping all users. So a direct WRITE beyond the bound is shortened to one page, and its
+// caller gets a short count.
 //
-// Ownership  Borrows the executor, and outlives its shares.
+// Ownership  Borrows the executor. Must outlive every Share that it has returned.
 // Threads    The executor's.
 #pragma once
 
@@ -19,14 +20,15 @@ namespace plumeria::fuse {
 
 class HeldData {
  public:
-  // In bytes. While all users together are beyond `written_max`, each gets only `written_min`.
+  // The bounds, in bytes. One user's WRITEs may hold `written_by_user_max`. While those of all
+  // users together exceed `written_max`, each user may hold only `written_min`.
   static constexpr std::uint64_t written_by_user_max = 256u << 20, written_max = 512u << 20,
                                  written_min = 8u << 20;
   static constexpr std::uint64_t read_by_user_max = 64u << 20;
-  // A smaller READ counts as this much, which bounds their number too.
+  // A smaller READ counts as this many bytes, so that the number of READs is bounded too.
   static constexpr std::uint64_t read_min = 64u << 10;
 
-  // The bytes of one request, which count until the share is destroyed.
+  // Stands for the bytes of one request, which count against its user until it is destroyed.
   class Share {
    public:
     Share(HeldData& owner, std::uint32_t uid, std::uint64_t read, std::uint64_t written)
@@ -49,9 +51,11 @@ class HeldData {
 
   explicit HeldData(Executor& executor) : executor_(executor) {}
 
+  // Whether a WRITE of this length stays within the bounds. hold_written() counts it in any case.
   bool has_room_to_write(std::uint32_t uid, std::uint64_t bytes) const;
   Share hold_written(std::uint32_t uid, std::uint64_t bytes);
-  // Waits behind the user's earlier reads. Requires: `bytes` is at most read_by_user_max.
+  // Waits until the user has room for this READ, behind that user's earlier ones. Requires: `bytes`
+  // is at most read_by_user_max.
   Task<Share> hold_read(std::uint32_t uid, std::uint64_t bytes);
 
  private:

@@ -19,7 +19,7 @@ struct KernelLock {
 
 // `connection` is as in MountEntry.
 std::vector<KernelLock> kernel_locks_of(std::uint32_t connection, std::uint64_t inode);
-// The same, from the text of /proc/locks.
+// Like kernel_locks_of(), but parses `table`, which is the text of /proc/locks.
 std::vector<KernelLock> kernel_locks_in(std::string_view table, std::uint32_t connection,
                                         std::uint64_t inode);
 

@@ -64,8 +64,9 @@ class Replies {
           CacheRegister& cache_register)
       : executor_(executor), device_(device), threads_(threads), register_(cache_register) {}
 
-  // The filter sees each reply that the executor's thread sends for a handler, and returns the
-  // errno that it is to have. It may turn only a reply without a body into an error.
+  // The filter is called for each reply that a handler sends from the executor's thread, and
+  // returns the errno that the reply is to have instead of `error`. It may turn a success into an
+  // error only if the reply has no body.
   using Filter = absl::AnyInvocable<int(const Request&, int error, ByteView body)>;
   void set_filter(Filter filter) { filter_ = std::move(filter); }
 
@@ -80,9 +81,11 @@ class Replies {
   const absl::flat_hash_map<std::uint64_t, Unanswered>& unanswered() const { return unanswered_; }
   // For a take-over: those requests as the kernel has sent them, with their INTERRUPTs.
   std::vector<Bytes> save() const;
-  // Another daemon answers them. For their handlers here they count as killed.
+  // For a take-over: leaves all unanswered requests to the successor. For their handlers in this
+  // daemon they count as killed.
   void disown_all();
-  // Fails them as an abort would. The kernel then refuses the replies of their handlers.
+  // Fails all unanswered requests, as an abort would. Their handlers go on, and the kernel refuses
+  // the replies that those send later.
   void refuse_all();
   // The unanswered requests, the oldest first, without `named_inode`.
   std::vector<stats::PendingCall> pending_calls() const;
@@ -101,7 +104,8 @@ class Replies {
     return !killed_.empty() && killed_.contains(unique);
   }
   std::size_t killed() const { return killed_.size(); }
-  // Returns false if the request is killed. Otherwise it cannot be killed any more.
+  // To be called before a request changes anything. Returns false if the request has been killed,
+  // and must have no effect. After it has returned true, the request can no longer be killed.
   bool may_take_effect(std::uint64_t unique);
 
   // Returns 0, or the errno with which the kernel has refused the reply. ENOENT: nobody waits for

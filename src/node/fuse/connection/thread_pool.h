@@ -47,7 +47,8 @@ class BlockingCall {
   // Looks at its thread, and returns for how long all looks have found it asleep without having
   // run in between. A call for which the system refuses a thread counts as asleep.
   Duration asleep_for(TimePoint now);
-  // The same, but only if it sleeps on a lock of the kernel, and not for a reply of the daemon.
+  // Like asleep_for(), but it counts only sleep on a lock in the kernel, and not the wait for a
+  // reply from the daemon.
   Duration blocked_for(TimePoint now);
 
  private:

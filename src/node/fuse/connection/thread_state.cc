@@ -58,8 +58,9 @@ std::vector<std::uint32_t> status_ids(std::uint32_t thread, const char* name) {
   return {std::istream_iterator<std::uint32_t>(ids), std::istream_iterator<std::uint32_t>()};
 }
 
-// Whether the thread's user namespace maps the id. The map of the daemon's own namespace has its
-// ids inside, that of any other outside. An idmapped mount shifts ids in an unknown way.
+// Whether the thread's user namespace maps the id. A thread in the daemon's own namespace has all
+// ids that the daemon sees. For any other, /proc shows the daemon's ids in the second column of the
+// map. `may_be_shifted`: an idmapped mount may have changed the id in an unknown way.
 bool maps_id(std::uint32_t thread, const char* map_name, std::uint32_t id, bool may_be_shifted) {
   const std::string text = read_proc(thread, map_name);
   if (text == read_proc(::getpid(), map_name)) return true;

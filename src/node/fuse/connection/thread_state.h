@@ -56,10 +56,12 @@ Status check_successor(std::uint32_t process, std::uint32_t uid);
 void identify(fs::Caller& caller);
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);
-// The caller's groups, and its capabilities in a user namespace that maps the ids of the file
-// (user_namespaces(7)). They are incomplete if /proc does not show the thread with the request's
-// user, as for a caller in another PID namespace, below overlayfs or nfsd, or with -o idmap. Root
-// counts as privileged then.
+// The caller's groups and capabilities, from /proc. A capability counts only if the caller's user
+// namespace maps the ids of `file` (user_namespaces(7)).
+//
+// The result is marked as incomplete if /proc does not show the thread with the user that the
+// request names. That happens for a caller in another PID namespace, for calls through overlayfs or
+// nfsd, and with -o idmap. A request from root then counts as privileged.
 fs::Credentials credentials_of(const fs::Caller& caller, const fs::Permissions& file);
 
 }  // namespace plumeria::fuse

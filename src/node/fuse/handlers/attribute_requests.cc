@@ -41,12 +41,14 @@ Task<AttributeRequests::Found> AttributeRequests::get_behind_readers(Turn& turn,
   co_return std::move(found);
 }
 
-// Between two attempts nothing is pinned, because the caller that is in the way may need the lock.
+// Nothing is pinned between two attempts, because the caller that has spoilt an attempt may need
+// the file's lock in order to finish.
 Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
   const fs::InodeNumber inode = turn.inode();
   KernelSizes& sizes = cache_.sizes;
-  // A READ cannot wait for a WRITE's invalidation, which may be waiting for the READ's pages. So it
-  // must not raise the size, which would show what those pages have beyond the old end.
+  // A READ must not raise the size. A WRITE may still be invalidating pages, and a larger size
+  // would expose their stale bytes beyond the old end. Other requests wait for that invalidation,
+  // but a READ cannot, because the invalidation may be waiting for the READ's pages.
   const bool is_read = turn.request().kind == DataKind::read;
   lock::Mode mode = lock::Mode::shared;
   std::optional<TimePoint> first_attempt;
@@ -61,7 +63,8 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
       if (!is_read) turn.wait_for_next_lock();
       continue;
     }
-    // A reload would bring the new link count, and the caller of unlink(2) would then take one off.
+    // A reload has to wait for a caller of unlink(2) that has not taken its reply. It would give
+    // the kernel the new link count, which that caller would then decrement once more.
     if (cache_.attributes.awaits_link_drop(inode) &&
         (sizes.may_be_more(inode, attributes.size) ||
          (!is_read && cache_.permissions.need_correction(attributes)))) {
@@ -87,7 +90,8 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
       is_known = outcome == corrected;
       is_last = outcome == unreachable || (outcome == ignored && ++attempts >= attempts_min &&
                                            kernel_.now() - *first_attempt >= cache_timeout_max);
-      // What is in the way may be a truncation that waits for the end of a revoke.
+      // The attempt may have been spoilt by a truncation that is kept until the present revoke
+      // ends. So the next attempt must not hold that revoke up.
       if (!is_known && !is_last) turn.wait_for_next_lock();
     }
     if (!is_settling() && (is_known || is_last)) {
@@ -151,8 +155,9 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
     const bool is_exact = cache_.sizes.is_exact(inode, attributes.size);
     if (is_exact && is_covered) cache_.sizes.is_up_to_date(inode);
     if (cache_.must_be_ignored(attributes)) kernel_.invalidate_attributes(inode);
-    // The correction has failed. If the kernel ignored this reply too, it would check the caller
-    // against former permissions. After ESTALE it starts the call over.
+    // If the permissions still differ, their correction has failed, and only this reply can bring
+    // them. Should the kernel ignore it, the caller would be checked against the former ones. In
+    // that case the request gets ESTALE, and the kernel starts the call over.
     if (kernel_.inodes.may_have_other_permissions(attributes) && !is_for_handle &&
         !cache_.permissions.rely_on_reply(request, attributes, invalidations)) {
       co_return replies_.failed(request, ESTALE);
@@ -179,15 +184,17 @@ void AttributeRequests::direct_write_failed(const Request& request, const fuse_w
   failed_writes_[request.thread] = {in.fh, now};
 }
 
-// The other parts of an asynchronous write may still arrive.
+// A thread's next request shows that the kernel is not going to undo its failed write. A WRITE does
+// not show that, because it may be another part of the same asynchronous write.
 void AttributeRequests::heard_from(const Request& request) {
   if (request.thread != 0 && request.opcode != FUSE_WRITE && request.opcode != FUSE_SETATTR) {
     failed_writes_.erase(request.thread);
   }
 }
 
-// The kernel sends the same request as for ftruncate(2). It is harmful only if another mount may
-// have made the file longer than the kernel knows.
+// Whether this SETATTR looks like the kernel's undoing of a failed direct write. The request is the
+// same as for ftruncate(2). truncate() leaves it out only where it could do harm, which is if
+// another mount may have made the file longer than the kernel knows.
 bool AttributeRequests::undoes_failed_write(const Request& request, const fuse_setattr_in& in) {
   const auto failed = failed_writes_.find(request.thread);
   return failed != failed_writes_.end() && (in.valid & FATTR_FH) != 0 &&
@@ -218,7 +225,8 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   cache_.sizes.is_settled(inode);
   const bool undoes_write = undoes_failed_write(request, in);
   Turn turn(cache_.gates, inode, {request.unique, DataKind::truncate, {in.size, Range::no_end}});
-  // What a mapping has stored is older than the time that is set, and would change it later.
+  // Dirty pages of mappings are written back first. Their stores came before this call, but a later
+  // write-back would overwrite the time that is set now.
   if (changes.mtime && !changes.size && cache_.pages.may_have_dirty_pages(inode)) {
     co_await cache_.pages.flush(inode, Range());
   }

@@ -1,5 +1,6 @@
-// GETATTR, STATX and SETATTR. The kernel is made to take a new size and new permissions before a
-// reply names them (docs/design/kernel.md, "Sizes" and "Permissions").
+// Answers GETATTR, STATX and SETATTR. The kernel may ignore the attributes in a reply. So before a
+// reply names a new size or new permissions, the kernel's inode is *corrected* to have them
+// (docs/design/kernel.md, "Sizes" and "Permissions"). Other handlers use that correction too.
 #pragma once
 
 #include <map>
@@ -14,32 +15,39 @@ class AttributeRequests : public Handler {
   using Handler::Handler;
   using Found = Result<fs::Covered<fs::Attributes>>;
 
-  // `is_for_handle`: a read or a seek asks, and no check of permissions follows.
+  // `is_for_handle`: the kernel asks on behalf of an open file, as for a read or a seek. It will
+  // not check permissions with the result.
   Task<void> getattr(Request request, bool is_for_handle);
   Task<void> getattr_in_snapshots(Request request);
   Task<void> setattr(Request request, fuse_setattr_in in);
 
-  // The attributes of the turn's file, under a lock of at least `mode`.
+  // Takes the request through its file's gate, and returns the file's attributes under a lock of at
+  // least `mode`.
   Task<Found> get(Turn& turn, lock::Mode mode);
-  // The same, at a time when the kernel may be given their size. Until then it pins nothing, and
-  // the request is outside the gate. See KernelSizes::would_mislead_reader().
+  // Like get(), but if their size would mislead a late reader
+  // (KernelSizes::would_mislead_reader()), it first waits for that reader. Meanwhile it pins
+  // nothing, and the request is outside the gate.
   Task<Found> get_behind_readers(Turn& turn, lock::Mode mode);
-  // The same, after the kernel was made to take their size and permissions. That can fail, which
-  // KernelSizes and KernelPermissions tell. For a READ only a size that is too large is corrected.
+  // Like get_behind_readers(), but it also corrects the kernel's size and permissions. The
+  // correction can fail without an error being returned; KernelSizes and KernelPermissions tell
+  // whether it has. For a READ it corrects only a size that is too large.
   Task<Found> get_corrected(Turn& turn);
-  // Corrects an inode for a request that has no Turn, and nothing pinned. The caller's next use of
-  // the file reports any error.
+  // Corrects an inode on behalf of a request that has no Turn and has nothing pinned. It ignores
+  // errors, because the handler's next use of the file will meet them again.
   Task<void> correct(Request request, fs::InodeNumber inode);
-  // Fails a request whose caller has the inode locked. After Errc::stale the kernel checks the
-  // caller again, so it gets the true owner first.
+  // Fails a request whose caller has the inode locked in the kernel. For Errc::stale it corrects
+  // the inode first, because the kernel will restart the call and check the caller against that
+  // inode.
   Task<void> refuse(Request request, fs::InodeNumber inode, Error error);
-  // Before a file lock is granted: the kernel uses its own size for the position after an append,
-  // for RWF_APPEND, mappings and sendfile(2).
+  // Corrects the size, if it may be outdated, before a file lock is granted. The kernel uses its
+  // own size without a request: for the position after an append, RWF_APPEND, mappings and
+  // sendfile(2).
   Task<void> revalidate_size(Request request);
-  // After an operation for which the kernel zeroes pages from the end that it knows: lets it know
-  // what other mounts have added.
+  // Raises the kernel's size by what other mounts have appended. It is needed before the reply to
+  // an operation after which the kernel zeroes its pages from the end that it knows.
   Task<void> catch_up(Turn& turn);
-  // A direct WRITE has failed. The kernel may undo it by a truncation to the end that it knows.
+  // Records that a direct WRITE has failed. The kernel may try to undo it by a truncation to the
+  // size that it knows, which must not remove what other mounts have appended.
   void direct_write_failed(const Request& request, const fuse_write_in& in);
   // For every request, when it arrives.
   void heard_from(const Request& request);

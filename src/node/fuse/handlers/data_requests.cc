@@ -60,8 +60,8 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
   (void)co_await operations_.release(*handle);
 }
 
-// Bytes that were never written are discarded before the locks go, or the next holder would read
-// them.
+// A discard of pages whose bytes never reached the file must end before the process loses its file
+// locks. Otherwise the next holder of those locks on this machine could read those bytes.
 Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
   co_await cache_.pages.wait_until_discarded(request.inode);
   if (!locks_.had_any(request.inode, in.lock_owner)) co_return replies_.done(request);
@@ -82,13 +82,14 @@ Task<void> DataRequests::read(Request request, fuse_read_in in) {
   return needs_gate ? read_pages(std::move(request), in) : read_directly(std::move(request), in);
 }
 
-// The thread that replies to an asynchronous READ locks the pages of the buffer. If those are a
-// mapping of this mount, their holder may be waiting for a reply.
+// The thread that sends the reply to an asynchronous READ locks the pages of the caller's buffer.
+// If that buffer is a mapping of this mount, the holder of such a page may be waiting for another
+// reply. So the executor's thread must not send it then.
 Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   const HeldData::Share held =
       co_await kernel_.connection.held_data().hold_read(request.caller.uid, in.size);
   Result<Bytes> bytes = co_await operations_.read_direct(request.inode, in.offset, in.size);
-  // These bytes may tell their reader that the file has grown.
+  // The reader may conclude from these bytes that the file has grown, so the kernel must know too.
   if (bytes && cache_.sizes.may_have_grown(request.inode)) co_await follow_growth(request);
   if (is_direct(in) && kernel_.handles.may_have_mapped_pages()) {
     replies_.send_from_pool(request, std::move(bytes));
@@ -100,8 +101,9 @@ Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   }
 }
 
-// A correction takes the whole lock, and with it the byte ranges of all other mounts. So a reader
-// that has locked only a range first looks for a byte beyond the size that the kernel knows.
+// Correcting the size needs the file's whole lock, which revokes the byte ranges of all other
+// mounts. So if this mount lacks the whole lock, it first tests whether the file has really grown,
+// by reading one byte at the size that the kernel knows.
 Task<void> DataRequests::follow_growth(Request request) {
   const fs::InodeNumber inode = request.inode;
   if (!operations_.has_lock(inode)) {
@@ -112,7 +114,8 @@ Task<void> DataRequests::follow_growth(Request request) {
   co_await attributes_.correct(request, inode);
 }
 
-// No pin outlasts the read, so it is repeated after each wait.
+// The bytes are not pinned once the file system has returned them. So after every wait they may be
+// stale, and are read again.
 Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
   const fs::InodeNumber inode = request.inode;
   const Range range = Range::of(in.offset, in.size);
@@ -123,8 +126,8 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
     return operations_.read(inode, in.offset, in.size, access);
   };
   for (std::uint32_t rereads_left = rereads_max;;) {
-    // The bytes may tell their reader that the file has grown. A fault or sendfile(2) beyond the
-    // size that the kernel knows would then fail without a request.
+    // The size is raised first. The reader may conclude from the bytes that the file has grown, and
+    // a page fault or sendfile(2) beyond the kernel's size would then fail without a request.
     if (sizes.may_have_grown(inode)) {
       const bool is_exclusive = kernel_.handles.may_be_mapped(inode);  // as the read itself needs
       const auto found = co_await attributes_.get_behind_readers(
@@ -136,14 +139,16 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
     if (!bytes) co_return replies_.failed(request, bytes.error());
     if (sizes.may_have_grown(inode)) continue;
     const std::uint64_t end = in.offset + bytes->size();
-    // The kernel would zero what the page has beyond the end that it knows. While a WRITE settles,
-    // its reply brings the size, and these pages are invalidated before that.
+    // If the kernel's size is too small, it would zero the bytes of the page beyond that size. That
+    // does no harm while a WRITE is settling: the reply to that WRITE raises the size, and these
+    // pages are invalidated before it.
     const bool is_too_short =
         !bytes->empty() && sizes.may_be_less(inode, end) && !cache_.pages.is_settling(inode);
-    // It would show zeros between the true end and the one that it knows.
+    // If the kernel's size is too large, it would show zeros from the true end up to that size.
     const bool is_too_long = bytes->size() < in.size && sizes.may_be_more(inode, end);
-    // Read-ahead may fail, and a caller that wants one of its pages then asks for that page alone.
-    // So it neither keeps a writer waiting, nor leaves zeroed pages that are yet to be cut off.
+    // A READ of several pages is read-ahead, and may simply be failed; a caller that needs one of
+    // the pages then asks for that page alone. Failing it keeps no writer waiting, and leaves no
+    // zeroed pages behind that would still have to be cut off.
     const bool is_in_doubt =
         is_too_long || (bytes->size() < in.size && sizes.reloader().is_cutting(inode));
     if (is_in_doubt && in.size > page_size) co_return replies_.failed(request, EAGAIN);
@@ -157,14 +162,16 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       const auto found = co_await attributes_.get_corrected(turn);
       rereads_left = found && !sizes.may_be_more(inode, found->value.size) ? rereads_left - 1 : 0;
     } else if (is_too_long && sizes.awaits_appender(inode)) {
-      // The appender waits for this very page, and would then make its zeros part of the file.
+      // An appender is waiting for this very page, and is about to raise the size too far. The
+      // zeros that pad the page would then appear as data.
       co_return replies_.failed(request, EINTR);
     } else {
       // A short reply makes the kernel take the size, unless the inode has changed meanwhile.
       if (is_too_long) sizes.size_replied(inode, end);
       kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::fills_pages, inode,
                              pages_touched(range));
-      // Several pages are read-ahead, after which a reader looks its page up again.
+      // Only the reader of a single page keeps that page. After read-ahead, which asks for several,
+      // the reader looks its page up again, and so notices an invalidation.
       if (bytes->size() < in.size && in.size <= page_size) {
         kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::pads_page, inode, range);
       }
@@ -265,8 +272,9 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
   co_return done;
 }
 
-// For a request that is done, and whose reply makes the kernel's size at least `size`. It leaves
-// the gate meanwhile, so that no revoke waits for it. Only a cached WRITE cannot: it has pages.
+// For a request that is done, and whose reply will raise the kernel's size to `size`. Waits until
+// that cannot mislead a late reader. The request leaves the gate meanwhile, so that no revoke waits
+// for it. A cached WRITE has to stay, because its bytes are in the kernel's pages.
 Task<void> DataRequests::wait_for_late_readers(Turn& turn, std::uint64_t size) {
   while (cache_.sizes.would_mislead_reader(turn.inode(), size)) {
     if (turn.request().kind != DataKind::write) turn.step_back();

@@ -22,7 +22,8 @@ void LockRequests::note_owner(fs::InodeNumber inode, std::uint64_t owner, std::u
   owners_by_handle_.emplace(inode, handle, owner);
 }
 
-// At the bound a call is refused only if it would add something. Even an unlock can, by a split.
+// Whether the call stays within the bounds on ranges and owners. At a bound, a call is refused only
+// if it would add a range or an owner. Even an unlock can add a range, by splitting one in two.
 bool LockRequests::has_room_for(std::uint32_t uid, const clerk::FileLock& lock) const {
   const stats::FileLockOwners& held = replies_.meters().file_locks;
   const bool has_ranges = held.ranges_of(uid) < ranges_of_user_max;

@@ -1,8 +1,10 @@
-// Requests of the kernel for file locks: flock(2), and fcntl(2) locks of whole processes.
+// Answers the kernel's requests for file locks, which are those of flock(2) and fcntl(2).
 //
-// Errors      ENOLCK for a call beyond one of the bounds below. The lock service keeps all locks in
-//             memory, and some of its steps cost the product of a file's owners and its waiters.
-// Threads     The executor's. Ownership: borrows everything that it is made with.
+// Errors     A call that would exceed one of the bounds below gets ENOLCK. The bounds exist because
+//            the lock service keeps all file locks in memory, and because some of its steps take
+//            time in proportion to a file's owners times its waiters.
+// Threads    The executor's.
+// Ownership  Borrows the arguments of its constructor.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -22,7 +24,8 @@ namespace plumeria::fuse {
 
 class LockRequests {
  public:
-  // On this mount. While all users together have `waiters_max`, each may have only `waiters_min`.
+  // The bounds, which count only what is on this mount. One user may have `waiters_of_user_max`
+  // waiting calls, but only `waiters_min` while all users together have `waiters_max` or more.
   static constexpr std::size_t ranges_of_user_max = 65'536, owners_of_file_max = 4096;
   static constexpr std::size_t waiters_of_user_max = 1024, waiters_max = 2048, waiters_min = 16;
 
@@ -38,7 +41,8 @@ class LockRequests {
   void suspend();
   void resume();
   bool has_suspended(std::uint64_t unique) const { return suspended_.contains(unique); }
-  // The connection has ended, which no INTERRUPT tells.
+  // Ends all waits for locks. To be called when the connection has ended, for which the kernel
+  // sends no INTERRUPT.
   void stop();
 
   // A descriptor is closed: its process loses its fcntl locks, if it ever had any.
@@ -72,7 +76,7 @@ class LockRequests {
   AttributeRequests& attributes_;
   // The owners that have had fcntl locks of a file, and the handle by which each locked last.
   absl::flat_hash_map<std::pair<fs::InodeNumber, std::uint64_t>, std::uint64_t> owners_;
-  // The same as inode, handle and owner.
+  // The contents of `owners_` again, ordered as (inode, handle, owner).
   std::set<std::tuple<fs::InodeNumber, std::uint64_t, std::uint64_t>> owners_by_handle_;
   std::map<std::uint32_t, std::size_t> waiters_by_user_;
   absl::flat_hash_set<std::uint64_t> waiting_;  // requests that INTERRUPT can end

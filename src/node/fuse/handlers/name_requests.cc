@@ -16,7 +16,8 @@ namespace {
 constexpr int lookup_waits_max = 3;
 // How often it corrects permissions that another mount keeps changing.
 constexpr int lookup_corrections_max = 2;
-// The LOOKUPs of a file's links give up waiting so far apart, in at most so many turns.
+// If several LOOKUPs wait for the work on one file's links, they give up one after the other:
+// `turn_length` apart, in at most `turns_max` steps.
 constexpr Duration turn_length = 50ms;
 constexpr std::size_t turns_max = 16;
 
@@ -89,12 +90,16 @@ void NameRequests::reply_found(const Request& request, std::string_view name,
   reply_entry(request, name, attributes, covered);
 }
 
-// Calls such as chmod(2) check their caller right after the LOOKUP. A directory needs no correction
-// for them, because its new owner is announced (fs/namespace/directory_renames.h).
+// Whether the kernel's permissions must be corrected before a LOOKUP or READDIRPLUS gives it this
+// file. Calls such as chmod(2) check their caller right after the LOOKUP, without a GETATTR. A
+// directory needs no correction here, because a change of its owner is announced to all mounts
+// (fs/namespace/directory_renames.h).
 bool NameRequests::needs_correction(const fs::Attributes& file) {
   return !S_ISDIR(file.mode) && cache_.permissions.need_correction(file);
 }
 
+// Answers a LOOKUP by which the daemon revalidates a dentry. The reply repeats the inode that the
+// kernel has under the name, with a timeout of zero, so that the dentry stays but is expired.
 Task<void> NameRequests::repeat_what_is_held(Request request, std::string name) {
   const fs::Dentry dentry{request.inode, name};
   for (fs::InodeNumber held; (held = kernel_.names.inode_at(dentry)) != no_inode;) {
@@ -151,8 +156,10 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
         file && !S_ISDIR(file->mode) && awaited == file->inode && file->links > 1;
     bool is_settled =
         co_await dentries.settle(awaited, is_known_link ? reply_timeout : holder_timeout);
-    // Only the caller that blocks that work has to give way. So the waiting ones do so in turns,
-    // beginning with the youngest name, which is the most likely to be in a rename or a removal.
+    // The work on the file's other names is blocked by one of the waiting callers, and only that
+    // one has to get a placeholder. It is not known which, so they give up one after the other. The
+    // LOOKUP of the youngest name goes first, because it most likely belongs to a rename or a
+    // removal.
     if (!is_settled && is_known_link) {
       const std::size_t turn = std::min(kernel_.names.count_younger(awaited, dentry), turns_max);
       is_settled = co_await dentries.settle(awaited, reply_timeout + turn * turn_length);
@@ -218,7 +225,8 @@ Task<void> NameRequests::readlink(Request request) {
   replies_.send(request, target->data(), target->size());
 }
 
-// A LINK or a CREATE may name a file that has an active former name. A rename must then ask.
+// A LINK or a CREATE may return a file that has an active former name. The new name is then not
+// cached, so that a rename has to send a LOOKUP for it.
 bool NameRequests::may_cache_name(const Request& request, std::string_view name,
                                   const fs::Covered<fs::Attributes>& made) {
   return covers(made.pins, request.inode) &&
@@ -251,14 +259,16 @@ Task<void> NameRequests::symlink(Request request, std::string name, std::string 
   reply_made(request, name, made);
 }
 
-// The kernel looks at a file's set-id bits, then refreshes the inode, and only then locks it. So
-// its check of those bits counts only in the second try of a call.
+// For link(2) the kernel first looks at the file's set-id bits, then refreshes the inode, and only
+// then locks it. It may thus have checked outdated bits. So for a file with such bits, the kernel's
+// check is trusted only in the second try of a call.
 Task<void> NameRequests::link(Request request, fs::InodeNumber inode, std::string name) {
   cache_.permissions.locked_by(request, inode);
   std::optional<fs::Permissions>& checked = request.caller.checked;
   if (checked && checked->raises_privileges() && !is_second_create(request, name)) checked.reset();
   Made made = co_await operations_.link(inode, request.inode, name, request.caller);
-  // The kernel takes the size in this reply, but does not cache it. So it can be the old one.
+  // The kernel takes the size from this reply, but asks again before it trusts it. So the reply can
+  // safely repeat the old size, instead of waiting for the late reader.
   if (made && cache_.sizes.would_mislead_reader(inode, made->value.size)) {
     made->value.size = cache_.sizes.least(inode);
   }
@@ -269,7 +279,8 @@ Task<void> NameRequests::link(Request request, fs::InodeNumber inode, std::strin
   reply_made(request, name, made);
 }
 
-// It goes by the name, so that it works for callers of thread 0 too.
+// Whether a creation of this name was refused with ESTALE a short time ago. The second try is
+// recognized by its name and not by its thread, because unseen callers all have the thread id 0.
 bool NameRequests::is_second_create(const Request& request, const std::string& name) {
   if (refused_creates_.empty()) return false;
   std::erase_if(refused_creates_, [now = kernel_.now()](const auto& refused) {
@@ -278,8 +289,9 @@ bool NameRequests::is_second_create(const Request& request, const std::string& n
   return refused_creates_.contains({request.inode, name});
 }
 
-// The room may be taken by removed files that the kernel cannot drop while this request has their
-// directory locked. After ESTALE it unlocks that, and starts the call over.
+// Fails a creation. A quota may be full only because of removed files, which the kernel cannot drop
+// while this caller has their directory locked. The first try then gets ESTALE instead of EDQUOT.
+// The kernel unlocks the directory, the files are pruned, and the kernel starts the call over.
 void NameRequests::refuse_creation(const Request& request, const std::string& name,
                                    const Error& error) {
   if (error.code != Errc::quota || is_second_create(request, name) ||
@@ -316,7 +328,8 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
       add_entry(request, name, made->entry.value,
                 {may_cache_name(request, name, made->entry), !must_open && covers(pins, inode)});
   out.open = {.fh = raw(made->handle), .open_flags = kernel_.handles.reply_flags(in.flags)};
-  // This cannot wait for an invalidation, as it has pins. Without the flag the kernel makes one.
+  // This handler holds pins, and so cannot wait for stale pages to be discarded. Without
+  // FOPEN_KEEP_CACHE the kernel invalidates them itself.
   if (kernel_.retained.may_be_stale(inode)) out.open.open_flags &= ~std::uint32_t{FOPEN_KEEP_CACHE};
   kernel_.handles.opening(inode);
   cache_.pages.opened(inode, made->handle, in.flags, request.caller.uid);

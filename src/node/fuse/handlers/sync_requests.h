@@ -1,10 +1,11 @@
-// The requests to make everything durable that this mount has accepted: FUSE_SYNCFS, and the two
-// ways of `plumeria sync`.
+// Answers the requests to make all changes of this mount durable. They are FUSE_SYNCFS, and
+// `plumeria sync`, which comes either through the daemon's socket or as an ioctl.
 //
-// Errors  The file system reports lost changes to one sync only, and this class repeats that once
-//         for each user. FUSE_SYNCFS also comes from sync(2) and from a remount, which discard the
-//         error, and the request does not tell. So a user's every FUSE_SYNCFS fails from then on,
-//         until that user's `plumeria sync` has reported the loss.
+// Errors     The file system reports a loss of changes to only one sync. This class remembers the
+//            loss, and reports it to each user. FUSE_SYNCFS also comes from sync(2) and from a
+//            remount, which discard the error, and the daemon cannot tell those from syncfs(2). So
+//            every FUSE_SYNCFS of a user fails until `plumeria sync` has reported the loss to that
+//            user.
 #pragma once
 
 #include <cstdint>

@@ -85,7 +85,8 @@ std::optional<std::uint64_t> ControlFiles::unanswered() const {
   return std::strtoull(text.data(), nullptr, 10);
 }
 
-// A living process has the sleepers' mark only while it has the other one.
+// The attendance mark is set first, and leave() removes it last. So a living process never has the
+// sleepers' mark alone, which would make its connection look abandoned.
 void ControlFiles::attend(std::uint32_t daemon_id) {
   if (!set_mark(attendance_mark_, F_RDLCK, first_attendance_byte + daemon_id, 1)) return;
   set_mark(sleepers_mark_, F_RDLCK, sleepers_byte, 1);
@@ -106,8 +107,9 @@ void ControlFiles::for_each(const std::function<void(const ControlFiles&)>& visi
   ::closedir(listing);
 }
 
-// The sleepers' mark is tested before and after the other, because a process may be just beginning
-// to attend, or be leaving the connection to a successor of a version that sets no marks.
+// The two marks cannot be tested atomically, so the sleepers' mark is tested both before and after
+// the attendance mark. The first test excludes a process that is just beginning to attend. The
+// second excludes one that is just leaving, to a successor of a version that sets no marks.
 void abort_abandoned_connections() {
   ControlFiles::for_each([](const ControlFiles& control) {
     const os::FileDescriptor& file = control.attendance_mark_;

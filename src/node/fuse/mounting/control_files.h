@@ -1,13 +1,18 @@
 // The files of one FUSE connection in the kernel's control file system, fusectl (Linux's
-// Documentation/filesystems/fuse.rst). They belong to the user who has mounted.
+// Documentation/filesystems/fuse.rst). Through them a connection can be aborted, and its waiting
+// requests can be counted. They belong to the user who has mounted.
 //
 // The object keeps its connection's directory open. So it never reaches another connection, even
 // after the kernel has given that one the same number.
 //
-// Locks on one of these files tell every process of the machine, in whatever namespaces, whether a
-// connection is still attended (docs/design/watchdog.md, "When both processes are killed").
+// Two *marks*, which are locks on one of these files, show every process of the machine whether
+// anybody will still answer the connection (docs/design/watchdog.md, "When both processes are
+// killed"). The daemon and its watchdog each hold the *attendance mark* while they live. The
+// *sleepers' mark* stays for as long as any of their threads exists, even one that sleeps in the
+// kernel after its process was killed. A connection that has only the sleepers' mark is
+// *abandoned*.
 //
-// Threads  Any.
+// Threads    Any.
 #pragma once
 
 #include <cstdint>
@@ -32,11 +37,13 @@ class ControlFiles {
   // The number of requests that wait for a reply, whether the daemon has read them or not.
   std::optional<std::uint64_t> unanswered() const;
 
-  // Marks the connection as attended by this process, until leave(), the destructor, or the death
-  // of the process. A watchdog passes the id of its daemon, and the daemon itself passes 0.
+  // Sets both marks for this process. leave() and the destructor remove both, while the death of
+  // the process removes only the attendance mark. A watchdog passes the id of its daemon, and the
+  // daemon itself passes 0.
   void attend(std::uint32_t daemon_id);
   void leave();
-  // A descriptor that each thread must keep which can sleep in a call on the connection; or -1.
+  // The descriptor that holds the sleepers' mark, or -1. Every thread that can sleep in a call on
+  // the connection must keep it in its own table of descriptors.
   int sleepers_mark() const { return sleepers_mark_.get(); }
 
  private:

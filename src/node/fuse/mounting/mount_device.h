@@ -15,11 +15,12 @@
 namespace plumeria::fuse {
 
 struct MountPoint {
-  std::string source;            // what /proc/mounts and df show
-  std::string directory;         // an existing directory
-  unsigned long flags = 0;       // MS_RDONLY and others of mount(2)
-  bool wants_syncfs = false;     // Where the kernel cannot send SYNCFS, it mounts all the same.
-  bool wants_idmap = false;      // The same holds where the kernel has no idmapped FUSE mounts.
+  std::string source;       // what /proc/mounts and df show
+  std::string directory;    // an existing directory
+  unsigned long flags = 0;  // MS_RDONLY and others of mount(2)
+  // If the kernel cannot send SYNCFS, or has no idmapped FUSE mounts, these two are ignored.
+  bool wants_syncfs = false;
+  bool wants_idmap = false;
   bool wants_async_dio = false;  // One thread may have many direct requests under way.
   // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.
   bool allows_others = false;
