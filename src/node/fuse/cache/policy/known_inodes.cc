@@ -198,14 +198,23 @@ void KnownInodes::restore(const SavedInode& saved) {
                       .mode = static_cast<std::uint16_t>(saved.is_directory ? S_IFDIR : 0),
                       .is_certain = false,
                       .needs_barrier = true,
+                      .has_new_owner = true,
                       .is_reused = saved.is_reused};
   inodes_[saved.inode] = {saved.lookups, saved.generation, record};
 }
 
+// `has_new_owner` is not saved. A new owner always needs a barrier, so `needs_barrier` is a safe
+// stand-in for it.
 void KnownInodes::restore(const SavedPermissions& saved) {
   if (Record* record = edit(saved.inode)) {
-    *record = {saved.uid,        saved.gid,           saved.links_min,  saved.mode,
-               saved.is_certain, saved.needs_barrier, record->is_reused};
+    *record = {.uid = saved.uid,
+               .gid = saved.gid,
+               .links_min = saved.links_min,
+               .mode = saved.mode,
+               .is_certain = saved.is_certain,
+               .needs_barrier = saved.needs_barrier,
+               .has_new_owner = saved.needs_barrier,
+               .is_reused = record->is_reused};
   }
 }
 
