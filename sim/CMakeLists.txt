@@ -261,7 +261,7 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
     clean_data_survive_revoke live_logs_replayed neighbour_expired_at_once snapshot_without_freeze
     fuse_old_names_survive_revoke
     fuse_dentries_not_checked discard_before_trim range_size_not_reloaded range_clean_data_survive
-    quota_balance_in_own_record quota_growth_travels quota_promises_returned
+    quota_balance_in_own_record quota_growth_travels quota_reservations_returned
     quota_ledger_not_adopted
     range_times_not_logged transfer_base_not_checked transfer_not_adopted_at_read)
   add_program_test(NAME planted.sim.${fault}

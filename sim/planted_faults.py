@@ -58,7 +58,7 @@ PLANTED = {
     # The faults of the walk have a model of their own: see sim/scenarios/quotas/walk_test.cc.
     "quota_balance_in_own_record": ([*QUOTAS, "--fault", "none"], 1),
     "quota_growth_travels": ([*QUOTAS, "--fault", "none"], 1),
-    "quota_promises_returned": ([*QUOTAS, "--fault", "none"], 1),
+    "quota_reservations_returned": ([*QUOTAS, "--fault", "none"], 1),
     "quota_ledger_not_adopted": ([*QUOTAS, "--fault", "crash"], 1),
     # The other faults of a pool need a given order of events: see
     # sim/scenarios/stores/pool_test.cc.

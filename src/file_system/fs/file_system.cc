@@ -263,9 +263,9 @@ bool FileSystem::may_be_mapped(InodeNumber inode) const {
   return parts_->open_files.may_be_mapped(inode);
 }
 
-std::optional<Attributes> FileSystem::promise_size(InodeNumber inode, std::uint64_t size,
-                                                   std::uint64_t request, Growth& growth) {
-  return parts_->attributes.promise_size(inode, size, request, growth);
+std::optional<Attributes> FileSystem::anticipate_size(InodeNumber inode, std::uint64_t size,
+                                                      std::uint64_t request, Growth& growth) {
+  return parts_->attributes.anticipate_size(inode, size, request, growth);
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::truncate(InodeNumber inode, Changes changes,
@@ -274,7 +274,9 @@ Task<Result<Covered<Attributes>>> FileSystem::truncate(InodeNumber inode, Change
   return parts_->attributes.setattr(inode, changes, std::move(caller), access, &growth);
 }
 
-void FileSystem::end_promise(InodeNumber inode) { parts_->attributes.end_promise(inode); }
+void FileSystem::end_anticipated_size(InodeNumber inode) {
+  parts_->attributes.end_anticipated_size(inode);
+}
 
 bool FileSystem::allocates_from(std::uint64_t alloc_group) const {
   return parts_->allocator.takes_from(alloc_group);
@@ -324,7 +326,7 @@ void FileSystem::note_author(const Author& author, ChangeKind kind, InodeNumber 
   FileTable& files = parts_->files;
   const bool is_of_data = kind != ChangeKind::names && kind != ChangeKind::attributes;
   // A commit comes later in the log than any record that the call has made itself.
-  if (is_of_data && (files.needs_commit(inode) || files[inode].promised_size())) {
+  if (is_of_data && (files.needs_commit(inode) || files[inode].anticipated_size())) {
     files.authors().deferred(inode, author);
   } else {
     files.authors().logged(author);

@@ -7,7 +7,7 @@
 //   namespace/     lookup, readdir, creation, links, rename; making and removing quotas
 //   calls/         the calls on one inode: open, read, write, fsync, attributes, file locks
 //   data/sharing/  the hand-over of locks and ranges; changes that travel with their lock
-//   space/         space promised to writers, and the search for it before ENOSPC; shares of quotas
+//   space/         reservations of space, and the search for it before ENOSPC; shares of quotas
 //   data/commit/   why and when files are committed; throttling
 //   data/ranges/   reads and writes under byte ranges
 //   data/blocks/   how data get to the disk, and what happens if it refuses them
@@ -171,16 +171,16 @@ class FileSystem : public Operations {
   // Whether the file is open for writing on this mount.
   bool may_be_mapped(InodeNumber inode) const;
   // For a truncation that is answered before it is done: the file's attributes show `size` until
-  // end_promise(). Meanwhile the caller holds off the release of the lock and all calls on the
-  // data. Returns the attributes. Returns and promises nothing unless the file has a writer here,
-  // this mount surely holds its exclusive lock, and its inode is in the cache. If a quota has yet
-  // to cover the size, it sets `growth` to refused instead. Never waits.
-  std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
-                                         std::uint64_t request, Growth& growth);
-  // As setattr(), for a truncation that promise_size() may answer. `growth` outlives the task.
+  // end_anticipated_size(). Meanwhile the caller holds off the release of the lock and all calls on
+  // the data. Returns the attributes. Returns nothing, and has no effect, unless the file has a
+  // writer here, this mount surely holds its exclusive lock, and its inode is in the cache. If a
+  // quota has yet to cover the size, it sets `growth` to refused instead. Never waits.
+  std::optional<Attributes> anticipate_size(InodeNumber inode, std::uint64_t size,
+                                            std::uint64_t request, Growth& growth);
+  // As setattr(), for a truncation that anticipate_size() may answer. `growth` outlives the task.
   Task<Result<Covered<Attributes>>> truncate(InodeNumber inode, Changes changes, Caller caller,
                                              Access access, Growth& growth);
-  void end_promise(InodeNumber inode);
+  void end_anticipated_size(InodeNumber inode);
   bool allocates_from(std::uint64_t alloc_group) const;
   // Whether the inode has a handle here, or the kernel has not forgotten it.
   bool is_held(InodeNumber inode) const;

@@ -59,16 +59,16 @@ Task<Result<fs::Covered<fs::Attributes>>> MappedWrites::truncate(fs::FileSystem*
     return file_system->truncate(inode, changes, caller, now, *growth);
   });
   while (!truncation->result) {
-    const auto promised =
+    const auto attributes =
         held_up_.contains(inode)
-            ? file_system->promise_size(inode, *changes.size, caller.request, *growth)
+            ? file_system->anticipate_size(inode, *changes.size, caller.request, *growth)
             : std::nullopt;
     if (*growth == fs::Growth::refused) co_return fail(Errc::io);
-    if (promised) {
+    if (attributes) {
       rarely<"mount: a truncation is answered before it is done">();
       late_.emplace(inode, truncation->number);
-      promises_[inode] = truncation->number;
-      co_return Reply{*promised, {}};
+      anticipated_[inode] = truncation->number;
+      co_return Reply{*attributes, {}};
     }
     co_await truncation->changed.next();
   }
@@ -90,10 +90,10 @@ Task<void> MappedWrites::carry_out(std::shared_ptr<Change<Reply>> change, fs::Ac
                              " could not be made and is lost: ", done.error().message()));
     }
     late_.erase({inode, change->number});
-    if (const auto last = promises_.find(inode);
-        last != promises_.end() && last->second == change->number) {
-      promises_.erase(last);
-      change->file_system->end_promise(inode);
+    if (const auto last = anticipated_.find(inode);
+        last != anticipated_.end() && last->second == change->number) {
+      anticipated_.erase(last);
+      change->file_system->end_anticipated_size(inode);
     }
     late_end_(inode, !done);
   }
@@ -141,7 +141,7 @@ Task<void> MappedWrites::wait_for_late_before(std::uint64_t number,
 Task<void> MappedWrites::drained() {
   while (!under_way_.empty()) co_await under_way_.begin()->second->next();
   CHECK(late_.empty());
-  CHECK(promises_.empty());
+  CHECK(anticipated_.empty());
 }
 
 }  // namespace plumeria::mount

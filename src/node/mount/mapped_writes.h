@@ -79,7 +79,7 @@ class MappedWrites {
   // 100,000 of them.
   std::map<Key, Event*> under_way_;
   std::set<Key> late_;
-  std::map<fs::InodeNumber, std::uint64_t> promises_;  // the last late truncation of a file
+  std::map<fs::InodeNumber, std::uint64_t> anticipated_;  // the last late truncation of a file
   std::uint64_t next_number_ = 0;
   bool is_nonblocking_ = false;
   std::set<fs::InodeNumber> held_up_;  // see hurry_truncations()

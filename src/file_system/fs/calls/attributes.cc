@@ -174,8 +174,8 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   co_return reply;
 }
 
-std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::uint64_t size,
-                                                        std::uint64_t request, Growth& growth) {
+std::optional<Attributes> InodeAttributes::anticipate_size(InodeNumber inode, std::uint64_t size,
+                                                           std::uint64_t request, Growth& growth) {
   if (!clerk_.lasts() || clerk_.held(inode_lock(inode)) != Mode::exclusive) return {};
   const BlockRef block = inodes_.cached(inode);
   if (!block || files_[inode].handles().writers == 0 || !files_.check_handles(block)) return {};
@@ -187,12 +187,12 @@ std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::
     return {};
   }
   if (!upcalls_.may_take_effect(request)) return {};
-  files_.get(inode)->promise_size(size);
+  files_.get(inode)->anticipate_size(size);
   return files_.view(block.bytes()).attributes();
 }
 
-void InodeAttributes::end_promise(InodeNumber inode) {
-  if (const FileRef file = files_.find(inode)) file->promise_size(std::nullopt);
+void InodeAttributes::end_anticipated_size(InodeNumber inode) {
+  if (const FileRef file = files_.find(inode)) file->anticipate_size(std::nullopt);
 }
 
 Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::uint64_t size,

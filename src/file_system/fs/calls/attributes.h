@@ -45,13 +45,14 @@ class InodeAttributes : private InodeAttributesUses {
                                             Access access, Growth* growth = nullptr,
                                             bool* has_new_owners = nullptr);
   Task<Result<std::string>> readlink(InodeNumber inode);
-  // See FileSystem::promise_size().
-  std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
-                                         std::uint64_t request, Growth& growth);
-  void end_promise(InodeNumber inode);
+  // See FileSystem::anticipate_size().
+  std::optional<Attributes> anticipate_size(InodeNumber inode, std::uint64_t size,
+                                            std::uint64_t request, Growth& growth);
+  void end_anticipated_size(InodeNumber inode);
 
   // Sets the size after kill_privileges(). `unprivileged` is null for a caller that may keep set-id
-  // bits. Requires: the inode is held exclusively, and the caller has a promise for any growth.
+  // bits. Requires: the inode is held exclusively, and the caller has reserved quota for any
+  // growth.
   Task<Status> truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
                         const Caller* unprivileged);
   // Durably removes what a file loses when its data change: always its capabilities, and its set-id

@@ -47,13 +47,13 @@ Task<Result<Bytes>> FileIo::read_direct(InodeNumber inode, std::uint64_t offset,
   if (!pin && clerk_.usable() && clerk_.held(lock) == Mode::exclusive) {
     if (std::optional<Bytes> bytes = data_cache_.read_if_cached(inode, offset, size)) {
       rarely<"fs: cached data are read beside an exclusive pin">();
-      cut_to_promised_size(inode, offset, *bytes);
+      cut_to_anticipated_size(inode, offset, *bytes);
       co_return *std::move(bytes);
     }
   }
   if (!pin && size > 0 && offset < file_size_max && ranged_files_.applies(inode, Mode::shared)) {
     Result<Bytes> bytes = co_await ranged_files_.read(inode, offset, size);
-    if (bytes) cut_to_promised_size(inode, offset, *bytes);
+    if (bytes) cut_to_anticipated_size(inode, offset, *bytes);
     if (bytes || bytes.error().code != Errc::again) co_return bytes;
   }
   if (!pin) {
@@ -67,15 +67,15 @@ Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, s
                                       Destination destination) {
   Task<Result<Bytes>> reading = data_cache_.read(inode, offset, size, destination);
   auto bytes = co_await reading;
-  if (bytes) cut_to_promised_size(inode, offset, *bytes);
+  if (bytes) cut_to_anticipated_size(inode, offset, *bytes);
   co_return bytes;
 }
 
 // A truncation that waits for this read may have been answered meanwhile.
-void FileIo::cut_to_promised_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const {
+void FileIo::cut_to_anticipated_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const {
   const File& file = files_[inode];
-  if (!file.promised_size()) return;
-  const std::uint64_t left = std::max(*file.promised_size(), offset) - offset;
+  if (!file.anticipated_size()) return;
+  const std::uint64_t left = std::max(*file.anticipated_size(), offset) - offset;
   if (left < bytes.size()) bytes.resize(left);
 }
 
@@ -93,7 +93,7 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
     // 1. Space in the quota, on the disk and in memory.
     CO_TRY_STATUS(co_await shares_.obtain(claim));
     const std::uint64_t pages = page_up(call.offset % format::block_size + call.data.size());
-    const Status has_space = co_await promise_space(call, pages, searches);
+    const Status has_space = co_await reserve_space(call, pages, searches);
     if (!has_space) {
       if (searches || has_space.error().code != Errc::no_space) co_return fail(has_space.error());
       if (call.access == Access::normal) CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
@@ -140,7 +140,7 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
 
 // The kernel cannot invalidate its pages until this write is answered. So the disk is not asked for
 // space while the lease runs out, nor for a mapping whose lock is being revoked.
-Task<Status> FileIo::promise_space(const Write& call, std::uint64_t bytes, bool searches) {
+Task<Status> FileIo::reserve_space(const Write& call, std::uint64_t bytes, bool searches) {
   const bool under_revoke = call.access == Access::under_revoke;
   const bool is_mapped = call.kind == Write::Kind::mapped;
   if (under_revoke &&
@@ -343,10 +343,10 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   if (const BlockRef cached = reserves ? inodes_.find(inode) : BlockRef()) {
     may_be_in_tree = InodeView(cached.bytes()).quota_id() != QuotaId::none;
     // What its quota refuses must not make all mounts search for space.
-    CO_TRY_STATUS(cover_reservation(cached, offset, length, (mode & keep) != 0, claim));
+    CO_TRY_STATUS(cover_preallocation(cached, offset, length, (mode & keep) != 0, claim));
   }
   // A quota has got back the space of removed and emptied files before the disk has. Writes cannot
-  // outrun the discards, but large reservations can.
+  // outrun the discards, but large preallocations can.
   if (reserves && access == Access::normal && may_be_in_tree && length > format::small_limit) {
     co_await orphans_.wait_for_discards();
   }
@@ -370,7 +370,8 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
       reserves ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
   const std::uint64_t end = offset + length;
-  if (reserves) CO_TRY_STATUS(cover_reservation(block, offset, length, (mode & keep) != 0, claim));
+  if (reserves)
+    CO_TRY_STATUS(cover_preallocation(block, offset, length, (mode & keep) != 0, claim));
   // Space that the file has there already is not needed again, unless the range is zeroed and a
   // snapshot needs the old contents.
   if (!has_space) {
@@ -400,8 +401,8 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
 }
 
 // A quota counts sizes, so it could not count space beyond the page in which the file ends.
-Status FileIo::cover_reservation(const BlockRef& block, std::uint64_t offset, std::uint64_t length,
-                                 bool keeps_size, QuotaClaim& claim) const {
+Status FileIo::cover_preallocation(const BlockRef& block, std::uint64_t offset,
+                                   std::uint64_t length, bool keeps_size, QuotaClaim& claim) const {
   const bool is_in_tree = InodeView(block.bytes()).quota_id() != QuotaId::none;
   if (!is_in_tree || is_too_big(offset, length)) return {};
   const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + length;

@@ -82,8 +82,8 @@ class FileIo : private FileIoUses {
  private:
   Task<Result<Bytes>> read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                 Destination destination);
-  void cut_to_promised_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const;
-  Task<Status> promise_space(const Write& call, std::uint64_t bytes, bool searches);
+  void cut_to_anticipated_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const;
+  Task<Status> reserve_space(const Write& call, std::uint64_t bytes, bool searches);
   bool goes_under_ranges(const Write& call) const;
   Result<std::uint64_t> place_in_file(Write& call, const BlockRef& block) const;
   Task<Result<bool>> needs_new_space(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
@@ -92,8 +92,8 @@ class FileIo : private FileIoUses {
   Task<Status> try_fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                              std::uint32_t mode, const Unprivileged* by, Access access,
                              std::uint64_t request, QuotaClaim& claim);
-  Status cover_reservation(const BlockRef& block, std::uint64_t offset, std::uint64_t length,
-                           bool keeps_size, QuotaClaim& claim) const;
+  Status cover_preallocation(const BlockRef& block, std::uint64_t offset, std::uint64_t length,
+                             bool keeps_size, QuotaClaim& claim) const;
   Status check_regular(const BlockRef& block) const;
   bool is_too_big(std::uint64_t offset, std::uint64_t length) const;
   Task<void> write_behind(InodeNumber inode, Pin exclusive, bool may_be_joined);

@@ -107,7 +107,7 @@ Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit
 
 Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber inode,
                                                                   const XattrEdit* edit,
-                                                                  std::uint32_t blocks_promised,
+                                                                  std::uint32_t blocks_reserved,
                                                                   std::uint64_t request,
                                                                   QuotaClaim& claim) {
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
@@ -120,7 +120,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   if (!XattrStore::may_have(all.xattrs)) co_return fail(Errc::no_space);
   const Needs needs{.directory_blocks = all.blocks_missing()};
   const InodeView view(block.bytes());
-  if (needs.directory_blocks > blocks_promised ||
+  if (needs.directory_blocks > blocks_reserved ||
       !claim.cover_blocks(view, needs.directory_blocks)) {
     co_return needs.directory_blocks;
   }

@@ -51,8 +51,8 @@ Amount Ledger::spare(QuotaId id) const {
   const auto found = entries_.find(id);
   if (found == entries_.end()) return {};
   const Entry& entry = found->second;
-  if (entry.allowed.empty() && planted(Fault::quota_promises_returned)) return balance(entry);
-  return balance(entry).beyond(entry.promised);
+  if (entry.allowed.empty() && planted(Fault::quota_reservations_returned)) return balance(entry);
+  return balance(entry).beyond(entry.reserved);
 }
 
 void Ledger::set_spare(Transaction& transaction, QuotaId id, Amount new_spare) {
@@ -71,7 +71,7 @@ void Ledger::change(Transaction& transaction, QuotaId id, Amount added, Amount t
   Entry& entry = entries_[id];
   const Amount sum = balance(entry) + added, left = sum.beyond(taken);
   CHECK(taken.fits_in(sum) || planted(Fault::quota_growth_travels) ||
-        planted(Fault::quota_promises_returned));
+        planted(Fault::quota_reservations_returned));
   if (!entry.place) {
     // load() has seen the end of the ledger, so a further block need not be read.
     if (free_places_.empty()) {
@@ -95,22 +95,22 @@ void Ledger::drop_empty_entries() {
   }
 }
 
-QuotaPromise::QuotaPromise(Ledger& ledger, QuotaId id, Amount amount)
+QuotaReservation::QuotaReservation(Ledger& ledger, QuotaId id, Amount amount)
     : ledger_(&ledger), id_(id), amount_(amount) {
   if (amount.empty()) return;
   Ledger::Entry& entry = ledger.entries_[id];
-  entry.promised = entry.promised + amount;
+  entry.reserved = entry.reserved + amount;
   entry.was_used = true;
 }
 
-void QuotaPromise::cut_to(Amount most) {
+void QuotaReservation::cut_to(Amount most) {
   if (amount_.fits_in(most)) return;
-  Amount& promised = ledger_->entries_[id_].promised;
-  promised = promised.beyond(amount_.beyond(most));
+  Amount& reserved = ledger_->entries_[id_].reserved;
+  reserved = reserved.beyond(amount_.beyond(most));
   amount_ = amount_.at_most(most);
 }
 
-void QuotaPromise::absorb(QuotaPromise&& other) {
+void QuotaReservation::absorb(QuotaReservation&& other) {
   if (other.id_ != id_) cut_to({});
   ledger_ = other.ledger_;
   id_ = other.id_;
@@ -119,14 +119,14 @@ void QuotaPromise::absorb(QuotaPromise&& other) {
 
 bool QuotaClaim::cover(QuotaId id, Amount need) {
   if (id == QuotaId::none) need = {};
-  if (const auto advance = std::exchange(advance_, nullptr)) promise_ = std::move(*advance);
-  promise_.cut_to(promise_.id() == id ? need : Amount());
-  const Amount missing = need.beyond(promise_.amount());
+  if (const auto made = std::exchange(tentative_, nullptr)) reservation_ = std::move(*made);
+  reservation_.cut_to(reservation_.id() == id ? need : Amount());
+  const Amount missing = need.beyond(reservation_.amount());
   if (missing.empty() || missing.fits_in(ledger_.spare(id).at_most(ledger_.entries_[id].allowed))) {
-    promise_.absorb(QuotaPromise(ledger_, id, missing));
+    reservation_.absorb(QuotaReservation(ledger_, id, missing));
     return true;
   }
-  promise_.cut_to({});
+  reservation_.cut_to({});
   lacking_.emplace(id, need);
   return false;
 }

@@ -1,11 +1,11 @@
-// The ledger of one slot, and the promises that are made out of it (docs/design/quotas.md).
+// The ledger of one slot, and the reservations that are made out of it (docs/design/quotas.md).
 //
 // A *balance* is what a tree's account has granted to the slot, and no inode is charged yet. Growth
-// is *promised* out of it before a call is answered. The rest of the balance is *spare*.
+// is *reserved* out of it before a call is answered. The rest of the balance is *spare*.
 //
-// Invariant  Every record that raises a charge is backed by a promise, so no commit can fail for
-//            lack of quota.
-// Ownership  A ledger outlives its promises and claims.
+// Invariant  Every record that raises a charge is backed by a reservation, so no commit can fail
+//            for lack of quota.
+// Ownership  A ledger outlives its reservations and claims.
 // Threads    The executor's. Only load() waits.
 #pragma once
 
@@ -40,16 +40,16 @@ class Ledger {
 
   // Sets the most that a claim may take from the spare by itself. At first that is nothing.
   void allow(QuotaId id, Amount most) { entries_[id].allowed = most; }
-  // Whether anything was promised since the last call.
+  // Whether anything was reserved since the last call.
   bool take_was_used(QuotaId id) { return std::exchange(entries_[id].was_used, false); }
   void drop_empty_entries();
 
  private:
-  friend class QuotaPromise;
+  friend class QuotaReservation;
   friend class QuotaClaim;
   struct Entry {
     std::optional<std::size_t> place;  // counted through all blocks
-    Amount promised, allowed;
+    Amount reserved, allowed;
     bool was_used = false;
   };
 
@@ -66,24 +66,24 @@ class Ledger {
 
 // A part of a balance that is set aside. It must be cut or destroyed right after the record that
 // has charged it. Otherwise its end makes it spare again.
-class QuotaPromise {
+class QuotaReservation {
  public:
-  QuotaPromise() = default;
+  QuotaReservation() = default;
   // Requires: so much is spare.
-  QuotaPromise(Ledger& ledger, QuotaId id, Amount amount);
-  QuotaPromise(QuotaPromise&& other) noexcept { absorb(std::move(other)); }
-  QuotaPromise& operator=(QuotaPromise&& other) noexcept {
+  QuotaReservation(Ledger& ledger, QuotaId id, Amount amount);
+  QuotaReservation(QuotaReservation&& other) noexcept { absorb(std::move(other)); }
+  QuotaReservation& operator=(QuotaReservation&& other) noexcept {
     cut_to({});
     absorb(std::move(other));
     return *this;
   }
-  ~QuotaPromise() { cut_to({}); }
+  ~QuotaReservation() { cut_to({}); }
 
   QuotaId id() const { return id_; }
   Amount amount() const { return amount_; }
   void cut_to(Amount most);
-  // Adds the other promise to this one. If it is for another tree, it replaces this one.
-  void absorb(QuotaPromise&& other);
+  // Adds the other reservation to this one. If it is for another tree, it replaces this one.
+  void absorb(QuotaReservation&& other);
 
  private:
   Ledger* ledger_ = nullptr;
@@ -102,8 +102,8 @@ class QuotaClaim {
  public:
   QuotaClaim(Ledger& ledger, std::uint64_t request) : ledger_(ledger), request_(request) {}
 
-  // Makes the claim's promise exactly `need`. If the balance does not allow that, it notes the need
-  // and returns false. Outside trees it always succeeds.
+  // Makes the claim's reservation exactly `need`. If the balance does not allow that, it notes
+  // the need and returns false. Outside trees it always succeeds.
   [[nodiscard]] bool cover(QuotaId id, Amount need);
   // The same for a file of `size` bytes that is to reach at least to `end`.
   [[nodiscard]] bool cover_growth(const BlockRef& inode, std::uint64_t size, std::uint64_t end) {
@@ -114,8 +114,8 @@ class QuotaClaim {
     return cover(inode.quota_id(), format::charge_of_blocks(inode, more_blocks));
   }
 
-  QuotaPromise take() { return std::move(promise_); }
-  void charged() { promise_.cut_to({}); }
+  QuotaReservation take() { return std::move(reservation_); }
+  void charged() { reservation_.cut_to({}); }
 
  private:
   friend class Shares;
@@ -123,10 +123,10 @@ class QuotaClaim {
 
   Ledger& ledger_;
   const std::uint64_t request_;
-  QuotaPromise promise_;
+  QuotaReservation reservation_;
   // What was obtained for the next cover(). Until then a recall may take it back.
-  std::shared_ptr<QuotaPromise> advance_;
-  Duration advance_timeout_ = 50ms;  // for which a recall waits before it does that
+  std::shared_ptr<QuotaReservation> tentative_;
+  Duration tentative_timeout_ = 50ms;  // for which a recall waits before it does that
   std::optional<Need> lacking_, refused_;
 };
 

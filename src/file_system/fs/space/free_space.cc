@@ -39,7 +39,7 @@ Task<void> FreeSpace::ask_ahead() {
   is_asking_ahead_ = false;
 }
 
-// Asks the disk for its free space at least once a second, and counts what is promised in between.
+// Asks the disk for its free space at least once a second, and counts what is reserved in between.
 Task<Result<FreeSpace::Fit>> FreeSpace::fit(std::uint64_t bytes, Reserve reserve) {
   if (fits_without_asking(bytes)) co_return Fit::surely;
   co_return co_await ask(bytes, reserve);

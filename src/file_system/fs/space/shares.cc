@@ -10,7 +10,7 @@ constexpr std::uint64_t share_divisor = 16;
 // A revoke may wait for this twice, which is still shorter than the revoke deadline.
 constexpr Duration freeing_for_quota_max = 10s;
 constexpr Duration adoption_pause = 1s;  // while calls are refused again and again
-constexpr Duration advance_timeout_max = 2s;
+constexpr Duration tentative_timeout_max = 2s;
 constexpr Duration refusal_kept_for = 60s;  // if its request does not come back
 
 }  // namespace
@@ -51,14 +51,14 @@ Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
   co_return Status();
 }
 
-// The advance is given under the pins, so that the next recall waits for the share's first use.
+// The reservation is made under the pins, so that the next recall waits for the share's first use.
 Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   const QuotaId id = claim.lacking_->first;
   const Amount need = claim.lacking_->second;
   CO_TRY(const Pin held, co_await pin(id, mode));
   CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
   if (claim.cover(id, need)) {  // Another call has taken a share meanwhile.
-    give_advance(claim, claim.take());
+    reserve_tentatively(claim, claim.take());
     co_return true;
   }
   const Amount spare = ledger_.spare(id), used = account.granted.beyond(spare);
@@ -72,7 +72,7 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   Amount& share = trees_[id].share;
   Transaction transaction(cache_);
   CO_TRY_STATUS(accounts_.save(transaction, account, need + share.at_most(part)));
-  give_advance(claim, QuotaPromise(ledger_, id, need));
+  reserve_tentatively(claim, QuotaReservation(ledger_, id, need));
   if (need.bytes > spare.bytes) share.bytes = std::min(2 * share.bytes, share_max.bytes);
   if (need.inodes > spare.inodes) share.inodes = std::min(2 * share.inodes, share_max.inodes);
   // Above a limit, what removals add to the balance must not be used again.
@@ -82,13 +82,13 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   co_return true;
 }
 
-// The timeout grows, so that mounts cannot take each other's advances for ever.
-void Shares::give_advance(QuotaClaim& claim, QuotaPromise promise) {
-  std::vector<Advance>& advances = trees_[promise.id()].advances;
-  std::erase_if(advances, [](const Advance& one) { return one.promise.expired(); });
-  claim.advance_ = std::make_shared<QuotaPromise>(std::move(promise));
-  advances.push_back({claim.advance_, world_.clock.now() + claim.advance_timeout_});
-  claim.advance_timeout_ = std::min(2 * claim.advance_timeout_, advance_timeout_max);
+// The timeout grows, so that mounts cannot take each other's reservations for ever.
+void Shares::reserve_tentatively(QuotaClaim& claim, QuotaReservation reservation) {
+  std::vector<Tentative>& tentative = trees_[reservation.id()].tentative;
+  std::erase_if(tentative, [](const Tentative& one) { return one.reservation.expired(); });
+  claim.tentative_ = std::make_shared<QuotaReservation>(std::move(reservation));
+  tentative.push_back({claim.tentative_, world_.clock.now() + claim.tentative_timeout_});
+  claim.tentative_timeout_ = std::min(2 * claim.tentative_timeout_, tentative_timeout_max);
   claim.refused_.reset();
 }
 
@@ -150,21 +150,21 @@ Task<Status> Shares::set_limits(QuotaId id, InodeNumber root, QuotaLimits limits
 
 // ---- Returning ----
 
-// An advance is no usage: another mount may extend the file first, and the call then needs less.
+// Another mount may extend the file first, and the call then needs less than was reserved.
 // The wait is limited, because the call may be waiting for the mount that recalls.
-Task<void> Shares::end_advances(QuotaId id) {
-  const std::vector<Advance> advances = std::exchange(trees_[id].advances, {});
-  for (const Advance& advance : advances) {
-    while (!advance.promise.expired() && world_.clock.now() < advance.safe_until) {
+Task<void> Shares::cancel_tentative(QuotaId id) {
+  const std::vector<Tentative> tentative = std::exchange(trees_[id].tentative, {});
+  for (const Tentative& one : tentative) {
+    while (!one.reservation.expired() && world_.clock.now() < one.safe_until) {
       co_await sleep_for(world_, 1ms);
     }
-    if (const auto promise = advance.promise.lock()) promise->cut_to({});
+    if (const auto reservation = one.reservation.lock()) reservation->cut_to({});
   }
 }
 
 Task<void> Shares::prepare_release(QuotaId id, Mode keep) {
   if (keep != Mode::none) co_return;
-  co_await end_advances(id);
+  co_await cancel_tentative(id);
   ledger_.allow(id, {});
   trees_[id].share = share_min;
   if (orphans_.trees().contains(id)) co_await free_orphans(id);

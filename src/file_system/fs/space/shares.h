@@ -1,7 +1,7 @@
 // Takes shares of quotas for this mount, returns them, and recalls those of other mounts before a
 // call is refused (docs/design/quotas.md, "Shares").
 //
-// Invariant  This mount promises in a tree, or removes from it, only while it holds the tree's
+// Invariant  This mount reserves in a tree, or removes from it, only while it holds the tree's
 //            share lock. Before it releases that, it frees what it has removed, and returns what is
 //            spare. So an exclusive holder finds the usage in the account. While a removed file is
 //            still held, it takes the lock again, so that the next recall reaches it too.
@@ -86,8 +86,8 @@ class Shares : private SharesUses {
  private:
   static constexpr Amount share_min{1u << 20, 256}, share_max{1u << 30, 1u << 16};
 
-  struct Advance {
-    std::weak_ptr<QuotaPromise> promise;  // It expires when its call uses it, or ends.
+  struct Tentative {
+    std::weak_ptr<QuotaReservation> reservation;  // It expires when its call uses it, or ends.
     TimePoint safe_until{};
   };
   struct Refusal {
@@ -100,14 +100,14 @@ class Shares : private SharesUses {
     TimePoint used_at{}, adopted_at{};
     std::uint64_t adopted_under = 0;  // the fence number of the share lock at that time
     bool is_returning = false;
-    std::vector<Advance> advances;
+    std::vector<Tentative> tentative;
   };
 
   Task<Result<Pin>> pin(QuotaId id, Mode mode);
   Task<Status> search(QuotaClaim& claim, Limit limit);
   Task<Result<bool>> take(QuotaClaim& claim, Mode mode, Limit limit);
-  void give_advance(QuotaClaim& claim, QuotaPromise promise);
-  Task<void> end_advances(QuotaId id);
+  void reserve_tentatively(QuotaClaim& claim, QuotaReservation reservation);
+  Task<void> cancel_tentative(QuotaId id);
   Task<void> adopt_unless_recent(QuotaId id);
   Task<void> free_orphans(QuotaId id);
   Task<void> hold_for_orphans(QuotaId id);

@@ -60,7 +60,7 @@ enum class Fault {
   // Rules of quotas (docs/design/quotas.md).
   quota_balance_in_own_record,  // a balance is returned in one record, and arrives in another
   quota_growth_travels,         // a delta raises the charge of its file
-  quota_promises_returned,      // a recall also takes what is promised
+  quota_reservations_returned,  // a recall also takes what is reserved
   quota_ledger_not_adopted,     // only a slot's next owner returns its balances
   quota_walk_by_inode,          // the walk visits an inode that has lost its name
   quota_unfinished_renamed,     // a directory moves while it is being walked

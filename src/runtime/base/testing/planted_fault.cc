@@ -62,7 +62,7 @@ bool plant_named(std::string_view names) {
       {"range_times_not_logged", Fault::range_times_not_logged},
       {"quota_balance_in_own_record", Fault::quota_balance_in_own_record},
       {"quota_growth_travels", Fault::quota_growth_travels},
-      {"quota_promises_returned", Fault::quota_promises_returned},
+      {"quota_reservations_returned", Fault::quota_reservations_returned},
       {"quota_ledger_not_adopted", Fault::quota_ledger_not_adopted},
       {"quota_walk_by_inode", Fault::quota_walk_by_inode},
       {"quota_unfinished_renamed", Fault::quota_unfinished_renamed},

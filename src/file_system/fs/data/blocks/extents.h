@@ -46,9 +46,9 @@ class Extents : private ExtentsUses {
   Task<Status> reserve(EditableInode editable, std::uint64_t offset, std::uint64_t end,
                        bool keep_size);
 
-  // Whether all bytes of [begin, end), at least one, have a place on the disk already, or were
-  // promised one. What is only reserved counts if the file has as much space as it is long,
-  // wherever that is. May write what is dirty.
+  // Whether all bytes of [begin, end), at least one, have a place on the disk already, or have a
+  // space reservation. What is only preallocated counts if the file has as much space as it is
+  // long, wherever that is. May write what is dirty.
   Task<Result<bool>> has_places(InodeNumber inode, std::uint64_t begin, std::uint64_t end);
 
   // The first byte at or after `offset` that may hold data, or is in a hole; the end of the file is

@@ -49,7 +49,7 @@ void void_delta(MutableByteView inode_block, const File& file) {
 }
 
 // If st_blocks is only a guess, the receiver would have to write the data in order to answer stat.
-// And it could not commit growth that this mount's ledger has promised.
+// And it could not commit growth whose quota reservation is in this mount's ledger.
 bool fits_in_delta(const BlockRef& block, const File& file) {
   if (!file.changes().growth.amount().empty() && !planted(Fault::quota_growth_travels))
     return false;

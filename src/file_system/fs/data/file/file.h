@@ -39,7 +39,7 @@ struct ReadersPin;
 struct DeferredChanges {
   cache::DirtyData data;
   std::optional<std::uint64_t> size;
-  QuotaPromise growth;  // what that size will add to the inode's charge
+  QuotaReservation growth;  // what that size will add to the inode's charge
   std::optional<std::int64_t> mtime, ctime;
   TimePoint first_change{};     // of the oldest, on whichever mount
   LogPosition written_after{};  // the end of the log at the newest
@@ -129,7 +129,7 @@ class File {
   void drop_data(std::uint64_t begin, std::uint64_t end);
   void extend(std::uint64_t size);  // by a hole
   // To be called right after the file has grown, or has got another quota id.
-  void keep(QuotaPromise growth) { changes_.growth.absorb(std::move(growth)); }
+  void keep(QuotaReservation growth) { changes_.growth.absorb(std::move(growth)); }
   // Makes the inline data dirty, because the file no longer fits into its inode.
   void leave_inline(const InodeView& inode);
 
@@ -195,8 +195,8 @@ class File {
   void end_overdue() { is_overdue_ = false; }
 
   // ---- Calls that are under way ----
-  const std::optional<std::uint64_t>& promised_size() const { return promised_size_; }
-  void promise_size(std::optional<std::uint64_t> size) { promised_size_ = size; }
+  const std::optional<std::uint64_t>& anticipated_size() const { return anticipated_size_; }
+  void anticipate_size(std::optional<std::uint64_t> size) { anticipated_size_ = size; }
   std::shared_ptr<ReadersPin> readers_pin() const { return readers_pin_.lock(); }  // the newest
   void share_pin(const std::shared_ptr<ReadersPin>& pin) { readers_pin_ = pin; }
   void note_read() { was_read_ = true; }
@@ -225,7 +225,7 @@ class File {
   Handles handles_;
   TimePoint queued_at_{};
   LogPosition last_record_{};
-  std::optional<std::uint64_t> promised_size_;  // See FileSystem::promise_size().
+  std::optional<std::uint64_t> anticipated_size_;  // See FileSystem::anticipate_size().
   std::weak_ptr<ReadersPin> readers_pin_;
 };
 

@@ -67,7 +67,7 @@ Attributes logged_attributes(const InodeView& inode) {
 
 Attributes FileView::attributes() const {
   Attributes attributes = attributes_with(inode_, space());
-  attributes.size = file_.promised_size().value_or(changes_.size.value_or(attributes.size));
+  attributes.size = file_.anticipated_size().value_or(changes_.size.value_or(attributes.size));
   attributes.is_lasting = !is_space_guessed();
   if (changes_.mtime) attributes.mtime = WallTime{*changes_.mtime};
   if (changes_.ctime) attributes.ctime = WallTime{*changes_.ctime};
