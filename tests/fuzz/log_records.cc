@@ -23,9 +23,9 @@ void replay(ByteView record) {
 void run(ByteView bytes) {
   replay(bytes);
   (void)format::decode_chunk(bytes);
-  const auto claimed = format::peek_chunk(bytes);
-  if (!claimed || claimed->size() > bytes.size()) return;
-  const auto records = format::chunk_records(*claimed, bytes);
+  const auto unverified = format::peek_chunk(bytes);
+  if (!unverified || unverified->size() > bytes.size()) return;
+  const auto records = format::chunk_records(*unverified, bytes);
   if (!records) return;
   for (const ByteView record : *records) replay(record);
 }

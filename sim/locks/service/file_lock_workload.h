@@ -23,23 +23,23 @@ class FileLockWorkload {
 
  private:
   // A lock from the beginning of its call to the end of its release, or of its lease.
-  struct Claim {
+  struct TrackedLock {
     int client = 0;
     lock::LeaseNumber lease{};
     lock::FileLock lock;
     bool is_held = false;
-    bool is_contested = false;  // A conflicting claim has existed at the same time.
+    bool is_contested = false;  // A conflicting lock has existed at the same time.
   };
 
   lock::FileLock choose_lock(int client, std::uint64_t owner, bool is_flock);
-  Claim& add_claim(int client, const lock::FileLock& lock);
-  Task<Status> take(Claim* claim);
-  bool is_current(const Claim& claim);
-  void check_exclusion(const Claim& claim);
+  TrackedLock& track(int client, const lock::FileLock& lock);
+  Task<Status> take(TrackedLock* tracked);
+  bool is_current(const TrackedLock& tracked);
+  void check_exclusion(const TrackedLock& tracked);
 
   ServiceWorld& world_;
   sim::RandomStream& random_;
-  std::list<Claim> claims_;
+  std::list<TrackedLock> tracked_;
   std::uint64_t last_number_ = 0;  // of owners and requests
 };
 

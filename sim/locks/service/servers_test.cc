@@ -35,7 +35,7 @@ class ServersTest : public ServiceTest {
       if (layout.of(name).server == server) return name;
     }
   }
-  std::size_t claimed_twice(std::uint64_t seed);
+  std::size_t served_twice(std::uint64_t seed);
   // Client 0 has a lock of member 0 and client 1 waits for it. The member is stopped, and the
   // release comes to its socket; the others turn to the coordinator.
   LockName stop_member_with_a_waiter(TaskScope* scope);
@@ -94,7 +94,7 @@ TEST_F(ServersTest, AServerThatWasStoppedComesBackAsAnother) {
 // A server is stopped while a third one joins and gets some of its groups. When it continues, it
 // finds releases in its sockets and makes stale grants. Returns how many locks two clients then
 // both hold.
-std::size_t ServersTest::claimed_twice(std::uint64_t seed) {
+std::size_t ServersTest::served_twice(std::uint64_t seed) {
   ServiceWorld& world = make({.seed = seed, .clients = 2, .members = 2});
   EXPECT_TRUE(world.leave_member(1).has_value());
   constexpr std::size_t count = 40;
@@ -140,10 +140,10 @@ std::size_t ServersTest::claimed_twice(std::uint64_t seed) {
   return 0;
 }
 
-TEST_F(ServersTest, TwoServersClaimOneGroup) {
+TEST_F(ServersTest, TwoServersServeOneGroup) {
   const std::string_view mark = "clerk: a message of a server that does not have this lock";
   const std::uint64_t ignored = times_reached(mark);
-  for (std::uint64_t seed = 1; seed <= 10; ++seed) EXPECT_EQ(claimed_twice(seed), 0u);
+  for (std::uint64_t seed = 1; seed <= 10; ++seed) EXPECT_EQ(served_twice(seed), 0u);
   EXPECT_GT(times_reached(mark), ignored);
 }
 
@@ -152,7 +152,7 @@ using PlantedServersDeathTest = ServersTest;
 TEST_F(PlantedServersDeathTest, BelievingAServerThatHadTheLockBeforeIsFound) {
   plant(Fault::old_server_believed);
   std::size_t twice = 0;
-  for (std::uint64_t seed = 1; seed <= 10; ++seed) twice += claimed_twice(seed);
+  for (std::uint64_t seed = 1; seed <= 10; ++seed) twice += served_twice(seed);
   EXPECT_GT(twice, 0u);
   plant(Fault::none);
 }

@@ -199,8 +199,8 @@ TEST_F(RightsAtMembersTest, AMemberChecksRightsAndOwnersToo) {
 
 TEST_F(RightsAtMembersTest, AReaderCannotHaveAMemberRemoved) {
   const LeaseNumber own = join_as_reader();
-  const lock::Unreachable claim{reader_->layout().servers.at(1).instance};
-  EXPECT_FALSE(reader_->say<lock::Rejoin>(own, claim));
+  const lock::Unreachable complaint{reader_->layout().servers.at(1).instance};
+  EXPECT_FALSE(reader_->say<lock::Rejoin>(own, complaint));
 }
 
 TEST_F(RightsTest, AWriterThatPilesUpDeltasIsRefusedAndEvicted) {

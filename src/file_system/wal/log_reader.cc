@@ -38,7 +38,7 @@ class Window {
   }
   // The first position in [`position`, `limit`) at which the bytes look like the start of a chunk;
   // if there is none, `limit` or a position beyond it. Holes of the disk are not read.
-  Task<Result<std::uint64_t>> find_claim(std::uint64_t position, std::uint64_t limit) {
+  Task<Result<std::uint64_t>> find_chunk_start(std::uint64_t position, std::uint64_t limit) {
     while (position < limit) {
       if (position < position_ || position >= position_ + bytes_.size()) {
         CO_TRY(position, co_await skip_hole(position));
@@ -120,10 +120,10 @@ Task<Result<std::optional<FoundChunk>>> chunk_at(Window& window, std::uint32_t s
   std::optional<FoundChunk> none;
   if (position + log_sector > window.end()) co_return none;
   CO_TRY(SharedBytes bytes, co_await window.at(position, log_sector));
-  const std::optional<ChunkHeader> claim = format::peek_chunk(bytes.view());
-  if (!claim || claim->slot != slot) co_return none;
-  if (claim->size() > bytes.size()) {
-    auto whole = co_await window.at(position, claim->size());
+  const std::optional<ChunkHeader> unverified = format::peek_chunk(bytes.view());
+  if (!unverified || unverified->slot != slot) co_return none;
+  if (unverified->size() > bytes.size()) {
+    auto whole = co_await window.at(position, unverified->size());
     if (!whole) co_return fail(std::move(whole).error());
     bytes = *std::move(whole);
   }
@@ -152,10 +152,12 @@ Status visit_records(const FoundChunk& chunk, RecordVisitor& visitor) {
 Task<Result<bool>> is_torn_at_end(Window& window, const LogContents& contents) {
   if (contents.end + log_sector > window.end()) co_return false;
   CO_TRY(const SharedBytes bytes, co_await window.at(contents.end, log_sector));
-  const std::optional<ChunkHeader> claim = format::peek_chunk(bytes.view());
-  const bool is_torn = claim && claim->slot == contents.header.slot &&
-                       claim->lease == contents.header.lease && claim->position == contents.end;
-  const Status readable = window.check_readable(contents.end, is_torn ? claim->size() : log_sector);
+  const std::optional<ChunkHeader> unverified = format::peek_chunk(bytes.view());
+  const bool is_torn = unverified && unverified->slot == contents.header.slot &&
+                       unverified->lease == contents.header.lease &&
+                       unverified->position == contents.end;
+  const Status readable =
+      window.check_readable(contents.end, is_torn ? unverified->size() : log_sector);
   if (readable) co_return is_torn;
   co_return fail_because(
       Errc::io, absl::StrCat("log of slot ", contents.header.slot, " cannot be read from position ",
@@ -210,7 +212,7 @@ Task<Status> look_for_damage(Window& window, const LogContents& contents, std::u
   const std::uint64_t reach = only_near_end ? format::chunk_size_max + log_sector : ring;
   for (std::uint64_t at = contents.end, last_end = at;;) {
     const std::uint64_t limit = std::min(last_end + reach, log.start + ring);
-    CO_TRY(at, co_await window.find_claim(at, limit));
+    CO_TRY(at, co_await window.find_chunk_start(at, limit));
     if (at >= limit) break;
     CO_TRY(const std::optional<FoundChunk> chunk, co_await chunk_at(window, slot, at));
     if (!chunk || chunk->header.position % ring != at % ring) {

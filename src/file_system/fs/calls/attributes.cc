@@ -102,14 +102,14 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
                                                            Caller caller, Access access,
                                                            Growth* growth, bool* has_new_owners) {
   const std::uint64_t request = caller.request;
-  return shares_.with_claim(request, [=, this, by = std::move(caller)](QuotaClaim& claim) {
-    return try_setattr(inode, changes, by, access, claim, growth, has_new_owners);
+  return shares_.with_demand(request, [=, this, by = std::move(caller)](QuotaDemand& demand) {
+    return try_setattr(inode, changes, by, access, demand, growth, has_new_owners);
   });
 }
 
 Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode, Changes changes,
                                                                const Caller& caller, Access access,
-                                                               QuotaClaim& claim, Growth* growth,
+                                                               QuotaDemand& demand, Growth* growth,
                                                                bool* has_new_owners) {
   CO_TRY_STATUS(changes.size ? lost_data_.check_lost(inode)
                              : lost_data_.check_lost_if_same_file(inode));
@@ -149,7 +149,7 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
     changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
   }
   const std::uint64_t before = files_.view(block.bytes()).size();
-  if (view.is_regular() && !claim.cover_growth(block, before, changes.size.value_or(0))) {
+  if (view.is_regular() && !demand.cover_growth(block, before, changes.size.value_or(0))) {
     co_return fail(Errc::quota);
   }
   if (growth != nullptr && std::exchange(*growth, Growth::covered) == Growth::refused) {
@@ -162,7 +162,7 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
     if (!view.is_regular()) co_return fail(Errc::invalid);
     const Caller* unprivileged = changes.kill_suid ? &caller : nullptr;
     CO_TRY_STATUS(co_await truncate(inode, block, *changes.size, unprivileged));
-    files_.get(inode)->keep(claim.take());
+    files_.get(inode)->keep(demand.take());
     if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
     budget_.wake_flusher();
     wal::Reservation& reservation = change;

@@ -64,7 +64,7 @@ class InodeAttributes : private InodeAttributesUses {
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // Requires: its lock is held.
   Task<Result<Covered<Attributes>>> try_setattr(InodeNumber inode, Changes changes,
                                                 const Caller& caller, Access access,
-                                                QuotaClaim& claim, Growth* growth,
+                                                QuotaDemand& demand, Growth* growth,
                                                 bool* has_new_owners);
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
                               wal::Reservation& reservation);

@@ -85,13 +85,13 @@ void FileIo::cut_to_anticipated_size(InodeNumber inode, std::uint64_t offset, By
 // second one searches for space, which needs all mounts.
 Task<Result<WriteReply>> FileIo::write(Write call) {
   const InodeNumber inode = call.inode;
-  QuotaClaim claim = shares_.claim(call.request);
+  QuotaDemand demand = shares_.demand(call.request);
   for (bool searches = false;;) {
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     if (call.data.empty()) co_return WriteReply();
 
     // 1. Space in the quota, on the disk and in memory.
-    CO_TRY_STATUS(co_await shares_.obtain(claim));
+    CO_TRY_STATUS(co_await shares_.obtain(demand));
     const std::uint64_t pages = page_up(call.offset % format::block_size + call.data.size());
     const Status has_space = co_await reserve_space(call, pages, searches);
     if (!has_space) {
@@ -108,7 +108,7 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
     const bool is_plain = call.access == Access::normal && has_space && !call.durable;
     if (is_plain && goes_under_ranges(call)) {
       const Status done =
-          co_await ranged_files_.write(inode, call.offset, call.data, call.request, claim);
+          co_await ranged_files_.write(inode, call.offset, call.data, call.request, demand);
       if (done) co_return WriteReply{call.offset, call.data.size()};
       if (done.error().code == Errc::quota) continue;
       if (done.error().code != Errc::again) co_return fail(done.error());
@@ -133,8 +133,8 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
       if (searches) continue;
     }
     const std::uint64_t size = files_.view(block.bytes()).size();
-    if (!claim.cover_growth(block, size, offset + call.data.size())) continue;
-    co_return co_await take_bytes(call, block, offset, hold, claim);
+    if (!demand.cover_growth(block, size, offset + call.data.size())) continue;
+    co_return co_await take_bytes(call, block, offset, hold, demand);
   }
 }
 
@@ -183,7 +183,7 @@ Task<Result<bool>> FileIo::needs_new_space(InodeNumber inode, std::uint64_t offs
 Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
                                             std::uint64_t offset,
                                             std::optional<DataHolds::Hold>& hold,
-                                            QuotaClaim& claim) {
+                                            QuotaDemand& demand) {
   const InodeNumber inode = call.inode;
   const FileRef file = files_.get(inode);
   const bool is_mapped = call.kind == Write::Kind::mapped;
@@ -206,7 +206,7 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
     CO_TRY_STATUS(co_await expectations_.withdraw_for_write(editable, offset, call.data));
   }
   CO_TRY_STATUS(co_await writer_.write(*file, block, offset, std::move(call.data)));
-  file->keep(claim.take());
+  file->keep(demand.take());
   lost_data_.note_written(inode);
   if (!hold) {
     CHECK(writing_behind_.contains(inode));
@@ -323,14 +323,14 @@ Task<Status> FileIo::make_write_durable(InodeNumber inode) {
 Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                                std::uint32_t mode, const Unprivileged* by, Access access,
                                std::uint64_t request) {
-  return shares_.with_claim(request, [=, this](QuotaClaim& claim) {
-    return try_fallocate(inode, offset, length, mode, by, access, request, claim);
+  return shares_.with_demand(request, [=, this](QuotaDemand& demand) {
+    return try_fallocate(inode, offset, length, mode, by, access, request, demand);
   });
 }
 
 Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                                    std::uint32_t mode, const Unprivileged* by, Access access,
-                                   std::uint64_t request, QuotaClaim& claim) {
+                                   std::uint64_t request, QuotaDemand& demand) {
   constexpr std::uint32_t keep = FALLOC_FL_KEEP_SIZE, punch = FALLOC_FL_PUNCH_HOLE,
                           zero = FALLOC_FL_ZERO_RANGE;
   CO_TRY_STATUS(lost_data_.check_lost(inode));
@@ -343,7 +343,7 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   if (const BlockRef cached = reserves ? inodes_.find(inode) : BlockRef()) {
     may_be_in_tree = InodeView(cached.bytes()).quota_id() != QuotaId::none;
     // What its quota refuses must not make all mounts search for space.
-    CO_TRY_STATUS(cover_preallocation(cached, offset, length, (mode & keep) != 0, claim));
+    CO_TRY_STATUS(cover_preallocation(cached, offset, length, (mode & keep) != 0, demand));
   }
   // A quota has got back the space of removed and emptied files before the disk has. Writes cannot
   // outrun the discards, but large preallocations can.
@@ -371,7 +371,7 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
   const std::uint64_t end = offset + length;
   if (reserves)
-    CO_TRY_STATUS(cover_preallocation(block, offset, length, (mode & keep) != 0, claim));
+    CO_TRY_STATUS(cover_preallocation(block, offset, length, (mode & keep) != 0, demand));
   // Space that the file has there already is not needed again, unless the range is zeroed and a
   // snapshot needs the old contents.
   if (!has_space) {
@@ -391,7 +391,7 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   }
   if (reserves) {
     CO_TRY_STATUS(co_await extents_.reserve(editable, offset, end, (mode & keep) != 0));
-    files_.get(inode)->keep(claim.take());
+    files_.get(inode)->keep(demand.take());
   }
   // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.
   if (files_[inode].handles().synchronous_writers > 0)
@@ -402,12 +402,13 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
 
 // A quota counts sizes, so it could not count space beyond the page in which the file ends.
 Status FileIo::cover_preallocation(const BlockRef& block, std::uint64_t offset,
-                                   std::uint64_t length, bool keeps_size, QuotaClaim& claim) const {
+                                   std::uint64_t length, bool keeps_size,
+                                   QuotaDemand& demand) const {
   const bool is_in_tree = InodeView(block.bytes()).quota_id() != QuotaId::none;
   if (!is_in_tree || is_too_big(offset, length)) return {};
   const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + length;
   if (keeps_size && end > page_up(size)) return fail(Errc::not_supported);
-  return claim.cover_growth(block, size, end) ? Status() : fail(Errc::quota);
+  return demand.cover_growth(block, size, end) ? Status() : fail(Errc::quota);
 }
 
 Task<Result<std::uint64_t>> FileIo::seek(InodeNumber inode, std::uint64_t offset, bool hole,

@@ -88,12 +88,12 @@ class FileIo : private FileIoUses {
   Result<std::uint64_t> place_in_file(Write& call, const BlockRef& block) const;
   Task<Result<bool>> needs_new_space(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
   Task<Result<WriteReply>> take_bytes(Write& call, const BlockRef& block, std::uint64_t offset,
-                                      std::optional<DataHolds::Hold>& hold, QuotaClaim& claim);
+                                      std::optional<DataHolds::Hold>& hold, QuotaDemand& demand);
   Task<Status> try_fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                              std::uint32_t mode, const Unprivileged* by, Access access,
-                             std::uint64_t request, QuotaClaim& claim);
+                             std::uint64_t request, QuotaDemand& demand);
   Status cover_preallocation(const BlockRef& block, std::uint64_t offset, std::uint64_t length,
-                             bool keeps_size, QuotaClaim& claim) const;
+                             bool keeps_size, QuotaDemand& demand) const;
   Status check_regular(const BlockRef& block) const;
   bool is_too_big(std::uint64_t offset, std::uint64_t length) const;
   Task<void> write_behind(InodeNumber inode, Pin exclusive, bool may_be_joined);

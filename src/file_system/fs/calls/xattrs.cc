@@ -93,11 +93,11 @@ Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber
 Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit,
                                                std::uint64_t request) {
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
-  QuotaClaim claim = shares_.claim();
+  QuotaDemand demand = shares_.demand();
   for (std::uint32_t blocks = 0;;) {
-    CO_TRY_STATUS(co_await shares_.obtain(claim));
+    CO_TRY_STATUS(co_await shares_.obtain(demand));
     CO_TRY(const std::uint32_t needed,
-           co_await try_change_xattrs(inode, &edit, blocks, request, claim));
+           co_await try_change_xattrs(inode, &edit, blocks, request, demand));
     if (needed == 0) co_return Status();
     if (needed <= blocks) continue;
     blocks = needed;
@@ -109,7 +109,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
                                                                   const XattrEdit* edit,
                                                                   std::uint32_t blocks_reserved,
                                                                   std::uint64_t request,
-                                                                  QuotaClaim& claim) {
+                                                                  QuotaDemand& demand) {
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
   CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
@@ -121,7 +121,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   const Needs needs{.directory_blocks = all.blocks_missing()};
   const InodeView view(block.bytes());
   if (needs.directory_blocks > blocks_reserved ||
-      !claim.cover_blocks(view, needs.directory_blocks)) {
+      !demand.cover_blocks(view, needs.directory_blocks)) {
     co_return needs.directory_blocks;
   }
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
@@ -137,7 +137,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   editable.edit(transaction, lease_.store_time()).mode(mode);
   CO_TRY(const LogPosition position, transaction.commit(reservation));
   if (const FileRef file = files_.find(inode)) file->logged(position);
-  claim.charged();
+  demand.charged();
   static_cast<wal::Reservation&>(reservation) = {};
   // The change is made. Spare blocks that remain do no harm, and the next change frees them.
   const std::size_t blocks_before = all.blocks.size();

@@ -52,10 +52,10 @@ class ExtendedAttributes : private ExtendedAttributesUses {
       std::function<Status(format::Xattrs&, std::uint32_t& mode, const InodeView& file)>;
   Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit, std::uint64_t request);
   // Returns 0 if the change is made, or else the number of new blocks that it needs. Those are more
-  // than `blocks_reserved`, or the claim lacks quota for them.
+  // than `blocks_reserved`, or the demand lacks quota for them.
   Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
                                                 std::uint32_t blocks_reserved,
-                                                std::uint64_t request, QuotaClaim& claim);
+                                                std::uint64_t request, QuotaDemand& demand);
 };
 
 }  // namespace plumeria::fs

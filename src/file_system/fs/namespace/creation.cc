@@ -109,9 +109,9 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
       co_return fail(has_space.error());
     CO_TRY_STATUS(co_await free_space_.try_for_space_in_reserve());
   }
-  QuotaClaim claim = shares_.claim();
+  QuotaDemand demand = shares_.demand();
   for (int searches = 0;;) {
-    CO_TRY_STATUS(co_await shares_.obtain(claim));
+    CO_TRY_STATUS(co_await shares_.obtain(demand));
     CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
     CO_TRY(Pin directory_pin, co_await clerk_.acquire(inode_lock(parent), Mode::exclusive));
     CO_TRY(const BlockRef directory, co_await loader_.load_parent(parent));
@@ -127,7 +127,7 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
     const Amount charge = format::charge_of_new(parent_view.quota_tag(), S_ISREG(kind.mode),
                                                 xattrs.blocks_missing()) +
                           (kind.has_name ? charge_of_name(place.path, name) : Amount());
-    if (!claim.cover(parent_view.quota_id(), charge)) continue;
+    if (!demand.cover(parent_view.quota_id(), charge)) continue;
     Needs needs;
     needs.inodes = 1;
     needs.stays = !has_space;
@@ -166,7 +166,7 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
       orphans_.add(transaction, Orphan{OrphanKind::inode, raw(fresh->number)});
     }
     CO_TRY_STATUS(transaction.commit(reservation));
-    claim.charged();
+    demand.charged();
     created(fresh->number);
     if (kind.has_name) CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
     reply.pins.reserve(3);

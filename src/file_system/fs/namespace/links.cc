@@ -11,15 +11,15 @@ namespace plumeria::fs {
 
 Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber parent,
                                               std::string name, Caller caller) {
-  return shares_.with_claim(/*request=*/0,
-                            [=, this, new_name = std::move(name)](QuotaClaim& claim) {
-                              return try_link(inode, parent, new_name, caller, claim);
-                            });
+  return shares_.with_demand(/*request=*/0,
+                             [=, this, new_name = std::move(name)](QuotaDemand& demand) {
+                               return try_link(inode, parent, new_name, caller, demand);
+                             });
 }
 
 Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber parent,
                                                   const std::string& name, const Caller& caller,
-                                                  QuotaClaim& claim) {
+                                                  QuotaDemand& demand) {
   CO_TRY_STATUS(check_name(name));
   CO_TRY_STATUS(co_await free_space_.wait_for_space(format::block_size));
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
@@ -52,7 +52,7 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   if (files_.check_handles(target)) CO_TRY_STATUS(lost_data_.report_loss(inode));
   CO_TRY(const EditableInode editable, co_await committer_.make_movable(target, tree));
   const Amount charge = editable.charge_of_move(tree) + charge_of_name(place.path, name);
-  if (!claim.cover(tree.id, charge)) co_return fail(Errc::quota);
+  if (!demand.cover(tree.id, charge)) co_return fail(Errc::quota);
   Needs needs;
   needs.directory_blocks = insert_blocks_max;
   CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));
@@ -68,7 +68,7 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   editor.quota_tag(tree);
   if (gets_first) orphans_.remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   CO_TRY_STATUS(transaction.commit(reservation));
-  editable.moved(claim);
+  editable.moved(demand);
   if (const FileRef file = files_.find(inode)) file->linked();
   related_locks_.named(parent, inode);
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());

@@ -56,7 +56,7 @@ class Links : private LinksUses {
  private:
   Task<Result<Covered<Attributes>>> try_link(InodeNumber inode, InodeNumber parent,
                                              const std::string& name, const Caller& caller,
-                                             QuotaClaim& claim);
+                                             QuotaDemand& demand);
   Task<Status> remove(InodeNumber parent, std::string name, bool directory, Caller caller);
 };
 

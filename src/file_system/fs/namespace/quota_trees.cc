@@ -122,8 +122,8 @@ Task<Status> QuotaTrees::upgrade() {
     const QuotaId id = one.first;
     const InodeNumber root{one.second.root};
     if (!is_inode_number(root)) continue;
-    const auto attempt = [&](QuotaClaim& claim) { return recount(root, id, claim); };
-    CO_TRY_STATUS(co_await shares_.with_claim(/*request=*/0, attempt, Shares::Limit::ignored));
+    const auto attempt = [&](QuotaDemand& demand) { return recount(root, id, demand); };
+    CO_TRY_STATUS(co_await shares_.with_demand(/*request=*/0, attempt, Shares::Limit::ignored));
     CO_TRY_STATUS(co_await finish_walk(root, id));
     // The tree may be above its limit now, and then no share must be left.
     std::vector<QuotaId> ids(1, id);
@@ -133,26 +133,26 @@ Task<Status> QuotaTrees::upgrade() {
 }
 
 // Gives the root of a tree the tag that charges blocks, which a walk then carries down.
-Task<Status> QuotaTrees::recount(InodeNumber root, QuotaId id, QuotaClaim& claim) {
+Task<Status> QuotaTrees::recount(InodeNumber root, QuotaId id, QuotaDemand& demand) {
   CO_TRY(const QuotaWalk::Step step, co_await walk_.begin_step(root, root));
   const InodeView view(step.child.bytes());
   const format::QuotaTag before{id, false}, after{id, true};
   if (!view.is_quota_root() || view.quota_tag() != before) co_return Status();
   const Amount more = format::charge_of(view, after).beyond(format::charge_of(view));
-  if (!claim.cover(id, more)) co_return fail(Errc::quota);
+  if (!demand.cover(id, more)) co_return fail(Errc::quota);
   CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
   account.walked = raw(root);
   Transaction transaction(cache_);
   assign_quota(transaction.edit(step.child), after);
   CO_TRY_STATUS(accounts_.save(transaction, account));
-  claim.charged();
+  demand.charged();
   co_return Status();
 }
 
 // Gives a root the id of its parent, and returns that. `ended` is the id that it had.
 Task<Result<QuotaId>> QuotaTrees::end_root(InodeNumber directory, QuotaId& ended) {
-  for (QuotaClaim claim = shares_.claim();;) {
-    CO_TRY_STATUS(co_await shares_.obtain(claim, Shares::Limit::ignored));
+  for (QuotaDemand demand = shares_.demand();;) {
+    CO_TRY_STATUS(co_await shares_.obtain(demand, Shares::Limit::ignored));
     CO_TRY(const Bytes copy, co_await copy_of(directory));
     CO_TRY_STATUS(check_parent(copy));
     const InodeView seen(copy);
@@ -171,14 +171,14 @@ Task<Result<QuotaId>> QuotaTrees::end_root(InodeNumber directory, QuotaId& ended
     if (!view.is_quota_root() || view.links() == 0 || view.parent() != raw(parent)) continue;
     const format::QuotaTag outer =
         directory == root_inode ? format::QuotaTag() : InodeView(step.parent.bytes()).quota_tag();
-    if (!claim.cover(outer.id, format::charge_of(view, outer))) continue;
+    if (!demand.cover(outer.id, format::charge_of(view, outer))) continue;
     ended = view.quota_id();
     CO_TRY(PinnedAccount account, co_await accounts_.pin(ended));
     account.walked = raw(directory);
     Transaction transaction(cache_);
     assign_quota(transaction.edit(step.child), outer);
     CO_TRY_STATUS(accounts_.end_quota(transaction, account, step.child));
-    claim.charged();
+    demand.charged();
     co_return outer.id;
   }
 }

@@ -47,7 +47,7 @@ class QuotaTrees : private QuotaTreesUses {
   Task<Result<QuotaId>> make_root(InodeNumber directory, QuotaLimits limits);
   Task<Result<QuotaId>> tree_around(InodeNumber directory);
   Task<Status> check_may_detach(QuotaId outer);
-  Task<Status> recount(InodeNumber root, QuotaId id, QuotaClaim& claim);
+  Task<Status> recount(InodeNumber root, QuotaId id, QuotaDemand& demand);
   Task<Result<QuotaId>> end_root(InodeNumber directory, QuotaId& ended);
   Task<Status> finish_walk(InodeNumber directory, QuotaId id);
   Task<Result<std::vector<Quota>>> describe(std::vector<QuotaId> ids);

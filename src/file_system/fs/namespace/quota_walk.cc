@@ -54,9 +54,9 @@ Task<Status> QuotaWalk::finish(InodeNumber top) {
     }
     const ListedName entry = std::move(level.names.back());
     level.names.pop_back();
-    const auto attempt = [&](QuotaClaim& claim) { return visit(level.directory, entry, claim); };
+    const auto attempt = [&](QuotaDemand& demand) { return visit(level.directory, entry, demand); };
     const Result<bool> descends =
-        co_await shares_.with_claim(/*request=*/0, attempt, Shares::Limit::ignored);
+        co_await shares_.with_demand(/*request=*/0, attempt, Shares::Limit::ignored);
     if (!descends && descends.error().code == Errc::quota) {
       co_return fail_because(Errc::version,
                              "the sizes of its files add up to more than 12 EiB, which needs "
@@ -122,7 +122,7 @@ Task<void> QuotaWalk::prefetch(const Level& level) {
 
 // Returns whether the entry is a directory that has to be walked.
 Task<Result<bool>> QuotaWalk::visit(InodeNumber directory, const ListedName& entry,
-                                    QuotaClaim& claim) {
+                                    QuotaDemand& demand) {
   CO_TRY(Step step, co_await begin_step(directory, entry.found.inode));
   const InodeView parent(step.parent.bytes()), child(step.child.bytes());
   if (!awaits_walk(parent) || child.is_free() || child.is_quota_root()) co_return false;
@@ -138,12 +138,12 @@ Task<Result<bool>> QuotaWalk::visit(InodeNumber directory, const ListedName& ent
   if (child.quota_tag() == tag) co_return awaits_walk(child);
 
   CO_TRY(const EditableInode editable, co_await committer_.make_movable(step.child, tag));
-  if (!claim.cover(tag.id, editable.charge_of_move(tag))) co_return fail(Errc::quota);
+  if (!demand.cover(tag.id, editable.charge_of_move(tag))) co_return fail(Errc::quota);
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(child.quota_id()));
   Transaction transaction(cache_);
   assign_quota(transaction.edit(step.child), tag);
   CO_TRY_STATUS(transaction.commit(step.change));
-  editable.moved(claim);
+  editable.moved(demand);
   co_return child.is_directory();
 }
 

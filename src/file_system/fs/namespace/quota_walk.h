@@ -67,7 +67,7 @@ class QuotaWalk : private QuotaWalkUses {
   Task<bool> is_unreadable(InodeNumber inode);
   Task<Status> list_or_finish(Level& level);
   Task<void> prefetch(const Level& level);
-  Task<Result<bool>> visit(InodeNumber directory, const ListedName& entry, QuotaClaim& claim);
+  Task<Result<bool>> visit(InodeNumber directory, const ListedName& entry, QuotaDemand& demand);
 
   bool is_stopped_ = false;
 };

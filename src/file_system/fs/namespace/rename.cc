@@ -107,14 +107,14 @@ Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber ne
 
 // Returns the directories that have a new name.
 Task<Result<std::vector<InodeNumber>>> Rename::change_names(const RenameRequest& request) {
-  Claims claims{shares_.claim(), shares_.claim(), shares_.claim()};
+  Demands demands{shares_.demand(), shares_.demand(), shares_.demand()};
   for (;;) {
-    CO_TRY_STATUS(co_await shares_.obtain(claims.of_new_name));
-    CO_TRY_STATUS(co_await shares_.obtain(claims.of_old_name));
-    CO_TRY_STATUS(co_await shares_.obtain(claims.of_directory));
+    CO_TRY_STATUS(co_await shares_.obtain(demands.of_new_name));
+    CO_TRY_STATUS(co_await shares_.obtain(demands.of_old_name));
+    CO_TRY_STATUS(co_await shares_.obtain(demands.of_directory));
     CO_TRY(ChangeGate::Change change, co_await change_gate_.begin_change());
     CO_TRY(const RenamePeek peek, co_await peek_rename(request));
-    CO_TRY(const bool done, co_await try_rename(request, peek, change, claims));
+    CO_TRY(const bool done, co_await try_rename(request, peek, change, demands));
     if (!done) continue;
     std::vector<InodeNumber> directories;
     if (names_directory(peek.source)) directories.push_back(peek.source->inode);
@@ -188,7 +188,7 @@ Task<Result<bool>> Rename::is_below(InodeNumber directory, InodeNumber ancestor)
 
 // Returns false if the caller has to start over, as when a name has changed since the peek.
 Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const RenamePeek& peek,
-                                      wal::Reservation& reservation, Claims& claims) {
+                                      wal::Reservation& reservation, Demands& demands) {
   const bool exchange = request.has(RENAME_EXCHANGE),
              leaves_whiteout = request.has(RENAME_WHITEOUT);
   if (exchange && !peek.target) co_return fail(Errc::no_entry);
@@ -199,7 +199,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   const InodeNumber source = peek.source->inode;
   if (peek.target && peek.target->inode == source) co_return true;  // two links of one file
   CO_TRY_STATUS(co_await prepare_inodes(request, move));
-  if (!cover_charges(request, move, claims)) co_return false;
+  if (!cover_charges(request, move, demands)) co_return false;
   const Dentry old_name{request.parent, request.name};
   const Dentry new_name{request.new_parent, request.new_name};
   if (!upcalls_.is_rename_source(old_name, source) ||
@@ -227,10 +227,10 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   CO_TRY_STATUS(move_names(transaction, request, move));
   edit_inodes(transaction, request, move, now);
   CO_TRY_STATUS(transaction.commit(reservation));
-  move.source->moved(claims.of_new_name);
-  if (exchange) move.target->moved(claims.of_old_name);
-  claims.of_old_name.charged();
-  claims.of_directory.charged();
+  move.source->moved(demands.of_new_name);
+  if (exchange) move.target->moved(demands.of_old_name);
+  demands.of_old_name.charged();
+  demands.of_directory.charged();
   // These may have escaped the walk that removes their former quota.
   if (is_walked_after_move(move.source->block())) walk_.finish_later(source);
   if (exchange && is_walked_after_move(move.target->block())) {
@@ -315,19 +315,20 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   co_return Status();
 }
 
-// Returns false if a claim lacks something.
-bool Rename::cover_charges(const RenameRequest& request, Move& move, Claims& claims) {
+// Returns false if a demand lacks something.
+bool Rename::cover_charges(const RenameRequest& request, Move& move, Demands& demands) {
   const InodeView from(move.from.bytes()), to(move.to.bytes());
   if (request.has(RENAME_EXCHANGE)) {
     const Amount charge = move.target->charge_of_move(move.target_tag);
-    if (!claims.of_old_name.cover(move.target_tag.id, charge)) return false;
+    if (!demands.of_old_name.cover(move.target_tag.id, charge)) return false;
   } else if (request.has(RENAME_WHITEOUT)) {
-    if (!claims.of_old_name.cover(from.quota_id(), format::charge_of_size(0))) return false;
+    if (!demands.of_old_name.cover(from.quota_id(), format::charge_of_size(0))) return false;
   }
   const Amount of_name =
       move.target ? Amount() : charge_of_name(move.new_place.path, request.new_name);
-  if (!claims.of_directory.cover(to.quota_id(), of_name)) return false;
-  return claims.of_new_name.cover(move.source_tag.id, move.source->charge_of_move(move.source_tag));
+  if (!demands.of_directory.cover(to.quota_id(), of_name)) return false;
+  return demands.of_new_name.cover(move.source_tag.id,
+                                   move.source->charge_of_move(move.source_tag));
 }
 
 // Pins the share locks of the trees that lose an inode, in their order.

@@ -60,20 +60,20 @@ class Rename : private RenameUses {
   struct RenamePeek;
   struct Move;
   // For what gets the new name, and for what gets the old one: a whiteout, or an exchanged inode.
-  struct Claims {
-    QuotaClaim of_new_name, of_old_name;
-    QuotaClaim of_directory;  // for the blocks that the new name takes
+  struct Demands {
+    QuotaDemand of_new_name, of_old_name;
+    QuotaDemand of_directory;  // for the blocks that the new name takes
   };
   Task<Result<std::vector<InodeNumber>>> change_names(const RenameRequest& request);
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);
   Task<Result<std::optional<FoundName>>> peek_name(InodeNumber parent, const std::string& name);
   Task<Result<bool>> is_below(InodeNumber directory, InodeNumber ancestor);
   Task<Result<bool>> try_rename(const RenameRequest& request, const RenamePeek& peek,
-                                wal::Reservation& reservation, Claims& claims);
+                                wal::Reservation& reservation, Demands& demands);
   Task<Result<bool>> pin_names(const RenameRequest& request, const RenamePeek& peek, Move& move);
   Task<Status> prepare_inodes(const RenameRequest& request, Move& move);
   Task<Result<format::QuotaTag>> tag_after_move(BlockRef moved, BlockRef from, BlockRef to);
-  static bool cover_charges(const RenameRequest& request, Move& move, Claims& claims);
+  static bool cover_charges(const RenameRequest& request, Move& move, Demands& demands);
   Task<Status> pin_shares(Move& move);
   Status move_names(Transaction& transaction, const RenameRequest& request, Move& move);
   void edit_inodes(Transaction& transaction, const RenameRequest& request, const Move& move,

@@ -117,7 +117,7 @@ void QuotaReservation::absorb(QuotaReservation&& other) {
   amount_ = amount_ + std::exchange(other.amount_, {});
 }
 
-bool QuotaClaim::cover(QuotaId id, Amount need) {
+bool QuotaDemand::cover(QuotaId id, Amount need) {
   if (id == QuotaId::none) need = {};
   if (const auto made = std::exchange(tentative_, nullptr)) reservation_ = std::move(*made);
   reservation_.cut_to(reservation_.id() == id ? need : Amount());

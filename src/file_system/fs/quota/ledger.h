@@ -5,7 +5,7 @@
 //
 // Invariant  Every record that raises a charge is backed by a reservation, so no commit can fail
 //            for lack of quota.
-// Ownership  A ledger outlives its reservations and claims.
+// Ownership  A ledger outlives its reservations and demands.
 // Threads    The executor's. Only load() waits.
 #pragma once
 
@@ -38,7 +38,7 @@ class Ledger {
   // Takes the change of an inode's charge out of the balances.
   void follow(Transaction& transaction, const InodeView& before, const InodeView& after);
 
-  // Sets the most that a claim may take from the spare by itself. At first that is nothing.
+  // Sets the most that a demand may take from the spare by itself. At first that is nothing.
   void allow(QuotaId id, Amount most) { entries_[id].allowed = most; }
   // Whether anything was reserved since the last call.
   bool take_was_used(QuotaId id) { return std::exchange(entries_[id].was_used, false); }
@@ -46,7 +46,7 @@ class Ledger {
 
  private:
   friend class QuotaReservation;
-  friend class QuotaClaim;
+  friend class QuotaDemand;
   struct Entry {
     std::optional<std::size_t> place;  // counted through all blocks
     Amount reserved, allowed;
@@ -92,17 +92,17 @@ class QuotaReservation {
 };
 
 // What one call needs of a quota. The need is known only under the inode's pin, but a share is
-// never waited for there. So the claim lasts through the call's attempts:
+// never waited for there. So the demand lasts through the call's attempts:
 //
-//   for (QuotaClaim claim = shares.claim();;) {
-//     CO_TRY_STATUS(co_await shares.obtain(claim));  // does nothing the first time
+//   for (QuotaDemand demand = shares.demand();;) {
+//     CO_TRY_STATUS(co_await shares.obtain(demand));  // does nothing the first time
 //     ... pin and read ...
-//     if (!claim.cover(id, need)) continue;
-class QuotaClaim {
+//     if (!demand.cover(id, need)) continue;
+class QuotaDemand {
  public:
-  QuotaClaim(Ledger& ledger, std::uint64_t request) : ledger_(ledger), request_(request) {}
+  QuotaDemand(Ledger& ledger, std::uint64_t request) : ledger_(ledger), request_(request) {}
 
-  // Makes the claim's reservation exactly `need`. If the balance does not allow that, it notes
+  // Makes the demand's reservation exactly `need`. If the balance does not allow that, it notes
   // the need and returns false. Outside trees it always succeeds.
   [[nodiscard]] bool cover(QuotaId id, Amount need);
   // The same for a file of `size` bytes that is to reach at least to `end`.

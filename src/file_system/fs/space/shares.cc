@@ -29,36 +29,36 @@ Task<Result<bool>> Shares::is_either_a_tree(QuotaId one, QuotaId other) {
 
 // ---- Taking ----
 
-Task<Status> Shares::search(QuotaClaim& claim, Limit limit) {
-  if (const auto earlier = refusals_.extract(claim.request_)) {
-    claim.refused_ = earlier.mapped().need;
+Task<Status> Shares::search(QuotaDemand& demand, Limit limit) {
+  if (const auto earlier = refusals_.extract(demand.request_)) {
+    demand.refused_ = earlier.mapped().need;
   }
-  if (claim.lacking_ == claim.refused_) co_return fail(Errc::quota);
-  CO_TRY(bool is_taken, co_await take(claim, Mode::shared, limit));
+  if (demand.lacking_ == demand.refused_) co_return fail(Errc::quota);
+  CO_TRY(bool is_taken, co_await take(demand, Mode::shared, limit));
   if (!is_taken) {
-    CO_TRY(is_taken, co_await take(claim, Mode::exclusive, limit));
-  }
-  if (!is_taken) {
-    co_await adopt_unless_recent(claim.lacking_->first);
-    co_await free_orphans(claim.lacking_->first);
-    CO_TRY(is_taken, co_await take(claim, Mode::exclusive, limit));
+    CO_TRY(is_taken, co_await take(demand, Mode::exclusive, limit));
   }
   if (!is_taken) {
-    claim.refused_ = claim.lacking_;
-    if (claim.request_ != 0) refusals_[claim.request_] = {*claim.lacking_, world_.clock.now()};
+    co_await adopt_unless_recent(demand.lacking_->first);
+    co_await free_orphans(demand.lacking_->first);
+    CO_TRY(is_taken, co_await take(demand, Mode::exclusive, limit));
   }
-  claim.lacking_.reset();
+  if (!is_taken) {
+    demand.refused_ = demand.lacking_;
+    if (demand.request_ != 0) refusals_[demand.request_] = {*demand.lacking_, world_.clock.now()};
+  }
+  demand.lacking_.reset();
   co_return Status();
 }
 
 // The reservation is made under the pins, so that the next recall waits for the share's first use.
-Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
-  const QuotaId id = claim.lacking_->first;
-  const Amount need = claim.lacking_->second;
+Task<Result<bool>> Shares::take(QuotaDemand& demand, Mode mode, Limit limit) {
+  const QuotaId id = demand.lacking_->first;
+  const Amount need = demand.lacking_->second;
   CO_TRY(const Pin held, co_await pin(id, mode));
   CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
-  if (claim.cover(id, need)) {  // Another call has taken a share meanwhile.
-    reserve_tentatively(claim, claim.take());
+  if (demand.cover(id, need)) {  // Another call has taken a share meanwhile.
+    reserve_tentatively(demand, demand.take());
     co_return true;
   }
   const Amount spare = ledger_.spare(id), used = account.granted.beyond(spare);
@@ -72,7 +72,7 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
   Amount& share = trees_[id].share;
   Transaction transaction(cache_);
   CO_TRY_STATUS(accounts_.save(transaction, account, need + share.at_most(part)));
-  reserve_tentatively(claim, QuotaReservation(ledger_, id, need));
+  reserve_tentatively(demand, QuotaReservation(ledger_, id, need));
   if (need.bytes > spare.bytes) share.bytes = std::min(2 * share.bytes, share_max.bytes);
   if (need.inodes > spare.inodes) share.inodes = std::min(2 * share.inodes, share_max.inodes);
   // Above a limit, what removals add to the balance must not be used again.
@@ -83,13 +83,13 @@ Task<Result<bool>> Shares::take(QuotaClaim& claim, Mode mode, Limit limit) {
 }
 
 // The timeout grows, so that mounts cannot take each other's reservations for ever.
-void Shares::reserve_tentatively(QuotaClaim& claim, QuotaReservation reservation) {
+void Shares::reserve_tentatively(QuotaDemand& demand, QuotaReservation reservation) {
   std::vector<Tentative>& tentative = trees_[reservation.id()].tentative;
   std::erase_if(tentative, [](const Tentative& one) { return one.reservation.expired(); });
-  claim.tentative_ = std::make_shared<QuotaReservation>(std::move(reservation));
-  tentative.push_back({claim.tentative_, world_.clock.now() + claim.tentative_timeout_});
-  claim.tentative_timeout_ = std::min(2 * claim.tentative_timeout_, tentative_timeout_max);
-  claim.refused_.reset();
+  demand.tentative_ = std::make_shared<QuotaReservation>(std::move(reservation));
+  tentative.push_back({demand.tentative_, world_.clock.now() + demand.tentative_timeout_});
+  demand.tentative_timeout_ = std::min(2 * demand.tentative_timeout_, tentative_timeout_max);
+  demand.refused_.reset();
 }
 
 // Each new grant of the share lock may have waited for the recovery of a mount with a share.

@@ -51,17 +51,17 @@ class Shares : private SharesUses {
 
   // A call that can end with Errc::again names its request, so that a refusal holds for its
   // repetition. The search may itself cause the revoke that turns the call away, each time.
-  QuotaClaim claim(std::uint64_t request = 0) const { return {ledger_, request}; }
-  // Gives the claim what its last cover() has lacked, if anything. Errc::quota comes only when the
+  QuotaDemand demand(std::uint64_t request = 0) const { return {ledger_, request}; }
+  // Gives the demand what its last cover() has lacked, if anything. Errc::quota comes only when the
   // same is lacking again after a refusal, because another call may have made the need vanish.
-  Task<Status> obtain(QuotaClaim& claim, Limit limit = Limit::obeyed) {
-    return claim.lacking_ ? search(claim, limit) : Task<Status>::ready();
+  Task<Status> obtain(QuotaDemand& demand, Limit limit = Limit::obeyed) {
+    return demand.lacking_ ? search(demand, limit) : Task<Status>::ready();
   }
-  // Repeats `attempt(claim)` until it has not failed to cover its claim.
+  // Repeats `attempt(demand)` until it has not failed to cover its demand.
   template <class Attempt>
-  std::invoke_result_t<Attempt, QuotaClaim&> with_claim(std::uint64_t request, Attempt attempt,
-                                                        Limit limit = Limit::obeyed) {
-    for (QuotaClaim own = claim(request);;) {
+  std::invoke_result_t<Attempt, QuotaDemand&> with_demand(std::uint64_t request, Attempt attempt,
+                                                          Limit limit = Limit::obeyed) {
+    for (QuotaDemand own = demand(request);;) {
       auto result = co_await attempt(own);
       if (!own.lacking_) co_return std::move(result);
       CO_TRY_STATUS(co_await search(own, limit));
@@ -91,7 +91,7 @@ class Shares : private SharesUses {
     TimePoint safe_until{};
   };
   struct Refusal {
-    QuotaClaim::Need need;
+    QuotaDemand::Need need;
     TimePoint at{};
   };
   // A reference to one is not kept across a wait.
@@ -104,9 +104,9 @@ class Shares : private SharesUses {
   };
 
   Task<Result<Pin>> pin(QuotaId id, Mode mode);
-  Task<Status> search(QuotaClaim& claim, Limit limit);
-  Task<Result<bool>> take(QuotaClaim& claim, Mode mode, Limit limit);
-  void reserve_tentatively(QuotaClaim& claim, QuotaReservation reservation);
+  Task<Status> search(QuotaDemand& demand, Limit limit);
+  Task<Result<bool>> take(QuotaDemand& demand, Mode mode, Limit limit);
+  void reserve_tentatively(QuotaDemand& demand, QuotaReservation reservation);
   Task<void> cancel_tentative(QuotaId id);
   Task<void> adopt_unless_recent(QuotaId id);
   Task<void> free_orphans(QuotaId id);

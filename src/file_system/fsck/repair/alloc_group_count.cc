@@ -119,8 +119,8 @@ std::vector<AllocGroupCount::Correction> AllocGroupCount::corrections(
       correction.what = difference(old->second, correction.block);
       if (correction.what.empty()) continue;
     } else {
-      const auto claim = damaged.find(number);
-      format::set_version(correction.block, claim == damaged.end() ? 1 : claim->second + 1);
+      const auto seen = damaged.find(number);
+      format::set_version(correction.block, seen == damaged.end() ? 1 : seen->second + 1);
       correction.what = difference(empty.count_of(number).block, correction.block);
       correction.is_new = true;
     }

@@ -53,7 +53,7 @@ Task<Status> repair_account(RepairParts& parts, QuotaId quota, const QuotaScan::
   }
   if (before.granted == after.granted && before.root == after.root) co_return Status();
   CO_TRY(Bytes block, co_await parts.read(id));
-  if (!tree.account) format::set_version(block, claimed_version(block) + 1);
+  if (!tree.account) format::set_version(block, unverified_version(block) + 1);
   format::set_account(block, quota, after);
   if (!tree.account) co_return co_await parts.writer.replace(id, std::move(block));
   co_return co_await parts.writer.change(id, std::move(block));

@@ -280,10 +280,10 @@ Task<Status> TreeRepair::repair_inodes() {
 }
 
 Task<Status> TreeRepair::free_inodes() {
-  for (const auto& [number, claim] : parts_.salvage_table.damaged_inodes()) {
+  for (const auto& [number, unverified] : parts_.salvage_table.damaged_inodes()) {
     if (number == root_inode) continue;  // It has got a new block.
     const std::uint64_t version =
-        std::max(claim, parts_.salvage_table.floor_of(Unit::inode, number)) + 1;
+        std::max(unverified, parts_.salvage_table.floor_of(Unit::inode, number)) + 1;
     Bytes block(format::block_size);
     format::format_block(block, BlockType::inode, number, version);
     CO_TRY_STATUS(co_await parts_.writer.replace(format::inode_block(number), std::move(block)));

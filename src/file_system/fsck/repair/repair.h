@@ -8,7 +8,7 @@
 //
 //   1. End all leases, then replay and empty all logs (exclusive_access.h).
 //   2. Read all metadata (salvage_table.h). Correct blocks with one flipped bit; any other damaged
-//      inode is lost. If two inodes claim a block, the one that was changed last keeps it.
+//      inode is lost. If two inodes name a block, the one that was changed last keeps it.
 //   3. Choose each directory's parent (tree_plan.h), remove dangling entries, and rebuild damaged
 //      indexes from the surviving leaves.
 //   4. Link unreachable inodes into /lost+found as #NUMBER. If an inode was lost, also put data

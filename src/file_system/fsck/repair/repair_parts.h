@@ -36,7 +36,7 @@ struct RepairParts {
   // Returns a version above any that the block is known to have had.
   Task<Result<std::uint64_t>> next_version(format::Unit unit, format::BlockId id) {
     CO_TRY(const Bytes block, co_await read(id));
-    co_return std::max(claimed_version(block), salvage_table.floor_of(unit, id.number)) + 1;
+    co_return std::max(unverified_version(block), salvage_table.floor_of(unit, id.number)) + 1;
   }
   void show_progress(std::string_view phase, std::uint64_t done) {
     if (observer != nullptr) observer->progress(phase, done);

@@ -23,7 +23,7 @@ constexpr std::uint64_t attempts_max = 10'000;
 
 }  // namespace
 
-std::uint64_t claimed_version(ByteView block) {
+std::uint64_t unverified_version(ByteView block) {
   if (load<std::uint32_t>(block.data()) != format::block_magic) return 0;
   const std::uint64_t version = format::version_of(block);
   return version < version_max ? version : 0;
@@ -71,7 +71,7 @@ void SalvageTable::see_alloc_group(BlockId id, ByteView block) {
     alloc_groups_.emplace(id.number, to_bytes(*good));
     return;
   }
-  damaged_alloc_groups_.emplace(id.number, claimed_version(block));
+  damaged_alloc_groups_.emplace(id.number, unverified_version(block));
   reporter_.repaired(absl::StrCat(status.error().what, ": made anew from what is in use"));
 }
 
@@ -96,7 +96,7 @@ void SalvageTable::see_inode(BlockId id, ByteView block) {
   Status status = good ? format::check_inode_strictly(*good, id.number) : fail(good.error());
   if (status) status = reader_.geometry().check_size(*good, id);
   if (!status) {
-    damaged_inodes_.emplace(id.number, claimed_version(block));
+    damaged_inodes_.emplace(id.number, unverified_version(block));
     if (alloc_groups_.contains(alloc_group) && !is_marked(Unit::inode, id.number)) {
       reporter_.repaired(absl::StrCat(status.error().what, ": it was free"));
       return;
@@ -135,7 +135,7 @@ void SalvageTable::see_inode(BlockId id, ByteView block) {
   }
 }
 
-// If two inodes claim a block or segment, the one that was changed last keeps it. When the end of a
+// If two inodes name a block or segment, the one that was changed last keeps it. When the end of a
 // log is lost, the other may be a file that had already freed it. So may an inode that has lost a
 // write, whatever its mount's clock said.
 void SalvageTable::take_place(Places& places, std::uint64_t place, User user) {
@@ -210,7 +210,7 @@ Task<Status> SalvageTable::restore(const recovery::DoubtfulData& data, BlockWrit
     CO_TRY(const std::vector<Bytes> inodes, co_await reader_.blocks(std::move(ids)));
     const auto logged = data.inode_versions.find(user.inode);
     const bool is_as_logged =
-        logged != data.inode_versions.end() && logged->second == claimed_version(inodes.front());
+        logged != data.inode_versions.end() && logged->second == unverified_version(inodes.front());
     const disk::Address to{disk::Segment{block.segment}, block.offset() + offset};
     if (is_as_logged) CO_TRY_STATUS(co_await writer.write_data(to, bytes));
     if (is_as_logged || !is_small) {

@@ -36,7 +36,7 @@ namespace plumeria::fsck {
 
 // Returns the version in a block that may be damaged. Returns 0 if it has none, or one so high that
 // it must come from damage: counting on from there could overflow.
-std::uint64_t claimed_version(ByteView block);
+std::uint64_t unverified_version(ByteView block);
 
 // An inode in use.
 struct Node {
@@ -83,7 +83,7 @@ class SalvageTable {
   // Inodes and directory blocks that have lost a write.
   void note_old(format::BlockId id) { old_.insert(id); }
   bool is_old(format::BlockId id) const { return old_.contains(id); }
-  // Maps each inode whose block is damaged to its claimed_version().
+  // Maps each inode whose block is damaged to its unverified_version().
   const std::map<std::uint64_t, std::uint64_t>& damaged_inodes() const { return damaged_inodes_; }
 
   const std::map<std::uint64_t, Bytes>& alloc_groups() const {

@@ -45,9 +45,9 @@ Task<Status> SpaceRepair::repair_orphan_list(std::uint32_t slot) {
     if (!status) {
       parts_.reporter.repaired(
           absl::StrCat(status.error().what, ": emptied; what stood there is free"));
-      const std::uint64_t claim = block.empty() ? 0 : claimed_version(block);
+      const std::uint64_t unverified = block.empty() ? 0 : unverified_version(block);
       Bytes fresh(format::block_size);
-      format::format_block(fresh, format::BlockType::orphan_list, slot, claim + 1);
+      format::format_block(fresh, format::BlockType::orphan_list, slot, unverified + 1);
       CO_TRY_STATUS(co_await parts_.writer.replace(id, std::move(fresh)));
     } else if (take_wrong_entries_away(id, block)) {
       CO_TRY_STATUS(co_await parts_.writer.change(id, std::move(block)));

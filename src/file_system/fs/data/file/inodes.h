@@ -69,11 +69,11 @@ class EditableInode {
     if (view.quota_id() == to.id) return charge.beyond(format::charge_of(view));
     return charge + format::charge_of_growth(view.size(), files_->view(block_.bytes()).size());
   }
-  // To be called after the transaction of such a move, for which `claim` has covered the charge.
-  void moved(QuotaClaim& claim) const {
+  // To be called after the transaction of such a move, for which `demand` has covered the charge.
+  void moved(QuotaDemand& demand) const {
     const FileRef file = files_->find(number_of(block_.bytes()));
-    if (!file) return claim.charged();
-    file->keep(claim.take());
+    if (!file) return demand.charged();
+    file->keep(demand.take());
     file->growth_charged(InodeView(block_.bytes()).size());
   }
 

@@ -85,12 +85,12 @@ void RangedFile::ranges_released() {
 
 // ---- Writes ----
 
-Task<Status> RangedFile::write(std::uint64_t offset, SharedBytes data, QuotaClaim& claim) {
+Task<Status> RangedFile::write(std::uint64_t offset, SharedBytes data, QuotaDemand& demand) {
   const std::uint64_t end = offset + data.size();
   const lock::Range bytes{offset, end > size() ? lock::last_byte : end - 1};
   const FileRef file = files_.get(number_);
   const Status written = co_await writer_.write(*file, inode_, offset, std::move(data));
-  if (written) file->keep(claim.take());
+  if (written) file->keep(demand.take());
   // The tail may have been cleared in part, which also needs a flush before the end is released.
   if (!written) file->touch(InodeView(inode_.bytes()));
   if (!file->written_ranges()) times_due_ = world_.clock.now() + ranged_times_wait;

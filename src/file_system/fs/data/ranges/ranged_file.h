@@ -82,8 +82,8 @@ class RangedFile : private RangedFileUses {
   bool knows_size() const { return knows_size_; }
 
   // Takes the bytes into memory. Requires: they are pinned exclusively, the caller has a turn, and
-  // knows_size() if they reach beyond size(). The claim covers that growth.
-  Task<Status> write(std::uint64_t offset, SharedBytes data, QuotaClaim& claim);
+  // knows_size() if they reach beyond size(). The demand covers that growth.
+  Task<Status> write(std::uint64_t offset, SharedBytes data, QuotaDemand& demand);
   bool has_changes() const { return files_[number_].state() == File::State::ranged; }
 
   // Whether enough is dirty for write_early(), and whether `length` more bytes must wait for it.

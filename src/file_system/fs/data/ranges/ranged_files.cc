@@ -75,7 +75,7 @@ Task<Result<Bytes>> RangedFiles::read(InodeNumber inode, std::uint64_t offset,
 }
 
 Task<Status> RangedFiles::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                std::uint64_t request, QuotaClaim& claim) {
+                                std::uint64_t request, QuotaDemand& demand) {
   const std::shared_ptr<Contended> contended = find(inode);
   RangedFile& file = contended->file;
   if (file.is_too_dirty(data.size())) {
@@ -84,12 +84,12 @@ Task<Status> RangedFiles::write(InodeNumber inode, std::uint64_t offset, SharedB
   }
   CO_TRY(const Hold held, co_await hold(contended.get(), offset, data.size(), Mode::exclusive));
   if (Expectations::is_contradicted(file.inode(), offset, data.view())) co_return fail(Errc::again);
-  if (!claim.cover_growth(file.inode(), file.size(), offset + data.size())) {
+  if (!demand.cover_growth(file.inode(), file.size(), offset + data.size())) {
     co_return fail(Errc::quota);
   }
   if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   rarely<"fs: a file is written under a range">();
-  CO_TRY_STATUS(co_await file.write(offset, std::move(data), claim));
+  CO_TRY_STATUS(co_await file.write(offset, std::move(data), demand));
   lost_data_.note_written(inode);
   if (file.is_much_dirty() && !file.is_sending() && !lease_.is_stopping()) {
     tasks_.spawn(write_behind(contended));

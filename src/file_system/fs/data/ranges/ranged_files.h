@@ -48,10 +48,10 @@ class RangedFiles : private RangedFilesUses {
   // Whether a direct read (shared) or a write (exclusive) should go through this class now.
   bool applies(InodeNumber inode, Mode mode) const;
   // These two require that applies() has just been true, and at least one byte. A writer has its
-  // space, and has pinned the freeze lock. Errc::quota: its claim lacks something.
+  // space, and has pinned the freeze lock. Errc::quota: its demand lacks something.
   Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t length);
   Task<Status> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                     std::uint64_t request, QuotaClaim& claim);
+                     std::uint64_t request, QuotaDemand& demand);
 
   // RangedFile::write_out(), if the file is `ranged`. Call it before the whole lock is taken for a
   // commit, because changes that the disk refuses can be kept only with their ranges.
