@@ -127,7 +127,7 @@ class QuotaDemand {
   // What was obtained for the next cover(). Until then a recall may take it back.
   std::shared_ptr<QuotaReservation> tentative_;
   Duration tentative_timeout_ = 50ms;  // for which a recall waits before it does that
-  std::optional<Need> lacking_, refused_;
+  std::optional<Need> lacking_, denied_;
 };
 
 }  // namespace plumeria::fs

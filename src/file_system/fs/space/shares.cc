@@ -11,7 +11,7 @@ constexpr std::uint64_t share_divisor = 16;
 constexpr Duration freeing_for_quota_max = 10s;
 constexpr Duration adoption_pause = 1s;  // while calls are refused again and again
 constexpr Duration tentative_timeout_max = 2s;
-constexpr Duration refusal_kept_for = 60s;  // if its request does not come back
+constexpr Duration denial_kept_for = 60s;  // if its request does not come back
 
 }  // namespace
 
@@ -30,10 +30,10 @@ Task<Result<bool>> Shares::is_either_a_tree(QuotaId one, QuotaId other) {
 // ---- Taking ----
 
 Task<Status> Shares::search(QuotaDemand& demand, Limit limit) {
-  if (const auto earlier = refusals_.extract(demand.request_)) {
-    demand.refused_ = earlier.mapped().need;
+  if (const auto earlier = denials_.extract(demand.request_)) {
+    demand.denied_ = earlier.mapped().need;
   }
-  if (demand.lacking_ == demand.refused_) co_return fail(Errc::quota);
+  if (demand.lacking_ == demand.denied_) co_return fail(Errc::quota);
   CO_TRY(bool is_taken, co_await take(demand, Mode::shared, limit));
   if (!is_taken) {
     CO_TRY(is_taken, co_await take(demand, Mode::exclusive, limit));
@@ -44,8 +44,8 @@ Task<Status> Shares::search(QuotaDemand& demand, Limit limit) {
     CO_TRY(is_taken, co_await take(demand, Mode::exclusive, limit));
   }
   if (!is_taken) {
-    demand.refused_ = demand.lacking_;
-    if (demand.request_ != 0) refusals_[demand.request_] = {*demand.lacking_, world_.clock.now()};
+    demand.denied_ = demand.lacking_;
+    if (demand.request_ != 0) denials_[demand.request_] = {*demand.lacking_, world_.clock.now()};
   }
   demand.lacking_.reset();
   co_return Status();
@@ -89,7 +89,7 @@ void Shares::reserve_tentatively(QuotaDemand& demand, QuotaReservation reservati
   demand.tentative_ = std::make_shared<QuotaReservation>(std::move(reservation));
   tentative.push_back({demand.tentative_, world_.clock.now() + demand.tentative_timeout_});
   demand.tentative_timeout_ = std::min(2 * demand.tentative_timeout_, tentative_timeout_max);
-  demand.refused_.reset();
+  demand.denied_.reset();
 }
 
 // Each new grant of the share lock may have waited for the recovery of a mount with a share.
@@ -178,8 +178,7 @@ void Shares::tend() {
                 [&](const auto& one) { return !is_held(one.first) && !one.second.is_returning; });
   ledger_.drop_empty_entries();
   const TimePoint now = world_.clock.now();
-  std::erase_if(refusals_,
-                [now](const auto& one) { return now - one.second.at > refusal_kept_for; });
+  std::erase_if(denials_, [now](const auto& one) { return now - one.second.at > denial_kept_for; });
   for (const QuotaId id : ledger_.ids()) {
     Tree& tree = trees_[id];
     if (ledger_.take_was_used(id)) tree.used_at = now;

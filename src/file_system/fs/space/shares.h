@@ -49,11 +49,11 @@ class Shares : private SharesUses {
   // Unlike the other calls, it may be made with pins.
   Task<Result<bool>> is_either_a_tree(QuotaId one, QuotaId other);
 
-  // A call that can end with Errc::again names its request, so that a refusal holds for its
+  // A call that can end with Errc::again names its request, so that a denial holds for its
   // repetition. The search may itself cause the revoke that turns the call away, each time.
   QuotaDemand demand(std::uint64_t request = 0) const { return {ledger_, request}; }
   // Gives the demand what its last cover() has lacked, if anything. Errc::quota comes only when the
-  // same is lacking again after a refusal, because another call may have made the need vanish.
+  // same is lacking again after a denial, because another call may have made the need vanish.
   Task<Status> obtain(QuotaDemand& demand, Limit limit = Limit::obeyed) {
     return demand.lacking_ ? search(demand, limit) : Task<Status>::ready();
   }
@@ -90,7 +90,7 @@ class Shares : private SharesUses {
     std::weak_ptr<QuotaReservation> reservation;  // It expires when its call uses it, or ends.
     TimePoint safe_until{};
   };
-  struct Refusal {
+  struct Denial {
     QuotaDemand::Need need;
     TimePoint at{};
   };
@@ -114,8 +114,8 @@ class Shares : private SharesUses {
   Task<void> return_excess(QuotaId id, Amount keep);
 
   std::map<QuotaId, Tree> trees_;
-  std::map<std::uint64_t, Refusal> refusals_;  // by request
-  std::set<QuotaId> awaited_;                  // by hold_for_orphans()
+  std::map<std::uint64_t, Denial> denials_;  // by request
+  std::set<QuotaId> awaited_;                // by hold_for_orphans()
 };
 
 }  // namespace plumeria::fs

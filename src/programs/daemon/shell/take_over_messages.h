@@ -68,7 +68,7 @@ struct Bye {
 };
 
 // Either daemon may send this in place of any message before Go.
-struct Refusal {
+struct Decline {
   static constexpr char letter = 'n';
   bool is_busy = false;  // A later attempt may succeed.
   std::string reason;
@@ -86,17 +86,17 @@ Status send(os::PacketSocket& socket, const Message& message, int attached = -1)
 }
 
 inline void refuse(os::PacketSocket& socket, const Error& why) {
-  (void)send(socket, Refusal{why.code == Errc::busy, why.message()});
+  (void)send(socket, Decline{why.code == Errc::busy, why.message()});
 }
 
-// A Refusal becomes the error.
+// A Decline becomes the error.
 template <class Message>
 Result<Message> expect(const Result<os::Packet>& packet) {
   if (!packet) return fail(packet.error());
   if (packet->kind == Message::letter) return codec::decode_sections<Message>(packet->body);
-  if (packet->kind != Refusal::letter) return fail(Errc::corrupt, "a message out of turn");
-  TRY(const Refusal refusal, codec::decode_sections<Refusal>(packet->body));
-  return fail_because(refusal.is_busy ? Errc::busy : Errc::io, refusal.reason);
+  if (packet->kind != Decline::letter) return fail(Errc::corrupt, "a message out of turn");
+  TRY(const Decline decline, codec::decode_sections<Decline>(packet->body));
+  return fail_because(decline.is_busy ? Errc::busy : Errc::io, decline.reason);
 }
 
 }  // namespace plumeria::daemon::take_over

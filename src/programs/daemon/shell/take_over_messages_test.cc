@@ -97,7 +97,7 @@ TEST(TakeOverMessages, KeepTheirBytes) {
                "33003a000000000000000100000028000000290000002a0000000000000001000100000003000000"
                "000000002b000000000000002c000000000000000000000000000000");
   expect_bytes(Bye{{fs::InodeNumber{2}}}, 'b', "01000c00000000000000010000000200000000000000");
-  expect_bytes(Refusal{true, "a"}, 'n', "02000600000000000000010100000061");
+  expect_bytes(Decline{true, "a"}, 'n', "02000600000000000000010100000061");
   expect_bytes(Ready(), 'r', "");
   expect_bytes(Go(), 'g', "");
   expect_bytes(Freed(), 'f', "");
