@@ -9,8 +9,8 @@
 namespace plumeria::fs {
 namespace {
 
-// All mounts see the same free space. So each uses only one such share of it before it asks again.
-constexpr std::uint64_t space_shares = 16;
+// All mounts see the same free space. So each uses only one such fraction of it before it asks again.
+constexpr std::uint64_t space_divisor = 16;
 
 // How long the disk's figure is used, and its age from which on a busy mount asks for the next.
 constexpr Duration space_lasts = 1s, space_ages = 700ms;
@@ -55,7 +55,7 @@ Task<Result<FreeSpace::Fit>> FreeSpace::ask(std::uint64_t bytes, Reserve reserve
   // Only the disk knows which changed blocks are new, and which pages around dirty bytes.
   const std::uint64_t in_doubt = (cache_.status().dirty + 2 * budget_.runs()) * format::block_size;
   const std::uint64_t left = beyond(usage.available, budget_.bytes() + space_under_way_);
-  space_ = beyond(beyond(left, disk::metadata_reserve + in_doubt), bytes) / space_shares;
+  space_ = beyond(beyond(left, disk::metadata_reserve + in_doubt), bytes) / space_divisor;
   const std::uint64_t free =
       beyond(left, reserve == Reserve::kept ? disk::metadata_reserve : disk::metadata_reserve / 2);
   if (bytes > free) co_return Fit::not_at_all;

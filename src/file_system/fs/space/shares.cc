@@ -29,7 +29,7 @@ Task<Result<bool>> Shares::is_either_a_tree(QuotaId one, QuotaId other) {
 
 // ---- Taking ----
 
-Task<Status> Shares::search(QuotaDemand& demand, Limit limit) {
+Task<Status> Shares::find_share(QuotaDemand& demand, Limit limit) {
   if (const auto earlier = denials_.extract(demand.request_)) {
     demand.denied_ = earlier.mapped().need;
   }

@@ -55,7 +55,7 @@ class Shares : private SharesUses {
   // Gives the demand what its last cover() has lacked, if anything. Errc::quota comes only when the
   // same is lacking again after a denial, because another call may have made the need vanish.
   Task<Status> obtain(QuotaDemand& demand, Limit limit = Limit::obeyed) {
-    return demand.lacking_ ? search(demand, limit) : Task<Status>::ready();
+    return demand.lacking_ ? find_share(demand, limit) : Task<Status>::ready();
   }
   // Repeats `attempt(demand)` until it has not failed to cover its demand.
   template <class Attempt>
@@ -64,7 +64,7 @@ class Shares : private SharesUses {
     for (QuotaDemand own = demand(request);;) {
       auto result = co_await attempt(own);
       if (!own.lacking_) co_return std::move(result);
-      CO_TRY_STATUS(co_await search(own, limit));
+      CO_TRY_STATUS(co_await find_share(own, limit));
     }
   }
   // For a call that lowers a charge, or makes an orphan. Outside trees the pin is empty.
@@ -104,7 +104,7 @@ class Shares : private SharesUses {
   };
 
   Task<Result<Pin>> pin(QuotaId id, Mode mode);
-  Task<Status> search(QuotaDemand& demand, Limit limit);
+  Task<Status> find_share(QuotaDemand& demand, Limit limit);
   Task<Result<bool>> take(QuotaDemand& demand, Mode mode, Limit limit);
   void reserve_tentatively(QuotaDemand& demand, QuotaReservation reservation);
   Task<void> cancel_tentative(QuotaId id);
