@@ -82,6 +82,8 @@ std::string_view describe(Errc code) {
       return "shutting down";
     case Errc::quota:
       return "quota exceeded";
+    case Errc::needs_share:
+      return "needs a share of its quota";
   }
   return "unknown error";
 }

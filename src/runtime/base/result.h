@@ -55,6 +55,9 @@ enum class Errc {
   shut_down,    // this part is being stopped
   // The numbers are part of the protocol, so later codes of either half follow here.
   quota,  // EDQUOT
+  // One attempt at a call has changed nothing, because this mount must first take a share of a
+  // quota. The loop around the attempt does that (fs/space/shares.h), so the code never leaves fs.
+  needs_share,
 };
 
 // "no such file or directory", "lease is over", …: for messages to people.

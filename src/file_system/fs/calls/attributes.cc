@@ -150,7 +150,7 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   }
   const std::uint64_t before = files_.view(block.bytes()).size();
   if (view.is_regular() && !demand.cover_growth(block, before, changes.size.value_or(0))) {
-    co_return fail(Errc::quota);
+    co_return fail(Errc::needs_share);
   }
   if (growth != nullptr && std::exchange(*growth, Growth::covered) == Growth::refused) {
     co_return fail(Errc::io);

@@ -110,7 +110,7 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
       const Status done =
           co_await ranged_files_.write(inode, call.offset, call.data, call.request, demand);
       if (done) co_return WriteReply{call.offset, call.data.size()};
-      if (done.error().code == Errc::quota) continue;
+      if (done.error().code == Errc::needs_share) continue;
       if (done.error().code != Errc::again) co_return fail(done.error());
     }
     while (is_plain && may_join_write_behind(call) &&
@@ -408,7 +408,7 @@ Status FileIo::cover_preallocation(const BlockRef& block, std::uint64_t offset,
   if (!is_in_tree || is_too_big(offset, length)) return {};
   const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + length;
   if (keeps_size && end > page_up(size)) return fail(Errc::not_supported);
-  return demand.cover_growth(block, size, end) ? Status() : fail(Errc::quota);
+  return demand.cover_growth(block, size, end) ? Status() : fail(Errc::needs_share);
 }
 
 Task<Result<std::uint64_t>> FileIo::seek(InodeNumber inode, std::uint64_t offset, bool hole,

@@ -52,7 +52,7 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   if (files_.check_handles(target)) CO_TRY_STATUS(lost_data_.report_loss(inode));
   CO_TRY(const EditableInode editable, co_await committer_.make_movable(target, tree));
   const Amount charge = editable.charge_of_move(tree) + charge_of_name(place.path, name);
-  if (!demand.cover(tree.id, charge)) co_return fail(Errc::quota);
+  if (!demand.cover(tree.id, charge)) co_return fail(Errc::needs_share);
   Needs needs;
   needs.directory_blocks = insert_blocks_max;
   CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));

@@ -139,7 +139,7 @@ Task<Status> QuotaTrees::recount(InodeNumber root, QuotaId id, QuotaDemand& dema
   const format::QuotaTag before{id, false}, after{id, true};
   if (!view.is_quota_root() || view.quota_tag() != before) co_return Status();
   const Amount more = format::charge_of(view, after).beyond(format::charge_of(view));
-  if (!demand.cover(id, more)) co_return fail(Errc::quota);
+  if (!demand.cover(id, more)) co_return fail(Errc::needs_share);
   CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
   account.walked = raw(root);
   Transaction transaction(cache_);

@@ -138,7 +138,7 @@ Task<Result<bool>> QuotaWalk::visit(InodeNumber directory, const ListedName& ent
   if (child.quota_tag() == tag) co_return awaits_walk(child);
 
   CO_TRY(const EditableInode editable, co_await committer_.make_movable(step.child, tag));
-  if (!demand.cover(tag.id, editable.charge_of_move(tag))) co_return fail(Errc::quota);
+  if (!demand.cover(tag.id, editable.charge_of_move(tag))) co_return fail(Errc::needs_share);
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(child.quota_id()));
   Transaction transaction(cache_);
   assign_quota(transaction.edit(step.child), tag);

@@ -63,6 +63,7 @@ int errno_of(Errc code) {
     case Errc::cross_device:
       return EXDEV;
     case Errc::quota:
+    case Errc::needs_share:  // fs never returns it. It would mean that the call has done nothing.
       return EDQUOT;
     case Errc::corrupt:
     case Errc::fenced:

@@ -85,7 +85,7 @@ Task<Status> RangedFiles::write(InodeNumber inode, std::uint64_t offset, SharedB
   CO_TRY(const Hold held, co_await hold(contended.get(), offset, data.size(), Mode::exclusive));
   if (Expectations::is_contradicted(file.inode(), offset, data.view())) co_return fail(Errc::again);
   if (!demand.cover_growth(file.inode(), file.size(), offset + data.size())) {
-    co_return fail(Errc::quota);
+    co_return fail(Errc::needs_share);
   }
   if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   rarely<"fs: a file is written under a range">();

@@ -48,7 +48,8 @@ class RangedFiles : private RangedFilesUses {
   // Whether a direct read (shared) or a write (exclusive) should go through this class now.
   bool applies(InodeNumber inode, Mode mode) const;
   // These two require that applies() has just been true, and at least one byte. A writer has its
-  // space, and has pinned the freeze lock. Errc::quota: its demand lacks something.
+  // space, and has pinned the freeze lock. Errc::needs_share: the write would grow the file, and
+  // `demand` could not reserve the quota for that.
   Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t length);
   Task<Status> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                      std::uint64_t request, QuotaDemand& demand);
