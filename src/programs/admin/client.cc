@@ -52,6 +52,7 @@ Task<Result<std::string>> Client::exchange(std::string address, Request request,
   std::optional<Received> answer;
   const bool is_too_old =
       !has_all(transport_.features(line.peer).value_or(own_features), request.feature);
+  line.is_too_old = is_too_old;
   if (line.is_up && !line.has_closed && !is_too_old) {
     send_message(transport_, line.peer, envelope, request.body);
     answer = co_await take_answer(line, id, until);
@@ -69,6 +70,11 @@ Task<Result<std::string>> Client::next_answer(std::string address, Duration time
   if (answer) co_return outcome_of(address, /*may_fail=*/true, *std::move(answer));
   if (!line.has_closed) co_return fail_because(Errc::again, address + " has not finished");
   co_return fail(Errc::unavailable, address + " closed the connection before it had answered");
+}
+
+bool Client::is_too_old(const std::string& address) const {
+  const auto line = lines_.find(address);
+  return line != lines_.end() && line->second.is_too_old;
 }
 
 Task<std::optional<Client::Received>> Client::take_answer(Line& line, std::uint64_t id,

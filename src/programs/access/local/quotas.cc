@@ -35,12 +35,13 @@ admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::st
                 absl::StrCat(name, ": its daemon has no socket in ", os::socket_directory(),
                              "; run the command where the daemon runs"));
   }
-  auto answer = ask_daemon(address, question, timeout);
+  Asker asker;
+  auto answer = asker.ask(address, question, timeout);
   if (answer) return answer;
   const Errc code = answer.error().code;
   std::string why = answer.error().message();
   if (code == Errc::unavailable) why = "its daemon has ended, or does not answer; try again";
-  if (code == Errc::version && why.starts_with(address)) {
+  if (asker.is_too_old(address)) {
     why = "its daemon is too old for quotas; replace it by `plumeria mount --take-over`";
   }
   return fail_because(code, absl::StrCat(name, ": ", why));
