@@ -18,7 +18,7 @@ add_layer(fuse
     mounting/outer_root.cc mounting/syncfs_route.cc protocol/call_kinds.cc
     protocol/encode.cc protocol/errno.cc takeover/pause.cc watchdog/cache_register.cc
     watchdog/purge.cc watchdog/watchdog.cc
-  LINKS base fuse_policy lock mount os snapdir stats absl::btree absl::flat_hash_map
+  LINKS base fuse_policy json lock mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse
   SOURCES connection/held_data_test.cc connection/kernel_locks_test.cc connection/thread_pool_test.cc

@@ -1,11 +1,10 @@
 #include "node/fuse/handlers/xattr_requests.h"
 
-#include <absl/strings/str_cat.h>
-#include <absl/strings/str_format.h>
 #include <errno.h>
 
 #include "node/fuse/connection/thread_state.h"
 #include "node/fuse/protocol/wire.h"
+#include "runtime/json/json.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -13,8 +12,19 @@ namespace {
 constexpr std::string_view acl_prefix = "system.posix_acl_";
 constexpr std::string_view for_root_alone = "trusted.";
 
-std::string limit_as_json(std::uint64_t limit) {
-  return limit == format::no_limit ? "null" : absl::StrCat(limit);
+std::optional<std::uint64_t> limit_if_any(std::uint64_t limit) {
+  if (limit == format::no_limit) return std::nullopt;
+  return limit;
+}
+
+// The members are described in plumeria-quota(1).
+std::string quota_as_json(const fs::Quota& quota) {
+  return json::write([&quota](json::Coder to) {
+    to.put("bytes_used", quota.used.narrow_bytes());
+    to.put("bytes_limit", limit_if_any(quota.limit.narrow_bytes()));
+    to.put("inodes_used", quota.used.inodes);
+    to.put("inodes_limit", limit_if_any(quota.limit.inodes));
+  });
 }
 
 void reply_bytes(Replies& replies, const Request& request, std::uint32_t size, ByteView bytes) {
@@ -58,11 +68,7 @@ Task<void> XattrRequests::get_quota(Request request, std::uint32_t size) {
   const auto found = co_await operations_.quota_of(request.inode);
   if (!found) co_return replies_.failed(request, found.error());
   if (!*found) co_return replies_.failed(request, ENODATA);
-  const fs::Quota& quota = **found;
-  const std::string text =
-      absl::StrFormat(R"({"bytes_used":%d,"bytes_limit":%s,"inodes_used":%d,"inodes_limit":%s})",
-                      quota.used.narrow_bytes(), limit_as_json(quota.limit.narrow_bytes()),
-                      quota.used.inodes, limit_as_json(quota.limit.inodes));
+  const std::string text = quota_as_json(**found);
   reply_bytes(replies_, request, size, as_bytes(text));
 }
 
