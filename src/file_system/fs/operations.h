@@ -309,7 +309,7 @@ class Operations {
 
   virtual Task<Result<FileSystemStatistics>> statfs() = 0;
   // The quota of the tree that the inode is in, if any, from its account alone. So the usage
-  // includes the shares of other mounts, the path may be old, and `is_unfinished` is not set.
+  // includes the shares of other mounts, and the path may be old.
   virtual Task<Result<std::optional<Quota>>> quota_of(InodeNumber) {
     return Task<Result<std::optional<Quota>>>::ready(std::nullopt);
   }

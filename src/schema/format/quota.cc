@@ -12,7 +12,8 @@ Amount load_amount(const std::byte* at, std::uint64_t upper = 0) {
   return {WideBytes{upper} << 64 | load<std::uint64_t>(at), load<std::uint64_t>(at + 8)};
 }
 
-// Returns the upper half of the bytes, which is stored elsewhere.
+// Stores the lower 64 bits of the bytes, and the inodes. Returns the upper 64 bits of the bytes,
+// which accounts and ledgers keep in different places.
 std::uint64_t store_amount(std::byte* at, Amount amount) {
   store(at, static_cast<std::uint64_t>(amount.bytes));
   store(at + 8, amount.inodes);
@@ -31,6 +32,7 @@ Amount charge_of(const InodeView& inode, QuotaTag tag, std::uint64_t more_blocks
   std::uint64_t blocks = more_blocks;
   if (inode.xattr_block() != 0) blocks += 1 + std::uint64_t{inode.more_xattr_blocks()};
   if (inode.is_directory()) blocks += inode.segment_bytes() / block_size;
+  // The first term has the first page of a regular file, and the second has its other pages.
   return charge_of_new(tag, inode.is_regular(), blocks) +
          charge_of_growth(0, inode.is_regular() ? inode.size() : 0);
 }

@@ -10,7 +10,8 @@
 
 namespace plumeria::fs {
 
-// The inode's block as it was a moment ago. An impossible number yields a free inode.
+// Returns a copy of the inode's block. No pin is kept, so the inode may change at once. A number
+// that no inode can have, such as 0, yields a free inode.
 Task<Result<Bytes>> QuotaTrees::copy_of(InodeNumber inode) {
   if (!is_inode_number(inode)) co_return Bytes(format::block_size);
   CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
@@ -31,21 +32,26 @@ Task<Result<Quota>> QuotaTrees::set(InodeNumber directory, QuotaLimits limits) {
     CO_TRY(const QuotaId outer, co_await tree_around(directory));
     CO_TRY_STATUS(co_await check_may_detach(outer));
   }
-  // The limits come first, so that they hold for all that an interrupted walk has counted.
+  // The limits are set before the walk. If the walk is interrupted, they then hold at least for the
+  // inodes that it has reached.
   CO_TRY(const QuotaId id, co_await make_root(directory, limits));
   CO_TRY_STATUS(co_await shares_.set_limits(id, directory, limits));
   Names names;
   Quota begun{id, directory, with_limits(format::unlimited, limits)};
   CO_TRY_STATUS(co_await update_path(begun, names));
   CO_TRY_STATUS(co_await finish_walk(directory, id));
-  // This recalls the shares, of which none must be left if the tree is above its limit.
+  // The walk has ignored the limits, so the tree may be above them now, and other mounts must not
+  // go on using their shares. find() recalls those.
   CO_TRY(const std::optional<Quota> quota, co_await find(directory));
-  // Otherwise another command has removed the quota meanwhile, and counts as the later one.
+  // If the quota is gone, another command has removed it meanwhile. This call then succeeds as if
+  // it had ended just before that removal.
   const bool is_there = quota && quota->root == directory && !quota->is_removed;
   co_return is_there ? *quota : begun;
 }
 
-// Walks the tree of a root or a former one. Its account shows until then that this is to be done.
+// Walks the tree below `directory`, which has just become a root or ceased to be one, and makes the
+// result durable. The account `id`, if there is one, shows monitors that the walk is unfinished. So
+// it is written in place before the walk, and again after its mark has been cleared.
 Task<Status> QuotaTrees::finish_walk(InodeNumber directory, QuotaId id) {
   if (id != QuotaId::none) CO_TRY_STATUS(co_await cache_.write_back(account_lock(id)));
   CO_TRY_STATUS(co_await walk_.finish(directory));
@@ -64,7 +70,8 @@ Task<Status> QuotaTrees::finish_walk(InodeNumber directory, QuotaId id) {
   co_return Status();
 }
 
-// The directory's own id would not tell, because a walk may not have reached it yet.
+// Returns the id of the nearest root above the directory, or none. It follows the parents, because
+// the directory's own id is out of date if a walk has yet to reach it.
 Task<Result<QuotaId>> QuotaTrees::tree_around(InodeNumber directory) {
   for (std::size_t depth = 0; depth < directory_depth_max; ++depth) {
     CO_TRY(const Bytes copy, co_await copy_of(directory));
@@ -76,6 +83,8 @@ Task<Result<QuotaId>> QuotaTrees::tree_around(InodeNumber directory) {
   co_return QuotaId::none;
 }
 
+// Quotas do not nest, so a new quota takes its directory out of the tree `outer`. Fails if that
+// would let the directory escape a limit.
 Task<Status> QuotaTrees::check_may_detach(QuotaId outer) {
   if (outer == QuotaId::none) co_return Status();
   CO_TRY(const Quota quota, co_await accounts_.read(outer));
@@ -86,6 +95,7 @@ Task<Status> QuotaTrees::check_may_detach(QuotaId outer) {
                                       "; lift that limit, or use `plumeria quota set --detach`"));
 }
 
+// Makes the directory the root of a new tree, unless it is a root already. Returns the tree's id.
 Task<Result<QuotaId>> QuotaTrees::make_root(InodeNumber directory, QuotaLimits limits) {
   CO_TRY(const QuotaWalk::Step step, co_await walk_.begin_step(directory, directory));
   CO_TRY_STATUS(check_parent(step.child.bytes()));
@@ -99,6 +109,7 @@ Task<Result<QuotaId>> QuotaTrees::make_root(InodeNumber directory, QuotaLimits l
   Transaction transaction(cache_);
   assign_quota(transaction.edit(step.child), accounts_.tag_for(account.id));
   InodeEditor(transaction.edit(step.child)).is_quota_root(true);
+  // The account grants exactly the directory's own charge, which the same record uses up.
   CO_TRY_STATUS(accounts_.save(transaction, account, format::charge_of(view)));
   co_return account.id;
 }
@@ -109,7 +120,8 @@ Task<Status> QuotaTrees::remove(InodeNumber directory) {
   CO_TRY(const QuotaId outer, co_await end_root(directory, ended));
   CO_TRY_STATUS(co_await finish_walk(directory, ended));
   if (outer != QuotaId::none) {
-    // The enclosing tree may be above its limit now, and then no share must be left.
+    // The enclosing tree may be above its limit now. The recall keeps other mounts from going on
+    // with the shares that they have.
     std::vector<QuotaId> ids(1, outer);
     CO_TRY_STATUS(co_await shares_.recall(std::move(ids)));
   }
@@ -125,14 +137,16 @@ Task<Status> QuotaTrees::upgrade() {
     const auto attempt = [&](QuotaDemand& demand) { return recount(root, id, demand); };
     CO_TRY_STATUS(co_await shares_.with_demand(/*request=*/0, attempt, Shares::Limit::ignored));
     CO_TRY_STATUS(co_await finish_walk(root, id));
-    // The tree may be above its limit now, and then no share must be left.
+    // The tree may be above its limit now. The recall keeps other mounts from going on with the
+    // shares that they have.
     std::vector<QuotaId> ids(1, id);
     CO_TRY_STATUS(co_await shares_.recall(std::move(ids)));
   }
   co_return Status();
 }
 
-// Gives the root of a tree the tag that charges blocks, which a walk then carries down.
+// Changes the tag of a root so that its blocks are charged. A walk then carries that tag down. Does
+// nothing if the root has that tag already, or is no longer the root of the tree `id`.
 Task<Status> QuotaTrees::recount(InodeNumber root, QuotaId id, QuotaDemand& demand) {
   CO_TRY(const QuotaWalk::Step step, co_await walk_.begin_step(root, root));
   const InodeView view(step.child.bytes());
@@ -149,7 +163,8 @@ Task<Status> QuotaTrees::recount(InodeNumber root, QuotaId id, QuotaDemand& dema
   co_return Status();
 }
 
-// Gives a root the id of its parent, and returns that. `ended` is the id that it had.
+// Makes a root an ordinary directory with the tag of its parent, and returns the parent's id. Sets
+// `ended` to the id of the quota that has ended.
 Task<Result<QuotaId>> QuotaTrees::end_root(InodeNumber directory, QuotaId& ended) {
   for (QuotaDemand demand = shares_.demand();;) {
     CO_TRY_STATUS(co_await shares_.obtain(demand, Shares::Limit::ignored));
@@ -159,6 +174,8 @@ Task<Result<QuotaId>> QuotaTrees::end_root(InodeNumber directory, QuotaId& ended
     if (!seen.is_quota_root()) {
       // An earlier call may have been interrupted.
       CO_TRY(const StoredAccounts stored, co_await read_stored_accounts(disk_));
+      // An earlier call may have ended the quota, and have been interrupted during its walk. Then
+      // an account still names the directory, or the directory is unfinished.
       for (const auto& [id, account] : stored) {
         if (account.walked == raw(directory)) ended = id;
       }
@@ -185,7 +202,8 @@ Task<Result<QuotaId>> QuotaTrees::end_root(InodeNumber directory, QuotaId& ended
 
 // ---- Questions ----
 
-// In a store without quotas, statfs(2) must not wait for a lock.
+// In a store without quotas, statfs(2) must not wait for a lock. So an inode that is not cached is
+// read only if the store may have quotas.
 Task<Result<std::optional<Quota>>> QuotaTrees::estimate(InodeNumber inode) {
   QuotaId id{};
   if (const BlockRef cached = inodes_.cached(inode)) {
@@ -216,8 +234,9 @@ Task<Result<std::vector<Quota>>> QuotaTrees::list() {
   co_return co_await describe(std::move(ids));
 }
 
-// Leaves out the accounts that have no root any more, unless the walk of their removal is
-// unfinished.
+// Returns the quotas of these ids with their exact usage and present path, sorted by path. It
+// leaves out a quota whose root has been deleted. A quota that has been removed is shown only while
+// the walk of its removal is unfinished.
 Task<Result<std::vector<Quota>>> QuotaTrees::describe(std::vector<QuotaId> ids) {
   CO_TRY(std::vector<Quota> all, co_await shares_.recall(std::move(ids)));
   std::vector<Quota> quotas;
@@ -236,7 +255,8 @@ Task<Result<std::vector<Quota>>> QuotaTrees::describe(std::vector<QuotaId> ids) 
   co_return quotas;
 }
 
-// Finds the path of the root, and stores it. If a rename interferes, the former path stays.
+// Finds the present path of the quota's root by following its parents, and puts it into `quota` and
+// into the account. If a concurrent rename breaks the chain, both keep the former path.
 Task<Status> QuotaTrees::update_path(Quota& quota, Names& names) {
   std::string path = quota.root == root_inode ? "/" : "";
   std::set<InodeNumber> visited;
@@ -260,6 +280,8 @@ Task<Status> QuotaTrees::update_path(Quota& quota, Names& names) {
   co_return accounts_.save(transaction, account);
 }
 
+// Adds the names of all subdirectories of `parent` to `names`. The pin is dropped between batches,
+// so that a large directory does not hold up its writers.
 Task<Status> QuotaTrees::read_names(InodeNumber parent, Names& names) {
   constexpr std::size_t names_per_pin = 4096;
   for (std::uint64_t cookie = 0;;) {

@@ -1,8 +1,18 @@
-// Makes, removes and describes the trees that have quotas (docs/design/quotas.md).
+// Sets, removes and lists quotas: the work behind `plumeria quota` (docs/design/quotas.md).
 //
-// Invariant  One transaction gives a directory its account and makes it a root, or undoes both.
+// A *tree* is a directory with a quota, its *root*, together with all that is below it. The tree
+// has an id, which all of its inodes carry, and an account, which holds its limit and usage
+// (fs/quota/accounts.h). Setting or removing a quota first changes the id of the root. A *walk*
+// then carries that id down to the other inodes (fs/namespace/quota_walk.h). If a call is
+// interrupted during its walk, repeating the call on any mount finishes it.
+//
+// Invariant  One transaction makes a directory a root and gives it its account, and one transaction
+//            undoes both. So a crash never leaves a root without an account.
+// Locks      Callers have nothing pinned.
+// Ownership  Borrows all of QuotaTreesUses.
 // Threads    The executor's.
-// Errors     As the methods for quotas in mount/mount.h.
+// Errors     Errc::shut_down: the mount ended during a walk. Errors of the clerk, the log and the
+//            disk are passed on.
 #pragma once
 
 #include <map>
@@ -31,16 +41,31 @@ class QuotaTrees : private QuotaTreesUses {
  public:
   explicit QuotaTrees(QuotaTreesUses uses) : QuotaTreesUses(uses) {}
 
+  // Gives the directory a quota, or changes the limits of the one that it has. Returns the quota
+  // when the whole tree is counted and the change is durable. Errc::version: the store must be
+  // upgraded first. Errc::not_permitted: a new quota would take the directory out of the limit of
+  // an enclosing tree, and `limits.detaches` is false.
   Task<Result<Quota>> set(InodeNumber directory, QuotaLimits limits);
+  // Ends the directory's quota, durably. Its files then count for the enclosing tree if there is
+  // one, even beyond that tree's limit. Errc::no_data: the directory is not a root, and no
+  // interrupted removal is left to finish.
   Task<Status> remove(InodeNumber directory);
-  // Has all trees charge their blocks of metadata. Requires: the store has feature_full_charges.
+  // Counts again each tree that version 1.1 has counted, so that its blocks of directory entries
+  // and extended attributes are charged too. Requires: the store has
+  // format::feature_charged_blocks.
   Task<Status> upgrade();
+  // The quota of the tree that the inode is in, or nothing. It recalls the shares of other mounts
+  // (fs/space/shares.h), so the usage is exact unless this mount is read-only.
   Task<Result<std::optional<Quota>>> find(InodeNumber inode);
+  // All quotas of the store, sorted by path, and as exact as those of find().
   Task<Result<std::vector<Quota>>> list();
-  Task<Result<std::optional<Quota>>> estimate(InodeNumber inode);  // See Operations::quota_of().
+  // A cheap find() for statfs(2), which reads only the account. The shares of other mounts count as
+  // used, and the path may be out of date.
+  Task<Result<std::optional<Quota>>> estimate(InodeNumber inode);
 
  private:
-  // The names of directories, by parent and own number. Many roots usually have one parent.
+  // A cache of the names of directories, keyed by the inode numbers of parent and child. Many roots
+  // usually have the same parent, which then has to be listed only once.
   using Names = std::map<std::pair<InodeNumber, InodeNumber>, std::string>;
 
   Task<Result<Bytes>> copy_of(InodeNumber inode);

@@ -57,6 +57,7 @@ Task<Status> QuotaWalk::finish(InodeNumber top) {
     const auto attempt = [&](QuotaDemand& demand) { return visit(level.directory, entry, demand); };
     const Result<bool> descends =
         co_await shares_.with_demand(/*request=*/0, attempt, Shares::Limit::ignored);
+    // The walk ignores limits, so this error means that the tree exceeds Accounts::grantable().
     if (!descends && descends.error().code == Errc::quota) {
       co_return fail_because(Errc::version,
                              "the sizes of its files add up to more than 12 EiB, which needs "
@@ -77,6 +78,7 @@ Task<void> QuotaWalk::finish_quietly(InodeNumber top) {
   (void)co_await finish(top);
 }
 
+// Whether the inode's block is damaged or cannot be read from the disk. If so, it logs a warning.
 Task<bool> QuotaWalk::is_unreadable(InodeNumber inode) {
   const Result<Pin> pin = co_await clerk_.acquire(inode_lock(inode), Mode::shared);
   if (!pin) co_return false;
@@ -89,12 +91,14 @@ Task<bool> QuotaWalk::is_unreadable(InodeNumber inode) {
   co_return true;
 }
 
-// Leaves `level.names` empty if nothing more is to be done for the directory.
+// Puts the directory's next batch of names into `level.names`. If no names are left, it marks the
+// directory as finished. `level.names` stays empty then, and also if another walk has finished it.
 Task<Status> QuotaWalk::list_or_finish(Level& level) {
   CO_TRY(Step step, co_await begin_step(level.directory, level.directory));
   const InodeView view(step.child.bytes());
   if (!awaits_walk(view)) co_return Status();
-  // If another walk has changed the directory's id, the entries so far have got the wrong one.
+  // If the directory's tag has changed again since the last batch, the entries visited so far have
+  // got an outdated tag. The listing then starts over.
   const std::pair epoch(view.generation(), view.quota_epoch());
   if (std::exchange(level.epoch, epoch) != epoch) level.cookie = 0;
   CO_TRY(level.names, co_await directories_.list_names(step.child, level.cookie, names_per_batch));
@@ -108,8 +112,10 @@ Task<Status> QuotaWalk::list_or_finish(Level& level) {
   co_return Status();
 }
 
+// Requests the locks and the inodes of a whole batch at once, to save a round trip for each.
 Task<void> QuotaWalk::prefetch(const Level& level) {
-  co_await yield_to(world_.executor);  // A walk through cached inodes waits for nothing else.
+  // If all inodes are cached, the walk never waits. It yields here so that other calls get a turn.
+  co_await yield_to(world_.executor);
   if (level.names.empty()) co_return;
   std::vector<InodeNumber> inodes;
   std::vector<LockName> locks;
@@ -120,12 +126,15 @@ Task<void> QuotaWalk::prefetch(const Level& level) {
   co_await look_ahead_.take(std::move(inodes), Take::if_free);
 }
 
-// Returns whether the entry is a directory that has to be walked.
+// Gives the entry's inode the tag of `directory`. Returns whether that inode is an unfinished
+// directory, into which the walk has to descend.
 Task<Result<bool>> QuotaWalk::visit(InodeNumber directory, const ListedName& entry,
                                     QuotaDemand& demand) {
   CO_TRY(Step step, co_await begin_step(directory, entry.found.inode));
   const InodeView parent(step.parent.bytes()), child(step.child.bytes());
   if (!awaits_walk(parent) || child.is_free() || child.is_quota_root()) co_return false;
+  // The name is looked up again. The inode may have been moved out of the tree since the listing,
+  // and must not get the tree's tag then.
   if (!planted(Fault::quota_walk_by_inode)) {
     CO_TRY(const NamePath now, co_await directories_.find_name(step.parent, entry.name));
     if (!now.found || now.found->inode != entry.found.inode) co_return false;

@@ -1,12 +1,22 @@
-// Gives all that is below a directory the directory's quota id, while the tree is in use
-// (docs/design/quotas.md, "The walk"). Each step is one transaction, and the inodes' flags record
-// the progress. So walks may overlap, and any mount can resume one.
+// Gives every inode below a directory the quota tag of that directory, while applications go on
+// using the tree (docs/design/quotas.md, "The walk"). The tag says for which quota an inode counts.
+// A walk is needed when a quota is set on existing files, or is removed.
 //
-// Invariant  A directory is unfinished from the change of its id until all its entries have been
-//            visited since. What gets a name in it meanwhile has its id already.
+// A directory whose tag changes is marked as *unfinished*. The walk visits each of its entries,
+// gives it the directory's tag in a transaction of its own, and descends into subdirectories. Then
+// it clears the mark. All progress is thus recorded in the inodes. So several walks may run at
+// once, and any mount can resume one that was interrupted.
+//
+// A walk does not enter the root of another quota. It ignores limits, so it may leave a tree above
+// its limit.
+//
+// Invariant  A directory is unfinished from the change of its tag until all its entries have been
+//            visited after that change. An inode that gets a name in it meanwhile is given the tag
+//            by that call, so the walk cannot miss it.
+// Ownership  Borrows all of QuotaWalkUses.
 // Threads    The executor's.
-// Errors     An inode that cannot be read is passed over, with a warning. Any other error ends the
-//            walk. It ignores limits.
+// Errors     An inode that cannot be read is skipped with a warning, and keeps its tag. Any other
+//            error ends the walk.
 #pragma once
 
 #include <utility>
@@ -18,7 +28,8 @@
 
 namespace plumeria::fs {
 
-// Sets the quota tag of an inode in a transaction. A directory becomes unfinished.
+// Sets the quota tag in the block of an inode, which a transaction is editing. A directory also
+// becomes unfinished, and its quota epoch rises, which makes running walks list it anew.
 void assign_quota(MutableByteView inode, format::QuotaTag tag);
 
 struct QuotaWalkUses {
@@ -37,7 +48,9 @@ struct QuotaWalkUses {
 
 class QuotaWalk : private QuotaWalkUses {
  public:
-  // What a change of `child` holds. Either inode may be free, or another file by now.
+  // All that is needed to change `child` in one transaction: log space, pins, and the blocks of
+  // both inodes. The holder must check them, since either may have been freed or reused before the
+  // pin.
   struct Step {
     ChangeGate::Change change;
     std::vector<Pin> pins;
@@ -46,21 +59,27 @@ class QuotaWalk : private QuotaWalkUses {
 
   explicit QuotaWalk(QuotaWalkUses uses) : QuotaWalkUses(uses) {}
 
-  // Returns when the directory is finished or gone.
+  // Walks the tree below `top`. Returns when `top` is no longer unfinished, or no longer exists.
+  // Errc::version: the files are too large in sum for a store that has not been upgraded. Requires:
+  // no lock is pinned.
   Task<Status> finish(InodeNumber top);
-  // The same for a caller that does not wait, and needs no result.
+  // Runs finish() in the background, and ignores its result. The caller may have locks pinned.
   void finish_later(InodeNumber top) { tasks_.spawn(finish_quietly(top)); }
-  // From now on, walks fail with Errc::shut_down.
+  // Makes running and future walks fail with Errc::shut_down at their next step.
   void stop() { is_stopped_ = true; }
-  // Pins `parent` shared and `child` exclusively. They may be the same.
+  // Reserves log space, pins `parent` shared and `child` exclusively, and reads both. To change a
+  // single inode, pass it as both.
   Task<Result<Step>> begin_step(InodeNumber parent, InodeNumber child);
 
  private:
+  // The position of a walk in one directory. A walk has a stack of these, one for each depth.
   struct Level {
     InodeNumber directory{};
-    std::pair<std::uint64_t, std::uint32_t> epoch{};  // generation and quota epoch, for `cookie`
-    std::uint64_t cookie = 0;                         // of the last name that was listed
-    std::vector<ListedName> names;                    // listed, and not visited yet
+    // The directory's generation and quota epoch at the last listing. If either has changed since,
+    // `cookie` is void and the listing starts over.
+    std::pair<std::uint64_t, std::uint32_t> epoch{};
+    std::uint64_t cookie = 0;       // of the last name that was listed
+    std::vector<ListedName> names;  // listed, and not visited yet
   };
 
   Task<void> finish_quietly(InodeNumber top);

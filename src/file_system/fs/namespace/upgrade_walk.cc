@@ -11,6 +11,7 @@ namespace {
 
 constexpr std::size_t files_visited_together = 64;
 
+// Awaits `visit`. If that fails because of damage, it logs a warning and succeeds.
 Task<Status> unless_damaged(InodeNumber inode, Task<Status> visit) {
   const Status done = co_await visit;
   if (done || (done.error().code != Errc::io && done.error().code != Errc::corrupt)) co_return done;
@@ -20,7 +21,8 @@ Task<Status> unless_damaged(InodeNumber inode, Task<Status> visit) {
 
 }  // namespace
 
-// A directory that is moved, or a damaged one, can be met twice.
+// `seen` keeps the walk from visiting a directory twice, or for ever. It can meet one again if that
+// is renamed during the walk, or if damage has given it a second name.
 Task<Status> UpgradeWalk::run() {
   absl::btree_set<InodeNumber> seen;
   for (std::vector<InodeNumber> left(1, root_inode); !left.empty();) {
@@ -32,10 +34,13 @@ Task<Status> UpgradeWalk::run() {
   co_return Status();
 }
 
+// Visits the regular files of one directory, and appends its directories to `subdirectories`.
 Task<Status> UpgradeWalk::visit_entries(InodeNumber directory,
                                         std::vector<InodeNumber>& subdirectories) {
   for (std::uint64_t cookie = 0;;) {
-    co_await yield_to(world_.executor);  // A walk through cached inodes waits for nothing else.
+    // If all inodes are cached, the walk never waits. It yields here so that other calls get a
+    // turn.
+    co_await yield_to(world_.executor);
     if (is_stopped_) {
       co_return fail_because(Errc::shut_down, "the mount is ending; repeat `plumeria upgrade`");
     }
@@ -61,7 +66,9 @@ Task<Result<std::vector<ListedName>>> UpgradeWalk::list(InodeNumber directory,
   co_return co_await directories_.list_names(block, cookie, files_visited_together);
 }
 
-// The first look leaves other mounts their shared locks. The inode may be another file by now.
+// Looks at the file under a shared lock first, so that other mounts keep their cached copies if
+// nothing is to be done. Only otherwise does it take the exclusive lock. Both passes check the
+// inode, because it may have been freed or reused since it was listed.
 Task<Status> UpgradeWalk::visit_file(InodeNumber inode) {
   for (const Mode mode : {Mode::shared, Mode::exclusive}) {
     ChangeGate::Change change;

@@ -1,11 +1,17 @@
-// Visits all files of a store that has just been upgraded, and logs which data each of them has
-// (fs/data/blocks/expectations.h). The store may be in use. A second walk changes only the files
-// that the first one has missed, for example because they were renamed meanwhile.
+// The part of `plumeria upgrade` that visits every regular file of the store.
 //
-// Memory   8 bytes for each directory.
-// Threads  The executor's.
-// Errors   A file or directory that is damaged is passed over, with a warning. Any other error ends
-//          the walk.
+// An inode records which of its data must exist on the disk, so that lost data are reported as an
+// error and do not read as zeros (fs/data/blocks/expectations.h). Files that were written before
+// the upgrade lack that record. This walk asks the disk what it has of each such file, and logs it.
+//
+// The store may be in use meanwhile. The walk can then miss a file, for example one that is renamed
+// into a directory that it has passed. Running it again is safe, and changes only the missed files.
+//
+// Memory     About 8 bytes for each directory of the store.
+// Ownership  Borrows all of UpgradeWalkUses.
+// Threads    The executor's.
+// Errors     A file or directory that is damaged or unreadable is skipped with a warning. Any other
+//            error ends the walk.
 #pragma once
 
 #include <vector>
@@ -30,8 +36,10 @@ class UpgradeWalk : private UpgradeWalkUses {
  public:
   explicit UpgradeWalk(UpgradeWalkUses uses) : UpgradeWalkUses(uses) {}
 
+  // Walks the whole store from its root directory. The records that it logs need not be durable yet
+  // when it returns. Requires: no lock is pinned.
   Task<Status> run();
-  // From now on, walks fail with Errc::shut_down.
+  // Makes running and future walks fail with Errc::shut_down at their next batch of names.
   void stop() { is_stopped_ = true; }
 
  private:

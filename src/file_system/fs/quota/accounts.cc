@@ -6,9 +6,12 @@
 namespace plumeria::fs {
 namespace {
 
-// A mount that dies with an account's lock keeps all others from taking shares.
+// An account's lock is released when it has not been used for this long. If a mount dies with that
+// lock, no other mount can take a share of the tree until the dead one has been recovered.
 constexpr Duration account_idle_max = 1s;
 
+// Makes the ledger's spare balance equal to `spare`, and changes what the account has granted by
+// the same amount. The caller still has to put the account into the transaction.
 void transfer_spare(Transaction& transaction, PinnedAccount& account, Ledger& ledger,
                     Amount spare) {
   account.granted = account.granted.beyond(ledger.spare(account.id)) + spare;
@@ -40,7 +43,9 @@ Task<Result<PinnedAccount>> Accounts::load_existing(QuotaId id, Mode mode) {
   co_return fail(Errc::corrupt, to_string(format::account_block(id)) + " (missing)");
 }
 
-// Version 1.1 adds in 64 bits. A ledger has 96, which would take 2^32 files of the largest size.
+// Mounts of version 1.1 add bytes in 64 bits. While they may use the store, the bound is therefore
+// 12 EiB, three quarters of 2^64. Afterwards it is 2^95, because a balance is stored in 96 bits.
+// Only billions of files of the largest size could reach that.
 Amount Accounts::grantable() const {
   constexpr format::WideBytes one = 1;
   return {charges_blocks() ? one << 95 : 3 * (one << 62), format::no_limit};
@@ -63,10 +68,12 @@ Task<Result<Quota>> Accounts::read(QuotaId id) {
   co_return quota;
 }
 
-// If this mount died with the lock, the writers of the tree would wait for its lease. So the
-// release leaves before the caller is answered.
+// Releases the account's lock, and gives the release time to be sent before the caller goes on. A
+// mount that has only looked at a quota should not keep its lock: if that mount died, all writers
+// in the tree would have to wait for its lease to end.
 Task<void> Accounts::release(QuotaId id) {
-  constexpr int turns_max = 16;  // Nothing is written back, so the release never waits.
+  // A reader has nothing to write back, so the release needs only a few turns of the executor.
+  constexpr int turns_max = 16;
   clerk_.give_back(account_lock(id));
   for (int turns = 0; turns < turns_max && clerk_.revoking(account_lock(id)); ++turns) {
     co_await yield_to(world_.executor);
@@ -84,6 +91,7 @@ Task<Result<bool>> Accounts::has_tree(QuotaId id) {
 Task<Result<PinnedAccount>> Accounts::pin_vacant() {
   CO_TRY(const StoredAccounts in_use, co_await read_stored_accounts(disk_));
   for (QuotaId id{1}; raw(id) < format::quota_id_limit; id = QuotaId{raw(id) + 1}) {
+    // The list from the disk may be out of date, so an id that it lacks is checked under its lock.
     if (in_use.contains(id)) continue;
     Result<PinnedAccount> account = co_await load(id, Mode::exclusive);
     if (account ? !account->is_vacant() : account.error().code == Errc::corrupt) continue;
@@ -108,11 +116,12 @@ Status Accounts::end_quota(Transaction& transaction, PinnedAccount& account, con
   return save(transaction, account);
 }
 
-// The balance of a damaged account stays, and the repair counts anew.
+// If the account is damaged, the balance stays in the ledger. `fsck --repair` counts the tree anew.
 Task<void> Accounts::give_back(Ledger& ledger, QuotaId id, Amount keep) {
   if (ledger.spare(id).fits_in(keep) || lease_.is_stopping()) co_return;
   Result<PinnedAccount> account = co_await pin(id);
-  if (!account || lease_.is_stopping()) co_return;  // The log may be closed.
+  // The mount may have begun to stop during the wait, and its log may then be closed.
+  if (!account || lease_.is_stopping()) co_return;
   Transaction transaction(cache_);
   transfer_spare(transaction, *account, ledger, ledger.spare(id).at_most(keep));
   if (planted(Fault::quota_balance_in_own_record)) {
@@ -160,7 +169,8 @@ void Accounts::tend() {
 
 Task<void> Accounts::publish(std::vector<format::BlockId> blocks) {
   is_publishing_ = true;
-  (void)co_await cache_.write_once(blocks);  // The next checkpoint reports an error.
+  // An error can be ignored here, because the next checkpoint meets it again and reports it.
+  (void)co_await cache_.write_once(blocks);
   is_publishing_ = false;
 }
 

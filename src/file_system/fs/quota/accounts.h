@@ -1,10 +1,18 @@
-// The accounts of quotas, and the records that move amounts between an account and a ledger
-// (docs/design/quotas.md). fs/space/shares.h decides when this mount does that.
+// Reads and changes the accounts of quotas (docs/design/quotas.md).
 //
-// Locks      An account's lock comes last in the order, and its holder takes log space from the
-//            reserve for revokes. So any operation or release may wait for it.
+// Each tree with a quota has one *account*, a block that holds its limit and the total that it has
+// *granted* to mounts. A mount keeps what it has been granted and has not used as a *balance* in
+// its *ledger* (fs/quota/ledger.h). This class logs the records that move an amount between an
+// account and a ledger. fs/space/shares.h decides when to do that, and how much to move.
+//
+// Invariant  One record changes both the account and the ledger, so a crash loses no amount.
+// Locks      An account's lock is the last in the order of locks, and its holder takes log space
+//            from the reserve for revokes. The holder thus waits for no other lock, and any
+//            operation or any release of a lock may wait for an account without a deadlock.
+// Ownership  Borrows all of AccountsUses.
 // Threads    The executor's.
-// Errors     Errc::corrupt names an account that is damaged or missing.
+// Errors     Errc::corrupt names an account that is damaged or missing. Errors of the clerk, the
+//            log and the disk are passed on.
 #pragma once
 
 #include <map>
@@ -15,12 +23,13 @@
 
 namespace plumeria::fs {
 
-// A copy of an account, which Accounts::save() logs.
+// A copy of an account, with a pin of its lock. Changes of the copy take effect only when
+// Accounts::save() logs them.
 struct PinnedAccount : format::Account {
   QuotaId id{};
   Pin pin;
   BlockRef block;
-  wal::Reservation reservation;  // for one record, if the pin is exclusive
+  wal::Reservation reservation;  // log space for one record, if the pin is exclusive
 };
 
 struct AccountsUses {
@@ -32,50 +41,75 @@ struct AccountsUses {
   const format::Superblock& superblock_;
   Lease& lease_;
   TaskScope& tasks_;
-  Ledger& ledger_;
+  Ledger& ledger_;  // of this mount's slot
 };
 
 class Accounts : private AccountsUses {
  public:
-  // From now on, every transaction of the cache keeps this mount's ledger up to date.
+  // Installs a hook in the cache. Until the destructor, every transaction that changes the charge
+  // of an inode also changes this mount's ledger, by Ledger::follow().
   explicit Accounts(AccountsUses uses);
   ~Accounts() { cache_.on_inode_edit({}); }
   Accounts(const Accounts&) = delete;
   Accounts& operator=(const Accounts&) = delete;
 
-  // Whether this mount has heard that the store may have quotas.
+  // Whether the store has the feature of quotas, as far as this mount has heard.
   bool are_enabled() const { return (superblock_.features & format::feature_accounts) != 0; }
 
-  // The tag for a tree that is counted now. Before `plumeria upgrade`, mounts of version 1.1 may
-  // use the store, and those charge no blocks.
+  // The tag to give the root of a new tree. It has blocks of metadata charged only if the store has
+  // been upgraded for that. Until then mounts of version 1.1 may use the store, and they would not
+  // keep such charges up to date.
   format::QuotaTag tag_for(QuotaId id) const { return {id, charges_blocks()}; }
-  // The most that an account can grant. It stands in for a limit of format::no_limit.
+  // The most that an account can grant before its sums could overflow. This is the real bound of a
+  // tree that has no limit, and of a walk, which ignores limits.
   Amount grantable() const;
 
-  // The usage includes the balances of other slots. It leaves no lock here that was not here.
+  // Returns the quota as its account has it, without recalling anything. The usage is what the
+  // account has granted minus this mount's spare balance, so the balances of other mounts count as
+  // used. If this mount did not hold the account's lock before, it releases the lock again.
   Task<Result<Quota>> read(QuotaId id);
-  // Whether the id belongs to a tree. Files can keep an id beyond the end of its quota.
+  // Whether `id` belongs to a quota that has not been removed. An inode can keep the id of a
+  // removed quota, for example until a walk reaches it. A damaged account counts as not removed.
   Task<Result<bool>> has_tree(QuotaId id);
-  // These two pin exclusively. The second returns a blank account for a new tree.
+  // Pins an existing account exclusively.
   Task<Result<PinnedAccount>> pin(QuotaId id) { return load_existing(id, Mode::exclusive); }
+  // Finds an unused id for a new tree, and pins its account exclusively. The account is blank and
+  // has no limits. Errc::no_space: all ids are in use.
   Task<Result<PinnedAccount>> pin_vacant();
-  // Commits the transaction with the account. Given `spare`, the account grants or takes back so
-  // much that this mount has that.
+  // Adds the account to the transaction, and commits it. If `spare` is given, the same record moves
+  // an amount between the account and this mount's ledger, in either direction, so that exactly
+  // `spare` is spare. The limit is not checked. Requires: the account is pinned exclusively.
   Status save(Transaction& transaction, PinnedAccount& account, std::optional<Amount> spare = {});
-  // Commits the transaction so that `root` is an ordinary directory, and its account has no limits.
+  // Ends a quota, and commits the transaction: `root` becomes an ordinary directory, and the
+  // account loses its root and its limits. The account stays in use until no inode or ledger has
+  // its id.
   Status end_quota(Transaction& transaction, PinnedAccount& account, const BlockRef& root);
 
-  // Returns what is spare beyond `keep`. After an error it stays in the ledger.
+  // Returns the ledger's spare balance for one tree to the account, except for `keep`. It does
+  // nothing while the mount stops. After an error, the balance simply stays in the ledger.
   Task<void> give_back(Ledger& ledger, QuotaId id, Amount keep = {});
+  // Calls give_back() for every tree in the ledger, and keeps nothing.
   Task<void> give_back_all(Ledger& ledger);
-  // Loads a ledger, and returns what its former owner has left. Requires: its slot is pinned.
+  // Loads the ledger of a slot whose former owner has ended or died, and returns its balances to
+  // their accounts. Requires: the slot's lock is pinned.
   Task<Status> adopt(Ledger& ledger);
-  // These bracket the taking of a slot's lock and the adoption of its ledger. So whoever is between
-  // them knows that a slot which is locked has an owner, and no balance is on its way back.
+  // A mount calls these two before it takes the lock of a slot, and after it has adopted that
+  // slot's ledger. They take and release one store-wide lock, so adoptions run one at a time.
+  // Without it:
+  //
+  //     mount A                               mount B, which finds a tree full
+  //     locks the slot of a dead mount
+  //                                           tries that slot's lock, and takes A for its owner
+  //                                           counts the dead mount's balance as used: EDQUOT
+  //     returns the balance to the account
+  //
+  // In a store without quotas the pin is empty.
   Task<Result<Pin>> begin_adoption();
   void end_adoption(Pin held);
 
-  // Writes changed accounts in place, and releases idle locks. To be called twice a second.
+  // Starts to write changed accounts in place, for those who read them without a lock
+  // (fs/quota/stored_accounts.h). Also releases the locks of accounts that have not been used for a
+  // second. To be called twice a second.
   void tend();
 
  private:
@@ -87,8 +121,8 @@ class Accounts : private AccountsUses {
   Task<Result<PinnedAccount>> load_existing(QuotaId id, Mode mode);
   Task<void> publish(std::vector<format::BlockId> blocks);
 
-  std::map<QuotaId, TimePoint> used_at_;  // of the accounts whose locks may be held
-  std::set<format::BlockId> damaged_;     // blocks of ledgers
+  std::map<QuotaId, TimePoint> used_at_;  // the last use of each account whose lock may be held
+  std::set<format::BlockId> damaged_;     // blocks of ledgers whose damage has been logged
   bool is_publishing_ = false;
 };
 

@@ -40,7 +40,8 @@ std::vector<QuotaId> Ledger::ids() const {
   return all;
 }
 
-// Only the block has the balance, so that a transaction which is undone leaves no trace.
+// The balance is read from its block each time, and Entry has no copy. So if a transaction is
+// undone, restoring the block restores the balance too.
 Amount Ledger::balance(const Entry& entry) const {
   if (!entry.place) return {};
   const BlockRef& block = blocks_[*entry.place / balances_per_block];
@@ -66,6 +67,7 @@ void Ledger::follow(Transaction& transaction, const InodeView& before, const Ino
   change(transaction, after.quota_id(), {}, is);
 }
 
+// Adds `added` to the tree's balance and subtracts `taken`, as a part of the transaction.
 void Ledger::change(Transaction& transaction, QuotaId id, Amount added, Amount taken) {
   if (id == QuotaId::none || added == taken) return;
   Entry& entry = entries_[id];
@@ -73,7 +75,8 @@ void Ledger::change(Transaction& transaction, QuotaId id, Amount added, Amount t
   CHECK(taken.fits_in(sum) || planted(Fault::quota_growth_travels) ||
         planted(Fault::quota_reservations_returned));
   if (!entry.place) {
-    // load() has seen the end of the ledger, so a further block need not be read.
+    // load() has read up to the end of the ledger, so the next block is known to be unused, and can
+    // be created without a read.
     if (free_places_.empty()) {
       add_block(cache_.create(format::ledger_block(slot_, blocks_.size()), slot_lock(slot_)));
     }
@@ -121,6 +124,7 @@ bool QuotaDemand::cover(QuotaId id, Amount need) {
   if (id == QuotaId::none) need = {};
   if (const auto made = std::exchange(tentative_, nullptr)) reservation_ = std::move(*made);
   reservation_.cut_to(reservation_.id() == id ? need : Amount());
+  // Only the part of the need that the demand does not hold yet has to come from the spare balance.
   const Amount missing = need.beyond(reservation_.amount());
   if (missing.empty() || missing.fits_in(ledger_.spare(id).at_most(ledger_.entries_[id].allowed))) {
     reservation_.absorb(QuotaReservation(ledger_, id, missing));

@@ -10,6 +10,7 @@ Task<Result<StoredAccounts>> read_stored_accounts(disk::VirtualDisk& disk, const
   StoredAccounts all;
   for (format::BlockId id{raw(segment), 0}; id.number < format::quota_id_limit;) {
     if (is_stopped != nullptr && *is_stopped) co_return fail(Errc::shut_down);
+    // The account of id n is block n of a sparse segment. Its holes are skipped.
     CO_TRY(const auto extent, co_await disk.next_extent(segment, id.offset()));
     if (!extent) break;
     id.number = std::max(id.number, extent->offset / size);

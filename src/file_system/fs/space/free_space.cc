@@ -9,13 +9,16 @@
 namespace plumeria::fs {
 namespace {
 
-// All mounts see the same free space. So each uses only one such fraction of it before it asks again.
+// All mounts see the same free space. So each reserves at most the free space divided by this
+// number before it asks the disk again.
 constexpr std::uint64_t space_divisor = 16;
 
-// How long the disk's figure is used, and its age from which on a busy mount asks for the next.
+// An allowance is valid for `space_lasts`. Once it is older than `space_ages`, a reservation also
+// starts the next query in the background, so that a busy mount does not have to wait for it.
 constexpr Duration space_lasts = 1s, space_ages = 700ms;
 
-// How long a caller repeats the write-back while others make the disk's figure uncertain again.
+// While one caller writes back to get an exact figure, others may dirty more blocks. It repeats the
+// write-back for this long, and then fails with Errc::no_space.
 constexpr Duration write_back_timeout = 4s;
 
 std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std::min(has, needs); }
@@ -33,13 +36,13 @@ bool FreeSpace::fits_without_asking(std::uint64_t bytes) {
 }
 
 Task<void> FreeSpace::ask_ahead() {
-  co_await yield_to(world_.executor);  // The caller counts its bytes first.
+  // The caller's bytes are not dirty yet. Yielding lets it count them before the disk is asked.
+  co_await yield_to(world_.executor);
   const Result<Fit> fits = co_await ask(0, Reserve::kept);
   if (!fits) expire_estimate();
   is_asking_ahead_ = false;
 }
 
-// Asks the disk for its free space at least once a second, and counts what is reserved in between.
 Task<Result<FreeSpace::Fit>> FreeSpace::fit(std::uint64_t bytes, Reserve reserve) {
   if (fits_without_asking(bytes)) co_return Fit::surely;
   co_return co_await ask(bytes, reserve);
@@ -47,12 +50,16 @@ Task<Result<FreeSpace::Fit>> FreeSpace::fit(std::uint64_t bytes, Reserve reserve
 
 Task<Result<FreeSpace::Fit>> FreeSpace::ask(std::uint64_t bytes, Reserve reserve) {
   const TimePoint now = world_.clock.now();
-  if (now - space_asked_ > space_lasts) space_ = 0;  // also for callers that come before the answer
+  // The next line makes the allowance look fresh. So an expired one is dropped first, or other
+  // callers would use it while this one waits for the disk.
+  if (now - space_asked_ > space_lasts) space_ = 0;
   space_asked_ = now;
   CO_TRY(const disk::Usage usage, co_await disk_.usage());
   segment_max_ = usage.segment_max;
   capacity_ = usage.total;
-  // Only the disk knows which changed blocks are new, and which pages around dirty bytes.
+  // This is the most that write-back may take beyond the dirty bytes themselves: a new block for
+  // each dirty block of metadata, and a new page at both ends of each run of dirty bytes. Only the
+  // disk knows which of those it has already.
   const std::uint64_t in_doubt = (cache_.status().dirty + 2 * budget_.runs()) * format::block_size;
   const std::uint64_t left = beyond(usage.available, budget_.bytes() + space_under_way_);
   space_ = beyond(beyond(left, disk::metadata_reserve + in_doubt), bytes) / space_divisor;
@@ -75,7 +82,6 @@ Task<Status> FreeSpace::try_for_space(std::uint64_t bytes) {
   return fits_without_asking(bytes) ? Task<Status>::ready() : ask_until_sure(bytes, Reserve::kept);
 }
 
-// A directory may need a new block although the call needs no other space.
 Task<Status> FreeSpace::try_for_space_in_reserve() {
   const bool is_needed = co_await has_snapshots(disk_);
   if (is_needed) co_return fail(Errc::no_space);
@@ -90,6 +96,8 @@ Task<Status> FreeSpace::ask_and_search(std::uint64_t bytes) {
   co_return co_await space_search_.retry(std::move(attempt));
 }
 
+// Succeeds when the bytes surely fit. While that is unclear, it writes back and asks again. If
+// another caller's write-back is running, it waits for that one instead.
 Task<Status> FreeSpace::ask_until_sure(std::uint64_t bytes, Reserve reserve) {
   std::optional<TimePoint> until;
   for (;;) {
@@ -99,7 +107,8 @@ Task<Status> FreeSpace::ask_until_sure(std::uint64_t bytes, Reserve reserve) {
     const TimePoint now = world_.clock.now();
     if (!until) until = now + write_back_timeout;
     if (lease_.is_stopping() || now > *until) co_return fail(Errc::no_space);
-    if (write_backs_ != write_backs_before) continue;  // The disk was asked before that ended.
+    // If a write-back has ended during the query, the answer may be from before it.
+    if (write_backs_ != write_backs_before) continue;
     rarely<"fs: space is waited for">();
     if (is_writing_back_) {
       co_await write_back_ended_.next();
@@ -111,7 +120,8 @@ Task<Status> FreeSpace::ask_until_sure(std::uint64_t bytes, Reserve reserve) {
   }
 }
 
-// Waits for no inode's lock, because a revoke of that lock may wait for the caller.
+// This must not wait for the lock of an inode, because a revoke of that lock may be waiting for the
+// caller.
 Task<Status> FreeSpace::write_back() {
   is_writing_back_ = true;
   Status done = co_await write_back_.write_all(Reason::age);
@@ -122,7 +132,7 @@ Task<Status> FreeSpace::write_back() {
   co_return done;
 }
 
-// Only space limits the number of inodes, so as many are free as would fit.
+// A store has no fixed number of inodes. So as many are reported free as fit into the free space.
 Task<Result<FileSystemStatistics>> FreeSpace::statfs() {
   const std::uint64_t inodes_used = co_await inode_count_.used();
   CO_TRY(const disk::Usage usage, co_await disk_.usage());

@@ -3,15 +3,21 @@
 namespace plumeria::fs {
 namespace {
 
-// Until a share is returned, df(1) on other mounts and the metrics count it as used.
+// A share is returned when it has not been used for this long. Until then, the metrics and df(1) on
+// other mounts count it as used.
 constexpr Duration share_idle_max = 3s;
-// Beyond a call's need, a share is at most such a part of what is free.
+// Beyond the need of its call, a share is at most the tree's free room divided by this number. So
+// shares get smaller as a tree fills up, and recalls stay rare.
 constexpr std::uint64_t share_divisor = 16;
-// A revoke may wait for this twice, which is still shorter than the revoke deadline.
+// How long a mount waits for its removed files to be freed. A revoke may have to wait twice this
+// long, which must still be shorter than the revoke deadline of the lock server.
 constexpr Duration freeing_for_quota_max = 10s;
-constexpr Duration adoption_pause = 1s;  // while calls are refused again and again
+// While calls keep failing in a full tree, ledgers without an owner are looked for only this often.
+constexpr Duration adoption_pause = 1s;
+// The longest time for which a tentative reservation is safe from a recall.
 constexpr Duration tentative_timeout_max = 2s;
-constexpr Duration denial_kept_for = 60s;  // if its request does not come back
+// A denial is forgotten after this long if its request has not been repeated.
+constexpr Duration denial_kept_for = 60s;
 
 }  // namespace
 
@@ -29,6 +35,13 @@ Task<Result<bool>> Shares::is_either_a_tree(QuotaId one, QuotaId other) {
 
 // ---- Taking ----
 
+// Tries to get what the demand lacks in three ways, each more expensive than the one before:
+//
+//   1. It takes a share from what the account has not granted yet.
+//   2. It recalls the shares of all other mounts, by pinning the share lock exclusively.
+//   3. It also returns the balances that dead mounts have left, and frees removed files.
+//
+// If all three fail, it records the denial and still succeeds, as obtain() explains.
 Task<Status> Shares::find_share(QuotaDemand& demand, Limit limit) {
   if (const auto earlier = denials_.extract(demand.request_)) {
     demand.denied_ = earlier.mapped().need;
@@ -51,7 +64,9 @@ Task<Status> Shares::find_share(QuotaDemand& demand, Limit limit) {
   co_return Status();
 }
 
-// The reservation is made under the pins, so that the next recall waits for the share's first use.
+// Pins the share lock in `mode`, takes a share, and reserves the demand's need tentatively. Returns
+// false if the need does not fit. The reservation is made while the lock is still pinned. Otherwise
+// a recall could take the new share away before the call has had a turn to use it.
 Task<Result<bool>> Shares::take(QuotaDemand& demand, Mode mode, Limit limit) {
   const QuotaId id = demand.lacking_->first;
   const Amount need = demand.lacking_->second;
@@ -61,6 +76,7 @@ Task<Result<bool>> Shares::take(QuotaDemand& demand, Mode mode, Limit limit) {
     reserve_tentatively(demand, demand.take());
     co_return true;
   }
+  // `used` consists of all charges, this mount's reservations, and the balances of other mounts.
   const Amount spare = ledger_.spare(id), used = account.granted.beyond(spare);
   Amount ceiling = account.limit;
   if (ceiling.bytes == format::no_limit) ceiling.bytes = accounts_.grantable().bytes;
@@ -75,14 +91,17 @@ Task<Result<bool>> Shares::take(QuotaDemand& demand, Mode mode, Limit limit) {
   reserve_tentatively(demand, QuotaReservation(ledger_, id, need));
   if (need.bytes > spare.bytes) share.bytes = std::min(2 * share.bytes, share_max.bytes);
   if (need.inodes > spare.inodes) share.inodes = std::min(2 * share.inodes, share_max.inodes);
-  // Above a limit, what removals add to the balance must not be used again.
+  // If the tree is above its limit, calls must not use the spare balance by themselves. Removals
+  // add to that balance, and using it again would keep the tree above the limit.
   const Amount excess = account.granted.beyond(ceiling);
   ledger_.allow(
       id, {excess.bytes > 0 ? 0 : format::no_limit, excess.inodes > 0 ? 0 : format::no_limit});
   co_return true;
 }
 
-// The timeout grows, so that mounts cannot take each other's reservations for ever.
+// Gives the demand its tentative reservation. Each further one of the same call is safe for twice
+// as long. Otherwise slow mounts could cancel each other's reservations for ever, and no call would
+// get to use one.
 void Shares::reserve_tentatively(QuotaDemand& demand, QuotaReservation reservation) {
   std::vector<Tentative>& tentative = trees_[reservation.id()].tentative;
   std::erase_if(tentative, [](const Tentative& one) { return one.reservation.expired(); });
@@ -92,7 +111,9 @@ void Shares::reserve_tentatively(QuotaDemand& demand, QuotaReservation reservati
   demand.denied_.reset();
 }
 
-// Each new grant of the share lock may have waited for the recovery of a mount with a share.
+// Returns the balances in ledgers that have no owner to their accounts. That is skipped if it was
+// done within the last second, and under the same grant of the share lock. A new grant may have
+// waited for the recovery of a dead mount, whose ledger has only now lost its owner.
 Task<void> Shares::adopt_unless_recent(QuotaId id) {
   const std::uint64_t fence = clerk_.fence(share_lock(id));
   const bool is_same_grant = fence != 0 && fence == trees_[id].adopted_under;
@@ -102,14 +123,20 @@ Task<void> Shares::adopt_unless_recent(QuotaId id) {
   trees_[id].adopted_at = world_.clock.now();
 }
 
+// Waits for a limited time until the files that this mount has removed are freed, which ends their
+// charges.
 Task<void> Shares::free_orphans(QuotaId id) {
   const TimePoint until = world_.clock.now() + freeing_for_quota_max;
   co_await orphans_.catch_up(until);
   if (!orphans_.trees().contains(id)) co_return;
-  orphans_.look_at_tree(id);  // They were held at their last attempt.
+  // The tree's remaining orphans were still in use when they were last tried. They may have been
+  // closed since, so they are tried again now.
+  orphans_.look_at_tree(id);
   co_await orphans_.catch_up(until);
 }
 
+// Takes the share lock for a tree in which this mount has removed files that are not freed yet. The
+// pin is dropped at once, but the clerk keeps the lock, so the next recall reaches this mount.
 Task<void> Shares::hold_for_orphans(QuotaId id) {
   if (lease_.is_stopping() || !awaited_.insert(id).second) co_return;
   (void)co_await pin(id, Mode::shared);
@@ -121,7 +148,8 @@ Task<void> Shares::hold_for_orphans(QuotaId id) {
 Task<Result<std::vector<Quota>>> Shares::recall(std::vector<QuotaId> ids) {
   const bool recalls = !lease_.is_read_only() && !ids.empty();
   if (recalls) {
-    // This waits for the recovery of dead holders, whose ledgers can then be adopted.
+    // If a mount has died with one of these locks, this waits for its recovery. Only then can its
+    // ledger be adopted, so the locks are taken once before the adoption and once after it.
     for (const QuotaId id : ids) CO_TRY_STATUS(co_await pin(id, Mode::exclusive));
     co_await orphans_.adopt_foreign_lists();
     co_await orphans_.catch_up(world_.clock.now() + freeing_for_quota_max);
@@ -150,8 +178,18 @@ Task<Status> Shares::set_limits(QuotaId id, InodeNumber root, QuotaLimits limits
 
 // ---- Returning ----
 
-// Another mount may extend the file first, and the call then needs less than was reserved.
-// The wait is limited, because the call may be waiting for the mount that recalls.
+// Waits until each tentative reservation in the tree has been used, or is no longer safe, and then
+// cancels those that are left. A recall must not count them as usage, because a call may need less
+// at its next attempt. Take an empty file in a tree that has room for 10 MiB:
+//
+//     mount A, writing at 6 MiB                 mount B, writing at 8 MiB
+//     lacks 6 MiB, and reserves them            lacks 8 MiB, and recalls
+//     returns only its spare balance            finds 4 MiB of room, and is denied
+//                                               still lacks 8 MiB: EDQUOT
+//
+// Both writes fit, since together they need only 8 MiB. With the wait, either A extends the file
+// first and B then needs 2 MiB, or B gets the room and A then needs none. The wait is limited,
+// because A's call may be waiting for a lock that B holds.
 Task<void> Shares::cancel_tentative(QuotaId id) {
   const std::vector<Tentative> tentative = std::exchange(trees_[id].tentative, {});
   for (const Tentative& one : tentative) {
@@ -182,6 +220,8 @@ void Shares::tend() {
   for (const QuotaId id : ledger_.ids()) {
     Tree& tree = trees_[id];
     if (ledger_.take_was_used(id)) tree.used_at = now;
+    // A mount that holds the share lock keeps at most one share. Without the lock it keeps nothing,
+    // for example of the reservation of a call that has failed after a recall.
     if (!tree.is_returning) tasks_.spawn(return_excess(id, is_held(id) ? tree.share : Amount()));
   }
   for (const QuotaId id : orphans_.trees()) tasks_.spawn(hold_for_orphans(id));

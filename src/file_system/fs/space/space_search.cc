@@ -10,19 +10,25 @@
 namespace plumeria::fs {
 namespace {
 
-// A revoke may wait for the caller, so this is shorter than the revoke deadline.
+// How long retry() waits for a search. The revoke of a lock may be waiting for its caller, so this
+// is shorter than the revoke deadline of the lock server.
 constexpr Duration caller_timeout = 45s;
 constexpr Duration attempt_pause_min = 1ms, attempt_pause_max = 64ms;
-// A mount answers after this long even if it has not finished.
+// A mount answers the search of another mount after this long, even if it is still freeing space.
 constexpr Duration answer_timeout = 20s;
+// A search is repeated if a mount may have answered before it had finished, or if another mount has
+// taken an allocation group away before its blocks were discarded.
 constexpr int search_rounds_max = 3;
-// A disk that reserves no space is a pool, which shows a discard in its figures up to this late.
+// A pool shows discarded space as free only this much later, at worst. It is recognized as the kind
+// of disk that lacks Traits::reserves_space.
 constexpr Duration usage_delay = 15s;
 
 }  // namespace
 
 Task<Status> SpaceSearch::retry(Attempt attempt) {
   rarely<"fs: space is searched for">();
+  // A search that is running already does not count. It may have passed a mount before that mount
+  // removed a file.
   const std::uint64_t wanted = searches_begun_ + 1;
   const TimePoint until = world_.clock.now() + caller_timeout;
   ++callers_;
@@ -47,14 +53,18 @@ Task<void> SpaceSearch::search() {
     if (callers_ == 0) break;
     co_await orphans_.adopt_foreign_lists();
     const Status done = co_await give_back(Discarder::Reach::whole_store);
-    // Another mount that lacks space may be at work on what this one has had to skip.
+    // Another mount that lacks space may have taken an orphan list or an allocation group first, so
+    // that this mount had to skip it. A second broadcast waits for that mount to free what it has
+    // taken.
     if (sent && callers_ > 0) (void)co_await reclaim_.send();
     if (!may_be_unfinished && (done || done.error().code != Errc::again)) break;
   }
   ++searches_ended_;
 }
 
-// The work may wait for locks, which the release of a lock must not do without a limit.
+// Answers the search of another mount. This runs as a part of releasing the broadcast's lock, which
+// must end in a limited time. But freeing files may wait for other locks. So the work runs in a
+// task of its own, and the answer waits for it only until answer_timeout.
 Task<Status> SpaceSearch::answer() {
   if (lease_.is_stopping()) co_return Status();
   const Promise<bool> answered(world_.executor);
@@ -73,12 +83,14 @@ Task<void> SpaceSearch::answer_in_background(Promise<bool> answered) {
   if (!answered.is_set()) answered.set(true);
 }
 
-// Returns when the disk's figures show the space of what this mount has removed.
+// Frees what this mount has removed or cut off, and discards the free blocks within `reach`.
+// Returns when the disk's figures can be expected to show that space.
 Task<Status> SpaceSearch::give_back(Discarder::Reach reach) {
   const TimePoint until = world_.clock.now() + answer_timeout;
   co_await write_back_.free_cut_tails();
   co_await orphans_.catch_up(until);
-  orphans_.look_at_all();  // Some may have been held at their last attempt.
+  // Orphans that were still in use when they were last tried may have been closed since.
+  orphans_.look_at_all();
   co_await orphans_.catch_up(until);
   const Status discarded = co_await discarder_.discard(reach);
   if (disk_.traits().reserves_space) co_return discarded;
