@@ -14,7 +14,9 @@ namespace {
 
 // Eight mounts add one page after the other, each in its own way, until they are refused.
 struct Race {
-  static constexpr std::uint64_t part_pages = 32;  // of "ranged" at first, for each of two mounts
+  // The file "ranged" starts with two parts of this many pages, one for mount 6 and one for mount
+  // 7.
+  static constexpr std::uint64_t part_pages = 32;
 
   Task<Status> add_page(std::size_t mount, Descriptor file, std::uint64_t number) {
     Kernel& kernel = cluster.kernel(mount);
@@ -22,7 +24,9 @@ struct Race {
     if (mount == 0) co_return co_await kernel.ftruncate(file, (number + 1) * page);
     if (mount == 1) co_return co_await kernel.fallocate(file, number * page, page, 0);
     if (mount == 2) co_return co_await write_at(kernel, name, 0, 100);
-    if (mount == 6) {  // It also keeps mount 7 from having the whole file.
+    // Mount 6 adds directories. It also overwrites its part of "ranged", so that mount 7 gets only
+    // byte ranges of that file's lock, and has to extend the file under those.
+    if (mount == 6) {
       CO_TRY_STATUS(co_await kernel.pwrite(file, 0, losing::filled(part_pages * page / 2, 'o')));
       co_return co_await kernel.mkdir(name, 0755);
     }
@@ -71,7 +75,9 @@ TEST_P(QuotaTest, EightMountsFillATreeToItsLastPage) {
   EXPECT_EQ(check_usage(cluster, 0, "tree"), "");
 }
 
-// Each mount first needs all up to its own part, and together that is far more than the limit.
+// Mount i writes one byte at the end of page 100 * (i + 1) of an empty file. Each mount at first
+// needs quota for all pages up to its byte. These needs add up to about 3,600 pages, although the
+// file ends up with only 800, which fit.
 TEST_P(QuotaTest, MountsThatExtendOneFileAtOnceAreNotRefusedWithinTheLimit) {
   for (std::uint64_t seed = 1; seed <= 3; ++seed) {
     QuotaCluster cluster({.seed = seed, .store = GetParam(), .mounts = 8});
@@ -101,14 +107,17 @@ TEST_P(QuotaTest, TheLastCloseOfARemovedFileMakesRoomOnAllMounts) {
       cluster.simulation().run_for(4s);  // An idle share would have gone back.
       EXPECT_EQ(cluster.grow(writer, "tree/rest", 99), Errc::quota);
       cluster.must(holder, cluster.kernel(holder).close(file));
-      cluster.simulation().run_for(2ms);  // for RELEASE and FORGET
+      // The kernel sends RELEASE and FORGET only after close(2) has returned.
+      cluster.simulation().run_for(2ms);
       cluster.expect_room(writer, 99);
       cluster.must(writer, cluster.kernel(writer).truncate("tree/rest", 0));
     }
   }
 }
 
-// Each recall has the remover look at the file, which takes its lock from the writer.
+// Each recall makes the mount that has removed the file check whether it can be freed. That revokes
+// the file's lock from the writer, whose call starts over. The call must still end with EDQUOT, and
+// not recall for ever.
 TEST_P(QuotaTest, TheGrowthOfAFileThatAnotherMountHasRemovedIsRefused) {
   QuotaCluster cluster({.store = GetParam()});
   cluster.set({.bytes = 10 * page});

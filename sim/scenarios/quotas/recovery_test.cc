@@ -12,8 +12,9 @@ void use_share(QuotaCluster& cluster, std::size_t mount) {
   cluster.must(mount, cluster.kernel(mount).sync());
 }
 
-// Mount 0 takes a share, recalls that of mount 1, and adopts that of the dead mount 2. Returns
-// false if all that ends before the change of the store at which the victim was to die.
+// Mount 0 takes a share, recalls the share of mount 1, and adopts the ledger of the dead mount 2.
+// Meanwhile the mount `victim` is killed at change number `change` of the store, counted from 0.
+// Returns false if there were not that many changes, so that nobody was killed.
 bool try_crash_at(StoreKind store, std::size_t victim, int change) {
   SCOPED_TRACE(absl::StrCat("mount ", victim, " dies at change ", change));
   QuotaCluster cluster({.store = store, .mounts = 3});
@@ -67,7 +68,9 @@ TEST_P(QuotaTest, OnlyARecallWaitsForAMountThatHasDiedWithAShare) {
 }
 
 TEST_P(QuotaTest, ARemovedFileNoLongerCountsOnceItsHolderIsRecovered) {
-  for (const Duration open_for : {1s, 3s}) {  // A periodic retry could hide one of them.
+  // Orphans are also retried periodically. With one duration alone, such a retry could free the
+  // file at the right moment by luck.
+  for (const Duration open_for : {1s, 3s}) {
     QuotaCluster cluster({.store = GetParam()});
     cluster.set({.bytes = 100 * page});
     use_share(cluster, 0);
@@ -83,7 +86,9 @@ TEST_P(QuotaTest, ARemovedFileNoLongerCountsOnceItsHolderIsRecovered) {
   }
 }
 
-// The kernel sends no dirty page while a truncation waits, and so cannot invalidate it.
+// A mount that is cut off must drop its mapped pages before its lease ends. But while a truncation
+// is unanswered, the kernel writes back no dirty page of the file, and so cannot drop it. A
+// truncation that waits for a share therefore has to fail.
 TEST(QuotaCutOff, ATruncationThatWaitsForAShareKeepsNoMappedPage) {
   QuotaCluster cluster({});
   cluster.set({.bytes = 10'000 * page});

@@ -128,7 +128,8 @@ TEST_P(QuotaTest, ACrashAtAnyWriteLeavesNoMoreBehindAFileThanItsSize) {
   EXPECT_GT(changes, 10);
 }
 
-// Requires: nothing is mounted.
+// Clears feature_charged_blocks in both superblocks, and then sets `features` there. Requires:
+// nothing is mounted.
 void set_features(Cluster& cluster, std::uint64_t features) {
   const disk::Address first{Segment{format::superblock_id.segment}, format::superblock_id.offset()};
   const auto block =

@@ -21,7 +21,7 @@ std::optional<Errc> error_of(const Result<T>& result) {
   return result ? success : result.error().code;
 }
 
-// Makes the file if there is none, and does not sync.
+// Writes `length` bytes at `offset`. It creates the file if there is none, and does not sync.
 inline Task<Status> write_at(Kernel& kernel, std::string path, std::uint64_t offset,
                              std::uint64_t length) {
   CO_TRY(const Descriptor file, co_await kernel.open(path, losing::to_write(true), 0644));
@@ -31,7 +31,8 @@ inline Task<Status> write_at(Kernel& kernel, std::string path, std::uint64_t off
   co_return Status();
 }
 
-// It has an empty directory "tree". At its end, fsck must find nothing.
+// A running cluster whose store has an empty directory "tree", without a quota yet. The destructor
+// checks that fsck would find nothing wrong after a power cut.
 class QuotaCluster : public Cluster {
  public:
   explicit QuotaCluster(ClusterOptions chosen) : Cluster(upgraded(chosen)) {
@@ -44,6 +45,7 @@ class QuotaCluster : public Cluster {
   }
 
   template <class T>
+  // Runs the call on mount `by`, and returns its value. An error fails the simulation.
   T must(std::size_t by, Task<Result<T>> call) {
     Result<T> result = run(by, std::move(call));
     if (!result) simulation().fail(result.error().message());
@@ -60,7 +62,7 @@ class QuotaCluster : public Cluster {
                   OpenFlags flags = losing::to_write(true)) {
     return must(by, kernel(by).open(path, flags, 0644));
   }
-  // Writes the last byte of that many pages.
+  // Extends the file to `pages` pages by writing their last byte. Returns the error, if any.
   std::optional<Errc> grow(std::size_t by, const std::string& path, std::uint64_t pages) {
     return error_of(run(by, write_at(kernel(by), path, pages * page - 1, 1)));
   }
@@ -68,7 +70,7 @@ class QuotaCluster : public Cluster {
                              std::uint32_t flags = 0) {
     return error_of(run(by, kernel(by).rename(from, to, flags)));
   }
-  // A new file must get exactly so many pages.
+  // Expects that the file "tree/rest" can grow to exactly `pages` pages, and not to one more.
   void expect_room(std::size_t by, std::uint64_t pages) {
     EXPECT_EQ(grow(by, "tree/rest", pages), success);
     EXPECT_EQ(grow(by, "tree/rest", pages + 1), Errc::quota);

@@ -21,7 +21,8 @@ class WalkModel {
     cluster_.must(0, cluster_.kernel(0).sync());
   }
 
-  // Returns what is wrong after the quota was set, or after it was removed again.
+  // Sets the quota and removes it again, and checks the ids after each. Returns what is wrong, or
+  // an empty string.
   std::string run() {
     walk(/*sets=*/true);
     for (std::size_t i = 0; i < entries_.size(); ++i) {
@@ -67,7 +68,8 @@ class WalkModel {
   Task<Status> command(bool sets) {
     if (sets) co_return co_await set_quota(cluster_, 0, "tree", fs::QuotaLimits());
     const Status removed = co_await remove_quota(cluster_, 0, "tree");
-    co_return error_of(removed) == Errc::no_data ? Status() : removed;  // The first one has ended.
+    // Errc::no_data means that the command which was killed had finished the removal already.
+    co_return error_of(removed) == Errc::no_data ? Status() : removed;
   }
 
   void walk(bool sets) {
