@@ -338,20 +338,20 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
     co_return fail(Errc::not_supported);
   }
   if (length == 0) co_return fail(Errc::invalid);
-  const bool reserves = (mode & punch) == 0;
+  const bool preallocates = (mode & punch) == 0;
   bool may_be_in_tree = shares_.are_enabled();
-  if (const BlockRef cached = reserves ? inodes_.find(inode) : BlockRef()) {
+  if (const BlockRef cached = preallocates ? inodes_.find(inode) : BlockRef()) {
     may_be_in_tree = InodeView(cached.bytes()).quota_id() != QuotaId::none;
     // What its quota refuses must not make all mounts search for space.
     CO_TRY_STATUS(cover_preallocation(cached, offset, length, (mode & keep) != 0, demand));
   }
   // A quota has got back the space of removed and emptied files before the disk has. Writes cannot
   // outrun the discards, but large preallocations can.
-  if (reserves && access == Access::normal && may_be_in_tree && length > format::small_limit) {
+  if (preallocates && access == Access::normal && may_be_in_tree && length > format::small_limit) {
     co_await orphans_.wait_for_discards();
   }
   Status has_space;
-  if (reserves) {
+  if (preallocates) {
     // The disk is asked now: if the space were not there after the hole is made, the data are gone.
     if ((mode & zero) != 0) free_space_.expire_estimate();
     const bool may_wait = access == Access::normal || clerk_.usable();
@@ -367,10 +367,10 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
   CO_TRY_STATUS(check_regular(block));
   const std::uint64_t longest =
-      reserves ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
+      preallocates ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
   const std::uint64_t end = offset + length;
-  if (reserves)
+  if (preallocates)
     CO_TRY_STATUS(cover_preallocation(block, offset, length, (mode & keep) != 0, demand));
   // Space that the file has there already is not needed again, unless the range is zeroed and a
   // snapshot needs the old contents.
@@ -389,8 +389,8 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   if ((mode & (punch | zero)) != 0) {
     CO_TRY_STATUS(co_await extents_.punch(editable, offset, end));
   }
-  if (reserves) {
-    CO_TRY_STATUS(co_await extents_.reserve(editable, offset, end, (mode & keep) != 0));
+  if (preallocates) {
+    CO_TRY_STATUS(co_await extents_.preallocate(editable, offset, end, (mode & keep) != 0));
     files_.get(inode)->keep(demand.take());
   }
   // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.

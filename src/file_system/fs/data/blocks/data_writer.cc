@@ -195,7 +195,7 @@ Task<Status> DataWriter::clear_tail(File& file, BlockRef block) {
 Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
   if (file.take_cut_tail() && FileView(block.bytes(), file).segment() != 0) {
     const Status cleared = co_await clear_tail(file, block);
-    if (!cleared) file.end_reservation(InodeView(block.bytes()));  // The next commit tries again.
+    if (!cleared) file.end_preallocation(InodeView(block.bytes()));  // The next commit tries again.
     CO_TRY_STATUS(cleared);
     file.begin_space_change();
     orphans_.note_discard();

@@ -200,8 +200,8 @@ Task<Status> Extents::free_small(File& file, BlockRef block, std::uint64_t first
   co_return Status();
 }
 
-Task<Status> Extents::reserve(EditableInode editable, std::uint64_t offset, std::uint64_t end,
-                              bool keep_size) {
+Task<Status> Extents::preallocate(EditableInode editable, std::uint64_t offset, std::uint64_t end,
+                                  bool keep_size) {
   const BlockRef& block = editable.block();
   const InodeView view(block.bytes());
   const FileRef file = files_.get(number_of(block.bytes()));
@@ -228,10 +228,10 @@ Task<Status> Extents::reserve(EditableInode editable, std::uint64_t offset, std:
       std::uint64_t length = last - at;
       const disk::Address where = map.find(at, length);
       if (map.small(at) == 0) {
-        const Status reserved = co_await disk_.preallocate(where, length, lease_.number());
-        // The disk may have reserved a part, which a quota would not count.
-        if (!reserved && view.quota_id() != QuotaId::none) file->end_reservation(view);
-        CO_TRY_STATUS(reserved);
+        const Status allocated = co_await disk_.preallocate(where, length, lease_.number());
+        // The disk may have allocated a part, which a quota would not count.
+        if (!allocated && view.quota_id() != QuotaId::none) file->end_preallocation(view);
+        CO_TRY_STATUS(allocated);
       }
       at += length;
     }

@@ -43,8 +43,8 @@ class Extents : private ExtentsUses {
   // Allocates [offset, end), so that writes there need no further space, and extends the file to
   // `end` unless `keep_size` is set. Errc::no_space leaves the size unchanged. A disk without
   // Traits::reserves_space allocates nothing, so later writes may still fail there.
-  Task<Status> reserve(EditableInode editable, std::uint64_t offset, std::uint64_t end,
-                       bool keep_size);
+  Task<Status> preallocate(EditableInode editable, std::uint64_t offset, std::uint64_t end,
+                           bool keep_size);
 
   // Whether all bytes of [begin, end), at least one, have a place on the disk already, or have a
   // space reservation. What is only preallocated counts if the file has as much space as it is

@@ -90,14 +90,14 @@ Task<Result<EditableInode>> Committer::make_movable(const BlockRef& block, forma
   const format::QuotaTag from = InodeView(block.bytes()).quota_tag();
   const bool enters = to.id != QuotaId::none && to != from && map.segment() != 0;
   // Under version 1.1, a crash could leave a tail of which the inode knows nothing.
-  const bool has_reserved = enters && (to.id == from.id || map.space() > page_up(map.size()));
-  return has_reserved ? give_up_reservation(block) : make_editable(block);
+  const bool has_preallocated = enters && (to.id == from.id || map.space() > page_up(map.size()));
+  return has_preallocated ? give_up_preallocation(block) : make_editable(block);
 }
 
-Task<Result<EditableInode>> Committer::give_up_reservation(BlockRef block) {
+Task<Result<EditableInode>> Committer::give_up_preallocation(BlockRef block) {
   CO_TRY(const EditableInode editable, co_await make_editable(block));
   const FileRef file = files_.get(number_of(block.bytes()));
-  file->end_reservation(InodeView(block.bytes()));
+  file->end_preallocation(InodeView(block.bytes()));
   CO_TRY_STATUS(co_await commit(file->inode(), Reason::edit));
   co_return editable;
 }

@@ -57,7 +57,7 @@ class Committer : private CommitterUses {
   Task<Result<std::optional<Pin>>> take_lock(InodeNumber inode, Reason reason);
   Task<Status> handle_failure(InodeNumber inode, Reason reason, Error why);
   Task<Result<EditableInode>> end_delta(BlockRef block);
-  Task<Result<EditableInode>> give_up_reservation(BlockRef block);
+  Task<Result<EditableInode>> give_up_preallocation(BlockRef block);
 };
 
 }  // namespace plumeria::fs

@@ -179,7 +179,7 @@ void File::begin_space_change() {
   changes_.space.reset();
 }
 
-void File::end_reservation(const InodeView& inode) {
+void File::end_preallocation(const InodeView& inode) {
   const Transition transition(*this);
   become_own();
   changes_.ctime = changes_.ctime.value_or(inode.ctime());

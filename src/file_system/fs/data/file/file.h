@@ -144,7 +144,7 @@ class File {
   void begin_space_change();
   void space_measured(std::uint64_t segment_bytes);
   // Has the next commit free the space past the end, without a change of the file's times.
-  void end_reservation(const InodeView& inode);
+  void end_preallocation(const InodeView& inode);
   // Whether a truncation has left space past the end. The caller frees it.
   bool take_cut_tail() { return std::exchange(changes_.cut_tail, false); }
   // Takes back what a failed commit has arranged, if all data are still in memory. Returns the
