@@ -180,16 +180,16 @@ Task<Status> Shares::set_limits(QuotaId id, InodeNumber root, QuotaLimits limits
 
 // Waits until each tentative reservation in the tree has been used, or is no longer safe, and then
 // cancels those that are left. A recall must not count them as usage, because a call may need less
-// at its next attempt. Take an empty file in a tree that has room for 10 MiB:
+// at its next attempt. If it did, this could happen to an empty file in a tree with 10 MiB of room:
 //
-//     mount A, writing at 6 MiB                 mount B, writing at 8 MiB
+//     mount A, writing up to 6 MiB              mount B, writing up to 8 MiB
 //     lacks 6 MiB, and reserves them            lacks 8 MiB, and recalls
 //     returns only its spare balance            finds 4 MiB of room, and is denied
 //                                               still lacks 8 MiB: EDQUOT
 //
-// Both writes fit, since together they need only 8 MiB. With the wait, either A extends the file
-// first and B then needs 2 MiB, or B gets the room and A then needs none. The wait is limited,
-// because A's call may be waiting for a lock that B holds.
+// Yet both writes fit, since together they need only 8 MiB. With the wait, A extends the file
+// first, and B then needs 2 MiB. The wait is limited, because A's call may be waiting for a lock
+// that B holds. A's reservation is then cancelled, B extends the file, and A needs nothing.
 Task<void> Shares::cancel_tentative(QuotaId id) {
   const std::vector<Tentative> tentative = std::exchange(trees_[id].tentative, {});
   for (const Tentative& one : tentative) {
