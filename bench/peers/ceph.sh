@@ -7,7 +7,7 @@ clients=0
 
 serve() {
   mount_disk
-  # shellcheck disable=SC2086
+  # shellcheck disable=SC2086 # The variable has several arguments.
   "$here/../../tests/ceph/start" "$state/disk/cluster" --osd-gib 28 \
     ${PLUMERIA_BENCH_CEPH:---osds 2 --bluestore}
 }

@@ -21,7 +21,7 @@ serve() {
 # recalls delegations between them.
 mount_client() {
   local number=${1##*/}
-  # shellcheck disable=SC2016
+  # shellcheck disable=SC2016 # The inner shell expands these.
   unshare --uts sh -c 'hostname "$0" && exec "$@"' "client$number" \
     mount -t nfs -o vers=4.2,nosharecache "127.0.0.$number:/" "$1"
   : >"$1/client$number" # An open waits for the end of a grace period.

@@ -42,7 +42,9 @@ spawn() {
 await() {
   local deadline=$((SECONDS + 120))
   until "${@:2}" >/dev/null 2>&1; do
-    runs "$1" && ((SECONDS < deadline)) || fail "$1 did not start: $(tail "$state/$1.log")"
+    if ! runs "$1" || ((SECONDS >= deadline)); then
+      fail "$1 did not start: $(tail "$state/$1.log")"
+    fi
     sleep 0.1
   done
 }
@@ -65,14 +67,14 @@ mount_fuse() {
 
 # serve_plumeria serve|lockd ARGUMENT...
 serve_plumeria() {
-  # shellcheck disable=SC2086
+  # shellcheck disable=SC2086 # The variable has several arguments.
   "$plumeria" "$@" --log "$state/server.log" --pid-file "$state/pid" ${PLUMERIA_SERVE:-}
   cp "$state/pid" "$state/server.pid" # The server removes its own file before it has ended.
 }
 
 # mount_plumeria TARGET DIRECTORY
 mount_plumeria() {
-  # shellcheck disable=SC2086
+  # shellcheck disable=SC2086 # The variable has several arguments.
   mount_fuse "$2" "$plumeria" mount "$1" "$2" --foreground ${PLUMERIA_MOUNT:-}
 }
 
@@ -112,7 +114,7 @@ unmount_clients() {
 
 succeed_clients() {
   for ((client = 1; client <= clients; ++client)); do
-    # shellcheck disable=SC2086
+    # shellcheck disable=SC2086 # The variable has several arguments.
     "$plumeria" mount --take-over "$state/$client" --log "$state/client$client.log" \
       --pid-file "$state/pid$client" ${PLUMERIA_MOUNT:-}
     cp "$state/pid$client" "$state/client$client.pid"

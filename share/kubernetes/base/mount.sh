@@ -19,7 +19,8 @@ is_running() { kill -0 "$daemon" 2>/dev/null; }
 has_volumes() { findmnt --task 1 --list --source "$STORE" | grep -q kubernetes.io~csi; }
 
 deadline=
-trap 'deadline=$((SECONDS + successor_seconds))' TERM
+set_deadline() { deadline=$((SECONDS + successor_seconds)); }
+trap set_deadline TERM
 
 mkdir "$directory" 2>/dev/null
 # A plain mount replaces a dead one, and refuses to cover a live one. Two pods that both wait for
