@@ -1,5 +1,6 @@
 # Sourced by ./run, ./test, bench/run and tools/deb: the Debian packages that the project needs, and
 # how to get them. Every name must exist in both Debian 12 and 13.
+# shellcheck shell=bash disable=SC2034 # The lists are read by their names, as ${!names}.
 
 packages_build="g++ ccache cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
   libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libradospp-dev
@@ -8,6 +9,9 @@ packages_build+=" libavahi-client-dev libmicrohttpd-dev prometheus-cpp-dev"
 packages_test="clang-format-19 dpkg-dev e2fsprogs file fio gcc gcc-multilib iproute2 libeatmydata1
   libsqlite3-dev make man-db mount openssl psmisc python3 rsync spin sqlite3 strace stress-ng
   systemd tar util-linux xz-utils"
+
+# The lints of shell and Python.
+packages_test+=" pyflakes3 shellcheck"
 
 # For plumeria-csi, and for the client of its tests.
 packages_csi="libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc"
@@ -94,6 +98,7 @@ Libraries, with their headers: Abseil, Asio (standalone), Avahi's client, CLI11,
   GoogleMock, Google Benchmark, libmicrohttpd, nlohmann-json, OpenSSL 3, prometheus-cpp, spdlog,
   tl-expected, xxHash and, for stores on Ceph, librados with its C++ API.
 END
+    # shellcheck disable=SC2086 # Splitting removes the list's own line breaks.
     echo "Debian's names ($list):" ${!names} | fmt -t -w 100
   done
 }

@@ -14,6 +14,8 @@ citations  what is cited exists: the target and anchor of a link, a document and
            beside it, a source path in a document or comment, a test named as `Suite.Name`
 layout     clang-format would change nothing
 width      no line of code or prose over 100 columns, no trailing space, no tab
+shell      shellcheck finds nothing in any shell script, and each suppression gives its reason
+python     pyflakes finds nothing in any Python file
 """
 import argparse
 import pathlib
@@ -22,6 +24,7 @@ import subprocess
 import sys
 
 import citations
+import scripts
 
 # The groups of src/ in their order, each with its directories. The product's code in one group
 # includes no later group. A unit test may, to run against a real server, for example.
@@ -346,7 +349,8 @@ def check_layout(root, files):
 
 RULES = {"levels": check_levels, "seams": check_seams, "contracts": check_contracts,
          "names": check_names, "words": check_words, "citations": citations.check,
-         "width": check_width, "layout": check_layout}
+         "width": check_width, "layout": check_layout,
+         "shell": scripts.check_shell, "python": scripts.check_python}
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__,

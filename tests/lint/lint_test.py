@@ -97,13 +97,24 @@ BREACHES = [
     ("width", "tests/a.py", "a = 1 "),
     ("width", "src/file_system/fs/a.cc", "\tint a;"),
     ("layout", "src/file_system/fs/a.cc", "int  a;"),
+    *(("shell", name, first_line + "\nrm $1") for name, first_line in (
+        ("tools/a", "#!/bin/sh"), ("tools/a", "#!/usr/bin/env bash"), ("a.in", "#! /bin/dash -e"),
+        ("tools/a", "#!/bin/busybox sh"), ("a.sh", "# shellcheck shell=sh"), ("a.bash", ""))),
+    ("shell", "tools/a", "#!/bin/sh\n[[ -e a ]]"),
+    ("shell", "tools/a", "#!/bin/sh\n# shellcheck disable=SC2086\nrm $1"),
+    ("python", "tests/a.py", "import os"),
+    ("python", "tests/a.py", "def f(:"),
+    ("python", "tools/a", "#!/usr/bin/env python3\nprint(undefined)"),
 ]
 CLEAN = {
     "src/file_system/fs/inode.h": "// An inode.\n#pragma once\n",
     "src/file_system/fs/data/user.cc": '#include "file_system/fs/inode.h"\n',
     "src/file_system/fs/data/user_test.cc":
         '#include "sim/world/world.h"\n\nTEST_F(UserTest, Reads) {}\n',
-    "tests/mounts_test.py": "class Mounts(Case):\n    def test_reads(self):\n        pass\n",
+    "tests/mounts_test.py": "class Mounts(object):\n    def test_reads(self):\n        pass\n",
+    "tools/library.bash": "export files=$1\n",
+    "tools/remove": '#!/bin/bash\n. "$(dirname "$0")/library.bash"\n'
+                    "# shellcheck disable=SC2086 # There are several.\nrm $files\n",
     "docs/tests.md": "`UserTest.Reads`, `Mounts.test_reads`, `README.md`, `SEGMENT.SPAN`\n",
     "src/node/fuse/cache/policy/table.cc":
         '#include "file_system/fs/inode.h"\n#include "node/fuse/timeouts.h"\n',
@@ -144,7 +155,8 @@ Task<Status> FileSystem::open(Inode inode, int flags) {
     "src/lock_service/library/client.cc": '#include "runtime/os/loop/real_world.h"\n',
     "src/runtime/os/loop/real_world.h": "// The real world.\n#pragma once\n",
     "sim/world/world.cc": '#include "sim/world/world.h"\n\n#include "node/mount/mount.h"\n',
-    ".clang-format": (TREE / ".clang-format").read_text(encoding="utf-8"),
+    **{name: (TREE / name).read_text(encoding="utf-8")
+       for name in (".clang-format", ".shellcheckrc")},
 }
 
 @contextlib.contextmanager
