@@ -30,7 +30,7 @@ packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 packages_full+=" age btrfs-progs"
 # The switch of tests/partitions.
 packages_full+=" nftables"
-# What tests/kubernetes/fetch downloads and unpacks with.
+# What tools/fetch_conda downloads and unpacks with.
 packages_full+=" bzip2 curl zstd"
 # For the slowest tier: what unpacks the image.
 packages_long="umoci"
