@@ -18,3 +18,8 @@ add_program_test(NAME lint.without_ccache TIER full LABELS lint
   COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR}/bare
     --build-generator Ninja --build-target tests/fuzz/src.runtime.base.check.cc.o
     --build-options -DCCACHE=OFF)
+# The actionlint that it downloads is for x86-64.
+if(CMAKE_LIBRARY_ARCHITECTURE STREQUAL x86_64-linux-gnu)
+  add_program_test(NAME lint.workflows TIER full WAITS LABELS lint
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/workflows)
+endif()
