@@ -1,5 +1,5 @@
 # Rules about the source.
-foreach(rule levels seams contracts names words citations width layout shell python)
+foreach(rule levels seams contracts names words citations width layout shell python versions)
   add_program_test(NAME lint.${rule} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lint.py ${rule} LABELS lint)
 endforeach()
 add_program_test(NAME lint.lint LABELS lint COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1

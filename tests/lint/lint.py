@@ -16,6 +16,7 @@ layout     clang-format would change nothing
 width      no line of code or prose over 100 columns, no trailing space, no tab
 shell      shellcheck finds nothing in any shell script, and each suppression gives its reason
 python     pyflakes finds nothing in any Python file
+versions   the changelogs, RELEASES and every tag of the image agree with CMakeLists.txt's version
 """
 import argparse
 import pathlib
@@ -25,6 +26,7 @@ import sys
 
 import citations
 import scripts
+import versions
 
 # The groups of src/ in their order, each with its directories. The product's code in one group
 # includes no later group. A unit test may, to run against a real server, for example.
@@ -350,7 +352,7 @@ def check_layout(root, files):
 RULES = {"levels": check_levels, "seams": check_seams, "contracts": check_contracts,
          "names": check_names, "words": check_words, "citations": citations.check,
          "width": check_width, "layout": check_layout,
-         "shell": scripts.check_shell, "python": scripts.check_python}
+         "shell": scripts.check_shell, "python": scripts.check_python, "versions": versions.check}
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__,

@@ -105,6 +105,14 @@ BREACHES = [
     ("python", "tests/a.py", "import os"),
     ("python", "tests/a.py", "def f(:"),
     ("python", "tools/a", "#!/usr/bin/env python3\nprint(undefined)"),
+    ("versions", "docs/a.md", "podman push example.org/plumeria:1.0.0"),
+    ("versions", "docs/a.md", "apt install ./plumeria_1.1.10_amd64.deb"),
+    ("versions", "share/a.yaml", "- {name: localhost/plumeria, newTag: 1.0.0}"),
+    ("versions", "debian/changelog", "plumeria (1.0.0) stable\nplumeria (1.1.0) stable"),
+    ("versions", "CHANGELOG.md", "## 1.1.0 (unreleased)\n## 1.0.0"),
+    ("versions", "CHANGELOG.md", "## 1.2.0\n## 1.1.0\n## 1.0.0"),
+    ("versions", "RELEASES", f"1.1.0 {'b' * 40}"),
+    ("versions", "RELEASES", f"1.0.0 {'a' * 40}\n1.1.0 {'b' * 40}\n1.2.0 {'c' * 40}"),
 ]
 CLEAN = {
     "src/file_system/fs/inode.h": "// An inode.\n#pragma once\n",
@@ -112,6 +120,11 @@ CLEAN = {
     "src/file_system/fs/data/user_test.cc":
         '#include "sim/world/world.h"\n\nTEST_F(UserTest, Reads) {}\n',
     "tests/mounts_test.py": "class Mounts(object):\n    def test_reads(self):\n        pass\n",
+    "CMakeLists.txt": "project(plumeria VERSION 1.1.0 LANGUAGES CXX)\n",
+    "CHANGELOG.md": "## 1.2.0 (unreleased)\n## 1.1.0\n## 1.0.0\nNot plumeria:0.9.0.\n",
+    "RELEASES": f"1.0.0 {'a' * 40}\n",
+    "debian/changelog": "plumeria (1.1.0+dev) UNRELEASED\nplumeria (1.0.0) stable\n",
+    "docs/image.md": "localhost/plumeria:1.1.0\n",
     "tools/library.bash": "export files=$1\n",
     "tools/remove": '#!/bin/bash\n. "$(dirname "$0")/library.bash"\n'
                     "# shellcheck disable=SC2086 # There are several.\nrm $files\n",
