@@ -1,4 +1,5 @@
-// Who has made a change, and of what kind it was, so that its loss can be reported to the right
+// Identifies the author of a change, which is the process that made it, and the kind of the change.
+// If the change is lost before it is durable, the mount uses them to report the loss to that
 // process (docs/design/leases.md, "Who hears of a loss").
 #pragma once
 
@@ -7,12 +8,15 @@
 
 namespace plumeria::fs {
 
-// The kernel layer fills this in, and the file system only compares it. The fields are frozen,
-// because a take-over passes them on.
+// The kernel layer (node/fuse) fills in an Author. The file system only stores and compares
+// authors. A take-over sends them to the next daemon, which may be of another version, so the
+// fields must never change.
 struct Author {
-  std::uint32_t process = 0;  // 0: the daemon cannot see the caller
-  // Only for a caller that cannot be seen: its user, and the kernel's name for its table of file
-  // descriptors, which is 0 unless the request has it.
+  // The process id, or 0 if the daemon cannot see the caller, as from another PID namespace.
+  std::uint32_t process = 0;
+  // These two are set only if `process` is 0, and then stand in for it. `uid` is the caller's user.
+  // `lock_owner` is the number by which FUSE identifies the caller's table of file descriptors.
+  // Only some requests carry that number, and for the others it is 0.
   std::uint32_t uid = 0;
   std::uint64_t lock_owner = 0;
 

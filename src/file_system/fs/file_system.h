@@ -144,13 +144,14 @@ class FileSystem : public Operations {
   // What a name leads to. It leaves the lock of that inode alone, for those who ask who holds it.
   Task<Result<std::optional<FoundName>>> find_entry(InodeNumber directory, std::string name);
 
-  // These five are as in mount/mount.h.
+  // mount/mount.h describes these five methods.
   Task<Result<Quota>> set_quota(InodeNumber directory, QuotaLimits limits);
   Task<Status> remove_quota(InodeNumber directory);
   Task<Result<std::optional<Quota>>> find_quota(InodeNumber inode);
   Task<Result<std::vector<Quota>>> list_quotas();
   Task<Status> upgrade_files();
-  // Makes those that walk a tree fail soon, because they can take minutes.
+  // Makes running walks of trees, for a quota or an upgrade, fail soon. They could otherwise keep
+  // the mount from ending for minutes.
   void stop_walks();
 
   // The file system's step of a revoke (clerk/clerk.h), after the kernel's cache is invalidated.
@@ -196,11 +197,12 @@ class FileSystem : public Operations {
   // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then
   // fail.
   void note_lost(InodeNumber inode);
-  // Fails if the file is open and has lost changes or file locks, which then counts as reported.
+  // Fails if the file is open and has lost changes or file locks. The loss then counts as reported.
   Status check_lost(InodeNumber inode);
-  // To be called as soon as a call has made a change. `inode` matters only for a change of data.
+  // Notes that `author` is to be told if the change that it has just made is lost. To be called as
+  // soon as the call has succeeded. `inode` is used only for a change of a file's data.
   void note_author(const Author& author, ChangeKind kind, InodeNumber inode);
-  // The authors of the changes that are lost if the lease ends now.
+  // Returns the authors of the changes that would be lost if the lease ended now.
   std::vector<Author> authors_at_risk() const;
   // To be called when the lease is lost. Ends every wait inside this file system.
   void lose();

@@ -52,7 +52,7 @@ constexpr std::size_t symlink_max = 4095;  // bytes; what the kernel can ask for
 constexpr std::uint64_t file_size_max = (1ull << 63) - 1;
 constexpr std::size_t io_size_max = 1u << 20;  // longest read or write the kernel sends
 
-// What decides who may use a file, apart from its access control list.
+// The attributes that decide who may use a file. Its access control list is not among them.
 struct Permissions {
   std::uint32_t mode = 0;  // type and permission bits, as in st_mode
   std::uint32_t uid = 0, gid = 0;
@@ -86,8 +86,8 @@ struct Caller {
   std::vector<std::uint32_t> groups;  // supplementary; filled only where an operation says so
   std::uint32_t thread = 0;           // its id, for fs::Upcalls; 0: unknown
   std::uint64_t request = 0;          // names the call for fs::Upcalls; 0: it cannot be killed
-  // What the kernel had cached of the file when it checked this caller as its owner, if that is
-  // known (fs/xattr/owner_checks.h).
+  // The file's mode, owner and group as the kernel had cached them when it checked whether this
+  // caller owns the file. Absent if they are not known for certain (fs/xattr/owner_checks.h).
   std::optional<Permissions> checked;
 };
 
@@ -157,14 +157,14 @@ struct Quota {
   format::Amount limit, used;  // format::no_limit stands for none.
   std::string path;            // of the root, from that of the store
   bool is_unfinished = false;  // Some of its files are not counted yet.
-  bool is_removed = false;     // It has been removed, but some files still count for it.
+  bool is_removed = false;     // The quota has been removed, but some files still count for it.
 };
 
 // What is absent stays as it is, and format::no_limit or more lifts a limit.
 struct QuotaLimits {
   std::optional<std::uint64_t> bytes, inodes;
-  // A new quota takes its directory out of the tree around it. If that tree has a limit, this must
-  // be true.
+  // Setting a new quota takes its directory out of the tree that surrounds it, and so out of that
+  // tree's limits. If the surrounding tree has a limit, the call fails unless this is true.
   bool detaches = false;
 };
 
@@ -210,7 +210,8 @@ class Operations {
   // A hint that a call will need the inode's lock again, and fails if that was away in between. See
   // Clerk::postpone_revoke().
   virtual void postpone_revoke(InodeNumber, Duration) {}
-  // Whether the inode's lock is at this mount. It may be revoked at any time.
+  // Whether this mount has the inode's lock now. That is only a hint, because the lock is not
+  // pinned.
   virtual bool has_lock(InodeNumber) const { return true; }
   // The inodes that these names lead to, in their order; 0 for one that does not exist. It takes
   // only the directory's lock. A directory that has been removed has no names.

@@ -18,7 +18,8 @@ namespace plumeria::fs {
 
 // A caller's supplementary groups, and its privileges over one file (capabilities(7)).
 struct Credentials {
-  // False if the caller cannot be identified, and may have more than is listed here.
+  // False if the caller could not be identified. It may then have more groups and privileges than
+  // are listed here.
   bool is_complete = true;
   bool acts_as_owner = false;   // CAP_FOWNER
   bool changes_owners = false;  // CAP_CHOWN
@@ -51,9 +52,10 @@ class Upcalls {
   // The inode has no link left. The kernel is to drop its dentries in the background, so that it
   // forgets the inode as soon as no process holds it.
   virtual void prune(InodeNumber) {}
-  // Another mount has renamed a directory that the kernel has, or has changed its owner. Makes the
-  // kernel move it and take its permissions, for which it uses Operations. A move that takes more
-  // than 100 ms goes on in the background. The caller has no pins.
+  // Called when another mount has renamed a directory that the kernel has cached, or has changed
+  // its owner. Makes the kernel move the directory to its new path and reload its permissions, for
+  // which the kernel layer calls Operations. A move that takes more than 100 ms goes on in the
+  // background. Requires: the caller has no pins.
   virtual Task<void> follow_directory(InodeNumber /*directory*/) { co_return; }
 
   // Whether write(2) puts the file's data into the kernel's page cache. The file system then keeps
@@ -62,10 +64,11 @@ class Upcalls {
   // Whether the kernel may have valid pages of the file.
   virtual bool may_have_pages(InodeNumber) const { return false; }
 
-  // For repeating a check that the kernel has made against a file as it had cached it
-  // (fs/xattr/owner_checks.h). It may be slow, so it is called only when the answer matters.
+  // Returns the caller's groups, and its privileges over `file`, so that the file system can repeat
+  // a permission check of the kernel (fs/xattr/owner_checks.h). The call may be slow, so it is made
+  // only when the result depends on it.
   virtual Credentials credentials_of(const Caller&, const Permissions& file) const = 0;
-  // Whether the kernel has this very file under the name, and with this owner.
+  // Whether the kernel's cache maps this name to this inode, and has `uid` as the inode's owner.
   virtual bool has_cached_owner(Dentry, InodeNumber, std::uint32_t /*uid*/) const { return false; }
 
   // An operation is about to make its first change. False if its caller has been killed, and then
@@ -82,7 +85,8 @@ class Upcalls {
                        InodeNumber /*exchanged*/) {}
   virtual void lost_link(Dentry, InodeNumber, bool /*has_links*/) {}
 
-  // No loss of the lease can undo a change of names any more that was answered before this time.
+  // Reports that all changes of names that were answered before `until` are durable, so that a loss
+  // of the lease can no longer undo them.
   virtual void names_are_durable(TimePoint /*until*/) {}
 
   // The disk has refused the file's dirty data for good, and the kernel still shows them. Its pages

@@ -43,7 +43,8 @@ struct Loss {
 // Called when the disk has refused a file's dirty data for good, so that people can be told.
 using OnLoss = std::function<void(InodeNumber inode, const Error& why)>;
 
-// Called when changes are lost although the lease lasts, with their authors if those are known.
+// Called when changes are lost while the lease lasts. `authors` lists the processes that made them,
+// as far as they are known, and may be empty.
 using OnAuthorsLoss = std::function<void(const std::vector<Author>& authors)>;
 
 // What a directory entry leads to.

@@ -183,9 +183,12 @@ class Replayer {
     co_return Status{};
   }
 
-  // An old header would hide the owner's records, or bring back those of a former owner. Returns
-  // true if the header that has emptied the log is damaged. The other one then still shows records,
-  // which would revive inodes whose blocks have been discarded since.
+  // Checks the log's header against the version table, and fails if it is too old. An old header
+  // would hide the owner's records, or bring back those of a former owner.
+  //
+  // Returns true if the log's records must be ignored. That is the case if the log was emptied, and
+  // the copy of the header that says so is damaged. The other copy still shows the old records, and
+  // replaying them would revive inodes whose blocks have been discarded since.
   Task<Result<bool>> check_header(std::uint32_t slot) {
     const BlockId id{format::log_segment(slot), 0};
     CO_TRY(const auto recorded, co_await wal::read_versions(disk_, id, 1));
@@ -339,7 +342,8 @@ class Replayer {
     co_return Status{};
   }
 
-  // Fails if the result of the changes depends on bytes that could not be read.
+  // Fails if the block could not be read, and the logs do not replace all of its bytes with file
+  // data.
   Status check_known(const BlockChanges& block, const disk::ReadFailures& failures) const {
     const disk::Address at = address_of(block.id);
     const std::uint64_t end = at.offset + options_.geometry.stride(block.id.segment);

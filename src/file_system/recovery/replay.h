@@ -10,9 +10,10 @@
 // was then torn by the power cut, since every unflushed write in place has its record in one of the
 // logs. In a replay of one log such a block is damage.
 //
-// A block that the disk refuses to read matters only if a log changes it. Even then a page of a
-// file is written if the log has all of it. Any other such block fails the replay with Errc::io,
-// because it may be newer than the log, and the error may be temporary.
+// A block that the disk cannot read matters only if a log changes it. If it is a page of file data
+// and the log has the whole page, the replay writes it. For any other such block the replay fails
+// with Errc::io. It does not use an image from the log, because the block on the disk may be newer
+// than that image, and the read error may be temporary.
 //
 // File data have no versions. They are written again in the order of their records,
 // except for those that the log declares to be in place (docs/design/log.md, "Data in the log").
@@ -75,8 +76,8 @@ struct ReplayOptions {
   // the log is not trimmed. A block whose changes do not fit stays as it is. A block that does not
   // decode is replaced by an image even if it claims to be newer.
   bool salvage = false;
-  // For repair: the slots whose logs are known to have unreadable pages. Errc::io from one of these
-  // logs counts as damage.
+  // For a repair: the slots whose logs are known to have unreadable pages. If reading one of these
+  // logs fails with Errc::io, that counts as damage, which `salvage` skips.
   std::set<std::uint32_t> unreadable_logs;
   // Otherwise damage is looked for only near the end of each log (wal::DamageCheck::near_end).
   bool searches_whole_logs = true;

@@ -413,8 +413,9 @@ Task<Status> Log::State::take_over() {
   co_return Status{};
 }
 
-// The first chunk may begin in the middle of a page, and a disk cannot change a part of a page that
-// it cannot read. Requires: the log holds no records.
+// Overwrites the page of the ring that contains `position`, if that page is unreadable. The first
+// chunk may begin in the middle of a page, and a disk cannot change a part of a page that it cannot
+// read. Requires: the log holds no records, so nothing in that page is needed.
 Task<Status> Log::State::replace_page_if_unreadable(std::uint64_t position) {
   const std::uint64_t place = position % (header.log_size - format::log_ring_start);
   if (place % disk::failing_unit == 0) co_return Status{};

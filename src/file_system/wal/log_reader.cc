@@ -21,7 +21,8 @@ disk::Address address(std::uint32_t slot, std::uint64_t offset) {
   return disk::Address{disk::Segment{format::log_segment(slot)}, offset};
 }
 
-// Reads the stream of a log by position, many bytes at a time. Unreadable pages look like noise.
+// Reads the stream of a log by position, many bytes at a time. An unreadable page is returned as
+// disk::filler(), which is no valid chunk. check_readable() tells whether that has happened.
 class Window {
  public:
   Window(disk::VirtualDisk& disk, std::uint32_t slot, std::uint64_t ring, std::uint64_t end)
@@ -52,7 +53,7 @@ class Window {
     }
     co_return position;
   }
-  // Errc::io if one of these bytes was asked for, and could not be read.
+  // Fails with Errc::io if an earlier read has found any of these bytes unreadable.
   Status check_readable(std::uint64_t position, std::uint64_t length) const {
     for (const std::uint64_t end = position + length; position < end; position += log_sector) {
       const disk::Address at = address(slot_, log_ring_start + position % ring_);
@@ -147,8 +148,9 @@ Status visit_records(const FoundChunk& chunk, RecordVisitor& visitor) {
   return {};
 }
 
-// Whether a chunk of the header's lease was begun where the chain ends; it is not whole. Fails if
-// the chain may end only because a chunk cannot be read.
+// Returns whether the log ends in a torn chunk: one that the header's lease began to write at the
+// end of the chain, but that is not whole. Fails with Errc::io if the bytes there are unreadable,
+// because the log might then go on.
 Task<Result<bool>> is_torn_at_end(Window& window, const LogContents& contents) {
   if (contents.end + log_sector > window.end()) co_return false;
   CO_TRY(const SharedBytes bytes, co_await window.at(contents.end, log_sector));
@@ -262,7 +264,8 @@ Task<Result<LogState>> read_log_header(disk::VirtualDisk& disk, std::uint32_t sl
     const format::BlockId other = format::log_header_block(slot, state.header.generation + 1);
     if (all_zero(ByteView(blocks).subspan(other.offset(), format::block_size))) {
       first_error = Error{Errc::corrupt, absl::StrCat(to_string(other), " (empty)")};
-      // If the log ends before that header, the ring is gone too, and cannot vouch for anything.
+      // If the log's host file or object ends before that header, the ring behind it is lost too.
+      // The log would then look empty although it may have had records.
       CO_TRY(const Bytes stored,
              co_await disk.read_stored(disk::SnapshotId::none, address(slot, other.offset()), 1));
       if (stored.empty()) {

@@ -5,9 +5,10 @@
 // seen.
 //
 // Threads    The executor's.
-// Errors     Errc::corrupt names the damaged log or chunk. A torn end, as a crash leaves it, is no
-//            error: the log ends before it. Nor is an unreadable page outside the live part.
-//            Errc::io: a header, a chunk or the place of the next chunk cannot be read.
+// Errors     Errc::corrupt names the damaged log or chunk. Errc::io means that the disk cannot read
+//            a header, a chunk, or the place where the next chunk would be. An unreadable page
+//            elsewhere in the ring is no error. A torn end, as a crash leaves it, is no error
+//            either: the log ends before the torn chunk.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -73,9 +74,12 @@ Task<Result<std::optional<format::LogHeader>>> lost_first_header(disk::VirtualDi
                                                                  std::uint64_t log_size,
                                                                  lock::LeaseNumber lease);
 
-// Writes some sectors again without changing them: at the header, and where the chunk after `read`
-// would begin and end. On a pool the log then refuses its fenced owner even without the blocklist.
-// Requires: the disk is write-through, and nobody may write to the log.
+// Stops the fenced owner of a log on a pool from extending the log, even if Ceph's blocklist is
+// cleared (docs/design/pool.md, "If the blocklist is cleared"). `read` is the log's contents. The
+// call rewrites three sectors with the bytes that they have: the first one of the header, and those
+// where the next chunk would begin and could end. Their objects thereby get the new snapshot
+// sequence, and refuse the owner's writes, which carry the old one. Requires: the disk is
+// write-through, and the owner has been fenced.
 Task<Status> rewrite_log_end(disk::VirtualDisk& disk, LogContents read, std::uint32_t slot,
                              std::uint64_t log_size, lock::LeaseNumber lease);
 

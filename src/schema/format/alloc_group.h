@@ -127,12 +127,14 @@ enum class OrphanKind : std::uint64_t {
   segment = 2,  // its file no longer uses it: discard it
   // Given to a file whose inode does not name it yet. It is in use while the slot's owner lives.
   pending_segment = 3,
-  tail = 4,  // an inode whose data segment may take space beyond the file's size: discard that
+  // An inode whose data segment may take space beyond the file's size. That space is to be
+  // discarded.
+  tail = 4,
 };
 struct Orphan {
   OrphanKind kind = OrphanKind::none;
   std::uint64_t number = 0;
-  // Otherwise `number` is that of an inode.
+  // Whether `number` is that of a segment. Otherwise it is the number of an inode.
   bool is_segment() const { return kind != OrphanKind::inode && kind != OrphanKind::tail; }
   friend bool operator==(const Orphan&, const Orphan&) = default;
 };

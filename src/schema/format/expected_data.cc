@@ -130,7 +130,9 @@ void ExpectedData::choose_sentinel(std::uint64_t offset, ByteView bytes) {
   sentinels_[page] = static_cast<std::uint16_t>(length == 0 ? 0 : within + length);
 }
 
-// The rest of the page may have another byte that is not zero.
+// If [begin, end) covers only a part of a page, the rest of the page may have another byte that
+// could be its sentinel. The value is then marked as incomplete, so that a later commit looks for
+// one.
 void ExpectedData::erase_sentinels(std::uint64_t begin, std::uint64_t end) {
   for (std::size_t page = 0; page < small_count; ++page) {
     const std::optional<std::uint64_t> at = sentinel(page);

@@ -34,12 +34,14 @@ TEST(ExpectedData, TheShortestOfTooManyRangesIsLeftOut) {
   EXPECT_EQ(data.ranges().size(), expected_ranges_max);
 }
 
-// The judge has the lengths of objects, and cuts one if a hole reaches its end, as Ceph does.
+// The test keeps a model of the objects' lengths. As in Ceph, a hole that reaches the end of an
+// object shortens that object.
 TEST(ExpectedData, NoSequenceOfWritesAndHolesMakesARangeFalse) {
   std::mt19937_64 random(1);
   for (int run = 0; run < 300; ++run) {
     ExpectedData data;
-    std::map<std::uint64_t, std::uint64_t> ends;  // of the objects, by their starts
+    // The end of each object, by the offset at which the object begins.
+    std::map<std::uint64_t, std::uint64_t> ends;
     for (int step = 0; step < 60; ++step) {
       const std::uint64_t begin = random() % 120 * (unit / 4);
       const std::uint64_t end = begin + (1 + random() % 9) * (unit / 4);

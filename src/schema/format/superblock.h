@@ -39,7 +39,8 @@ constexpr std::uint64_t feature_xattr_chains = 8;
 constexpr std::uint64_t feature_data_ranges = 16;
 // Inodes may be charged to the accounts of quotas.
 constexpr std::uint64_t feature_accounts = 32;
-// Inodes may say which of their data are on the disk, so every writer has to keep that true.
+// Inodes may have expected data (format/expected_data.h). A program that changed files without
+// updating those would make sound files look damaged.
 constexpr std::uint64_t feature_expected_data = 64;
 // Inodes may be charged for their blocks of metadata, the sums of quotas may exceed 64 bits, and
 // orphan lists may name tails.
@@ -49,7 +50,8 @@ constexpr std::uint64_t basic_features =
     feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges;
 constexpr std::uint64_t known_features = basic_features | feature_small_inodes | feature_accounts |
                                          feature_expected_data | feature_charged_blocks;
-// `plumeria upgrade` visits the files of a store whose superblock lacks one of these.
+// The features for which each existing file has to be brought up to date. If a store's superblock
+// lacks one of them, `plumeria upgrade` walks all files of the store.
 constexpr std::uint64_t features_of_files = feature_expected_data | feature_charged_blocks;
 // What a store with these lock::View::features may contain, whatever its superblock says.
 constexpr std::uint64_t features_implied_by(FeatureBits of_view) {

@@ -40,7 +40,8 @@ class InodeAttributes : private InodeAttributesUses {
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode);
   Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode);
   Task<Result<Covered<Attributes>>> getattr_unless_revoked(InodeNumber inode, Mode mode);
-  // `has_new_owners` is set if a directory gets another owner, group or sticky bit.
+  // Sets `*has_new_owners` to true if the call changes the owner, group or sticky bit of a
+  // directory. The caller then has to announce that to the other mounts.
   Task<Result<Covered<Attributes>>> setattr(InodeNumber inode, Changes changes, Caller caller,
                                             Access access, Growth* growth = nullptr,
                                             bool* has_new_owners = nullptr);

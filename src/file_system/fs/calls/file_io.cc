@@ -300,7 +300,8 @@ bool FileIo::may_join_write_behind(const Write& call) {
   }
   const bool grows = call.kind == Write::Kind::append || call.offset > size ||
                      call.data.size() > size - call.offset;
-  // In a tree, data beyond the logged size need DataWriter::list_tail() before they go out.
+  // In a tree with a quota, the first write beyond the size in the inode may need
+  // DataWriter::list_tail() before its data are sent to the disk.
   const InodeView view(block.bytes());
   const bool is_listed = view.quota_id() == QuotaId::none || size > view.size();
   return !grows || (is_listed && files_.has_clean_tail(inode));
@@ -342,11 +343,13 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   bool may_be_in_tree = shares_.are_enabled();
   if (const BlockRef cached = preallocates ? inodes_.find(inode) : BlockRef()) {
     may_be_in_tree = InodeView(cached.bytes()).quota_id() != QuotaId::none;
-    // What its quota refuses must not make all mounts search for space.
+    // Check the quota before the disk. A request that the quota refuses anyway should not make all
+    // mounts search for free space.
     CO_TRY_STATUS(cover_preallocation(cached, offset, length, (mode & keep) != 0, demand));
   }
-  // A quota has got back the space of removed and emptied files before the disk has. Writes cannot
-  // outrun the discards, but large preallocations can.
+  // When a file is removed or emptied, its quota gets the space back at once, but the disk gets it
+  // only when the discard has run. Writes are too slow to overtake the discards. A large
+  // fallocate(2) is not, so it waits for them.
   if (preallocates && access == Access::normal && may_be_in_tree && length > format::small_limit) {
     co_await orphans_.wait_for_discards();
   }
@@ -400,7 +403,8 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   co_return Status();
 }
 
-// A quota counts sizes, so it could not count space beyond the page in which the file ends.
+// A quota counts the sizes of files, so it would miss space that is preallocated beyond the last
+// page of a file. In a tree with a quota, such a request fails with Errc::not_supported.
 Status FileIo::cover_preallocation(const BlockRef& block, std::uint64_t offset,
                                    std::uint64_t length, bool keeps_size,
                                    QuotaDemand& demand) const {
@@ -473,7 +477,8 @@ Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
   if (!data_only || log_.durable() < log_.end()) {
     CO_TRY_STATUS(co_await log_.sync_all());
   } else {
-    // Writes that the disk client kept for a retry are gone if the lease has ended.
+    // The disk client may have kept failed writes in order to retry them. If the lease has ended,
+    // it has dropped them instead, so the lease is checked again after the flush.
     CO_TRY_STATUS(co_await disk_.flush_retained());
     if (lease_.is_lost()) co_return fail(Errc::lost);
   }

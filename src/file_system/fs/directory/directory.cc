@@ -297,7 +297,9 @@ Task<Result<std::vector<ListedName>>> Directories::list_names(BlockRef inode, st
     return fail(Errc::corrupt, absl::StrCat("directory ", format::owner_of(inode.bytes()),
                                             " (cookies out of order)"));
   };
-  constexpr std::uint64_t leaves_at_once = 1024;  // Leaves that have become empty are kept.
+  // Leaves that have become empty stay in the directory, so a listing may have to pass very many of
+  // them. It lets other tasks run after this many leaves.
+  constexpr std::uint64_t leaves_at_once = 1024;
   for (std::uint64_t leaves = 1;; ++leaves) {
     if (leaves % leaves_at_once == 0) co_await yield_to(executor_);
     CO_TRY(DirectoryPath path, co_await directory_path(inode, from, /*walks=*/true));

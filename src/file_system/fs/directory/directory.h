@@ -44,7 +44,8 @@ struct ListedName {
 // Directory blocks that one insert_name() may take.
 constexpr std::uint32_t insert_blocks_max = format::directory_levels_max + 1;
 
-// What an insert_name() at this path adds to the charge of the directory, at most.
+// Returns an upper bound for what a quota is charged for the blocks that the directory gains when
+// insert_name() adds `name` at `path`.
 format::Amount charge_of_name(const DirectoryPath& path, const std::string& name);
 
 struct DirectoriesUses {

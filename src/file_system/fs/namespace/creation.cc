@@ -41,7 +41,8 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
   std::uint32_t mode = kind.mode;
   if (inherits_group && directory) mode |= S_ISGID;
   const bool runs_as_group = !directory && (mode & S_ISGID) != 0 && (mode & S_IXGRP) != 0;
-  // The kernel has refreshed the directory for its own check, which does for an unknown caller.
+  // If the caller's groups cannot be found out, the bit stays. The kernel has made the same check,
+  // and has refreshed the directory's attributes for it.
   if (inherits_group && runs_as_group &&
       !OwnerChecks(upcalls_, kind.caller, parent).may_set_gid(parent.gid()).value_or(true)) {
     mode &= ~std::uint32_t{S_ISGID};

@@ -1,7 +1,8 @@
 // Tells the other mounts that a directory has been renamed, and follows their renames
 // (docs/design/namespace.md, "Renamed directories"). getcwd(2) and ".." send no request, so a
 // kernel has to learn of the rename before rename(2) returns. A change of a directory's owner is
-// told in the same way, because a kernel that has the old one refuses the new one without asking.
+// announced in the same way, because a kernel that has cached the old owner would refuse calls of
+// the new owner without sending a request.
 //
 // A mount that holds a directory without its inode lock has its location lock (HeldInodes). The
 // renamer tries that lock exclusively, again and again. A holder refuses, makes its kernel follow,
@@ -36,7 +37,9 @@ class DirectoryRenames : private DirectoryRenamesUses {
  public:
   // How long a rename waits for the other mounts.
   static constexpr Duration timeout = 100ms;
-  // How long a change of the owner does. That is rare, and no later lookup may repair a miss.
+  // How long a change of a directory's owner waits for the other mounts. It can wait longer than a
+  // rename because it is rare. It has to, because a kernel that misses the change may never send a
+  // lookup that would correct it.
   static constexpr Duration timeout_for_owners = 2s;
 
   explicit DirectoryRenames(DirectoryRenamesUses uses) : DirectoryRenamesUses(uses) {}

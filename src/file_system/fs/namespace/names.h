@@ -10,12 +10,14 @@
 
 namespace plumeria::fs {
 
-// A directory has a link for each subdirectory.
+// The most links of a directory, which has one for each of its subdirectories.
 constexpr std::uint32_t links_max = 1u << 31;
-// As on ext4. A revoke of a file has to deal with all its names that the kernel has cached.
+// The most links of any other file, as on ext4. It bounds the work of a revoke, which has to deal
+// with each name of the file that the kernel has cached.
 constexpr std::uint32_t file_links_max = 65'000;
 
-// No call follows more ancestors of a directory. A path of PATH_MAX bytes has half as many.
+// The most ancestors of a directory that one call follows. A path of PATH_MAX bytes can name only
+// half as many.
 constexpr std::size_t directory_depth_max = 4096;
 
 // For numbers that come from outside.

@@ -36,8 +36,9 @@ bool names_directory(const std::optional<FoundName>& found) {
   return found && std::uint32_t{found->type} << 12 == S_IFDIR;
 }
 
-// The quota tag of an inode after its move, or nothing if the move crosses what may be the border
-// of a tree (docs/design/quotas.md, "Names").
+// Returns the quota tag that `inode` has after a move from the directory `from` to the directory
+// `to`. Returns nothing if the move may cross the border of a tree with a quota, which
+// tag_after_move() then has to decide (docs/design/quotas.md, "Names").
 std::optional<format::QuotaTag> tag_within_tree(const InodeView& inode, const InodeView& from,
                                                 const InodeView& to) {
   if (inode.is_directory()) {
@@ -72,7 +73,8 @@ struct Rename::Move {
   BlockRef from, to;  // the directories
   NamePath old_place, new_place;
   std::optional<EditableInode> source, target;
-  format::QuotaTag source_tag, target_tag;  // afterwards; none for a target that is replaced
+  // The quota tags that the two inodes have after the rename. A target that is replaced gets none.
+  format::QuotaTag source_tag, target_tag;
   std::optional<PinnedAllocGroup> alloc_group;
   std::optional<Allocator::NewInode> whiteout;
 };
@@ -176,7 +178,8 @@ Task<Result<bool>> Rename::is_below(InodeNumber directory, InodeNumber ancestor)
     if (!visited.emplace(at, InodeView(block->bytes()).generation()).second) {
       co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (its own ancestor)"));
     }
-    // All other moves of directories in the store are waiting.
+    // The walk is bounded because it holds the rename lock, for which all other moves of
+    // directories in the store are waiting.
     if (visited.size() > directory_depth_max) co_return fail(Errc::name_too_long);
     const InodeNumber up{InodeView(block->bytes()).parent()};
     if (raw(up) == 0) {
@@ -231,7 +234,8 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   if (exchange) move.target->moved(demands.of_old_name);
   demands.of_old_name.charged();
   demands.of_directory.charged();
-  // These may have escaped the walk that removes their former quota.
+  // A walk may be removing the former quota from these directories, and would no longer find them
+  // at their old place. So each gets a walk of its own.
   if (is_walked_after_move(move.source->block())) walk_.finish_later(source);
   if (exchange && is_walked_after_move(move.target->block())) {
     walk_.finish_later(peek.target->inode);
@@ -268,7 +272,9 @@ Task<Result<bool>> Rename::pin_names(const RenameRequest& request, const RenameP
   co_return is_unchanged;
 }
 
-// An id that has no tree any more is no border.
+// Returns the quota tag that `moved` has after its move, or Errc::cross_device if it would cross
+// the border of a tree with a quota. Inodes may still carry the id of a quota that has been
+// removed, and such an id makes no border.
 Task<Result<format::QuotaTag>> Rename::tag_after_move(BlockRef moved, BlockRef from, BlockRef to) {
   const InodeView inode(moved.bytes()), old_parent(from.bytes()), new_parent(to.bytes());
   if (const auto tag = tag_within_tree(inode, old_parent, new_parent)) co_return *tag;

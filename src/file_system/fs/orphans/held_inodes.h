@@ -29,7 +29,8 @@ class HeldInodes : private HeldInodesUses {
   explicit HeldInodes(HeldInodesUses uses) : HeldInodesUses(uses) {}
 
   bool is_held(InodeNumber inode) const;
-  // Whether the inode is a directory that this mount holds, or the root.
+  // Whether this mount has to hear when another mount renames the inode or changes its owner. That
+  // is so for the directories that it holds, and for the root until it is unmounted.
   bool needs_location_lock(InodeNumber inode) const;
 
   // Takes the open lock of a held inode, and the location lock too if it is a directory. To be

@@ -376,8 +376,10 @@ Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
   co_return Status();
 }
 
-// The entry is only a hint. The number may be another file's by now, which then loses no more than
-// a reservation beyond its end. A file with changes is left to their commit, or to the next retry.
+// Discards the space beyond the end of the file that a tail entry names, and removes the entry. The
+// inode's number may have been reused by now. That does little harm, because the new file loses at
+// most space that it has preallocated beyond its end. A file with uncommitted changes is skipped:
+// either its commit removes the entry, or a later attempt does.
 Task<Status> Orphans::discard_tail(Orphan tail) {
   const InodeNumber inode{tail.number};
   if (stopping_ || files_.needs_commit(inode)) co_return Status();
@@ -389,7 +391,8 @@ Task<Status> Orphans::discard_tail(Orphan tail) {
   if (raw(segment) == 0) co_return co_await drop_entry(tail, /*has_lock=*/true);
 
   rarely<"fs: a tail that no commit has freed is discarded">();
-  CO_TRY_STATUS(co_await log_.sync_all());  // A crash must not bring a larger size back.
+  // Make the size durable first. Otherwise a crash could bring back a larger size without its data.
+  CO_TRY_STATUS(co_await log_.sync_all());
   const disk::Address behind{segment, view.size()};
   CO_TRY_STATUS(co_await disk_.discard(behind, ~std::uint64_t{0} - view.size(), lease_.number()));
   CO_TRY_STATUS(co_await disk_.flush_retained());

@@ -3,8 +3,9 @@
 //
 // A background task frees the entries: an inode when no mount holds it (docs/design/namespace.md,
 // "Held inodes"), and a segment when the record that freed it is durable. It also adopts the lists
-// of slots that no mount owns. A tail is normally freed by its file's next commit. The task frees
-// those whose commit has not come, as after a crash.
+// of slots that no mount owns. An entry may also name a tail, which is space beyond the end of a
+// file. The file's next commit normally frees that space and removes the entry. The task does so if
+// that commit has not come, as after a crash.
 //
 // Invariant  The transaction that removes the last link of an inode, or takes a data segment from
 //            its file, also puts the inode or segment into the list. An open lock is tried only for
@@ -97,9 +98,10 @@ class Orphans : private OrphansUses {
   // Waits until what was removed before the call has been freed or found to be held. Returns early
   // at `until`, if the background task is stuck, and if the lease cannot be renewed.
   Task<void> catch_up(TimePoint until);
-  // Waits, likewise for a limited time, until the segments that files have let go of are discarded.
+  // Waits until the data segments of removed and emptied files have been discarded. Like
+  // catch_up(), it waits only for a limited time.
   Task<void> wait_for_discards();
-  // When a segment or a tail was last discarded.
+  // discarded_at() returns when a segment or a tail was last discarded.
   void note_discard() { discarded_at_ = world_.clock.now(); }
   TimePoint discarded_at() const { return discarded_at_; }
   // Frees a pending segment whose file has lost its changes, so that no inode will name it.

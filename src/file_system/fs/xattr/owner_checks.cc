@@ -22,7 +22,8 @@ bool OwnerChecks::is_member_or(std::uint32_t gid, bool Credentials::* privilege)
          std::ranges::count(credentials().groups, gid) > 0;
 }
 
-// A group can take a permission away too, so nothing is granted while groups may be unknown.
+// Whether the caller may write the file, and with `and_read` also read it. Returns false if the
+// caller's groups are not all known, because being in a group can also take a permission away.
 Task<Result<bool>> OwnerChecks::may_write(XattrStore& store, BlockRef block, bool and_read) {
   if (credentials().overrides_mode) co_return true;
   if (!credentials().is_complete) co_return false;
@@ -39,7 +40,8 @@ Task<Status> OwnerChecks::check_setattr(XattrStore& store, BlockRef block, Chang
       !changes.size && (changes.atime || changes.mtime || changes.atime_now || changes.mtime_now);
   const bool only_touches = sets_times && changes.atime_now && changes.mtime_now && !changes.mode;
   if (!knew_owner()) {
-    // The former owner's uid explains why the kernel has let an unidentified caller through.
+    // If the caller is the former owner, that explains why the kernel has allowed the call. It then
+    // fails with EPERM even if the caller cannot be identified.
     const bool was_owner = caller_.checked && caller_.checked->uid == caller_.uid;
     if (only_touches && !is_owner_or(&Credentials::acts_as_owner)) {
       CO_TRY(const bool may, co_await may_write(store, block, /*and_read=*/false));

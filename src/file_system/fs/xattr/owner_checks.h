@@ -1,15 +1,26 @@
-// Repeats those of Linux's permission checks that the kernel makes without a request.
+// Repeats the permission checks of Linux that depend on who owns a file: those of chmod, chown,
+// utimensat and link, of the sticky bit, and of changes to access control lists.
 //
-// The kernel refreshes an inode before it checks permission bits. But it decides whether a caller
-// owns a file by what it has cached, which another mount may have changed. So the file system
-// repeats such a check under the inode's lock, unless Caller::checked shows that the kernel had
-// the true values (docs/design/kernel.md, "Permissions").
+// The kernel refreshes an inode before it checks permission bits, but not before it checks whether
+// the caller is the owner. So it may decide by an owner that another mount has changed:
 //
-// Locks      The lock of each inode that is passed in must be held.
+//     mount A                                 mount B
+//     its kernel caches the owner alice
+//                                             root gives the file to bob
+//     alice calls fchmod
+//     the kernel allows it, and sends SETATTR
+//
+// Therefore the file system checks again, under the inode's lock, with the true owner and group. It
+// skips a check if Caller::checked shows that the kernel had the true values
+// (docs/design/kernel.md, "Checks of the owner"). One OwnerChecks object serves one call on one
+// file.
+//
+// Locks      The caller holds the lock of each inode that it passes in.
 // Threads    The executor's.
-// Ownership  Borrows the upcalls and the caller.
-// Errors     The error that Linux would give. Errc::stale if too little is known about the caller;
-//            the kernel must then get the true values, and check again.
+// Ownership  Borrows the upcalls and the Caller.
+// Errors     The error that Linux would give. Errc::stale if the decision depends on groups or
+//            capabilities of a caller that cannot be identified. The kernel then has to get the
+//            true attributes, and make the check again itself.
 #pragma once
 
 #include <cstdint>
@@ -25,19 +36,23 @@ class OwnerChecks {
   OwnerChecks(const Upcalls& upcalls, const Caller& caller, const InodeView& file)
       : upcalls_(upcalls), caller_(caller), file_{file.mode(), file.uid(), file.gid()} {}
 
-  // As may_setattr() and setattr_prepare() in Linux's fs/attr.c. It may take the set-group-id bit
-  // out of `changes`. The arguments outlive the task, and `block` is the file's inode.
+  // Checks a change of mode, owner, group or times, as may_setattr() and setattr_prepare() in
+  // Linux's fs/attr.c do. Like those, it removes the set-group-id bit from `changes` if the caller
+  // may not set it. `block` is the file's inode. `store` and `changes` must outlive the task.
   Task<Status> check_setattr(XattrStore& store, BlockRef block, Changes& changes);
-  // As may_linkat() in fs/namei.c.
+  // Checks that the caller may make a hard link to the file, as may_linkat() in fs/namei.c does.
   Task<Status> check_link(XattrStore& store, BlockRef block);
-  // As check_sticky() in fs/namei.c, for removing the file from a sticky directory of that owner.
+  // Checks that the caller may remove the file from a sticky directory that belongs to
+  // `directory_owner`, as check_sticky() in fs/namei.c does.
   Status check_sticky(std::uint32_t directory_owner);
-  // As set_posix_acl() in fs/posix_acl.c, and xattr_permission() in fs/xattr.c.
+  // Checks that the caller may set or remove the extended attribute `name`, if only the owner may
+  // do that. It follows set_posix_acl() in fs/posix_acl.c, and xattr_permission() in fs/xattr.c.
   Status check_xattr_change(std::string_view name);
-  // Whether the caller may give a file of this group the set-group-id bit.
+  // Whether the caller may set the set-group-id bit of a file whose group is `gid`.
   Result<bool> may_set_gid(std::uint32_t gid);
 
-  // Whether the kernel has checked the caller against the file's true owner, or its true group.
+  // Whether the kernel is known to have had the file's true owner, or its true group, when it
+  // checked the caller.
   bool knew_owner() const { return caller_.checked && caller_.checked->uid == file_.uid; }
   bool knew_group() const { return caller_.checked && caller_.checked->gid == file_.gid; }
 
@@ -51,7 +66,8 @@ class OwnerChecks {
   const Upcalls& upcalls_;
   const Caller& caller_;
   const Permissions file_;
-  std::optional<Credentials> credentials_;  // They are slow to get, and seldom needed.
+  // Fetched at their first use, because that is slow and most checks do not need them.
+  std::optional<Credentials> credentials_;
 };
 
 }  // namespace plumeria::fs

@@ -21,7 +21,7 @@ Task<Result<Inheritance>> inheritance(XattrStore& store, BlockRef parent, std::u
                                       std::uint32_t umask);
 
 // Whether the access list, or else the permission bits, let the caller open the inode, as on Linux.
-// Root gets no privilege here.
+// Root is treated like any other user here, so the caller has to allow for its privileges.
 Task<Result<bool>> is_granted(XattrStore& store, BlockRef inode, Caller caller, bool read,
                               bool write);
 

@@ -100,7 +100,8 @@ bool is_space_overdue(const InodeView& view, const File& file) {
   return file.changes().early_bytes > std::max(unmeasured_bytes_min, view.segment_bytes());
 }
 
-// At most so many bytes of the file go, or have gone, to the disk beyond the size in its inode.
+// Returns an upper bound for the bytes that the file has beyond the size in its inode, whether they
+// are still dirty or have been sent to the disk already.
 std::uint64_t unlogged_growth(const InodeView& view, const File& file) {
   const std::uint64_t size = std::max(file.changes().size.value_or(0), view.size());
   return std::min(size - view.size(), file.data().bytes() + file.changes().early_bytes);
@@ -195,7 +196,8 @@ Task<Status> DataWriter::clear_tail(File& file, BlockRef block) {
 Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
   if (file.take_cut_tail() && FileView(block.bytes(), file).segment() != 0) {
     const Status cleared = co_await clear_tail(file, block);
-    if (!cleared) file.end_preallocation(InodeView(block.bytes()));  // The next commit tries again.
+    // Mark the tail as still to be freed, so that the next commit tries again.
+    if (!cleared) file.end_preallocation(InodeView(block.bytes()));
     CO_TRY_STATUS(cleared);
     file.begin_space_change();
     orphans_.note_discard();
@@ -203,7 +205,8 @@ Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
   co_return Status();
 }
 
-// A segment that the inode does not name yet is in the orphan list as a whole.
+// A new segment, which the inode does not name yet, needs no entry for its tail, because the orphan
+// list has the whole segment until the commit.
 Task<Status> DataWriter::list_tail(BlockRef block, std::uint64_t bytes) {
   const InodeView view(block.bytes());
   const bool matters = view.quota_id() != QuotaId::none && view.data_segment() != 0 &&
@@ -213,8 +216,8 @@ Task<Status> DataWriter::list_tail(BlockRef block, std::uint64_t bytes) {
 
 Task<Status> DataWriter::log_tail(InodeNumber inode) {
   const Orphan tail{OrphanKind::tail, raw(inode)};
-  if (orphans_.has(tail))
-    co_return Status();  // Its record was durable before the tail was cleared.
+  // If the tail is listed already, that record was made durable before the tail was cleared.
+  if (orphans_.has(tail)) co_return Status();
   {
     CO_TRY(wal::Reservation reservation,
            co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
@@ -269,7 +272,7 @@ Task<Result<BlockRef>> DataWriter::prepare_early_write(InodeNumber inode) {
   const InodeView view(block.bytes());
   file->leave_inline(view);
   if (view.data_segment() == 0) CO_TRY_STATUS(co_await take_segment(*file));
-  // Further writes may join those that are dirty now, until the next commit.
+  // More writes may be sent ahead before the next commit, so the growth has no known bound.
   if (unlogged_growth(view, *file) > 0) CO_TRY_STATUS(co_await list_tail(block, UINT64_MAX));
   rarely<"fs: data go out ahead of their record">();
   file->begin_early_write();
@@ -342,9 +345,10 @@ struct DataWriter::Plan {
   bool defers_all = false;             // Even the new blocks are written after the record.
   bool flushes = false;                // before the record
   std::optional<std::uint64_t> space;  // of the segment, once it is known
-  ExpectedData fresh;                  // what the inode does not expect yet
-  ExpectedData flushed;                // the part of that which is durable already
-  ExpectedData expected;               // all that it expects with the record
+  // Expected data that the inode lacks, and may get once the file's data are durable.
+  ExpectedData fresh;
+  ExpectedData flushed;   // The part of `fresh` whose data are durable already.
+  ExpectedData expected;  // All expected data that the inode has after this commit's record.
 
   // What the data, and the record that retires them, may take in the log; 0 if none are logged.
   std::uint64_t log_bytes() const {
@@ -404,8 +408,10 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   if (waiter != Waiter::none) choose_logged(file, map, plan);
   if (!plan.defers_all) CO_TRY_STATUS(co_await list_tail(block, unlogged_growth(view, file)));
   plan.fresh = expectations_.with_sent(file, block, file.data());
-  // A file that is synced all the time gets no commit in the background. So each fsync adds the
-  // ranges that the one before has made durable. A sentinel might be overwritten by now.
+  // If an fsync does not flush before its record, it leaves the new expected data to a later commit
+  // in the background. But a file that is synced all the time never gets such a commit. So each
+  // commit adds the ranges whose data have become durable since they were postponed. Postponed
+  // sentinels are not added here, because a later write may have overwritten them.
   if (!unflushed_early_.has(file.inode(), log_.durable()) &&
       !has_unflushed_overwrites(file.inode())) {
     for (const auto range : file.changes().expected.ranges()) {
@@ -452,8 +458,10 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   co_return Status();
 }
 
-// An application that waits gets no further request for the expected data. Returns what is left to
-// a commit in the background. Requires: the data have been sent, unless they are deferred.
+// Sets `plan.expected` to the expected data that this commit's record may carry, which are those
+// whose data are durable no later than the record. Returns the rest, which is left to a later
+// commit in the background. If an application waits for this commit, the function makes no request
+// to the disk. Requires: the data have been sent, unless they are deferred.
 Task<ExpectedData> DataWriter::plan_expected(const File& file, BlockRef block, Plan& plan) {
   const FileView map(block.bytes(), file);
   const bool is_dense = map.segment() == 0 || DataWriter::is_dense(block, map.size(), *plan.space);
@@ -540,7 +548,8 @@ Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
   co_return co_await flushing;
 }
 
-// The space that a segment with holes takes at least, once the deferred data are in place.
+// Returns a lower bound for the space that a sparse file's segment takes once the deferred data of
+// `plan` are in place, in bytes.
 Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, const Plan& plan) {
   const DeferredChanges& changes = file.changes();
   std::uint64_t before = changes.space.value_or(InodeView(block.bytes()).segment_bytes());

@@ -57,8 +57,8 @@ class DataWriter : private DataWriterUses {
  public:
   explicit DataWriter(DataWriterUses uses) : DataWriterUses(uses) {}
 
-  // Takes the bytes into memory. The caller has made sure that the disk has space for them, and
-  // that they contradict no expected data.
+  // Takes the bytes into memory. The caller has made sure that the disk has space for them, and has
+  // withdrawn any sentinel that they would set to zero (Expectations::withdraw_for_write()).
   Task<Status> write(File& file, BlockRef block, std::uint64_t offset, SharedBytes data);
 
   // Sends the dirty data of a large file ahead of their record, so that memory stays bounded. They
@@ -84,7 +84,8 @@ class DataWriter : private DataWriterUses {
   // The space to log for the file's segment with `size`, once its data have been sent.
   Task<std::uint64_t> space_of_segment(const File& file, BlockRef block, std::uint64_t size);
 
-  // Whether a file of `size` whose segment takes `space` bytes can be without holes.
+  // Whether `space`, the bytes that a file's segment takes on the disk, is enough for a file of
+  // `size` bytes without holes.
   static bool is_dense(const BlockRef& block, std::uint64_t size, std::uint64_t space);
   // Gives the file a data segment, if it has none, which the next commit records.
   Task<Status> take_segment(File& file, Waiter waiter = Waiter::none);
@@ -96,11 +97,15 @@ class DataWriter : private DataWriterUses {
   Task<Status> clear_tail(File& file, BlockRef block);
   // Frees the space that a truncation has cut off the file's segment, if any.
   Task<Status> give_back_tail(File& file, BlockRef block);
-  // To be called before the segment gets up to `bytes` of space beyond the size in the inode. In a
-  // tree with a quota, a crash must not leave more there than that size. So if there may be more,
-  // the orphan list names the tail, durably, until the file's next commit.
+  // Puts the file's tail, which is the space beyond the size in its inode, on the orphan list if
+  // necessary, and makes that entry durable. To be called before the segment gets up to `bytes` of
+  // such space. If the mount crashes before the file's next commit, the entry makes another mount
+  // discard the tail. The commit removes the entry.
+  //
+  // Only files in a tree with a quota need this, because a quota counts sizes and would never see
+  // that space. A tail that is no larger than the file itself, or than one block, is tolerated.
   Task<Status> list_tail(BlockRef block, std::uint64_t bytes);
-  // Whether the store's orphan lists may name tails.
+  // Whether the store's format allows tails in orphan lists.
   bool lists_tails() const { return (superblock_.features & format::feature_charged_blocks) != 0; }
 
  private:
@@ -123,7 +128,8 @@ class DataWriter : private DataWriterUses {
                                  wal::Reservation& reservation);
 
   UnflushedOverwrites unflushed_overwrites_;
-  UnflushedOverwrites unflushed_early_;  // of all data that went out before their commit
+  // The files that have sent data of any kind ahead of their commit, which may not be flushed yet.
+  UnflushedOverwrites unflushed_early_;
   // A flush shared by files that are written back in parallel. The disk syncs many segments at once
   // faster than one by one.
   SharedSync shared_flush_{world_.executor, [this] { return disk_.flush_retained(); }};

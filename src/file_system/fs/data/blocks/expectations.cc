@@ -15,14 +15,17 @@ using format::block_size;
 using format::small_count;
 using format::small_limit;
 
-constexpr std::size_t known_ends_max = 1u << 16;  // 2 MiB of memory, for 256 GiB of a pool
+// The most entries of `known_ends_`. They take 2 MiB of memory, and cover 256 GiB of a pool.
+constexpr std::size_t known_ends_max = 1u << 16;
 constexpr disk::SnapshotId live = disk::SnapshotId::none;
 
 }  // namespace
 
 // ---- Adding ----
 
-// Writers of byte ranges add no sentinels, because each of them has its own copy of the inode.
+// A mount that has only byte ranges of the file adds no sentinels. Each such writer has its own
+// copy of the inode, so the others would not know of the sentinel, and might overwrite it with a
+// zero.
 ExpectedData Expectations::with_sent(const File& file, const BlockRef& block,
                                      const cache::DirtyData& data) const {
   ExpectedData fresh = file.changes().expected;
@@ -96,7 +99,8 @@ Task<Status> Expectations::find_sentinels(ExpectedData& expected, BlockRef block
     const disk::Address from = map.find(at, length);
     CO_TRY(const Bytes bytes, co_await disk_.read(from, length));
     for (std::uint64_t done = 0; done < length; done += block_size) {
-      if (expected.sentinel((at + done) / block_size)) continue;  // If it is zero, that is a loss.
+      // Keep a sentinel that exists. If it reads as zero, replacing it would hide a loss.
+      if (expected.sentinel((at + done) / block_size)) continue;
       expected.choose_sentinel(at + done,
                                ByteView(bytes).subspan(done, std::min(block_size, length - done)));
     }
@@ -104,7 +108,9 @@ Task<Status> Expectations::find_sentinels(ExpectedData& expected, BlockRef block
   co_return Status();
 }
 
-// A disk may round its extents to whole blocks, so the last block of each is read.
+// Adds the extents that the disk has of `segment` as ranges. With `stops_at_gap`, it ends at the
+// first hole that would begin a further range. A disk may round an extent up to whole blocks, so
+// the last block of each extent is read to learn where the stored bytes really end.
 Task<Status> Expectations::find_ranges(ExpectedData& expected, disk::Segment segment,
                                        std::uint64_t size, bool stops_at_gap) {
   for (std::uint64_t at = 0; at < size;) {
@@ -153,7 +159,8 @@ Task<Status> Expectations::withdraw_for_write(EditableInode inode, std::uint64_t
   co_return co_await log_.sync_all();
 }
 
-// The sentinels of whole pages go with their blocks.
+// The sentinels of the whole pages need no withdrawal here, because the record that frees their
+// small blocks makes them void.
 Task<Status> Expectations::withdraw_for_hole(EditableInode inode, std::uint64_t offset,
                                              std::uint64_t first, std::uint64_t last,
                                              std::uint64_t end) {
@@ -169,7 +176,9 @@ Task<Status> Expectations::withdraw_for_hole(EditableInode inode, std::uint64_t 
     logged.punch(first, last);
   }
   file->expect(std::move(unlogged));
-  // A range that had to give way to a longer one counts until that record is durable.
+  // An earlier record may have dropped a range from the inode to make room for a longer one. Until
+  // that record is durable, a crash would bring the range back, and the hole could contradict it.
+  // So the log is then synced even if there is nothing to withdraw now.
   const bool may_have_more =
       logged.is_incomplete() && inode.block()->last_record() > log_.durable();
   if (logged == ExpectedData::of(view) && !may_have_more) co_return Status();
@@ -180,9 +189,10 @@ Task<Status> Expectations::withdraw_for_hole(EditableInode inode, std::uint64_t 
   co_return co_await log_.sync_all();
 }
 
-// ---- Writes into what is lost ----
+// ---- Checking before a change ----
 
-// Only a pool has a place for each unit.
+// Returns the bytes of the file that share a host file or object with the byte at `offset`. A
+// directory store has one host file for the whole segment, and a pool has one object for each unit.
 ExpectedData::Range Expectations::place_around(std::uint64_t offset) const {
   if (!disk_.traits().is_write_through) return {0, disk::segment_limit};
   return {format::unit_start(offset), format::unit_start(offset) + format::expected_unit};
@@ -206,7 +216,9 @@ bool Expectations::may_lengthen(const InodeView& inode, std::uint64_t offset) co
   return offset > known && ExpectedData::of(inode).end_within(place.begin, place.end) > known;
 }
 
-// Only the first and the last page of a change can keep some of their bytes.
+// Returns the offset of a sentinel that has to be checked before [begin, end) is changed. That is a
+// sentinel within these bytes, not yet checked, whose page keeps other bytes. Only the first and
+// the last page of a change can keep any.
 std::optional<std::uint64_t> Expectations::unchecked_sentinel(const InodeView& inode,
                                                               std::uint64_t begin,
                                                               std::uint64_t end) const {
@@ -251,7 +263,8 @@ Task<Status> Expectations::check_length(BlockRef block, std::uint64_t offset) {
   const std::uint64_t end = ExpectedData::of(view).end_within(place.begin, place.end);
   const disk::Address last{disk::Segment{view.data_segment()}, end - 1};
   const Result<Bytes> byte = co_await disk_.read_stored(live, last, 1);
-  // A page that cannot be read is there, and must not stop writes to others.
+  // Errc::io means that the page exists but is unreadable. The host file or object is then long
+  // enough, and the bad page must not stop writes to other pages.
   if (!byte && byte.error().code != Errc::io) co_return fail(byte.error());
   CO_TRY_STATUS(co_await cache_.confirm_lease());
   if (byte && byte->empty()) co_return missing_data(view.number(), last.offset);

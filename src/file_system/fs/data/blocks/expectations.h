@@ -1,14 +1,27 @@
-// Keeps the expected data of inodes true, and as complete as is cheap (format/expected_data.h;
-// docs/design/file-data.md, "Missing data").
+// Maintains the expected data of inodes: the ranges and sentinels by which a reader tells lost data
+// from a hole (format/expected_data.h; docs/design/file-data.md, "Missing data"). An inode must
+// never expect data that a sound disk lacks, and should expect as much as can be recorded cheaply.
+// That makes three tasks:
 //
-// Adding       A commit adds what it knows to be durable. That takes no request of its own.
-// Withdrawing  A call that is about to contradict the inode first logs a withdrawal, and syncs it.
-// Writes       A write into a host file or object that is too short would lengthen it, and so turn
-//              the lost bytes into zeros. The first write behind the known bytes therefore checks.
-//              So does the first change that takes the sentinel from a page, but not all its bytes.
+//   1. Adding. When a file is committed, its inode gets evidence for the data that are known to be
+//      durable. The evidence goes into the commit's own log record.
+//   2. Withdrawing. A punched hole can shorten an object, and a write can put a zero on a sentinel.
+//      Before such a call changes the disk, it removes the evidence from the inode and syncs the
+//      log. Otherwise a crash could leave an inode that reports a loss where there is none.
+//   3. Checking before a change. A change can hide an earlier loss. If a host file has been cut
+//      from 8 MiB to 1 MiB, a write at 6 MiB lengthens it again, and the lost bytes before that
+//      write read as zeros. Likewise, a write over the sentinel of a lost small block hides that
+//      the rest of the block is gone. So the first such change reads one byte to verify the
+//      evidence, and fails if the data are missing.
 //
-// Locks, log and threads are as in fs/data/blocks/data_writer.h. Only adding depends on the store's
-// feature, because other mounts may hear of an upgrade first.
+// A store without format::feature_expected_data gets no new evidence. Withdrawing and checking do
+// not depend on that feature, because another mount may hear of an upgrade first, and add evidence
+// that this mount must respect.
+//
+// Locks      The caller has the inode's lock exclusively, or exclusive byte ranges of the file for
+//            the methods that do not change the inode (fs/data/blocks/data_writer.h).
+// Threads    The executor's.
+// Errors     Those of the disk and the log. Errc::io if a check finds that data are lost.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -36,41 +49,58 @@ class Expectations : private ExpectationsUses {
  public:
   explicit Expectations(ExpectationsUses uses) : ExpectationsUses(uses) {}
 
-  // Returns what the inode does not expect yet, and may expect once `data` and all that the file
-  // has sent earlier are durable. Requires: a file that needs a segment for `data` has one.
+  // Returns the evidence that the inode lacks, and may be given once `data` and all that the file
+  // has sent earlier are durable. Requires: if `data` belong into a data segment, the file has one.
   ExpectedData with_sent(const File& file, const BlockRef& block,
                          const cache::DirtyData& data) const;
-  // Completes `expected` from the disk, if something was left out. `is_dense`: the file has no
-  // holes, so its ranges can become one. Errors only leave it incomplete. Returns whether it has
-  // found anything, which a flush must then make durable before the record.
+  // If `expected` is incomplete, reads the disk and adds the evidence that it finds for the first
+  // `size` bytes. Ranges are looked for only if `is_dense`, which says that the file has no holes,
+  // so that all its ranges merge into one. After an error of the disk, `expected` stays incomplete.
+  //
+  // Returns whether evidence was added. The data that were found may not be durable yet, so the
+  // caller must then flush the disk before it logs `expected`.
   Task<bool> complete(ExpectedData& expected, BlockRef block, std::uint64_t size, bool is_dense);
-  // Logs all that the disk has of a file that is older than the store's upgrade.
-  // Fails with Errc::no_space if the file has dirty data, which a commit has been unable to write.
+  // Reads which data the disk has of the file, and logs them as its expected data. `plumeria
+  // upgrade` uses this for files that were written before the store had expected data. The caller
+  // commits the file first. If the file still has dirty data, the commit could not write them, and
+  // this call fails with Errc::no_space.
   Task<Status> record_existing(BlockRef block);
-  static bool lacks_any(const InodeView& inode);  // whether record_existing() could add something
+  // Whether the file has a small block without a sentinel, or bytes of its segment outside the
+  // ranges. Otherwise record_existing() has nothing to add.
+  static bool lacks_any(const InodeView& inode);
 
-  // Whether a write has to call withdraw_for_write() first. That needs the whole lock.
+  // is_contradicted() tells whether writing `data` at `offset` would set a sentinel to zero. The
+  // writer must then first call withdraw_for_write(), which durably withdraws those sentinels. That
+  // call changes the inode, so it needs the inode's whole lock, and not only a byte range.
   static bool is_contradicted(const BlockRef& block, std::uint64_t offset, ByteView data);
   Task<Status> withdraw_for_write(EditableInode inode, std::uint64_t offset, SharedBytes data);
-  // For a hole in the whole pages [first, last), with zeros from `offset` and up to `end`.
+  // Durably withdraws the evidence that punching a hole in [offset, end) would contradict. The
+  // caller is about to discard the whole pages [first, last), and to write zeros over the rest of
+  // the hole.
   Task<Status> withdraw_for_hole(EditableInode inode, std::uint64_t offset, std::uint64_t first,
                                  std::uint64_t last, std::uint64_t end);
 
-  // Whether a write of [begin, end) has to call check_write() first, which reads single bytes. That
-  // fails with Errc::io if the write would turn lost data into zeros.
+  // needs_check() tells, without I/O, whether a write of [begin, end) could hide a loss. The writer
+  // must then first call check_write(), which verifies the evidence by reading single bytes, and
+  // fails with Errc::io if data are lost.
   bool needs_check(const BlockRef& block, std::uint64_t begin, std::uint64_t end) const;
   Task<Status> check_write(BlockRef block, std::uint64_t begin, std::uint64_t end);
-  // Its two halves. The first is for a call that lengthens a host file or object up to `offset`.
-  // The second is for one that replaces or removes [begin, end), and with it the sentinel of a page
-  // of which other bytes stay.
+  // The two checks that check_write() makes, for callers that need only one of them:
+  // - check_length() is for a call that may lengthen a host file or object up to `offset`. It
+  //   verifies that the last expected byte of that host file or object is still stored.
+  // - check_sentinels() is for a call that overwrites or removes the bytes [begin, end). If they
+  //   include the sentinel of a page of which other bytes stay, it verifies that this sentinel is
+  //   still not zero.
   Task<Status> check_length(BlockRef block, std::uint64_t offset);
   Task<Status> check_sentinels(BlockRef block, std::uint64_t begin, std::uint64_t end);
-  // To be called for each write that goes ahead.
+  // To be called for each write that is accepted. It remembers how far this mount has written, so
+  // that a write which continues from there needs no check.
   void note_write(const BlockRef& block, std::uint64_t offset, std::uint64_t length);
 
  private:
-  // A host file or object: the inode, its generation, and the first byte. For a small block the
-  // last byte of its page stands there, with which nothing else begins.
+  // Identifies a host file or object by the inode's number, its generation, and the offset in the
+  // file at which the host file or object begins. A small block is identified by the offset of its
+  // page's last byte instead, because no host file or object begins there.
   using Place = std::tuple<std::uint64_t, std::uint64_t, std::uint64_t>;
 
   ExpectedData::Range place_around(std::uint64_t offset) const;
@@ -84,7 +114,9 @@ class Expectations : private ExpectationsUses {
                            bool stops_at_gap);
   Task<Status> log(BlockRef block, ExpectedData expected);
 
-  // How far each place is known to be stored, or to be written by this mount. Never iterated.
+  // For each place, the offset up to which it needs no check, because a check has found it intact
+  // or this mount has written up to there. A small block has an entry once its sentinel has been
+  // checked. Forgetting an entry only costs another check. Never iterated.
   absl::flat_hash_map<Place, std::uint64_t> known_ends_;
 };
 

@@ -12,7 +12,8 @@ using format::block_size;
 using format::small_count;
 using format::small_limit;
 
-// Freeing a tail at once costs a sync of the log and a request. That is worth it from this size on.
+// A truncation frees a tail of at least this size before it returns. That costs a sync of the log
+// and a request to the disk, so smaller tails are left to the next commit.
 constexpr std::uint64_t large_tail = 1u << 20;  // bytes
 
 // has_places() of a file of `size`, as far as it is known without the disk: of a segment only if it
@@ -70,7 +71,8 @@ Task<Status> Extents::resize(BlockRef block, std::uint64_t size) {
   if (size < map.size() || (size == 0 && view.refusals() > 0)) {
     const std::uint64_t tail = std::max(map.space(), page_up(size)) - page_up(size);
     CO_TRY_STATUS(co_await shrink(*file, block, size));
-    // A quota has got the tail back already, so a file in a tree may keep no more than its size.
+    // The quota has been credited with the tail already. So a file in a tree with a quota also
+    // frees its tail at once if that is larger than the file's new size.
     const bool is_in_tree = view.quota_id() != QuotaId::none;
     if (map.segment() != 0 && (tail >= large_tail || (is_in_tree && tail > size))) {
       const Status freed = co_await writer_.give_back_tail(*file, block);
@@ -229,7 +231,8 @@ Task<Status> Extents::preallocate(EditableInode editable, std::uint64_t offset, 
       const disk::Address where = map.find(at, length);
       if (map.small(at) == 0) {
         const Status allocated = co_await disk_.preallocate(where, length, lease_.number());
-        // The disk may have allocated a part, which a quota would not count.
+        // The disk may have allocated a part of the range before it failed. The quota would not
+        // count that space, so the next commit has to free it.
         if (!allocated && view.quota_id() != QuotaId::none) file->end_preallocation(view);
         CO_TRY_STATUS(allocated);
       }

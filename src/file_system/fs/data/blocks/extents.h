@@ -30,8 +30,8 @@ class Extents : private ExtentsUses {
  public:
   explicit Extents(ExtentsUses uses) : ExtentsUses(uses) {}
 
-  // Sets the size. What is cut off never shows again. Its space is freed before the call returns if
-  // it is much, and otherwise by the next commit.
+  // Sets the size. Bytes that are cut off never show again. If they take much space, that space is
+  // freed before the call returns. Otherwise the file's next commit frees it.
   Task<Status> truncate(const EditableInode& inode, std::uint64_t size) {
     return resize(inode.block(), size);
   }

@@ -37,8 +37,11 @@ Task<Result<ChangeGate::Change>> ChangeGate::begin_change() {
   co_return change;
 }
 
-// A freeze waits until all operations have ended. One that waits for another mount may take long,
-// and the maker of the snapshot will give up before. So the other changes do not wait with it.
+// Pins the freeze lock if that needs no wait. While the lock is being revoked for a snapshot, new
+// changes normally wait. But the revoke has to wait for all operations that have a pin, and one of
+// them may itself be waiting for another mount. If so, the maker of the snapshot is likely to give
+// up first, and stopping the other changes would gain nothing. They then get a pin despite the
+// revoke.
 std::optional<Pin> ChangeGate::try_freeze_lock() {
   constexpr Duration long_wait = 1s;
   std::optional<Pin> pin = clerk_.try_local(freeze_lock, Mode::shared);

@@ -49,8 +49,9 @@ class Committer : private CommitterUses {
   // Commits the file if it has a delta, which a new version of the block would make void. Requires:
   // the inode is held exclusively, and no allocation group is pinned.
   Task<Result<EditableInode>> make_editable(const BlockRef& block);
-  // The same before the inode gets the quota tag `to`. A file that enters a tree, or is counted
-  // again by an upgrade, gives up its space beyond its end, which the quota would not count.
+  // Like make_editable(), for an inode that is about to get the quota tag `to`. If the file enters
+  // a tree with a quota, or an upgrade counts it again, this also frees the space that the file has
+  // preallocated beyond its end. A quota counts sizes, and would miss that space.
   Task<Result<EditableInode>> make_movable(const BlockRef& block, format::QuotaTag to);
 
  private:

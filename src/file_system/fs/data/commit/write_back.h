@@ -31,7 +31,8 @@ class WriteBack : private WriteBackUses {
   // Commits every file that is dirty now, then syncs the log. A file that fails does not keep the
   // others from becoming durable.
   Task<Status> write_all(Reason reason);
-  // Commits the files if a truncation has left space behind the end of one. Waits for no lock.
+  // If a truncation has left space beyond the end of any file, commits the dirty files, which frees
+  // that space. Waits for no lock.
   Task<void> free_cut_tails();
   Task<Status> make_durable();     // See FileSystem::commit_everything().
   Task<Status> sync_everything();  // See FileSystem::sync_everything().

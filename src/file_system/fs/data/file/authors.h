@@ -1,11 +1,17 @@
-// The authors of the changes that are not durable yet.
+// Tracks which processes have made changes that are not durable yet, so that exactly those
+// processes can be told if the changes are lost (fs/author.h). Such an author is *at risk*.
 //
-// A change of names or attributes is in the log when its call returns, so its author is at risk
-// until the log is durable up to there. The author of a write first waits for the file's commit,
-// and then for the log in the same way.
+// A change reaches the log in one of two ways:
 //
-// Invariant  at_risk() has every author of a change that a crash could lose now.
-// Threads    The executor's. Nothing here waits.
+// - A change of names or attributes is in the log when its call returns. Its author is at risk
+//   until the log is durable up to that point.
+// - A write is deferred: it stays in memory until its file is committed. Its author is first noted
+//   under the file. The commit puts the change into the log, and from then on the author is at risk
+//   until the log is durable up to the commit.
+//
+// Invariant  at_risk() includes the author of every change that a crash could lose now.
+// Ownership  Borrows the log, which outlives it.
+// Threads    The executor's. No method waits.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -22,30 +28,37 @@ class Authors {
  public:
   explicit Authors(const wal::Log& log) : log_(log) {}
 
-  // The author has made a change that the log has by now.
+  // Notes that `author` has made a change that is in the log already.
   void logged(const Author& author);
-  // The author has made a change that the next commit of the file will log.
+  // Notes that `author` has made a change of the file that its next commit will log.
   void deferred(InodeNumber inode, const Author& author) {
     of_files_[{inode, author}] = ++deferrals_;
   }
-  // The log has the deferred changes of the file, or they no longer matter.
+  // To be called when the file's deferred changes have been logged, or no longer matter. Their
+  // authors stay at risk until the present end of the log is durable.
   void committed(InodeNumber inode);
-  // A sync of the file has succeeded, which began when deferrals() was `before`. After fdatasync(2)
-  // the file may still be dirty, but only by its times.
+  // To be called when a sync of the file has succeeded. `before` is the value that deferrals() had
+  // when the sync began. Forgets the authors who have not changed the file since then. This is
+  // needed besides committed(), because fdatasync(2) makes writes durable without a commit if only
+  // the file's times are left to log.
   void synced(InodeNumber inode, std::uint64_t before);
   std::uint64_t deferrals() const { return deferrals_; }
-  // Forgets the authors of the file's deferred changes, which are lost, and returns them.
+  // To be called when the file's deferred changes are lost. Returns their authors, and forgets
+  // them.
   std::vector<Author> take(InodeNumber inode);
 
   std::vector<Author> at_risk() const;  // in ascending order
 
  private:
   const wal::Log& log_;
-  // With the value of `deferrals_` after the last change.
+  // The authors of deferred changes, by file. The value is what `deferrals_` was after the author's
+  // last change of that file.
   absl::btree_map<std::pair<InodeNumber, Author>, std::uint64_t> of_files_;
   std::uint64_t deferrals_ = 0;
-  absl::btree_map<Author, LogPosition> in_log_;  // with the end of the log at the last change
-  std::size_t prune_above_ = 0;                  // the size of `in_log_`
+  // The authors of logged changes, each with the end of the log at its last change.
+  absl::btree_map<Author, LogPosition> in_log_;
+  // When `in_log_` grows beyond this size, the authors whose changes are durable are erased.
+  std::size_t prune_above_ = 0;
 };
 
 }  // namespace plumeria::fs

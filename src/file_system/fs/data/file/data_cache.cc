@@ -195,10 +195,11 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
       within_file(block, page_down(range.begin), page_up(range.end) - page_down(range.begin));
   std::optional<FillId> fill;
   if (destination == Destination::application) fill = begin_fill(pages, destination);
-  // A small block is read whole, with its sentinel.
+  // Small blocks are read as whole pages, so that their sentinels can be checked.
   const FileRange wanted = fill || range.begin < format::small_limit ? pages : range;
   Result<Bytes> bytes;
-  // Likewise a write may withdraw a sentinel and overwrite it meanwhile.
+  // During the read, a write may withdraw a sentinel and then overwrite it with a zero, which would
+  // look like a loss. So a failed read is repeated if the inode has changed meanwhile.
   for (bool is_outdated = true; is_outdated;) {
     const std::uint64_t version = block->version();
     Task<Result<Bytes>> reading = read_places(wanted, places_of(block, wanted));

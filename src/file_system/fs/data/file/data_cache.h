@@ -14,8 +14,9 @@
 //            nothing, so no revoke waits for it: invalidate() makes it discard what it brings.
 // Memory     Clean data get what metadata and dirty data leave of the mount's cache size.
 // Threads    The executor's.
-// Errors     Errc::io where the disk lacks what the inode expects (format/expected_data.h). A
-//            read-ahead that fails is ignored. The read that wants its data asks the disk again.
+// Errors     Errc::io if the disk has lost data that the inode expects (format/expected_data.h). A
+//            read-ahead that fails is ignored, and the read that wants its data asks the disk
+//            again.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +34,7 @@ namespace plumeria::fs {
 
 using cache::Destination;
 
-// The error of a call that needs expected data which the disk lacks, at `offset` of the file.
+// Returns the Errc::io for a call that has found expected data to be lost at `offset` of the file.
 tl::unexpected<Error> missing_data(std::uint64_t inode, std::uint64_t offset);
 
 struct DataCacheUses {
@@ -98,7 +99,8 @@ class DataCache : private DataCacheUses {
     std::uint64_t offset = 0;  // in the file
     disk::Address from;
     std::uint64_t length = 0;
-    bool is_expected = false;  // The disk must have all of it.
+    // The part lies in an expected range, so a short read means that data are lost.
+    bool is_expected = false;
   };
   struct Places {
     std::vector<Part> parts;  // Holes are left out.

@@ -23,8 +23,9 @@ class DirtyBudget {
   std::uint64_t limit() const {
     return awaits_snapshot() ? std::min<std::uint64_t>(usual_limit_, 8u << 20) : usual_limit_;
   }
-  // What dirty data count for. Each run has its bookkeeping, and becomes a write of its own, which
-  // matters only for tiny ones.
+  // Returns how many bytes of the budget are used by dirty data of `bytes` bytes in `runs`
+  // contiguous runs. Each run needs bookkeeping and a write request of its own, so the runs count
+  // for a minimum size on average. That matters only if they are tiny.
   static std::uint64_t memory_of(std::uint64_t bytes, std::uint64_t runs) {
     constexpr std::uint64_t run_memory_min = 1024;  // bytes
     return std::max(bytes, runs * run_memory_min);

@@ -251,7 +251,8 @@ DeferredChanges File::become_clean() {
   state_ = State::clean;
   is_overdue_ = false;
   end_refusal();
-  // Changes that have travelled with the lock are at risk until their delta turns out to be void.
+  // If the changes have travelled to another mount as a delta, this mount does not know yet whether
+  // they get committed there. Their authors stay at risk for as long as it keeps the delta.
   if (!table_.keeps_delta(inode_)) table_.authors_.committed(inode_);
   return std::exchange(changes_, {});
 }

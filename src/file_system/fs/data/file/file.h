@@ -47,14 +47,15 @@ struct DeferredChanges {
   std::uint64_t segment = 0;           // given to the file, not in its inode yet
   std::optional<std::uint64_t> space;  // bytes that its segment takes, if the disk was asked
   std::uint64_t early_bytes = 0;       // of data that went to the disk since then
-  format::ExpectedData expected;       // what the inode may expect once those data are durable
-  bool data_written = false;           // data went to the segment ahead of the record
-  bool left_inline = false;            // the inline data are in `data` or in the segment now
-  bool cut_tail = false;               // the file shrank; the commit frees what is past the end
-  bool space_changed = false;          // holes were made or space was allocated
-  bool has_holes = false;              // it may have holes that the inode does not show
-  bool has_unflushed = false;          // the disk has got changes that no flush may cover
-  bool is_only_space = false;          // the inode lacks only the exact space, or `expected`
+  // The expected data that the inode may get once the data that were sent to the disk are durable.
+  format::ExpectedData expected;
+  bool data_written = false;   // data went to the segment ahead of the record
+  bool left_inline = false;    // the inline data are in `data` or in the segment now
+  bool cut_tail = false;       // the file shrank; the commit frees what is past the end
+  bool space_changed = false;  // holes were made or space was allocated
+  bool has_holes = false;      // it may have holes that the inode does not show
+  bool has_unflushed = false;  // the disk has got changes that no flush may cover
+  bool is_only_space = false;  // Nothing is left to commit but the exact space, or `expected`.
 
   // Whether they have begun to rearrange the file on the disk, so that only a commit can end them.
   bool have_reached_disk() const {
@@ -143,7 +144,7 @@ class File {
   void expect(format::ExpectedData expected) { changes_.expected = std::move(expected); }
   void begin_space_change();
   void space_measured(std::uint64_t segment_bytes);
-  // Has the next commit free the space past the end, without a change of the file's times.
+  // Makes the next commit free the space beyond the file's end. The file's times do not change.
   void end_preallocation(const InodeView& inode);
   // Whether a truncation has left space past the end. The caller frees it.
   bool take_cut_tail() { return std::exchange(changes_.cut_tail, false); }
@@ -163,7 +164,8 @@ class File {
   // That record could not count the space of so many bytes, which may have filled holes. The file
   // is dirty again, so that stat(2) or the next commit asks the disk.
   void space_estimated(const InodeView& inode, std::uint64_t bytes);
-  // Likewise if that record could not add `expected`, because it might survive without the data.
+  // To be called after a commit whose record could not carry `expected`, because the record might
+  // survive a crash without those data. The file is dirty again, so that a later commit adds them.
   void expect_later(const InodeView& inode, format::ExpectedData expected);
   // The changes have travelled, were logged under ranges, or are lost.
   void forget_changes() { become_clean(); }

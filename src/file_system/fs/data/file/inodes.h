@@ -61,8 +61,9 @@ class EditableInode {
     if (file) file->ctime_set(view.ctime());
     return editor;
   }
-  // What the tree of `to` is charged if the inode gets that tag, which it may have already. Growth
-  // that is not committed yet moves with the inode.
+  // Returns what the quota of `to` is charged in addition if the inode gets that tag. If the inode
+  // counts for that quota already, that is only what the new tag counts beyond the old one.
+  // Otherwise it is the inode's whole charge, including growth that is not committed yet.
   Amount charge_of_move(format::QuotaTag to) const {
     const InodeView view(block_.bytes());
     const Amount charge = format::charge_of(view, to);

@@ -13,11 +13,12 @@
 namespace plumeria::fs {
 namespace {
 
-// So many deferred bytes go in place without waiting for the flusher. With the most, no further
-// ones are deferred.
+// When deferred_batch_bytes have gathered, they are written in place without waiting for the
+// flusher. While deferred_bytes_max are not in place yet, no further data are deferred.
 constexpr std::uint64_t deferred_batch_bytes = 1u << 20, deferred_bytes_max = 16u << 20;
 
-// An object counts as stuck if a batch takes longer. That decides only who waits for it.
+// An object counts as stuck if the write of a batch takes this long. The write is not given up;
+// callers only stop waiting for it if they do not need that object.
 constexpr Duration stuck_after = 500ms;
 constexpr std::uint64_t copy_record_bytes = 128u << 10;
 
@@ -119,13 +120,13 @@ bool LoggedData::holds_any_of(const InodeView& inode) const {
   return holds({disk::Segment{inode.data_segment()}, 0}, disk::segment_limit);
 }
 
-// ---- Putting it in place ----
+// ---- Writing deferred data in place ----
 
 bool LoggedData::is_stuck(const Object& object) const {
   return !object.writing.data.empty() && world_.clock.now() - object.since >= stuck_after;
 }
 
-// Begins to write all that is deferred, and tries again what has failed.
+// Begins to write the deferred data of every object, including batches whose write has failed.
 void LoggedData::begin_writes() {
   unbegun_bytes_ = 0;
   for (auto next = objects_.begin(); next != objects_.end();) {
@@ -136,7 +137,9 @@ void LoggedData::begin_writes() {
   }
 }
 
-// The records become durable first, or a replay could put older data over theirs.
+// Writes the batches of one object in place. Their records are made durable first. Otherwise a
+// crash could lose those records but keep older ones, whose replay would overwrite a part of the
+// new data.
 Task<void> LoggedData::put_in_place(Objects::iterator at) {
   Object& object = at->second;
   object.failure = {};
@@ -155,7 +158,8 @@ Task<void> LoggedData::put_in_place(Objects::iterator at) {
     if (done) {
       done = co_await write_and_flush(at, disk::Durability::in_log);
       if (!done) {
-        // They were fsynced, so they go the way of metadata, which even a full pool takes.
+        // An fsync has reported these data as durable, so they must not be given up. Write them
+        // again as metadata are written, which even a full pool accepts.
         is_full_ = done.error().code == Errc::no_space;
         done = co_await write_and_flush(at, disk::Durability::logged);
       }
@@ -168,7 +172,8 @@ Task<void> LoggedData::put_in_place(Objects::iterator at) {
   if (object.oldest() == LogPosition::none) objects_.erase(at);
 }
 
-// It flushes also after a failure, so that no older write is resent over the next attempt.
+// Flushes even if a write has failed. Otherwise the disk client could keep that write, and later
+// send it again over the newer data of the next attempt.
 Task<Status> LoggedData::write_and_flush(Objects::iterator at, disk::Durability durability) {
   std::vector<disk::Write> writes;
   for (const auto& [offset, run] : at->second.writing.data.joined(deferred_batch_bytes)) {
@@ -180,7 +185,8 @@ Task<Status> LoggedData::write_and_flush(Objects::iterator at, disk::Durability 
   co_return written;
 }
 
-// A disk that needs flushes has only small blocks logged.
+// Makes durable what has been written in place. Only a directory store needs a flush, and there
+// only the data of small blocks are logged, so flushing their segment is enough.
 Task<Status> LoggedData::flush_small_blocks() {
   const LogPosition covered = last_.record;
   std::vector<disk::Segment> segments(1, small_blocks.segment);
@@ -201,8 +207,8 @@ LoggedData::Needs LoggedData::of_range(disk::SegmentRange range) {
   };
 }
 
-// Returns when the objects that the caller needs have all data in place that were logged so far, or
-// have failed.
+// Waits until each object that `needs` selects has written in place all data that were logged
+// before this call, or has failed. Returns the error of an object that has failed, if any.
 Task<Status> LoggedData::wait_for(Needs needs) {
   const LogPosition last = last_.record;
   for (begin_writes();; co_await object_done_.next()) {
@@ -219,8 +225,10 @@ Task<Status> LoggedData::wait_for(Needs needs) {
 
 // ---- Retiring ----
 
-// Returns when no recovery needs the data of the records up to `last`, because they are in place,
-// or in later records too. Requires: begin_writes() was called since that record.
+// Waits until a replay no longer needs the data of the records up to `last`, so that a declaration
+// may cover those records. That is so when the data are in place. With `logs_again`, the data of
+// stuck or failed objects are copied into later records instead of being waited for. Requires:
+// begin_writes() has been called since `last` was logged.
 Task<Status> LoggedData::secure(LogPosition last, bool logs_again) {
   while (true) {
     bool is_any_busy = false, are_all_late = true;
@@ -242,7 +250,8 @@ Task<Status> LoggedData::secure(LogPosition last, bool logs_again) {
   }
 }
 
-// Copies the deferred data of the objects that need records up to `last` into new ones.
+// Finds the objects whose deferred data still depend on records up to `last`, and copies those data
+// into new records. Returns false if that is not possible now, as when the log has no room.
 bool LoggedData::log_again(LogPosition last) {
   std::vector<Object*> late;
   std::vector<disk::Write> copies;
@@ -277,7 +286,8 @@ bool LoggedData::log_again(LogPosition last) {
   return true;
 }
 
-// Appends the record which says that the data up to `mark` are in place. Requires: secure().
+// Appends a declaration that covers the records up to `mark`, without waiting until it is durable.
+// Requires: secure() has succeeded for that record.
 Task<Status> LoggedData::declare(Mark mark) {
   const auto guard = co_await declaring_.lock();
   if (mark.record <= in_place_) co_return Status();
@@ -300,7 +310,7 @@ void LoggedData::write_behind() {
   if (!std::exchange(is_declaring_behind_, true)) tasks_.spawn(declare_in_background(last_));
 }
 
-// After an error the next call tries again.
+// Errors are ignored here, because the next write_behind() tries again.
 Task<void> LoggedData::declare_in_background(Mark mark) {
   const Status secured = co_await secure(mark.record, /*logs_again=*/false);
   if (secured) (void)co_await declare(mark);
@@ -319,7 +329,8 @@ Task<Status> LoggedData::retire_needed(Needs needs) {
   if (!holds_any() || planted(Fault::logged_data_overwritten)) co_return Status();
   Mark mark = last_;
   CO_TRY_STATUS(co_await wait_for(std::move(needs)));
-  // Another caller may have copied the needed data meanwhile, and those copies must go too.
+  // During the wait, another caller may have copied the needed data into new records. A replay
+  // would write those copies, so they have to be retired too.
   if (last_copy_.record > mark.record) {
     mark = last_copy_;
     begin_writes();
@@ -332,7 +343,8 @@ Task<Status> LoggedData::retire_needed(Needs needs) {
   co_return Status();
 }
 
-// A checkpoint is about to trim all records so far. Copies must be durable before that.
+// Called before a checkpoint trims all records so far. Their deferred data must first be in place,
+// or in copies that are durable.
 Task<Status> LoggedData::prepare_trim() {
   const Mark mark = last_;
   begin_writes();
@@ -341,7 +353,7 @@ Task<Status> LoggedData::prepare_trim() {
   co_return co_await declare(mark);
 }
 
-// ---- The disk ----
+// ---- The methods of disk::VirtualDisk ----
 
 bool LoggedData::has_deferred(disk::Segment in) const {
   const auto first = objects_.lower_bound({in, 0});
@@ -363,7 +375,8 @@ Task<Result<Bytes>> LoggedData::read(disk::Address from, std::uint64_t length) {
   return has_deferred(from.segment) ? read_with_deferred(from, length) : below().read(from, length);
 }
 
-// The deferred data are copied first, because their write may overtake the answer to this read.
+// The deferred data are collected before the read is sent. During the read they may be written in
+// place and leave memory, while the disk still answers with the older bytes.
 Task<Result<Bytes>> LoggedData::read_with_deferred(disk::Address from, std::uint64_t length) {
   const cache::DirtyData newer = deferred_within(from, length);
   Bytes bytes;
@@ -383,7 +396,9 @@ Task<Result<Bytes>> LoggedData::read_stored(disk::SnapshotId id, disk::Address f
                      : below().read_stored(id, from, length);
 }
 
-// Deferred data will lengthen their object, also over a hole before them.
+// An object may be too short only because its deferred data are not in place yet, which must not
+// look like a loss. If the deferred data of this range do not supply all that the disk lacks, data
+// further on may still lengthen the object. So the read then waits for the object, and asks again.
 Task<Result<Bytes>> LoggedData::read_stored_with_deferred(disk::Address from,
                                                           std::uint64_t length) {
   const cache::DirtyData newer = deferred_within(from, length);

@@ -1,19 +1,36 @@
-// The disk as the file system sees it: together with the file data that are in this mount's log
-// (docs/design/log.md, "Data in the log").
+// The virtual disk as the file system sees it: the store, overlaid with the file data that are in
+// this mount's log (docs/design/log.md, "Data in the log").
 //
-// A record that holds its data is durable with one write. Those data are *deferred* if they are not
-// in place yet. They then stay in memory here, where reads find them, and go in place in batches.
-// Each object of a pool has its own batches, so a caller waits only for the objects that it needs.
+// An fsync normally writes the data, and then the log record that makes them part of the file. If
+// the record contains the data, it is durable with one write. The data must still be written *in
+// place*, to their address in the file. That write is either made at once without a flush, or
+// *deferred*. Deferred data stay in memory here, where reads find them, and are later written in
+// batches. Each object of a pool has its own batches, so a caller waits only for the objects that
+// it needs.
 //
-// Invariant  A recovery of this mount would write the logged data again. So only later records
-//            change such a block until its record has left the log, or is retired: a later one says
-//            that its data are in place. Writes and discards through this disk see to that
-//            themselves. Whoever hands a block to another mount calls retire().
-// Stuck      One record retires all earlier ones. So the data of an object that is stuck or fails
-//            are logged again before it. Without log space for that, callers wait for the object.
-// Locks      Nothing here waits for a lock, or for space in the log.
+// File data have no version numbers, so a replay of the log writes all logged data again. That
+// could destroy newer data:
+//
+//   1. The mount logs the bytes "old" for a block.
+//   2. It, or the next holder of the lock, writes "new" to that block without logging the bytes.
+//   3. The mount crashes, and the replay puts "old" back.
+//
+// So before step 2 the logged data are *retired*. The mount writes them in place, and then logs a
+// *declaration*, a record which tells the replay to skip the data of all records up to a given one.
+//
+// A declaration cannot leave out single records, so one object that does not answer would hold up
+// the retiring of every file. Therefore the data of an object that is *stuck*, or whose write has
+// failed, are copied into new records, which the declaration does not cover. If the log has no room
+// for the copies, callers wait for that object.
+//
+// Invariant  While a replay could write a block's logged data, that block is changed only by later
+//            records. This lasts until the record is retired or has been trimmed from the log.
+//            Writes and discards through this disk retire what is in their way. A caller that hands
+//            a block to another mount must call retire() first.
+// Locks      No method waits for a lock, or for space in the log.
 // Threads    The executor's.
-// Errors     Deferred data that cannot be written stay here and in the log, as metadata do.
+// Errors     Those of the store and the log. Deferred data that cannot be written are never given
+//            up. They stay in memory and in the log, and the write is tried again.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -46,7 +63,7 @@ class LoggedData final : public disk::ForwardingDisk,
                          public disk::FlushesWrites,
                          private LoggedDataUses {
  public:
-  // The record that says that data are in place.
+  // The size of a declaration in the log, in bytes.
   static constexpr std::uint64_t retire_bytes = format::change_header_size;
   static constexpr disk::SegmentRange small_blocks{disk::Segment{format::small_segment}, 0,
                                                    disk::segment_limit};
@@ -56,30 +73,35 @@ class LoggedData final : public disk::ForwardingDisk,
   LoggedData(const LoggedData&) = delete;
   LoggedData& operator=(const LoggedData&) = delete;
 
-  // Whether to log data that are written in place at once, which saves a flush. False for a while
-  // if retire(), which costs two flushes, was needed too often lately.
+  // Whether a commit should log data that it also writes in place at once. That saves one flush,
+  // but retiring the data later costs two. So after much retiring this returns false for a while.
   bool is_worth_it();
-  // False while the disk does not keep up with the deferred data, or refuses data as it is full, or
-  // an object of these writes is stuck.
+  // Whether these writes may be deferred. They may not if too many deferred bytes are waiting, if
+  // the disk is full, or if one of the writes goes to a stuck object.
   bool may_defer(const std::vector<disk::Write>& writes) const;
 
-  // Notes that `record` holds the data of these writes, of which the `deferred` have not been made.
-  // `reservation` is for a record of retire_bytes.
+  // To be called when `record` has been appended with data of the inode. The caller has already
+  // `made` some of the writes in place, and leaves the `deferred` ones to this class. `reservation`
+  // is log space for a declaration, of retire_bytes, so that retiring never waits for room in the
+  // log.
   void logged(LogPosition record, InodeNumber inode, const std::vector<disk::Write>& made,
               const std::vector<disk::Write>& deferred, wal::Reservation reservation);
-  // Whether a recovery may write this small block, a block that the write touches, any block at
-  // all, or any block of the inode.
+  // Whether a replay of this mount's log could still write logged data to, in this order: the small
+  // block with this number; a block that `write` touches; any block at all; any block of the inode.
   bool holds(std::uint64_t block) const;
   bool holds(const disk::Write& write) const { return holds(write.to, write.data.size()); }
   bool holds_any() const { return counts(last_.record); }
   bool holds_any_of(const InodeView& inode) const;
 
-  // After this, other mounts can read all data that were logged for the inode before the call.
+  // Waits until the data that were logged for the inode before this call are in place. Other mounts
+  // can then read them, but must not change them yet.
   Task<Status> write_deferred(InodeNumber inode);
-  // Begins that for all data, in the background. To be called often.
+  // Begins to write all deferred data in place, and then to declare them, in the background. To be
+  // called regularly.
   void write_behind();
-  // After these, other mounts can also change those data: of the inode, in the range, or all.
-  // Concurrent callers share the work.
+  // Retires the logged data of the inode, those in the range, or all. On success they are in place
+  // and no replay writes them again, so other mounts may change them. Concurrent callers share the
+  // work.
   Task<Status> retire(InodeNumber inode);
   Task<Status> retire(disk::SegmentRange range);
   Task<Status> retire_all();
@@ -96,7 +118,7 @@ class LoggedData final : public disk::ForwardingDisk,
   Task<Result<std::uint64_t>> allocated(disk::Segment segment) override;
 
  private:
-  // A record that holds data, and the log space to say that those up to it are in place.
+  // A record that holds data, and the log space for a declaration that covers it.
   struct Mark {
     LogPosition record{};
     std::shared_ptr<wal::Reservation> reservation;
@@ -104,22 +126,27 @@ class LoggedData final : public disk::ForwardingDisk,
   struct Batch {
     cache::DirtyData data;
     absl::btree_set<InodeNumber> inodes;
-    LogPosition oldest{};     // record; none if the batch is empty
-    std::uint64_t bytes = 0;  // that were put into it
+    // The oldest record whose data are in the batch, or none if the batch is empty.
+    LogPosition oldest{};
+    // The bytes that were added, counting also those that later ones have overwritten.
+    std::uint64_t bytes = 0;
   };
-  // The deferred data of one format::expected_unit of a segment.
+  // The deferred data of one unit of a segment (format::expected_unit). On a pool that is one
+  // object.
   struct Object {
-    Batch writing;               // on their way, or failed
-    Batch waiting;               // of later records
-    LogPosition logged_again{};  // From this record on, the log has all earlier data once more.
-    TimePoint since{};           // when `writing` began
-    bool is_busy = false;        // A task puts `writing` in place.
-    bool is_due = false;         // That task is to go on with `waiting`.
-    Status failure;              // of the last attempt
+    Batch writing;  // The batch that is being written, or whose write has failed.
+    Batch waiting;  // The data that were deferred after the write of `writing` began.
+    // The first record of the latest copies that log_again() has made of this object's data.
+    LogPosition logged_again{};
+    TimePoint since{};     // when `writing` began
+    bool is_busy = false;  // Whether put_in_place() is running for this object.
+    bool is_due = false;   // Whether put_in_place() is to write another batch.
+    Status failure;        // of the last attempt
 
     LogPosition oldest() const { return writing.data.empty() ? waiting.oldest : writing.oldest; }
   };
-  using Objects = std::map<disk::Address, Object>;  // by their first byte
+  // The key is the address of the object's first byte.
+  using Objects = std::map<disk::Address, Object>;
   using Needs = std::function<bool(disk::Address first, const Object& object)>;
 
   LogPosition retired() const { return log_.durable() >= declaration_ ? in_place_ : retired_; }
@@ -148,25 +175,31 @@ class LoggedData final : public disk::ForwardingDisk,
 
   Mutex declaring_{world_.executor};
   Mark last_;                    // the newest record that holds data
-  Mark last_copy_;               // the newest one of log_again()
-  LogPosition last_deferred_{};  // the newest one that defers data
-  LogPosition flushed_{};  // A flush has covered the writes that were made with these records.
-  // The record `declaration_` says that the data up to `in_place_` are in place. Until it is
-  // durable, only those up to `retired_` are known to be retired.
+  Mark last_copy_;               // the newest record that log_again() has made
+  LogPosition last_deferred_{};  // the newest record whose data were deferred
+  // The writes that were made in place with the records up to this one have been flushed.
+  LogPosition flushed_{};
+  // `declaration_` is the newest declaration, and covers the records up to `in_place_`. It takes
+  // effect only when it is durable. Until then, only the records up to `retired_` are retired.
   LogPosition declaration_{}, in_place_{}, retired_{};
-  absl::btree_map<format::BlockId, LogPosition> records_;  // the newest of each block
-  std::size_t forget_above_ = 4096;  // above this size, obsolete entries are erased
+  // For each block with logged data, the newest record that has data for it.
+  absl::btree_map<format::BlockId, LogPosition> records_;
+  // When `records_` grows beyond this size, the entries of retired and trimmed records are erased.
+  std::size_t forget_above_ = 4096;
 
   Objects objects_;
   Event object_done_{world_.executor};
-  std::uint64_t deferred_bytes_ = 0;  // of all batches
-  std::uint64_t unbegun_bytes_ = 0;   // that were deferred since begin_writes()
+  std::uint64_t deferred_bytes_ = 0;  // in all batches together
+  std::uint64_t unbegun_bytes_ = 0;   // deferred since the last call of begin_writes()
   bool is_declaring_behind_ = false;
   bool is_full_ = false;  // The last write was refused for lack of space.
 
   static constexpr std::uint32_t credit_max = 8, declined_in_a_row = 64;
-  std::uint32_t credit_ = credit_max;  // flushes spared, less those of retire()
-  std::uint32_t declined_ = 0;         // refusals since the credit ran out
+  // For is_worth_it(): the flushes that logging has saved lately, less those that retiring has
+  // cost.
+  std::uint32_t credit_ = credit_max;
+  // How often is_worth_it() has returned false since the credit ran out.
+  std::uint32_t declined_ = 0;
 };
 
 }  // namespace plumeria::fs

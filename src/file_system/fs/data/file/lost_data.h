@@ -47,7 +47,8 @@ class LostData : private LostDataUses {
   void note_lost(InodeNumber inode, Errc cause = Errc::io);
   // Records a loss only for the next sync of the mount, and for the status.
   void count_loss(Errc cause);
-  // The deferred changes of the file are lost, although the lease lasts.
+  // Reports to their authors that the file's uncommitted changes are lost. This is for losses while
+  // the lease lasts. When the lease is lost, the mount tells all authors itself.
   void tell_authors(InodeNumber inode);
   // Drops an unreported loss that no longer matters: the file was emptied, or its number reused.
   void forget(InodeNumber inode) {

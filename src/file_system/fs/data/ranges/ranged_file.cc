@@ -216,7 +216,7 @@ Task<Status> RangedFile::send(File& file, std::vector<lock::Range> leaving, bool
   co_return Status();
 }
 
-// `fresh` are expected data that a flush has covered.
+// `fresh` is added to the inode's expected data. Requires: the data that it describes are flushed.
 Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t> new_size,
                                         Mark mark, ExpectedData fresh) {
   CO_TRY(wal::Reservation reservation,
@@ -248,7 +248,8 @@ Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new
   expected.add(fresh, logged_size);
   const bool has_found = co_await expectations_.complete(
       expected, block, logged_size, DataWriter::is_dense(block, logged_size, space));
-  if (has_found) CO_TRY_STATUS(co_await disk_.flush());  // It has seen other mounts' writes too.
+  // What complete() has found may include writes of other mounts that are not durable yet.
+  if (has_found) CO_TRY_STATUS(co_await disk_.flush());
   Transaction transaction(cache_);
   const MutableByteView bytes = transaction.edit(block);
   if (mark == Mark::set && !file.is_marked()) count_refusal(bytes, file.refusal()->why.code);
