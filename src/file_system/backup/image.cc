@@ -78,7 +78,8 @@ Task<Status> Image::spoil_inode(std::uint64_t inode) {
   co_return Status();
 }
 
-// Every read of a snapshot that has been deleted fails with Errc::io too.
+// Whether `error` comes from unreadable data. Reads of a snapshot that has been deleted fail with
+// Errc::io too, so this checks that the snapshot still exists.
 Task<bool> Image::is_damage(Error error) {
   if (error.code != Errc::io) co_return false;
   if (is_live()) co_return true;

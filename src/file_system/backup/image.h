@@ -39,17 +39,21 @@ class Image {
   // Where the replay or spoil_inode() has changed the image, in ascending order.
   const std::vector<disk::SegmentRange>& replayed() const { return replayed_; }
 
-  // What the image does from now on where the disk fails with Errc::io.
+  // How the image treats a request that the disk fails with Errc::io. tolerate() sets it for all
+  // later calls.
   enum class Tolerance : std::uint8_t {
-    none,      // The call fails.
-    pages,     // An unreadable page reads as disk::filler(), and is added to failures().
-    segments,  // A data segment whose extents cannot be found also seems to end, and is added too.
+    none,   // The call fails.
+    pages,  // An unreadable page reads as disk::filler(), and is added to failures().
+    // Like `pages`. In addition, if the extents of a data segment cannot be listed, the segment
+    // seems to end there, and its rest is added to failures().
+    segments,
   };
   void tolerate(Tolerance tolerance) { tolerance_ = tolerance; }
   const disk::ReadFailures& failures() const { return failures_; }
   void add_failure(disk::SegmentRange range, std::string why) { failures_.emplace(range, why); }
-  // Replaces the inode by noise, in memory, so that a copy of the image gives EIO for that file.
-  // Requires: recover().
+  // Overwrites the inode with bytes that fail its checksum, in memory only. In a copy that is made
+  // of this image, the file then gives EIO instead of wrong data. Requires: recover() has
+  // succeeded.
   Task<Status> spoil_inode(std::uint64_t inode);
 
   // Requires: the range is not empty, and not longer than disk::transfer_max.

@@ -22,7 +22,8 @@ using InodeVisitor = std::function<void(format::BlockId, ByteView)>;
 constexpr disk::SegmentRange all_inodes{disk::Segment{format::inode_segment}, 0,
                                         disk::segment_limit};
 
-// `ranges` are of the region of inodes.
+// Calls `visit` for each inode block that the image has within `ranges`, which are ranges of the
+// segment of inodes.
 Task<Status> visit_inodes(World world, Image& image, format::Geometry geometry, Ranges ranges,
                           InodeVisitor visit) {
   CO_TRY(ranges, co_await list_extents(world.executor, image, ranges));
@@ -42,8 +43,9 @@ Task<Status> visit_inodes(World world, Image& image, format::Geometry geometry, 
   co_return Status();
 }
 
-// Returns the inodes of all files that may differ between the images. Those are all inodes if a
-// segment has changed without its inode, as when it was lost.
+// Returns the ranges of the segment of inodes that hold the files which may differ between the
+// images. Normally those are the inodes that have changed. But a data segment can change without
+// its inode, as when the store loses it. Its owner is then unknown, so all inodes are returned.
 Task<Result<Ranges>> inodes_to_examine(World world, Image* older, Image& newer,
                                        format::Geometry geometry) {
   const Ranges all(1, all_inodes);
@@ -65,7 +67,8 @@ Task<Result<Ranges>> inodes_to_examine(World world, Image* older, Image& newer,
     CO_TRY_STATUS(co_await visit_inodes(world, *image, geometry, inodes, explain));
   }
   if (!unexplained.empty() && newer.disk().traits().is_write_through) co_return all;
-  // A directory also lists segments that have never existed.
+  // A directory store also lists segments as changed that have never existed. So only a segment
+  // that has data in the older image counts.
   for (const disk::Segment segment : unexplained) {
     CO_TRY(const bool has_extents, co_await older->has_extents(segment));
     if (has_extents) co_return all;
@@ -84,7 +87,8 @@ Task<Result<Ranges>> missing_in(World world, Image& image, format::Geometry geom
   co_return scan.missing();
 }
 
-// Returns the parts of `lost` that the image still expects, and has not got anew.
+// `lost` are ranges that were missing before a restore. Returns those parts of them that the given
+// inodes of `image` still expect, and that the restore has not filled completely with data.
 Task<Result<Ranges>> still_lost(World world, Image& image, format::Geometry geometry, Ranges inodes,
                                 Ranges lost) {
   Ranges expected, found;

@@ -1,11 +1,14 @@
-// Finds the data that the files of an image expect but the image lacks (format/expected_data.h).
+// Checks an image (backup/image.h) against the expected data of its files (format/expected_data.h).
+// Backups need that at two points:
 //
-// A stream would carry zeros for them, so a send looks for them first. And a stream or a rollback
-// turns blocks of zeros into holes, which can leave a host file or object too short for a sound
-// file. So a restore ends by lengthening those.
+// - A send must not hide a loss. Lost data read as zeros, and the copy would take those for the
+//   file's contents. So a send looks for missing data before it writes the stream.
+// - A restore must not make sound files look damaged. A receive or a rollback turns blocks of zeros
+//   into holes. If a file ends in zeros, its host file or object is then shorter than its inode
+//   expects. So a restore ends by writing one zero byte at each such end.
 //
-// Time     If there is an older image, only the files that differ from it are examined. Their small
-//          blocks are read, so a send reads those twice.
+// Time     If there is an older image to compare with, only the files that differ from it are
+// examined. find_missing_data() reads their small blocks, so a send reads those twice.
 // Threads  The executor's.
 // Errors   Those of the images.
 #pragma once
@@ -17,18 +20,25 @@
 
 namespace plumeria::backup {
 
-// `base` may be null. Requires: both images are recovered.
+// Returns the ranges of the disk that files of `image` expect, but that the image has lost. `base`
+// is the older image of an incremental stream, or null. Requires: recover() has been called on both
+// images.
 Task<Result<std::vector<disk::SegmentRange>>> find_missing_data(World world, Image* base,
                                                                 Image& image);
 
-// Returns what the data segments of `snapshot` lack, of the files that differ on the live disk.
+// For a rollback to `snapshot`. Returns the ranges of data segments that the snapshot has lost.
+// Only the files whose inodes differ between the snapshot and the live disk are examined.
 Task<Result<std::vector<disk::SegmentRange>>> find_short_files(World world, disk::VirtualDisk& disk,
                                                                Image& snapshot);
 
-// Returns the single bytes of zero that the live disk needs, which has just been restored from
-// `origin`, or from a stream if that is null. What is missing in `origin`, or in the snapshot on
-// which the stream builds, is really lost. If the restore has covered such a loss with zeros, the
-// result has a hole that removes the host file or object.
+// Returns the changes that complete a restore of the live disk. `origin` is the snapshot of a
+// rollback, or null after a receive. There are two kinds of changes:
+//
+// - A write of one zero byte lengthens a host file or object that is too short only because the
+//   restore has left out zeros.
+// - A hole removes a whole host file or object. It is for data that were already missing in
+//   `origin`, or in the snapshot on which the stream builds. Those are really lost, and must go on
+//   giving EIO. If the restore has written behind them, they would read as zeros instead.
 Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDisk& disk,
                                                     Image* origin);
 

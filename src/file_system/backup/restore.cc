@@ -123,8 +123,10 @@ Task<Status> Restore::carry_out() {
   co_return co_await writes_.finish(status);
 }
 
-// A snapshot of a directory store shares the end of a host file that was cut. A write behind that
-// end would turn the lost bytes into zeros in the snapshot too, so the file is removed instead.
+// Changes the plan of a rollback so that it removes each host file that is too short in the
+// snapshot. A snapshot of a directory store shares its unchanged bytes with the live host file. If
+// that file was cut, a write behind its end would lengthen it again, and the lost bytes would then
+// read as zeros in the snapshot too.
 Task<Status> Restore::give_up_short_files() {
   if (goal_.snapshot == nullptr || disk_.traits().is_write_through) co_return Status();
   CO_TRY(const std::vector<disk::SegmentRange> lost,

@@ -81,8 +81,9 @@ class Sender {
   StreamEncoder encoder_;
 };
 
-// Reads all that the stream will have, and spoils the inodes of the files that lack data. That has
-// to come first, because the inodes precede the data in a stream.
+// For a forced send. Reads everything that the stream will contain, and spoils the inode of each
+// file that has unreadable or missing data. That takes a pass of its own, because a stream has the
+// inodes before the data.
 Task<Result<Unreadable>> spoil_unreadable_files(World world, Image* base, Image& image) {
   ChangeConsumer ignore = [](std::vector<Change>) { return Task<Status>::ready(); };
   CO_TRY_STATUS(co_await compare(world.executor, base, image, std::move(ignore)));
@@ -107,7 +108,7 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
     header.base = SnapshotName{older.name, older.created};
     base.emplace(disk, older.id);
     CO_TRY_STATUS(co_await base->recover(world));
-    base->tolerate(Image::Tolerance::pages);  // They count as changed.
+    base->tolerate(Image::Tolerance::pages);  // Unreadable pages of the base count as changed.
   }
   Image image(disk, snapshot.id);
   CO_TRY_STATUS(co_await image.recover(world));
@@ -124,7 +125,8 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   if (options.is_forced) {
     CO_TRY(spoiled, co_await spoil_unreadable_files(world, base ? &*base : nullptr, image));
   }
-  // The copy will differ from this snapshot, so it must not pass for it as the base of a stream.
+  // The copy will differ from this snapshot. It gets another creation time, so that no later
+  // incremental stream accepts it as its base.
   if (spoiled.any()) header.snapshot.created = WallTime{raw(snapshot.created) + 1};
 
   SourceCheck check(image);

@@ -4,9 +4,9 @@
 //
 // Ownership   Borrows the disk and the sink until the call returns.
 // Threads     The executor's.
-// Errors      After an error the stream lacks its end, so no receiver accepts it. That includes
-//             the damage that source_check.h finds, missing data (missing_data.h), and pages that
-//             cannot be read, unless no file has them (unreadable_files.h).
+// Errors      After an error the stream lacks its end, so no receiver accepts it. Damage in the
+//             snapshot is such an error: damaged metadata (source_check.h), missing data
+//             (missing_data.h), and unreadable pages that are in use (unreadable_files.h).
 #pragma once
 
 #include <cstdint>
@@ -21,9 +21,11 @@ struct SendOptions {
   std::string name;
   std::string since;  // empty: a full stream
   Progress progress;  // counts the bytes of the stream
-  // Damage is still an error, but the stream gets its end, so that the rest can be saved. Files
-  // with unreadable or missing data have damaged inodes in the stream, which then cannot be the
-  // base of an incremental one. To find them in time, the snapshot is read twice.
+  // Completes the stream even if the snapshot is damaged, so that the sound files can be saved. The
+  // call still returns an error for the damage. A file with unreadable or missing data gets a
+  // damaged inode in the stream, and the received snapshot then cannot be the base of an
+  // incremental stream. The snapshot is read twice, because those files must be known before their
+  // inodes are sent.
   bool is_forced = false;
 };
 

@@ -20,7 +20,7 @@ using BlockNumbers = std::vector<std::uint64_t>;
 
 constexpr std::size_t inode_reads_in_flight = 32;
 
-// The small blocks of the intact files whose inodes lie in `range`.
+// Returns the numbers of the small blocks of the regular files whose intact inodes lie in `range`.
 Task<Result<std::set<std::uint64_t>>> small_blocks_in(Image& image, disk::SegmentRange range) {
   const format::Geometry geometry = image.superblock().geometry;
   CO_TRY(Bytes stored, co_await image.read(range));

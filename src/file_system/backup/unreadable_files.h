@@ -1,5 +1,6 @@
-// Decides what the unreadable pages of a snapshot mean for its stream. A page that no file has
-// means nothing; it is sent as disk::filler().
+// Finds out which files are affected by the pages that a send could not read from its snapshot
+// (Image::failures()). An unreadable page of metadata, or of a file's data, makes the send fail. An
+// unreadable page in free space for data does no harm, and is sent as disk::filler().
 //
 // Threads  The executor's.
 // Errors   Those of the image, and of fsck::run().
@@ -16,22 +17,25 @@
 namespace plumeria::backup {
 
 struct Unreadable {
-  std::map<std::uint64_t, std::string> files;  // paths by inode, of the files that lack data
+  // The files that have unreadable or missing data: their paths, by inode.
+  std::map<std::uint64_t, std::string> files;
   bool has_metadata = false;
 
   bool any() const { return has_metadata || !files.empty(); }
   friend bool operator==(const Unreadable&, const Unreadable&) = default;
 };
 
-// Finds out what Image::failures() belong to. If there are any, that reads all metadata.
+// Returns what the failures of `image` belong to. If there are any failures, this takes a check of
+// the snapshot, which reads all its metadata.
 Task<Result<Unreadable>> find_unreadable(World world, Image& image);
 
-// Logs a warning for each file, and returns an Errc::corrupt that sums them up.
-// Requires: `unreadable` came from this image, and is not empty.
+// Logs a warning for each affected file, and returns an Errc::corrupt that sums up the damage.
+// Requires: `unreadable` came from this image, and unreadable.any() is true.
 Error report_unreadable(const Unreadable& unreadable, const Image& image);
 
-// Adds to the differences of two images every small block that a file has got in between, even if
-// its bytes are the same. The receiver may have filler in a block that was free in `base`.
+// For an incremental stream. Adds to `differences` each small block that a file has gained between
+// `base` and `image`, even if its bytes are the same in both. The block may have been free and
+// unreadable when `base` was sent, and the receiver then has filler in its place.
 Task<Status> add_new_small_blocks(Executor& executor, Image& base, Image& image,
                                   std::vector<Difference>& differences);
 

@@ -40,8 +40,9 @@ class ExclusiveAccess {
   // Takes a lease and fences all others. Mounts that are waiting for their server to come back lose
   // what they have not yet written. Errc::in_use if a shared store is in use.
   Task<Status> claim();
-  // Gives up the metadata that cannot be read, and replays all logs. Damaged parts are skipped and
-  // reported. A block with one flipped bit is corrected on the way if a log has changes for it.
+  // Overwrites the pages of metadata that the disk cannot read (unreadable_pages.h), and replays
+  // all logs. Damaged parts are skipped and reported. A block with one flipped bit is corrected on
+  // the way if a log has changes for it.
   Task<Status> take_over_logs(std::uint64_t log_size);
   // Leaves the store as a clean shutdown would: everything is in place and the log is trimmed.
   Task<Status> leave();
@@ -81,7 +82,8 @@ class ExclusiveAccess {
   lock::LeaseNumber lease_{};
   std::optional<wal::Log> log_;
   std::vector<std::uint32_t> damaged_logs_;
-  std::set<std::uint32_t> unreadable_logs_;  // They have bad pages, maybe only in spent parts.
+  // The slots whose logs have unreadable pages. Those pages may lie outside the live records.
+  std::set<std::uint32_t> unreadable_logs_;
   std::vector<recovery::DoubtfulData> doubtful_data_;
   std::uint64_t replayed_blocks_ = 0;
 };

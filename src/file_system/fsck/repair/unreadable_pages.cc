@@ -15,9 +15,11 @@
 namespace plumeria::fsck {
 namespace {
 
-// A device that is being reset refuses reads for a moment.
+// The pause before the failed pages are read again. A device that is being reset refuses reads for
+// a moment.
 constexpr Duration second_look_after = 2s;
-// Twice the size of an object, which a pool may lose as a whole.
+// The most metadata that a repair gives up. It is twice the size of an object, so that a pool that
+// has one whole object unreadable can still be repaired.
 constexpr std::uint64_t unreadable_bytes_max = 8u << 20;
 
 Task<Status> read_range(disk::VirtualDisk& disk, disk::SegmentRange range,
@@ -77,7 +79,8 @@ Task<Result<std::set<std::uint32_t>>> give_up_unreadable_pages(World world, disk
       logs.insert(static_cast<std::uint32_t>(segment - format::log_segment_base));
       end = format::log_ring_start;
     }
-    // Noise in the version table could pass for an entry, whose checksum is short.
+    // The version table gets zeros instead of filler. Its entries have short checksums, so filler
+    // might pass for a valid entry.
     const SharedBytes page(segment == format::version_segment ? Bytes(disk::failing_unit)
                                                               : disk::filler(disk::failing_unit));
     for (disk::Address at = range.start(); at.offset < end; at.offset += page.size()) {

@@ -269,7 +269,8 @@ class Checker {
     }
     report_.unreadable = data_scan_.files_of(scrub_disk_.failures());
     for (const auto& [inode, file] : report_.unreadable) inode_scan_.want_path(inode);
-    if (scrub_) inode_scan_.want_path(root_inode);  // Any directory may yet turn out to be damaged.
+    // The walk may still find any directory to be damaged, and the report then needs its path.
+    if (scrub_) inode_scan_.want_path(root_inode);
     co_return Status{};
   }
 

@@ -15,7 +15,8 @@
 //   - that the usage of each quota is that of its files (quota_scan.h);
 //   - that the disk has the data which the inodes expect (data_scan.h).
 //
-// A scrub also reads those data, goes on where the disk fails, and names the files concerned.
+// A scrub also reads the data of all files. It goes on after a read error, and names the files that
+// the error affects.
 //
 // Memory      About 200 bytes for each inode, and the metadata of one directory path.
 // Threads     Runs on the executor's thread.
@@ -46,7 +47,8 @@ struct Options {
   Observer* observer = nullptr;    // sees the progress
   disk::SnapshotId snapshot{};     // to be checked instead of the live disk
   std::optional<ScrubOptions> scrub;
-  // Reads that have failed for the caller. A scrub names their files even if it can read them.
+  // Ranges that the caller has already failed to read. A scrub reports the files that have data
+  // there, even if its own reads succeed.
   disk::ReadFailures known_failures;
 };
 
@@ -63,10 +65,12 @@ struct Report {
   // Space without an owner, which is wasted but harmless. A crash may leave some.
   std::vector<std::string> leaks;
   std::uint64_t problem_count = 0, leak_count = 0;
-  // By inode: all files that lack data, which no repair can help. A scrub adds those that have
+  // The files that cannot be read completely, by inode. Every check lists the files whose data the
+  // store has lost, which no repair can bring back. A scrub also lists the files that have
   // unreadable data or damaged metadata.
   std::map<std::uint64_t, UnreadableFile> unreadable;
-  bool notices_missing_data = false;  // Otherwise the store needs `plumeria upgrade` for that.
+  // Whether the store has expected data. If not, lost data go unnoticed until `plumeria upgrade`.
+  bool notices_missing_data = false;
 
   std::uint64_t inodes = 0, directories = 0, files = 0, symlinks = 0, others = 0;  // in use
   std::uint64_t entries = 0, directory_blocks = 0, small_blocks = 0, data_segments = 0;

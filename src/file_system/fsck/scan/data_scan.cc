@@ -15,7 +15,8 @@ namespace {
 
 constexpr std::uint64_t data_read_size = 1u << 20;
 constexpr std::size_t suspects_read_together = 64;
-// At a server the mounts' reads and flushes queue behind these. A pool spreads them over its OSDs.
+// On a served store, the mounts' reads and flushes queue behind those of the scan, so it keeps few
+// in flight. A pool spreads the reads over its OSDs, and can take more.
 constexpr std::size_t data_reads_in_flight = 8, pool_reads_in_flight = 32;
 
 std::vector<disk::Extent> merged_extents(std::vector<disk::Extent> extents) {
@@ -55,7 +56,9 @@ Task<Status> DataScan::find_short_segments(StoreReader& reader) {
   return side_by_side([this, &reader] { return check_expected(reader); });
 }
 
-// A host file that reaches the end of a range has all of it. On a pool each object counts alone.
+// Checks the expected ranges until none is left. A directory store needs one check for each range,
+// because a host file that reaches the end of a range contains all of it. On a pool, each object of
+// the range can be lost by itself, and is checked separately.
 Task<Status> DataScan::check_expected(StoreReader& reader) {
   while (!expected_.empty()) {
     disk::SegmentRange place = expected_.back();
@@ -63,12 +66,15 @@ Task<Status> DataScan::check_expected(StoreReader& reader) {
     expected_.back().end = place.offset;
     if (expected_.back().length() == 0) expected_.pop_back();
     const Status checked = co_await check_place(reader, place);
-    if (!checked && checked.error().code != Errc::io) co_return checked;  // Unreadable is there.
+    // Errc::io means that the byte exists but is unreadable, so it is not missing.
+    if (!checked && checked.error().code != Errc::io) co_return checked;
   }
   co_return Status();
 }
 
-// Tries the last byte and then the first, and finds the end of a place that is cut by bisection.
+// Checks that one host file or object has all bytes of `place`, and adds those that it lacks to
+// `missing_`. The last byte is tried first, which settles the sound case. The first byte comes
+// next, which settles the case that everything is gone. Otherwise a bisection finds the end.
 Task<Status> DataScan::check_place(StoreReader& reader, disk::SegmentRange place) {
   std::uint64_t stored_end = place.offset, first_missing = place.end;
   for (disk::Address at{place.segment, place.end - 1}; stored_end < first_missing;) {
@@ -95,7 +101,8 @@ Task<Status> DataScan::find_lost_small_blocks(StoreReader& reader) {
   co_return co_await check_sentinels(reader, std::move(suspects));
 }
 
-// The reader has the blocks as the logs leave them.
+// Reads the suspect blocks again through `reader`, which includes the data in the logs, and adds to
+// `missing_` those whose sentinel is zero there too.
 Task<Status> DataScan::check_sentinels(StoreReader& reader, std::vector<SmallBlock> suspects) {
   for (std::size_t first = 0; first < suspects.size(); first += suspects_read_together) {
     const auto some = std::span(suspects).subspan(
@@ -183,7 +190,8 @@ Task<Status> DataScan::read_ranges() {
   co_return Status();
 }
 
-// Requires: `small_blocks_` is sorted, and the bytes are whole blocks of their region.
+// Adds to `suspects_` the small blocks in `bytes` whose sentinel is zero. Requires: `small_blocks_`
+// is sorted, and `bytes` are whole blocks, read at `offset` of the segment of small blocks.
 void DataScan::note_suspects(std::uint64_t offset, ByteView bytes) {
   for (auto block = std::ranges::lower_bound(small_blocks_, offset / format::block_size, {},
                                              &SmallBlock::number);

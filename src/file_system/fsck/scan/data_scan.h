@@ -1,10 +1,19 @@
-// Finds the data that files expect but the disk lacks (format/expected_data.h), reads the data of
-// all files in the order in which the disk has them, and tells to which files the failures belong.
+// The part of a check, a scrub or a backup that examines the data of files. It can do two things:
+//
+// - Find missing data: data that an inode expects, but that the store has lost
+//   (format/expected_data.h). That needs only a few reads for each file.
+// - Read all data, in the order of their addresses on the disk, to find unreadable pages.
+//
+// The caller passes each inode to see(), runs the searches or reads that it needs, and then gets
+// the lost ranges from missing(), or the affected files from files_of(). The StoreReader that some
+// methods take must read the same disk. It supplies what a replay of the logs would add, so that
+// data which are only in a log do not count as missing.
 //
 // Memory     32 bytes for each small block, data segment, expected range and extent.
 // Ownership  Borrows the disk and the observer.
 // Threads    The executor's.
-// Errors     Those of the disk. For read_all() that is a ScrubDisk or a view of one.
+// Errors     Those of the disk. read_all() stops at a read error, so a scrub passes in a ScrubDisk,
+//            or a view of one, which records such errors instead of returning them.
 #pragma once
 
 #include <cstdint>
@@ -18,44 +27,50 @@
 
 namespace plumeria::fsck {
 
-// The reason that stands beside a range of missing().
+// The reason that a report gives for a range of missing().
 constexpr const char* missing_data_reason = "the store has lost these data";
 
 class DataScan {
  public:
-  // `store` describes the disk below all views. `observer` may be null.
+  // `disk` may be a view, such as that of a snapshot. `store` has the traits of the real store
+  // below it, which tell whether that is a pool. `observer` may be null.
   DataScan(Executor& executor, disk::VirtualDisk& disk, disk::Traits store, Observer* observer)
       : executor_(executor), disk_(disk), store_(store), observer_(observer) {}
 
-  // Adds a block of the region of inodes, if it is an intact file that has a name.
+  // Notes where the file with this inode block has its data. It ignores the block unless it is
+  // intact, and is the inode of a regular file that has a link.
   void see(format::BlockId id, ByteView block);
-  // Adds to missing() the host files and objects that are too short, by reading one byte of each.
-  // `reader` reads the same disk, and knows what the logs add to it.
+  // Adds to missing() the expected bytes that lie beyond the end of their host file or object. For
+  // a sound host file or object, that takes one read of a single byte for each expected range.
   Task<Status> find_short_segments(StoreReader& reader);
-  // Likewise the small blocks that have become holes.
+  // Adds to missing() the small blocks that have a sentinel but have become holes. It does not read
+  // the small blocks that the store has.
   Task<Status> find_lost_small_blocks(StoreReader& reader);
-  // Returns the bytes that were read. It also finds small blocks that have become zeros.
+  // Reads the data of all files, and returns the number of bytes read. It also adds to missing()
+  // the small blocks whose sentinel reads as zero.
   Task<Result<std::uint64_t>> read_all(StoreReader& reader);
-  // Reads only the small blocks, and passes over errors of the medium. Afterwards files_of() knows
-  // no large file.
+  // Like read_all(), but reads only the small blocks, and skips those that fail with Errc::io. It
+  // forgets all data segments, so files_of() afterwards reports nothing that lies in one.
   Task<Status> read_small_blocks(StoreReader& reader);
-  // In no order. Each range of a data segment ends with the last expected byte of its place.
+  // The lost ranges that have been found, in no order. A range in a data segment reaches to the
+  // last expected byte of its host file or object.
   const std::vector<disk::SegmentRange>& missing() const { return missing_; }
-  // The files of missing() and of `failures`, by inode, and without their paths.
+  // Returns the files that have data in missing() or in `failures`, by inode. The caller has to
+  // fill in their paths.
   std::map<std::uint64_t, UnreadableFile> files_of(disk::ReadFailures failures);
 
  private:
   struct SmallBlock {
     std::uint64_t number = 0, inode = 0;
-    std::uint32_t offset = 0, length = 0;   // bytes of the file
-    std::optional<std::uint16_t> sentinel;  // within the block
+    std::uint32_t offset = 0, length = 0;   // the bytes of the file that the block holds
+    std::optional<std::uint16_t> sentinel;  // its offset within the block
   };
   struct LargeFile {
     disk::Segment segment{};
     std::uint64_t inode = 0, size = 0;
   };
   void add_range(disk::SegmentRange range);
-  // Runs `work` several times at once. Those calls share what is to be done.
+  // Runs several calls of `work` concurrently. They take their tasks from a common list.
   Task<Status> side_by_side(std::function<Task<Status>()> work);
   Task<Status> check_expected(StoreReader& reader);
   Task<Status> check_place(StoreReader& reader, disk::SegmentRange place);
@@ -70,9 +85,9 @@ class DataScan {
   Observer* const observer_;
   std::vector<SmallBlock> small_blocks_;
   std::vector<LargeFile> large_files_;
-  std::vector<disk::SegmentRange> expected_;  // to be checked
-  std::vector<disk::SegmentRange> ranges_;    // to be read
-  std::vector<SmallBlock> suspects_;          // whose sentinel has been read as zero
+  std::vector<disk::SegmentRange> expected_;  // the expected ranges that are still to be checked
+  std::vector<disk::SegmentRange> ranges_;    // the ranges that read_all() reads
+  std::vector<SmallBlock> suspects_;          // the blocks whose sentinel has been read as zero
   std::vector<disk::SegmentRange> missing_;
   std::size_t next_file_ = 0, next_range_ = 0;
   std::uint64_t total_ = 0, done_ = 0;  // bytes

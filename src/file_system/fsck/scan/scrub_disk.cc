@@ -10,7 +10,7 @@
 namespace plumeria::fsck {
 namespace {
 
-// How much lost time the reads may make up for.
+// After a pause, the reads may exceed the rate until they have made up for this much time.
 constexpr Duration burst_max = 100ms;
 
 }  // namespace

@@ -1,8 +1,8 @@
 // The disk as a scrub reads it: at a limited rate, and past what cannot be read.
 //
-// Unreadable pages are noted, and filled with bytes that pass no checksum (disk/unreadable.h), so
-// that the check treats them as damaged and goes on. If the extents of a file cannot be found, the
-// rest of its segment is noted.
+// An unreadable page is added to failures(), and is returned as bytes that pass no checksum
+// (disk/unreadable.h). The check therefore treats it as damaged, and goes on. If the disk cannot
+// list the extents of a data segment, the whole rest of that segment is added to failures().
 //
 // Ownership  Borrows the disk below.
 // Threads    The executor's.
@@ -21,7 +21,8 @@ namespace plumeria::fsck {
 
 class ScrubDisk final : public disk::ForwardingDisk {
  public:
-  // `rate` is in bytes a second; 0 is no limit. `known` are failures that others have met.
+  // `rate` is in bytes a second, and 0 means no limit. failures() begins with `known`, the ranges
+  // that the caller has already failed to read.
   ScrubDisk(World world, disk::VirtualDisk& disk, std::uint64_t rate, disk::ReadFailures known)
       : ForwardingDisk(disk),
         world_(world),
@@ -38,7 +39,7 @@ class ScrubDisk final : public disk::ForwardingDisk {
                                                         std::uint64_t from) override {
     return next_snapshot_extent(live, segment, from);
   }
-  // This one is only paced.
+  // This read is limited by the rate too, but returns its errors instead of recording them.
   Task<Result<Bytes>> read_stored(disk::SnapshotId id, disk::Address from,
                                   std::uint64_t length) override;
   Task<Result<Bytes>> read_snapshot(disk::SnapshotId id, disk::Address from,

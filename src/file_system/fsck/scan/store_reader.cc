@@ -137,7 +137,8 @@ Task<Result<std::vector<std::uint64_t>>> StoreReader::segments(std::uint64_t fir
   co_return std::vector<std::uint64_t>(found.begin(), found.end());
 }
 
-// A replay writes whole blocks, which lengthens their unit.
+// A byte also counts as stored if the replay would write its block, or a later block of the same
+// unit, because that write would lengthen the host file or object beyond the byte.
 Task<Result<bool>> StoreReader::is_stored(disk::Address at) {
   const auto later = replayed_.lower_bound({raw(at.segment), at.offset / block_size});
   if (later != replayed_.end() && later->first.segment == raw(at.segment) &&
