@@ -157,11 +157,16 @@ class VirtualDisk {
   // Returns exactly `length` bytes. Requires: 0 < length <= transfer_max.
   virtual Task<Result<Bytes>> read(Address from, std::uint64_t length) = 0;
 
-  // Like read(), or read_snapshot() unless `id` is none, but the result ends where the host file or
-  // object does, and may be empty. So it tells lost data from zeros (format/expected_data.h). A
-  // write makes its bytes stored, and all before them in their format::expected_unit. A discard can
-  // shorten only those units whose last stored byte it covers, and only back to its own beginning.
-  // A disk may count any further bytes as stored.
+  // Reads like read(), or like read_snapshot() if `id` is not none, but does not pad with zeros.
+  // The result ends where the host file or object ends, and may be empty. The bytes before that end
+  // are *stored*. A caller can thus tell lost data from zeros (format/expected_data.h), by these
+  // rules:
+  //
+  // - After a write, its bytes are stored, and so are all earlier bytes of their unit
+  //   (format::expected_unit).
+  // - A discard shortens a unit only if it covers the unit's last stored byte, and only back to
+  //   where the discard begins.
+  // - A disk may count more bytes as stored than these rules demand.
   virtual Task<Result<Bytes>> read_stored(SnapshotId id, Address from, std::uint64_t length) = 0;
   // Writes all of `data`, which is visible on return but not durable before a flush.
   // Requires: 0 < data.size() <= transfer_max.
@@ -211,9 +216,10 @@ class VirtualDisk {
   // lease's changes that are already in progress have finished, so that none lands afterwards
   // (docs/design/leases.md, "Fence"). Fencing a lease that was never admitted is not an error.
   virtual Task<Status> fence(LeaseNumber lease) = 0;
-  // Announces that another process may have completed a fence(). A disk whose fence an operator can
-  // undo then protects all later changes from those of the fenced lease (docs/design/pool.md, "If
-  // the blocklist is cleared"). Never waits.
+  // Tells the disk that another process may have completed a fence(). It matters only on a pool,
+  // where an operator can undo the blocklisting. The disk then makes sure that a late write of the
+  // fenced lease cannot overwrite any change that is made from now on (docs/design/pool.md, "If the
+  // blocklist is cleared"). Never waits.
   virtual void note_fence() {}
 
   // Announces that the caller has finished changing segments under `lease`, and waits for its

@@ -75,7 +75,8 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
   lock::SeenPosition& seen_position();
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override;
-  // Requires: the store may have expected data, which an older server would not have opened.
+  // Requires: the store has the feature for expected data. Only that guarantees that the server
+  // knows this request, because an older server does not open such a store.
   Task<Result<Bytes>> read_stored(SnapshotId id, Address from, std::uint64_t length) override;
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
                      Durability durability) override;

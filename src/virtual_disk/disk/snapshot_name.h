@@ -8,11 +8,12 @@ namespace plumeria::disk {
 // What follows the prefix of the series. Each 0 stands for a digit.
 constexpr std::string_view series_suffix_shape = "-0000-00-00-000000";
 
-// The series of the temporary snapshots that `plumeria scrub` reads. The name is the mark by which
-// a scrub knows what a killed one has left, so no other command makes or sends such a snapshot.
+// The series of the temporary snapshots that `plumeria scrub` reads. A scrub recognizes by this
+// name alone the snapshots that a killed scrub has left behind. So no other command may make or
+// send a snapshot of this series.
 constexpr const char* scrub_series = "scrub-temporary@plumeria";
-// The series that scrubs of versions 1.0 and 1.1 use and delete. Those versions also let users make
-// such snapshots, so later scrubs leave them alone.
+// The series that the scrubs of versions 1.0 and 1.1 use. Those versions also let users give this
+// name to their own snapshots, so the scrubs of later versions do not delete them.
 constexpr const char* former_scrub_series = "scrub";
 
 inline bool is_series_of_scrubs(std::string_view series) {

@@ -60,7 +60,8 @@ Task<Result<Bytes>> SnapshotView::read_below(Address from, std::uint64_t length)
 }
 
 Task<Result<Bytes>> SnapshotView::read(Address from, std::uint64_t length) {
-  // A block that has been written here does not depend on the one below, which may be unreadable.
+  // A read of exactly one block does not touch the disk below if the block has been written in this
+  // view. That matters if the block below is unreadable.
   if (from.offset % block_size == 0 && length == block_size) {
     co_return co_await block(from.segment, from.offset / block_size);
   }
@@ -84,7 +85,8 @@ Task<Result<Bytes>> SnapshotView::read(Address from, std::uint64_t length) {
   co_return bytes;
 }
 
-// A block of the overlay makes its unit reach that far, as it would if it were written below.
+// A block that was written in this view counts as stored, and so do all earlier bytes of its unit,
+// just as if it had been written to the disk below.
 Task<Result<Bytes>> SnapshotView::read_stored(SnapshotId id, Address from, std::uint64_t length) {
   if (id != SnapshotId::none) co_return co_await read_snapshot(id, from, length);
   std::uint64_t stored = 0;

@@ -40,7 +40,8 @@ Bytes filler(std::uint64_t length) {
   return bytes;
 }
 
-// A range that fails is cut in two, so one bad page among a thousand costs about twenty reads.
+// A range that fails is split in halves, and each half is read in the same way. One bad page among
+// a thousand therefore costs about twenty reads.
 Task<Result<Bytes>> read_past_errors(VirtualDisk& disk, Address from, std::uint64_t length,
                                      ReadFailures& failures, SnapshotId snapshot) {
   const SegmentRange range{from.segment, from.offset, from.offset + length};

@@ -1,11 +1,14 @@
-// Reads past the pages that a disk refuses to read, so that one bad page does not cost the caller
-// its neighbours too. That is how damage shows on storage with checksums, and on failing devices.
+// Reads a range of a disk even if some of its pages are unreadable, so that one bad page does not
+// cost the caller the pages around it. A failing device reports such a page with EIO, and so does
+// storage with checksums when it finds damage.
 //
-// An error may be temporary. So a caller may skip what it does not need, or report it, but must not
-// conclude anything from the bytes that stand in for an unreadable page.
+// read_past_errors() returns *filler* in place of each unreadable page, and tells the caller which
+// pages those are. A read error may be temporary, and the page may still hold valid data. So the
+// caller may skip a page that it does not need, or report it, but must not treat the filler as the
+// page's contents.
 //
 // Threads  The executor's.
-// Errors   Those of the disk other than Errc::io.
+// Errors   Those of the disk, except for Errc::io.
 #pragma once
 
 #include <cstdint>
@@ -16,19 +19,22 @@
 
 namespace plumeria::disk {
 
-// The unit in which a disk fails, in bytes. A write of a whole page makes it readable again.
+// The size of a page, which is the unit in which reads fail, in bytes. Writing a whole page makes
+// it readable again.
 constexpr std::uint64_t failing_unit = 4096;
 
-// The ranges that could not be read, each with the disk's message. They may touch or overlap.
+// The ranges that could not be read, each with the disk's error message. Ranges may touch or
+// overlap.
 using ReadFailures = std::map<SegmentRange, std::string>;
 
-// Extends the range before `range` if the two touch, so that a long loss takes little memory.
+// Adds `range` to `failures`. If the range before it ends where `range` begins, the two are joined,
+// so that a long run of bad pages takes one entry.
 void note_failure(ReadFailures& failures, SegmentRange range, const Error& error);
-// Errc::io, with the disk's message, if one of the failures overlaps `range`.
+// Fails with Errc::io, and with the disk's message, if one of the failures overlaps `range`.
 Status check_readable(const ReadFailures& failures, SegmentRange range);
 
-// Returns `length` bytes that stand in for unreadable ones: a line of text that says so, repeated.
-// They pass for no block of metadata, and a person can find them in a salvaged file.
+// Returns `length` bytes of filler: the line "Plumeria could not read this.", repeated. Filler is
+// never a valid block of metadata, and a person can search for it in a salvaged file.
 Bytes filler(std::uint64_t length);
 
 // Reads like VirtualDisk::read(), or from `snapshot` if that is not none. A page that fails three

@@ -108,8 +108,8 @@ std::uint64_t memory_needed(const Request& request, std::size_t payload) {
   return 1024 + payload + (reads_bytes(request.operation) ? request.length : 0);
 }
 
-// Whoever may look at snapshots may also ask for the space and for the result of the last scrub, as
-// the dashboard does.
+// Whether a server that shares only snapshots allows this request. Besides reading snapshots, a
+// client may ask for the disk's usage and for the result of the last scrub, as the dashboard does.
 bool looks_at_snapshots(const Request& request) {
   const Operation operation = request.operation;
   if (operation == Operation::read_register) return request.name == disk::scrub_register;

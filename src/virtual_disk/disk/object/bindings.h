@@ -32,8 +32,8 @@ class Bindings {
   Task<void> probe();
 
   Task<Status> index(std::vector<ObjectId> objects, LeaseNumber lease);  // See SegmentWriter.
-  // Has each writer read its snapshot context before its next change. The reads begin at once, so
-  // that a change seldom waits for one.
+  // Makes each writer read its snapshot context again before its next change. The reads begin at
+  // once in the background, so that a change seldom has to wait for one.
   void refresh_contexts();
   void unbind_in_background(LeaseNumber lease);
   // Unbinds all leases.
@@ -43,7 +43,7 @@ class Bindings {
   struct Binding {
     bool is_usable = false;     // not while it is being bound or unbound
     std::size_t users = 0;      // writes and discards in flight
-    std::size_t refreshes = 0;  // of the snapshot context, in flight
+    std::size_t refreshes = 0;  // calls of refresh_context() in flight
     std::uint64_t answers = 0;
     bool is_probed = false;  // The probe counts as a user.
     Status failure;          // of the attempt to bind it

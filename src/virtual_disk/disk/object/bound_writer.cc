@@ -83,8 +83,9 @@ Task<Status> BoundWriter::change(ObjectName object, ObjectChange change) {
       continue;
     }
     if (!done) co_return done;
-    // A copy of the change may still be on its way from the former address. Repeating the change
-    // with the raised sequence makes the object refuse that copy.
+    // The instance got a new address during this change, so a copy of the change may still be on
+    // its way from the old one. Repeat the change with the raised sequence, which makes the object
+    // refuse that copy.
     if (blocklisted_addresses_ != blocklisted_before) continue;
     if (world_.clock.now() - sent >= late_answer) co_return co_await escape_check_.sync();
     co_return done;
@@ -136,11 +137,13 @@ Task<Bytes> BoundWriter::pause() {
 }
 
 Task<Status> BoundWriter::resume() {
-  // A fenced writer must never learn the sequence that its fence has set.
+  // The read also checks that the lease is still admitted. If a fenced writer learned the sequence
+  // that its fence has set, objects would accept its changes again.
   const LeaseNumber reader =
       planted(Fault::fenced_writer_reads_sequence) ? LeaseNumber::none : lease_;
   while (is_paused_) {
-    // New changes could otherwise keep pause() from ever answering.
+    // Let pause() answer first. It waits until no change is in flight, and new changes could keep
+    // it waiting for ever.
     while (unanswered_ > 0 && in_flight_ > 0) co_await woken_.next();
     const std::uint64_t invalidations_before = invalidations_;
     const Result<std::optional<SnapshotList>> state =

@@ -6,12 +6,15 @@
 // goes on when a read of `control` that began after the last notification shows no freeze, and
 // takes its snapshot context from that read. A new writer begins paused.
 //
-// A fence raises the sequence of that context without a pause. A change that is refused for its
-// sequence is repeated with the new one, which only an admitted lease can read.
+// The fence of another lease raises the sequence of the snapshot context without pausing this
+// writer (sequence_raiser.h). An OSD may then refuse a change because its sequence is too old. The
+// writer reads the context again, and repeats the change. That read fails if the writer's own lease
+// has been fenced.
 //
 // Ownership  Borrows the control object. It may be destroyed after unbind(), or when the executor
 //            has stopped.
-// Errors     Those of the instance; Errc::fenced once it is blocklisted or finds its lease gone.
+// Errors     Those of the instance. Errc::fenced once the instance is blocklisted, or the writer
+//            finds that its lease is no longer admitted.
 #pragma once
 
 #include <cstdint>
@@ -39,9 +42,10 @@ class BoundWriter {
 
   // Waits while the writer is paused, and supplies the snapshot context of the object's pool.
   Task<Status> change(ObjectName object, ObjectChange change);
-  // No change is sent from now on before the snapshot context has been read again.
+  // Marks the snapshot context as out of date. No further change is sent until it has been read
+  // again.
   void invalidate_context();
-  // Reads the context unless it is valid. Waits while the writers are frozen.
+  // Reads the snapshot context if it is out of date. Waits while `control` shows a freeze.
   Task<Status> load_context();
   // For reads that must fail once the lease is fenced.
   ObjectStore& instance() { return *instance_; }
@@ -64,9 +68,10 @@ class BoundWriter {
   Status standing_;  // An error once the instance has been answered in spite of its fence.
   bool is_paused_ = true;
   std::uint64_t invalidations_ = 0;
-  std::uint64_t blocklisted_addresses_ = 0;  // former ones of the instance
-  std::size_t unanswered_ = 0;               // notifications
-  std::size_t in_flight_ = 0;                // changes
+  // How many former addresses of this instance have been blocklisted.
+  std::uint64_t blocklisted_addresses_ = 0;
+  std::size_t unanswered_ = 0;  // notifications that pause() has not answered yet
+  std::size_t in_flight_ = 0;   // changes that have been sent, and not answered
   PerPool<SnapshotContext> contexts_;
   Event woken_;  // by a notification, by the alarm, or when the last change in flight ends
   Alarm poll_;

@@ -1,11 +1,20 @@
-// Fences leases on a pool (docs/design/pool.md, "The fence on a pool"). Fences that are in progress
-// together share their costly steps, because many mounts may die or leave at once.
+// Fences leases of a store on a pool (docs/design/pool.md, "The fence on a pool"). A fence has
+// these steps:
 //
-// Invariant  Each fence is covered by an update of `control`, a probe and a raise of the snapshot
-//            sequence that began after it had reached that step.
+//   1. End the lease's admission in the object `control`, so that it can get no further writer.
+//   2. Put the lease's writers, which are Ceph client instances, on Ceph's blocklist.
+//   3. Probe: read in every placement group, which makes every OSD learn of the blocklist entries.
+//   4. Raise the snapshot sequence, in case the blocklist is cleared (sequence_raiser.h).
+//   5. Remove the records of the writers from `control`.
+//
+// Many mounts may die or leave at once. So concurrent fences share one run of step 1, and one run
+// of steps 3 to 5.
+//
+// Invariant  A fence shares only a run that begins after the fence has reached that step.
 // Ownership  Borrows the control object.
 // Threads    The executor's.
-// Errors     Those of LeaseRecords. The fences that share a step also share its error.
+// Errors     Those of LeaseRecords and SequenceRaiser. Fences that share a run also share its
+//            error.
 #pragma once
 
 #include <string>
@@ -32,8 +41,8 @@ class Fencer {
   Fencer(const Fencer&) = delete;
   Fencer& operator=(const Fencer&) = delete;
 
-  // The two halves of a fence (see LeaseRecords). All first halves replace one value by
-  // compare-and-swap, so side by side they would make each other fail again and again.
+  // end_admission() is step 1, and shut_out_writers() is the rest. Step 1 replaces one value by
+  // compare-and-swap, so concurrent fences that did not share it would keep making each other fail.
   Task<Status> end_admission(LeaseNumber lease) {
     ending_.push_back(lease);
     co_return co_await endings_.sync();
@@ -41,7 +50,8 @@ class Fencer {
   Task<Status> shut_out_writers(LeaseNumber lease) {
     CO_TRY(const std::vector<std::string> keys, co_await leases_.writers_of(lease));
     if (keys.empty()) co_return Status();
-    // The monitors can commit both requests together, which saves up to a second.
+    // Ask for the snapshot ids of step 4 together with the blocklist entries. The monitors can then
+    // commit both at once, which saves up to a second.
     std::vector<Task<Status>> requests;
     requests.push_back(leases_.blocklist(keys));
     requests.push_back(sequence_.prepare());
@@ -51,9 +61,10 @@ class Fencer {
   }
 
  private:
-  // The records go last, so that the next fence repeats an interrupted one.
+  // Steps 3 to 5. The records are removed last, so that the next fence finds them and repeats the
+  // steps if this one is interrupted.
   Task<Status> retire(std::vector<std::string> keys) {
-    // A placement group that has not heard of the entries yet would still accept the writes.
+    // A placement group that has not heard of the blocklist entries would still accept the writes.
     if (!planted(Fault::fence_without_barrier)) CO_TRY_STATUS(co_await store_.probe());
     CO_TRY_STATUS(co_await sequence_.raise());
     co_return co_await leases_.retire(std::move(keys));
@@ -63,8 +74,8 @@ class Fencer {
   ObjectStore& store_;
   const LeaseRecords leases_;
   SequenceRaiser sequence_;
-  std::vector<LeaseNumber> ending_;    // for the next round of `endings_`
-  std::vector<std::string> retiring_;  // for the next round of `retirements_`
+  std::vector<LeaseNumber> ending_;    // the leases for the next run of step 1
+  std::vector<std::string> retiring_;  // the writers' keys for the next run of steps 3 to 5
   SharedSync endings_, retirements_;
 };
 

@@ -9,7 +9,8 @@
 namespace plumeria::disk::object {
 namespace {
 
-// Fewer fragments than these cost an OSD less than the read that merging needs.
+// Merging needs a read, which costs an OSD more than a few fragments do. So fragments are merged
+// only if their change, and their block, have more than these numbers of them.
 constexpr std::ptrdiff_t fragments_of_change_max = 16;
 constexpr std::size_t fragments_of_block_max = 8;
 
@@ -24,7 +25,7 @@ struct Cluster {
   std::uint64_t begin = UINT64_MAX, end = 0;
 };
 
-// By the number of the block. Blocks with few fragments are left out.
+// Returns the clusters that are worth merging, by the number of their block.
 std::map<std::uint64_t, Cluster> clusters_of(const ObjectChange& change) {
   std::map<std::uint64_t, Cluster> clusters;
   for (const ObjectChange::Step& step : change.steps) {
@@ -39,8 +40,9 @@ std::map<std::uint64_t, Cluster> clusters_of(const ObjectChange& change) {
   return clusters;
 }
 
-// Applies all writes of `change` to `bytes`, which lie at `offset` of the object. A write of
-// another cluster, or a large one, may reach into them too.
+// Applies all writes of `change` to `bytes`, which lie at `offset` of the object. It is not enough
+// to apply the cluster's own fragments, because a fragment of another block or a large write may
+// reach into these bytes too.
 void overlay(const ObjectChange& change, std::uint64_t offset, MutableByteView bytes) {
   for (const ObjectChange::Step& step : change.steps) {
     const auto* write = std::get_if<ObjectChange::Write>(&step);

@@ -26,7 +26,7 @@ std::string address_in(const std::string& key) {
   return slash == std::string::npos ? "" : key.substr(slash + 1);
 }
 
-// The number in a key with either prefix; 0 if it has none.
+// Returns the number that follows the first slash of a key, or 0 if there is none.
 std::uint64_t number_in(const std::string& key) {
   std::uint64_t number = 0;
   std::from_chars(key.data() + key.find('/') + 1, key.data() + key.size(), number, 16);
@@ -251,7 +251,8 @@ Task<Result<std::vector<std::string>>> LeaseRecords::legacy_writers() const {
   for (const std::string& key : keys) wanted.push_back(key_of_its_lease(key));
   CO_TRY(const ObjectKeys values, co_await control_.read(std::move(wanted)));
   std::erase_if(keys, [&](const std::string& key) {
-    // A writer whose record has just gone counts as legacy, because it may have a new address.
+    // Keep only the legacy writers of admitted leases. A writer whose record has vanished since the
+    // listing is kept too, because it may have moved to a new address, and its version is unknown.
     return !values.contains(key_of_its_lease(key)) ||
            !is_of_legacy_writer(value_in(values, key).value_or(Bytes()));
   });

@@ -29,17 +29,19 @@ class LeaseRecords {
 
   Task<Status> admit(LeaseNumber lease) const;
   Task<Status> check(LeaseNumber lease) const;
-  // ControlObject::read() and update(), but only while `lease` is admitted.
+  // Like ControlObject::read() and update(), but they fail with Errc::fenced unless `lease` is
+  // admitted. The same request checks that.
   Task<Result<ObjectKeys>> read_as(LeaseNumber lease, std::vector<std::string> keys) const;
   Task<Result<bool>> update_as(LeaseNumber lease, ControlUpdate update) const;
 
-  // The steps of a fence (fencer.h), which anybody may repeat. The first ends the admission for
-  // ever, so that no writer is added. The others take the keys of writers. retire() removes their
-  // records, and requires that an ObjectStore::probe() has followed blocklist().
+  // The steps of a fence (fencer.h), which any process may repeat. end_admission() ends the
+  // admission of the leases for ever, so that they get no further writers. blocklist() puts the
+  // writers with these keys on Ceph's blocklist. retire() removes their records, and requires that
+  // an ObjectStore::probe() has run since blocklist().
   Task<Status> end_admission(std::vector<LeaseNumber> leases) const;
   Task<Status> blocklist(std::vector<std::string> keys) const;
   Task<Status> retire(std::vector<std::string> keys) const;
-  // For a store that is being removed.
+  // Blocklists every recorded writer, and removes its record. For a store that is being removed.
   Task<Status> shut_out_all_writers() const;
   // See ObjectDisk::restore_blocklist().
   Task<Result<std::vector<std::string>>> restore_blocklist(Executor& executor) const;
@@ -57,8 +59,9 @@ class LeaseRecords {
   Task<Status> remove_writer(std::string key) const;
   Task<Result<std::vector<std::string>>> writers() const;  // their keys
   Task<Result<std::vector<std::string>>> writers_of(LeaseNumber lease) const;
-  // The writers of admitted leases whose program is older than version 1.2. They fail a change that
-  // is refused for its snapshot sequence, so they must be paused while the sequence is raised.
+  // Returns the keys of the legacy writers: the writers of admitted leases whose program is older
+  // than version 1.2. If an OSD refuses a change for its old snapshot sequence, such a writer fails
+  // instead of repeating it. So it must be paused while the sequence is raised.
   Task<Result<std::vector<std::string>>> legacy_writers() const;
 
  private:

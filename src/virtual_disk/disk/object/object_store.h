@@ -112,7 +112,8 @@ struct ObjectChange {
   struct SetKeys {
     ObjectKeys keys;
   };
-  // Neither creates nor extends the object. If the range reaches its end, that may cut it.
+  // Sets a range to zeros. It neither creates nor extends the object. If the range reaches the end
+  // of the object, the object may be truncated to the start of the range.
   struct Zero {
     Extent range;
   };
@@ -131,7 +132,8 @@ struct ObjectChange {
   Existence existence = Existence::any;
   ObjectKeys expected;  // A key that is absent equals an empty value. Requires Existence::present.
   std::vector<Step> steps;
-  // Bytes that the object must hold before the steps. Those beyond its end count as zeros.
+  // A condition: the change fails with Errc::mismatch unless the object has these bytes before the
+  // steps. Bytes beyond the object's end count as zeros.
   std::vector<Write> expected_bytes;
   SnapshotContext context;
   bool checks_context = false;  // whether to fail with Errc::stale; otherwise the OSD goes on

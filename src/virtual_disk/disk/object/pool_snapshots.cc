@@ -13,7 +13,7 @@
 namespace plumeria::disk::object {
 namespace {
 
-// After a freeze that has failed, the writers may work for this long.
+// After a freeze has failed, the writers may work for this long before the next attempt.
 constexpr Duration pause_between_attempts = 500ms;
 
 tl::unexpected<Error> no_such_snapshot(SnapshotId id) {

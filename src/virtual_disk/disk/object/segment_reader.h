@@ -22,7 +22,8 @@ class SegmentReader {
   SegmentReader(Executor& executor, ObjectStore& store, SnapshotIds snapshot = {})
       : executor_(executor), store_(store), snapshot_(snapshot) {}
 
-  // These five are those of VirtualDisk. An extent ends where its object does, at the latest.
+  // disk::VirtualDisk describes these five methods. An extent never goes beyond the end of its
+  // object.
   Task<Result<Bytes>> read(Address from, std::uint64_t length) const {
     return read_parts(from, length, /*pads=*/true);
   }

@@ -55,7 +55,8 @@ Task<Status> SegmentWriter::write(Address to, SharedBytes data, Durability durab
   co_return done;
 }
 
-// Only file data are merged: the format decides how small the writes of logs and metadata are.
+// Only fragments of file data are merged (fragments.h), because only there can an application make
+// writes as small and as many as it likes.
 Task<Status> SegmentWriter::send_joined(ObjectId object, ObjectChange change) {
   if (format::holds_file_data(raw(object.segment)) && is_fragmented(change)) {
     return send_fragmented(object, std::move(change));
@@ -63,7 +64,8 @@ Task<Status> SegmentWriter::send_joined(ObjectId object, ObjectChange change) {
   return send(object, std::move(change));
 }
 
-// Such changes go one at a time, so that they cannot fill an OSD's queue ahead of other writes.
+// Fragmented changes are sent one at a time, so that they cannot fill an OSD's queue ahead of other
+// writes. If the merged change fails, the original one is sent instead.
 Task<Status> SegmentWriter::send_fragmented(ObjectId object, ObjectChange change) {
   const Mutex::Guard turn = co_await fragmented_turn_.lock();
   Result<ObjectChange> merged =

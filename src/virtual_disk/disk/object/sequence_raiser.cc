@@ -22,7 +22,8 @@ Task<Status> SequenceRaiser::prepare() {
   co_return Status();
 }
 
-// The ids are never removed. No clone is made for them, so the pool has nothing to free.
+// The ids are never removed from the pool. No object is cloned for them, so there is nothing to
+// free.
 Task<Status> SequenceRaiser::allocate_ids() {
   if (unused_ids_) co_return Status();
   CO_TRY(unused_ids_, co_await create_snapshot_ids(world_.executor, control_.store()));
@@ -44,7 +45,8 @@ Task<Status> SequenceRaiser::raise() {
 
 Task<Status> SequenceRaiser::raise_or_fail() {
   CO_TRY(SnapshotState state, co_await records_.read_state());
-  // A snapshot, or the fence of another process, may do the work meanwhile.
+  // A new snapshot, or a fence in another process, may raise the sequence meanwhile. That serves as
+  // well, so the loop ends at any change of the sequence.
   const PoolSnapshot initial = state.list.sequence;
   SnapshotIds ids;
   while (state.list.sequence == initial) {
@@ -59,9 +61,12 @@ Task<Status> SequenceRaiser::raise_or_fail() {
   co_return Status();
 }
 
-// Returns false if `control` has changed meanwhile. The freeze is needed even if there is no legacy
-// writer, because one could begin between the listing and the update. An existing freeze serves as
-// well, and must not be waited for: its owner may be waiting for this fence.
+// Begins a freeze, pauses the legacy writers, and records `ids` as the sequence while it ends the
+// freeze. Returns false if `control` has changed since `state` was read.
+//
+// The freeze is needed even if no legacy writer is listed, because one could begin to write between
+// the listing and the update. If a freeze exists already, this call uses it and ends it. It must
+// not wait for that freeze, whose owner may be waiting for this fence.
 Task<Result<bool>> SequenceRaiser::try_raise(SnapshotState state, SnapshotIds ids) {
   if (!state.freeze) {
     state.freeze = to_bytes(as_bytes(absl::StrCat("fence ", raw(ids.main), " ", ++freezes_)));
@@ -80,7 +85,7 @@ Task<Result<bool>> SequenceRaiser::try_raise(SnapshotState state, SnapshotIds id
     ControlUpdate commit = SnapshotRecords::thawing(state.list, after, *state.freeze);
     goes_on = co_await control_.update(std::move(commit));
   }
-  // If this fails, the writers end the freeze by themselves.
+  // An error is ignored here, because the writers end a freeze that lasts too long by themselves.
   if (!goes_on || !*goes_on) (void)co_await records_.end_freeze(*state.freeze);
   co_return goes_on;
 }

@@ -1,6 +1,14 @@
-// Raises the snapshot sequence of a store without making a snapshot. An object that is then changed
-// with the new sequence refuses every change that was sent with an older one, even if its sender is
-// no longer blocklisted (docs/design/pool.md, "If the blocklist is cleared").
+// Raises the snapshot sequence of a store on a pool, without making a snapshot. A fence does that
+// so that it still holds if an operator clears Ceph's blocklist (docs/design/pool.md, "If the
+// blocklist is cleared").
+//
+// Every change carries the snapshot sequence that its writer last read from the object `control`.
+// An object remembers the highest sequence with which it was changed, and its OSD refuses a change
+// with a lower one. A fenced writer cannot read the raised sequence. So once another writer has
+// changed an object with that sequence, the object refuses all late changes of the fenced writer.
+//
+// To raise the sequence, this class gets a new snapshot id for each pool from Ceph's monitors, and
+// records the ids in `control` as the sequence. It lists no snapshot, so no object is cloned.
 //
 // Ownership  Borrows the control object.
 // Threads    The executor's.
@@ -21,15 +29,17 @@ class SequenceRaiser {
   SequenceRaiser(const SequenceRaiser&) = delete;
   SequenceRaiser& operator=(const SequenceRaiser&) = delete;
 
-  // Gets the ids for the next raise() ahead of time. It always succeeds: if the monitors refuse,
-  // raise() asks them again.
+  // Gets the snapshot ids for the next raise() ahead of time, so that the wait for the monitors can
+  // overlap with other work. It never fails: after an error, raise() asks the monitors again.
   Task<Status> prepare();
 
   // Makes the sequence of each pool higher than any that was read before this call.
   //
-  // Three obstacles can last for ever, and must not keep a dead mount's files locked: a Ceph key
-  // that may not create snapshots, a damaged record, and a legacy writer that does not pause. The
-  // call then logs a warning and succeeds, so that the blocklist is the only protection.
+  // In three cases the call only logs a warning, and succeeds without raising the sequence: the
+  // Ceph key may not create snapshots, the list of snapshots is damaged, or a legacy writer
+  // (LeaseRecords::legacy_writers()) does not pause. Each of these can last for ever, and a fence
+  // that failed for it would keep a dead mount's files locked. The blocklist is then the only
+  // protection.
   Task<Status> raise();
 
  private:

@@ -90,7 +90,8 @@ std::optional<SnapshotList> SnapshotList::decode(ByteView bytes) {
   return list;
 }
 
-// The monitors commit about once a second, so the requests are sent together.
+// The monitors commit about once a second. The requests for both pools are sent together, so that
+// they can share one commit.
 Task<Result<SnapshotIds>> create_snapshot_ids(Executor& executor, ObjectStore& store) {
   std::vector<Task<Result<PoolSnapshot>>> requests;
   for (const Pool pool : store.pools()) requests.push_back(store.create_snapshot_id(pool));

@@ -18,7 +18,8 @@ namespace plumeria::disk::object {
 inline PoolSnapshot in_pool(SnapshotId id) { return static_cast<PoolSnapshot>(id); }
 
 struct SnapshotList {
-  PoolSnapshot sequence{};            // the highest id of any snapshot or fence so far
+  // The snapshot sequence: the highest id that any snapshot or fence has taken so far.
+  PoolSnapshot sequence{};
   std::vector<Snapshot> snapshots;    // oldest first
   std::vector<PoolSnapshot> deleted;  // The pool may still have these.
   // The data pool's id for each of the ids above; empty if the store has no data pool.
@@ -29,6 +30,7 @@ struct SnapshotList {
   SnapshotIds ids_of(PoolSnapshot id) const;
   // Whether a snapshot can get these ids. An OSD clones only for an id above all earlier ones.
   bool can_add(SnapshotIds ids) const;
+  // add() appends a snapshot with these ids. raise_sequence() only makes the ids the new sequence.
   // Both require can_add(ids).
   void add(Snapshot snapshot, SnapshotIds ids);
   void raise_sequence(SnapshotIds ids);
@@ -59,7 +61,8 @@ class SnapshotRecords {
       : clock_(clock), control_(control) {}
 
   Task<Result<SnapshotList>> read() const;
-  // If a lease is named, the same request verifies that it is admitted: Errc::fenced otherwise.
+  // Reads the list and the freeze. If `reader` is not none, the same request verifies that this
+  // lease is admitted, and fails with Errc::fenced otherwise.
   Task<Result<SnapshotState>> read_state(LeaseNumber reader = LeaseNumber::none) const;
   // Returns nothing if there is a freeze. Ends one that these calls have seen for freeze_timeout,
   // which is always safe: its snapshot then cannot be made.
@@ -70,9 +73,11 @@ class SnapshotRecords {
 
   // The update that replaces `before`, if the list still is that.
   static ControlUpdate replacement(const SnapshotList& before, const SnapshotList& after);
-  // The update that begins `freeze`, if there is no other and the list is still `list`.
+  // Returns the update that begins `freeze`. It applies only if there is no other freeze, and the
+  // list is still `list`.
   static ControlUpdate freezing(const SnapshotList& list, const Bytes& freeze);
-  // The replacement() that also ends `freeze`, and has no effect unless that has lasted until then.
+  // Returns the update that replaces the list `before` by `after`, and ends `freeze`. It applies
+  // only if the list is still `before`, and nobody has ended that freeze meanwhile.
   static ControlUpdate thawing(const SnapshotList& before, const SnapshotList& after,
                                const Bytes& freeze);
 

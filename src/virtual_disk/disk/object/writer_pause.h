@@ -1,7 +1,13 @@
-// Pauses the writers of a store on a pool, in every process (docs/design/pool.md, "Snapshots on a
-// pool"). bound_writer.h has their side.
+// Pauses the writers of a store on a pool, in whichever processes they are, so that the snapshot
+// context in the object `control` can be changed (docs/design/pool.md, "Snapshots on a pool").
 //
-// Ownership  The control object outlives each call.
+// Each writer watches `control`. On a notification it holds back new changes, waits for those in
+// flight, and answers (bound_writer.h). It goes on as soon as it has read `control` and found no
+// freeze there. So a caller that needs the writers to stay paused records a freeze first.
+//
+// Ownership  Each call borrows the control object.
+// Threads    The executor's.
+// Errors     Those of the control object.
 #pragma once
 
 #include <vector>
@@ -13,15 +19,17 @@
 namespace plumeria::disk::object {
 
 constexpr Duration notify_timeout = 1s;
-// Whoever has frozen the writers ends the freeze after this time, before they would end it.
+// How long the owner of a freeze tries to pause the writers before it gives up. That is shorter
+// than the time after which the writers would end the freeze themselves.
 constexpr Duration freeze_attempt = 3s;
 static_assert(freeze_attempt + notify_timeout < SnapshotRecords::freeze_timeout);
 
 enum class AwaitedWriters { all, legacy };  // See LeaseRecords::legacy_writers().
 
-// Returns true once each awaited writer has answered a notification of this call, or is a writer no
-// more. Each has then no change in flight, and reads `control` before its next one. Returns false
-// at the timeout, which proves nothing.
+// Notifies the writers until each awaited one has answered, or is no longer recorded as a writer,
+// and then returns true. Each writer that has answered had no change in flight then, and reads
+// `control` before its next change. Returns false after `timeout`; some writers may then still be
+// writing.
 Task<Result<bool>> pause_writers(World world, const ControlObject& control, AwaitedWriters awaited,
                                  Duration timeout);
 

@@ -176,8 +176,9 @@ Status ControlFiles::make(const std::string& path) {
   for (const std::string& name : names) {
     if (name != "lost+found") return fail(Errc::not_empty, absl::StrCat(path, " (has ", name, ")"));
   }
-  // If several processes have found the directory empty, only one gets past this step. The others
-  // must not clean up, because the files are not theirs.
+  // Several processes may have found the directory empty at once, but only one can create
+  // `segments`. The others fail here, and must not clean up, because the files belong to the
+  // winner.
   Status status = os::make_directory(path + "/segments");
   if (status) {
     status = make_files(path);
@@ -346,8 +347,10 @@ Status ControlFiles::read_state(bool read_only) {
   return {};
 }
 
-// Incarnations must only grow. No store is opened more than once a second, so the time is above all
-// of them. An unclean state merely makes the logs be replayed.
+// Creates the file `state` anew if it is damaged or missing. Its incarnation must be higher than
+// all earlier ones, which are unknown. The time in seconds serves for that, assuming that the store
+// was opened less than once a second on average. The new state says that the store was not shut
+// down cleanly, which only causes the logs to be replayed.
 Status ControlFiles::replace_damaged_state(const Salvage& tell) {
   const Status read = read_state(/*read_only=*/true);
   const Errc code = read ? Errc::exist : read.error().code;

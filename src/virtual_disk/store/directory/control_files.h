@@ -35,8 +35,8 @@ constexpr std::uint32_t store_format_plain = 1;
 constexpr std::uint32_t store_format_snapshots = 2;
 // Set with the first overflow file (overflow_files.h) and kept for ever, with or without snapshots.
 constexpr std::uint32_t store_format_overflow = 3;
-// Set before a snapshot first records an unreadable extent. It includes the one before, and is kept
-// for ever too.
+// Set before a snapshot first records an extent as unreadable, and kept for ever. A store of this
+// format may also have snapshots and overflow files.
 constexpr std::uint32_t store_format_unreadable = 4;
 constexpr std::uint32_t store_format = store_format_unreadable;  // the latest
 constexpr int regions_directory = 256;  // after the 256 directories of data segments
@@ -66,8 +66,8 @@ class ControlFiles {
   // out not to be needed.
   static void unmake(const std::string& path);
   // Checks the identity, takes the lock and reads everything. For errors see
-  // DirectoryStore::open(). With `salvage`, missing directories of data segments and a damaged
-  // `state` are made anew, and reported to it.
+  // DirectoryStore::open(). With `salvage`, missing directories of data segments and a damaged file
+  // `state` are created anew, and each such repair is reported to `salvage`.
   static Result<ControlFiles> open(std::string path, bool read_only, const Salvage& salvage = {});
   // Opens for reading, without leases and registers. A damaged state counts as unclean.
   static Result<ControlFiles> open_for_snapshots(std::string path);
@@ -96,8 +96,8 @@ class ControlFiles {
   void close_files();
   // Durable on return. From store_format_overflow on, the format is never lowered.
   Status set_format(std::uint32_t format);
-  // Reads `store` and `state` from the device, and writes each anew if it is damaged. Requires:
-  // begin_incarnation().
+  // Reads the files `store` and `state` from the device, and writes each one anew from memory if it
+  // is damaged. Requires: begin_incarnation() has been called.
   Status rewrite_if_damaged();
 
   disk::Admission admission;  // as it was when the store was opened

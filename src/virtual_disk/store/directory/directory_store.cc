@@ -67,10 +67,14 @@ Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data
   return {};
 }
 
-// The host refuses to change a part of a page that it cannot read. So a bad page in the spent part
-// of a log would stop its writer when the ring comes round to it. The writer goes forwards, so the
-// page in which a write ends has nothing of use if that write also covers its beginning. Returns
-// whether there was such a page, which was unreadable and has been replaced.
+// Called after `write` has failed. If it is a write to a log, and ends in the middle of an
+// unreadable page, this overwrites that page with filler and returns true. The caller then repeats
+// the write.
+//
+// The host refuses to change a part of a page that it cannot read. So a bad page in the trimmed
+// part of a log would stop the mount when its log wraps around to that page. A log is written
+// forwards, so the rest of the page behind the write holds nothing that is needed. The part before
+// the write might, so the page is replaced only if the write covers its beginning.
 bool replace_bad_log_page(const SegmentFile& file, Range write) {
   const std::uint64_t page = write.end / os::host_block * os::host_block;
   if (!format::is_log_segment(raw(file.segment)) || page < write.from || page == write.end) {
@@ -254,8 +258,9 @@ Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
   co_return co_await reading;
 }
 
-// The host is asked for the length, because somebody may have cut a file that is open here. All
-// from the unit on in which overflow files begin counts as stored.
+// The length of a host file is taken from the host and not from memory, because somebody may have
+// truncated the file while it is open here. Overflow files are not examined: all bytes from the
+// start of the unit in which they begin count as stored.
 Result<std::uint64_t> DirectoryStore::State::stored_length(disk::SnapshotId id, Address from,
                                                            std::uint64_t length) {
   using Kind = SnapshotFiles::Source::Kind;
@@ -265,8 +270,9 @@ Result<std::uint64_t> DirectoryStore::State::stored_length(disk::SnapshotId id, 
   if (file && ::fstat(file->file.get(), &present) != 0) {
     return fail(os::host_error(errno, "stat", file->path));
   }
-  // A snapshot may keep a byte whose predecessors were lost with the end of the live file. So the
-  // question for a single byte, which stands for all before it, looks at those too.
+  // Callers read a single byte to learn whether all bytes before it are stored too. In a snapshot
+  // that does not follow: the snapshot may have its own copy of that byte, while it shares earlier
+  // bytes with a live file that has been cut. So for a single byte the loop begins at offset 0.
   for (std::uint64_t at = length == 1 && from.offset < end ? 0 : from.offset; at < end;) {
     SnapshotFiles::Source source;
     source.kind = Kind::present;

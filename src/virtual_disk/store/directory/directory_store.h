@@ -19,9 +19,9 @@
 // Breakdown   After a failed fdatasync the host may have dropped acknowledged data. The store is
 //             then broken: every change and flush fails with Errc::io until it is opened again, as
 //             after a power cut. It also breaks if its directory is moved or removed.
-// Damage      A page that the host cannot read can still be overwritten as a whole; snapshots then
-//             keep it as unreadable. When the snapshot of a scrub is deleted, the control files are
-//             checked, and written again from memory if they are damaged.
+// Damage      A page that the host cannot read can still be overwritten as a whole. The snapshots
+// that share the page then record it as unreadable. At the end of a scrub, when its snapshot is
+// deleted, the store checks its control files, and writes damaged ones again from memory.
 // Recovery    The host's page cache may hold data that never reached the device. So after an
 //             unclean shutdown the store syncs what the killed process left behind, and drops the
 //             cached pages of logs and metadata before it reads anything. After a breakdown it

@@ -82,7 +82,8 @@ Task<Status> DirectoryStore::State::set_format(std::uint32_t format) {
 }
 
 Task<Status> DirectoryStore::State::rewrite_damaged_control_files(LeaseNumber lease) {
-  // The leases come first, because reopen() holds their mutex while it waits for changes.
+  // Take the mutex of the leases before this call counts as a change under way. reopen() holds that
+  // mutex while it waits for such changes, so the other order could deadlock.
   const Mutex::Guard of_leases = co_await leases_mutex.lock();
   CO_TRY_STATUS(may_change(lease));
   const UnderWay guard(*this, lease);

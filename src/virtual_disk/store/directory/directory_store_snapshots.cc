@@ -131,7 +131,8 @@ Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Ra
     return pool.run([to, round, unreadable] { return copy_away(*to, round, unreadable); });
   };
   Result<std::vector<NowKept>> done = co_await copy(UnreadablePages::fail);
-  // Only a page that is really about to change is given up, and only when it has failed again.
+  // A live page could not be read. Recording it as unreadable is final, so that is done only in a
+  // retry. A retry does not look ahead, and so copies only pages that are really about to change.
   if (!done && done.error().code == Errc::corrupt && !looks_ahead) {
     CO_TRY_STATUS(co_await set_format(store_format_unreadable));
     done = co_await copy(UnreadablePages::record);
@@ -285,7 +286,9 @@ Task<Status> DirectoryStore::State::make_snapshot(std::string name, WallTime cre
 
 Task<Status> DirectoryStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) {
   State& state = *state_;
-  // A scrub sees only its snapshot. The rest is checked at its end, when no writer has to wait.
+  // A scrub reads only its snapshot, which does not include the control files. So they are checked
+  // when the scrub deletes its snapshot. Doing so at the snapshot's creation would keep writers
+  // waiting.
   const StoredSnapshotPointer named = state.snapshots.find(id);
   if (named && disk::is_series_of_scrubs(disk::series_of(named->name))) {
     const Status mended = co_await state.rewrite_damaged_control_files(lease);

@@ -139,8 +139,9 @@ struct DirectoryStore::State {
   Task<Status> sync_segment_directory(int dir);
   Task<Status> persist_fences();
   Task<Status> set_format(std::uint32_t format);
-  // Writes anew those control files that have been damaged since the store was opened. Only the
-  // next open() would read them, and this process alone still knows what they said.
+  // Writes anew the control files that have been damaged since the store was opened. Nothing reads
+  // them until the next open(), which would fail. By then their contents would be lost, because
+  // only this process still has them in memory.
   Task<Status> rewrite_damaged_control_files(LeaseNumber lease);
 
   // Copies what snapshots need of the range, before it is changed. A new snapshot may appear before
@@ -185,7 +186,8 @@ struct DirectoryStore::State {
   // The caller discards the part that lies in the segment's own file.
   Task<Status> discard_overflow(DirectoryStore& store, Address from, std::uint64_t end,
                                 LeaseNumber lease);
-  // How many of these bytes lie within their host files, now or in a snapshot.
+  // Returns how many of the `length` bytes at `from` come before the end of their host files, in
+  // the snapshot `id`, or on the live disk if that is none.
   Result<std::uint64_t> stored_length(disk::SnapshotId id, Address from, std::uint64_t length);
   static Task<Result<Bytes>> read_runs(DirectoryStore& store, disk::SnapshotId id, Runs runs,
                                        std::uint64_t from, std::uint64_t length);

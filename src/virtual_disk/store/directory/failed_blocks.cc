@@ -17,7 +17,8 @@
 namespace plumeria::stores {
 namespace {
 
-// The next extents from this byte on; none at the end of the file, or after an error.
+// Returns up to 256 extents of the file from `offset` on. Returns none at the end of the file, and
+// after an error.
 std::vector<fiemap_extent> host_extents_from(int file, std::uint64_t offset) {
   constexpr std::uint32_t count = 256;
   alignas(fiemap) std::byte buffer[sizeof(fiemap) + count * sizeof(fiemap_extent)] = {};

@@ -1,19 +1,22 @@
-// Makes a host file readable again after the host's disk has refused new blocks of it.
+// Works around a behaviour of ext4 that leaves a host file unreadable after a write error.
 //
-// If the first write of a block fails, ext4 of recent kernels keeps listing the block as a delayed
-// allocation. Once its page has left the cache, every read of it fails with EIO, even when the disk
-// works again, until ext4 is mounted anew. A log or a region with such a block cannot be replayed.
+// If the host's disk fails the first write of a newly allocated block, ext4 of recent kernels goes
+// on listing the block as a delayed allocation. Once the block's page has left the page cache,
+// every read of the block fails with EIO. That lasts until ext4 is mounted again, even if the disk
+// has recovered. If the block is in a log, or in metadata that a log changes, the log cannot be
+// replayed.
 //
-// Threads  Any; the call blocks.
+// Threads  Any. The call blocks.
 #pragma once
 
 #include <string>
 
 namespace plumeria::stores {
 
-// Turns those blocks into holes, which is what they would be after a power cut. It touches no block
-// that can be read or has ever reached the disk, and no file outside of ext4. After an error the
-// blocks stay unreadable. Requires: nobody writes to the file meanwhile.
+// Punches a hole for each block of the file at `path` that is listed as a delayed allocation and
+// fails to read with EIO. A power cut would have left the same holes. Blocks that are readable, or
+// have ever reached the disk, are not touched, and neither are files on other file systems. Errors
+// are not reported; the blocks then stay unreadable. Requires: nobody writes to the file meanwhile.
 void discard_failed_blocks(const std::string& path);
 
 }  // namespace plumeria::stores

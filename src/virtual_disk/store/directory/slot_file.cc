@@ -92,7 +92,10 @@ Result<SlotFile> SlotFile::open(std::string directory, std::string name, bool re
 }
 
 Status SlotFile::replace(ByteView value, std::uint64_t sequence) {
-  slot_size_ = 0;  // If create() fails, it may already have replaced the file that is open here.
+  // create() may fail after it has replaced the file, and the descriptor here then refers to the
+  // old one. A slot size of 0 makes the next write() replace the file too, and not use that
+  // descriptor.
+  slot_size_ = 0;
   TRY(SlotFile made, create(directory_, name_, value, sequence));
   *this = std::move(made);
   return {};

@@ -44,8 +44,9 @@ class SlotFile {
   // Durable when it returns; the sequence number is one higher. After an error either value may be
   // found by the next open().
   Status write(ByteView value);
-  // Reads the file from the device. If it is damaged or missing, logs that, and durably makes it
-  // anew with `value`, which must be the present one. The sequence number stays.
+  // Reads the file from the device. If it is damaged or missing, logs a warning, and durably
+  // creates it anew with `value` and the same sequence number. Requires: `value` is the file's
+  // present value.
   Status rewrite_if_damaged(ByteView value);
   void close() { file_.reset(); }  // Writes fail from then on.
 

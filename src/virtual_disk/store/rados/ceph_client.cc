@@ -28,7 +28,8 @@ namespace {
 constexpr int blocklisted = -ESHUTDOWN;
 constexpr int old_snapshot_context = -ERESTART;
 
-// Of a KnownAccess, besides the ids of the cluster and the pool, the monitors and the key.
+// The options of librados that a KnownAccess carries. It also has the ids of the cluster and of the
+// pool, the monitors, and the key.
 constexpr const char* known_options[] = {"auth_client_required",
                                          "ms_client_mode",
                                          "ms_mon_client_mode",
@@ -361,7 +362,8 @@ Status CephClient::connect() {
 }
 
 Status CephClient::open_pool() {
-  if (known_pool_) (void)cluster_.wait_for_latest_osdmap();  // Only a search by name does that.
+  // Opening a pool by its name fetches the latest OSD map, but opening it by its id does not.
+  if (known_pool_) (void)cluster_.wait_for_latest_osdmap();
   const int code = known_pool_ ? cluster_.ioctx_create2(*known_pool_, pool_)
                                : cluster_.ioctx_create(url_.pool.c_str(), pool_);
   if (code == -ENOENT && known_pool_) {

@@ -76,7 +76,8 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
     return has_data_pool_ ? std::optional(data_pool_.id) : std::nullopt;
   }
   const RadosUrl& url() const { return url_; }
-  // Whether the pool is that of an earlier instance, whatever its name is by now.
+  // Whether this client has the pool's id from an earlier instance. It then opens the pool by that
+  // id, even if the pool has been renamed since.
   bool knows_pool() const { return known_pool_.has_value(); }
   const std::string& user() const { return user_; }          // such as "client.admin"
   const std::string& monitors() const { return monitors_; }  // for messages
@@ -147,7 +148,8 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   LentBuffers lent_buffers_;
   std::unique_ptr<librados::WatchCtx2> listener_;
   librados::Rados cluster_;
-  std::optional<std::int64_t> known_pool_;  // its id, which outlasts a renaming
+  // The pool's id, if an earlier instance has passed it on.
+  std::optional<std::int64_t> known_pool_;
   librados::IoCtx pool_;
   std::atomic<bool> has_data_pool_ = false;  // Once it is set, the next two no longer change.
   DataPool data_pool_;

@@ -24,8 +24,10 @@ struct Range {
 
 class CowExtents {
  public:
-  static constexpr std::uint64_t zeros = no_end;           // the place of bytes that were zeros
-  static constexpr std::uint64_t unreadable = no_end - 1;  // that of bytes that could not be copied
+  // The place of bytes that were zeros, and so have no copy in the data file.
+  static constexpr std::uint64_t zeros = no_end;
+  // The place of bytes that have no copy because the host could not read them.
+  static constexpr std::uint64_t unreadable = no_end - 1;
   static constexpr bool is_in_data_file(std::uint64_t place) { return place < unreadable; }
 
   struct Found {

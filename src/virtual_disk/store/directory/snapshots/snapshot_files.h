@@ -79,7 +79,9 @@ class SnapshotFiles {
     StoredSnapshotPointer snapshot;  // of `data` and `whole`
     std::uint64_t place = 0;         // in that file
     std::uint64_t end = no_end;
-    bool is_beyond_file = false;  // of `zeros`: the segment's file had ended before this byte
+    // For Kind::zeros: whether the byte lay beyond the end of the segment's host file, and not in a
+    // hole.
+    bool is_beyond_file = false;
     friend bool operator==(const Source&, const Source&) = default;
   };
   Source where(disk::SnapshotId id, disk::Segment segment, std::uint64_t offset) const;

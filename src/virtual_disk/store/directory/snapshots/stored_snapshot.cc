@@ -172,8 +172,9 @@ Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t
   return {};
 }
 
-// Copies a run to the end of the data file. If it cannot be read, and unreadable pages are to be
-// recorded, each half is tried by itself.
+// Copies a run to the end of the data file. If the run cannot be read, and `data.pages` is
+// UnreadablePages::record, it is split in halves until the unreadable pages are found. Those are
+// recorded as unreadable, and the others are copied.
 Status append_run(DataFile& data, const ToKeep& part, Range run, std::vector<NowKept>& kept) {
   const std::uint64_t place =
       (data.end + os::host_block - 1) / os::host_block * os::host_block + run.from % os::host_block;

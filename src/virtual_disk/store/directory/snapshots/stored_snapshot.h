@@ -73,8 +73,9 @@ Status read_registers(StoredSnapshot& snapshot);
 // valid. Blocks.
 Status cut_off_unfinished(const StoredSnapshot& snapshot);
 
-// What copy_away() does with a page of live data that the host refuses to read: fail, or keep it as
-// CowExtents::unreadable. That requires store_format_unreadable.
+// What copy_away() does with a page of live data that the host cannot read. It either fails, or
+// records the page as CowExtents::unreadable. Recording requires that the store's format has been
+// set to store_format_unreadable.
 enum class UnreadablePages : std::uint8_t { fail, record };
 
 // Copies all the ranges into the snapshot, durably. After an error none of them is kept.
