@@ -68,7 +68,9 @@ struct Clerk::State {
   FileLockCalls file_locks;
   LeaseClient lease_client;
   std::uint64_t messages_received = 0;
-  std::pair<lock::Epoch, std::uint64_t> recoveries{};  // the newest count that a server has sent
+  // The newest epoch that a server has sent, and the highest count of recovered leases in that
+  // epoch.
+  std::pair<lock::Epoch, std::uint64_t> recoveries{};
 };
 
 // ---- Messages ----
@@ -112,7 +114,9 @@ bool Clerk::State::is_refused(const lock::Message& from_coordinator) {
   return false;
 }
 
-// Each coordinator counts from zero, so a new epoch may hide a recovery by its predecessor.
+// Calls on_fence if the header shows that a lease may have been fenced. That is so if the count of
+// recovered leases has grown, and also if the epoch has. Each coordinator counts from zero, so a
+// new epoch may hide a recovery by the previous coordinator.
 void Clerk::State::note_recoveries(const lock::Header& header) {
   const std::pair announced(header.epoch, header.recoveries());
   if (announced <= recoveries) return;

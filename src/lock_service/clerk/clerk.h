@@ -155,8 +155,9 @@ struct ClerkOptions {
   // Called, perhaps repeatedly, with the features that the store has been upgraded to. May be
   // empty.
   std::function<void(FeatureBits)> on_store_features;
-  // Called when another lease of a store on a pool may have been fenced, before any of its locks is
-  // granted here. May be empty.
+  // Called when another lease may have been fenced, before any lock of that lease is granted to
+  // this clerk. A mount passes that on to disk::VirtualDisk::note_fence(), which a pool needs. May
+  // be empty.
   std::function<void()> on_fence;
 };
 
@@ -231,12 +232,14 @@ class Clerk final : public PinOwner {
   // out. A suspended clerk gives such pins until the deadline, and ahead of waiting operations.
   std::optional<Pin> try_local_to_invalidate(
       LockName name, Mode mode, std::source_location by = std::source_location::current());
-  // Returns a shared pin if another operation has one, even while a revoke waits for that. It
-  // delays the revoke, and so is for a caller who knows that the other pin will last for long.
+  // Returns a shared pin if another operation has a shared pin of the lock already, even if a
+  // revoke is waiting. The new pin can delay that revoke. So this is only for a caller who knows
+  // that the other pin will hold the revoke up for long anyway.
   std::optional<Pin> try_local_beside(LockName name,
                                       std::source_location by = std::source_location::current());
-  // Whether a request for a greater lock than this one has been unanswered for `age`. An operation
-  // that pins `name` may then be waiting for another client.
+  // Whether this clerk has been waiting for at least `age` for a lock that comes after `name` in
+  // the order of locks. Locks are taken in that order, so an operation that pins `name` may be the
+  // one that waits, for another client.
   bool awaits_greater_lock(LockName name, Duration age) const;
   // Asks the server if necessary, but never revokes another client's lock, except as may_take()
   // allows. Returns Errc::again if the try is refused.

@@ -9,8 +9,8 @@
 namespace plumeria::lock {
 namespace {
 
-// The most pairs of an owner and a waiting call that one search for a deadlock looks at. It finds
-// a cycle of 128 processes, where Linux finds one of 10.
+// Bounds the time of one search for a deadlock. A step compares one owner with one waiting call.
+// This many steps can find a cycle of 128 processes; Linux gives up after 10.
 constexpr std::size_t deadlock_steps_max = 1u << 14;
 
 const FileLock* first_in_the_way(const std::vector<FileLock>& held, const FileLock& lock) {
@@ -62,9 +62,11 @@ bool FileLockArbiter::blocks(Owner owner, LeaseNumber from, const FileLock& lock
   return held != file->second.end() && first_in_the_way(held->second, lock) != nullptr;
 }
 
-// Whether an owner that this call would wait for is waiting, directly or not, for the caller. The
-// search goes backwards from the caller, because only waiting owners can be part of a cycle. Like
-// Linux's posix_locks_deadlock() it gives up in a large tangle, and the call then waits.
+// Whether waiting for `lock` would close a cycle: an owner that is in the way of `lock` is itself
+// waiting, directly or through others, for the caller. The search goes backwards, from the caller
+// to the owners that wait for it, because only waiting owners can be part of a cycle. Like
+// posix_locks_deadlock() in Linux it gives up after a number of steps. It then returns false, and
+// the call waits.
 bool FileLockArbiter::would_deadlock(LeaseNumber from, const FileLock& lock) const {
   const Owner self{from, lock.owner};
   std::set<Owner> seen{self};
@@ -162,7 +164,9 @@ std::vector<FileLockArbiter::Waiting> FileLockArbiter::take_waiting(
   return taken;
 }
 
-// Called for every waiter at each change, so the search begins at the last known blocker.
+// Whether another owner's lock conflicts with the waiting call. Every change of the locks asks that
+// for every waiter, so the search begins at the owner that blocked this call last time, and most
+// likely still does.
 bool FileLockArbiter::is_blocked(Waiting& waiting) const {
   const auto file = files_.find(file_of(waiting.lock));
   if (file == files_.end()) return false;

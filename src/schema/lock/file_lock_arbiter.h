@@ -56,7 +56,7 @@ class FileLockArbiter {
   const FileLock* own(LeaseNumber from, const FileLock& lock) const;
   // The other owners whose locks conflict with `lock`.
   std::vector<Owner> blockers(LeaseNumber from, const FileLock& lock) const;
-  // Whether `owner` is among them.
+  // Whether `owner` is one of blockers(from, lock).
   bool blocks(Owner owner, LeaseNumber from, const FileLock& lock) const;
   // Adds the number of locks that each lease has to `counts`.
   void count_locks(std::map<LeaseNumber, std::uint64_t>& counts) const;

@@ -83,8 +83,9 @@ struct Working {
   static constexpr ItemType type{15, "working"};
   friend bool operator==(const Working&, const Working&) = default;
 };
-// Goes with a renewal while all locks that the mount is slow to release may be pinned by operations
-// that wait for another client's lock (docs/design/leases.md, "Eviction").
+// A mount sends this with a renewal to say that it is slow to release locks only because it is
+// itself waiting for a lock of another client. The coordinator then postpones its eviction
+// (docs/design/leases.md, "Eviction").
 struct Waiting {
   static constexpr ItemType type{30, "waiting", feature_waiting};
   friend bool operator==(const Waiting&, const Waiting&) = default;
@@ -568,9 +569,10 @@ struct Header {
   // The coordinator sends the position of its store. Others send the newest that they have seen.
   StorePosition position{};
 
-  // A server that has no position, as on a pool, uses its place for the number of leases that the
-  // coordinator has recovered. The number never falls within an epoch. It is sent only to a peer
-  // with feature_fence_sequence (docs/design/pool.md, "If the blocklist is cleared").
+  // The number of leases that the coordinator has recovered, from which a mount on a pool learns of
+  // fences (docs/design/pool.md, "If the blocklist is cleared"). It never falls within an epoch. It
+  // travels in the field `position`, which a pool does not use otherwise, and is sent only to peers
+  // with feature_fence_sequence. It is 0 if the header has a real position.
   std::uint64_t recoveries() const { return position.id == 0 ? position.count : 0; }
   void set_recoveries(std::uint64_t count) { position = {.count = count}; }
 

@@ -57,7 +57,8 @@ class FileLockOwners {
   // A call has set or removed this lock.
   void changed(TimePoint now, const lock::FileLock& lock, std::uint32_t uid);
   void dropped(const Key& key);
-  // How many ranges a user has locked, and how many owners of that user have locks on a file.
+  // ranges_of() returns how many ranges the user has locked, in all files. owners_of() returns how
+  // many of the user's lock owners have locks on one file.
   std::size_t ranges_of(std::uint32_t uid) const;
   std::size_t owners_of(std::uint64_t inode, std::uint32_t uid) const;
   const std::map<Key, Owner>& all() const { return owners_; }
@@ -65,7 +66,8 @@ class FileLockOwners {
  private:
   std::map<Key, Owner> owners_;
   std::map<std::uint32_t, std::size_t> ranges_by_user_;
-  std::map<std::pair<std::uint64_t, std::uint32_t>, std::size_t> owners_by_file_;  // and user
+  // The key is the inode and the user.
+  std::map<std::pair<std::uint64_t, std::uint32_t>, std::size_t> owners_by_file_;
 };
 
 struct Meters {

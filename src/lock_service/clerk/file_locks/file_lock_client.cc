@@ -18,10 +18,14 @@ constexpr Duration delegation_idle_max = 10s;
 constexpr Duration delegation_idle_with_waiter_max = 500ms;
 constexpr Duration delegation_sweep_interval = 500ms;
 
-// The server reports a lock with the process ID that it has on its holder's machine. Here that
-// number is an unrelated process. So the ID comes from this client's own records, and is 0 for
-// anybody else's lock. The owner tells whose lock it is, since each FUSE connection encrypts those
-// 64 bits with a random key. The lease would not: two leases hold a lock during a take-over.
+// Returns `lock`, which the server has reported as conflicting, with a process id that is valid on
+// this machine. The server reports the id that the process has on the holder's machine, and here
+// that number may belong to an unrelated process. So the id is taken from this client's own records
+// if the lock is one of its own, and is 0 otherwise.
+//
+// The lock's owner field tells whether it is this client's, because each FUSE connection encrypts
+// those 64 bits with its own random key. The lease cannot tell that, because during a take-over two
+// leases hold the same lock.
 FileLock with_local_pid(FileLock lock, const lock::FileLockArbiter& local) {
   const FileLock* const own = local.own(this_client, lock);
   lock.pid = own != nullptr ? own->pid : 0;

@@ -220,7 +220,8 @@ void ClerkCore::cancel(TimePoint now, LockName name, WaiterId waiter, Effects& o
   out.push_back(to_waiter(Kind::refused, *entry, *at));
   const Mode wanted = at->mode;
   entry->waiters.erase(at);
-  // Readers that remain must not wait for an exclusive request that nobody needs any more.
+  // Withdraw the request to the server if no remaining waiter needs so strong a mode. Otherwise
+  // readers would wait behind an exclusive request that nobody wants any more.
   const auto needs_it = [wanted](const Entry::Waiter& one) {
     return lock::covers(one.mode, wanted);
   };

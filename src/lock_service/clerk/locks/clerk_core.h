@@ -98,7 +98,7 @@ class ClerkCore {
   bool try_pin(TimePoint now, LockName name, Mode mode);
   // Like try_pin(), but also while suspended, and ahead of waiters. Requires: the lease lasts.
   bool try_pin_first(TimePoint now, LockName name, Mode mode);
-  // Gives a further shared pin if there is one already, even ahead of waiters and of a revoke.
+  // Gives another shared pin if the lock has one already, ahead of waiters and of a pending revoke.
   bool try_pin_beside(TimePoint now, LockName name);
   // Joins the lock's queue. An effect answers, possibly at once. Requires: !is_lost().
   WaiterId acquire(TimePoint now, LockName name, Mode mode, Effects& out);

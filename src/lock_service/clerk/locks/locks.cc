@@ -200,7 +200,8 @@ void Locks::tick() {
 std::optional<LockName> Locks::greatest_awaited(Duration age) const {
   std::optional<LockName> greatest;
   for (const stats::PendingLock& one : core_.pending_locks()) {
-    // Requests for these stay unanswered for long by design, and no call on a file waits with them.
+    // Requests for locks of these classes can stay unanswered for long by design, and no call on a
+    // file holds a pin while it waits for one.
     const lock::LockClass kind = one.name.lock_class;
     if (kind == lock::LockClass::snapshot || kind == lock::LockClass::space ||
         kind == lock::LockClass::program)

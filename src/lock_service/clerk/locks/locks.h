@@ -91,10 +91,12 @@ class Locks {
 
   // See Clerk.
   void declare_unchanged(LockName name, bool retains);
-  // The greatest lock that was requested at least `age` ago, and has not been granted.
+  // Of the locks that were requested at least `age` ago and are not granted yet, returns the last
+  // one in the order of locks.
   std::optional<LockName> greatest_awaited(Duration age) const;
-  // Whether there are releases that take long, and an operation that holds any of them up may be
-  // waiting for another client. It can only be waiting for a greater lock.
+  // Whether some revokes have been pending for long, and each of them may be held up by an
+  // operation that is waiting for another client. Locks are taken in order, so that is possible
+  // only if the clerk has long been waiting for a lock that comes after all those revoked locks.
   bool is_late_only_by_waiting() const;
 
   Task<void> wait_for_handler();

@@ -57,8 +57,8 @@ class FileLockTable {
   // A counter that grows with each call of another lease that finds a lock of this one in its way.
   std::uint64_t conflicts_with(LeaseNumber lease) const;
 
-  // What each lease keeps here: its locks and remembered answers, and `per_waiting_call` for each
-  // call that waits.
+  // Returns how many entries each lease has in this table, for lockd/rights/peer_bounds.h. Each
+  // lock and each remembered answer counts as one, and each waiting call as `per_waiting_call`.
   std::map<LeaseNumber, std::uint64_t> entries_by_lease(std::uint64_t per_waiting_call) const;
 
   std::uint64_t locks() const { return arbiter_.locks().size(); }

@@ -22,8 +22,10 @@ namespace {
 constexpr std::size_t endings_max = 1000;  // remembered reasons of leases that are over
 constexpr std::size_t deaths_max = 100;
 constexpr Duration grace = 10s;  // several times the interval between calls of evict()
-constexpr int waits_max = 10;    // revoke deadlines for which lock::Waiting spares a mount
-// Peers that may not write are not heard while so many joins are being recorded. They ask again.
+// A mount that sends lock::Waiting is spared from eviction for at most this many revoke deadlines.
+constexpr int waits_max = 10;
+// While this many joins are being recorded, joins of peers that may not write are ignored. Those
+// peers ask again.
 constexpr std::size_t joining_max = 256;
 constexpr Duration probe_interval = 10s;
 
@@ -360,8 +362,9 @@ bool Leases::is_in_grace_period(LeaseNumber lease) {
     late.grace_period_end = now + options_.lease_duration - options_.revoke_deadline;
   }
   late.last_told = now;
-  // The order of locks rules out that all who are late wait for each other. The limit is there in
-  // case a mount is mistaken.
+  // Spare a mount that is late only because it waits for another client. Locks are taken in order,
+  // so the late mounts cannot all be waiting for each other, and the one at the end of the chain is
+  // not spared. The time limit is there in case a mount is wrong about why it is late.
   if (now < late.waits_until && now - late.first_told < waits_max * options_.revoke_deadline) {
     rarely<"lock server: a mount that waits for another is not evicted">();
     return true;

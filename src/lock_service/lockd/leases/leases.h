@@ -131,7 +131,8 @@ class Leases {
   std::deque<LeaseNumber> ended_;  // the same leases, in the order of their ends
   struct Late {
     TimePoint first_told{}, last_told{}, grace_period_end{};
-    TimePoint waits_until{};  // It is spared until then, because it waits for another client.
+    // Until this time the mount counts as waiting for another client (lock::Waiting).
+    TimePoint waits_until{};
   };
   absl::btree_map<LeaseNumber, Late> late_;
   struct Stall {

@@ -40,8 +40,9 @@ class Groups {
   void set_program_deadline(Duration deadline) { locks_.set_program_deadline(deadline); }
   // Only for the coordinator: sets the store whose position is sent with every message.
   void set_history(const lock::StoreHistory* history) { history_ = history; }
-  // Sets lock::Header::recoveries() of all further messages. A recovered lease must be counted
-  // before it is gone().
+  // Sets the count of recovered leases that all further messages carry
+  // (lock::Header::recoveries()). A recovered lease must be counted before gone() is called for it,
+  // so that the grants of its locks carry the new count.
   void set_recoveries(std::uint64_t count) { recoveries_ = count; }
   // Forgets all leases and locks, and the epoch, without sending a message.
   void reset();

@@ -54,7 +54,7 @@ class Member {
   // coordinator does not answer; the groups then move once it notices that the member is gone.
   Task<Status> leave();
 
-  // Whether a coordinator has ever sent the list of revoked certificates.
+  // Whether this member has received the list of revoked certificates from a coordinator yet.
   bool knows_revocations() const;
   MemberStatus status() const;
   // Lists only the locks in this member's groups.

@@ -28,7 +28,7 @@ class ItemRights {
   bool operator()(const lock::Unreachable&) const { return may(Right::inquire); }
   // It suspends the revoke deadline of all mounts.
   bool operator()(const lock::Working&) const { return may(Right::write); }
-  // It suspends that of its sender.
+  // It suspends the revoke deadline of its sender.
   bool operator()(const lock::Waiting&) const { return may(Right::write); }
   bool operator()(const lock::Stalled&) const { return may(Right::read); }
   // It moves the time stamps of all mounts.

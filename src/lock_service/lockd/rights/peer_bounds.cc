@@ -7,11 +7,13 @@ namespace plumeria::lockd {
 namespace {
 
 constexpr Duration exact_count_interval = 1s;
-constexpr std::size_t short_name_max = 256;  // bytes
+// Names of up to this many bytes are not counted, because the bound on locks limits them enough.
+constexpr std::size_t short_name_max = 256;
 
 }  // namespace
 
-// Unlocking and cancelling are counted too, because their answers are remembered.
+// Returns the most that `item` can add to its sender's usage. Calls that unlock or cancel count
+// too, because the server remembers their answers.
 PeerBounds::Usage PeerBounds::needed_by(const lock::Item& item) {
   if (std::holds_alternative<lock::Request>(item)) return {.locks = 1};
   if (const auto* report = std::get_if<lock::Report>(&item)) {
@@ -37,7 +39,8 @@ void PeerBounds::count(TimePoint now, Usage& usage, const std::vector<LeaseNumbe
     usage.locks += locks_.held_by(lease) + waiting[lease];
     usage.file_locks += file_locks[lease];
   }
-  // A name is kept only while its lock is in use.
+  // The names are not counted exactly. But a name is kept only while its lock is in use, so the
+  // number of locks gives an upper bound.
   usage.name_bytes = std::min(name_bytes, usage.locks * lock::program_name_max);
 }
 
@@ -52,7 +55,8 @@ bool PeerBounds::admit(TimePoint now, const Identity& sender, const lock::Item& 
   const Usage needed = needed_by(item);
   Usage& usage = usages_[sender.principal];
   const std::uint64_t locks_max = sender.may(Right::read) ? locks_of_reader_max : locks_of_user_max;
-  // A call that gives something up must get through at the bound, or there would never be room.
+  // A call that unlocks or cancels must be admitted even at the bound. Otherwise a principal that
+  // has reached the bound could never get below it.
   const auto* call = std::get_if<lock::FileLockCall>(&item);
   const bool gives_up =
       call != nullptr &&

@@ -151,9 +151,9 @@ class LockTable {
   std::uint64_t locks() const { return entries_.size(); }
   std::uint64_t waiting() const { return waiting_; }
   std::uint64_t held_by(LeaseNumber lease) const;
-  // The requests that wait, by their lease. It walks all queues.
+  // Returns how many requests of each lease are waiting. It is slow, because it walks all queues.
   std::map<LeaseNumber, std::uint64_t> waiting_by_lease() const;
-  // The holders of ranges of a lock, and the requests that wait for it.
+  // Returns the number of held byte ranges of a lock, plus the number of requests that wait for it.
   std::size_t ranges_and_waiters(LockName name) const;
   Mode mode_of(LeaseNumber lease, LockName name) const;
   bool waits(LeaseNumber lease, LockName name) const;
