@@ -1,8 +1,14 @@
-// What a mount asks and tells the kernel layer about the processes behind its calls, so that a
-// process hears when a change of its own was lost (docs/design/leases.md, "Who hears of a loss").
+// The interface through which a mount learns which process is behind a call, and reports whose
+// changes it has lost. The kernel layer implements it (fuse/losses/loss_reporter.h). Its purpose is
+// that a process gets an error when one of its own changes was lost, even if it has closed that
+// file (docs/design/leases.md, "Who hears of a loss").
 //
-// Ownership  Outlives the mount that uses it.
-// Threads    The executor's. No method waits, or calls the mount.
+// The mount calls begin_change() before each call that changes something, and remembers the author
+// until the change is durable. If the change is lost before that, the mount passes the author to
+// changes_lost(). A later begin_change() for the same process then fails.
+//
+// Ownership  The object outlives the mount that uses it.
+// Threads    The executor's. No method may wait, or call back into the mount.
 #pragma once
 
 #include <cstdint>
@@ -15,12 +21,14 @@ namespace plumeria::mount {
 
 class Callers {
  public:
-  // The call that has this fs::Caller::request is about to be tried, perhaps again under a new
-  // lease. Returns its author, or the error by which that is to hear of an earlier loss.
+  // Called before each attempt of a call that changes something, so also when the call is repeated
+  // under a new lease. `request` is the call's fs::Caller::request. Returns the call's author.
+  // Returns an error instead if that author has yet to hear of a loss, and the call then fails.
   virtual Result<fs::Author> begin_change(std::uint64_t request, fs::ChangeKind kind) = 0;
-  // Who may have stored into a shared mapping of the file.
+  // Returns the processes that may have written to the file through a shared mapping. The kernel
+  // writes such pages back without naming a caller, so all these processes count as their authors.
   virtual std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const = 0;
-  // Changes of these authors are lost, or may be.
+  // Reports that changes of these authors are lost, or may be lost.
   virtual void changes_lost(const std::vector<fs::Author>& authors) = 0;
 
  protected:

@@ -63,7 +63,8 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
                                      root_directory(options), options));
   CO_TRY_STATUS(co_await disk.flush());
   format::Superblock superblock;
-  // Quotas also need the store feature, which the first one turns on.
+  // The feature for accounts is left out. It comes with the store feature for quotas, which is
+  // turned on when the first quota is set.
   superblock.features = format::known_features & ~format::feature_accounts;
   superblock.upgrades_on_demand = true;
   if (inode_size == format::block_size) superblock.features &= ~format::feature_small_inodes;

@@ -76,8 +76,9 @@ class KernelCache : public fs::Upcalls {
   }
 };
 
-// For a mount that has no kernel above it, or one whose cache never becomes stale. It lets no
-// call of a user take effect.
+// The KernelCache of a mount that has no kernel above it, or whose contents never change, as those
+// of a snapshot. It invalidates nothing. may_take_effect() always returns false, so every one of
+// the fs::Operations that would change something fails.
 class NothingToInvalidate final : public KernelCache {
  public:
   void hold(fs::InodeNumber) override {}

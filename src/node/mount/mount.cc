@@ -420,7 +420,8 @@ void Mount::State::give_up(std::string why) {
   if (knows_file_system()) scope->clerk->declare_lost(std::move(why));
 }
 
-// For every loss, even if none of its authors is known.
+// Called for every loss of changes, even if `authors` is empty, because onloss=fail must not depend
+// on knowing who made them.
 void Mount::State::changes_lost(const std::vector<fs::Author>& authors) {
   if (options.callers != nullptr) options.callers->changes_lost(authors);
   if (!options.fails_after_loss || has_given_up()) return;
@@ -431,10 +432,12 @@ void Mount::State::changes_lost(const std::vector<fs::Author>& authors) {
   if (serving) tasks.spawn(end_failed_lease());
 }
 
-// The changes of other files can still be saved. The end of the lease then empties the kernel's
+// Ends the lease of a mount that has failed after a loss (onloss=fail). It first commits the
+// changes of other files, which can still be saved. Ending the lease then invalidates the kernel's
 // caches, so that reads fail too.
 Task<void> Mount::State::end_failed_lease() {
-  co_await yield_to(world.executor);  // The loss was reported from within the file system.
+  // The loss was reported from inside the file system, so let that call return first.
+  co_await yield_to(world.executor);
   if (!stopping) (void)co_await proxy.pause_and_commit();
   if (serving && !stopping) scope->clerk->declare_lost("the mount has failed after a loss");
 }

@@ -88,7 +88,9 @@ struct MountStatus {
   bool has_quotas = false;          // The mount has heard that the store may have them.
   bool upgrades_on_demand = false;  // as in format::Superblock
   Duration store_silence{};         // for which the store, or a part of it, has not been answering
-  std::optional<Duration> pool_answer_age;  // since a pool last answered; an outage can be as old
+  // On a pool: the time since it last answered a request. An outage that has not been noticed yet
+  // can have lasted that long.
+  std::optional<Duration> pool_answer_age;
 };
 
 struct Entry {
@@ -131,14 +133,15 @@ class Mount {
   // the shares, so the usage is exact unless this mount is read-only.
   Task<Result<std::optional<fs::Quota>>> find_quota(fs::InodeNumber inode);
   Task<Result<std::vector<fs::Quota>>> list_quotas();
-  // Walks all files, and durably logs which data each has, so that a loss of those is noticed.
-  // stop() interrupts it. Requires: the store has all store_features.
+  // For `plumeria upgrade`. Walks all files, and durably records the expected data of each
+  // (format/expected_data.h), so that a later loss of those data is noticed. It also counts the
+  // trees with quotas again. stop() interrupts it. Requires: the store has all store_features.
   Task<Status> upgrade_files();
 
   // Makes every change of this mount durable. Waits if the server is unreachable.
   Task<Status> make_durable();
 
-  // Whether ending the process now could lose a change that might still be written.
+  // Whether the mount has changes that are not durable yet, and that exiting now would lose.
   bool has_changes_at_risk() const;
 
   // A take-over, in which neither mount gets calls between bequeath() and the end of hand_over():

@@ -134,7 +134,9 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
   }
 }
 
-// If the call would fail for its own file anyway, one error serves for the file and for the author.
+// Returns the author of the change, or the error that tells the author of an earlier loss. If the
+// call's own file has lost changes too, this one error reports both, so that the next call does not
+// fail again for the file.
 Result<fs::Author> ReconnectingProxy::begin_change(const Change& change) {
   Result<fs::Author> author = callers_->begin_change(change.request, change.kind);
   if (!author && author.error().code == Errc::io)

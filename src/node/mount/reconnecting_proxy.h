@@ -30,8 +30,8 @@ namespace plumeria::mount {
 
 class ReconnectingProxy : public fs::Operations {
  public:
-  // `kernel`, `lost_paths` and `callers` outlive it; the last may be null. `on_loss` is called when
-  // a page of a mapping is lost.
+  // `kernel`, `lost_paths` and `callers` outlive the proxy, and `callers` may be null. `on_loss` is
+  // called when a page that the kernel writes back from a shared mapping cannot be accepted.
   ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
                     Callers* callers, fs::OnAuthorsLoss on_loss);
   ~ReconnectingProxy() override;
@@ -155,7 +155,8 @@ class ReconnectingProxy : public fs::Operations {
     fs::InodeNumber inode{};
     fs::Access access = fs::Access::normal;
   };
-  // Describes a call that changes something, whose author has to be checked and noted.
+  // Describes a call that changes something. run() gets its author from `callers_` before each
+  // attempt, and notes the author in the file system if the call succeeds.
   struct Change {
     fs::ChangeKind kind{};
     std::uint64_t request = 0;

@@ -18,14 +18,17 @@ using lock::Mode;
 
 namespace {
 
-// The writers of all mounts wait for the slowest. So a freeze that is not reached in time is given
-// up, and tried again after a pause. The timeout grows, so that a slow store gets its snapshot too.
+// During a freeze, the writers of all mounts wait until the slowest mount has stopped. So if the
+// freeze lock is not granted within a timeout, the attempt is given up, and repeated after a pause
+// of `pause_per_timeout` times that timeout. The timeout grows with each attempt, so that a slow
+// store gets its snapshot too.
 constexpr Duration freeze_timeout_first = 1s, freeze_timeout_max = 10min;
 constexpr int pause_per_timeout = 4;
 
-// Errc::interrupted after `timeout`.
+// Takes the freeze lock exclusively, or fails with Errc::interrupted after `timeout`.
 Task<Result<clerk::Pin>> freeze_within(World world, clerk::Clerk& clerk, Duration timeout) {
-  // The preparation lock lets in one maker at a time, and no other caller has this number.
+  // The number by which the request is cancelled. A constant will do: the preparation lock admits
+  // one maker at a time, and no other caller uses this number.
   constexpr std::uint64_t request = ~std::uint64_t{0};
   Alarm give_up(world.executor, [&clerk] { clerk.cancel(request); });
   give_up.set(world.clock.now() + timeout);
@@ -34,13 +37,16 @@ Task<Result<clerk::Pin>> freeze_within(World world, clerk::Clerk& clerk, Duratio
   co_return std::move(pin);
 }
 
-// Errc::interrupted: the mounts did not stop within `timeout`, and nothing was made.
+// Makes one attempt. Errc::interrupted means that the mounts did not stop within `timeout`, and
+// that no snapshot was made.
 Task<Result<SnapshotMade>> try_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
                                         std::string name, WriteBack write_back, Duration timeout) {
   SnapshotMade made;
   CO_TRY(const clerk::Pin preparation,
          co_await clerk.acquire(fs::preparation_lock, Mode::exclusive));
-  // Another maker may have come between. A freeze must never wait for Ceph's monitors.
+  // Prepare the disk in each attempt, because another maker may have used up an earlier
+  // preparation. On a pool this waits for Ceph's monitors, which must never happen during the
+  // freeze.
   CO_TRY_STATUS(co_await disk.prepare_snapshot());
   if (write_back) co_await write_back(fs::preparation_lock);
   CO_TRY_STATUS(co_await disk.flush());  // Otherwise this flush would lengthen the freeze.

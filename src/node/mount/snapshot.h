@@ -1,7 +1,8 @@
 // Making snapshots of a store that is in use (docs/design/snapshots.md, "Snapshots"; the backup of
 // Frangipani, section 8). First all mounts write back while work continues. Then the freeze lock
-// stops all changes while the rest is written and the disk records its state. If some mount does
-// not stop soon, the others go on, and both steps are repeated later.
+// stops all changes while the rest is written and the disk records its state. If a mount does not
+// stop in time, the freeze is given up so that the other mounts can go on, and both steps are
+// repeated after a pause.
 //
 // Ownership  The clerk and the disk are borrowed until the call returns.
 // Threads    The executor's.

@@ -33,13 +33,15 @@ class StoreWatch {
   }
   void stop() { lease_duration_ = {}; }
 
-  // Passes a request to the disk through, which moves so many bytes.
+  // Returns `request`, a request to the disk, and times it if the store is being watched. `bytes`
+  // is how much data the request transfers.
   template <class T>
   Task<T> watched(Task<T> request, std::uint64_t bytes = 0) {
     return lease_duration_ == Duration() ? std::move(request) : timed(std::move(request), bytes);
   }
 
-  // Nothing unless the store is a pool that is being watched.
+  // Returns the time since the pool last answered. Returns nothing if the store is not a pool, or
+  // is not being watched.
   std::optional<Duration> pool_answer_age() const {
     if (lease_duration_ == Duration() || !disk_.traits().is_write_through) return std::nullopt;
     return world_.clock.now() - answered_at_;
@@ -48,8 +50,10 @@ class StoreWatch {
   Duration silence() const { return std::min(prober_.age(), world_.clock.now() - transferred_at_); }
 
  private:
-  // Twice the widest window of a stream. A probe that so many later bytes overtake does not wait
-  // for a slow link, but for a part of the store that is out of reach.
+  // A probe may be slow only because it is queued behind the mount's own data on a slow link. But
+  // if requests that began after the probe have transferred this many bytes, that cannot be the
+  // reason, and a part of the store must be out of reach. The value is twice the most that a
+  // sequential stream has in flight.
   static constexpr std::uint64_t overtaking_bytes_max = 64u << 20;
 
   Duration late() const { return lease_duration_ / 20; }
@@ -90,7 +94,8 @@ class StoreWatch {
   TimePoint answered_at_{};     // the beginning of the request that was answered last
   std::function<bool(TimePoint)> is_transferring_;
   TimePoint transferred_at_ = world_.clock.now();
-  std::uint64_t overtaking_bytes_ = 0;  // of answered requests that began after the running probe
+  // The bytes of the answered requests that began after the probe that is running.
+  std::uint64_t overtaking_bytes_ = 0;
   Alarm alarm_{world_.executor, [this] { ring(); }};
   disk::Prober prober_{world_.clock, [this] { return disk_.probe(); }};
   TaskScope tasks_;

@@ -70,7 +70,7 @@ class Candidate {
   Task<Status> run();
   // Makes run() return. A coordinator hands over or resigns, so that nobody waits for its beat.
   void stop();
-  // A candidate that is not eligible still serves as a member, but claims no term.
+  // Sets whether this candidate may become the coordinator. If not, it still serves as a member.
   void set_eligible(bool is_eligible);
   // Begins to hand the office over to a member or a mount. `to` is its host, its address or its
   // label; empty: any. Errc::no_entry, with the choices, if there is none such.

@@ -27,8 +27,8 @@ using net::PeerId;
 
 // No transport counts its peers so far.
 constexpr PeerId any_coordinator{~std::uint64_t{0}};
-// A mount that hears its coordinator still reads the view once in so many lease durations. It then
-// notices if the pool is restored to a state from before that.
+// Even while a mount hears from its coordinator, it reads the view once in this many lease
+// durations. That lets it notice if the pool is later restored to a state from before that reading.
 constexpr int leases_between_history_checks = 30;
 
 class Finder final : public CoordinatorFinder {
@@ -185,7 +185,9 @@ class Finder final : public CoordinatorFinder {
     next_history_check_.set(now() + leases_between_history_checks * options_.lease_duration);
   }
 
-  // The version of the view only grows, also through repairs and rollbacks to snapshots.
+  // Reads the view, and fails if its version is lower than one that was seen before. The version
+  // never falls, not even by a repair or a rollback to a snapshot. So a lower one means that the
+  // pool itself has been restored to an earlier state.
   Task<Result<lockd::Sighting>> read_view() {
     Result<lockd::Sighting> seen = co_await lockd::read_view(disk_);
     if (seen && seen->version < newest_version_) {

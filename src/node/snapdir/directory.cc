@@ -49,7 +49,8 @@ Task<Result<Directory::LookupReply>> Directory::lookup_snapshot(std::string name
   co_return LookupReply{renumbered(*id, *root.attributes)};
 }
 
-// Finds nothing if the directory had not been made at the time of the snapshot, or was removed.
+// Returns the attributes that the parent of .snapshots has in `snapshot`. Returns an empty reply if
+// that directory did not exist yet, or had been removed, when the snapshot was made.
 Task<Result<Directory::LookupReply>> Directory::find_parent_in(OpenSnapshot& snapshot) const {
   const auto found = co_await snapshot.operations().getattr(options_.parent);
   if (options_.parent != fs::root_inode) {

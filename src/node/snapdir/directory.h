@@ -30,8 +30,9 @@ class Directory {
   using Listing = fs::Covered<std::vector<fs::DirectoryEntry>>;
   struct Options {
     fs::InodeNumber parent = fs::root_inode;  // the live directory that has .snapshots
-    // Each snapshot shows that very directory, wherever it was then. Its generation tells it from
-    // others that have had its number. This is not called for the root of the store.
+    // Returns the generation of `parent`. Each entry of .snapshots shows the directory with that
+    // number and generation, whatever its path was in the snapshot. The generation tells it from
+    // other files that have had the same number. Not called if `parent` is the root of the store.
     std::function<std::uint64_t()> parent_generation;
     std::uint32_t uid = 0, gid = 0;  // the owner of .snapshots
   };

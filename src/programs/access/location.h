@@ -24,7 +24,8 @@ struct Location {
   Kind kind{};
   std::string name;     // for messages: a path, HOST:PORT, or rados://POOL/NAME
   std::string address;  // of the daemon, if it is mounted or served
-  // The user has named only a part of the store: a path inside a mount, or a mount of a directory.
+  // Whether the user has named the store by something that shows only a part of it: a path below a
+  // mount point, or a mount of a subdirectory.
   bool is_named_by_part = false;
 };
 

@@ -69,7 +69,7 @@ class OpenStore {
   virtual std::string half_damaged() const { return {}; }
   // The store position seen so far, if another process serves the disk; otherwise null.
   virtual lock::SeenPosition* seen_position() { return nullptr; }
-  // Whether the server's address now belongs to another store, or to a program that cannot talk.
+  // Whether the server's address is now served by another store, or by an incompatible program.
   virtual bool is_replaced() { return false; }
   // Adds its members to the status of a mount.
   virtual void report_to(admin::StatusReport&) {}

@@ -104,8 +104,8 @@ class Store {
   virtual Status destroy(const Confirm& confirm);
   // Turns on all store features of this program, or reports who is in the way.
   virtual Result<Upgrade> upgrade() = 0;
-  // Follows upgrade(). Unless the store was made with expected data, this mounts it for a while,
-  // and gives them to the files that lack them (mount::Mount::upgrade_files()).
+  // To be called after upgrade(). If the store was made by an older version, this mounts it for a
+  // while and brings its files up to date (mount::Mount::upgrade_files()).
   virtual Status upgrade_files();
   // Returns the successor when it has taken over. `to` is as in serve::Candidate::hand_over().
   virtual Result<admin::CoordinatorReport> move_coordinator(const std::string& to);

@@ -10,8 +10,9 @@ namespace plumeria::admin {
 namespace {
 
 constexpr Duration shutdown_timeout = 2s;
-constexpr std::size_t open_questions_max = 64;  // of a principal that may not write
-constexpr std::size_t question_max = 1000;      // bytes; no valid question is longer
+// The most unanswered questions that a principal without the right to write may have.
+constexpr std::size_t open_questions_max = 64;
+constexpr std::size_t question_max = 1000;  // bytes; no valid question is longer
 
 }  // namespace
 

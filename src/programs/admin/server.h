@@ -44,7 +44,8 @@ class Server {
         [handler](Question question) { return await_body(handler(std::move(question))); });
   }
 
-  // Every question gets an error until `knows_revocations` is true, since its asker may be revoked.
+  // Makes the server deny every question while `knows_revocations` returns false. Until the revoked
+  // certificates are known, any asker might have one of them.
   void wait_for_revocations(std::function<bool()> knows_revocations) {
     knows_revocations_ = std::move(knows_revocations);
   }
@@ -90,9 +91,10 @@ class Server {
   const World world_;
   net::Transport& transport_;
   std::map<std::string, Known> known_;
-  std::function<bool()> knows_revocations_;  // empty: always
+  // If it is empty, questions are never denied for that reason.
+  std::function<bool()> knows_revocations_;
   LimitedLog refusals_;
-  std::map<Principal, std::size_t> open_;  // questions that are not answered yet
+  std::map<Principal, std::size_t> open_;  // The number of unanswered questions of each principal.
   std::vector<net::PeerId> waiting_for_end_;
   TaskScope tasks_;
 };

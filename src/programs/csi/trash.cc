@@ -10,8 +10,10 @@
 namespace plumeria::csi {
 namespace {
 
-// Pods have made these trees. rm(1) copes with any depth, and with links that appear meanwhile.
-// It reaches them through the open directory, whose name in the trash could be given to another.
+// Removes one deleted volume from the trash. Pods have made its contents, which may be hostile. So
+// the work is left to rm(1), which copes with any depth, and with symbolic links that appear
+// meanwhile. rm gets its paths through the descriptor of the open directory, because the name in
+// the trash could be given to another directory meanwhile.
 Status remove_volume(const Directory& trash, const std::string& name) {
   TRY(const Directory volume, Volumes::open_deleted(trash, name));
   TRY(const auto entries, os::names_in(volume.path_in_proc()));

@@ -109,8 +109,9 @@ Task<void> CandidateDaemon::guard_blocklist() {
   }
 }
 
-// A coordinator that may not fence could recover no dead mount. The check runs ahead of any
-// election, which must not wait for the monitors.
+// Keeps this process out of elections while it lacks the right to write or to fence, because as the
+// coordinator it could not recover a dead mount. The rights are checked periodically, and not at an
+// election, because the check needs Ceph's monitors and an election must not wait for them.
 Task<void> CandidateDaemon::follow_rights() {
   for (bool had_rights = true;;) {
     co_await sleep_for(world_, blocklist_look_again);

@@ -25,8 +25,9 @@ Task<Result<std::vector<lock::LeaseNumber>>> live_leases_of(access::Link& link, 
 
 constexpr Duration abandon_timeout = 60s;
 
-// Returns when no lease of the daemon is live, or `abandon_timeout` after its death. It begins no
-// request once `*is_link_stopped` is true. The link and that flag, if any, outlive the task.
+// Abandons the leases of a dead daemon. Returns when none of them is live any more, or at the
+// latest `abandon_timeout` after `dead_since`. If `is_link_stopped` is not null, no further request
+// is begun once that flag is true. The link and the flag must outlive the task.
 Task<void> abandon_leases(World world, access::Link& link, DaemonName dead, TimePoint dead_since,
                           const bool* is_link_stopped = nullptr);
 

@@ -117,7 +117,8 @@ Task<admin::AnswerTo<admin::AskSync>> MountDaemon::answer_sync() {
   co_return answer;
 }
 
-// No command can mount a store that this process holds, so the files are upgraded here.
+// Upgrades a store that this process holds. The command cannot mount such a store to upgrade its
+// files, so this mount does that too.
 Task<Result<lockd::UpgradeReport>> MountDaemon::upgrade(FeatureBits wanted) {
   CO_TRY(const lockd::UpgradeReport report, co_await link_.upgrade(wanted));
   CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(link_.disk()));
@@ -222,9 +223,10 @@ Task<void> MountDaemon::unmount_when_asked() {
   host_.abort();
 }
 
-// Every step of the end can wait for the server. If it is away, and exiting loses nothing that
-// could still be written, the daemon exits. The others then treat the mount as dead, and wait for
-// its lease to expire. So it stays for as long as the server answers.
+// Runs while the mount ends after a request to stop. Each step of ending can wait for the server,
+// for ever if that is away. So the daemon exits if the server is away and no change would be lost
+// by exiting. The other mounts then treat this one as dead, and have to wait until its lease
+// expires. To spare them that wait, the daemon does not exit early while the server answers.
 Task<void> MountDaemon::exit_if_server_is_away() {
   co_await sleep_for(world_, leave_timeout);
   while (phase_ != Phase::left) {

@@ -98,7 +98,8 @@ class MountDaemon {
   Task<void> unmount_when_asked();
   Task<Status> write_back();
   Task<void> exit_if_server_is_away();
-  Status check_nothing_lost() const;  // since the mount began to end
+  // Fails if changes have been lost since the mount began to end.
+  Status check_nothing_lost() const;
   void give_up(const Error& error);
 
   Process& process_;

@@ -22,7 +22,7 @@ constexpr FeatureBits feature_missing_data = 16;
 // Quotas charge the blocks of directories and extended attributes, their sums may exceed 64 bits,
 // and orphan lists name the tails of files.
 constexpr FeatureBits feature_full_charges = 32;
-// The coordinator knows lock::Waiting.
+// The coordinator understands the item lock::Waiting.
 constexpr FeatureBits feature_waiting = 64;
 
 constexpr FeatureBits own_features = feature_base | feature_1_0 | feature_quotas |

@@ -22,8 +22,9 @@ struct SectionDialect : DefaultDialect {
   using ListCount = std::uint32_t;
 };
 
-// Whether the argument of sections() belongs to the decoder. A type that writes a section only when
-// it is needed must always list it for the decoder. Unlike the encoder, that takes no temporaries.
+// Whether the argument that a type's sections() was given decodes, and does not encode. A type that
+// writes a section only in some cases needs this, because it must always offer that section to the
+// decoder. The two are told apart by the fact that only the encoder accepts temporaries.
 template <class Section>
 constexpr bool is_decoding(const Section&) {
   return !std::is_invocable_v<Section, std::uint16_t, bool&&>;

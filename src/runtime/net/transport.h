@@ -39,8 +39,8 @@ enum class Channel : std::uint8_t { lock = 1, disk = 2, admin = 3, election = 4 
 constexpr std::size_t channels = 5;  // above the number of each
 
 constexpr std::size_t message_size_max = (4u << 20) + 4096;
-// Only writes of the disk are longer. A server ends the connection of a peer that may not write and
-// sends more.
+// The longest message that a peer without the right to write may send to a server, in bytes. Only
+// writes to the disk need more. The server closes the connection of a peer that exceeds it.
 constexpr std::size_t message_without_data_max = (64u << 10) + 4096;
 
 // The protocol of version 1.0. It is frozen: a change is a feature bit (base/features.h). Peers of

@@ -13,7 +13,7 @@ namespace plumeria::serve {
 namespace {
 
 constexpr Duration next_invitation_after = 1500ms;  // about the start of a process and a ballot
-// Each machine that is asked prolongs the challenges, so their number has a bound.
+// The most machines that ask_third_machine() asks, because each one prolongs the election.
 constexpr std::size_t third_machines_max = 3;
 
 }  // namespace
@@ -74,10 +74,14 @@ Task<void> Incumbent::update_ballot() {
   updated_.notify_all();
 }
 
-// A challenger that does not win stands for a clerk that is cut off, and a third machine may be
-// within reach of both sides. So other machines are asked to challenge too. Unlike a successor they
-// are not in Ballot::invited, and win only with more machines, so the elections still end.
-// Where there are members, a mount's challenger would only get ahead of them at the next vacancy.
+// A challenger that does not win shows that some clerk cannot reach this coordinator. A third
+// machine may be within reach of both sides of the broken link. So this asks mounts on other
+// machines, one after another, to start challengers too.
+//
+// Unlike a successor, such a challenger is not listed in Ballot::invited. It wins only if more
+// machines reach it than reach this coordinator, so the elections still come to an end. Nobody is
+// asked if there are members, because a mount's challenger would then only get ahead of them at the
+// next vacancy.
 void Incumbent::ask_third_machine() {
   if (challengers_.empty() || !members().empty()) return;
   if (std::exchange(challenged_at_, now()) < now() - 2 * lease_) {

@@ -65,7 +65,7 @@ class Incumbent {
   TimePoint stays_until_ = now() + lease_;  // on a machine without clerks
   std::vector<Successor> successors_;       // in the order of their invitation
   TimePoint invited_at_{}, invited_until_{};
-  // The machines that were asked to challenge too, in their order, since the challenges began.
+  // The machines that ask_third_machine() has asked since the present challenges began, in order.
   std::vector<lock::MachineId> asked_;
   TimePoint challenged_at_ = TimePoint::min(), asks_next_at_ = never, asks_until_{};
   Event updated_{world_.executor};

@@ -38,8 +38,9 @@ void CandidateStarter::start(const serve::Vacancy& vacancy, const disk::ObjectSt
     if (!latest.has_ended() && !latest.is_stopped()) return;
   }
   std::erase_if(candidates_, [](const auto& candidate) { return candidate->has_ended(); });
-  // No coordinator answers, so these are stuck, and would slow the next one down. The latest stays,
-  // because it may be about to win.
+  // No coordinator answers, so the candidates that were started earlier are stuck. Kill them,
+  // because they would slow the next one down. The latest one is spared, because it may be about to
+  // win.
   for (std::size_t i = 0; !vacancy.challenged_term && i + 1 < candidates_.size(); ++i) {
     candidates_[i]->kill();
   }

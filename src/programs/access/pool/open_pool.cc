@@ -28,8 +28,9 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> checked_for_new_store(
   co_return connection;
 }
 
-// A removal fences, lists and removes objects in each pool, and removes snapshots. Ceph tells
-// whether the last is allowed only by doing it, so it is tried with snapshot ids that nothing uses.
+// Checks that the Ceph key allows each step of removing a store: fencing, listing and removing
+// objects in each pool, and removing snapshots. Ceph has no way to ask about the last, so this
+// creates an unused snapshot id and removes it again.
 Task<Status> try_steps_of_removal(std::unique_ptr<disk::ObjectStore> connection,
                                   std::optional<disk::PoolId> data_pool) {
   if (data_pool) CO_TRY_STATUS(co_await connection->use_data_pool(*data_pool));

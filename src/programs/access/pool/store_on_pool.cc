@@ -23,7 +23,8 @@ Status claim_and_begin_removal(Runtime& runtime, OpenPool& store, fsck::StoreUse
   return fail(Errc::in_use, store.name() + " (somebody has just begun to use it)");
 }
 
-// Checks the rights, asks the user, and makes the store unusable unless it is so already.
+// Checks the user's rights, asks for confirmation, and marks the store as being removed, which
+// makes it unusable. A store that cannot be opened is unusable already, and is not marked.
 Status begin_removal(Runtime& runtime, OpenPool& store, const Store::Confirm& ask_user) {
   const auto confirm = [&](const std::string& what) -> Status {
     TRY_STATUS(store.check_may_remove());

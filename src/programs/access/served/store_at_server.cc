@@ -175,7 +175,8 @@ class StoreInMount final : public StoreAtServer {
     TRY_STATUS(ask_holder(admin::AskDeleteSnapshot{{snapshot}}, context_.server_timeout));
     return {};
   }
-  // The mount answers when it has upgraded the files too.
+  // The mount that holds the store also upgrades its files, and answers only after that. So the
+  // timeout is long, and upgrade_files() has nothing left to do.
   Result<Upgrade> upgrade() override {
     return upgrade_from(ask_holder(admin::AskUpgrade{store_features}, walk_timeout), "");
   }

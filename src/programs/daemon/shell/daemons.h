@@ -39,7 +39,7 @@ struct MountSettings {
   bool over_files = false;  // The directory need not be empty.
   bool has_snapshot_directory = true;
   std::optional<std::uint64_t> cache_size;  // in place of that of `mount`
-  std::optional<bool> fails_after_loss;     // likewise
+  std::optional<bool> fails_after_loss;     // in place of that of `mount`
   // Take the mount at the directory over from its daemon. The target may then be empty, and it and
   // all else that is not set are as that daemon has them.
   bool takes_over = false;

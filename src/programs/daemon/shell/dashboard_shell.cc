@@ -86,7 +86,8 @@ Result<int> become_dashboard(access::Store& store, const std::string& listen,
     launch->begin_again(Error(Errc::unavailable, store.name() + " is not served yet"));
   }
   DashboardShell dashboard(process.runtime(), store);
-  // The dashboard shows whichever store has the name, so it starts anew if that is another one.
+  // The dashboard shows whichever store is found under the given name. So it restarts when that
+  // becomes another store.
   const auto begin_again = [&launch](const Error& why) { launch->begin_again(why); };
   if (const Status started = dashboard.start(listen, begin_again); !started) {
     if (launch->is_again()) begin_again(started.error());

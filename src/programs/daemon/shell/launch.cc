@@ -45,7 +45,8 @@ RealProcess::RealProcess(Launch& launch) : launch_(launch) {
   runtime_.executor.on_slow_step(std::bind_front(&RealProcess::note_slow_step, this));
 }
 
-// It is no warning, because a busy machine or a slow disk is the usual cause.
+// A slow step is logged as information and not as a warning, because its usual cause is a busy
+// machine or a slow disk.
 void RealProcess::note_slow_step(const char* kind, Duration took) {
   ++slow_steps_;
   slow_step_log_.line(runtime_.executor.now(), Severity::info,

@@ -55,7 +55,8 @@ class MountShell final : public MountHost {
   MountShell(Launch& launch, fuse::Watchdog& watchdog, access::Store& store,
              const MountSettings& settings, const std::optional<take_over::Offer>& offer)
       : launch_(launch), watchdog_(watchdog), store_(store), settings_(settings), offer_(offer) {}
-  // The session may have to unmount, which can wait for as long as the watchdog has the device.
+  // Make the watchdog close the FUSE device first. Destroying the session may unmount, and that can
+  // wait for as long as the watchdog has the device open.
   ~MountShell() override { watchdog_.release(); }
 
   Status run() {
@@ -117,7 +118,8 @@ class MountShell final : public MountHost {
     tasks_.spawn(abandon_after_purge(dead));
   }
 
-  // If the dead daemon's watchdog lives, it may still be invalidating the kernel's caches.
+  // Abandons the leases of the previous daemon, which has died. It first waits for that daemon's
+  // watchdog to end, which may still be invalidating the kernel's caches.
   Task<void> abandon_after_purge(DaemonName dead) {
     const TimePoint dead_since = runtime_.executor.now();
     while (fuse::has_watchdog(dead.id))
@@ -125,8 +127,10 @@ class MountShell final : public MountHost {
     co_await abandon_leases(runtime_.world(), *link_, dead, dead_since, &is_link_stopped_);
   }
 
-  // Keeps the watchdog's deadline at the time at which the mount would be suspended. A daemon that
-  // runs then invalidates the kernel's caches by itself, so it goes on postponing the deadline.
+  // Keeps moving the watchdog's deadline, after which the watchdog takes the daemon for stopped and
+  // invalidates the kernel's caches. The deadline is the time at which the mount would be
+  // suspended. If that time is near or past, the deadline is still kept in the future, because a
+  // daemon that runs invalidates the caches itself.
   Task<void> feed_watchdog(Duration lease_margin) {
     fuse::CacheRegister& shared = watchdog_.cache_register();
     for (;;) {
@@ -139,8 +143,9 @@ class MountShell final : public MountHost {
     }
   }
 
-  // The daemon's records of the kernel must reflect what the watchdog has invalidated. Usually a
-  // suspension sees to that, but after a short stall there is none.
+  // Invalidates the kernel's caches again after the watchdog has done so, to bring the daemon's
+  // records of those caches up to date. A suspension would do that too, but a short stall causes
+  // none.
   Task<void> repeat_purge(TimePoint deadline) {
     (void)co_await kernel_cache().invalidate_all(deadline);
   }

@@ -121,8 +121,9 @@ Task<Status> Predecessor::supervise(std::shared_ptr<Attempt> attempt) {
   if (!attempt->offered || !daemon_.mount().may_hand_over(*attempt->offered)) {
     co_return fail_because(Errc::busy, "the mount has changed during the pause; try again");
   }
-  // If this daemon died just after Go, its watchdog would end the successor's connection. It is not
-  // needed until then, because the pause has left nothing in the kernel that could become stale.
+  // Release the watchdog before sending Go. If this daemon died just after Go, its watchdog would
+  // otherwise abort the connection that the successor is serving. Being without a watchdog for this
+  // moment is safe, because the pause has left nothing in the kernel that could become stale.
   watchdog_.release();
   const Status sent = send(attempt->socket, Go(), session_.device().fd());
   if (!sent) watchdog_.watch(session_.device());

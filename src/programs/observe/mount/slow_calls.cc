@@ -12,7 +12,8 @@ namespace plumeria::observe {
 SlowCalls::SlowCalls(World world, const MountFiguresSource& source, FindChain find_chain)
     : world_(world), source_(source), find_chain_(std::move(find_chain)) {}
 
-// A look sorts all waiting calls, and a description reads /proc. One process can have thousands.
+// One process can have thousands of waiting calls. Each look sorts all of them, and describing a
+// call reads /proc. So the looks have a minimum interval, and each describes only a few new calls.
 void SlowCalls::look() {
   constexpr std::size_t logged_max = 32;
   constexpr Duration look_interval_min = 100ms;

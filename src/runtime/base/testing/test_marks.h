@@ -1,4 +1,6 @@
-// For a test that shows that it has met its subject, by a mark of base/testing/rare.h.
+// Lets a test verify that it has really run the rare path that it is about. The product marks such
+// a path with rarely<"text">() (base/testing/rare.h), and the test compares times_reached("text")
+// before and after.
 #pragma once
 
 #include <cstdint>
@@ -8,7 +10,7 @@
 
 namespace plumeria {
 
-// How often this program has reached the mark so far, in all of its tests.
+// Returns how often this process has reached the mark with this text, in all its tests so far.
 inline std::uint64_t times_reached(std::string_view text) {
   for (const RareMark* mark = rare_marks(); mark != nullptr; mark = mark->next()) {
     if (mark->text() == text) return mark->times();

@@ -64,8 +64,10 @@ class RealExecutor final : public Executor, public Clock {
 
   // Like post(), from any thread.
   void post_from_any_thread(Callback callback);
-  // Like post_from_any_thread(), for a thread that lacks the executor's file descriptors. If it
-  // returns true, the loop is asleep, and the caller must make a descriptor ready that is watched.
+  // Like post_from_any_thread(), for a thread that has its own table of file descriptors
+  // (os/process/descriptor_table.h), and so cannot wake the loop in the usual way. Returns true if
+  // the loop is asleep. The caller must then wake it, by making ready a descriptor that the loop
+  // watches.
   [[nodiscard]] bool post_without_waking(Callback callback);
 
   // Calls `ready` whenever `fd` has one of `events` (EPOLLIN, EPOLLOUT; errors and hang-ups count
@@ -82,16 +84,18 @@ class RealExecutor final : public Executor, public Clock {
   // The loop may then spin for up to 50 us before it sleeps (spin_policy.h).
   void expect_work();
 
-  // A *step* is one event: nothing else happens on the executor while it runs. `report` is called
-  // after each one that has taken longer than slow_step, be it for the CPU or in a system call.
+  // A *step* is the handling of one event, such as a timer or the resumption of a task. Nothing
+  // else runs on the executor meanwhile. `report` is called after each step that took longer than
+  // slow_step, whether it was computing or blocked in a system call.
   static constexpr Duration slow_step = 100ms;
   using SlowStepReport = absl::AnyInvocable<void(const char* kind, Duration took)>;
   void on_slow_step(SlowStepReport report) { slow_step_report_ = std::move(report); }
-  // Measures a step for as long as it lives. The executor does so for its own events. Code within
-  // one can add a Step with a better name, whose time is then not reported twice.
+  // Measures the time from its construction to its destruction as one step. The executor wraps each
+  // of its events in a Step. Code that runs within an event can add a Step with a more precise
+  // name. If that inner step is reported, its time is not reported again for the outer one.
   class Step {
    public:
-    // `kind` is a literal.
+    // `kind` names the step in the report, and must be a string literal.
     Step(RealExecutor& executor, const char* kind);
     ~Step();
     Step(const Step&) = delete;
@@ -145,7 +149,7 @@ class RealExecutor final : public Executor, public Clock {
   std::uint64_t last_timer_ = 0;
   absl::AnyInvocable<bool()> idle_poll_;
   SlowStepReport slow_step_report_;
-  Duration slow_step_end_{};  // of the last one
+  Duration slow_step_end_{};  // When the last slow step ended.
   SpinPolicy spin_;
   TimePoint expects_until_{}, yielded_at_{};
   absl::flat_hash_map<int, std::shared_ptr<Watch>> watches_;  // never iterated

@@ -54,12 +54,13 @@ void write_line(spdlog::logger& logger, const LogWriter::Line& line) {
   logger.log(line.time, {}, level_of(line.severity), line.text);
 }
 
-// Set once the daemon is ready, because it forks until then. It is never freed, since other threads
-// may log until the process ends.
+// Null until the daemon is ready, because the daemon forks until then, and a thread does not
+// survive a fork. The writer is never freed, because other threads may log until the process ends.
 std::atomic<LogWriter*> log_writer = nullptr;
-int log_writer_depth = 0;  // fork_depth() of its process
+int log_writer_depth = 0;  // fork_depth() of the process that has the writer's thread
 
-// A message may quote a peer, which must not be able to add lines of its own to the log.
+// Control characters are replaced, because a message may quote a peer, which must not be able to
+// add lines of its own to the log.
 void to_spdlog(Severity severity, std::string_view message) {
   if (!spdlog::should_log(level_of(severity))) return;
   LogWriter::Line line{std::chrono::system_clock::now(), severity, std::string(message)};
@@ -69,7 +70,7 @@ void to_spdlog(Severity severity, std::string_view message) {
   if (fork_depth() == log_writer_depth) writer->add(std::move(line));
 }
 
-// Without a thread the callers go on writing their lines themselves.
+// If the thread cannot be started, callers go on writing their lines themselves.
 void start_log_writer() {
   if (log_writer != nullptr) return;
   auto writer = LogWriter::start([logger = spdlog::default_logger()](const LogWriter::Line& line) {

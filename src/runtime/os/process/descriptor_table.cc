@@ -8,7 +8,8 @@
 namespace plumeria::os {
 namespace {
 
-// ThreadSanitizer assumes one table, and reports a race when two threads use the same number.
+// ThreadSanitizer assumes that all threads share one table of descriptors. It would report a race
+// when two threads use the same number for different files.
 #ifdef __SANITIZE_THREAD__
 constexpr bool may_unshare_descriptors = false;
 #else

@@ -80,7 +80,7 @@ DetachedProcess::~DetachedProcess() {
   if (handle_) executor_.unwatch(handle_.get());
 }
 
-// The number stays the child's until reap().
+// The process id cannot be reused before reap(), so the signal cannot hit another process.
 void DetachedProcess::kill() const {
   if (!has_ended()) ::kill(pid_, SIGKILL);
 }

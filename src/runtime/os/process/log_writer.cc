@@ -42,7 +42,7 @@ struct LogWriter::State {
   std::function<void(const Line&)> write;
   std::mutex mutex;  // guards all that follows
   std::condition_variable changed;
-  std::deque<Line> queue;  // The first one is being written.
+  std::deque<Line> queue;  // The first line stays in the queue while it is being written.
   std::uint64_t written = 0, dropped = 0;
   bool is_behind = false, is_ending = false;
 };

@@ -1,12 +1,15 @@
-// Keeps a blocked message log, on a stuck disk or a full pipe, from stopping the daemon.
+// Writes the daemon's messages on a thread of its own, so that a blocked message log does not stop
+// the daemon. The log can block if it is a file on a stuck disk, or a pipe that nobody reads.
 //
-// A thread of its own writes the lines. The caller waits for its line, so that the log is up to
-// date when the daemon answers or dies. But once a line has taken too long, callers only queue
-// theirs until the log has caught up. Lines beyond the queue's bound are dropped, and counted in
-// the log.
+// Normally add() waits until its line has been written, so that the log is up to date when the
+// daemon answers a request or dies. If that takes more than 250 ms, add() returns, and later calls
+// only queue their lines, until the thread has emptied the queue. While the queue has
+// queued_lines_max lines, further ones are dropped. A line in the log later says how many were.
 //
-// Threads    Any. The child of a fork must not use it.
-// Ownership  The destructor does not wait for a write that is blocked.
+// Threads    Any thread may call add(). The child of a fork must not, because it lacks the thread
+//            that writes.
+// Ownership  The destructor waits up to 250 ms for the queued lines. If the log is blocked for
+//            longer, the thread outlives the object, and goes on calling `write`.
 #pragma once
 
 #include <chrono>
@@ -28,7 +31,8 @@ class LogWriter {
   };
   static constexpr std::size_t queued_lines_max = 1000;
 
-  // `write` may block. Fails if the system refuses a thread.
+  // Starts the thread, which calls `write` for each line. `write` may block. Fails if the system
+  // cannot create a thread.
   static Result<std::unique_ptr<LogWriter>> start(std::function<void(const Line&)> write);
   ~LogWriter();
 

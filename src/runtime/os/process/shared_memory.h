@@ -1,7 +1,9 @@
-// Zeroed memory that a process shares with the children that it forks afterwards. A page takes
-// memory only once it has been touched, and none of it goes into a core dump.
+// A region of memory that a process shares with the children that it forks after map(). It begins
+// as zeros. A page takes physical memory only once it has been touched, and the region is left out
+// of core dumps.
 //
-// Threads  Any.
+// Ownership  The destructor unmaps the region in this process. The children keep their mappings.
+// Threads    Any. The users of the memory have to synchronize their accesses themselves.
 #pragma once
 
 #include <cstddef>

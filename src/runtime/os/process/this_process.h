@@ -34,9 +34,11 @@ bool is_terminal(std::FILE* stream);
 // Waits for a line of standard input, and returns it without its newline; empty at the end.
 std::string read_line();
 
-// What a daemon gives itself, so that the kernel ends others first when memory runs out.
+// The oom_score_adj that a daemon gives itself, so that the kernel kills other processes first when
+// memory runs out.
 constexpr int daemon_oom_score_adj = -999;
-// Takes that protection from a child that has inherited it, and that the store does not depend on.
+// Removes that protection from the process `child`, which has inherited it. For children that the
+// store does not depend on.
 void drop_oom_protection(int child);
 
 // Raises the limit on open files as far as this process may.
