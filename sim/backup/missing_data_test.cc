@@ -135,7 +135,8 @@ TEST(MissingData, AWriteDoesNotTurnLostDataIntoZeros) {
   }
 }
 
-// The stream would carry a hole for a file whose inode it does not have.
+// The file's inode has not changed since the base, so the stream would carry only a hole for the
+// lost data.
 TEST(MissingData, AnIncrementalSendReportsALossSinceItsBase) {
   LossyStore store(StoreKind::disk);
   store.snapshot("sound");

@@ -35,7 +35,8 @@ struct ClusterOptions {
   double trim_log_above = wal::trim_above_default;
   bool discards_eagerly = false;
   Duration write_back_interval = 500ms;
-  bool checks_locks = true;           // Each grant then costs a look at every mount.
+  // Whether to check the locks of all mounts at each grant, which is slow with many mounts.
+  bool checks_locks = true;
   bool syncs_names = false;           // -o dirsync
   bool fails_after_loss = false;      // -o onloss=fail
   mount::Callers* callers = nullptr;  // of the first mount; outlives the cluster

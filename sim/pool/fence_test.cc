@@ -71,7 +71,7 @@ TEST(PoolFence, WritesLandAfterItIfOnlyOnePoolIsProbed) {
 }
 
 // Fences a process that is cut off during a write. Nobody else changes that object, so only the
-// blocklist can stop the write. sequence_test.cc has the other case.
+// blocklist can stop the write. sequence_test.cc tests objects that others have changed since.
 class ClearedBlocklist : public testing::Test {
  protected:
   ClearedBlocklist() {

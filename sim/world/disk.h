@@ -115,9 +115,10 @@ class SimDisk {
   Bytes peek_durable(Address from, std::uint64_t length) const;  // what every power cut leaves
   void poke(Address to, ByteView data);                          // damage; durable at once
   void flip(Address at, std::byte bits);  // likewise, by inverting these bits of one byte
-  // Makes the block unreadable, also for the snapshots that share it, as on a host with checksums.
-  // A write of all of it ends that for the live disk. A write of a part fails, except where a
-  // directory store replaces the page: in a log, if the write covers the page's beginning.
+  // Makes the block unreadable, as on a host with checksums. The snapshots that share the block
+  // cannot read it either. A write of the whole block makes it readable again on the live disk. A
+  // write of a part of it fails, unless the block is in a log and the write covers the block's
+  // beginning, because a directory store replaces such a page.
   void decay(Address in_block);
   const DiskImage& image() const { return current_; }
   void set_image(DiskImage image);  // Replaces all blocks durably; registers and leases stay.

@@ -29,11 +29,13 @@ class DiskImage {
   void write(Address to, ByteView data);
   void clear(Address from, std::uint64_t length);        // Whole blocks go, parts become zeros.
   void flip(Address at, std::byte bits = std::byte{1});  // Inverts these bits of one byte.
-  // A segment has a length, like a host file. Only this call and clearing all of it lower that.
+  // Each segment has a length, like a host file. cut() shortens the segment so that it ends at
+  // `end`. The only other thing that lowers the length is clearing the whole segment.
   void cut(Address end);
   std::uint64_t length(Segment segment) const;
 
-  // Makes the block unreadable, until it is written or cleared. read() does not check that.
+  // Marks the block as unreadable until it is written or cleared. read() ignores the mark, so its
+  // callers have to ask has_decayed().
   void decay(Address in_block);
   bool has_decayed(Address from, std::uint64_t length) const;  // in any block of these bytes
   // Whether neither image has changed the block since one was copied from the other.

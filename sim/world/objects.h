@@ -56,7 +56,7 @@ struct PoolCounts {
   std::uint64_t changes = 0;  // change()
   std::uint64_t others = 0;
   std::uint64_t refused = 0;  // because the sender was blocklisted; also counted above
-  std::uint64_t missed = 0;   // by the blocklist, because of clear_blocklist_for()
+  std::uint64_t missed = 0;   // changes that clear_blocklist_for() has let past the blocklist
   std::uint64_t requests() const { return reads + changes + others; }
 };
 
@@ -120,15 +120,16 @@ class SimPool {
   }
 
   void clear_blocklist() { blocklist_.clear(); }  // as an operator may
-  // A change of a blocklisted instance for which `is_missed` returns true finds the blocklist
-  // cleared. The entries are back for the next request.
+  // Lets single changes past the blocklist, as if it were cleared just for them. `is_missed` is
+  // asked about each change of a blocklisted instance, and returns true to let it past.
   void clear_blocklist_for(std::function<bool(const AppliedChange&)> is_missed) {
     is_missed_by_blocklist_ = std::move(is_missed);
   }
   // Each instance that has a recorder gets a new address before its next change. Requires: none
   // then has another call in flight.
-  // With `leaves_strays` the former address has sent that change too, and is blocklisted. Its copy
-  // arrives at deliver_strays(), which returns the outcomes.
+  // With `leaves_strays`, the former address has sent that change too, and is blocklisted. That
+  // copy of the change, a stray, stays in flight until deliver_strays(), which returns the outcome
+  // of each stray.
   void reconnect_writers(bool leaves_strays = false) {
     ++reconnections_;
     leaves_strays_ = leaves_strays;

@@ -27,7 +27,8 @@ class ObjectState {
   void write(std::uint64_t offset, ByteView data);
   void zero(disk::Extent range);
   void truncate(std::uint64_t size);
-  // Makes a block unreadable until all of it is written or freed. read() does not check that.
+  // Marks a block as unreadable until all of it is written or freed. read() ignores the mark, so
+  // its callers have to ask has_decayed().
   void decay(std::uint64_t offset) { decayed_.insert(offset / block_size); }
   bool has_decayed(disk::Extent range) const;
 

@@ -180,8 +180,9 @@ void PoolNemesis::isolate_mount(Duration time) {
   heal_network_after(time);
 }
 
-// Mostly a mount is cut off while it sends, and for so long that others go on with its files. The
-// other faults disturb the way by which those hear of the fence.
+// In most cases this cuts a mount off while it is sending, and for so long that other mounts take
+// over its files. Its writes then arrive late. The other cases disturb the replay and the messages
+// by which the other mounts hear of the fence.
 void PoolNemesis::provoke_late_writes() {
   switch (random_.below(10)) {
     case 0:

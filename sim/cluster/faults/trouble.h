@@ -41,7 +41,8 @@ enum class Trouble {
   mount_without_pool,          // Its requests arrive late, even if it has died meanwhile.
   stall,                       // A placement group does not answer.
   monitors,                    // They are away.
-  cleared_blocklist,           // It misses late writes (sim/cluster/faults/blocklist_gaps.h).
+  // Late writes of fenced mounts get past the blocklist (sim/cluster/faults/blocklist_gaps.h).
+  cleared_blocklist,
   lasting,  // After `all`, links break for good (sim/cluster/faults/lasting_faults.h).
 };
 

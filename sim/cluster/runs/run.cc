@@ -31,7 +31,8 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.store = options.store;
   cluster.embedded = options.embedded;
   cluster.is_upgraded = options.has_quota || options.workload == "quotas";
-  // Otherwise some processes would pass for older versions, which are not told of fences.
+  // Without the upgrade, some processes would simulate older versions, which are not told of
+  // fences.
   if (options.trouble == Trouble::cleared_blocklist) cluster.is_upgraded = true;
   cluster.mounts = options.mounts != 0 ? options.mounts : random.between(2, 4);
   if (options.embedded) cluster.mounts = 1;

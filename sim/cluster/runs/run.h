@@ -43,7 +43,7 @@ struct RunOptions {
   bool has_quota = false;                // The root of the store has one, without limits.
   std::size_t lock_servers = 0;          // as in ClusterOptions
   Duration faults_for = 20s;             // of virtual time
-  int slowness = 1;                      // The clients pause so many times as long.
+  int slowness = 1;                      // The factor by which the clients' pauses are lengthened.
   std::optional<double> trim_log_above;  // wal::Log; nothing: by the seed
   std::optional<std::uint64_t> calls;    // of the workload "tree"
   std::vector<std::string> features;     // of the workload "mixed"

@@ -51,7 +51,7 @@ INSTANTIATE_TEST_SUITE_P(Workloads, RunTest,
                                   (param_info.param.store == StoreKind::pool ? "_pool" : "");
                          });
 
-// This also shows that the late writes of these runs do meet newer data.
+// Catching this fault also shows that these runs do produce late writes over newer data.
 TEST(ClearedBlocklistRuns, CatchAFenceThatKeepsTheSequence) {
   plant(Fault::fence_keeps_sequence);
   RunOptions options{.store = StoreKind::pool, .trouble = Trouble::cleared_blocklist};

@@ -97,7 +97,8 @@ TEST(AuthorsTest, WhoeverHasLostAChangeIsToldAndNobodyWhoseChangeWasDurable) {
     const std::uint32_t last_durable = random() % process_count;
     for (std::uint32_t process = 1; process <= process_count; ++process) {
       ASSERT_TRUE(scene.makes(process, static_cast<Step>(random() % 4)));
-      if (random() % 4 == 0) CHECK(scene.is_seen_elsewhere(process));  // An append then travels.
+      // Reading the change on another mount makes an append travel there with its lock.
+      if (random() % 4 == 0) CHECK(scene.is_seen_elsewhere(process));
       scene.cluster.simulation().run_for(process == last_durable ? 4s : 1ms * int(random() % 200));
     }
     scene.lose_lease();

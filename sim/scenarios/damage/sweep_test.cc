@@ -102,7 +102,7 @@ Task<Status> write_last(World world, EmbeddedMount& mount) {
   co_return Status();
 }
 
-// The entries are "right", "wrong" or errors. A lost name counts as an error.
+// Reads the file, and returns "right", "wrong" or the error. A lost name counts as an error.
 Task<std::string> look_at(Kernel* kernel, const Layout& file) {
   const auto open = co_await kernel->open(file.path, OpenFlags{}, 0);
   if (!open) co_return damaged_medium::error_text(open.error());
@@ -124,7 +124,7 @@ Task<std::string> look_at(Kernel* kernel, const Layout& file) {
   co_return seen;
 }
 
-// Returns the paths that fail.
+// Reads all files, and reports in `failing` the paths that give an error.
 Task<Status> look(Kernel* kernel, Paths* failing) {
   View view;
   for (const Layout& file : layouts) view[file.path] = co_await look_at(kernel, file);
@@ -260,7 +260,8 @@ Paths files_in(SweptStore& store, const Place& place, std::uint64_t first, std::
 
 class Trial {
  public:
-  // `may_fail` is set if the damage is in data, or in free space for them.
+  // If the damage is in file data, or in free space for data, `may_fail` lists the only files that
+  // may fail.
   Trial(SweptStore& store, std::optional<Paths> may_fail) : store_(store), may_fail_(may_fail) {}
 
   // Returns whether any file has failed.

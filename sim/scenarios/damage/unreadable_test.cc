@@ -146,8 +146,9 @@ class UnreadableTest : public testing::TestWithParam<std::tuple<bool, std::strin
     return some;
   }
 
-  // The guide's exceptions, for which the store needs a repair first: what every start reads, and
-  // the blocks that an unreplayed log has or changes.
+  // Whether an unreadable block may keep the store from being mounted until it is repaired.
+  // docs/guide/repair.md allows that for the blocks that every start reads, and for those that an
+  // unreplayed log consists of or changes.
   bool may_prevent_mounting(BlockId id) {
     if (kind_ == "log_header" || kind_ == "orphan_list" || id == format::inode_block(1))
       return true;
