@@ -325,10 +325,10 @@ void FileSystem::note_author(const Author& author, ChangeKind kind, InodeNumber 
   if (kind == ChangeKind::names && parts_->options.syncs_names) return;
   FileTable& files = parts_->files;
   const bool is_of_data = kind != ChangeKind::names && kind != ChangeKind::attributes;
-  // The call may have logged a record besides its deferred change. Noting the author for the commit
-  // covers that record too, because the commit comes later in the log.
+  // The call may have logged a record besides its uncommitted change. Noting the author for the
+  // commit covers that record too, because the commit comes later in the log.
   if (is_of_data && (files.needs_commit(inode) || files[inode].anticipated_size())) {
-    files.authors().deferred(inode, author);
+    files.authors().wrote(inode, author);
   } else {
     files.authors().logged(author);
   }

@@ -455,7 +455,7 @@ Task<Status> FileIo::write_for_fsync(InodeNumber inode, bool data_only) {
 }
 
 Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
-  const std::uint64_t deferrals = files_.authors().deferrals();
+  const std::uint64_t writes = files_.authors().writes();
   CO_TRY_STATUS(lost_data_.report_loss(inode));
   CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
   // Another mount may have changed the file. It makes that durable before it releases the lock, or
@@ -482,7 +482,7 @@ Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
     CO_TRY_STATUS(co_await disk_.flush_retained());
     if (lease_.is_lost()) co_return fail(Errc::lost);
   }
-  files_.authors().synced(inode, deferrals);
+  files_.authors().synced(inode, writes);
   co_return Status();
 }
 

@@ -51,7 +51,7 @@ inline Status check_parent(ByteView block) {
 }
 
 // Sets the times of a directory whose entries change at `now`, and adds to its links. A directory
-// has no deferred changes.
+// has no uncommitted changes.
 inline void touch_directory(MutableByteView block, std::int64_t now, int more_links = 0) {
   const InodeView view(block);
   InodeEditor editor(block);

@@ -44,7 +44,7 @@ std::vector<std::size_t> unplaced_pages(const InodeView& view, const File& file)
 // Whether all that is dirty lies in places that the file has, before the end that its inode tells,
 // and no space was reserved or freed: then no record has to show it.
 bool is_placed(const InodeView& view, const File& file) {
-  const DeferredChanges& changes = file.changes();
+  const UncommittedChanges& changes = file.changes();
   if (changes.segment != 0 || changes.left_inline || changes.cut_tail) return false;
   if (changes.space_changed || file.refusal()) return false;
   // Without a record, the delta would be applied again after a crash, over what was synced.
@@ -73,7 +73,7 @@ std::vector<disk::Write> placed_writes(const FileView& map, const cache::DirtyDa
 
 // Whether the file's data must be durable before the record of its commit, unless they are in it.
 bool needs_data_first(const InodeView& view, const File& file) {
-  const DeferredChanges& changes = file.changes();
+  const UncommittedChanges& changes = file.changes();
   const std::uint64_t size = changes.size.value_or(view.size());
   const bool exposes = changes.segment != 0 || changes.left_inline || size > view.size();
   // A later record may expose a tail that is cleared now, and if that record holds its data, it
@@ -551,7 +551,7 @@ Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
 // Returns a lower bound for the space that a sparse file's segment takes once the deferred data of
 // `plan` are in place, in bytes.
 Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, const Plan& plan) {
-  const DeferredChanges& changes = file.changes();
+  const UncommittedChanges& changes = file.changes();
   std::uint64_t before = changes.space.value_or(InodeView(block.bytes()).segment_bytes());
   if ((!changes.space && (changes.space_changed || changes.data_written)) ||
       is_space_overdue(InodeView(block.bytes()), file)) {

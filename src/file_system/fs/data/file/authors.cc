@@ -33,7 +33,7 @@ std::vector<Author> Authors::take(InodeNumber inode) {
 
 std::vector<Author> Authors::at_risk() const {
   absl::btree_set<Author> all;
-  for (const auto& [key, deferral] : of_files_) all.insert(key.second);
+  for (const auto& [key, write] : of_files_) all.insert(key.second);
   for (const auto& [author, position] : in_log_) {
     if (position > log_.durable()) all.insert(author);
   }

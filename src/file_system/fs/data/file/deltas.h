@@ -1,4 +1,4 @@
-// Turns a file's deferred changes into a delta and back (docs/design/file-data.md, "Dirty
+// Turns a file's uncommitted changes into a delta and back (docs/design/file-data.md, "Dirty
 // transfer"). The clerk has the copies (clerk/locks/deltas.h), and fs/data/sharing/transfers.h
 // decides when one is sent.
 //

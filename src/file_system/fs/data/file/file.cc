@@ -246,7 +246,7 @@ void File::expect_later(const InodeView& inode, format::ExpectedData expected) {
   changes_.expected = std::move(expected);
 }
 
-DeferredChanges File::become_clean() {
+UncommittedChanges File::become_clean() {
   const Transition transition(*this);
   state_ = State::clean;
   is_overdue_ = false;

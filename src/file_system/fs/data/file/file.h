@@ -36,7 +36,7 @@ class FileTable;
 struct ReadersPin;
 
 // The changes of a file that its inode does not show yet. The next commit logs them.
-struct DeferredChanges {
+struct UncommittedChanges {
   cache::DirtyData data;
   std::optional<std::uint64_t> size;
   QuotaReservation growth;  // what that size will add to the inode's charge
@@ -105,7 +105,7 @@ class File {
   bool is_dirty() const { return state_ != State::clean; }
   bool has_delta() const { return state_ == State::delta || state_ == State::amended; }
   bool has_own_changes() const { return state_ == State::dirty || state_ == State::amended; }
-  const DeferredChanges& changes() const { return changes_; }
+  const UncommittedChanges& changes() const { return changes_; }
   const cache::DirtyData& data() const { return changes_.data; }
   LogPosition last_record() const { return last_record_; }
   // Aborts if the state contradicts itself, or the locks that this mount holds.
@@ -154,7 +154,7 @@ class File {
 
   // ---- Records of the inode ----
   void logged(LogPosition record) { last_record_ = record; }
-  // The block has got newer times, which a commit must not replace by deferred ones.
+  // The block has got newer times, which a commit must not replace by uncommitted ones.
   void ctime_set(std::int64_t ctime);
   void mtime_set() { changes_.mtime.reset(); }
   // The record has cut the file to `size`. The other two arguments describe the inode before it.
@@ -175,7 +175,7 @@ class File {
   // In the state `ranged`, the least range around all that was written.
   const std::optional<lock::Range>& written_ranges() const { return ranges_; }
   void written_under(lock::Range bytes);
-  // Keeps the deferred times above those that another writer of ranges has logged.
+  // Keeps the uncommitted times above those that another writer of ranges has logged.
   void follow_times(const InodeView& before, const InodeView& after);
   void growth_charged(std::uint64_t logged_size);  // right after the record
   void size_logged(std::uint64_t size);
@@ -212,7 +212,7 @@ class File {
   bool is_idle() const { return references_ == 0 && !is_open() && state() == State::clean; }
   void stamp(const InodeView& inode);
   void become_own();
-  DeferredChanges become_clean();
+  UncommittedChanges become_clean();
   void end_delta();
   void enqueue();
 
@@ -221,7 +221,7 @@ class File {
   std::uint32_t references_ = 0;
   State state_ = State::clean;  // never `ranged`, which `ranges_` tells
   bool is_lost_ = false, is_overdue_ = false, was_read_ = false;
-  DeferredChanges changes_;
+  UncommittedChanges changes_;
   std::optional<lock::Range> ranges_;
   std::unique_ptr<Refusal> refusal_;
   Handles handles_;

@@ -1,5 +1,5 @@
-// A file as its inode and its deferred changes describe it together: its size, its attributes, and
-// where its bytes are (docs/reference/format.md, "File data").
+// A file as its inode and its uncommitted changes describe it together: its size, its attributes,
+// and where its bytes are (docs/reference/format.md, "File data").
 //
 // Ownership  Borrows the block and the File, and follows the changes of both.
 #pragma once
@@ -56,10 +56,10 @@ class FileView {
  private:
   const InodeView inode_;
   const File& file_;
-  const DeferredChanges& changes_ = file_.changes();
+  const UncommittedChanges& changes_ = file_.changes();
 };
 
-// The attributes of an inode that has no deferred changes.
+// The attributes of an inode that has no uncommitted changes.
 Attributes logged_attributes(const InodeView& inode);
 
 }  // namespace plumeria::fs
