@@ -23,7 +23,8 @@ class Reserve {
   // Shrinks by what a write has taken from the disk. That comes after the write, so that others
   // cannot take the space first.
   Task<Status> spend(std::uint64_t bytes);
-  // Shrinks for a write that the disk has refused. Later calls of spend() make up for it.
+  // Frees `bytes` in advance, for a write that has found no space. Later calls of spend() free
+  // that much less.
   Task<Status> advance(std::uint64_t bytes);
 
   std::uint64_t size() const { return size_; }  // bytes

@@ -1,11 +1,16 @@
 // Rewrites a store in place, for a receive or a rollback (docs/design/snapshots.md, "Restores").
 //
+// A restore first makes the live disk equal to a *goal* (backup/plan.h): the snapshot of a
+// rollback, the base of an incremental stream, or an empty disk for a full stream. A receive then
+// applies its stream on top. A *repair* here is the restore that the mark of a half-restored store
+// calls for (disk::snapshot_that_repairs()), or the one that undoes a failed receive.
+//
 // Order       check_unused(), plan(), begin(), carry_out(), in a receive apply(), then finish() and
 //             release(). Once begin() has been called, release() must follow even after an error.
 // Crash       From before the first change until finish() the store is marked as half restored
 //             (disk/restore_mark.h), and nobody uses it. Its snapshots are never changed, so a
 //             rollback to any of them repairs whatever a crash has left.
-// Space       The repair that the mark names needs only the space that begin() has reserved.
+// Space       A repair needs only the space that begin() has reserved (backup/reserve.h).
 // Leases      Lease numbers, epochs and fences are not restored: they only grow. All leases of the
 //             earlier state are fenced, so none of their writes reaches the restored one.
 // Ownership   Borrows the disk.
@@ -33,7 +38,7 @@ namespace plumeria::backup {
 
 struct RestoreOptions {
   bool is_shared = false;  // other processes can open the store meanwhile, as on a pool
-  std::string label;       // what they are told about this one
+  std::string label;       // names this process to those that find the store in use
   Progress progress;       // counts the bytes that are written
 };
 
@@ -43,23 +48,27 @@ class Restore {
 
   // Writes nothing. Errc::in_use if somebody uses the store.
   Task<Status> check_unused();
-  // Writes nothing, and borrows the goal's snapshot. Errc::no_space if the goal does not fit, but
-  // not for a repair: its space is reserved, and the store has nothing left to lose.
+  // Works out what carry_out() will discard and write. Writes nothing, and borrows the goal's
+  // snapshot. Errc::no_space if the goal does not fit. A repair skips that check, because its space
+  // is reserved, and a half-restored store has nothing left to lose.
   Task<Status> plan(Goal goal, bool is_repair);
   // Ends all leases, reserves the plan's space, and sets the mark. Errc::in_use if anybody has used
-  // the store since check_unused(). Only a mark with an arrival needs no plan.
+  // the store since check_unused(). If `mark.arrival` is set, an interrupted receive has already
+  // written its whole stream. The caller then skips plan() and carry_out(), and calls finish().
   Task<Status> begin(disk::RestoreMark mark);
 
   // Discards the logs, and makes contents and superblock equal to those of the plan's goal.
   Task<Status> carry_out();
-  // Writes the data of the rest of the stream, and only notes its holes. So the base comes back
-  // without further space, by another plan() and carry_out(), if this fails.
+  // Writes the data of the stream, whose header has been read. It only records the stream's holes,
+  // and leaves them to finish(). If this call fails, another plan() and carry_out() can therefore
+  // bring the base back without further space.
   Task<Status> apply(StreamReader& stream);
-  // Makes the holes and the snapshot of a stream that has arrived, and clears the mark. Everything
-  // is durable then.
+  // In a receive, punches the stream's holes and creates its snapshot. In any restore, makes
+  // everything durable, and clears the mark.
   Task<Status> finish();
-  // Lets others have the store, and the reserve unless it is half restored. Returns the first of
-  // `outcome` and its own errors.
+  // Lets other processes use the store again. Frees the reserved space, unless the store is still
+  // half restored. `outcome` is the result of the earlier steps: an error there is returned in
+  // preference to one of this call.
   Task<Status> release(Status outcome);
 
   std::uint64_t bytes_written() const { return bytes_written_; }

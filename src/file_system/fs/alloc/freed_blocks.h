@@ -1,10 +1,16 @@
 // What a mount knows about free blocks that still take space on the disk: how many there are, in
 // which allocation groups, and which of them may be discarded. Does no I/O.
 //
+// The allocator reports what it frees and takes, and the Discarder (fs/alloc/discarder.h) acts on
+// that. A free inode or directory block may be discarded only when no log has a record of its last
+// use. So the Discarder first *marks* the free blocks of a group, here in memory, then has all logs
+// emptied, and then discards the blocks that are still marked. Small blocks need no marks.
+//
 // Invariant  A block is marked only if it has been free at the last mark() of its allocation group,
 //            has not been freed since, and the group's lock has not been released since. So all
 //            records of its last use were logged before that mark() (docs/design/space.md,
 //            "Discarding metadata").
+// Threads    The executor's.
 #pragma once
 
 #include <array>
@@ -25,29 +31,35 @@ class FreedBlocks {
   // What has been freed and neither reused nor discarded. The counts are estimates.
   struct Idle {
     std::set<std::uint64_t> alloc_groups;
-    std::array<std::uint64_t, format::unit_kinds> counts{};  // by unit
+    std::array<std::uint64_t, format::unit_kinds> counts{};  // by format::Unit
   };
 
   explicit FreedBlocks(format::Geometry geometry) : geometry_(geometry) {}
 
-  // The allocator reports these events.
+  // The allocator reports these events. `unit` says whether an inode, a directory block or a small
+  // block is meant, and `number` counts through the whole store. released() means that the group's
+  // lock was released, and drops the group's marks.
   void freed(format::Unit unit, std::uint64_t number);
   void taken(format::Unit unit);
   void found_inodes_freed(std::uint64_t alloc_group, std::uint64_t count);  // by another mount
   void released(std::uint64_t alloc_group) { marks_.erase(alloc_group); }
 
-  std::uint64_t idle_bytes() const;
+  std::uint64_t idle_bytes() const;  // the space of all that Idle counts
+  // A discard takes the counts when it begins, and puts them back if it fails.
   Idle take_idle() { return std::exchange(idle_, {}); }
   void put_back(const Idle& idle);
 
-  // Marks the free inodes and directory blocks of the allocation group whose block is `block`.
+  // Marks the inodes and directory blocks that are free in `block`, which is the allocation group's
+  // own block with its bitmaps. Replaces the group's earlier marks.
   void mark(std::uint64_t alloc_group, ByteView block) { marks_[alloc_group] = to_bytes(block); }
   void unmark(std::uint64_t alloc_group) { marks_.erase(alloc_group); }
   bool has_marks(std::uint64_t alloc_group) const { return marks_.contains(alloc_group); }
-  // The marked blocks that are free in `now`, as far as they fill whole pages of the disk.
+  // The marked blocks that are still free in `now`, the group's present state. Inodes that are
+  // smaller than 4 KiB are included only if all inodes of their 4 KiB page qualify.
   std::vector<cache::BlockRun> discardable(const format::AllocGroupView& now) const;
 
-  // An allocation group need not be examined again while it has the same version.
+  // The Discarder notes the version of each group that it has searched for blocks to discard, and
+  // skips the group while it has that version. examine_again() forgets the note.
   bool is_examined(std::uint64_t alloc_group, std::uint64_t version) const;
   void set_examined(std::uint64_t alloc_group, std::uint64_t version) {
     examined_[alloc_group] = version;

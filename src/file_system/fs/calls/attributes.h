@@ -1,4 +1,5 @@
-// Operations on an inode's own fields: getattr, setattr (including truncation), and readlink.
+// Operations on an inode's own fields: getattr, setattr (including truncation), and readlink. The
+// methods that implement those of the same names in fs/operations.h are explained there.
 //
 // Threads    The executor's.
 // Errors     As the methods of the same names in fs/operations.h.

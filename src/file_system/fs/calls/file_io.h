@@ -1,5 +1,6 @@
 // The data path: read, write, fallocate, seek and fsync. This class takes the locks, the space and
-// the throttling into account; DataCache, DataWriter and Extents move the bytes.
+// the throttling into account; DataCache, DataWriter and Extents move the bytes. The public
+// methods implement those of the same names in fs/operations.h, which explains their arguments.
 //
 // Invariant  A write waits for its quota, for space, for the dirty limit and for the freeze lock
 //            before it holds the inode's lock.

@@ -30,6 +30,7 @@ class OpenFiles : private OpenFilesUses {
   Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags);
   Task<Status> release(HandleId handle);
   // Opens an inode that the caller has pinned and checked. `flags` are those of open(2).
+  // `may_be_linked`: the file was made by O_TMPFILE without O_EXCL, and may still get a name.
   HandleId add_handle(InodeNumber inode, std::uint64_t generation, std::uint32_t flags,
                       bool may_be_linked = false);
 

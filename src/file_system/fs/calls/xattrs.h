@@ -1,6 +1,7 @@
-// Operations on extended attributes, including access control lists.
+// Operations on extended attributes, including POSIX access control lists (ACLs). The public
+// methods implement those of the same names in fs/operations.h, which explains their arguments.
 //
-// Invariant  An access list and the permission bits change in the same transaction.
+// Invariant  An inode's access ACL and its permission bits change in the same transaction.
 // Threads    The executor's.
 // Errors     As the methods of the same names in fs/operations.h.
 #pragma once
@@ -38,6 +39,8 @@ class ExtendedAttributes : private ExtendedAttributesUses {
   explicit ExtendedAttributes(ExtendedAttributesUses uses) : ExtendedAttributesUses(uses) {}
 
   Task<Result<Covered<std::optional<Bytes>>>> getxattr(InodeNumber inode, std::string name);
+  // For a request that a write(2) waits for, and that may therefore block a revoke. It treats
+  // revokes and `access` as Operations::read() does.
   Task<Result<std::optional<Bytes>>> getxattr_unless_revoked(InodeNumber inode, std::string name,
                                                              Access access);
   Task<Result<std::vector<std::string>>> listxattr(InodeNumber inode);
@@ -51,8 +54,9 @@ class ExtendedAttributes : private ExtendedAttributesUses {
   using XattrEdit =
       std::function<Status(format::Xattrs&, std::uint32_t& mode, const InodeView& file)>;
   Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit, std::uint64_t request);
-  // Returns 0 if the change is made, or else the number of new blocks that it needs. Those are more
-  // than `blocks_reserved`, or the demand lacks quota for them.
+  // Returns 0 if the change is made. If it needs more new blocks than `blocks_reserved`, or than
+  // `demand` has quota for, it changes nothing and returns how many it needs. `request` is
+  // Caller::request.
   Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
                                                 std::uint32_t blocks_reserved,
                                                 std::uint64_t request, QuotaDemand& demand);

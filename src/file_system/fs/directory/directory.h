@@ -1,9 +1,15 @@
 // The entries of one directory: the inline list or the B+ tree of docs/reference/format.md,
 // "Directory".
 //
+// Entries are ordered by their *cookie*, which consists of the name's hash and three bits that tell
+// names of equal hash apart (format/directory.h). A caller finds a name's path with find_name(),
+// which may read blocks, and then changes the entry in a transaction, which never waits. A `type`
+// is the file type of the entry's inode, as in FoundName.
+//
 // Locks    Every function requires that the directory's lock is pinned: shared to read, and
 //          exclusively to change.
 // Threads  The executor's.
+// Errors   Those of the cache and the allocator, and Errc::corrupt if the index is damaged.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +27,8 @@
 namespace plumeria::fs {
 
 // The blocks from the index's root to the leaf for one cookie; only the inode for an inline
-// directory. Stale once names were inserted.
+// directory. An insertion into the directory can split blocks, so no earlier path may be used
+// after it.
 struct DirectoryPath {
   BlockRef inode;
   std::vector<BlockRef> blocks;      // root first, leaf last
@@ -59,20 +66,25 @@ class Directories : private DirectoriesUses {
  public:
   explicit Directories(DirectoriesUses uses) : DirectoriesUses(uses) {}
 
+  // `inode` is the directory's block. A name that does not exist is no error.
   Task<Result<NamePath>> find_name(BlockRef inode, const std::string& name);
   // Entries with cookies above `after`, in order, at most `max`; "." and ".." are not among them.
   Task<Result<std::vector<ListedName>>> list_names(BlockRef inode, std::uint64_t after,
                                                    std::size_t max);
-  // Runs in a transaction. Splits blocks as needed, allocating from `alloc_group`. Errc::no_space
-  // undoes nothing, so the caller must abandon the transaction.
+  // Adds an entry. Requires: `path` is from a find_name() that has not found `name`. Splits blocks
+  // as needed, allocating from `alloc_group`. Errc::no_space if that group is full, the tree has
+  // its greatest height, or too many names have one hash. An error undoes nothing, so the caller
+  // must abandon the transaction.
   Status insert_name(Transaction& transaction, DirectoryPath& path,
                      const PinnedAllocGroup& alloc_group, const std::string& name,
                      InodeNumber inode, std::uint8_t type);
 
-  // Taking an empty directory apart: the path to its rightmost leaf.
+  // The blocks of an empty directory are freed by repeating these two calls. This one returns the
+  // path to the rightmost leaf, which has no blocks once the directory has none left.
   Task<Result<DirectoryPath>> rightmost_path(BlockRef inode);
-  // In a transaction: frees the last block of the path, and those above it that become empty; all
-  // must be in one of `alloc_groups`. Returns them, for Allocator::block_freed() after the commit.
+  // Frees the last block of the path, and those above it that become empty. Returns them, to be
+  // passed to Allocator::block_freed() once the transaction is committed. Requires: `alloc_groups`
+  // has the group of each of them (see alloc_groups_of_path()).
   Result<std::vector<BlockRef>> free_rightmost(Transaction& transaction, const DirectoryPath& path,
                                                const std::vector<PinnedAllocGroup>& alloc_groups);
 
@@ -84,6 +96,8 @@ class Directories : private DirectoriesUses {
   Task<void> read_leaves(BlockRef parent, std::size_t index, std::uint64_t directory);
 };
 
+// These two remove an entry, or point it to another inode. Neither takes or frees a block, so an
+// empty leaf stays in the tree. Requires: the entry list of `path` has an entry with `cookie`.
 void remove_name(Transaction& transaction, const DirectoryPath& path, std::uint64_t cookie);
 void change_name(Transaction& transaction, const DirectoryPath& path, std::uint64_t cookie,
                  InodeNumber inode, std::uint8_t type);

@@ -43,7 +43,8 @@ class Sweeps {
   };
 
   // Returns what the caller is to fetch. That sweep then ignores misses until fetched().
-  // `is_full`: each new lock displaces another, so that it is of use only if it is needed soon.
+  // `is_full`: each new lock displaces another from this mount, so a prefetched lock is of use only
+  // if it is needed soon.
   std::optional<Window> missed(TimePoint now, const Miss& miss, bool is_full);
   // `last` is the cookie of the last entry that was looked at, or nothing at the directory's end.
   void fetched(const Window& window, std::optional<std::uint64_t> last);

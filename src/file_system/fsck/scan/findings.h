@@ -1,4 +1,8 @@
-// What a check has found: the lists of a Report, bounded.
+// Records what a check finds in a Report (fsck/scan/check.h). A *problem* is an inconsistency of
+// the store. A *leak* is space without an owner, which is wasted but harmless. Every finding is
+// counted, but only the first `max` descriptions of each kind are kept.
+//
+// Ownership  Borrows the report.
 #pragma once
 
 #include <string>

@@ -52,6 +52,7 @@ class InodeScan {
   // The tree of `directory` uses this directory block. False if it was used before.
   bool use_directory_block(std::uint64_t number, std::uint64_t directory);
   void use_entry(std::uint64_t directory, const format::EntryView& entry);
+  // Reports a problem if the directory's inode disagrees with the number of entries found in it.
   void count_entries(std::uint64_t directory, std::uint64_t entries);
   // A data segment that holds something.
   void see_segment(std::uint64_t segment);
@@ -67,7 +68,7 @@ class InodeScan {
   std::string describe(std::uint64_t inode) const;
   // Notes that a metadata block of this inode is damaged.
   void see_damage(std::uint64_t inode);
-  // Those inodes, without the ones that no entry names, such as free ones.
+  // The inodes that were passed to see_damage(), if they are the root or an entry names them.
   std::vector<std::uint64_t> named_with_damage() const;
 
  private:

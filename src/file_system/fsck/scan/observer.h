@@ -1,4 +1,6 @@
 // Watches a check or a repair: it shows the progress, and may stop a repair.
+//
+// Threads  Every call comes from the executor's thread.
 #pragma once
 
 #include <cstdint>
@@ -9,11 +11,14 @@ namespace plumeria::fsck {
 class Observer {
  public:
   virtual ~Observer() = default;
-  // Called often. `done` counts the items after which the phase is named.
+  // Called often. `phase` names what is being worked on, such as "inodes" or "directories". `done`
+  // is the position within the phase. In some phases it counts the items so far. In others it is
+  // the number of the current inode, block, allocation group or slot, and skips unused ones.
   virtual void progress(std::string_view phase, std::uint64_t done) = 0;
   // Called often while a scrub reads the data of files. Both are bytes.
   virtual void data_progress(std::uint64_t /*done*/, std::uint64_t /*total*/) {}
-  // Called before each write of a repair. Returning true stops the repair.
+  // Called before each write of a repair. Returning true stops the repair, which then fails with
+  // Errc::interrupted. A check never calls it.
   virtual bool wants_end() = 0;
 };
 

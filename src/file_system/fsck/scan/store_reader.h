@@ -56,7 +56,8 @@ class StoreReader {
   // Whether the byte lies within its host file or object (disk::VirtualDisk::read_stored()).
   Task<Result<bool>> is_stored(disk::Address at);
 
-  // What a data segment holds, in bytes.
+  // What a data segment holds: the offset at which its last extent ends, and the total length of
+  // its extents. Both are bytes.
   struct Span {
     std::uint64_t end = 0, bytes = 0;
   };
@@ -66,7 +67,8 @@ class StoreReader {
     std::vector<std::uint64_t> blocks;  // numbers, as far as they were read
     Result<format::Xattrs> xattrs;      // Errc::corrupt names the block
   };
-  // The extended attributes of an inode, whose `first` block the caller has read.
+  // The extended attributes of an inode. The caller has read their first block: `number` is its
+  // number, and `first` its contents.
   Task<Result<XattrsRead>> xattrs(std::uint64_t inode, std::uint64_t number, Bytes first);
 
   // Block numbers [first, end).

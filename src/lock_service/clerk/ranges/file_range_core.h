@@ -2,8 +2,8 @@
 // (docs/design/file-data.md, "Byte ranges of files").
 //
 // The mount caches data under its ranges. So bytes are released only after it has written them
-// back, and pins merely keep bytes here: they do not exclude each other, and may span grants. A
-// range is never downgraded, so each grant has one mode.
+// back. A pin merely delays the release of its bytes: pins do not exclude each other, and may span
+// grants. A range is never downgraded, so each grant has one mode.
 //
 // Invariant   Every pin lies within what is held, and none overlaps the bytes that are being
 //             written back. Each file has one write-back at a time.
@@ -35,7 +35,7 @@ class FileRangeCore final : public RangeCore {
 
   // Pins the bytes if covers() is true of them.
   bool try_pin(const FileRangeUse& use);
-  // Asks the server. Answered by an effect.
+  // Asks the server. A RangeAnswered effect follows.
   RangeUse ask(TimePoint now, const FileRangeUse& use, RangeEffects& out);
   void unpin(const FileRangeUse& use, RangeEffects& out);
   // Refuses and withdraws the requests for exclusive ranges of this lock.

@@ -26,12 +26,12 @@ class ProgramRangeCore final : public RangeCore {
 
   // Pins the range if one grant covers it, no revoke asks for it, and no pin conflicts.
   std::optional<RangeUse> try_pin(lock::LockName name, lock::Range range, lock::Mode mode);
-  // Asks the server. Answered by an effect.
+  // Asks the server. A RangeAnswered effect follows.
   RangeUse ask(TimePoint now, lock::LockName name, lock::Range range, lock::Mode mode, bool is_try,
                RangeEffects& out);
   // Drops the pin, or withdraws the request.
   void end(TimePoint now, const RangeUse& use, RangeEffects& out);
-  // Its pin becomes a shared one.
+  // Makes the use's pin a shared one. Requires: the use is pinned.
   void weaken(const RangeUse& use, RangeEffects& out);
 
   // For a pinned use: the fence number of its grant, and the strongest mode that it may keep.

@@ -5,12 +5,16 @@
 // carried out in order. The caller checks that the lease is usable. A subclass has the rules of one
 // kind of holder for pinning and releasing:
 //
-//                      ProgramRangeCore                   FileRangeCore
-//   pins               exclude each other, in one grant   only keep bytes here, across grants
-//   revoked bytes go   one by one, when unpinned          together, after a write-back
-//   for a reader       are downgraded                     are released
+// - ProgramRangeCore serves programs that take locks. Each pin lies within one grant, and
+//   conflicting pins exclude each other. A revoked byte is released as soon as it is unpinned, or
+//   is only downgraded if a reader wants it.
+// - FileRangeCore serves a mount that caches file data. A pin only delays the release of its bytes:
+//   it excludes no other pin, and may span grants. Revoked bytes are released together, after a
+//   write-back, and are never downgraded.
 //
-// Invariant   What a grant holds only falls, and it may keep no more than it holds.
+// Invariant   For each byte, a grant has the mode that it *holds*, and the mode that it *may keep*
+//             once it has obeyed its revokes. The first never rises, and the second is never above
+//             the first.
 #pragma once
 
 #include <cstdint>
@@ -34,19 +38,24 @@ struct RangeUse {
   std::uint64_t number = 0;   // 0: the use for which the request was made
   friend auto operator<=>(const RangeUse&, const RangeUse&) = default;
 };
+// Effect: the request of this use was granted or refused.
 struct RangeAnswered {
   RangeUse use;
   bool is_pinned = false;  // else it was refused, and it has ended
 };
+// Effect: a program's pin conflicts with a revoke, and should end or be weakened to `keep`.
 struct RangeWanted {
   RangeUse use;  // another request waits for its bytes
   lock::Mode keep = lock::Mode::none;
 };
-// The mount is to write these bytes back, drop them from its cache, and then call released().
+// Effect: the mount is to write these bytes back, drop them from its cache, and then call
+// FileRangeCore::released().
 struct LeavingRanges {
   lock::LockName name;
-  std::vector<lock::Range> ranges;  // ascending; none if another shared grant has the same bytes
-  // This mount has written among these bytes, or has only read and loses all that it had.
+  // Ascending. Bytes that the mount keeps under another grant are left out, so this may be empty.
+  std::vector<lock::Range> ranges;
+  // Whether the loss probably disturbs the mount: it has written among these bytes, or it has only
+  // read and loses all its ranges of the file. Only heuristics and figures depend on this.
   bool was_used = false;
 };
 using RangeEffect = std::variant<lock::Request, lock::Release, lock::Keep, RangeAnswered,
@@ -57,12 +66,16 @@ class RangeCore {
  public:
   virtual ~RangeCore() = default;
 
-  // Messages with a range, of the server that has the lock. grant() returns whether it was taken.
+  // Handle the messages about ranges from the server that has the lock. grant() returns false if it
+  // ignores the grant as a duplicate or as not matching its request, or releases it at once because
+  // the request is over.
   bool grant(TimePoint now, const lock::Grant& grant, RangeEffects& out);
   void refused(const lock::Refused& refused, RangeEffects& out);
   void revoke(const lock::Revoke& revoke, RangeEffects& out);
 
+  // Repeats all requests that still wait, for example after a reconnect.
   void ask_again(RangeEffects& out) const;
+  // Repeats the requests that are overdue, and runs the subclass's timers. Due at next_tick().
   void tick(TimePoint now, RangeEffects& out);
   TimePoint next_tick() const {
     return timers_.empty() ? TimePoint::max() : timers_.begin()->first;
@@ -71,7 +84,7 @@ class RangeCore {
   // These append what is held, for a report, and what is waited for.
   void list(std::vector<lock::Hold>& holds) const;
   void list(std::vector<stats::PendingLock>& pending) const;
-  bool knows(lock::LockName name) const;
+  bool knows(lock::LockName name) const;  // whether the lock has a request or a grant here
   // The strongest mode in which any of these bytes is held, revoked or not.
   lock::Mode held(lock::LockName name, lock::Range range) const;
   // Aborts if an invariant is broken; walks everything.

@@ -122,7 +122,7 @@ class Ranges {
   void granted(const lock::Grant& grant);
   void refused(const lock::Refused& refused);
   void revoked(const lock::Revoke& revoke);
-  void ask_again();
+  void ask_again();  // See RangeCore::ask_again().
   void tick();
   TimePoint next_tick() const { return std::min(programs_.next_tick(), files_.next_tick()); }
   // The lease was renewed. Hands out the ranges that were granted while it was in doubt.

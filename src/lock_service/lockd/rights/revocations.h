@@ -2,7 +2,7 @@
 // certificates"). It keeps them in the view, and has its transport refuse them.
 //
 // Invariant   A certificate is refused before its revocation is durable, so that a slow or full
-//             disk does not keep a machine in.
+//             disk does not prolong its holder's access.
 // Ownership   Borrows the transport and the term.
 // Threads     Every call comes from the executor.
 #pragma once
@@ -20,17 +20,18 @@ class Revocations {
  public:
   Revocations(net::Transport& transport, Term& term) : transport_(transport), term_(term) {}
 
-  // Takes over those that the view has from earlier terms.
+  // Loads the list that earlier coordinators have left in the view, and has the transport refuse
+  // those certificates.
   void inherit();
-  // Errc::no_space if the list is full.
+  // Errc::no_space if the list is full, and does not have the certificate yet.
   Status check_space_for(CertificateId certificate) const;
   // Ends the certificate's connections and refuses new ones, for as long as this process lives.
-  // Requires: check_space_for() has succeeded.
+  // Adding it twice is harmless. Requires: check_space_for() has succeeded.
   void add(CertificateId certificate);
   // Writes the list into the view. Errors: those of Term::change().
   Task<Status> make_durable();
 
-  const std::vector<CertificateId>& all() const { return all_; }
+  const std::vector<CertificateId>& all() const { return all_; }  // durable or not
 
  private:
   bool contains(CertificateId certificate) const;

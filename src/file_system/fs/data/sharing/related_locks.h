@@ -1,6 +1,6 @@
-// Moves locks side by side that an operation would otherwise wait for one after the other
-// (docs/design/namespace.md, "Handing a name over"). These are heuristics: each only starts an
-// ordinary request or downgrade early.
+// Starts the hand-overs of several locks concurrently, where an operation would otherwise wait for
+// one after the other (docs/design/namespace.md, "Handing a name over"). These are heuristics: each
+// only starts an ordinary request or downgrade early.
 //
 // Locks      The requests run in tasks that have nothing pinned, so they need no lock order.
 // Threads    The executor's. No method waits.
@@ -29,14 +29,18 @@ class RelatedLocks : private RelatedLocksUses {
 
   // An operation has given the inode a name in the directory.
   void named(InodeNumber directory, InodeNumber inode);
-  // The lock is being released. If it is a directory's and goes to a reader, the inode that was
-  // named there last is downgraded too.
+  // To be called when the release of any inode's lock begins; `keep` is the mode that this mount
+  // retains. If a directory is downgraded for a reader, the inode that was last passed to named()
+  // for it is downgraded too, provided that this is cheap. The reader will probably want it next.
   void release_begins(InodeNumber directory, Mode keep);
-  // The inode's lock has just become shared between its writer and a reader. Takes the open lock
-  // of a file that has changed recently, which the next change would have to wait for.
+  // The inode's lock is becoming shared between its writer and a reader; both mounts call this. If
+  // the inode is not a directory and has changed recently, requests its open lock shared, in the
+  // background. A mount that holds the inode needs that lock before it releases the inode's own, so
+  // the next change would otherwise wait for the request.
   void became_shared(InodeNumber inode);
-  // Requests the inode's lock exclusively, for an operation that waits for something else first.
-  // Returns false if that is not necessary.
+  // Requests the inode's lock exclusively in the background, for an operation that waits for
+  // something else first. The operation still has to pin it. Returns false, and requests nothing,
+  // if the lock is already held exclusively or the mount is stopping.
   bool request_ahead(InodeNumber inode);
 
  private:

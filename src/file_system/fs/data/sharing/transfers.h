@@ -65,7 +65,8 @@ class Transfers final : public clerk::DeltaHandler, private TransfersUses {
   Task<Result<Prepared>> prepare(InodeNumber inode, Mode keep);
   // Returns nothing if the file has changed meanwhile, so that it must be prepared again.
   std::optional<Settled> settle(Prepared prepared) const;
-  // Gives the changes to the release. Requires: no wait since settle(), and no lock is kept.
+  // Gives the changes to the release. Requires: the caller has not suspended since settle(), and
+  // the lock is released entirely, not downgraded.
   void send(Settled settled);
 
   // Starts to commit the deltas whose time is up, wherever their locks are. To be called twice in
