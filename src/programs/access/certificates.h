@@ -38,13 +38,13 @@ struct Renewed {
 Result<Renewed> renew_certificate(const std::string& authority, const std::string& whom, int days,
                                   const Context& context);
 
-// The one of a machine, or those that an authority has issued. `store` tells which are revoked. If
-// it is null, the authority's own notes do.
+// Lists the certificate in a machine's directory, or those that the authority in `directory` has
+// issued. `store` is asked which are revoked. If it is null, the authority's own notes decide.
 Result<std::vector<admin::CertificateReport>> list_certificates(const std::string& directory,
                                                                 Store* store);
 
 // As Store::revoke(). A name is looked for among the server's clients, and in the directory
-// `authority`, which also gets a note of the revocation. That may be empty.
+// `authority`, which also gets a note of the revocation. `authority` may be empty.
 Result<Store::Revoked> revoke_certificate(Store& store, const std::string& whom,
                                           const std::string& authority);
 

@@ -1,6 +1,6 @@
-// With what a process reaches stores: its identities, its timeouts, and the user whom it tells that
-// it waits. A plain value, which the command line fills in. Its paths are absolute, because a
-// daemon works in /.
+// What a process needs in order to reach stores: its identities, its timeouts, and a function that
+// tells the user why it waits. It is a plain value, which the command line fills in. Its paths are
+// absolute, because a daemon works in /.
 #pragma once
 
 #include <string>

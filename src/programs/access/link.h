@@ -41,7 +41,7 @@ class Link {
   virtual lock::SeenPosition* seen_position() { return nullptr; }
   // `handler` is called, perhaps repeatedly, if the store is removed while it is in use.
   virtual void on_store_gone(std::function<void(const Error&)> /*handler*/) {}
-  // Adds the link's members to a report, which has its outage already.
+  // Fills in those fields of a report that the link knows. The report's `outage` is set already.
   virtual void report_to(admin::StatusReport&) {}
 
   // Announces that the file system is unmounted and that stop() will follow.

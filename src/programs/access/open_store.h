@@ -27,8 +27,9 @@ enum class Purpose {
   // These may write.
   join,        // as a mount or a server
   coordinate,  // as a permanent candidate
-  amend,       // snapshots, rights or existence, without replaying a log
-  create,      // an empty disk
+  // To change the snapshots or the rights, or to remove the store, without replaying a log.
+  amend,
+  create,  // an empty disk
   repair,
   rewrite,  // in whatever state it is
   receive,  // `create` if there is no such store, and otherwise `rewrite`
@@ -65,13 +66,14 @@ class OpenStore {
   virtual Status check_unused() = 0;
   // Whether this object has made the store, and removes it again after a failure.
   virtual bool is_tentative() const { return false; }
-  // See stores::DirectoryStore::half_damaged().
+  // The path of a slot file (store/directory/control_files.h) in which one of the two slots is
+  // damaged, which is harmless; or empty. It has nothing to do with a half restored store.
   virtual std::string half_damaged() const { return {}; }
   // The store position seen so far, if another process serves the disk; otherwise null.
   virtual lock::SeenPosition* seen_position() { return nullptr; }
   // Whether the server's address is now served by another store, or by an incompatible program.
   virtual bool is_replaced() { return false; }
-  // Adds its members to the status of a mount.
+  // Fills in those fields of a mount's status that describe the store.
   virtual void report_to(admin::StatusReport&) {}
 
  protected:

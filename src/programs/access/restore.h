@@ -15,8 +15,9 @@ namespace plumeria::access {
 
 using RestoreJob = std::function<Status(disk::VirtualDisk&, backup::RestoreOptions)>;
 
-// Runs the job, and closes the store. Others are told `command`. An error names the store, and says
-// if that is left half restored. Requires: it is open for Purpose::rewrite or Purpose::receive.
+// Runs the job, and closes the store. `command` goes into the label by which other processes learn
+// who is restoring. An error names the store, and says if the store is left half restored.
+// Requires: `store` is open for Purpose::rewrite or Purpose::receive.
 Status run_restore(Runtime& runtime, OpenStore& store, const std::string& command,
                    const RestoreJob& job);
 

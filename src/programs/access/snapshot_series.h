@@ -17,7 +17,8 @@ namespace plumeria::access {
 
 class SnapshotSeries {
  public:
-  // Errc::invalid if the names would not be allowed.
+  // Errc::invalid if `prefix` is not a valid name for a snapshot, or is too long for the time to be
+  // appended.
   static Result<SnapshotSeries> of(std::string prefix);
 
   std::string name_at(WallTime time) const;
@@ -31,9 +32,12 @@ class SnapshotSeries {
   std::string prefix_;
 };
 
-// Makes the snapshot of this second, or else of one of the next.
+// Creates a snapshot that is named after the present time. If the name exists, it sleeps for a
+// second and tries again with the new time. After ten attempts it returns Errc::exist.
 Result<admin::NewSnapshot> create_next(Store& store, const SnapshotSeries& series);
-// Deletes all but the newest `keep`. Appends their names to `deleted`, also if it fails in the end.
+// Deletes all snapshots of the series but the newest `keep`, the oldest first. It skips one that
+// somebody else has deleted meanwhile, and stops at any other error. The name of each snapshot that
+// it has deleted is appended to `deleted`, even if an error follows.
 Status prune_series(Store& store, const SnapshotSeries& series, std::size_t keep,
                     std::vector<std::string>& deleted);
 

@@ -1,5 +1,9 @@
-// The locks of programs as they are listed: one page of a lock server, or all pages of all servers
-// together, which is what `plumeria locks --json` prints. These are plain values.
+// A listing of the locks of programs, which are the named locks of `plumeria lock`
+// (schema/lock/program_name.h). File locks and the file system's own locks are not in it.
+//
+// A lock server answers with one *page* of its locks at a time. A LockList is either one such page,
+// or all pages of all servers together, which is what `plumeria locks --json` prints. These are
+// plain values.
 #pragma once
 
 #include <cstdint>
@@ -14,14 +18,21 @@
 
 namespace plumeria::admin {
 
+// A client that holds a lock or waits for it.
 struct ListedParty {
   lock::LeaseNumber lease{};
   lock::Mode mode = lock::Mode::none;
-  std::string range;                 // empty: the lock as a whole
-  std::optional<std::string> label;  // not on a page
-  std::optional<bool> is_asked;      // of a holder: whether it is to release the lock
-  // A holder has neither fence nor time if an earlier server granted the lock.
+  // The first and the last byte, as in "0-99", or "100-" up to the end. It is empty for the lock as
+  // a whole.
+  std::string range;
+  // The label of the lease. A page has none; observe::gather_locks() adds it.
+  std::optional<std::string> label;
+  // Set only for a holder: whether the server has asked it to release or downgrade the lock.
+  std::optional<bool> is_asked;
+  // The fence number of a holder's grant. It is 0 for a waiter, and if an earlier server granted
+  // the lock.
   std::uint64_t fence = 0;
+  // For how long a holder has held the lock (absent if `fence` is 0), or a waiter has waited.
   std::optional<std::int64_t> held_ms, waits_ms;
   void json_fields(json::Coder coder);
 };
@@ -39,7 +50,8 @@ struct LockList {
   };
 
   std::vector<ListedLock> locks;
-  std::optional<Place> next;   // of a page that is not the last
+  // Where the next page begins. It is absent on the last page, and in a whole listing.
+  std::optional<Place> next;
   bool is_incomplete = false;  // A server was rebuilding its state, or locks moved meanwhile.
   void json_fields(json::Coder coder);
 };

@@ -108,7 +108,7 @@ struct AskEvict {
   }
 };
 
-// Only of `plumeria serve`. Answered when the revocation is durable.
+// Only `plumeria serve` answers this, when the revocation is durable.
 struct AskRevoke {
   static constexpr QuestionKind kind{"cert revoke", Right::administer, AnswerForm::coded};
   struct Answer {
@@ -124,7 +124,7 @@ struct AskRevoke {
   void json_fields(json::Coder coder) { coder.field("certificate", certificate); }
 };
 
-// Also of a mount that holds its store; see lockd::LockServer::upgrade().
+// A mount that holds its store answers this too; see lockd::LockServer::upgrade().
 struct AskUpgrade {
   static constexpr QuestionKind kind{"upgrade", Right::administer, AnswerForm::numbered,
                                      feature_1_0};
@@ -134,7 +134,7 @@ struct AskUpgrade {
   void json_fields(json::Coder coder) { coder.field("features", features); }
 };
 
-// Only of an elected coordinator; see serve::Candidate::hand_over().
+// Only an elected coordinator answers this; see serve::Candidate::hand_over().
 struct AskHandOver {
   static constexpr QuestionKind kind{"hand over", Right::administer};
   using Answer = Nothing;
@@ -287,6 +287,8 @@ struct NewSnapshot {
   }
   std::string name;
   disk::SnapshotId id{};
+  // For how long the mounts wrote back while work continued, and for how long changes had to wait
+  // at most.
   double prepared_ms = 0, paused_ms = 0;
   void json_fields(json::Coder coder) {
     coder.field("name", name);
@@ -306,7 +308,7 @@ struct AskDeleteSnapshot : AboutSnapshot {
   using Answer = Nothing;
 };
 
-// Of `plumeria serve` too. Answered when the result is durable.
+// `plumeria serve` answers this too. The answer comes when the result is durable.
 struct AskRecordScrub : ScrubResult {
   static constexpr QuestionKind kind{"scrub result", Right::administer, AnswerForm::coded,
                                      feature_1_0};

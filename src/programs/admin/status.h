@@ -25,6 +25,7 @@
 namespace plumeria::admin {
 
 struct StoreReport {
+  // See disk::LateChanges.
   struct LateChanges {
     lock::LeaseNumber lease{};
     std::uint64_t tried = 0, refused = 0;
@@ -69,7 +70,7 @@ struct CertificateReport {
   void json_fields(json::Coder coder);
 };
 
-// What is empty does not apply to this daemon or store.
+// A field that is empty does not apply to this daemon or store.
 struct StatusReport {
   struct Kernel {
     std::uint64_t failed_invalidations = 0, expired_waits = 0;

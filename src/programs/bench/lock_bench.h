@@ -20,7 +20,8 @@ struct LockFigure {
   std::optional<double> p50_us, p99_us;  // latency; absent if requests overlap
 };
 
-// Takes `count` locks singly, which also scales the other parts.
+// One measurement takes `count` locks, one after the other. The lengths of the other measurements
+// are proportional to `count`.
 Result<std::vector<LockFigure>> bench_locks(const std::string& address,
                                             const access::Context& context, std::uint64_t count);
 // Acquires a lock again and again, in the second process that bench_locks() starts.

@@ -16,20 +16,27 @@
 
 namespace plumeria::observe {
 
-// What a process is at this moment. On a pool that changes, so the pointers are valid only until
-// the next wait. At most one of the first two is set.
+// Whether this process is the coordinator or a member at this moment. (This is not the role of a
+// certificate.) At most one of `coordinator` and `member` is set, and neither for a candidate that
+// is no lock server now. On a pool the role changes, so the pointers are valid only until the
+// caller's next co_await.
 struct LockServerRole {
   lockd::LockServer* coordinator = nullptr;
   const lockd::Member* member = nullptr;
-  std::function<serve::ServerStatus()> status;  // of the coordinator
-  QuotaWatch* quotas = nullptr;                 // likewise
+  // These two must be set if `coordinator` is, and are not used otherwise.
+  std::function<serve::ServerStatus()> status;
+  QuotaWatch* quotas = nullptr;
 };
 
-// `role` must stay callable for as long as `server` answers.
+// Registers the handlers of AskCluster, AskParties, AskLocks, AskEvict and AskUpgrade. They call
+// `role` anew for each question, so it must stay callable for as long as `server` answers. A
+// question that the present role cannot answer gets Errc::unavailable, except that AskLocks gets an
+// empty page.
 void answer_about_cluster(admin::Server& server, World world, std::function<LockServerRole()> role);
 
+// Fills in `member` of the report, or `server` and `warnings` for a coordinator.
 void report_role(const LockServerRole& role, admin::StatusReport& report);
-// For a coordinator it parses the last figures of every mount.
+// Returns the values for the metrics. For a coordinator it parses the last figures of every mount.
 DaemonSample sample_of(const LockServerRole& role);
 
 }  // namespace plumeria::observe

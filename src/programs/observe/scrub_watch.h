@@ -3,7 +3,7 @@
 //
 // Ownership  Borrows the disk. It may be destroyed only when the executor has stopped.
 // Threads    The executor's.
-// Errors     While the disk gives no answer, the last one stays.
+// Errors     While the disk does not answer, the values that were read last are kept.
 #pragma once
 
 #include <optional>

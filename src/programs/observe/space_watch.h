@@ -5,7 +5,7 @@
 // Ownership  Borrows the disk. It may be destroyed only when the executor has stopped, or the disk
 //            has answered all calls.
 // Threads    The executor's.
-// Errors     While the disk gives no answer, the last one stays.
+// Errors     While the disk does not answer, the values that were read last are kept.
 #pragma once
 
 #include <optional>

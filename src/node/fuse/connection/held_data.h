@@ -4,7 +4,11 @@
 // A direct READ waits until its user is below the bound, before it gets a buffer. A WRITE cannot
 // wait, because its data arrive with the request, and the daemon cannot stop reading requests
 // without stopping all users. So a direct WRITE beyond the bound is shortened to one page, and its
-// caller gets a short count.
+// caller gets a short count. The exception is a connection with FUSE_ASYNC_DIO, where the kernel
+// would turn the short count into EIO.
+//
+// A WRITE through a cached handle counts against its user too, but is never shortened. READs that
+// fill the page cache do not count, except in .snapshots, and neither do write-backs of mappings.
 //
 // Ownership  Borrows the executor. Must outlive every Share that it has returned.
 // Threads    The executor's.
@@ -28,7 +32,8 @@ class HeldData {
   // A smaller READ counts as this many bytes, so that the number of READs is bounded too.
   static constexpr std::uint64_t read_min = 64u << 10;
 
-  // Stands for the bytes of one request, which count against its user until it is destroyed.
+  // Stands for the bytes of one request, which count against its user until it is destroyed. It has
+  // nothing to do with the share of a quota.
   class Share {
    public:
     Share(HeldData& owner, std::uint32_t uid, std::uint64_t read, std::uint64_t written)

@@ -14,7 +14,8 @@ namespace plumeria::fuse {
 struct KernelLock {
   bool is_flock = false, is_exclusive = false, is_waiting = false;
   std::uint32_t pid = 0;  // 0: unknown, as for the lock of an open file description
-  std::string range;      // "0-99", "100-end"
+  // The first and the last byte, as in "0-99" or "100-end".
+  std::string range;
 };
 
 // `connection` is as in MountEntry.

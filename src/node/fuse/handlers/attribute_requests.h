@@ -1,6 +1,9 @@
 // Answers GETATTR, STATX and SETATTR. The kernel may ignore the attributes in a reply. So before a
 // reply names a new size or new permissions, the kernel's inode is *corrected* to have them
 // (docs/design/kernel.md, "Sizes" and "Permissions"). Other handlers use that correction too.
+//
+// A Turn is the passage of one request through the gate of its file (fuse/cache/request_gates.h).
+// The methods that take one send no reply. Threads and ownership are as in handler.h.
 #pragma once
 
 #include <map>
@@ -13,24 +16,26 @@ namespace plumeria::fuse {
 class AttributeRequests : public Handler {
  public:
   using Handler::Handler;
+  // A file's attributes, with the pins that keep them valid.
   using Found = Result<fs::Covered<fs::Attributes>>;
 
   // `is_for_handle`: the kernel asks on behalf of an open file, as for a read or a seek. It will
   // not check permissions with the result.
   Task<void> getattr(Request request, bool is_for_handle);
+  // Answers for an inode in .snapshots, which needs neither the gate nor a correction.
   Task<void> getattr_in_snapshots(Request request);
   Task<void> setattr(Request request, fuse_setattr_in in);
 
   // Takes the request through its file's gate, and returns the file's attributes under a lock of at
   // least `mode`.
   Task<Found> get(Turn& turn, lock::Mode mode);
-  // Like get(), but if their size would mislead a late reader
-  // (KernelSizes::would_mislead_reader()), it first waits for that reader. Meanwhile it pins
-  // nothing, and the request is outside the gate.
+  // Like get(), but if the file's size would mislead a late reader
+  // (KernelSizes::would_mislead_reader()), it waits for that reader and gets the attributes again.
+  // While it waits it pins nothing, and the request is outside the gate.
   Task<Found> get_behind_readers(Turn& turn, lock::Mode mode);
   // Like get_behind_readers(), but it also corrects the kernel's size and permissions. The
   // correction can fail without an error being returned; KernelSizes and KernelPermissions tell
-  // whether it has. For a READ it corrects only a size that is too large.
+  // whether it has succeeded. For a READ it corrects only a size that is too large.
   Task<Found> get_corrected(Turn& turn);
   // Corrects an inode on behalf of a request that has no Turn and has nothing pinned. It ignores
   // errors, because the handler's next use of the file will meet them again.
@@ -49,10 +54,11 @@ class AttributeRequests : public Handler {
   // Records that a direct WRITE has failed. The kernel may try to undo it by a truncation to the
   // size that it knows, which must not remove what other mounts have appended.
   void direct_write_failed(const Request& request, const fuse_write_in& in);
-  // For every request, when it arrives.
+  // To be called when a request arrives. Unless it is a WRITE or a SETATTR, it shows that the
+  // kernel will not undo a failed WRITE of the same thread, so that record is dropped.
   void heard_from(const Request& request);
 
-  // For a take-over.
+  // For a take-over. The only state is the records of direct_write_failed().
   void save(SavedSession& saved) const;
   void restore(const SavedSession& saved);
 

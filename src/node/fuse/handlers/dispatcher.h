@@ -23,13 +23,15 @@ class Dispatcher : public Handler {
 
   void dispatch(Request request, Arguments& arguments);
   Task<Status> sync(std::uint32_t uid) { return syncs_.sync(uid); }
-  // The connection has ended, and every request that waits for the kernel or a file lock goes on.
+  // To be called when the connection has ended. Resumes every request that waits for the kernel or
+  // for a file lock.
   void stop();
-  // Without killed requests, which may wait until the mount is stopped.
+  // The number of running handlers. Those of killed requests are not counted, because they may wait
+  // until the mount is stopped.
   std::size_t running() const { return tasks_.running() - replies_.killed(); }
 
-  // Until resume(), waits for file locks are suspended, and the handlers of the requests that
-  // `holds_back` chooses start only by let_through().
+  // From pause() until resume(), waits for file locks are suspended. If the filter returns true for
+  // a new request, its handler starts only at let_through() or resume().
   using Filter = std::function<bool(const Request&, Arguments)>;
   void pause(Filter holds_back);
   void let_through(std::uint64_t unique);

@@ -33,6 +33,7 @@ class LockRequests {
                AttributeRequests& attributes)
       : operations_(operations), replies_(replies), attributes_(attributes), resumed_(executor) {}
 
+  // test() answers GETLK. set() answers SETLK, or SETLKW if `wait` is true.
   Task<void> test(Request request, fuse_lk_in in);
   Task<void> set(Request request, fuse_lk_in in, bool wait);
   // Any signal ends a wait for a lock, as on a local file system.
@@ -45,7 +46,9 @@ class LockRequests {
   // sends no INTERRUPT.
   void stop();
 
-  // A descriptor is closed: its process loses its fcntl locks, if it ever had any.
+  // For the closing of a descriptor, at which its process loses its fcntl locks on the file.
+  // had_any() returns whether this lock owner has had any, and forgets the owner. flush() releases
+  // those locks, and answers the FLUSH.
   bool had_any(fs::InodeNumber inode, std::uint64_t owner);
   Task<void> flush(Request request, fuse_flush_in in);
   // A handle is released, and loses its flock and its own fcntl locks.

@@ -2,7 +2,8 @@
 // machine, and must not hang on one. Once the store has left a question unanswered for
 // cache_timeout_max, callers get the last figures known, at once, until it answers again.
 //
-// In a tree with a quota the answer shows that, and the same rule holds for each inode.
+// For an inode in a tree with a quota, the answer shows that quota. While the store is away, it is
+// the quota that was last known for that inode.
 #pragma once
 
 #include <map>

@@ -10,7 +10,8 @@
 namespace plumeria::fuse {
 
 bool asks_for_status(const Request& request, Arguments arguments);
-// A mount that is closed to other users refuses them, because the kernel does not in this case.
+// Replies with the text `status`. If the mount is closed to other users, they get EACCES from here,
+// because the kernel does not refuse them this request.
 void reply_with_status(Replies& replies, const Request& request, Arguments arguments,
                        const MountPoint& point, std::string_view status);
 

@@ -20,11 +20,13 @@ class SyncRequests : public Handler {
  public:
   using Handler::Handler;
 
-  // The kernel has written the dirty pages of mappings before it sends this.
+  // Answers FUSE_SYNCFS. The kernel has written back the dirty pages of mappings before it sends
+  // that request.
   Task<void> syncfs(Request request);
-  // Has the kernel write those pages first.
+  // Does the work of `plumeria sync` for the user `uid`. It first makes the kernel write back the
+  // dirty pages of mappings.
   Task<Status> sync(std::uint32_t uid);
-  // ioctl_sync is sync(); there is no other command.
+  // Answers the command ioctl_sync by sync(). The caller of any other command gets ENOTTY.
   Task<void> ioctl(Request request, std::uint32_t command);
 
   // For a take-over.

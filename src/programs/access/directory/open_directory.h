@@ -1,6 +1,9 @@
-// A directory store that this process holds (access/open_store.h). The lock on the directory keeps
-// every other writer out. If its holder is exiting, open() waits up to 60 s for it, because
-// umount(8) and kill(1) return before a daemon has written everything back.
+// The OpenStore (access/open_store.h) of a directory store, whose files this process opens itself.
+//
+// open() takes the store's lock file: exclusively for a purpose that may write, and shared for the
+// others. If another process is in the way, open() fails with Errc::in_use after 300 ms. If that
+// process is exiting, open() waits up to 60 s for it, because umount(8) and kill(1) return before a
+// daemon has written everything back.
 #pragma once
 
 #include <memory>
@@ -19,6 +22,7 @@ class OpenDirectory final : public OpenStore {
   OpenDirectory(Runtime& runtime, std::string path, Purpose purpose, OpenOptions options = {})
       : OpenStore(runtime, std::move(path), purpose), options_(std::move(options)) {}
 
+  // With `has_failed`, a store that open() has created is removed again.
   Task<Status> close(bool has_failed) override;
   stores::DirectoryStore& disk() override { return *disk_; }
   bool is_shared() const override { return false; }
@@ -26,7 +30,7 @@ class OpenDirectory final : public OpenStore {
   bool is_tentative() const override { return is_new_; }
   std::string half_damaged() const override { return disk_->half_damaged(); }
 
-  // Requires: it has a superblock().
+  // The store's part of `plumeria status`. Requires: the purpose is one that allows superblock().
   admin::StoreReport report() const;
 
  private:

@@ -20,7 +20,8 @@
 // already copied its bytes. A READ may then have refilled that page with older bytes. So at a
 // disturbed gate a WRITE has its own pages invalidated before its reply.
 //
-// Methods that return a vector of numbers return requests, by their Request::unique.
+// Methods that return a vector of numbers return requests, by their Request::unique, which are no
+// longer kept from then on. Every Range is in bytes of the file, also where it stands for pages.
 #pragma once
 
 #include <cstdint>
@@ -61,6 +62,7 @@ class PageGate {
   // The compact form of a gate. The cached pages lie within the page numbers [first, end).
   struct Memory {
     std::uint32_t first = 0, end = 0;
+    // The values of `disturbed_` and `filled_` below.
     bool disturbed = false, filled = false;
   };
 
@@ -71,7 +73,8 @@ class PageGate {
 
   // ---- Requests ----
   // A request that has arrived leaves again by withdrawn(), killed() or replying(), or by being
-  // told to start over. To start over means to call arrives() again.
+  // told to start over. To start over means to call arrives() again. A cached WRITE also needs
+  // written(), because it counts as unfinished until then, even if it has left.
   //
   // Even without a revoke, a READ is kept while an earlier cached WRITE to one of its pages is not
   // done. Otherwise the READ would fill the page without the WRITE's bytes. A store into a mapping
@@ -109,6 +112,7 @@ class PageGate {
   // For an invalidation that makes no progress: returns the kept requests that may be blocking it.
   // Those are the READs; if there are none, the truncations; and failing those, the cached WRITEs.
   std::vector<std::uint64_t> blocked();
+  // The first two steps of blocked(), each by itself.
   std::vector<std::uint64_t> blocked_reads();
   std::vector<std::uint64_t> blocked_truncations();
   // Returns the ranges for the next round, which are the pages that answers have touched since the
@@ -119,9 +123,10 @@ class PageGate {
   // They start over, and so ask for the lock again.
   std::vector<std::uint64_t> release();
 
-  // Begin and end a drop that belongs to no revoke, as at the end of a lease. It may overlap the
-  // drop of a revoke. The revoke's `reads` and `changes` then apply to both, and only the revoke
-  // may call begin_invalidation() and next_round(). Requires: the gate is held.
+  // Begin and end a drop that belongs to no revoke, as at the end of a lease. They have nothing to
+  // do with FORGET. The result is that of begin_drop(). Such a drop may overlap the drop of a
+  // revoke. The revoke's `reads` and `changes` then apply to both, and only the revoke may call
+  // begin_invalidation() and next_round(). Requires: the gate is held.
   std::vector<std::uint64_t> begin_forgetting();
   void end_forgetting();
   // Returns the whole file except for the pages of unanswered READs and unfinished cached WRITEs,
@@ -150,6 +155,7 @@ class PageGate {
   // Records that these pages have been invalidated. `fills_before` is the value that fills() had
   // before the invalidation began. If any page was filled since, the pages still count as cached.
   void invalidated(Range pages, std::uint32_t fills_before);
+  // A counter that grows whenever the gate records that pages may have been filled.
   std::uint32_t fills() const { return fills_; }
   // Records that a WRITE has failed. The kernel may leave its bytes in the cached pages.
   void failed(const DataRequest& request);
@@ -170,13 +176,14 @@ class PageGate {
   // Whether a request that arrives now is kept from asking for the lock. It equals holding(),
   // unless a test has planted a fault.
   bool keeps_back() const;
-  // Whether a kept request is going to ask for the lock exclusively when it starts over.
+  // Whether a cached or direct WRITE is kept, or a request that has DataRequest::waits set.
   bool keeps_write() const;
   bool dropping() const { return drops_ > 0; }
   bool dropping_for_revoke() const { return dropping_for_revoke_; }
   // Whether READs may be answered under the lock that is being revoked.
   bool may_read() const { return drops_ > 0 && may_read_; }
-  // Whether a READ has been answered since hold(). Its caller may not have used the pages yet.
+  // Whether a READ has been answered since hold(). Its caller may not have used the pages yet. This
+  // is independent of set_late().
   bool was_read_late() const { return read_late_; }
   // Whether a cached WRITE is unfinished, so that pages have bytes which the file does not have
   // yet.
