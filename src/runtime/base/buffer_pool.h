@@ -3,7 +3,7 @@
 //
 // Memory     A thread that uses uncleared_buffer() keeps up to pooled_bytes_max of spare buffers.
 //            The capacity of a buffer exceeds its size by an eighth at most.
-// Threads    Any. Each has its own pool, and a buffer may end on another thread than it began.
+// Threads    Any. Each has its own pool, and a buffer may be recycled on any thread.
 #pragma once
 
 #include <cstddef>

@@ -54,7 +54,8 @@ class SharedBytes {
   ByteView view() const { return view_; }
   std::size_t size() const { return view_.size(); }
   bool empty() const { return view_.empty(); }
-  // Leaves this empty. The only owner of a whole storage gives it away, and any other makes a copy.
+  // Leaves this empty. Moves the bytes out if this is their only owner and not a partial slice, and
+  // otherwise copies them.
   Bytes take();
 
  private:

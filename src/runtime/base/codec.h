@@ -20,8 +20,8 @@
 //             on constant objects.
 // Ownership   Encoder and Decoder borrow their bytes.
 // Errors      The decoder accepts untrusted bytes. It never reads beyond them, and allocates only
-//             for elements that it has reached. fields() runs on after a failure, so it must bear
-//             any values.
+//             for elements that it has reached. fields() runs on after a failure, so it must
+//             tolerate any values.
 #pragma once
 
 #include <cstdint>
@@ -40,7 +40,8 @@ namespace plumeria::codec {
 struct DefaultDialect {
   using TextSize = std::uint32_t;
   using ListCount = std::uint8_t;
-  static constexpr std::size_t text_max = UINT32_MAX;  // A longer text is cut, or is refused.
+  // The encoder truncates a longer text, and the decoder refuses it.
+  static constexpr std::size_t text_max = UINT32_MAX;  // bytes
   static constexpr std::uint8_t true_max = 255;        // the highest byte that decodes as a bool
 };
 

@@ -25,12 +25,14 @@ enum class PeerRole : std::uint8_t {
   administrator,
 };
 
+// Locks of programs are the named locks of `plumeria lock` and libplumeria-lock. A lease without a
+// log is what such a program or a read-only mount has.
 enum class Right : std::uint8_t {
   inquire,        // status and lists; a lease without a log; shared locks of programs
   lock_programs,  // exclusive locks of programs
   read,           // files and their names: the disk, its snapshots, shared locks of files
   write,          // a log, exclusive locks, changes of the disk, new snapshots
-  administer,     // deleting snapshots, eviction, revocation, being a lock server
+  administer,     // deleting snapshots, evicting, revoking certificates, being a lock server
 };
 
 constexpr bool allows(PeerRole role, Right right) {
@@ -56,28 +58,31 @@ const char* role_name(PeerRole role);
 enum class CertificateId : std::uint64_t { none = 0 };
 std::string to_string(CertificateId id);  // 16 hexadecimal digits
 
-// The owner of leases and disk sessions: a name together with a role. Unlike a CertificateId it
+// The owner of leases and disk sessions: a hash of a name and a role. Unlike a CertificateId it
 // stays the same when a machine's certificate is renewed.
 enum class Principal : std::uint64_t { none = 0 };
 
 struct Identity {
-  // `name` is that of the machine in its certificate, or "user N". `address` may be empty.
+  // `name` is that of the machine in its certificate, or "user N". `address` is only for
+  // `description`, and may be empty.
   static Identity of(PeerRole role, std::string_view name, CertificateId certificate = {},
                      std::string_view address = {});
-  // The identity of a peer on a transport that does not authenticate, as within one process.
+  // The identity of a peer on a transport that does not authenticate, as within one process. It is
+  // an administrator.
   static const Identity& trusted();
   // The identity of a peer that is not known, or not any more. It has no rights.
   static const Identity& unknown();
 
   bool may(Right right) const { return allows(role, right); }
-  // Whether it may use a lease or a session of `owner`. A reader and a writer whose names are short
-  // can have the same principal, so it also matters whether the owner is read-only.
+  // Whether it may use a lease or a session of `owner`. `is_read_only` says whether that owner is
+  // read-only. The principal alone does not show that: the role is only the seed of its hash, and
+  // two short names can have the same hash under different seeds.
   bool may_act_for(Principal owner, bool is_read_only) const {
     if (role == PeerRole::read_only && !is_read_only) return false;
     return may(Right::administer) || principal == owner;
   }
-  // How many of a server's `total` connections, sessions or leases it may take. A peer that may
-  // not write must leave enough for the others.
+  // How many of a server's `total` connections, sessions or leases all peers of this principal
+  // may take together. Those that may not write must leave enough for the others.
   std::size_t quota_of(std::size_t total) const {
     constexpr std::size_t of_local_user_max = 512;
     if (may(Right::write)) return total;
@@ -94,7 +99,8 @@ struct Identity {
   ProgramVersion version{};  // as its handshake claims
 };
 
-// Writes the line "audit: <act> by <who>: <outcome>" to the log. It is never left out.
+// Writes the line "audit: <act> by <who>: <outcome>" to the log, with Severity::info. Unlike
+// other lines that peers cause, it is not rate-limited.
 void audit(const Identity& who, std::string_view act, const Status& outcome);
 
 }  // namespace plumeria

@@ -1,12 +1,14 @@
 // A binary format that lasts across versions: numbered sections, each with its length.
 //
-//   u16 number | u64 length | values, as in base/codec.h but with u32 counts
+//   u16 number | u64 length of the values in bytes | values
+//
+// The values are encoded as in base/codec.h, except that the count of a list is a u32.
 //
 // A type lists its sections in `void sections(auto&& section)`, by calling
 // `section(number, values...)`. The layout of a section never changes. A later version adds new
 // ones instead: with an odd number if a reader may skip them, and with an even number if not.
 //
-// Errors  The decoder accepts untrusted bytes. Missing sections leave their values as they are.
+// Errors  The decoder accepts untrusted bytes. The values of a missing section keep their defaults.
 #pragma once
 
 #include <cstdint>
@@ -22,9 +24,9 @@ struct SectionDialect : DefaultDialect {
   using ListCount = std::uint32_t;
 };
 
-// Whether the argument that a type's sections() was given decodes, and does not encode. A type that
-// writes a section only in some cases needs this, because it must always offer that section to the
-// decoder. The two are told apart by the fact that only the encoder accepts temporaries.
+// Tells a type's sections() whether its argument is the decoder. A type that writes a section only
+// in some cases needs this, because it must always offer that section to the decoder. The decoder
+// is recognized by the fact that it does not accept temporaries.
 template <class Section>
 constexpr bool is_decoding(const Section&) {
   return !std::is_invocable_v<Section, std::uint16_t, bool&&>;
@@ -43,7 +45,8 @@ Bytes encode_sections(const T& value) {
   return bytes;
 }
 
-// Errc::version: a section with an even number is unknown. Errc::corrupt: one makes no sense.
+// Errc::version: a section with an even number is unknown. Errc::corrupt: a section is truncated,
+// or a known one has invalid values or surplus bytes.
 template <class T>
 Result<T> decode_sections(ByteView bytes) {
   T value;

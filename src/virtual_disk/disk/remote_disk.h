@@ -50,7 +50,10 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
     Duration timeout = 0s;
   };
   struct Counters {
+    // Totals since construction. `resent` counts repetitions of unanswered requests, `restarts` new
+    // incarnations of the server, and `replayed` the kept changes that were sent to those.
     std::uint64_t requests = 0, resent = 0, sessions = 0, restarts = 0, replayed = 0;
+    // At present: the bytes kept, the bytes of `window` in use, and the requests without a reply.
     std::size_t retained_bytes = 0, window_bytes = 0, unanswered = 0;
     std::uint64_t incarnation = 0;  // 0 until the first session is open
     bool connected = false;

@@ -39,7 +39,7 @@ class Retained {
   void erase(std::uint64_t order);
   void erase_all_of(LeaseNumber lease);
 
-  std::size_t bytes() const { return bytes_; }
+  std::size_t bytes() const { return bytes_; }  // the payloads, plus an overhead for each change
   std::size_t size() const { return changes_.size(); }
 
  private:
@@ -58,7 +58,8 @@ class Retained {
   std::size_t bytes_ = 0;
 };
 
-// Whether two requests touch a common byte.
+// Whether two requests touch a common byte. `a_payload` and `b_payload` are the sizes of their
+// payloads in bytes.
 bool overlap(const wire::Request& a, std::size_t a_payload, const wire::Request& b,
              std::size_t b_payload);
 

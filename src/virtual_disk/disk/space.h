@@ -1,4 +1,5 @@
-// The space of a store as users see it: what the disk has, without the reserve for metadata.
+// The space of a store as users see it: the disk's usage, with the reserve for metadata taken out
+// of what is available. The total still includes that reserve.
 #pragma once
 
 #include <algorithm>
@@ -10,8 +11,9 @@ namespace plumeria::disk {
 
 // Bytes that files may not use: they are for metadata in place, logs of new mounts, and registers.
 constexpr std::uint64_t metadata_reserve = 16u << 20;
-// A disk that reserves space and has snapshots may leave as many bytes out of Usage::available as
-// its logs and regions take, up to this limit. They are for copying those before they change.
+// After a snapshot, overwriting logs and metadata takes space, because their old contents must be
+// copied first. So while a directory store has snapshots, it subtracts the space of all segments
+// other than data segments from Usage::available, but at most this many bytes.
 constexpr std::uint64_t snapshot_reserve_max = 512u << 20;
 
 struct Space {

@@ -15,11 +15,16 @@ struct Write {
   SharedBytes data;
 };
 
-// Stands for three steps: the writes with Durability::retain, in any order; a flush; and
-// allocated() of the segment `measured`, whose answer is the result. Without one the result is 0.
+// One request with the effect of three steps on a VirtualDisk:
+//
+//   1. write() of each of `writes` with Durability::retain, in any order;
+//   2. flush_segments() of `flushed`, or flush_retained() if that is empty;
+//   3. allocated() of `measured`, which gives the result in bytes. It is 0 without `measured`.
+//
+// After an error any of the writes may have been made, and need not be durable.
 struct Batch {
   std::vector<Write> writes;  // Requires: fits_in_batch().
-  // For flush_segments(), including those of the writes. Empty means flush_retained().
+  // Requires: it is empty, or lists the segments of all `writes`. At most flushed_singly_max.
   std::vector<Segment> flushed;
   std::optional<Segment> measured;
 };
@@ -38,10 +43,11 @@ class FlushesWrites {
 
 // Uses FlushesWrites if `disk` implements it, and otherwise makes the calls in turn.
 Task<Result<std::uint64_t>> write_batch(VirtualDisk& disk, Batch batch, LeaseNumber lease);
-// A batch of one write.
+// A batch of one write. `segments` is its Batch::flushed.
 Task<Status> write_and_flush(VirtualDisk& disk, Address to, SharedBytes data, LeaseNumber lease,
                              std::vector<Segment> segments = {});
-// Makes any number of writes side by side, without a flush. Returns when all have ended.
+// Makes any number of writes concurrently, without a flush. Returns when all have ended, with the
+// error of the first in `writes` that has failed.
 Task<Status> write_all(Executor& executor, VirtualDisk& disk, std::vector<Write> writes,
                        LeaseNumber lease, Durability durability);
 

@@ -41,6 +41,8 @@ struct DiskServerOptions {
   const lock::StoreHistory* history = nullptr;
 };
 
+// `sessions` and `executing` are present counts, and the others are totals since the start.
+// `repeated` counts the requests that were ignored, or were answered with a remembered reply.
 struct DiskServerStatus {
   std::uint64_t sessions = 0, requests = 0, repeated = 0, executing = 0;
   std::uint64_t bytes_read = 0, bytes_written = 0;

@@ -18,8 +18,8 @@
 
 namespace plumeria {
 
-// One value, set once, awaited at most once. Promise and Future share the state; either may go
-// first.
+// One value, set once, awaited at most once. Promise and Future share the state; either may be
+// destroyed first.
 template <class T>
 class Promise;
 
@@ -185,7 +185,7 @@ inline auto yield_to(Executor& executor) {
   return Awaiter{executor};
 }
 
-// Runs all tasks side by side; the results are in the order of the tasks.
+// Runs all tasks concurrently; the results are in the order of the tasks.
 template <class T>
 Task<std::vector<T>> gather(Executor& executor, std::vector<Task<T>> tasks) {
   struct Shared {

@@ -1,4 +1,4 @@
-// Runs tasks concurrently whose only result is success or an error.
+// Runs several tasks that each return a Status concurrently, and combines their results.
 #pragma once
 
 #include <utility>
@@ -10,7 +10,8 @@
 
 namespace plumeria {
 
-// Returns when all have ended, with the error of the first in `tasks` that has one.
+// Returns when all have ended, even if one fails early. If several fail, the result is the error of
+// the one that comes first in `tasks`.
 inline Task<Status> run_all(Executor& executor, std::vector<Task<Status>> tasks) {
   std::vector<Status> results = co_await gather(executor, std::move(tasks));
   for (Status& result : results) {

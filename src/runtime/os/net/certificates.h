@@ -40,7 +40,7 @@ struct CertificateFacts {
   std::string name;  // of the machine; printable
   PeerRole role = PeerRole::none;
   WallTime expires{};
-  bool has_hosts = false;  // as a server's must
+  bool has_hosts = false;  // It has subject alternative names, which a server needs.
 };
 
 Authority new_authority(int days);
@@ -51,8 +51,9 @@ Authority derive_authority(const std::string& name, const std::string& secret);
 std::string new_secret();
 
 // `names` are the host names or addresses by which others connect to the machine. A pure client
-// needs none, and only an administrator's certificate can be a server's. Errc::invalid for a name
-// that is none, Errc::corrupt for an unreadable authority. Without `days` it is valid at all times.
+// needs none, and only an administrator's certificate can be a server's. Errc::invalid for a
+// malformed name, Errc::corrupt for an unreadable authority. Without `days` the certificate is
+// valid at all times.
 Result<Credentials> issue_credentials(const Authority& authority, const std::string& machine,
                                       const std::vector<std::string>& names,
                                       std::optional<int> days,

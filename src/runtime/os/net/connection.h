@@ -29,10 +29,13 @@ class ConnectionOwner {
  public:
   // Called when the peer's handshake has arrived. An error closes the connection.
   virtual Status accepts(Connection& connection) = 0;
+  // Called once accepts() has succeeded. Messages can be sent from now on.
   virtual void established(Connection& connection) = 0;
-  // See net::Transport::SplitHandler.
+  // See net::Transport::SplitHandler. `head` is valid only during the call.
   virtual void message(Connection& connection, net::Channel channel, ByteView head,
                        Bytes payload) = 0;
+  // Called when the connection has *ended*: it has closed itself because of an error, a timeout or
+  // the peer. Connection::close() does not cause this call.
   virtual void ended(Connection& connection, const Error& reason) = 0;
 
  protected:
@@ -40,36 +43,45 @@ class ConnectionOwner {
 };
 
 // Performs the handshake, then sends and receives frames. close() is final: the owner gets no more
-// calls after it. Pending operations on the socket keep the object alive.
+// calls after it. A shared_ptr must own the object, and pending operations on the socket keep it
+// alive. It borrows the executor, and borrows the owner until it is closed.
 class Connection final : public std::enable_shared_from_this<Connection> {
  public:
-  // `server` is the host or socket file that this side connected to; empty for an accepted
-  // connection. `tls` is null for a connection in the clear.
+  // `fields` is this side's handshake. `tls` is null for a connection in the clear. `server` is the
+  // host or socket file that this side connected to, and is empty for an accepted connection. It
+  // only tells which side is the client; checking the server's name is left to `tls`.
   Connection(RealExecutor& executor, ConnectionOwner& owner, net::PeerId peer, Socket socket,
              const HandshakeFields& fields, std::unique_ptr<TlsSession> tls,
              const std::string& server);
 
+  // Sends the handshake and begins to read. The connection ends unless the peer's handshake arrives
+  // within the timeout. It may also end during this call.
   void start(Duration handshake_timeout);
   // The connection ends when the peer announces a longer message.
   void limit_messages(std::size_t bytes) { message_size_max_ = bytes; }
+  // Queues a message, and never waits. Drops it silently if the connection is not established yet,
+  // or is closed.
   void send(net::Channel channel, Bytes head, SharedBytes payload);
   // Writes what is queued, as far as the socket takes it now. That may end the connection.
   void flush();
+  // Closes the socket, and drops what is still queued.
   void close();
 
   net::PeerId peer() const { return peer_; }
   Socket& socket() { return socket_; }
-  std::size_t queued() const { return queued_; }
+  std::size_t queued() const { return queued_; }  // bytes that wait to be written or encrypted
   const HandshakeFields& theirs() const { return theirs_; }  // all zero until it has arrived
   bool has_tls() const { return tls_ != nullptr; }
   // The certificate that the peer has shown, if any. Requires: its handshake has arrived.
   std::optional<CertificateFacts> certificate() const;
-  // Closes the connection if the peer has exceeded one of the timeouts in `options`.
+  // Ends an established connection if the peer has exceeded `silence_max`, `pause_max` or
+  // `message_time_max`. These have no timer here, so the owner calls this periodically.
   void look_for_timeout(const AsioTransport::Options& options);
   bool is_established() const { return established_; }
+  // Why the connection has ended. It is set before ConnectionOwner::ended() is called.
   enum class Ending {
     other,
-    by_peer,  // The peer has closed it, with or without unread data.
+    by_peer,  // The peer has closed or reset it; a read cut off within a message is `other`.
     by_tls,   // TLS has failed, or only one side speaks it.
   };
   Ending ending() const { return ending_; }
@@ -151,6 +163,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   bool write_scheduled_ = false;
 };
 
+// Whether it is a Unix domain socket.
 bool is_unix(const Socket& socket);
 
 }  // namespace plumeria::os

@@ -52,6 +52,7 @@ bool begins_tls(ByteView bytes);
 Status check_handshake_start(ByteView bytes, const HandshakeFields& ours);
 Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours);
 
+// A decoded frame header. `body` and `head` are lengths in bytes, and the body includes the head.
 struct Frame {
   std::uint32_t body = 0;
   std::uint32_t head = 0;
@@ -68,6 +69,7 @@ struct Frame {
 FrameHeader encode_frame(net::Channel channel, ByteView head, std::size_t payload);
 // Requires: bytes.size() >= frame_header_size. Errc::corrupt.
 Result<Frame> decode_frame(ByteView bytes);
+// Verifies the checksum of the head, with which `body` begins.
 Status check_head(const Frame& frame, ByteView body);
 
 }  // namespace plumeria::os

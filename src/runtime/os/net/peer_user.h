@@ -9,16 +9,16 @@
 
 namespace plumeria::os {
 
-// For TCP (sock_diag(7)): returns the uid that created the peer's socket. Errc::no_entry: no
-// process in this network namespace has that socket, or has it any more. Errc::not_supported: the
-// kernel cannot report it.
+// For TCP (sock_diag(7)): returns the uid that created the peer's socket. Errc::no_entry: that
+// socket is not in this network namespace, or has been closed. Errc::not_supported: the kernel
+// cannot report it.
 Result<std::uint32_t> user_of_peer(int socket);
 
 struct LocalPeer {
   std::uint32_t user = 0;
   int process = 0;
 };
-// For a Unix socket: returns who has connected, or who listens.
+// For a Unix socket: returns the peer's uid and pid as of its connect() or listen() (SO_PEERCRED).
 Result<LocalPeer> local_peer_of(int socket);
 
 }  // namespace plumeria::os

@@ -23,7 +23,7 @@ using Key = std::unique_ptr<EVP_PKEY, Free<::EVP_PKEY_free>>;
 using Certificate = std::unique_ptr<X509, Free<::X509_free>>;
 using Buffer = std::unique_ptr<BIO, Free<::BIO_free_all>>;
 
-// Borrows `text`.
+// Returns a read-only BIO over `text`, which must outlive it.
 inline Buffer buffer_of(const std::string& text) {
   return Buffer(::BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
 }
@@ -35,13 +35,15 @@ inline Certificate certificate_in(const std::string& text) {
   return certificate;
 }
 
-// Returns the first private key in `text`, or null.
+// Returns the first private key in `text`, or null. If the key is encrypted, OpenSSL asks for its
+// password on the terminal.
 inline Key key_in(const std::string& text) {
   Key key(::PEM_read_bio_PrivateKey(buffer_of(text).get(), nullptr, nullptr, nullptr));
   ::ERR_clear_error();
   return key;
 }
 
+// Reads what the certificate says, without verifying it. certificates.h has the rules for its role.
 CertificateFacts facts_of(const X509& certificate);
 
 }  // namespace plumeria::os

@@ -25,7 +25,7 @@ using Place = std::function<std::optional<Placement>(const std::string& name)>;
 
 class GroupNames {
  public:
-  // Takes some hashes for each group. Returns nothing if the pool has been deleted.
+  // Tries names until each group has one. Returns nothing if the pool has been deleted.
   static std::optional<GroupNames> find(const Place& place);
 
   // In the order of the groups.

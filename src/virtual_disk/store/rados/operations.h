@@ -30,6 +30,7 @@ class ReadAnswers {
 
 librados::ObjectWriteOperation operation_for(const disk::ObjectChange& change,
                                              LentBuffers& buffers);
+// The librados::OPERATION_* flags with which that operation must be submitted.
 int flags_for(const disk::ObjectChange& change);
 
 }  // namespace plumeria::stores
