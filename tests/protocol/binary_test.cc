@@ -217,7 +217,8 @@ TEST_F(StoredBytes, Numbers) {
                 invalid, io, is_directory, loop, name_too_long, no_data, no_entry, no_lock,
                 no_space, not_directory, not_empty, not_permitted, not_supported, no_device,
                 overflow, range, read_only, stale, too_many_links, cross_device, corrupt, fenced,
-                lost, unavailable, mismatch, not_a_store, version, in_use, log_full, shut_down);
+                lost, unavailable, mismatch, not_a_store, version, in_use, log_full, shut_down,
+                quota);
 }
 
 }  // namespace
