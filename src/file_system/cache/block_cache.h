@@ -62,6 +62,7 @@ constexpr std::uint64_t block_memory = format::block_size + 256;
 class BlockBytes {
  public:
   explicit BlockBytes(std::pmr::memory_resource* memory) : BlockBytes(memory, nullptr) {}
+  // Copies `from`, or is all zeros if that is null.
   BlockBytes(std::pmr::memory_resource* memory, const BlockBytes* from)
       : memory_(memory), at_(static_cast<std::byte*>(memory->allocate(format::block_size))) {
     if (from == nullptr) {
@@ -161,6 +162,7 @@ struct BlockRun {
 
 struct BlockCacheStatus {
   std::uint64_t blocks = 0;  // the memory in use, in whole blocks
+  // In blocks. `dirty` includes those that are being written. The other three are running totals.
   std::uint64_t dirty = 0, reads = 0, writes = 0, evictions = 0;
 };
 
@@ -194,11 +196,11 @@ class BlockCache {
   std::optional<LockName> lock_of(BlockId id) const;
   // Returns a free block without reading it, since its old content does not matter. If it was not
   // cached it is all zeros. The transaction that takes it into use formats it with a version above
-  // the floor of its allocation group.
+  // the version floor of its allocation group (docs/design/log.md, "Versions").
   BlockRef create(BlockId id, LockName lock);
-  // Takes a block that another mount has sent, as if it had been read. `start` lacks zeros at the
-  // end. Does nothing if it is damaged, or the block is cached. Requires: its lock is held, and the
-  // disk has the same block.
+  // Takes a block that another mount has sent, as if it had been read. `start` is the block without
+  // its trailing zeros. Does nothing if it is damaged, or the block is cached. Requires: its lock
+  // is held, and the disk has the same block.
   void install(BlockId id, LockName lock, ByteView start);
   // The callback gets each block that was read or installed, before anybody else does.
   using OnRead = absl::AnyInvocable<void(const Block&)>;
@@ -349,14 +351,17 @@ class Transaction {
   // As BlockCache::create(), for a block that is free under one lock and will be used under `lock`.
   // Without a commit it returns to the former lock.
   BlockRef create(BlockId id, LockName lock);
-  // These add file data to the record: a whole small block, or any bytes.
+  // These add file data to the record: the whole small block with this number, or any bytes for an
+  // address of the disk (fs/data/file/logged_data.h).
   void log_data(std::uint64_t number, ByteView block) { record_.add_data(number, block); }
   void log_data(disk::Address at, ByteView data) {
     record_.add_data_range(raw(at.segment), at.offset, data);
   }
 
-  // Logs all differences as one record. If there are none, logs nothing and returns log.end().
-  // Errc::corrupt if a block was formatted with a version that it has had before.
+  // Logs all differences as one record, in the log space of `reservation`, and returns its
+  // position. The record is durable only after a sync of the log. If there are no differences, logs
+  // nothing and returns log.end(). Errc::corrupt if a block was formatted with a version that it
+  // has had before. After an error the destructor undoes the edits.
   Result<LogPosition> commit(wal::Reservation& reservation);
 
  private:

@@ -48,12 +48,13 @@ class CleanData {
   // Like read(), with zeros in the gaps. An extent that is read whole and dropped is not copied.
   Bytes over_zeros(FileRange range, Destination destination);
 
+  // Announces that the range is being read from the disk. end_fill() must follow, once.
   FillId begin_fill(FileRange range, Destination destination);
   // `data` has the size of the fill's range, or is empty if the read has failed.
   void end_fill(FillId id, SharedBytes data);
   // Whether the fill has not ended and would still store its data.
   bool is_filling(FillId id) const;
-  // The fills that overlap the range, as far as is_filling().
+  // The fills that overlap the range, and for which is_filling() is true.
   std::vector<FillId> fills_of(FileRange range) const;
 
   std::uint64_t bytes() const { return extent_bytes_ + fill_bytes_; }

@@ -1,5 +1,6 @@
-// The bytes of one file that were written and are not on the disk yet: disjoint runs, in order. A
-// plain container; it does no I/O.
+// The bytes of one file that were written and are not on the disk yet. They are kept as disjoint
+// *runs* in the order of their offsets. A run is one buffer of consecutive bytes, and two runs may
+// be adjacent. A copy shares the buffers. This is a plain container; it does no I/O.
 #pragma once
 
 #include <cstdint>
@@ -35,11 +36,13 @@ class DirtyData {
   SharedBytes over_zeros(std::uint64_t offset, std::size_t length) const;
   // The runs that overlap [from, to), whole.
   DirtyData overlapping(std::uint64_t from, std::uint64_t to) const;
-  // The first runs that overlap nothing of `busy`, unchanged: enough for `size` bytes, or fewer if
-  // they are adjacent and end at a multiple of `size`, so that the next batch is aligned.
+  // Returns the runs to write next: the first ones that overlap nothing of `busy`, each of them
+  // whole. It takes runs until it has at least `size` bytes, or none is left. It stops earlier if
+  // the runs are adjacent and end at a multiple of `size`, so that the next batch is aligned.
   DirtyData next_batch(const DirtyData& busy, std::uint64_t size) const;
-  // All bytes by offset, adjacent runs joined up to about `size_max` bytes, so that what came in
-  // little fragments costs few writes. Of a large run only a page that it shares is copied.
+  // Returns all bytes as pairs of offset and data. Adjacent runs are joined up to about `size_max`
+  // bytes, so that what came in little fragments costs few writes. A run of 256 KiB or more is not
+  // copied for that, except for a page that it shares with a neighbour.
   std::vector<std::pair<std::uint64_t, SharedBytes>> joined(std::uint64_t size_max) const;
   // Whether all of [from, to) is here.
   bool covers(std::uint64_t from, std::uint64_t to) const;

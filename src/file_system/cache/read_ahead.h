@@ -6,9 +6,10 @@
 // little. It starts small again if a read finds that its data were evicted before their use.
 //
 // A revoke that throws unread data away closes the file's window, because reading ahead beside a
-// writer only loads the disk (Frangipani, figure 8). It opens after pause_after_revoke without one.
+// writer only loads the disk (Frangipani, figure 8). The window opens again when
+// pause_after_revoke has passed without such a revoke.
 //
-// Memory     The streams_max streams that were used last, and as many files that pause.
+// Memory     The streams_max streams that were used last, and as many files with a closed window.
 #pragma once
 
 #include <cstddef>
@@ -32,12 +33,13 @@ class ReadAhead {
     std::uint64_t file_size = 0;
     bool is_miss = false;  // its data are neither in memory nor on their way
     TimePoint now{};
-    // It is part of the kernel's own, enlarged read-ahead. Several of those in a row may be a
-    // single page fault, so only a longer stream is followed. Its requests match the reads that
-    // will come.
+    // The read is part of the kernel's own, enlarged read-ahead. Several of those in a row may come
+    // from a single page fault, so nothing is read ahead until the stream is 4 MiB long. The
+    // requests are then aligned with the reads that the kernel will send.
     bool is_speculative = false;
   };
-  // Returns the ranges to request now, in order. None if `window_max` is less than window_min.
+  // Notes the read, and returns the ranges to request from the disk now, in order. `window_max`
+  // limits the window, in bytes. If it is less than window_min, there are no ranges.
   std::vector<FileRange> follow(const Read& read, std::uint64_t window_max);
   // Ends the streams of the file.
   void forget(std::uint64_t file);

@@ -1,4 +1,6 @@
-// A mount's access to the version table (wal/version_table.h).
+// A mount's access to the version table (wal/version_table.h). That table records the version of
+// each metadata block a second time, so that a reader notices if the disk has lost a write of the
+// block.
 //
 // The table is normally read and written together with the blocks, under their locks. On a
 // write-through disk that would double the cost of each hand-over. There the entries are written in
@@ -23,7 +25,8 @@ class RecordedVersions {
   RecordedVersions(World world, disk::VirtualDisk& disk, lock::LeaseNumber lease)
       : world_(world), disk_(disk), lease_(lease), writing_batch_(world.executor) {}
 
-  // Returns the lowest versions that `count` consecutive blocks may have.
+  // Returns the lowest version that each of `count` consecutive blocks may have. A block that is
+  // read with a lower one has lost a write.
   Task<Result<std::vector<std::uint64_t>>> read(format::BlockId first, std::uint64_t count);
   // Runs `writes`, which put blocks of these versions in place, and records the versions. Requires:
   // the blocks' log records are durable, or the disk is write-through.

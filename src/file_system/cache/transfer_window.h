@@ -26,6 +26,7 @@ class TransferWindow {
       : bytes_min_(bytes_min), bytes_max_(bytes_max), bytes_(bytes_min) {}
 
   std::uint64_t bytes() const { return bytes_; }
+  // Whether the window is wider than `bytes_min`, at which it starts.
   bool has_grown() const { return bytes_ > bytes_min_; }
 
   // Each request must be passed to end(), once.
@@ -58,8 +59,9 @@ class TransferWindow {
   const std::uint64_t bytes_min_, bytes_max_;
   std::uint64_t bytes_, in_flight_ = 0;
   TimePoint last_end_{};
-  // The least since a request was last the first to begin and to end. None may ever be, if a reader
-  // always has two in flight.
+  // The estimate of a request's delay on an idle link: the least delay since a request last had the
+  // link to itself. That may never happen if a reader always has two in flight, so the estimate
+  // starts high and falls with every shorter delay.
   Duration delay_alone_ = 1h;
 };
 

@@ -25,7 +25,7 @@ struct Author {
 };
 
 enum class ChangeKind : std::uint8_t {
-  names,
+  names,       // of directory entries: create, link, unlink, rename and the like
   attributes,  // mode, owner, times and extended attributes
   write,
   durable_write,  // with O_SYNC or O_DSYNC

@@ -2,6 +2,10 @@
 // (docs/design/space.md, "Broadcasts"). Every mount holds the broadcast's lock shared. The sender
 // takes it exclusively, and each mount answers before it releases the lock.
 //
+// A mount that has released the lock for one sender cannot be reached by the next until it has the
+// lock again. It holds a second lock, the *guard lock*, shared during that time. A sender first
+// waits until it can take the guard lock exclusively, so that it misses no mount.
+//
 // Invariant  From start() on, this mount holds the broadcast's lock or has its guard lock pinned.
 //            It has the guard lock pinned while it answers.
 // Threads    The executor's.
@@ -26,12 +30,13 @@ struct BroadcastUses {
 
 class Broadcast : private BroadcastUses {
  public:
+  // What this mount does when another one sends the broadcast.
   using Answer = std::function<Task<Status>()>;
 
   Broadcast(BroadcastUses uses, LockName lock, Answer answer)
       : BroadcastUses(uses), lock_(lock), answer_(std::move(answer)) {}
 
-  // To be called before the mount logs anything.
+  // Makes this mount a receiver of the broadcast. To be called before the mount logs anything.
   Task<Status> start();
   // Ends all waits for locks. Requires: Lease::is_stopping().
   void stop();
@@ -40,7 +45,8 @@ class Broadcast : private BroadcastUses {
   // since, or has left, or was recovered. This mount may or may not have answered.
   // Errc::unavailable if that takes too long. Requires: no other call of send() is running.
   Task<Status> send();
-  // The step of a revoke of the broadcast's lock.
+  // To be called when the broadcast's lock is revoked, before its release. Runs the answer, unless
+  // the lock is only downgraded, which `keep` tells.
   Task<void> prepare_release(Mode keep);
 
  private:

@@ -51,6 +51,7 @@ namespace plumeria::fs {
 struct FileSystemOptions {
   std::uint64_t cache_size = 256ull << 20;     // bytes; clean data get what the rest leaves
   std::uint64_t dirty_data_max = 64ull << 20;  // bytes; writers wait beyond it
+  // How long a file may stay dirty before it is committed in the background.
   Duration write_back_interval = 1s;
   bool disk_is_remote = false;    // every call of the disk costs a round trip
   bool discards_eagerly = false;  // discard free blocks even if the disk has much space
@@ -141,7 +142,8 @@ class FileSystem : public Operations {
   Task<Result<clerk::FileLock>> test_file_lock(clerk::FileLock lock) override;
   Task<Status> drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) override;
 
-  // What a name leads to. It leaves the lock of that inode alone, for those who ask who holds it.
+  // Returns the directory entry of this name, or nothing. Unlike lookup(), it does not take the
+  // lock of the inode that it finds, so one can ask who holds that lock without revoking it.
   Task<Result<std::optional<FoundName>>> find_entry(InodeNumber directory, std::string name);
 
   // mount/mount.h describes these five methods.
@@ -169,7 +171,7 @@ class FileSystem : public Operations {
   Task<Status> commit_everything();
   // To be called when a revoke has begun or ended.
   void locks_changed();
-  // Whether the file is open for writing on this mount.
+  // Whether the file has a handle here for both reading and writing, as a writable mapping needs.
   bool may_be_mapped(InodeNumber inode) const;
   // For a truncation that is answered before it is done: the file's attributes show `size` until
   // end_anticipated_size(). Meanwhile the caller holds off the release of the lock and all calls on
@@ -182,10 +184,12 @@ class FileSystem : public Operations {
   Task<Result<Covered<Attributes>>> truncate(InodeNumber inode, Changes changes, Caller caller,
                                              Access access, Growth& growth);
   void end_anticipated_size(InodeNumber inode);
+  // Whether this is the allocation group from which the mount allocates at present.
   bool allocates_from(std::uint64_t alloc_group) const;
   // Whether the inode has a handle here, or the kernel has not forgotten it.
   bool is_held(InodeNumber inode) const;
-  // Answers another mount's prefetch, or its try of an open lock or a location lock. Never waits.
+  // Whether another mount may have this lock, which it has only prefetched (an inode's lock) or
+  // tried (an open lock or a location lock; see fs/locks.h). Never waits.
   bool may_take(lock::LockName name);
 
   // After a lost lease, the next FileSystem adopts the handles and the losses of this one.
@@ -209,8 +213,10 @@ class FileSystem : public Operations {
   // Waits for the background tasks to end. Requires: lose() was called, and no operation runs.
   Task<void> wait_for_tasks();
 
-  // For a take-over (mount/mount.h), in which nothing further is lost. inherit() requires that the
-  // clerk has the file locks. The inodes are safe once protect_held() has returned.
+  // For a take-over (mount/mount.h), in which nothing further is lost. The successor passes its
+  // predecessor's handles(), earlier_losses() and unsynced_loss() to inherit(), which requires that
+  // the clerk has the file locks. Once protect_held() has succeeded, no other mount can free the
+  // inodes that this one holds.
   std::vector<Loss> earlier_losses() const;
   void inherit(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
                std::optional<Errc> unsynced);
@@ -219,9 +225,11 @@ class FileSystem : public Operations {
   // never left this mount.
   void stop_reclaiming();
 
+  // The file data in memory that the disk does not have yet, and those that it has.
   std::uint64_t dirty_bytes() const;
   std::uint64_t clean_bytes() const;
   std::size_t open_files() const;
+  // How many open files fail check_lost().
   std::size_t lost_files() const;
   // How many losses of changes were recorded, including adopted ones.
   std::uint64_t losses_noted() const;

@@ -21,16 +21,19 @@ inline LockName inode_lock(InodeNumber n) { return {LockClass::inode, raw(n)}; }
 // Guards the inode's block while mounts hold byte ranges of its lock
 // (fs/data/ranges/ranged_file.h).
 inline LockName attribute_lock(InodeNumber n) { return {LockClass::attributes, raw(n)}; }
+// Held shared by a mount that uses the inode without having its lock, so that no other mount frees
+// it (fs/orphans/held_inodes.h).
 inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
 // Held shared by a mount that is to be told when the directory is renamed
-// (docs/design/namespace.md, "Renamed directories"). It is of the class open, because its holders
-// answer tries.
+// (docs/design/namespace.md, "Renamed directories"). It has the class of the open locks, because
+// its holders too are asked about each *try*: a request that a holder may refuse.
 inline LockName location_lock(InodeNumber n) {
   return {LockClass::open, lock::location_lock_bit | raw(n)};
 }
 // The inode of an open lock or a location lock.
 inline InodeNumber inode_of(LockName name) { return InodeNumber{lock::inode_lock_of(name).number}; }
 inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
+// Covers the slot's orphan list and ledger. The mount that has the slot holds it exclusively.
 inline LockName slot_lock(std::uint32_t n) { return {LockClass::slot, n}; }
 // Its holder looks for orphan lists that have no owner (docs/design/namespace.md, "Adopting orphan
 // lists").
@@ -39,6 +42,7 @@ constexpr LockName adoption_lock{LockClass::slot, format::slot_limit};
 inline LockName share_lock(format::QuotaId id) { return {LockClass::share, raw(id)}; }
 inline LockName account_lock(format::QuotaId id) { return {LockClass::account, raw(id)}; }
 constexpr LockName ledgers_lock{LockClass::slot, format::slot_limit + 1};
+// Held to move a directory to another parent (fs/namespace/rename.h).
 constexpr LockName rename_lock{LockClass::rename, 0};
 // Held shared by every mount, and exclusively by one that is the only mount (docs/design/locks.md,
 // "Single-mount mode"). No file has the inode number 0.

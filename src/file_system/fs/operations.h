@@ -64,6 +64,7 @@ struct Permissions {
 
 struct Attributes {
   InodeNumber inode{};
+  // Tells this file from earlier ones that had the same inode number.
   std::uint64_t generation = 0;
   InodeNumber parent{};    // of a directory
   std::uint32_t mode = 0;  // type and permission bits, as in st_mode
@@ -102,8 +103,10 @@ class Unprivileged {
   ~Unprivileged() = default;
 };
 
+// How an operation gets its inode's lock. See "Revokes" and "Retry" at the top.
 enum class Access { normal, under_revoke };
 
+// A reply, with pins of the locks under which it stays true. See "Caching" at the top.
 template <class T>
 struct Covered {
   T value;
@@ -122,7 +125,10 @@ struct Changes {
   bool kill_capabilities = false;  // clear only the capabilities; implied by `size`
 };
 
-// Whether a truncation in progress may raise its file's charge. Once refused, it changes nothing.
+// Settles a race between a truncation that grows a file, and its early answer
+// (FileSystem::anticipate_size()). The truncation sets `covered` once it has reserved the quota. If
+// the early answer needs that quota before then, it sets `refused`, and the truncation then fails
+// with Errc::io and changes nothing.
 enum class Growth : std::uint8_t { undecided, covered, refused };
 
 // A name in a directory. The view is valid for the duration of a call.
@@ -147,7 +153,8 @@ struct Opened {
 struct FileSystemStatistics {
   std::uint64_t block_size = 4096, blocks_total = 0, blocks_free = 0, inodes_total = 0,
                 inodes_free = 0;
-  std::uint64_t blocks_withheld = 0;  // are free in a quota, but the store does not have them
+  // In a tree with a quota: the part of `blocks_free` for which the store has no space.
+  std::uint64_t blocks_withheld = 0;
 };
 
 // The quota of a directory tree.
@@ -168,7 +175,8 @@ struct QuotaLimits {
   bool detaches = false;
 };
 
-// What statfs(2) shows in a tree. Where that has no limit, it can have what the store has free.
+// What statfs(2) shows in a tree with a quota. For bytes or inodes that the quota does not limit,
+// it shows as free what the store has free.
 inline FileSystemStatistics within(const Quota& quota, FileSystemStatistics of_store) {
   const std::uint64_t size = of_store.block_size;
   format::Amount total = quota.limit;
@@ -271,8 +279,8 @@ class Operations {
   // the file.
   virtual Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                    Access access) = 0;
-  // The same for bytes that the kernel does not cache. It needs only a shared lock, and waits for a
-  // revoke instead of failing with Errc::again.
+  // Like read(), for bytes that the kernel does not cache. It needs only a shared lock, and waits
+  // for a revoke instead of failing with Errc::again.
   virtual Task<Result<Bytes>> read_direct(InodeNumber inode, std::uint64_t offset,
                                           std::uint32_t size) = 0;
   // `append`: write at the end of the file, as this mount knows it under the lock. `by`: null if
@@ -295,7 +303,10 @@ class Operations {
   // SEEK_HOLE or SEEK_DATA. Errc::no_device (ENXIO) as lseek(2).
   virtual Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                            Access access) = 0;
+  // `data_only` makes it fdatasync(2). It also fails if earlier changes of the file were lost
+  // (fs/data/file/lost_data.h).
   virtual Task<Status> fsync(InodeNumber inode, bool data_only) = 0;
+  // Makes all changes of this mount durable, as syncfs(2) does.
   virtual Task<Status> sync_everything() = 0;
   // Grows when sync_everything() fails for changes that are lost, and not just unwritten so far.
   virtual std::uint64_t losses_synced() const { return 0; }

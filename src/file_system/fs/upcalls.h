@@ -6,7 +6,8 @@
 //            follow_directory() may suspend, or call back into the file system.
 // Ownership  FileSystem borrows the object, which outlives it.
 // Threads    The executor's.
-// Errors     None. The defaults suit a kernel that caches nothing. No check has a default.
+// Errors     None. The default implementations suit a kernel that caches nothing. Methods on
+//            which a check depends have none, so that the check cannot be left out by mistake.
 #pragma once
 
 #include <cstdint>
@@ -71,8 +72,9 @@ class Upcalls {
   // Whether the kernel's cache maps this name to this inode, and has `uid` as the inode's owner.
   virtual bool has_cached_owner(Dentry, InodeNumber, std::uint32_t /*uid*/) const { return false; }
 
-  // An operation is about to make its first change. False if its caller has been killed, and then
-  // it changes nothing. After true, the caller stays until the operation has ended.
+  // An operation is about to make its first change. Returns false if the process that made
+  // `request` has been killed, and then the operation changes nothing. After true, that process
+  // stays in its system call until the operation has ended.
   virtual bool may_take_effect(std::uint64_t request) = 0;
 
   // Whether a rename may move `file` away from the dentry. False if the kernel has cached another

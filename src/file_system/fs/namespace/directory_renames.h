@@ -47,8 +47,11 @@ class DirectoryRenames : private DirectoryRenamesUses {
   // Waits until the other mounts have followed these directories, which this mount has just
   // changed. Requires: the caller has no pins, because the others need the directories' locks.
   Task<void> announce(std::vector<InodeNumber> directories, Duration wait_max = timeout);
+  // False if no other mount can have cached the directory: its lock has never left this mount, or
+  // this is the only mount.
   bool may_be_known_elsewhere(InodeNumber directory) const;
-  // Answers another mount's try of the location lock. If it refuses, the kernel follows.
+  // Whether another mount's try of the location lock may succeed. If not, this mount begins to make
+  // its kernel follow the rename.
   bool may_take(InodeNumber directory);
 
  private:

@@ -47,7 +47,8 @@ class NameLookup : private NameLookupUses {
   // Like lookup(), but takes only the directory's lock.
   Task<Result<std::optional<FoundName>>> find_entry(InodeNumber directory, std::string name);
 
-  // Pins the directory and, if the name exists, its inode, both in `mode`.
+  // Pins the directory and, if the name exists, its inode, both in `mode`, and reads both. A
+  // missing name is no error. Fails as check_parent() does if `parent` cannot have entries.
   Task<Result<PinnedChild>> pin_child(InodeNumber parent, const std::string& name, Mode mode);
 
  private:

@@ -20,7 +20,8 @@ constexpr std::uint32_t file_links_max = 65'000;
 // half as many.
 constexpr std::size_t directory_depth_max = 4096;
 
-// For numbers that come from outside.
+// Whether an inode can have this number. To be checked for numbers from outside, as in a file
+// handle.
 inline bool is_inode_number(InodeNumber inode) {
   return raw(inode) != 0 && raw(inode) < format::alloc_group_limit *
                                              format::units_per_alloc_group(format::Unit::inode);

@@ -1,6 +1,10 @@
 // Keeps other mounts from freeing the inodes that this mount holds (docs/design/namespace.md, "Held
 // inodes"). An inode is held while it has a handle here, or the kernel has not forgotten it.
 //
+// A mount that has to release the lock of a held inode first takes its *open lock* shared. That
+// lock keeps nobody from using the inode, only from freeing it. For a directory the mount also
+// takes the *location lock*, by which it hears of renames (fs/namespace/directory_renames.h).
+//
 // Invariant  For each held inode this mount has the inode's lock or its open lock, except for a
 //            moment after a lost lease. A mount needs both exclusively to free an inode.
 // Memory     Open locks are kept without pins, so they take no more than any idle lock.
@@ -36,13 +40,14 @@ class HeldInodes : private HeldInodesUses {
   // Takes the open lock of a held inode, and the location lock too if it is a directory. To be
   // called last before the inode's lock is released.
   Task<void> protect(InodeNumber inode);
-  // Requests those locks in the background, so that protect() need not wait a round trip.
+  // Requests the locks of protect() in the background, so that it need not wait a round trip.
   void prepare_to_protect(InodeNumber inode);
-  // Takes them for all that is held. A new lease has no lock that protects it.
+  // Does protect() for every held inode. This is for a new lease, which begins without any lock.
   Task<void> protect_all();
-  // Releases them if the inode is no longer held.
+  // Releases the inode's open lock and location lock if it is no longer held.
   void release_unless_held(InodeNumber inode);
-  // The same after a moment, so that the inodes which the kernel forgets together share a message.
+  // Calls release_unless_held() after a moment, so that the inodes which the kernel forgets
+  // together share a message.
   void release_soon(InodeNumber inode);
 
   // The kernel sends no FORGET at an unmount, so from now on only handles count.

@@ -1,5 +1,6 @@
-// The orphan list of this mount's slot, and the reclaiming of its entries
-// (docs/reference/format.md, "Orphan lists").
+// The orphan list of this mount's slot, and the freeing, or *reclaiming*, of its entries
+// (docs/reference/format.md, "Orphan lists"). The list records on the disk what no name leads to
+// any more but cannot be freed at once, so that a crash does not leak it.
 //
 // A background task frees the entries: an inode when no mount holds it (docs/design/namespace.md,
 // "Held inodes"), and a segment when the record that freed it is durable. It also adopts the lists
@@ -7,9 +8,13 @@
 // file. The file's next commit normally frees that space and removes the entry. The task does so if
 // that commit has not come, as after a crash.
 //
+// A *pending* segment has been given to a file whose inode does not name it yet. Its entry stays
+// until the file's commit, and makes sure that the segment is freed if that never comes.
+//
 // Invariant  The transaction that removes the last link of an inode, or takes a data segment from
 //            its file, also puts the inode or segment into the list. An open lock is tried only for
-//            an inode that was just seen without links, because the try makes its holders prune.
+//            an inode that was just seen without links, because the try makes its holders drop
+//            their dentries of it (Upcalls::prune()).
 // Threads    The executor's.
 // Errors     A damaged block of a list is logged and skipped.
 #pragma once
@@ -65,7 +70,8 @@ class Orphans : private OrphansUses {
   Task<Status> start();
   // Makes sure that `count` more entries fit. Before a transaction that adds that many.
   Task<Status> reserve_entries(std::size_t count);
-  // In a transaction. Requires: reserve_entries() before, with nothing waited for in between.
+  // Puts the orphan into the list, unless it is there. Requires: reserve_entries() was called, with
+  // nothing waited for since.
   void add(Transaction& transaction, Orphan orphan);
   // To be called in the transaction that frees the orphan. No effect if it is not in this slot's
   // list.
@@ -79,21 +85,22 @@ class Orphans : private OrphansUses {
   void reclaim_when_unused(InodeNumber inode);
   // To be called when an inode's last handle is closed, and when the kernel forgets it.
   void use_ended(InodeNumber inode);
-  // Answers another mount's try of the open lock. If it refuses, the kernel prunes the inode.
+  // Whether another mount's try of the open lock may succeed. If not, because the inode is held
+  // here, the kernel is asked to drop its dentries of it.
   bool may_take(InodeNumber inode);
-  // Reclaims what only the kernel has held. It sends no FORGET at an unmount.
+  // To be called at an unmount, at which the kernel sends no FORGET. Reclaims the inodes that only
+  // the kernel has held.
   void unmounted();
 
-  // Lets the background task look at `orphan` now.
+  // These make the background task try to free entries now, and not at their next retry: one entry,
+  // all entries, or the inodes that count for one quota.
   void look_at(Orphan orphan);
-  // Lets it look at all entries now, and not at their next retry.
   void look_at_all();
-  // The same for the inodes that count for one quota.
   void look_at_tree(QuotaId tree);
   // The quotas for which inodes of this list are known to count.
   std::set<QuotaId> trees() const;
-  // Moves the entries of slots that nobody owns into this list, and returns their balances of
-  // quotas. Requires: no lock is pinned.
+  // Moves the entries of slots that nobody owns into this list, and gives the quota balances of
+  // those slots back to their accounts. Requires: no lock is pinned.
   Task<void> adopt_foreign_lists();
   // Waits until what was removed before the call has been freed or found to be held. Returns early
   // at `until`, if the background task is stuck, and if the lease cannot be renewed.

@@ -1,6 +1,7 @@
-// Takes written bytes into memory, gives them places on the disk, writes them there, and logs the
-// record that shows them (docs/reference/format.md, "File data"). fs/data/commit/committer.h
-// decides when.
+// Takes written bytes into memory, gives them *places* on the disk, writes them there, and logs the
+// record that makes them part of the file (docs/reference/format.md, "File data"). A place is a
+// small block, or a range of the file's data segment. The bytes of a very small file are *inline*
+// instead, in the inode's own block. fs/data/commit/committer.h decides when a file is written.
 //
 // Locks    Every method requires that the inode's lock is pinned, or is being revoked while nobody
 //          else pins it. The lock must be exclusive. fs/data/ranges/ranged_file.h calls those that
@@ -26,12 +27,12 @@ namespace plumeria::fs {
 // Who waits for a commit. That decides how its data become durable (docs/design/log.md, "The round
 // trips of an fsync").
 enum class Waiter : std::uint8_t {
-  none,    // before their record, by a flush that many files share
-  rename,  // with as few flushes as possible, so new small blocks go into the record too
-  fsync,   // likewise, and some may be in the record alone for a while
+  none,    // The data are flushed before their record, by a flush that many files share.
+  rename,  // Flushes are as few as possible, so new small blocks go into the record too.
+  fsync,   // As for `rename`, and the write in place of logged data may be deferred.
 };
 
-// Puts the deferred times into the inode.
+// Copies the file's uncommitted mtime and ctime, if it has any, into the inode.
 void show_times(InodeEditor editor, const File& file);
 
 struct DataWriterUses {
@@ -64,7 +65,8 @@ class DataWriter : private DataWriterUses {
   // Sends the dirty data of a large file ahead of their record, so that memory stays bounded. They
   // show only with the next commit. Requires: the file has a segment, or is large.
   Task<Status> write_early(InodeNumber inode);
-  // Its first step. While the pin lasts, all that is or becomes dirty may then go to write_runs().
+  // The first step of write_early(): gives the file a data segment if it has none, and returns the
+  // inode's block. While the pin lasts, all that is or becomes dirty may then go to write_runs().
   Task<Result<BlockRef>> prepare_early_write(InodeNumber inode);
   // Sends `sent`, which are dirty data of the file and have their places, without a flush.
   Task<Status> write_runs(File& file, BlockRef block, cache::DirtyData sent);
@@ -81,13 +83,15 @@ class DataWriter : private DataWriterUses {
   bool has_unflushed_overwrites(InodeNumber inode) const {
     return unflushed_overwrites_.has(inode, log_.durable());
   }
-  // The space to log for the file's segment with `size`, once its data have been sent.
+  // Returns how many bytes the inode is to record as the space of the file's segment, if the file
+  // is `size` bytes long. To be called once its data have been sent.
   Task<std::uint64_t> space_of_segment(const File& file, BlockRef block, std::uint64_t size);
 
   // Whether `space`, the bytes that a file's segment takes on the disk, is enough for a file of
   // `size` bytes without holes.
   static bool is_dense(const BlockRef& block, std::uint64_t size, std::uint64_t space);
-  // Gives the file a data segment, if it has none, which the next commit records.
+  // Gives the file a data segment, which the next commit records in the inode. No effect if it has
+  // been given one since its last commit. Requires: the inode names no segment.
   Task<Status> take_segment(File& file, Waiter waiter = Waiter::none);
   // To be called before bytes past the file's end are changed in place. Otherwise a crash could
   // undo the truncation that set this end after those bytes are gone.

@@ -1,4 +1,5 @@
-// Where a file has space: truncation, and holes made, filled and found (fallocate(2), lseek(2)).
+// The calls that change or report where a file has space on the disk: truncation, punching holes
+// and preallocation (fallocate(2)), and the search for data and holes (lseek(2)).
 //
 // Locks, log and threads are as in fs/data/blocks/data_writer.h; seek_data() needs only a shared
 // lock.
@@ -35,8 +36,8 @@ class Extents : private ExtentsUses {
   Task<Status> truncate(const EditableInode& inode, std::uint64_t size) {
     return resize(inode.block(), size);
   }
-  // Cuts a file that is not empty to nothing. That needs no commit of a delta, and so works on a
-  // full disk.
+  // Truncates a file that is not empty to size 0. Unlike truncate(), it needs no EditableInode, for
+  // which a delta would have to be committed first. So it works on a full disk.
   Task<Status> make_empty(const BlockRef& block) { return resize(block, 0); }
   // Zeroes [offset, end) and frees the whole pages in it, also behind the file's end.
   Task<Status> punch(EditableInode editable, std::uint64_t offset, std::uint64_t end);
@@ -51,11 +52,13 @@ class Extents : private ExtentsUses {
   // long, wherever that is. May write what is dirty.
   Task<Result<bool>> has_places(InodeNumber inode, std::uint64_t begin, std::uint64_t end);
 
-  // The first byte at or after `offset` that may hold data, or is in a hole; the end of the file is
-  // one. Errc::no_device (ENXIO) behind the end, or if no data follow.
+  // Returns the offset of the first byte at or after `offset` that may hold data (SEEK_DATA) or,
+  // with `hole`, that is in a hole (SEEK_HOLE). The end of the file counts as a hole.
+  // Errc::no_device (ENXIO) if `offset` is at or beyond the end, or if data are sought and none
+  // follow.
   Task<Result<std::uint64_t>> seek_data(InodeNumber inode, std::uint64_t offset, bool hole);
-  // Makes FileView::space() exact: writes the dirty data and asks the disk. Requires: the space is
-  // a guess.
+  // Makes FileView::space() exact: writes the dirty data and asks the disk. Requires:
+  // FileView::is_space_guessed().
   Task<void> measure_space(InodeNumber inode);
 
  private:

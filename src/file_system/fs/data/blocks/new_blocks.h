@@ -31,8 +31,9 @@ class NewBlocks : private NewBlocksUses {
   // in the segment of small blocks.
 
   static std::vector<disk::Write> writes_of(const cache::DirtyData& blocks);
-  // Writes the blocks, then does what flush_retained() does. `blocks` outlives the call. No caller
-  // fails because of another caller's blocks.
+  // Writes the blocks, and then flushes as VirtualDisk::flush_retained() does. `blocks` outlives
+  // the call. If a shared write fails, each caller tries its own blocks again, so that none fails
+  // because of another's.
   Task<Status> write_and_flush(const cache::DirtyData& blocks);
 
  private:

@@ -1,7 +1,8 @@
 // Remembers the files whose overwrites the disk has received, but may not have flushed yet.
 //
-// An overwrite exposes nothing, so it is not flushed before its record. The next sync of the log
-// covers both with one flush, and a power cut during that flush may keep the log and drop the data.
+// An overwrite replaces bytes that belong to the file already, so no stale bytes can show if it is
+// lost. It is therefore not flushed before its record. The next sync of the log covers both with
+// one flush, and a power cut during that flush may keep the log and drop the data.
 // A record that must not survive without the data therefore asks here whether to flush first
 // (docs/guide/durability.md, "Why the rules hold").
 //
@@ -29,6 +30,7 @@ class UnflushedOverwrites {
     absl::erase_if(log_ends_, [durable](const auto& entry) { return entry.second < durable; });
     forget_above_ = std::max(forget_above_min, 2 * log_ends_.size());
   }
+  // Whether the file's last overwrite may be unflushed, given the log's present durable().
   bool has(InodeNumber inode, wal::LogPosition durable) const {
     const auto entry = log_ends_.find(inode);
     return entry != log_ends_.end() && entry->second >= durable;

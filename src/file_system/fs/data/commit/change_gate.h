@@ -55,6 +55,7 @@ class ChangeGate : private ChangeGateUses {
     locks_changed_.notify_all();
     budget_.wake_throttled();
   }
+  // Waits for the next locks_changed(). It may also wake without one.
   auto next_lock_change() { return locks_changed_.next(); }
 
   // The background task that keeps the log and the cache from filling up.

@@ -22,12 +22,13 @@ enum class Reason : std::uint8_t {
   replace,  // A rename follows, which must not survive a crash without all data, even overwrites.
   edit,     // The inode is about to change. If a delta is refused, it becomes this mount's changes.
   release,  // The lock is being revoked.
-  // For these the caller has no pin of the inode.
+  // For these the caller has no pin of the inode, and the commit takes the lock itself. `age` is
+  // the flusher's write-back, and `overdue` follows if that has found the lock in use.
   age,       // It does not wait for the lock: Errc::busy if that is in use.
   overdue,   // It queues for the lock, unless a revoke has begun, which commits the file itself.
   recall,    // A delta must stop travelling. It fetches the lock, and commits what that brings.
-  sync,      // of the whole mount
-  snapshot,  // It leaves the file to a revoke that has begun, and then looks again.
+  sync,      // The whole mount is being synced. It waits for the lock.
+  snapshot,  // As `sync`, but it waits out a revoke that has begun, and then looks again.
 };
 
 struct CommitterUses {
@@ -44,6 +45,8 @@ class Committer : private CommitterUses {
  public:
   explicit Committer(CommitterUses uses) : CommitterUses(uses) {}
 
+  // Commits the file's uncommitted changes. Success does not mean that the file is clean, unless
+  // `reason` is one for which a refusal is an error.
   Task<Status> commit(InodeNumber inode, Reason reason);
 
   // Commits the file if it has a delta, which a new version of the block would make void. Requires:

@@ -1,5 +1,5 @@
-// Commits files that no call names: one whose turn has come, or all that are dirty.
-// fs/data/commit/flusher.h decides whose turn it is.
+// Commits files other than for a call on that file: one that the flusher has found due
+// (fs/data/commit/flusher.h), or all dirty files, as for a sync of the mount or a snapshot.
 //
 // Threads    The executor's.
 // Errors     As fs/data/commit/committer.h.

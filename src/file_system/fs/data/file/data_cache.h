@@ -78,9 +78,12 @@ class DataCache : private DataCacheUses {
   void invalidate(InodeNumber inode, std::uint64_t begin, std::uint64_t end);
   // Any of the file's bytes may have changed, or may change without notice from now on.
   void invalidate(InodeNumber inode);
-  // The file's lock is released, but its data stay. Returns false if there are none.
+  // To be called when the lock of an unchanged file is released. Keeps its cached data, which are
+  // valid again if no other mount changes the file before granted(). Returns false if there are
+  // none.
   bool retain(InodeNumber inode);
-  // The lock or a range of it is held again. Retained data are dropped unless they are intact.
+  // The lock or a range of it is held again. Retained data are dropped unless `is_intact`, which
+  // says that the file has not changed meanwhile.
   void granted(InodeNumber inode, bool is_intact);
   // Another mount takes the file's lock, so read-ahead may back off. invalidate() or retain() must
   // follow.

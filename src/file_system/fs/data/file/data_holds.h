@@ -73,8 +73,12 @@ class DataHolds : private DataHoldsUses {
 
   explicit DataHolds(DataHoldsUses uses) : DataHoldsUses(uses) {}
 
+  // Keeps the inode's lock in `mode` for as long as the result lives. With Access::normal that is a
+  // pin. With Access::under_revoke it is an UnderRevoke if the lock is being released, and a pin
+  // otherwise.
   Task<Result<Hold>> hold_data(InodeNumber inode, Mode mode, Access access);
-  // Pins the lock exclusively for a read, sharing the pin with other reads that are under way.
+  // Pins the lock exclusively for a read, as Operations::read() needs for a file that may be
+  // mapped. Concurrent reads share the pin, or the disk would get only one of them at a time.
   Task<Result<Hold>> hold_with_readers(InodeNumber inode);
 
   // Whether an operation runs under the inode's lock without a pin.

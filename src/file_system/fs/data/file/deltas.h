@@ -2,7 +2,9 @@
 // transfer"). The clerk has the copies (clerk/locks/deltas.h), and fs/data/sharing/transfers.h
 // decides when one is sent.
 //
-// To *adopt* a delta is to take its changes into the file's state, as if they had been made here.
+// To *adopt* a delta is to take its changes into the file's state, as if they had been made here. A
+// delta is *valid* only for the version of the inode's block on which it is based, and *void* once
+// the block has another.
 //
 // Invariant  While the inode's lock is held and its block is cached, a copy that is valid for this
 //            block is adopted. The block's version changes only in a record that makes the delta's
@@ -43,7 +45,8 @@ void void_delta(MutableByteView inode_block, const File& file);
 
 // Whether a delta can describe all that has happened to the file since its last commit.
 bool fits_in_delta(const BlockRef& block, const File& file);
-// Requires: fits_in_delta(), and the block is clean.
+// Returns the file's uncommitted changes as a delta with this lock::Delta::serial. Requires:
+// fits_in_delta(), and the block is clean.
 lock::Delta make_delta(const cache::Block& block, const File& file, std::uint64_t serial);
 
 }  // namespace plumeria::fs

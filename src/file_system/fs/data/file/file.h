@@ -1,5 +1,6 @@
 // What this mount knows of an inode beyond its block: its handles, and the changes that the block
-// does not show yet. A File does no I/O. The parts that do tell it what has happened.
+// does not show yet. A File does no I/O. The parts of `fs` that do I/O call its *transitions*,
+// the methods that are not const, to tell it what has happened.
 //
 //             written_under()           write(), touch()
 //   ranged ◄────────────────── clean ──────────────────► dirty
@@ -40,13 +41,14 @@ struct UncommittedChanges {
   cache::DirtyData data;
   std::optional<std::uint64_t> size;
   QuotaReservation growth;  // what that size will add to the inode's charge
+  // In nanoseconds, as Lease::store_time().
   std::optional<std::int64_t> mtime, ctime;
-  TimePoint first_change{};     // of the oldest, on whichever mount
-  LogPosition written_after{};  // the end of the log at the newest
+  TimePoint first_change{};     // when the oldest change was made, on whichever mount
+  LogPosition written_after{};  // the end of the log when the newest change was made
 
   std::uint64_t segment = 0;           // given to the file, not in its inode yet
   std::optional<std::uint64_t> space;  // bytes that its segment takes, if the disk was asked
-  std::uint64_t early_bytes = 0;       // of data that went to the disk since then
+  std::uint64_t early_bytes = 0;       // bytes sent to the disk that `space` does not count yet
   // The expected data that the inode may get once the data that were sent to the disk are durable.
   format::ExpectedData expected;
   bool data_written = false;   // data went to the segment ahead of the record
@@ -83,9 +85,10 @@ struct Handles {
   std::uint32_t count = 0, writers = 0;
   std::uint32_t mappers = 0;              // writers that can also read, and so be mapped
   std::uint32_t synchronous_writers = 0;  // writers with O_DSYNC or O_SYNC
-  std::uint64_t generation = 0;           // If the inode has another, it was reclaimed.
-  std::uint16_t loss_epoch = 0;           // They need no report of losses of earlier epochs.
-  bool may_be_linked = false;             // The file never had a name, and may get one.
+  std::uint64_t generation = 0;           // of the inode that they have opened; 0 if there are none
+  // The handles need no report of losses from before this loss epoch (fs/data/file/lost_data.h).
+  std::uint16_t loss_epoch = 0;
+  bool may_be_linked = false;  // The file never had a name (O_TMPFILE), and may get one.
 };
 
 class File {
@@ -107,6 +110,7 @@ class File {
   bool has_own_changes() const { return state_ == State::dirty || state_ == State::amended; }
   const UncommittedChanges& changes() const { return changes_; }
   const cache::DirtyData& data() const { return changes_.data; }
+  // The record that last logged changes of this File. They are durable once that record is.
   LogPosition last_record() const { return last_record_; }
   // Aborts if the state contradicts itself, or the locks that this mount holds.
   void check_invariants() const;
@@ -125,11 +129,14 @@ class File {
   // ---- Changes in memory. All but the first three require that the file is dirty. ----
   void touch(const InodeView& inode);  // advances mtime and ctime
   void write(const InodeView& inode, std::uint64_t offset, SharedBytes data);
+  // These three act on the dirty data in [begin, end). zero() replaces them by zeros, zero_gaps()
+  // adds zeros only where nothing is dirty, and drop_data() removes them.
   void zero(std::uint64_t begin, std::uint64_t end);
-  void zero_gaps(std::uint64_t begin, std::uint64_t end);  // Dirty bytes stay.
+  void zero_gaps(std::uint64_t begin, std::uint64_t end);
   void drop_data(std::uint64_t begin, std::uint64_t end);
   void extend(std::uint64_t size);  // by a hole
-  // To be called right after the file has grown, or has got another quota id.
+  // Keeps the quota reservation until the commit charges it. To be called right after the file has
+  // grown, or has got another quota id.
   void keep(QuotaReservation growth) { changes_.growth.absorb(std::move(growth)); }
   // Makes the inline data dirty, because the file no longer fits into its inode.
   void leave_inline(const InodeView& inode);
@@ -154,15 +161,17 @@ class File {
 
   // ---- Records of the inode ----
   void logged(LogPosition record) { last_record_ = record; }
-  // The block has got newer times, which a commit must not replace by uncommitted ones.
+  // To be called when a transaction has set that time in the inode's block, so that the next commit
+  // does not replace it by an older, uncommitted one.
   void ctime_set(std::int64_t ctime);
   void mtime_set() { changes_.mtime.reset(); }
   // The record has cut the file to `size`. The other two arguments describe the inode before it.
   void shrunk(LogPosition record, std::uint64_t size, std::uint64_t old_size, bool was_sparse);
   // The record shows all changes. Returns the data that were dirty.
   cache::DirtyData committed(LogPosition record);
-  // That record could not count the space of so many bytes, which may have filled holes. The file
-  // is dirty again, so that stat(2) or the next commit asks the disk.
+  // To be called after a commit whose record could not count the space of `bytes` written bytes,
+  // because they may or may not have filled holes. The file is dirty again, so that stat(2) or the
+  // next commit asks the disk.
   void space_estimated(const InodeView& inode, std::uint64_t bytes);
   // To be called after a commit whose record could not carry `expected`, because the record might
   // survive a crash without those data. The file is dirty again, so that a later commit adds them.
@@ -171,13 +180,18 @@ class File {
   void forget_changes() { become_clean(); }
 
   // ---- Sharing ----
+  // Takes over the changes of a valid delta (fs/data/file/deltas.h).
   void adopt(const InodeView& inode, const clerk::Deltas::Copy& copy);
   // In the state `ranged`, the least range around all that was written.
   const std::optional<lock::Range>& written_ranges() const { return ranges_; }
+  // Notes a write of `bytes` under a byte range of the lock, and enters the state `ranged`.
   void written_under(lock::Range bytes);
   // Keeps the uncommitted times above those that another writer of ranges has logged.
   void follow_times(const InodeView& before, const InodeView& after);
-  void growth_charged(std::uint64_t logged_size);  // right after the record
+  // To be called right after a record has charged the inode for `logged_size`. Cuts the quota
+  // reservation down to the growth beyond that size.
+  void growth_charged(std::uint64_t logged_size);
+  // A record has logged `size`. Forgets the uncommitted size, unless the file has grown since.
   void size_logged(std::uint64_t size);
   void leave_ranges();  // No effect while the file is dirty.
 
@@ -192,7 +206,7 @@ class File {
 
   // ---- Write-back in the background ----
   void requeue();  // An attempt has left the file dirty, so it is due again after an interval.
-  // These bracket a commit that queues for the lock. False if one does already.
+  // These bracket a commit for Reason::overdue. begin_overdue() returns false if one is under way.
   bool begin_overdue() { return !std::exchange(is_overdue_, true); }
   void end_overdue() { is_overdue_ = false; }
 
@@ -201,6 +215,8 @@ class File {
   void anticipate_size(std::optional<std::uint64_t> size) { anticipated_size_ = size; }
   std::shared_ptr<ReadersPin> readers_pin() const { return readers_pin_.lock(); }  // the newest
   void share_pin(const std::shared_ptr<ReadersPin>& pin) { readers_pin_ = pin; }
+  // take_was_read() tells whether note_read() was called since its last call. An fdatasync of a
+  // file that has readers does not flush as part of its write, because they would wait for its pin.
   void note_read() { was_read_ = true; }
   bool take_was_read() { return std::exchange(was_read_, false); }
 

@@ -76,16 +76,20 @@ class FileTable : private FileTableUses {
     return (*this)[inode].is_dirty() || keeps_delta(inode);
   }
   std::vector<InodeNumber> dirty_files() const;  // all that need a commit, in ascending order
-  // Fails as the disk does if the data that it keeps refusing exceed the dirty limit by themselves.
+  // Fails with the disk's error, Errc::no_space or Errc::io, if the data that it keeps refusing
+  // exceed the dirty limit by themselves. A writer that waited for room might then wait forever.
   Status check_refused_bytes() const;
 
   // Takes the oldest dirty file out of the flusher's queue, unless it entered after `latest`.
   std::optional<InodeNumber> take_oldest(TimePoint latest);
-  // Files that were truncated to nothing since the last call count as having entered at `time`.
+  // Moves the files that were truncated to nothing since the last call to the front of the
+  // flusher's queue, as if they had entered it at `time`.
   void backdate_emptied(TimePoint time);
 
   Authors& authors() { return authors_; }
 
+  // To be called when this mount has allocated the inode, or has freed it. freed() drops its
+  // uncommitted changes and its delta.
   void created(InodeNumber inode);
   void freed(InodeNumber inode);
   // Whether the inode was made here and its lock was never released. No other mount can hold it.
@@ -101,6 +105,7 @@ class FileTable : private FileTableUses {
     return !changed_.contains(inode) && !needs_commit(inode);
   }
   void data_change(InodeNumber inode) { changed_.insert(inode); }
+  // To be called when the lock is released or downgraded. Makes the table forget earlier changes.
   void lock_lowered(InodeNumber inode) { changed_.erase(inode); }
 
   // Checks the files whose state, data or handles have changed since the last call. It checks all

@@ -11,6 +11,7 @@
 
 namespace plumeria::fs {
 
+// These round an offset to a multiple of format::block_size.
 inline std::uint64_t page_down(std::uint64_t offset) {
   return offset / format::block_size * format::block_size;
 }
@@ -32,15 +33,20 @@ class FileView {
     return inode_.refusals() - (file_.is_marked() && inode_.refusals() > 0 ? 1 : 0);
   }
 
+  // Whether the file has bytes in the inode's own block.
   bool is_inline() const { return inode_.inline_length() > 0 && !changes_.left_inline; }
   bool fits_inline() const;  // whether the next commit keeps all of the file in its inode
+  // The number of the file's data segment, which may not be logged yet, or 0 if it has none.
   std::uint64_t segment() const {
     return inode_.data_segment() != 0 ? inode_.data_segment() : changes_.segment;
   }
+  // The number of the small block that holds the byte at `offset`, or 0 if there is none.
   std::uint64_t small(std::uint64_t offset) const {
     return offset < format::small_limit ? inode_.small(offset / format::block_size) : 0;
   }
-  // Where the byte at `offset` is; segment 0 is a hole. Cuts `length` to one run.
+  // Returns the address of the byte at `offset` on the disk. Segment 0 means that it has none. Cuts
+  // `length` down to the bytes that follow it there without a gap. Inline and dirty data are not
+  // considered.
   disk::Address find(std::uint64_t offset, std::uint64_t& length) const;
 
   // The bytes of whole blocks that hold the data, or will hold them: dirty data count as new

@@ -1,6 +1,9 @@
 // Tracks the files whose changes were lost, with a lease or because the disk refused them for good,
 // and makes calls on those files fail.
 //
+// An inode's *loss epoch* is a number that rises whenever the losses that it counts are cleared. By
+// it a mount that had the file open meanwhile still learns that there was a loss.
+//
 // Invariant  A file that was open when it lost something fails with Errc::io until its last handle
 //            is closed (File::is_lost()). Lost changes also fail the next fsync, link or rename of
 //            the file, once, unless a call has failed already while the file was open for writing,
@@ -37,8 +40,9 @@ class LostData : private LostDataUses {
   // What is lost if the lease ends now: inodes with changes that are not durable or with a delta,
   // `locked_files`, and earlier losses that still have to be reported.
   std::vector<Loss> losses(const std::set<InodeNumber>& locked_files) const;
-  // Only the earlier losses, and their adoption by a mount that takes over. It counts none of them
-  // again, except for one that no sync has reported.
+  // For a take-over. earlier_losses() returns the losses that have happened already and still make
+  // calls fail. The successor passes them to inherit(), with unsynced_loss() as `unsynced`. Only
+  // that last one counts for its losses_noted().
   std::vector<Loss> earlier_losses() const;
   void inherit(const std::vector<Loss>& losses, std::optional<Errc> unsynced);
   // Records a loss. Has no effect if another file of the same number is open here.
@@ -66,21 +70,26 @@ class LostData : private LostDataUses {
   // Like check_lost(), but also fails, once, for a loss from before the file was last opened.
   Status report_loss(InodeNumber inode);
 
-  // For losses that the inode counts. Those with a `block` require that its lock is held.
+  // The next five methods are for losses that the inode counts. Those with a `block` require that
+  // its lock is held.
   //
-  // Fails if the file lacks changes, so that it must not replace another.
+  // Fails if the file has lost changes, so that a rename must not replace another file by it.
   Status check_whole(const BlockRef& block);
-  // The check of an fsync. It also fails, once, for losses that another mount has cleared while the
-  // file was open here. True: the file was written again, and the fsync is to call unmark_lost().
+  // The check of an fsync. Fails as check_whole() does, and also, once, for losses that another
+  // mount has cleared while the file was open here. But if this mount has reported the losses and
+  // has written to the file since, it returns true, and the fsync is to call
+  // Refusals::unmark_lost().
   Result<bool> report_marked(const BlockRef& block);
   // This mount has reported the losses, or will do so by other means.
   void note_reported(const BlockRef& block);
+  // To be called for each write, so that report_marked() knows of it.
   void note_written(InodeNumber inode);
   void forget_report(InodeNumber inode) { reports_.erase(inode); }
 
-  // For a sync of the mount: fails if losses_noted() is above `synced`, which is losses_synced() of
-  // the time when the sync began.
+  // To be called at the end of a sync of the mount. Fails if there are losses that no sync had
+  // reported when this one began. `synced` is what losses_synced() returned then.
   Status report_to_sync(std::uint64_t synced);
+  // What losses_noted() was at the last report_to_sync().
   std::uint64_t losses_synced() const { return losses_synced_; }
   // The cause of the last loss, unless a sync has reported it.
   std::optional<Errc> unsynced_loss() const;

@@ -28,7 +28,8 @@ namespace plumeria::fs {
 // Whoever holds this byte knows the file's size, and whoever holds it exclusively may raise it.
 constexpr lock::Range end_of_file{lock::last_byte, lock::last_byte};
 
-// Whether each page of the file has its place, and no write would change its mode.
+// Whether the file can be written under ranges: it is a regular file with a data segment, is at
+// least format::small_limit bytes long, and has no set-id bit that a write would have to clear.
 bool suits_ranges(const InodeView& view);
 
 struct RangedFileUses {
@@ -49,7 +50,8 @@ struct RangedFileUses {
 
 class RangedFile : private RangedFileUses {
  public:
-  // Keeps local writes from all other operations on the file while it lives, as pins would.
+  // Orders the operations of this mount on the file, as pins of the whole lock would. While a Turn
+  // lives, an exclusive one, for a write, excludes all others. Shared ones, for reads, coexist.
   class Turn {
    public:
     Turn(Semaphore& turns, std::uint64_t count) : turns_(&turns), count_(count) {}
@@ -76,9 +78,12 @@ class RangedFile : private RangedFileUses {
   InodeNumber number() const { return number_; }
   // A copy of the inode from the time of the present ranges; empty before load().
   const BlockRef& inode() const { return inode_; }
-  // The next three require inode().
-  bool is_suited() const { return is_suited_; }  // as suits_ranges(), and without capabilities
-  std::uint64_t size() const;                    // It may be larger unless knows_size().
+  // The next three require that inode() is not empty.
+  //
+  // Whether suits_ranges() is true, and the file has no capabilities that a write would clear.
+  bool is_suited() const { return is_suited_; }
+  // The size as far as this mount knows. Unless knows_size(), another mount may have raised it.
+  std::uint64_t size() const;
   bool knows_size() const { return knows_size_; }
 
   // Takes the bytes into memory. Requires: they are pinned exclusively, the caller has a turn, and

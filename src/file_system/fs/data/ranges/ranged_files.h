@@ -47,9 +47,10 @@ class RangedFiles : private RangedFilesUses {
 
   // Whether a direct read (shared) or a write (exclusive) should go through this class now.
   bool applies(InodeNumber inode, Mode mode) const;
-  // These two require that applies() has just been true, and at least one byte. A writer has its
-  // space, and has pinned the freeze lock. Errc::needs_share: the write would grow the file, and
-  // `demand` could not reserve the quota for that.
+  // read() and write() require that applies() has just been true, and at least one byte. A writer
+  // has made sure that the disk has space, and has pinned the freeze lock. `request` is for
+  // Upcalls::may_take_effect(). Errc::needs_share: the write would grow the file, and `demand`
+  // could not reserve the quota for that.
   Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t length);
   Task<Status> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                      std::uint64_t request, QuotaDemand& demand);
@@ -60,7 +61,9 @@ class RangedFiles : private RangedFilesUses {
     return has_changes(inode) ? write_changes(inode) : Task<Status>::ready();
   }
 
-  // The steps of a hand-over (fs/data/sharing/hand_over.h). Each needs the result of the last.
+  // The release of byte ranges (fs/data/sharing/hand_over.h) has three steps, each of which needs
+  // the result of the one before. begin_release() notes which bytes leave, settle() makes their
+  // changes durable, and release() drops their cached data and has the clerk release them.
   class Leaving {
     friend class RangedFiles;
     Leaving() = default;
