@@ -10,17 +10,18 @@
 
 namespace plumeria::fs {
 
-// An open file or directory, in the form in which it passes from one lease to the next.
+// An open file or directory. A mount that gets a new lease makes a new FileSystem, and passes the
+// open files on to it in this form.
 struct Handle {
   HandleId id{};
   InodeNumber inode{};
-  std::uint64_t generation = 0;
+  std::uint64_t generation = 0;  // of the inode; tells a reused number apart
   bool writable = false;
   bool mappable = false;              // O_RDWR
   bool writes_synchronously = false;  // O_DSYNC or O_SYNC
-  // These two are those of its file (Handles in fs/data/file/file.h).
-  bool may_be_linked = false;
-  std::uint16_t loss_epoch = 0;
+  // The next two fields are common to all handles of the file (Handles in fs/data/file/file.h).
+  bool may_be_linked = false;    // The file never had a name, and may get one.
+  std::uint16_t loss_epoch = 0;  // Losses of earlier epochs need not be reported to it.
 
   void fields(auto& wire) {
     wire(id, inode, generation, writable, mappable, writes_synchronously, may_be_linked,

@@ -54,6 +54,7 @@ struct DoubtfulData {
 };
 
 struct ReplayReport {
+  // `changes` counts the images and deltas of metadata blocks in the records, applied or not.
   std::uint64_t logs = 0, records = 0, changes = 0, blocks_written = 0, bytes_read = 0;
   Duration took{};
   // What ReplayOptions::salvage has skipped: as messages, and as lists of logs and blocks.

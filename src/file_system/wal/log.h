@@ -6,9 +6,9 @@
 // few. After a crash each chunk is either complete or absent.
 //
 // Invariant  trimmed() <= durable() <= end(), and all only grow.
-// Rounds     At most one round is in progress. It writes all chunks and, if records were trimmed,
-//            the header; flushes; and wakes its waiters. A caller that arrives too late for a round
-//            waits for the next.
+// Rounds     A *round* is one group commit. It writes all chunks and, if records were trimmed, the
+//            header; flushes; and wakes its waiters. At most one round is in progress. A caller
+//            that arrives too late for a round waits for the next.
 // Damage     Every chunk records how far the log was durable before it. When no chunk follows for a
 //            while, a header does (the durable-LSN marker). So a reader notices missing records.
 // Space      An operation calls reserve() before it takes its first lock, so append() never waits.
@@ -77,7 +77,7 @@ class Reservation {
 struct LogStatus {
   std::uint64_t size = 0, used = 0, reserved = 0;  // bytes; used counts what is not trimmed
   LogPosition end{}, durable{}, trimmed{};
-  std::uint64_t syncs = 0, records = 0, bytes_written = 0;
+  std::uint64_t syncs = 0, records = 0, bytes_written = 0;  // `syncs` counts successful rounds
 };
 
 class Log {
@@ -104,7 +104,7 @@ class Log {
   // has a lock pinned must set it, or it could deadlock with operations that hold reservations and
   // wait for that lock. Errc::log_full only if the record would not fit into an empty log.
   Task<Result<Reservation>> reserve(std::uint64_t bytes, bool for_revoke = false);
-  // As reserve(), but returns nothing where that would wait or fail.
+  // Like reserve(), but returns nothing where reserve() would wait or fail.
   std::optional<Reservation> try_reserve(std::uint64_t bytes, bool for_revoke = false);
   // For when the log will not be trimmed any more: calls of reserve() that are waiting, or would
   // have to wait, fail with `why`.

@@ -25,7 +25,8 @@
 
 namespace plumeria::wal {
 
-// The two headers of a log taken together.
+// A log has two headers, so that one survives if a write of the other is torn. This is the result
+// of reading both.
 struct LogState {
   format::LogHeader header;  // the one that counts; generation 0: the log was never used
   std::optional<format::LogHeader> other;  // the older one, if it was ever written and is whole
@@ -46,11 +47,13 @@ using RecordVisitor = absl::AnyInvocable<Status(const LogRecord&)>;
 struct LogContents {
   format::LogHeader header;
   std::uint64_t records = 0, chunks = 0;
-  std::uint64_t end = 0;  // position after the last chunk
+  std::uint64_t end = 0;  // byte position after the last chunk; not a LogPosition
   bool torn = false;      // a chunk of this lease was begun there and is not whole
   std::uint64_t bytes_read = 0;
 };
 
+// How hard to look for damage. A damaged chunk ends the chain of chunks just as the true end of the
+// log does, so only something that was written later can tell the two apart.
 enum class DamageCheck : std::uint8_t {
   // Looks through the whole ring for proof that the log went on where the chain of chunks ends.
   // Requires that nobody writes to the log.

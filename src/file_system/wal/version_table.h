@@ -23,7 +23,8 @@
 namespace plumeria::wal {
 
 constexpr disk::Segment version_table_segment{format::version_segment};
-// So many consecutive blocks, from a multiple of this number on, have their entries side by side.
+// The number of entries in one page of the table. A page is for consecutive blocks, from a multiple
+// of this number on.
 constexpr std::uint64_t versions_per_page = 512;
 
 using Versions = absl::btree_map<format::BlockId, std::uint64_t>;
@@ -42,7 +43,8 @@ Task<Status> write_versions(Executor& executor, disk::VirtualDisk& disk, Version
 Task<Status> raise_versions(Executor& executor, disk::VirtualDisk& disk, Versions versions,
                             lock::LeaseNumber lease);
 
-// Errc::corrupt if a block whose version is `found` has lost a write.
+// Errc::corrupt if the block has lost a write. `found` is the version in the block, and `recorded`
+// its entry in the table.
 Status check_version(format::BlockId id, std::uint64_t found, std::uint64_t recorded);
 
 }  // namespace plumeria::wal

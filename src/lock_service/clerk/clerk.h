@@ -86,10 +86,10 @@ class RevokeHandler {
   virtual Task<void> prepare_release(LockName name, Mode keep) = 0;
   // Step 5. The global mode is `keep` now.
   virtual void revoke_ended(LockName name, Mode keep) = 0;
-  // Another client tries to get this lock. Returning false refuses the try: the file is in use here
-  // and this mount must reclaim it, or it first follows a directory's rename. Called only for the
-  // classes open and program, and for the prefetch of an inode's lock; the server refuses any other
-  // try that conflicts.
+  // Another client tries to get this lock: it does not want to wait if the lock is in use.
+  // Returning true lets the clerk give the lock up. Returning false refuses the try, for example
+  // because the file is in use here. Called only for the classes open and program, and for the
+  // prefetch of an inode's lock; the server refuses any other try that conflicts.
   virtual bool may_take(LockName name) = 0;
 
   // The lease could not be renewed. Invalidate the kernel's caches before `deadline`. In a process
@@ -107,7 +107,7 @@ class LockObserver {
  public:
   // The server has granted the lock. No operation uses it yet.
   virtual void granted(LockName name, Mode mode) = 0;
-  // The same for a byte range of an inode's lock.
+  // The server has granted a byte range of an inode's lock.
   virtual void granted_range(LockName name, lock::Range range, Mode mode) = 0;
   // An operation asks for this lock, and is prepared to wait as long as it takes.
   virtual void asked(LockName name, std::source_location by) = 0;
@@ -131,7 +131,8 @@ struct ClerkOptions {
   bool is_read_only = false;     // a mount that needs no log after all, and only shared locks
   Duration linger_idle = 200us;  // see docs/design/locks.md, "Linger"
   Duration linger_max = 25ms;
-  // Beyond it, unused locks are released. It suffices for a million files and their directories.
+  // If the clerk holds more locks than this, it releases unused ones. The default suffices for a
+  // million files and their directories.
   std::uint64_t locks_max = 1'250'000;
   Duration unused_max = 1h;  // a lock that is unused for longer is released
   // Whether a lock is needed although it is not pinned. A needed lock is not released for its age.
@@ -254,15 +255,16 @@ class Clerk final : public PinOwner {
   // Turns an exclusive pin into a shared one, so that other operations and clients may share it.
   void weaken(Pin& pin);
   // Requests all these locks at once, in as few messages as possible, so that try_local() finds
-  // them later. Returns how many were granted, when all are answered. Only Take::if_unused
-  // upgrades a lock that is held shared.
+  // them later. When all are answered, it returns how many were granted or were already held in
+  // `mode`. Only Take::if_unused upgrades a lock that is held shared.
   Task<std::size_t> prefetch(std::vector<LockName> names, Mode mode, Take take,
                              std::source_location by = std::source_location::current());
   // Whether it holds about `locks_max` locks, so that each further one displaces another.
   bool is_full() const;
   // Makes all running prefetches return now.
   void end_prefetches();
-  // Releases an idle lock in the background. The handler is called as for a revoke to none.
+  // Releases a lock in the background. The handler is called as for a revoke to none. Does nothing
+  // if the lock is pinned, waited for, already being revoked, or not held.
   void give_back(LockName name);
   // Downgrades a lock in the background, for a client that is expected to ask for it. Requires: it
   // is held exclusively.
@@ -273,19 +275,22 @@ class Clerk final : public PinOwner {
   // Called at the very end of the handler's prepare_release() for an inode, if the file's data have
   // not changed since the grant or the last downgrade. `retains`: some of them stay cached.
   void declare_unchanged(LockName name, bool retains);
-  // The kernel may go on using what this shared lock covers without any pin. If the grant was slow,
-  // the lock then stays for its whole turn, however idle it looks (docs/design/locks.md, "Linger").
+  // Tells the clerk that the kernel may go on using what this shared lock covers without any pin. A
+  // shared lock whose grant was slow has a *turn*, a short time for which it may linger. After this
+  // call it stays for its whole turn, however idle it looks (docs/design/locks.md, "Linger").
   void used_unseen(LockName name);
-  // The lock, which need not be held yet, lingers for so long from now if it is revoked. Zero ends
-  // that. No revoke is postponed for more than half a second in all.
+  // If the lock is revoked, it lingers until `time` from now has passed. It need not be held yet. A
+  // `time` of zero cancels an earlier call. No revoke is postponed for more than half a second in
+  // all.
   void postpone_revoke(LockName name, Duration time);
 
   // Images of blocks (docs/design/locks.md, "Images"). The callback gets those that a grant has
   // brought, after its delta and before any operation has a pin. Without it none are asked for.
   using OnImages = std::function<void(const lock::Images&)>;
   void on_images(OnImages callback);
-  // Whether the lock is released for an operation: another client's if it is held exclusively, and
-  // else a local one that upgrades it. A prefetch does not count.
+  // Whether the release of this lock serves an operation that waits. For a lock that is held
+  // exclusively, that is an operation of another client. For a shared one, it is a local operation
+  // that upgrades it. A prefetch does not count.
   bool is_awaited(LockName name) const;
   // Sends images to the lock's next holder. Requires: the handler's prepare_release() is about to
   // return, and the disk has the same blocks.
@@ -294,7 +299,7 @@ class Clerk final : public PinOwner {
   // The lock for a program's name. The clerk remembers the name and sends it with each request,
   // until some time after the lock is released.
   LockName program_lock(const lock::ProgramName& name);
-  // Byte ranges of such locks, and of the locks of inodes: clerk/ranges/ranges.h.
+  // Byte ranges of the locks of programs and of inodes: clerk/ranges/ranges.h.
   Ranges& ranges();
   // The changes of files that travel with their locks: clerk/locks/deltas.h.
   Deltas& deltas();
@@ -331,13 +336,15 @@ class Clerk final : public PinOwner {
   // Whether any owner has, or waits for, a lock on this file.
   bool has_file_locks(std::uint64_t inode) const;
 
-  // These pass file locks to another clerk (docs/design/application-locks.md, "Copies").
+  // The next four functions pass file locks to another clerk (docs/design/application-locks.md,
+  // "Copies"). file_locks() returns all that this client holds.
   std::vector<FileLock> file_locks() const;
   // Begins to return all delegations. True once the coordinator knows all of file_locks(), and no
   // call is outstanding.
   bool settle_file_locks();
-  // Takes these locks beside their holder, in their order. Errc::again: the holder lacks one.
-  // Errc::version: the coordinator is too old. After an error, the first ones may have been taken.
+  // Takes copies of these locks, in their order, although the lease `holder` still has them.
+  // Errc::again: the holder lacks one. Errc::version: the coordinator is too old. After an error,
+  // the first ones may have been taken.
   Task<Status> copy_file_locks(LeaseNumber holder, std::vector<FileLock> locks);
   Task<Status> drop_all_file_locks();
 

@@ -17,7 +17,8 @@ class Monitor {
   virtual void revoked(lock::LockName name) = 0;
   // An operation has got a pin that it could not have at once.
   virtual void waited(lock::LockName name, Duration duration) = 0;
-  // The coordinator has sent lock::FiguresWanted.
+  // The coordinator asks for the mount's figures now, with all that it knows about `inode` (0:
+  // none).
   virtual void figures_wanted(std::uint64_t inode) = 0;
 
  protected:

@@ -17,7 +17,7 @@ namespace plumeria::clerk {
 enum class Take : std::uint8_t {
   always,     // it waits as long as that takes
   if_unused,  // for the lock of an inode: if its holders say that they are not using the file
-  if_free,    // a try
+  if_free,    // a try: it is refused instead of waiting for another holder
 };
 
 // The object that gives a pin and takes it back: the clerk, or a stand-in in a test.

@@ -12,6 +12,7 @@
 
 namespace plumeria::clerk {
 
+// What a program asks for.
 struct ProgramWish {
   LockName name;
   Mode mode = Mode::exclusive;
@@ -22,7 +23,7 @@ struct ProgramWish {
 struct ProgramPin {
   Pin whole;
   RangePin part;
-  std::uint64_t fence = 0;
+  std::uint64_t fence = 0;  // the fence number of the grant
 
   explicit operator bool() const { return whole || part; }
   bool holds() const { return whole.holds() || part.holds(); }
@@ -35,7 +36,7 @@ struct ProgramPin {
 
 // Returns a pin if the clerk already holds the lock and it is free. Never waits or sends.
 std::optional<ProgramPin> pin_if_kept(Clerk& clerk, const ProgramWish& wish);
-// As Clerk::acquire_until_cancelled().
+// Gets the pin, with the arguments and errors of Clerk::acquire_until_cancelled().
 Task<Result<ProgramPin>> pin_for_program(Clerk& clerk, ProgramWish wish, bool is_try,
                                          std::uint64_t request);
 // Downgrades the pin to shared, unless it is shared already.

@@ -54,6 +54,8 @@ class Held : public std::enable_shared_from_this<Held> {
   ~Held() { (void)release(); }
 
   std::uint64_t fence() const { return pin_.fence; }
+  // These return 0, or ESTALE if the lock is released or lost, or the client is closed. check()
+  // returns EAGAIN while the clerk is suspended.
   int check();
   int downgrade();
   int release();
@@ -81,8 +83,11 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
       : addresses_(std::move(addresses)), options_(std::move(options)) {}
   ~Client() override;
 
-  // Gets the first lease. After an error the client may only be destroyed.
+  // Gets the first lease. Returns 0 or an errno value. After an error the client may only be
+  // destroyed.
   int open();
+  // Ends all waiting calls with ECANCELED, gives the lease up, and stops the threads. Returns
+  // EDEADLK, and does nothing, if it is called from a callback.
   int close();
 
   // Returns the lock at once, on this thread, or null if it must be requested with acquire().

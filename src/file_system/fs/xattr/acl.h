@@ -41,7 +41,9 @@ void change_mode(Acl& acl, std::uint32_t mode);
 // Makes the default list of a directory the access list of a file that is created there with
 // `mode`; returns the file's mode. The umask has no part in it.
 std::uint32_t inherit(Acl& acl, std::uint32_t mode);
-// Whether it grants all of `wanted` (as AclEntry::permissions) to the user `uid`, who is not root.
+// Whether the list grants all of `wanted` (as AclEntry::permissions) to the user `uid`, who is not
+// root. `owner` and `group` are those of the file. `gid` and `groups` are the user's primary and
+// supplementary groups.
 bool grants(const Acl& acl, std::uint32_t owner, std::uint32_t group, std::uint32_t uid,
             std::uint32_t gid, std::span<const std::uint32_t> groups, std::uint32_t wanted);
 

@@ -8,8 +8,10 @@
 
 namespace plumeria::fs {
 
-// The extended attributes that the inode is to have after a setattr with `changes`. Nothing is
-// saved. Requires: the inode is held exclusively.
+// Returns the extended attributes that the inode in `block` is to have after a setattr with
+// `changes`: the access list follows a new mode, and the file's capabilities are removed if
+// `changes` has kill_suid or kill_capabilities. Nothing is saved. Requires: the inode is held
+// exclusively.
 Task<Result<XattrBlocks>> follow_attributes(XattrStore& store, BlockRef block, Changes changes);
 
 // What a new inode of `mode` gets from the default list of its directory, or else from the umask.
@@ -20,8 +22,8 @@ struct Inheritance {
 Task<Result<Inheritance>> inheritance(XattrStore& store, BlockRef parent, std::uint32_t mode,
                                       std::uint32_t umask);
 
-// Whether the access list, or else the permission bits, let the caller open the inode, as on Linux.
-// Root is treated like any other user here, so the caller has to allow for its privileges.
+// Whether the access list, or else the permission bits, let `caller` open the inode, as on Linux.
+// Root is treated like any other user here, so its privileges must be checked separately.
 Task<Result<bool>> is_granted(XattrStore& store, BlockRef inode, Caller caller, bool read,
                               bool write);
 

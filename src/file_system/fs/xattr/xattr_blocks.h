@@ -20,6 +20,7 @@ namespace plumeria::fs {
 // The attribute that gives a program more privileges than its user has (capabilities(7)).
 inline const std::string capability_name = "security.capability";
 
+// The attributes of one inode in memory. To change them, load them, edit `xattrs`, and save them.
 struct XattrBlocks {
   std::vector<BlockRef> blocks;  // the whole chain
   format::Xattrs xattrs;
@@ -28,6 +29,7 @@ struct XattrBlocks {
   std::uint32_t blocks_missing() const;
 };
 
+// What an XattrStore borrows.
 struct XattrStoreUses {
   wal::Log& log_;
   cache::BlockCache& cache_;
@@ -39,14 +41,17 @@ class XattrStore : private XattrStoreUses {
   explicit XattrStore(XattrStoreUses uses) : XattrStoreUses(uses) {}
 
   Task<Result<XattrBlocks>> load_xattrs(BlockRef inode_block);
-  // Reads no further than it must. The system's attributes sort first.
+  // Returns the value, or nothing if the inode has no such attribute. It reads the chain only as
+  // far as the place of `name`. The system's attributes sort first, so they are the cheapest to
+  // read.
   Task<Result<std::optional<Bytes>>> load_xattr(BlockRef inode_block, std::string name);
 
   // Whether these attributes fit into the longest chain that an inode may have.
   static bool may_have(const format::Xattrs& xattrs);
 
   // Replaces `reservation` by a larger one if the record that saves the attributes may be longer
-  // than that of an ordinary operation. Requires: no allocation group is pinned.
+  // than that of an ordinary operation. After an error `reservation` is empty. Requires: no
+  // allocation group is pinned.
   Task<Status> reserve_log_to_save(const XattrBlocks* all, wal::Reservation* reservation);
 
   // Saves `all.xattrs` in a transaction. Requires: may_have(); if blocks are missing, `alloc_group`

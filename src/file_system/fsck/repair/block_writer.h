@@ -30,7 +30,8 @@ class BlockWriter {
       : disk_(disk), geometry_(geometry), log_(log), lease_(lease), observer_(observer) {}
 
   // Changes an intact block through the log. `block` carries the version that is on the disk, and
-  // gets the next one. Requires: at most one change of a block between two calls of sync().
+  // gets the next one. Changes are collected, so a read of the disk may miss this one until sync().
+  // Requires: at most one change of a block between two calls of sync().
   Task<Status> change(format::BlockId id, Bytes block);
   // Overwrites a damaged or unused block directly. The caller gives it a version above any that the
   // block is known to have had.

@@ -1,4 +1,5 @@
-// All entries of one directory that can still be read.
+// Reads for a repair all entries of one directory that can still be found, even if its index is
+// damaged. The *index* is the tree of blocks whose leaves hold the entries.
 #pragma once
 
 #include <cstdint>
@@ -13,6 +14,7 @@
 namespace plumeria::fsck {
 
 struct DirectoryContents {
+  // The entries of one leaf, or those that a small directory keeps in its inode.
   struct List {
     std::uint64_t block = 0;  // 0: in the inode
     std::vector<Entry> entries;

@@ -27,14 +27,17 @@ class DirectoryRepair {
 
   // Reads all directories and chooses the parent of each (Node::place).
   Task<Status> plan();
-  // Afterwards `references`, `subdirectories` and `entries` of the nodes are right.
+  // Repairs every directory. Afterwards `references`, `subdirectories` and `entries` of the nodes
+  // are right. Requires: plan() has succeeded.
   Task<Status> repair_all();
-  // Adds entries to a directory. A name that is already taken gets a numeric suffix.
+  // Adds entries to the directory with this inode number, and rebuilds its index. A name that is
+  // already taken gets a numeric suffix. The `references` of the added inodes are not changed.
   Task<Status> add_entries(std::uint64_t directory, std::vector<Entry> entries);
 
   // The blocks that all the indexes now use.
   const absl::flat_hash_set<std::uint64_t>& blocks() const { return blocks_; }
-  // Maps each name in the root to the directory that it refers to; 0 if that is not a directory.
+  // Maps each name in the root directory to its inode number if it names a directory, and else to
+  // 0.
   const std::map<std::string, std::uint64_t>& root_names() const { return root_names_; }
 
  private:

@@ -40,12 +40,13 @@ class DirectoryTree {
   std::size_t blocks() const;
   Bytes inline_area() const;  // Requires: levels() == 0.
 
+  // A block of the directory region that the caller has allocated, and the version to give it.
   struct Place {
     std::uint64_t number = 0;
     std::uint64_t version = 0;
   };
-  // Encodes the blocks for `places`, without checksums. The last block is the root.
-  // Requires: places.size() == blocks().
+  // Encodes the blocks for `places`, without checksums. `directory` is the inode number of their
+  // owner. The last block is the root. Requires: places.size() == blocks().
   std::vector<std::pair<format::BlockId, Bytes>> encode(std::uint64_t directory,
                                                         const std::vector<Place>& places) const;
 

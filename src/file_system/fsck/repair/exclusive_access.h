@@ -52,8 +52,9 @@ class ExclusiveAccess {
   lock::LeaseNumber lease() const { return lease_; }
   wal::Log& log() { return *log_; }  // Requires: take_over_logs().
   std::uint64_t replayed_blocks() const { return replayed_blocks_; }
+  // The file data of damaged logs, which were not replayed. They are for SalvageTable::restore().
   const std::vector<recovery::DoubtfulData>& doubtful_data() const { return doubtful_data_; }
-  // Corrects the block in place if exactly one bit of it is wrong. Returns whether it did.
+  // Corrects the block on the disk if exactly one bit of it is wrong. Returns whether it did.
   Task<Result<bool>> put_flipped_bit_right(format::BlockId id);
 
  private:

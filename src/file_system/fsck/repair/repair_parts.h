@@ -25,7 +25,7 @@ struct RepairParts {
   SalvageTable& salvage_table;
   ReportWriter& reporter;
   Observer* observer = nullptr;
-  std::uint64_t hash_seed = 0;
+  std::uint64_t hash_seed = 0;     // of the store, for the cookies of names
   std::uint32_t uid = 0, gid = 0;  // as in RepairOptions
 
   Task<Result<Bytes>> read(format::BlockId id) {
@@ -41,6 +41,7 @@ struct RepairParts {
   void show_progress(std::string_view phase, std::uint64_t done) {
     if (observer != nullptr) observer->progress(phase, done);
   }
+  // Errc::interrupted if the observer asks to stop the repair.
   Status go_on() const {
     if (observer != nullptr && observer->wants_end()) return fail(Errc::interrupted);
     return {};

@@ -13,6 +13,7 @@ namespace plumeria::fsck {
 
 class ReportWriter {
  public:
+  // Receives each line, without a newline. If it is empty, the lines are only counted.
   using Tell = absl::AnyInvocable<void(std::string_view)>;
   explicit ReportWriter(Tell tell) : tell_(std::move(tell)) {}
 

@@ -1,6 +1,10 @@
 // What survives in a damaged store: the intact inodes, the lost ones, the owner of each block and
 // segment, and the free space.
 //
+// An inode is *lost* if it is damaged or was never written, and may have been in use. A block is
+// *old* if it is intact but has lost a write, as the version table shows. A number is *marked* if
+// the bitmap of its allocation group has it as used.
+//
 // Order       scan() reads the store, reports what is wrong, and remembers the corrections.
 //             write_back() writes them. Nothing else may be written in between.
 // Memory      About 150 bytes for each inode, 40 for each small block, 16 for each directory leaf,
@@ -45,17 +49,17 @@ struct Node {
   std::uint64_t parent = 0, directory_root = 0, directory_entries = 0;  // of a directory
   std::uint32_t directory_levels = 0;
   std::uint32_t mode = 0, links = 0;
-  bool is_for_root_alone = false;
-  bool is_new = false;         // created by the repair, so corrections to it are not reported
-  bool index_is_lost = false;  // a new inode of an old directory
+  bool is_for_root_alone = false;  // owned by root, with no permissions for group and others
+  bool is_new = false;             // created by the repair, so corrections to it are not reported
+  bool index_is_lost = false;      // The directory's inode was made anew; its leaves may survive.
 
   // As they should be. `place` is the directory chosen as this directory's parent (tree_plan.h).
   std::uint64_t place = 0;
-  std::uint64_t entries = 0, entries_gone = 0;
-  std::uint32_t references = 0;      // surviving entries that refer to it
-  std::uint32_t subdirectories = 0;  // its surviving entries that refer to directories
-  bool is_orphan = false;            // deleted, to be freed
-  bool is_found = false;             // unreachable, so it goes into lost+found
+  std::uint64_t entries = 0, entries_gone = 0;  // how many the repair has kept, and removed
+  std::uint32_t references = 0;                 // surviving entries that refer to it
+  std::uint32_t subdirectories = 0;             // its surviving entries that refer to directories
+  bool is_orphan = false;                       // deleted, to be freed
+  bool is_found = false;                        // unreachable, so it goes into lost+found
 
   bool is_directory() const { return (mode & 0170000) == 0040000; }
 };
@@ -66,17 +70,18 @@ class SalvageTable {
       : reader_(reader), reporter_(reporter), observer_(observer) {}
 
   Task<Status> scan();
-  // Writes the data of those files that are still as the damaged log left them, and reports all
-  // files that had data in it.
+  // Writes the file data from a damaged log, for those files whose inode still has the version that
+  // the log gave it last. Every file that had data in the log is reported as a loss.
   Task<Status> restore(const recovery::DoubtfulData& data, BlockWriter& writer);
   // Writes the blocks whose flipped bit was corrected, and the inodes that must drop references to
   // data that are unreadable or belong to another inode.
   Task<Status> write_back(BlockWriter& writer);
 
   std::vector<Node>& nodes() { return nodes_; }  // ascending
-  Node* find(std::uint64_t number);
+  Node* find(std::uint64_t number);              // null if the inode is free or lost
   bool is_lost(std::uint64_t number) const { return lost_.contains(number); }
-  // An inode that has lost a write counts too, because that may have given it its data segment.
+  // Whether an inode is lost or old, so that a data segment without an owner may hold the data of a
+  // file. An old inode counts because its lost write may have given it its segment.
   bool is_any_lost() const {
     return !lost_.empty() || (!old_.empty() && old_.begin()->segment == format::inode_segment);
   }
@@ -86,19 +91,21 @@ class SalvageTable {
   // Maps each inode whose block is damaged to its unverified_version().
   const std::map<std::uint64_t, std::uint64_t>& damaged_inodes() const { return damaged_inodes_; }
 
-  const std::map<std::uint64_t, Bytes>& alloc_groups() const {
-    return alloc_groups_;
-  }  // only the intact ones
+  // The blocks of the intact allocation groups, by number.
+  const std::map<std::uint64_t, Bytes>& alloc_groups() const { return alloc_groups_; }
+  // Maps each allocation group whose block is damaged to its unverified_version().
   const std::map<std::uint64_t, std::uint64_t>& damaged_alloc_groups() const {
     return damaged_alloc_groups_;
   }
+  // False also if the allocation group of `number` is damaged or missing.
   bool is_marked(format::Unit unit, std::uint64_t number) const;
+  // The version floor of the allocation group that has `number`; 0 if that is damaged or missing.
   std::uint64_t floor_of(format::Unit unit, std::uint64_t number) const;
 
   // The leaves that name this directory as their owner and are marked as used.
   std::vector<std::uint64_t> leaves_of(std::uint64_t directory) const;
   // The chain of extended-attribute blocks that begins at `first`, if it is intact and has more
-  // than one block.
+  // than one block. Otherwise, and before write_back(), the result is empty.
   std::span<const std::uint64_t> xattr_chain(std::uint64_t first) const;
 
   // The entries of the intact orphan lists.
@@ -108,14 +115,16 @@ class SalvageTable {
 
   // Keeps take() from allocating this block. Directory indexes are added as they are read.
   void use_directory_block(std::uint64_t number) { used_directory_blocks_.insert(number); }
-  // Allocates and marks a number that nothing uses and no allocation group has marked. It never
-  // returns a number twice, nor a block that still holds an old directory leaf.
+  // Allocates and marks the number of an inode or a directory block that nothing uses and no
+  // allocation group has marked. It never returns a number twice, nor a block that still holds a
+  // former directory leaf. Errc::no_space if there is none.
   Result<std::uint64_t> take(format::Unit unit);
   // Marks a data segment without an owner as allocated. A crash may have undone its mark.
   void take_segment(std::uint64_t segment);
   // Makes the new marks durable, and syncs the writer. Call it before anything refers to what was
   // taken, so that a mount of a half-repaired store cannot allocate it again.
   Task<Status> write_marks(BlockWriter& writer);
+  // Adds an inode that the repair has made. Pointers to other nodes become invalid.
   void add_node(Node node);
 
  private:

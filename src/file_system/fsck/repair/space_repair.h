@@ -18,7 +18,9 @@ class SpaceRepair {
  public:
   explicit SpaceRepair(RepairParts& parts) : parts_(parts) {}
 
-  // Call these in order. Each leaves the BlockWriter synced.
+  // Call these three in order. Each leaves the BlockWriter synced. `directory_blocks` are those of
+  // all indexes (DirectoryRepair::blocks()). discard_segments() discards the data segments that
+  // neither an inode nor an orphan list has.
   Task<Status> repair_orphan_lists();
   Task<Status> repair_alloc_groups(const absl::flat_hash_set<std::uint64_t>& directory_blocks);
   Task<Status> discard_segments();

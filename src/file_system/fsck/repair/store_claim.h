@@ -1,5 +1,6 @@
-// Keeps the check, the repair and the removal of a store apart from its users where no lock of the
-// host can: on a store that any machine may open, such as one on a pool (docs/design/election.md,
+// Keeps a check, a repair, a restore or a removal from working on a store that is in use, and keeps
+// other users out while a store is rewritten. It is needed where no file lock of the host can do
+// that: on a store that any machine may open, such as one on a pool (docs/design/election.md,
 // "Fourteen rules", rule 13).
 //
 //   fsck            observe_use(), then refuse_if_in_use()
@@ -63,6 +64,7 @@ class StoreClaim {
   const lock::View& view() const;
   // Changes the view durably. `apply` may be called more than once. Errc::lost if deposed.
   Task<Status> change(std::function<void(lock::View&)> apply);
+  // Whether this process has noticed that another one has taken the store over.
   bool is_deposed() const;
 
   // Ends the lease, so that the next user of the store need not wait.

@@ -26,7 +26,8 @@ class FileLockCalls {
   FileLockCalls(World world, LockServers& servers, std::function<bool()> may_decide,
                 Callback rearm);
 
-  // As in Clerk. Requires: the lease is not over.
+  // These work as Clerk::set_file_lock() and the functions after it do. Requires: the lease is not
+  // over.
   Task<Status> set(FileLock lock, bool wait, std::uint64_t request);
   void cancel(std::uint64_t request);
   Task<Result<FileLock>> test(FileLock lock);
@@ -34,13 +35,14 @@ class FileLockCalls {
   Task<Status> copy(lock::LeaseNumber holder, std::vector<FileLock> locks);
   Task<Status> drop_all();
 
+  // Messages from the coordinator: the answer to a call, and the recall of a file's delegation.
   void answered(const lock::FileLockAnswer& answer);
   void recalled(std::uint64_t inode);
   // Sends the locks and waiting calls of all delegated files to the coordinator.
   void return_delegations();
   // Resends every unanswered call.
   void ask_again();
-  // What was granted, for the report.
+  // All file locks of this client, for the report to a new coordinator.
   std::vector<FileLock> held() const { return client_.held(); }
   bool is_settled() const { return client_.is_settled(); }
   // Whether a lock on this file is held or requested.

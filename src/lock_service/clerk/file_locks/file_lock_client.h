@@ -24,7 +24,8 @@ using lock::FileLock;
 
 class FileLockClient {
  public:
-  // The circumstances of one event, and what follows from it.
+  // The input and the output of one event. The caller sets `now` and `may_decide`. Afterwards it
+  // sends `messages` to the coordinator, and completes the calls in `ended`.
   struct Step {
     TimePoint now{};
     bool may_decide = false;  // The lease is usable, and may have delegations.
@@ -41,7 +42,9 @@ class FileLockClient {
   CallNumber begin_copy(lock::LeaseNumber holder, std::vector<FileLock> locks, Step& step);
   void cancel(std::uint64_t request, Step& step);
   void answered(const lock::FileLockAnswer& answer, Step& step);
+  // The coordinator wants the delegation of this file back.
   void recalled(std::uint64_t inode, Step& step);
+  // Returns all delegations to the coordinator.
   void return_delegations(Step& step);
 
   // Whether this owner neither holds nor requests a lock on this file.

@@ -22,13 +22,16 @@ class FileLockSession {
                                lock::FileLockCopy>;
   using Messages = std::vector<Message>;
 
-  // Sends a copy of `message` under a new number, and returns that number. A call that waits for
-  // very long may end as interrupted although nobody has cancelled it.
+  // Sends a copy of `message` under a new number, and returns that number. Here and below, to send
+  // is to append to `out`. A FileLockCall that is still waiting after 4,096 later calls is
+  // cancelled, because the server has to keep the answers to all of those. It may then end as
+  // interrupted.
   CallNumber start(TimePoint now, Message message, Messages& out);
   // Requires: this is an outstanding FileLockCall.
   void cancel(CallNumber number, Messages& out);
   // If the answer ends an outstanding call, returns the message that start() was given. An answer
-  // that comes early is ignored, and asked for again in its turn.
+  // that overtakes one which the server gave before it is ignored, and asked for again when that
+  // one has come.
   std::optional<Message> answered(const lock::FileLockAnswer& answer, Messages& out);
 
   // Resend every unanswered call, or only the returns of one file's delegation.

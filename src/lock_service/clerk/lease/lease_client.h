@@ -34,7 +34,7 @@ class LeaseClient {
   LeaseClient(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
               Ranges& ranges, FileLockCalls& file_locks, Callback rearm);
 
-  // As in Clerk.
+  // These work as Clerk::join(), leave(), declare_lost() and wait_until_lease_lasts() do.
   Task<Result<JoinResult>> join(Duration timeout);
   Task<Status> leave();
   void lose(std::string_view reason);
@@ -57,8 +57,12 @@ class LeaseClient {
   // Handles an item from the coordinator, which may be of another epoch or precede the lease.
   // Returns false if the item is not about the lease.
   bool receive(const lock::Header& header, const lock::Item& item);
+  // The coordinator has answered the join or renewal that was sent at `sent`. `wall` is the store's
+  // time in its answer.
   void renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall);
-  // A lock server wants this grant back, or with Sequence::none the commit of a delta.
+  // A lock server wants this grant back, or with Sequence::none the commit of a delta. This matters
+  // only while the store does not answer the mount: if the demand is repeated, renewals tell the
+  // coordinator that the mount keeps somebody waiting (lock::Stalled).
   void note_wanted(LockName name, lock::Sequence sequence);
   // There is a new connection to the coordinator.
   void connected();

@@ -13,7 +13,8 @@ namespace plumeria::clerk {
 
 class LeaseKeeper {
  public:
-  // The server answered a join or renewal that was sent at `sent`. True if this ends a suspension.
+  // The server has answered a join or renewal that was sent at `sent`. The lease counts from the
+  // sending, because the answer may have been delayed. Returns true if this ends a suspension.
   bool renewed(TimePoint now, TimePoint sent, lock::LeaseTerms terms) {
     if (sent > now) return false;  // This clerk cannot have sent it.
     if (planted(Fault::renewal_counted_from_reply)) sent = now;

@@ -31,6 +31,7 @@ struct AccessPattern {
 
 class AccessHistory {
  public:
+  // `limit` is the number of locks that are remembered.
   explicit AccessHistory(std::size_t limit) : limit_(limit) {}
 
   AccessPattern of(lock::LockName name) const {

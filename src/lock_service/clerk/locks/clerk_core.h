@@ -2,7 +2,7 @@
 //
 // A pure state machine: local calls, messages and the time go in, and effects come out. The caller
 // carries them out in order before it does anything else with the clerk. The core does no I/O and
-// never reads a clock.
+// never reads a clock. That caller, the *shell*, is Locks (clerk/locks/locks.h).
 //
 // A held lock that has not been used recently may be *asleep*: it is stored in a compact form.
 //
@@ -39,6 +39,7 @@ using lock::Sequence;
 enum class WaiterId : std::uint64_t { none = 0 };
 enum class PrefetchId : std::uint64_t { none = 0 };
 
+// One thing that the shell has to do. The comment of each kind lists the fields that are set.
 struct Effect {
   enum class Kind : std::uint8_t {
     send_request,     // name, sequence, mode, is_try, is_prefetch
@@ -59,6 +60,8 @@ struct Effect {
   Mode mode = Mode::none;
   bool is_try = false, is_prefetch = false;
   bool ends_hold = false;  // the release follows released(), and is no repetition
+  // `sequence` is the number of the request, and so of its grant. `round` identifies another
+  // client's try, and is echoed in lock::Keep, by which this clerk refuses that try.
   Sequence sequence{};
   std::uint64_t round = 0;  // also the count of `prefetched`
   WaiterId waiter{};
@@ -130,13 +133,16 @@ class ClerkCore {
   void grant(TimePoint now, const lock::Grant& grant, Effects& out);
   void refused(TimePoint now, const lock::Refused& refused, Effects& out);
   void revoke(TimePoint now, const lock::Revoke& revoke, Effects& out);
-  // Answers of the shell.
+  // The answer to the effect ask_may_take, whose `sequence` and `round` it repeats. If `may` is
+  // false, the try is refused. For an inode's lock, `keep` is the mode to keep otherwise.
   void may_take(TimePoint now, LockName name, Sequence sequence, std::uint64_t round, bool may,
                 Effects& out, Mode keep = Mode::none);
   // Call before released(). The lock is then treated as if an operation had waited for it.
   void will_be_missed(LockName name);
+  // The handler has finished the effect prepare_release, so the release can be sent.
   void released(TimePoint now, LockName name, Effects& out);
 
+  // All locks that are held.
   std::vector<lock::Hold> holds() const;
   // The server was replaced. Forgets remembered revokes, and returns the held locks for the report.
   std::vector<lock::Hold> rejoin();

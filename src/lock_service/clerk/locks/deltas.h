@@ -49,6 +49,7 @@ class Deltas {
 
   // Without a handler the clerk lacks the feature: it never asks for a delta, and never gets one.
   void set_handler(DeltaHandler* handler) { handler_ = handler; }
+  // Whether this clerk sends and receives deltas with this lock.
   bool travel_with(lock::LockName name) const {
     return handler_ != nullptr && name.lock_class == lock::LockClass::inode;
   }
@@ -58,17 +59,20 @@ class Deltas {
   const absl::btree_map<lock::LockName, Copy>& copies() const { return copies_; }
   // Keeps a delta that was made here. Requires: the lock is about to be released.
   void keep(lock::LockName name, Copy copy);
-  // The image goes with that release.
+  // Attaches an image of the inode to the release that ends the present hold of the lock.
   void send_image(lock::LockName name, lock::InodeImage image);
-  // The inode no longer has the version that is the copy's base. The next release tells the server.
-  // Requires: the lock is held, and the new version is durable before it is released.
+  // Forgets the copy, because the inode no longer has the version that is the copy's base. The next
+  // release tells the server. Requires: the lock is held, and the new version is durable before it
+  // is released.
   void drop(lock::LockName name);
 
-  // For the clerk. `ends_hold` is true for the release that follows the handler's write-back, and
-  // false for one that repeats it or withdraws a request.
+  // For the clerk. granted() and recalled() pass a server's message on to the handler.
   void granted(const lock::Grant& grant);
   void recalled(lock::LockName name);
   bool would_send(lock::LockName name) { return travel_with(name) && handler_->would_send(name); }
+  // Add the lock's copy, if there is one, to a message that is about to be sent. `ends_hold` is
+  // true for the release that follows the handler's write-back, and false for one that repeats it
+  // or withdraws a request.
   void complete(lock::Request& request) const;
   void complete(lock::Release& release, bool ends_hold);
   std::vector<lock::KeptDelta> report() const;

@@ -19,25 +19,25 @@
 namespace plumeria::clerk {
 
 struct LingerOptions {
-  Duration idle = 200us;  // shortest idle time that ends the linger
-  Duration idle_max = 5ms;
-  Duration least = 5ms;  // lower bound of the time for which a busy lock may stay
-  Duration max = 25ms;   // zero: no lock lingers
+  Duration idle = 200us;    // shortest idle time that ends the linger
+  Duration idle_max = 5ms;  // longest idle time that an exclusive lock waits for
+  Duration least = 5ms;     // lower bound of the time for which a busy lock may stay
+  Duration max = 25ms;      // longest time for which it may stay; zero: no lock lingers
 };
 
 // How one lock is used here.
 struct LockUse {
-  TimePoint last{};
+  TimePoint last{};            // of the last pin, or of the grant
   Duration usual_gap{};        // between uses, while it is held exclusively
   TimePoint turn_ends{};       // a shared lock whose grant was slow may linger until then
-  TimePoint long_turn_ends{};  // the same if it is used unseen
+  TimePoint long_turn_ends{};  // replaces `turn_ends` after used_unseen()
   TimePoint revoked{}, lingers_until{};
   bool is_used_unseen = false;
-  bool since_grant = false;
+  bool since_grant = false;  // It has been pinned since the grant.
   std::uint8_t comes_back = comes_back_maybe;
   std::uint8_t reads_in_a_row = 0;  // shared pins while it lingers
   bool came_back = false;           // it was pinned while it lingered
-  bool came_with_delta = false;     // the grant has brought one
+  bool came_with_delta = false;     // The grant has brought a delta.
 };
 
 // One Linger serves all locks of a clerk, and learns from them what a release costs.
@@ -45,6 +45,7 @@ class Linger {
  public:
   explicit Linger(LingerOptions options) : options_(options) {}
 
+  // The server has granted the lock in mode `held`, `waited` after the request.
   void granted(TimePoint now, LockUse& use, lock::Mode held, Duration waited) const;
   void pinned(TimePoint now, LockUse& use, lock::Mode held) const;
   // See Clerk::used_unseen().
@@ -60,8 +61,9 @@ class Linger {
   // neither pins nor waiters.
   std::optional<TimePoint> look(TimePoint now, LockUse& use, lock::Mode held, bool is_idle,
                                 TimePoint due) const;
-  // See Clerk::postpone_revoke(). The second returns when to ask again, if it is postponed.
+  // See Clerk::postpone_revoke().
   void postpone(TimePoint now, lock::LockName name, Duration time);
+  // Returns when to ask again if the lock's revoke is still postponed, and else nothing.
   std::optional<TimePoint> postponed(TimePoint now, lock::LockName name, const LockUse& use) const;
   void released(Duration took);  // Records the cost of releasing an exclusive lock.
 

@@ -70,7 +70,8 @@ class Locks {
   void on_images(Clerk::OnImages callback) { images_callback_ = std::move(callback); }
   void send_images(LockName name, std::vector<lock::BlockImage> blocks);
 
-  // Messages of the server that has the lock.
+  // Messages of the server that has the lock. Images and lock::Intact precede a grant. They are
+  // kept until the next grant, and count only if that has their name and fence number.
   void keep_for_grant(const lock::Images& images) { next_images_ = images; }
   void granted(const lock::Grant& grant);
   void intact(const lock::Intact& item) { last_intact_ = item; }

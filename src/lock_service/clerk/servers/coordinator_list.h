@@ -22,7 +22,8 @@ namespace plumeria::clerk {
 
 class CoordinatorList final : public net::Transport {
  public:
-  // Requires: `servers` is not empty, and all are peers of `transport` that serve one store.
+  // `machine` is the identity under which it votes. Requires: `servers` is not empty, and all are
+  // peers of `transport` that serve one store.
   CoordinatorList(net::Transport& transport, std::vector<net::PeerId> servers,
                   lock::MachineId machine);
   ~CoordinatorList() override;

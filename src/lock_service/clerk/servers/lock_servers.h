@@ -2,6 +2,9 @@
 // This class knows which server has which lock, what must still be reported to each, and whether
 // each answers.
 //
+// An *item* is one request, release or other entry of a message (lock/messages.h). The *layout*
+// lists the lock servers, and says which of them has which locks.
+//
 // A server's *place* is its index in the layout. The first is the coordinator, which manages the
 // lease and is always there. The others come and go with the layout. Items are batched until the
 // executor runs its next callback, and go to each server in the order in which they were sent.
@@ -33,19 +36,22 @@ class LockServers {
  public:
   static constexpr std::size_t coordinator = 0;
 
-  // `seen` goes with every message.
+  // `seen` is how far this client has seen the store's history. It goes with every message, and
+  // outlives this object. Nothing is sent once it shows that the store was rolled back.
   LockServers(World world, net::Transport& transport, net::PeerId coordinator_peer,
               const lock::SeenPosition& seen);
   ~LockServers();
   LockServers(const LockServers&) = delete;
   LockServers& operator=(const LockServers&) = delete;
 
+  // Sends to the coordinator.
   void send(const lock::Item& item) { send_to(coordinator, item); }
-  // The same for an item that needs a feature. It is dropped unless the coordinator has shown that.
+  // Sends to the coordinator at once if it is known to have `feature`, and else drops the item.
   void send_if_known(const lock::Item& item, FeatureBits feature);
   // Sends to the server that has this lock. request() also sends the name of a program's lock.
   void send(lock::LockName about, const lock::Item& item);
   void request(const lock::Request& request);
+  // Sends the batched items now.
   void flush();
   void stop();  // Nothing is sent any more.
   // The names of locks of programs.
@@ -59,6 +65,7 @@ class LockServers {
   // that this clerk holds or keeps.
   void report(const std::vector<lock::Hold>& holds, std::vector<lock::FileLock> file_locks,
               const std::vector<lock::KeptDelta>& deltas = {});
+  // Stops sending the reports that are not complete.
   void drop_reports();
 
   // find() returns the place of a peer, or count() if it has none. is_at() tells whether the
@@ -68,9 +75,11 @@ class LockServers {
   // Whether a message about this lock, from this server and of this epoch, is to be believed. A
   // grant from a server that no longer has the lock never is.
   bool has(std::size_t place, lock::LockName name, lock::Epoch epoch) const;
-  // Returns true if the server has now received the whole report.
+  // The server has acknowledged this page of the report, so the next one is sent. Returns true if
+  // it was the last.
   bool report_received(std::size_t place, std::uint32_t page);
-  void answered(std::size_t place) { servers_[place].pings = 0; }  // a ping
+  // The server has answered a ping.
+  void answered(std::size_t place) { servers_[place].pings = 0; }
   // Called after a reconnect. Resends a pending report, and pings a member: the member finds this
   // clerk only by what the clerk sends, and may have a revoke for it.
   void connected(std::size_t place);

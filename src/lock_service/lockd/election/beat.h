@@ -33,10 +33,11 @@ class Beat {
 
   // Beats until the term is over. Requires: the term has just been won.
   void start();
-  // From the next beat on, the view has this flag of lock::Coordinator.
+  // From the next beat on, the view says whether this coordinator has trouble reaching or fencing
+  // the disk (lock::Coordinator::misses_disk), so that a challenger may take over.
   void publish(bool misses_disk) { misses_disk_ = misses_disk; }
   bool says_it_misses_disk() const { return misses_disk_; }
-  // How long the beat in flight has taken so far.
+  // How long the beat in flight has taken so far; zero if there is none.
   Duration age() const { return is_writing_ ? world_.clock.now() - begun_at_ : Duration(); }
   // Beats soon, and then confirms the renewal.
   void confirm(LeaseNumber lease, TimePoint sent);

@@ -16,7 +16,8 @@
 
 namespace plumeria::lockd {
 
-// The times of the election, for the lease duration that the view records.
+// The times of the election, for the lease duration that the view records. The coordinator beats at
+// beat_interval(), and a candidate reads the view at look_interval().
 constexpr Duration beat_interval(Duration lease) { return lease / 20; }
 constexpr Duration look_interval(Duration lease) { return std::min<Duration>(lease / 50, 200ms); }
 // How long the view must stand still before a candidate claims it, and before a mount starts one.
@@ -60,7 +61,9 @@ class BeatWatch {
 
 class Election {
  public:
-  // As in serve::CandidateOptions.
+  // See serve::CandidateOptions. `stalled_version` is a version of the view that was already seen
+  // to stand still, and may be claimed at once. `challenged_term` is the lease of the coordinator
+  // that this candidate challenges.
   struct Options {
     bool is_provisional = false;
     std::optional<std::uint64_t> stalled_version, challenged_term;
@@ -73,7 +76,9 @@ class Election {
 
   explicit Election(Options options) : options_(options) {}
 
-  // `is_reachable`: every clerk has reached this candidate, as a member under that coordinator.
+  // Takes a reading of the view, and says what the candidate is to do. `is_reachable` says that
+  // every clerk has reached this candidate, as a member under the coordinator in `sighting`. Only
+  // then does it replace a provisional coordinator that still beats.
   Verdict saw(TimePoint now, const Sighting& sighting, bool is_reachable);
   Duration stillness() const { return watch_.stillness(); }
 

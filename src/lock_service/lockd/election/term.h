@@ -47,8 +47,9 @@ class Term {
   Term(World world, disk::VirtualDisk& disk, Callback on_end);
 
   // Begins the term, and creates the view if the store is new. On success the epoch and the term's
-  // own lease are durable, and every lease that was not live is fenced. Returns Errc::in_use if
-  // others keep changing the view.
+  // own lease are durable, and every lease that was not live is fenced. With `all_are_gone`, here
+  // and in win(), all earlier leases are recorded as expired. Otherwise the live leases of clerks
+  // in other processes continue. Returns Errc::in_use if others keep changing the view.
   Task<Status> begin(Duration lease_duration, bool all_are_gone);
   // Begins the term of an elected coordinator by one compare-and-swap against `version` of the
   // view. Errc::mismatch if the view has changed. Nothing is fenced yet.
@@ -61,8 +62,9 @@ class Term {
   // Ends the term and waits for its tasks, but leaves the view as it is.
   Task<void> halt();
   bool is_over() const { return stopped_ || deposed_; }
+  // Whether this term has noticed that another process has taken over.
   bool is_deposed() const { return deposed_; }
-  bool is_elected() const { return is_elected_; }
+  bool is_elected() const { return is_elected_; }  // It began by win(), not by begin().
 
   const lock::View& view() const { return view_; }
   StoreClock& store_clock() { return store_clock_; }

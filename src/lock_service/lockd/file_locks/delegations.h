@@ -22,7 +22,7 @@ using lock::LeaseNumber;
 
 class Delegations {
  public:
-  static constexpr std::size_t of_lease_max = 16'384;
+  static constexpr std::size_t of_lease_max = 16'384;  // the most delegations that one lease gets
 
   struct Recall {
     LeaseNumber lease{};
@@ -36,10 +36,13 @@ class Delegations {
 
   // Every call is noted, because a file that mounts use in turns is not delegated.
   void note_call(TimePoint now, LeaseNumber from, std::uint64_t inode);
+  // Whether the file may be delegated: it is not delegated now, `to` made the last call for it and
+  // is below its limit, and no other lease has wanted the file lately.
   bool may_grant(TimePoint now, LeaseNumber to, std::uint64_t inode) const;
   void grant(LeaseNumber to, const lock::DelegationRequest& request);
-  // Counts one page, each of which must come only once. Returns false if it belongs to no present
-  // delegation.
+  // A clerk returns a delegation by sending the file's locks, in one or more *pages*. This counts
+  // one page, and ends the delegation when all locks have come. No page may be passed twice.
+  // Returns false if it belongs to no present delegation.
   bool accept(TimePoint now, LeaseNumber from, const lock::DelegationReturn& page);
   void gone(LeaseNumber lease);
 

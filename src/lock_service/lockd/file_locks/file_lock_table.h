@@ -21,6 +21,7 @@ using lock::FileLock;
 class FileLockTable {
  public:
   using Answers = lock::FileLockArbiter::Answers;
+  // What the caller has to send to the clerks.
   struct Output {
     Answers answers;
     Delegations::Recalls recalls;
@@ -38,7 +39,8 @@ class FileLockTable {
   // Drops the lease's locks and delegations.
   void gone(LeaseNumber lease, Output& out);
 
-  // As in Delegations.
+  // These work as in Delegations. delegate() returns the lease to which the file is delegated, or
+  // LeaseNumber::none.
   LeaseNumber delegate(std::uint64_t inode) const { return delegations_.holder(inode); }
   void recall(TimePoint now, std::uint64_t inode, Output& out) {
     delegations_.recall(now, inode, out.recalls);

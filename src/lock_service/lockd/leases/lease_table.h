@@ -1,5 +1,8 @@
 // The leases that the coordinator manages, and when each expires (docs/design/leases.md, "Leases").
 // A pure state machine in memory; lock/view.h has the durable record.
+//
+// A lease is *live* until it is ended or its clerk leaves. It is then *dying* while it is fenced
+// and, if necessary, its log is replayed. After that it is *gone*, and the table forgets it.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -27,7 +30,7 @@ class LeaseTable {
   // A lease of the view that was over before this server started.
   void inherited_dying(LeaseNumber lease);
 
-  // A renewal came. False if the lease is not live here.
+  // A renewal came. Returns false, and renews nothing, if the lease is not live here or is evicted.
   bool renew(TimePoint now, LeaseNumber lease);
   bool live(LeaseNumber lease) const;
   bool known(LeaseNumber lease) const { return leases_.contains(lease); }  // live or dying
@@ -35,7 +38,7 @@ class LeaseTable {
   std::size_t size() const { return leases_.size(); }
   // Whether it is dying, evicted, or has not been renewed for half of its time.
   bool is_failing(TimePoint now, LeaseNumber lease) const;
-  // The time that is left to a live lease.
+  // The time that is left to a live lease; zero for any other.
   Duration left(TimePoint now, LeaseNumber lease) const;
 
   // Stops renewing this lease, which then ends when it runs out. Until then its clerk may use its
@@ -49,6 +52,7 @@ class LeaseTable {
   };
   // The live leases that have run out. The caller ends them.
   std::vector<Due> due(TimePoint now) const;
+  // When the next live lease runs out; TimePoint::max() if there is none.
   TimePoint next_due() const;
   // Gives every live lease a full duration from now, after this server was itself stopped.
   void extend_all(TimePoint now);

@@ -37,7 +37,7 @@ namespace plumeria::lockd {
 
 class Leases {
  public:
-  // `rearm` is called when a lease has gone.
+  // `rearm` is called when a lease has joined or gone, so that next_expiry() may have changed.
   Leases(World world, const LockServerOptions& options, const net::Transport& transport,
          disk::VirtualDisk& disk, Recoverer& recoverer, Term& term, Groups& groups,
          Members& members, Callback rearm);
@@ -46,7 +46,9 @@ class Leases {
   // others are recovered. In an elected term this also starts the beat.
   void inherit();
 
-  // Messages from clerks.
+  // Messages from clerks (lock/messages.h). working() and waiting() postpone evictions: the first
+  // of all mounts, because one is busy with long work, and the second of a mount that is itself
+  // waiting for a lock. stalled() says that the store does not answer the mount.
   void join(net::PeerId from, const lock::Join& join);
   void renew(LeaseNumber lease, const lock::Renew& renew);
   void working();
@@ -73,18 +75,24 @@ class Leases {
   void tick();
   // When the next lease runs out. It takes time in proportion to the number of leases.
   TimePoint next_expiry() const { return table_.next_due(); }
-  void was_stopped() { table_.extend_all(world_.clock.now()); }  // this server itself
+  // This server was itself stopped for a while, so every live lease gets a full duration.
+  void was_stopped() { table_.extend_all(world_.clock.now()); }
 
-  // As in LockServer.
+  // The next three functions work as in LockServer.
   bool is_idle() const { return joining_.empty() && table_.size() == stuck_.size(); }
   bool cannot_fence() const { return cannot_fence_; }
   void delay_expiries() { expiries_delayed_until_ = world_.clock.now() + expiry_delay(); }
+  // For how long the store, or a part of it, has not answered this server.
   Duration store_silence() const;
+  // For how long the store has not answered the mount with this lease, by its own word. Zero if it
+  // has not said so within half a lease duration.
   Duration store_silence(LeaseNumber lease) const;
   bool live(LeaseNumber lease) const { return table_.live(lease); }
   Duration left(LeaseNumber lease) const { return table_.left(world_.clock.now(), lease); }
   bool is_evicted(LeaseNumber lease) const { return table_.is_evicted(lease); }
+  // The last leases that have ended without leaving, the newest last.
   const std::deque<stats::Death>& deaths() const { return deaths_; }
+  // How many leases this term has ended, and how many it has recovered.
   std::uint64_t expired() const { return expired_; }
   std::uint64_t recovered() const { return recovered_; }
 
