@@ -45,14 +45,16 @@ class Recoverer {
   virtual Task<Status> recover(LeaseNumber dead, std::uint32_t slot) = 0;
 };
 
-// The longest that an upgrade waits for those who are not connected.
+// The longest that an upgrade waits for mounts and lock servers that are not connected.
 constexpr Duration upgrade_wait_max = 15s;
 
 struct LockServerOptions {
   Duration lease_duration = 10s;
-  // Greatest ratio of the speeds of two clocks, above 1, in thousandths: 1010 is 1 %.
+  // The greatest ratio of the speeds of two clocks, in thousandths, from 1000 to 4000. 1010 allows
+  // them to differ by 1 %.
   std::uint32_t clock_ratio_milli = 1010;
-  Duration revoke_deadline = 60s;  // then the holder's lease is not renewed any more
+  // A holder that has not answered a revoke within this time is evicted.
+  Duration revoke_deadline = 60s;
   // The revoke deadline for locks of programs, on all servers. Zero: none.
   Duration program_deadline{};
   bool in_process = false;   // this server's clerks live and die with it (embedded mount)
@@ -66,24 +68,25 @@ struct LockServerOptions {
 
 // What a process publishes about itself if it wins an election.
 struct Candidacy {
-  std::string address;  // at which clerks reach it; empty: it serves none
-  std::string label;    // for people
-  bool is_provisional = false;
+  std::string address;          // at which clerks reach it; empty: it serves none
+  std::string label;            // for people
+  bool is_provisional = false;  // as in serve::CandidateOptions
 };
 
 struct LeaseStatus {
   LeaseNumber lease{};
   std::string state;  // live, expired, recovering
   std::string label;
-  std::uint32_t daemon_id = 0;
-  std::uint32_t slot = 0;
-  Duration left{};  // until it expires, if live
-  std::uint64_t locks = 0;
+  std::uint32_t daemon_id = 0;  // the same in all leases of one mount's daemon
+  std::uint32_t slot = 0;       // lock::no_slot if it has no log
+  Duration left{};              // until it expires, if live
+  std::uint64_t locks = 0;      // that it holds in the coordinator's own groups
   bool is_read_only = false;
   CertificateId certificate{};  // with which its clerk is connected now, if any
   bool is_evicted = false;      // It is live, but no longer renewed.
   bool is_overdue = false;      // It is live, but has not been renewed for half of its time.
-  Duration store_silence{};     // as its mount has told with its last renewal
+  // How long the store has not answered its mount, as told with the last renewal.
+  Duration store_silence{};
   // These two are empty while its clerk is not connected.
   std::string version;
   std::string machine;  // the name in `certificate`
@@ -107,6 +110,8 @@ struct LockServerStatus {
   std::vector<ServerStatus> servers;
   std::vector<CertificateId> revoked;
   std::vector<stats::Death> deaths;  // the last ones of this term, the newest last
+  // `locks`, `waiting` (requests), `grants` and `revokes` count only the coordinator's own groups.
+  // `expired` and `recovered` count leases.
   std::uint64_t locks = 0, waiting = 0, grants = 0, revokes = 0, expired = 0, recovered = 0;
   Duration store_silence{};  // for which the store, or a part of it, has not answered this server
 };
@@ -136,7 +141,7 @@ class LockServer {
   std::vector<std::uint32_t> slots_in_use() const;
   std::vector<std::uint32_t> slots_of_the_dead() const;
   // The caller has replayed and trimmed the logs in these slots. Records their leases as gone,
-  // which frees the slots.
+  // which frees the slots. Live leases are skipped. Requires: serve() has not been called.
   Task<Status> mark_recovered(std::vector<std::uint32_t> slots);
 
   // Serves clerks from now on. Leases that were live are given one lease duration to report what
@@ -149,9 +154,10 @@ class LockServer {
   // Requires: prepare() or claim() has succeeded.
   Task<Result<std::vector<LeaseNumber>>> revoke_certificate(CertificateId certificate);
 
-  // Turns these store features on for good, unless a mount or a lock server, including this one, is
-  // not known to have them. Returns when that is durable, or with the names of those. The server
-  // may be stopped and destroyed meanwhile. Requires: prepare() or claim() has succeeded.
+  // Turns these store features on for good, and returns when that is durable. If a mount or a lock
+  // server, including this one, is not known to have them, nothing changes and the report names it.
+  // The server may be stopped and destroyed meanwhile. Requires: prepare() or claim() has
+  // succeeded.
   Task<Result<UpgradeReport>> upgrade(FeatureBits wanted);
 
   // Whether it has been stopped, or has noticed that another coordinator has taken over.
@@ -182,7 +188,8 @@ class LockServer {
 
   // Nothing if the mount has not reported to this coordinator yet.
   std::optional<ReportedFigures> figures_of(LeaseNumber lease) const;
-  // Sends lock::FiguresWanted, once.
+  // Asks the mount to send its figures now, with all that it knows about `inode` (0: none). The
+  // request is not repeated. The answer appears in figures_of().
   void ask_for_figures(LeaseNumber lease, std::uint64_t inode);
 
   // An administrator's eviction (docs/design/leases.md, "Eviction"). The lease is no longer

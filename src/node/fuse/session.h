@@ -42,7 +42,8 @@ struct SessionOptions {
   // No other mount can change the files. The kernel then caches without timeouts, and keeps the
   // file locks itself.
   bool is_alone = false;
-  // Ask the device before the executor goes to sleep. At most one session of an executor.
+  // The executor checks the device for requests before it goes to sleep. At most one session of an
+  // executor may set this.
   bool poll_before_sleeping = false;
   // The disk needs many reads in flight to reach its bandwidth (disk::Traits::is_write_through).
   bool reads_far_ahead = false;
@@ -62,6 +63,7 @@ struct SessionStatistics {
 
 class Session {
  public:
+  // `cache_register` is the list of the kernel's inodes that the daemon shares with its watchdog.
   static Result<std::unique_ptr<Session>> open(os::RealExecutor& executor,
                                                CacheRegister& cache_register,
                                                SessionOptions options);
@@ -82,8 +84,8 @@ class Session {
   // Asks the kernel to unmount; `lazily` also while files are open. The answer comes when the
   // kernel is done, for which it may need replies.
   Task<Status> unmount(bool lazily);
-  // False once the last mount of it has gone, in whatever namespace, or it was aborted. `ended`
-  // follows then.
+  // False once the file system is mounted nowhere any more, in any namespace, or the connection was
+  // aborted. `ended` follows then.
   bool is_connected();
   // Has the kernel write what mappings have changed, which abort() would lose.
   Task<void> flush_mappings();
@@ -102,7 +104,7 @@ class Session {
   SessionStatistics statistics();
   stats::Meters& meters() { return connection_.replies().meters(); }
   std::vector<stats::PendingCall> pending_calls();  // the oldest first
-  // What the kernel has last had under this name, or no_inode.
+  // The inode that the kernel has last had under this name, or no_inode.
   fs::InodeNumber last_inode_at(fs::Dentry dentry) const;
   // Requests being worked on; after `ended` they only become fewer.
   std::size_t running() const;
@@ -115,12 +117,15 @@ class Session {
   SavedSession save();
   // Records that the successor has the device now. The callback `ended` is then never called.
   void handed_over();
+  // The directories that other mounts have renamed since handed_over(). The successor has to make
+  // the kernel follow them.
   const std::vector<fs::InodeNumber>& missed_renames() const { return cache_.missed_renames(); }
 
   // For the successor. restore() loads the old daemon's state; `saved` must outlive the task. From
   // then on revokes wait, until either own() and start() complete the take-over, or disown() calls
   // it off.
   Task<void> restore(fs::Operations& operations, Duration lease_margin, const SavedSession* saved);
+  // `requests` are those that the old daemon had read but not answered.
   Status own(os::FileDescriptor device, std::vector<Bytes> requests) {
     return connection_.device().own(std::move(device), std::move(requests));
   }

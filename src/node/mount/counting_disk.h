@@ -21,9 +21,12 @@ class CountingDisk : public disk::ForwardingDisk, public disk::FlushesWrites {
   CountingDisk(World world, disk::VirtualDisk& store)
       : ForwardingDisk(store), watch_(world, store) {}
   StoreWatch& watch() { return watch_; }
+  // Whether the disk is reached over the network, on a server or a pool. Exactly those disks
+  // implement disk::FlushesWrites.
   bool is_remote() const { return dynamic_cast<const disk::FlushesWrites*>(&below()) != nullptr; }
+  // How many changes the disk has refused with Errc::fenced.
   std::uint64_t fenced() const { return fenced_; }
-  // Called at each refusal, within the call that is refused.
+  // `callback` is called at each Errc::fenced, within the call that is refused.
   void on_fenced(std::function<void(disk::LeaseNumber)> callback) {
     on_fenced_ = std::move(callback);
   }
@@ -31,6 +34,7 @@ class CountingDisk : public disk::ForwardingDisk, public disk::FlushesWrites {
   // Called when the lease has become useless: a write to the mount's log or a flush has failed, or
   // a write of metadata in place keeps failing.
   void on_failure(std::function<void(const Error&)> callback) { on_failure_ = std::move(callback); }
+  // Names the segment of the mount's log, so that its writes can be told from others.
   void log_is(disk::Segment segment) { log_ = segment; }
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
@@ -124,6 +128,7 @@ class CountingDisk : public disk::ForwardingDisk, public disk::FlushesWrites {
   // How often a write of metadata to one address may fail before that is reported.
   static constexpr int tries_in_place = 3;
 
+  // Runs a change without which the lease is useless, and reports any error to on_failure().
   Task<Status> needed(Task<Status> change) {
     Status status = co_await watch_.watched(std::move(change));
     if (!status && on_failure_) on_failure_(status.error());

@@ -19,7 +19,7 @@ namespace plumeria::mount {
 struct Inheritance {
   lock::LeaseNumber predecessor{};
   lock::LeaseNumber successor{};  // none: each has a lock service of its own, as for a snapshot
-  bool is_read_only = false;      // the predecessor's lease
+  bool is_read_only = false;      // whether the predecessor's lease is read-only
   std::vector<fs::Handle> handles;
   std::vector<fs::Loss> losses;       // for which calls on a file still have to fail
   std::optional<Errc> unsynced_loss;  // for which the next sync has to fail

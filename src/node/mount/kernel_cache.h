@@ -37,7 +37,8 @@ struct Invalidation {
   bool names = false;
   // The revoked lock is held exclusively, so WRITEs and truncations may be answered under it too.
   bool is_exclusive = false;
-  // Despite `pages`, those of a file that is not open may stay until granted() decides about them.
+  // Even with `pages`, the kernel may keep the pages of a file that is not open, until granted()
+  // tells whether they are still valid.
   bool may_retain = false;
 };
 
@@ -46,7 +47,9 @@ class KernelCache : public fs::Upcalls {
   virtual void hold(fs::InodeNumber inode) = 0;
   virtual Task<void> drop(fs::InodeNumber inode, Invalidation what) = 0;
   virtual void release(fs::InodeNumber inode) = 0;
-  // The inode's lock is held again. Unless `is_intact`, no handle may find pages that have stayed.
+  // The inode's lock is held again. `is_intact` says that no other mount has changed the file's
+  // data meanwhile. Otherwise no handle may find the pages that Invalidation::may_retain has let
+  // stay.
   virtual void granted(fs::InodeNumber, bool /*is_intact*/) {}
   // Between hold() and release(): whether a write(2) is among the held requests.
   virtual bool keeps_write(fs::InodeNumber) const { return false; }

@@ -1,4 +1,5 @@
-// Tells people which files have lost changes: each in the log, and the last ones in the status.
+// Tells people which files have lost changes: each in a message of the daemon, and the last ones in
+// `plumeria status`.
 //
 // Ownership  Borrows the kernel cache, which knows the paths.
 // Threads    The executor's.

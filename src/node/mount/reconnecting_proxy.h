@@ -47,7 +47,9 @@ class ReconnectingProxy : public fs::Operations {
   Task<void> drained();
 
   // Notes whether a revoke of this inode's lock is waiting for the kernel, and therefore for the
-  // kernel's requests on the inode.
+  // kernel's requests on the inode. Meanwhile such a request must not wait for the next lease,
+  // which begins only after the revoke. It fails with Errc::again instead, or with Errc::lost if it
+  // is being answered under the revoke.
   void revoke_waits(fs::InodeNumber inode, bool waits);
 
   // A page that a mapping has dirtied belongs to the lease under which it was dirtied. When a lease

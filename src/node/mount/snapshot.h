@@ -1,8 +1,8 @@
 // Making snapshots of a store that is in use (docs/design/snapshots.md, "Snapshots"; the backup of
-// Frangipani, section 8). First all mounts write back while work continues. Then the freeze lock
-// stops all changes while the rest is written and the disk records its state. If a mount does not
-// stop in time, the freeze is given up so that the other mounts can go on, and both steps are
-// repeated after a pause.
+// Frangipani, section 8). The maker takes two locks exclusively. First the *preparation lock* has
+// all mounts write back while work continues. Then the *freeze lock* stops all changes while the
+// rest is written and the disk records its state. If a mount does not stop in time, the freeze is
+// given up so that the other mounts can go on, and both steps are repeated after a pause.
 //
 // Ownership  The clerk and the disk are borrowed until the call returns.
 // Threads    The executor's.
@@ -39,15 +39,19 @@ Task<Status> remove_snapshot(disk::VirtualDisk& disk, std::string name, lock::Le
 // Errc::no_entry: there is no snapshot of that name.
 Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string name);
 
-// A lease for a command that is not a mount and does one thing.
+// A short-lived lease for a command that is not a mount, such as one that makes a snapshot. It
+// caches nothing, so a revoke has nothing to write back.
 class Visit final : clerk::RevokeHandler {
  public:
-  // `server` is a peer of `transport`, which has no other clerk. `has_log` is as for that clerk.
+  // `server` is a peer of `transport`, which has no other clerk. `label` and `has_log` are as in
+  // clerk::ClerkOptions.
   Visit(World world, disk::VirtualDisk& disk, net::Transport& transport, net::PeerId server,
         std::string label, bool has_log = true);
 
+  // Gets the lease, and tries to reach the lock server for up to `timeout`.
   Task<Status> begin(Duration timeout);
-  Task<Status> end();  // Requires: begin() has succeeded.
+  // Gives the lease up. Requires: begin() has succeeded.
+  Task<Status> end();
   clerk::Clerk& clerk() { return clerk_; }
 
  private:

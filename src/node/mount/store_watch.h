@@ -1,7 +1,9 @@
 // Notices that a mount has lost its store (docs/design/leases.md, "A mount without its store").
 //
-// A request may take long for good reasons, so a late one is only the occasion for a probe. On a
-// pool, which has no connection whose end would tell, an idle mount makes a request now and then.
+// A request is *late* after a twentieth of the lease duration. It may take long for good reasons,
+// so a late one is only the occasion for a probe (disk/prober.h), and silence() tells how long that
+// has gone unanswered. On a pool, which has no connection whose end would tell, an idle mount makes
+// a request every half lease duration.
 //
 // Ownership  Borrows the disk. After start() it may be destroyed only when the executor has
 //            stopped.
@@ -70,6 +72,7 @@ class StoreWatch {
   }
   Task<void> touch() { (void)co_await timed(disk_.read_register(disk::restore_register)); }
 
+  // Runs at the alarm. Starts a probe if a request is late, and makes a request on an idle pool.
   void ring() {
     if (lease_duration_ == Duration()) return;
     const TimePoint now = world_.clock.now();

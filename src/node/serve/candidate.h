@@ -44,10 +44,11 @@ struct CandidateOptions {
   // serves as a member. It ends when another candidate wins, when a permanent one takes over, and
   // when no lease has been live for a moment.
   bool is_provisional = false;
-  // The starter has already seen the view stand still at this version of the register, so the
-  // candidate may claim that version at once.
+  // Set if the *starter*, the mount or command that has started this candidate, has already seen
+  // the view stand still at this version of the register. The candidate may claim that version at
+  // once.
   std::optional<std::uint64_t> stalled_version;
-  // The starter challenges the coordinator that has this lease.
+  // Set if the starter wants a ballot against the coordinator that has this lease.
   std::optional<std::uint64_t> challenged_term;
   lock::MachineId machine{};
   // Called, perhaps repeatedly, when a provisional candidate has served nobody for a while, and
@@ -72,15 +73,16 @@ class Candidate {
   void stop();
   // Sets whether this candidate may become the coordinator. If not, it still serves as a member.
   void set_eligible(bool is_eligible);
-  // Begins to hand the office over to a member or a mount. `to` is its host, its address or its
-  // label; empty: any. Errc::no_entry, with the choices, if there is none such.
+  // Begins to hand the role of coordinator over to a member or a mount. `to` is its host, its
+  // address or its label; empty: any. Errc::no_entry, with the choices, if there is none such.
   // Requires: role() == Role::coordinator.
   Status hand_over(const std::string& to);
 
   Role role() const;
   // Why it does not stand for election, if it cannot talk to the holders of leases; else empty.
   const std::string& mismatch() const;
-  // Whether it has a mismatch(), or a role that no outstanding handshake can take away.
+  // Whether its start has come to an outcome: it serves as the coordinator, it has a mismatch(), or
+  // it is a member that is connected, or cut off for another reason than its version.
   bool has_settled() const;
   // Requires for both: role() == Role::coordinator. The reference is valid until the next wait.
   ServerStatus status() const;

@@ -23,7 +23,8 @@
 
 namespace plumeria::serve {
 
-// Why a coordinator is needed. The members go into CandidateOptions as they are.
+// Why a candidate is needed: the store has no coordinator that beats (`stalled_version`), or the
+// present one is to be challenged (`challenged_term`). Both go into CandidateOptions as they are.
 struct Vacancy {
   std::optional<std::uint64_t> stalled_version;
   std::optional<std::uint64_t> challenged_term;
@@ -53,8 +54,9 @@ class CoordinatorFinder : public net::Transport {
   virtual std::string address() const = 0;
   // The view as it was last read. Its coordinator is the one that coordinator() stands for.
   virtual const lock::View& view() const = 0;
-  // To be called when the clerk has left. If that was the last on the machine of a provisional
-  // coordinator, it returns when that has handed over, within about serve::hand_over_timeout.
+  // To be called when the clerk has given its lease up. If it was the last clerk on the machine of
+  // a provisional coordinator, this returns when that coordinator has handed over, within about
+  // serve::hand_over_timeout.
   virtual Task<void> leave() = 0;
   // Returns when no read of the view is in flight any more.
   virtual Task<void> stop() = 0;

@@ -1,5 +1,6 @@
-// Makes a snapshot mountable within this process. It is recovered like a store after a power cut,
-// on a view that keeps the changes in memory, and gets a lock server of its own.
+// Makes a snapshot mountable within this process. The snapshot is recovered like a store after a
+// power cut, on a disk::SnapshotView that keeps the changes in memory, and gets a lock server of
+// its own.
 //
 // Ownership  Borrows the world and the store's disk, which it only reads.
 // Threads    The executor's.

@@ -1,10 +1,12 @@
 // Decides for a CoordinatorFinder when to read the view, and when a candidate must be started
 // (docs/design/election.md). A pure state machine.
 //
-// While the coordinator answers, the view is not read at all. An unanswered renewal counts by
-// itself, because a coordinator that is cut off from the disk still answers everything else. In a
-// store with many leases nothing else counts: every mount that waits for a lock, or has sent a
-// release, would keep reading a view whose size grows with the number of mounts.
+// While the coordinator answers, the view is not read at all. It is read when the connection is
+// down, or when a message has gone unanswered for a while. An unanswered renewal counts even if
+// other answers come, because a coordinator that is cut off from the disk still answers everything
+// else. In a store with more than `few_leases_max` leases only messages about the lease count.
+// Otherwise every mount that waits for a lock, or has sent a release, would keep reading a view
+// whose size grows with the number of mounts.
 #pragma once
 
 #include <cstdint>
@@ -25,7 +27,8 @@ class VacancyWatch {
   VacancyWatch(Duration lease_duration, std::uint64_t random)
       : lease_duration_(lease_duration), random_(random) {}
 
-  // The clerk has sent a message under `lease`, or the coordinator has sent one.
+  // The clerk has sent a message under `lease`, or has received one from the coordinator.
+  // `is_about_lease`: the message is a join, a renewal or a leave, or the answer to one.
   void sent(TimePoint now, lock::LeaseNumber lease, bool is_about_lease);
   void received(bool is_about_lease);
   bool has_lease() const { return lease_ != lock::LeaseNumber::none; }
@@ -33,12 +36,14 @@ class VacancyWatch {
 
   // When the view is to be read next; TimePoint::max() if there is no reason to.
   TimePoint next_look(TimePoint now, bool is_connected) const;
-  // Each returns a vacancy if a candidate is to be started now. saw() takes a reading of the view.
-  // `can_fence_at` is disk::Prober::reached_at() of this process.
+  // Both return a vacancy if a candidate is to be started now. saw() takes a reading of the view,
+  // and polled() a poll of the coordinator. `can_fence_at` is disk::Prober::reached_at() of this
+  // process.
   std::optional<Vacancy> saw(TimePoint now, const lockd::Sighting& sighting, bool is_connected);
   std::optional<Vacancy> polled(TimePoint now, const lock::Poll& poll, TimePoint can_fence_at);
   // Whether the coordinator has kept beating since this clerk stopped hearing from it.
   bool is_out_of_reach() const { return unheard_beats_ >= 3; }
+  // A read of the view has failed. Puts the next one off.
   void could_not_read(TimePoint now) { looks_from_ = now + lockd::look_interval(lease_duration_); }
 
  private:

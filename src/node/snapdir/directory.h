@@ -1,5 +1,6 @@
-// Reads .snapshots and everything below it, by the inode numbers of snapdir/snapshot_tree.h. The
-// calls are those of fs::Operations.
+// The directory .snapshots in the root of a mount, which shows each snapshot of the store as a
+// read-only subdirectory. This class reads it and everything below it, by the inode numbers of
+// snapdir/snapshot_tree.h. The calls are those of fs::Operations.
 //
 // Caching    No reply has pins. A snapshot never changes, so all of it may be cached for ever. Only
 //            the names `.snapshots` and `.snapshots/NAME` can come to mean something else.
@@ -43,9 +44,11 @@ class Directory {
         names_(store),
         snapshots_(store, clock, executor) {}
 
+  // Whether this is the name .snapshots in Options::parent.
   bool is_its_name(fs::Dentry dentry) const {
     return dentry.parent == options_.parent && dentry.name == snapshot_directory_name;
   }
+  // Whether the handle is from open() of this class, and not that of a live file.
   static bool is_its_handle(fs::HandleId handle) { return raw(handle) >= first_handle; }
   std::size_t open_snapshots() const { return snapshots_.size(); }
   // A daemon that takes the mount over must not give out the handles of its predecessor again.

@@ -20,7 +20,8 @@ class SnapshotNames {
   explicit SnapshotNames(SnapshotStore& store) : store_(store) {}
 
   // The directory appears with the store's first snapshot. Until then its name is free, so that a
-  // tree which has that name can be copied into a new store. It then stays, even if it is empty.
+  // tree which has that name can be copied into a new store. It then stays for the life of this
+  // object, even if it is empty.
   Task<Result<bool>> has_directory();
   // Oldest first, without those whose id is too large for an inode number.
   Task<Result<std::vector<disk::Snapshot>>> list();

@@ -23,7 +23,8 @@ class StoreClock {
     return is_a_little_ahead(continued, wall) ? continued : wall;
   }
 
-  // The store's time has reached `time` under a former coordinator.
+  // Notes that the store's time has reached `time` under a former coordinator. Ignores a time that
+  // is not after now(), or is ahead of the wall clock by lock::clock_difference_max or more.
   void inherit(WallTime time) {
     if (time <= now() || !is_a_little_ahead(time, clock_.wall())) return;
     inherited_ = time;
@@ -31,8 +32,8 @@ class StoreClock {
   }
 
  private:
-  // One part in so many, about as much as clocks drift. Mounts follow only at their renewals, so
-  // they would disagree if it were more.
+  // An inherited time runs slow by one part in this many, which is about as much as clocks drift.
+  // Mounts follow only at their renewals, so they would disagree if it were more.
   static constexpr std::int64_t slowdown = 10'000;
 
   static bool is_a_little_ahead(WallTime time, WallTime wall) {

@@ -2,6 +2,10 @@
 // (docs/design/lock-servers.md, "Several lock servers"). The coordinator and the members both use
 // this class. They tell it which leases are live and which groups it has.
 //
+// Locks hash into *lock groups*, and the *layout* assigns each group to one server. A lease is
+// *live*, then *dying* (it is over, but its locks stay), and at last *gone* (it was recovered or
+// has left, and its locks are free).
+//
 // Ownership   Borrows the world and the transport.
 // Threads     Every call comes from the executor.
 #pragma once
@@ -48,14 +52,16 @@ class Groups {
   void reset();
 
   // From this epoch on this process is server number `own` of the layout. In groups that it gains,
-  // only proven locks are granted before all leases that it knows have reported, or are gone.
+  // it grants only proven locks (LockTable::prove()) until all leases that it knows have reported,
+  // or are gone.
   void install(Epoch epoch, const lock::Layout& layout, std::size_t own);
   Epoch epoch() const { return epoch_; }
   const lock::Layout& layout() const { return layout_; }
   // Whether all groups of this server are granting, so that no rebuild is in progress.
   bool granting() const { return (own_groups_ & ~locks_.granting()).none(); }
 
-  // A lease that has joined() in this epoch holds nothing. One given to add() may hold anything.
+  // Both make a lease known. joined() is for a new lease of this epoch, which holds nothing. add()
+  // is for one that may hold anything, so that a rebuild waits for its report.
   void joined(LeaseNumber lease);
   void add(LeaseNumber lease, bool dying);
   // To be called after joined() or add(). Until then only an administrator may use the lease.
@@ -71,12 +77,16 @@ class Groups {
   std::optional<lock::Message> admit(net::PeerId from, ByteView bytes);
   // Records the peer through which the lease's clerk is now reached.
   void reached_at(LeaseNumber lease, net::PeerId peer);
+  // Returns PeerId::none if no peer is recorded.
   net::PeerId peer_of(LeaseNumber lease) const;
   // Handles an item whose sender knew `epoch`. Returns false if the item is not about locks.
   // Requires: the lease is live.
   bool receive(LeaseNumber from, Epoch epoch, const lock::Item& item);
+  // Asks the clerk that has the file's delegation, if any, to return its file locks.
   void recall_delegation(std::uint64_t inode);
 
+  // Queues the item until flush(), which follows by itself in a later turn of the executor. The
+  // item is dropped if the lease has no recorded peer by then.
   void send(LeaseNumber to, const lock::Item& item);
   void send_to_all(const lock::Item& item);
   // Sends at once, to a peer that need not have a known lease.
@@ -84,7 +94,8 @@ class Groups {
   void flush();
   // Ends the connections of all clerks, so that they look for another coordinator.
   void hang_up(std::string_view why);
-  void silence() { silent_ = true; }  // Nothing is sent any more.
+  // From now on queued items are dropped. Only send_to_peer() still sends.
+  void silence() { silent_ = true; }
 
   void tick();
   TimePoint next_tick() const { return locks_.next_tick(); }
@@ -92,6 +103,7 @@ class Groups {
 
   const LockTable& locks() const { return locks_; }
   const FileLockTable& file_locks() const { return file_locks_; }
+  // The text name of a lock of a program; empty if this server has not been told it.
   lock::ProgramName called(LockName name) const;
   std::uint64_t grants() const { return grants_; }
   std::uint64_t revokes() const { return revokes_; }

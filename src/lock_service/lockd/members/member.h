@@ -25,15 +25,17 @@
 namespace plumeria::lockd {
 
 struct MemberOptions {
-  std::string address;  // where clerks reach it
-  Duration revoke_deadline = 60s;
+  std::string address;             // where clerks reach it
+  Duration revoke_deadline = 60s;  // as in LockServerOptions
 };
 
 struct MemberStatus {
   std::uint64_t epoch = 0;
-  std::uint64_t groups = 0;  // 0: it does not take part (yet)
+  std::uint64_t groups = 0;  // how many it has; 0: it does not take part (yet)
   bool rebuilding = false;
-  std::string why_not;  // set if the coordinator has removed it
+  std::string why_not;  // why the coordinator has removed it; otherwise empty
+  // The leases and locks that it knows now, the requests that wait now, and the grants and revokes
+  // that it has sent since its start.
   std::uint64_t clients = 0, locks = 0, waiting = 0, grants = 0, revokes = 0;
 };
 

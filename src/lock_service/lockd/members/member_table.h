@@ -1,6 +1,9 @@
 // The coordinator's record of the members: which want to take part, and which are silent
 // (docs/design/lock-servers.md, "Several lock servers"). A pure state machine.
 //
+// A member is identified by its *instance*, a random number of its process. It is *known*
+// (lock::Serve::known) once every lease has reported to it, and only then does it get lock groups.
+//
 // Its judgement only decides how long the locks of a dead member are unavailable. Taking a live
 // member for dead does no harm.
 #pragma once
@@ -28,8 +31,8 @@ class MemberTable {
  public:
   struct Member {
     net::PeerId peer{};
-    lock::Serve said;  // its last heartbeat
-    TimePoint silent_at{};
+    lock::Serve said;       // its last heartbeat
+    TimePoint silent_at{};  // when it is dropped, unless it is heard again
   };
 
   // Records a heartbeat. Returns Errc::invalid, with the reason, if the sender cannot take part. A
@@ -37,17 +40,21 @@ class MemberTable {
   Status heard(TimePoint now, net::PeerId from, lock::Serve serve);
   // The member's connection broke, so its process may be dead. Shortens its timeout.
   void disconnected(TimePoint now, net::PeerId peer);
-  // Removes the member and bars its instance number. Does nothing if there is no such member.
+  // Removes the member and bars its instance: heard() refuses it with `why`. Returns false, and
+  // does nothing, if there is no such member.
   bool remove_member(std::uint64_t instance, const std::string& why);
   // Drops the members that were silent for too long. Returns true if one of them had not announced
   // that it leaves.
   bool drop_silent(TimePoint now);
+  // When drop_silent() has something to do; TimePoint::max() if there is no member.
   TimePoint next_silent() const;
-  void extend_all(TimePoint now);  // the coordinator was stopped itself
+  // Restarts all timeouts, after the coordinator was itself stopped.
+  void extend_all(TimePoint now);
+  // Removes the member without barring it.
   void forget(std::uint64_t instance) { members_.erase(instance); }
 
-  // The members that are to have groups, and those that clerks must first connect to. Both lists
-  // are sorted by instance.
+  // sharing() returns the known members, which are to have groups. newcomers() returns those that
+  // clerks must first connect to. Both are sorted by instance, and omit members that are leaving.
   std::vector<lock::ServerPlace> sharing() const { return places(/*known=*/true); }
   std::vector<lock::ServerPlace> newcomers() const { return places(/*known=*/false); }
   const absl::btree_map<std::uint64_t, Member>& members() const { return members_; }

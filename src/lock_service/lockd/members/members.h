@@ -24,13 +24,16 @@ namespace plumeria::lockd {
 
 class Members {
  public:
-  // `rearm` is called when the layout has changed.
+  // `rearm` is called when the layout has changed, so that the owner sets its timer for tick()
+  // anew.
   Members(World world, const LockServerOptions& options, Term& term, Groups& groups,
           const Revocations& revocations, Callback rearm);
 
+  // Handles a member's heartbeat, and answers it.
   void heard(net::PeerId from, const lock::Serve& serve);
   void disconnected(net::PeerId peer) { table_.disconnected(world_.clock.now(), peer); }
-  // The clerk with lease `by` reports that it cannot reach the member `instance`.
+  // The clerk with lease `by` reports that it cannot reach the member `instance`. That member is
+  // removed, because a lock server is easier to do without than a mount.
   void unreachable(LeaseNumber by, std::uint64_t instance);
   // Sends the membership list to all members, after a lease has joined, started dying or gone, or
   // a certificate has been revoked.
@@ -39,7 +42,8 @@ class Members {
   // Takes the groups away from members that were silent for too long.
   void tick();
   TimePoint next_tick() const { return table_.next_silent(); }
-  void was_stopped() { table_.extend_all(world_.clock.now()); }  // the coordinator itself
+  // The coordinator was itself stopped for a while. Restarts the timeouts of all members.
+  void was_stopped() { table_.extend_all(world_.clock.now()); }
   const MemberTable& table() const { return table_; }
 
  private:

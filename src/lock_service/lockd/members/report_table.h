@@ -2,7 +2,8 @@
 // (docs/design/lock-servers.md, "Restart and rebuild"). A pure state machine.
 //
 // Every lease that is not gone reports in each epoch. A server that gains a lock group in some
-// epoch grants only proven locks in it until complete() is true in that epoch or a later one.
+// epoch grants only proven locks (LockTable::prove()) in it until complete() is true in that epoch
+// or a later one.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -26,23 +27,28 @@ class ReportTable {
 
   // Starts collecting the reports of `epoch`.
   void begin(TimePoint now, Epoch epoch);
-  // add_new() is for a lease that joined in this epoch, and so has nothing to report. add() is for
-  // a lease that may hold anything. A lease that is already in the table stays as it is.
+  // Adds a lease that joined in this epoch, and so has nothing to report. Requires:
+  // !contains(lease).
   void add_new(LeaseNumber lease);
+  // Adds a lease that may hold anything. If it is in the table already, it stays as it is.
   void add(TimePoint now, LeaseNumber lease, bool dying);
-  void dying(LeaseNumber lease);   // It reports no more, and counts as unknown until it is gone.
+  // The lease is over, and reports no more. If its report is missing, complete() waits for gone().
+  void dying(LeaseNumber lease);
   void revive(LeaseNumber lease);  // Undoes dying().
   void gone(LeaseNumber lease);
 
-  // A page of a report. `accept`: take its content; `acknowledge`: tell the clerk that it came.
+  // What to do with a page of a report. `accept`: take its content; `acknowledge`: tell the clerk
+  // that it came.
   struct Page {
     bool accept = false, acknowledge = false;
   };
+  // Pages count from 0 in each epoch, and are accepted only in order. A repeated page is only
+  // acknowledged. One that comes too early, or from a lease that is not live, is ignored.
   Page report(LeaseNumber lease, std::uint32_t page, bool last);
   // Restarts the timeout of one lease.
   void extend(TimePoint now, LeaseNumber lease) { leases_.at(lease).due = now + timeout_; }
-  // The epoch of the lease's last complete report. Its locks are known in all groups that this
-  // server had in that epoch.
+  // The epoch of the lease's last complete report, or Epoch::none. Its locks are known in all
+  // groups that this server had in that epoch.
   Epoch known(LeaseNumber lease) const;
   // True when every lease has reported or is gone.
   bool complete() const { return missing_ == 0; }

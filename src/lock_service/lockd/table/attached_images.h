@@ -1,6 +1,9 @@
 // The images that wait at one lock server for the next grant of their lock (docs/design/locks.md,
 // "Images"). This is a part of the lock table, which decides whose messages count. It does no I/O.
 //
+// A holder that releases a lock may send copies of metadata blocks along, so that the next holder
+// need not read them from the disk.
+//
 // Invariant   The lock has not been granted since its images came, and their sender's lease lives.
 // Memory      At most 8 MiB. The oldest images make way, which only costs a read of the disk.
 #pragma once
@@ -21,8 +24,10 @@ class AttachedImages {
  public:
   static constexpr std::size_t locks_max = 256;
 
+  // Replaces any images that the lock has already.
   void attach(lock::LeaseNumber from, const lock::Images& images);
-  // To be called for every grant, also of a range.
+  // Removes and returns the images of the lock, if any. To be called for every grant, also of a
+  // range.
   std::vector<lock::BlockImage> detach(lock::LockName name);
   void forget(lock::LeaseNumber sender);
   void forget(const lock::GroupSet& groups);

@@ -36,7 +36,8 @@ struct ProgramLock {
   bool is_continued = false;                   // its first parties were on the page before
 };
 
-// Where a page begins: at the lock with this number, or the next one, after skipping `parties`.
+// Where a page begins: at the lock with this lock::LockName::number, or the next one, after
+// skipping its first `parties` holders and waiters.
 struct ListPlace {
   std::uint64_t number = 0, parties = 0;
 };
@@ -49,7 +50,7 @@ struct ListQuestion {
 };
 struct ListPage {
   std::vector<ProgramLock> locks;  // by number
-  std::optional<ListPlace> next;
+  std::optional<ListPlace> next;   // none: this is the last page
 };
 
 // Examines at most a few thousand locks, so a page may be empty without being the last.

@@ -3,6 +3,9 @@
 // A pure state machine: events and the time go in, decisions come out, to be carried out in order.
 // It does no I/O and never reads a clock. `now` never goes back.
 //
+// A *try* is a request that is refused instead of waiting for another client's work. A lock is *in
+// transition* at a holder that has been sent a revoke and has not answered it yet.
+//
 // Invariant   No two holders of a lock conflict in any byte. For a whole lock, a lease appears at
 //             most once, as holder or in the queue; with ranges it may appear any number of times.
 //             While the table is granting, a request with no earlier one ahead of it waits only if
@@ -42,7 +45,7 @@ using lock::Mode;
 using lock::Range;
 using lock::Sequence;
 
-// What the shell is to do for `lease`.
+// What the table's owner (lockd/members/groups.h) is to do for `lease`.
 struct Decision {
   enum class Kind : std::uint8_t {
     grant,    // send lock::Grant
@@ -54,13 +57,13 @@ struct Decision {
   Kind kind = Kind::grant;
   LeaseNumber lease{};
   LockName name;
-  Sequence sequence{};
-  Mode mode = Mode::none;  // the granted mode, or the mode that a revoked holder may keep
-  bool is_try = false;
-  std::uint64_t round = 0;
+  Sequence sequence{};      // of the request that is answered, or whose grant is revoked
+  Mode mode = Mode::none;   // the granted mode, or the mode that a revoked holder may keep
+  bool is_try = false;      // of a revoke: it is for a try, so the holder may answer lock::Keep
+  std::uint64_t round = 0;  // of such a revoke: identifies the try, and is echoed in lock::Keep
   std::uint64_t fence = 0;  // of a grant
   std::optional<Range> range;
-  bool may_transfer = false;             // of a revoke
+  bool may_transfer = false;             // of a revoke: the holder may release with a delta
   AttachedDeltas::Cargo cargo;           // of a grant
   std::vector<lock::BlockImage> images;  // of a grant
   bool is_intact = false;                // of a grant: send lock::Intact first
@@ -68,6 +71,8 @@ struct Decision {
 using Decisions = std::vector<Decision>;
 
 struct LockTableOptions {
+  // An unanswered revoke is repeated after the first of these pauses, which then doubles up to the
+  // second.
   Duration revoke_again_first = 250ms;
   Duration revoke_again_most = 2s;
   Duration revoke_deadline = 60s;  // for locks of mounts
@@ -78,7 +83,7 @@ class LockTable {
  public:
   explicit LockTable(LockTableOptions options) : options_(options) {}
 
-  // Messages of a live lease.
+  // Messages of a live lease (lock/messages.h). Decisions are appended to `out`, here and below.
   void request(TimePoint now, LeaseNumber from, const lock::Request& request, Decisions& out);
   void release(TimePoint now, LeaseNumber from, const lock::Release& release, Decisions& out);
   void keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, Decisions& out);
@@ -87,8 +92,10 @@ class LockTable {
   // One lock of a rebuild's report. Requires: !granting(hold.name).
   void reported(LeaseNumber from, const lock::Hold& hold);
   void reported_delta(LeaseNumber from, const lock::KeptDelta& kept);
-  // No lease that has yet to report holds the lock in conflict with `mode`, or can get it so from a
-  // former server. It is granted up to that mode from now on. Only the first proof counts.
+  // Lets a lock be granted, up to `mode`, before the rebuild of its group has ended. The lock is
+  // then *proven* (docs/design/lock-servers.md, "Proven locks"). Only the first proof counts.
+  // Requires: no lease that has yet to report holds the lock in conflict with `mode`, or can get it
+  // so from a former server.
   void prove(TimePoint now, LockName name, Mode mode, Decisions& out);
   // Whether the lock was proven exclusive in the running rebuild.
   bool knows_holders(LockName name) const;
@@ -155,6 +162,7 @@ class LockTable {
   std::map<LeaseNumber, std::uint64_t> waiting_by_lease() const;
   // Returns the number of held byte ranges of a lock, plus the number of requests that wait for it.
   std::size_t ranges_and_waiters(LockName name) const;
+  // The mode in which the lease holds the lock as a whole. Byte ranges do not count.
   Mode mode_of(LeaseNumber lease, LockName name) const;
   bool waits(LeaseNumber lease, LockName name) const;
 

@@ -19,6 +19,7 @@ namespace plumeria::lockd {
 struct RangeHolder {
   lock::LeaseNumber lease{};
   lock::Sequence sequence{};
+  // The mode of each byte: as it is held, and as it will be once all revokes are obeyed.
   lock::RangeModes held, asked_to_keep;
   std::uint64_t fence = 0;
   TimePoint since{};
@@ -41,7 +42,7 @@ class RangeHolders {
   // Adds these bytes to the grant, which may have others already.
   RangeHolder& add(lock::LeaseNumber lease, lock::Sequence sequence, lock::Range range,
                    lock::Mode mode);
-  // Returns true if the holder has no bytes left and was removed.
+  // Lowers `range` to at most `keep`. Returns true if the holder has no bytes left and was removed.
   bool release(RangeHolder& holder, lock::Range range, lock::Mode keep);
   void remove(lock::LeaseNumber lease);
 

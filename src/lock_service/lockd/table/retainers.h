@@ -1,5 +1,7 @@
-// The leases that have released a file's lock but retain its data, for as long as those are known
-// to be valid (docs/design/file-data.md, "Data that outlast a revoke"). Does no I/O.
+// The *retainers* of a file are the leases that have released its lock but keep its data cached.
+// This class lists them for as long as those data are known to be valid, so that a later grant can
+// tell them not to read the file again (docs/design/file-data.md, "Data that outlast a revoke").
+// Does no I/O.
 //
 // Invariant  Since a retainer was added, every exclusive holder of the lock, or of a range of it,
 //            has declared the data unchanged. Only the last may not have; the file is then *in
@@ -19,7 +21,8 @@ namespace plumeria::lockd {
 
 class Retainers {
  public:
-  // Requires: `from` has the hold that the item names.
+  // Records that `from` has not changed the file's data, and adds it as a retainer if the item says
+  // so. Requires: `from` has the hold that the item names.
   void unchanged(lock::LeaseNumber from, const lock::Unchanged& item);
   // To be called for every grant. Returns whether `to` has retained valid data, and removes it.
   bool granted(lock::LockName name, lock::LeaseNumber to, lock::Mode mode);

@@ -1,5 +1,6 @@
-// Notices that a new coordinator cannot talk to the holders of the leases that it has inherited,
-// and keeps it from expelling them (docs/design/versions.md, "Programs that cannot talk").
+// Notices that a new coordinator is of a version that cannot talk to the holders of the leases that
+// it has inherited, and keeps those leases from running out meanwhile (docs/design/versions.md,
+// "Programs that cannot talk").
 //
 // Clerks do not listen, so the evidence is indirect: no holder has been heard in this term, while
 // clients keep failing the handshake. A wrong conclusion costs only time, because no lock is

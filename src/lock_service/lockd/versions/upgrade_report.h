@@ -14,14 +14,14 @@ struct UpgradeReport {
     std::string name;           // a label or an address; may be empty for the coordinator
     lock::LeaseNumber lease{};  // of a mount or a program
   };
-  bool has_changed = false;
-  std::vector<Party> too_old;
-  std::vector<Party> silent;  // They are not connected, so their features are unknown.
+  bool has_changed = false;    // false if it was refused, or the features were on already
+  std::vector<Party> too_old;  // They lack one of the features.
+  std::vector<Party> silent;   // They are not connected, so their features are unknown.
 
   bool is_refused() const { return !too_old.empty() || !silent.empty(); }
 };
 
-// What a mount or a lock server is told that lacks a store feature.
+// The message for a mount or a lock server that lacks a feature which the store requires.
 constexpr const char* too_old_text =
     "the store has been upgraded, and this version is too old for it; upgrade this program";
 

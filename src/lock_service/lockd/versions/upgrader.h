@@ -1,4 +1,6 @@
-// Turns store features on (docs/design/versions.md, "Store features").
+// Turns store features on, for `plumeria upgrade`. A *store feature* is a bit of base/features.h
+// that the store then requires of all its mounts and lock servers (docs/design/versions.md, "Store
+// features").
 //
 // Invariant   Every live mount has all of View::features. Both an upgrade and a join check that
 //             within their change of the view, so no old mount slips between them.

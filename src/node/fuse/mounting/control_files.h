@@ -34,12 +34,13 @@ class ControlFiles {
 
   // Ends the connection, so that all its requests and notifications fail.
   Status abort() const;
-  // The number of requests that wait for a reply, whether the daemon has read them or not.
+  // The number of requests that wait for a reply, whether the daemon has read them or not. Returns
+  // nothing if the file cannot be read.
   std::optional<std::uint64_t> unanswered() const;
 
-  // Sets both marks for this process. leave() and the destructor remove both, while the death of
-  // the process removes only the attendance mark. A watchdog passes the id of its daemon, and the
-  // daemon itself passes 0.
+  // Sets both marks for this process, or silently none if the files are out of reach. leave() and
+  // the destructor remove both, while the death of the process removes only the attendance mark. A
+  // watchdog passes the id of its daemon, and the daemon itself passes 0.
   void attend(std::uint32_t daemon_id);
   void leave();
   // The descriptor that holds the sleepers' mark, or -1. Every thread that can sleep in a call on

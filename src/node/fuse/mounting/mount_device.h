@@ -31,12 +31,15 @@ struct MountedDevice {
   os::FileDescriptor fd;
   SyncfsRoute syncfs_route = SyncfsRoute::none;
   fuse_init_out init{};                    // the reply to INIT
-  std::uint64_t root_node = FUSE_ROOT_ID;  // of the directory at the mount point
-  Bytes early_request;                     // Unless empty, it was read and is still to be answered.
+  std::uint64_t root_node = FUSE_ROOT_ID;  // the node id of the directory at the mount point
+  // A request that was read while mounting, and that the caller has to answer. Usually empty.
+  Bytes early_request;
 };
 
-// Tries an inner root, then a plain mount(2), then fusermount3. `directory` is that of `where`,
-// absolute and without symbolic links. After an error nothing is mounted.
+// Tries an inner root (fuse/mounting/outer_root.h), then a plain mount(2), then fusermount3.
+// `directory` is that of `where`, absolute and without symbolic links. With `kernel_keeps_locks`
+// the kernel decides file locks itself, and does not send them to the daemon. After an error
+// nothing is mounted.
 Result<MountedDevice> mount_device(const MountPoint& where, const std::string& directory,
                                    bool kernel_keeps_locks);
 

@@ -28,7 +28,7 @@ void add_selinux_option(const std::string& name, const std::string& context, std
 bool apply_flag(std::string_view option, unsigned long& flags);
 void apply_flags(std::string_view list, unsigned long& flags);  // skips other options
 bool is_read_only(unsigned long flags);
-// Whether a mount with these options has all of `flags`, but perhaps those on access times.
+// Whether a mount with these options has all of `flags`. The flags on access times are ignored.
 bool has_flags(const std::string& options, unsigned long flags);
 // Those flags that belong to a mount, and not to its file system, as fsmount(2) takes them.
 unsigned mount_attributes(unsigned long flags);
@@ -37,8 +37,10 @@ unsigned mount_attributes(unsigned long flags);
 std::string fusermount_options(unsigned long flags);
 
 // Applies `options`, which are separated by commas, to the flags of the mount at `directory`.
+// `is_unchangeable` says that the mount must stay read-only, as that of a snapshot must.
 // Errc::busy: it is to become read-only while files are open for writing. Errc::read_only: it is to
 // become writable, but `is_unchangeable`. Errc::not_permitted: the caller is not root.
+// Errc::no_entry: no Plumeria file system is mounted there.
 Status remount(const std::string& directory, std::string_view options, bool is_unchangeable);
 
 }  // namespace plumeria::fuse

@@ -44,8 +44,8 @@ std::vector<MountEntry> named_like_snapshots_of(const MountEntry& mount);
 inline bool is_mounted(const std::string& path) { return find_mount(path).has_value(); }
 // The nearest Plumeria mount point at or above this path; empty if there is none.
 std::string mount_point_above(std::string path);
-// Whether the daemon of the mount at this path has died. Also false if that is not known in time.
-// It first calls abort_abandoned_connections() of fuse/mounting/control_files.h.
+// Whether the daemon of the mount at this path has died. Also false if that is not known after two
+// seconds. It first calls abort_abandoned_connections() of fuse/mounting/control_files.h.
 bool is_dead_mount(const std::string& path);
 // Unmounts with umount(2), or with fusermount3 if that is not permitted. Returns an errno, or 0.
 // `lazily` detaches the mount even if files are open. Unmounting the last mount of a file system

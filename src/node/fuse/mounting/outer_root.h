@@ -2,8 +2,8 @@
 // (docs/design/kernel.md, "The root").
 //
 // FUSE's root is then the *outer root*, which is mounted nowhere. Its one entry is the *inner
-// root*, which is attached at the mount point. That begins as FUSE's root does: with the inode
-// number 1, the generation 0, and no permission until the first GETATTR.
+// root*, which is attached at the mount point. The inner root begins as FUSE's root does: with the
+// inode number 1, the generation 0, and no permission until the first GETATTR.
 //
 // Threads  Any.
 #pragma once
@@ -19,18 +19,21 @@
 namespace plumeria::fuse {
 
 inline constexpr char inner_root_name[] = ".plumeria";  // The mount table shows it.
-// No inode has this number. It is part of file handles, and so must never change.
+// The node id of the inner root. No inode has this number. It is part of file handles, and so must
+// never change.
 constexpr std::uint64_t inner_root_node = UINT64_MAX;
 
 // Attaches the inner root at `directory`, and answers the requests that this takes. `outer_root` is
 // a mount that is attached nowhere, and whose INIT is answered; this may close it.
 //
-// Returns another process's request that it has read and not answered, which is mostly empty, or
-// nothing if the mount is not attached.
+// Returns nothing if the mount could not be attached. Otherwise it usually returns no bytes. But if
+// another process has used the new mount already, it returns that request, which it has read from
+// `device` and which the caller has to answer.
 std::optional<Bytes> attach_inner_root(int device, os::FileDescriptor& outer_root,
                                        const std::string& directory);
 
-// An O_PATH descriptor, or an invalid one. It sends requests to the daemon.
+// Returns an O_PATH descriptor of the inner root, or an invalid one on failure. The call sends
+// requests to the daemon, and blocks until they are answered.
 os::FileDescriptor open_inner_root(const os::FileDescriptor& outer_root);
 
 // Answers a request about the outer root, without blocking. Only threads of this process get

@@ -28,9 +28,10 @@ SyncfsRoute syncfs_route_of(const fuse_init_in& init);
 // makes a FUSE file system that is never attached anywhere, and reads its INIT request.
 SyncfsRoute probe_syncfs_route();
 
-// Calls `mount` on a thread for which `source` is the path of a new loop device, and `target` that
-// of `directory`, which is absolute. The kernel detaches the device when no file system is on it.
-// Returns the result of `mount`, or false if there is no device.
+// A mount of type fuseblk needs a block device as its source. This calls `mount` on a thread for
+// which `source` is the path of a new loop device, and `target` that of `directory`, which is
+// absolute. The kernel detaches the device when no file system is on it. Returns the result of
+// `mount`, or false if there is no device.
 bool with_loop_device(const std::string& source, const std::string& directory,
                       const std::function<bool(const char* target)>& mount);
 

@@ -9,7 +9,8 @@
 
 namespace plumeria::fuse {
 
-// The reply to INIT, which chooses among the features that the kernel offers.
+// The reply to INIT, which chooses among the features that the kernel offers. With
+// `kernel_keeps_locks` the kernel decides file locks itself, and does not send them to the daemon.
 fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks, bool asks_for_syncfs,
                           bool asks_for_idmap = false);
 

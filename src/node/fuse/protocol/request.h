@@ -12,7 +12,7 @@ namespace plumeria::fuse {
 
 // What every request starts with, kept while it is answered.
 struct Request {
-  std::uint64_t unique = 0;
+  std::uint64_t unique = 0;  // the kernel's number of the request, which the reply repeats
   std::uint32_t opcode = 0;
   fs::InodeNumber inode{};
   fs::Caller caller;
@@ -23,7 +23,9 @@ struct Request {
   std::uint64_t lock_owner = 0;  // of a FLUSH or a direct WRITE
 };
 
-// The bytes of a request behind its header, taken apart without reading past their end.
+// The bytes of a request behind its header, taken apart from the front without reading past their
+// end. A call that asks for more than is left returns an empty or zero value, and ok() is false
+// from then on.
 class Arguments {
  public:
   // Borrows both. `data` are those of a WRITE, which are not among the `bytes`.
@@ -41,7 +43,7 @@ class Arguments {
     }
     return value;
   }
-  // Up to a zero byte.
+  // Takes a string up to a zero byte, and skips that byte.
   std::string text() {
     const std::string_view all = as_text(bytes_);
     const std::size_t length = all.find('\0');

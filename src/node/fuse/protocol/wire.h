@@ -1,9 +1,12 @@
 // The FUSE protocol as the kernel speaks it on /dev/fuse: <linux/fuse.h>, and what newer kernels
 // added to it after the header that this system ships.
 //
-// It is spoken without libfuse. Version 3.14, which Debian 12 has, lacks what a mount depends on
-// (clearing set-user-id bits in the daemon, mappings of direct handles), and what would be left of
-// it is a copy of these structures.
+// Plumeria speaks it without libfuse. Version 3.14 of that library, which Debian 12 has, lacks what
+// a mount depends on (clearing set-user-id bits in the daemon, mappings of direct handles), and
+// what would be left of it is a copy of these structures.
+//
+// A constant whose name ends in _2 is a mask for the field `flags2` of INIT, which has bits 32 to
+// 63 of the flags.
 #pragma once
 
 #include <linux/fuse.h>
@@ -19,7 +22,7 @@ namespace plumeria::fuse {
 static_assert(FUSE_KERNEL_VERSION == 7);
 
 constexpr std::uint32_t minor_we_speak = 38;  // Structures are those of protocol 7.38.
-constexpr std::uint32_t minor_least = 31;     // Linux 5.4
+constexpr std::uint32_t minor_least = 31;     // The oldest that is accepted: Linux 5.4.
 
 // FUSE_HAS_EXPIRE_ONLY, bit 35 of INIT's flags since 7.38.
 constexpr std::uint32_t has_expire_only_2 = FUSE_HAS_EXPIRE_ONLY >> 32;

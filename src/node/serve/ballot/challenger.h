@@ -1,6 +1,10 @@
 // A candidate's part in the ballot against a coordinator that still beats (docs/design/election.md,
 // "The ballot"). One object serves for one term of that coordinator.
 //
+// The *ballot* replaces a coordinator that still updates the view, if a *challenger* can fence
+// while it cannot, or is reached by the clerks of more machines. A challenger that the coordinator
+// has *invited* also wins a tie.
+//
 // Ownership  Borrows all constructor arguments.
 // Threads    The executor's.
 // Errors     None. A challenger that cannot use the ballot does not win.
@@ -24,9 +28,11 @@ class Challenger {
         options_(options),
         term_(term) {}
 
+  // The lease of the coordinator that is challenged.
   lock::LeaseNumber term() const { return term_; }
-  // To be called after each reading of the view. It takes part in the ballot if it `has_cause`, or
-  // is invited. Returns whether it has won, and so is to claim the store.
+  // To be called after each reading of the view. The candidate takes part in the ballot if it is
+  // invited, or if it `has_cause`, as when it is cut off from the coordinator. Returns whether it
+  // has won, and so is to claim the store.
   Task<bool> step(const lock::View& view, bool has_cause);
 
  private:

@@ -1,6 +1,9 @@
 // The clerks that are connected to a candidate, and which of them answer its polls
 // (docs/design/election.md, "The ballot").
 //
+// A clerk answers each *poll* with a *vote*, which expresses no preference: it only shows that the
+// clerk's machine reaches this candidate. The votes of read-only clerks are ignored.
+//
 // Ownership  Borrows the transport, and sets its handlers of net::Channel::election.
 // Threads    The executor's.
 #pragma once
@@ -20,6 +23,7 @@ class Electorate {
     lock::Vote vote;  // its last
     TimePoint voted_at{};
   };
+  // Makes the poll for a clerk, given its last vote.
   using PollFor = std::function<lock::Poll(const lock::Vote&)>;
 
   Electorate(World world, net::Transport& transport, PollFor poll_for);
@@ -45,7 +49,8 @@ class Electorate {
   TimePoint polled_at_ = TimePoint::min();
 };
 
-// How often a candidate polls during a ballot, and for how long a vote counts.
+// How often a candidate polls during a ballot, and for how long a vote counts. `lease` is the lease
+// duration.
 constexpr Duration poll_interval(Duration lease) { return lease / 40; }
 constexpr Duration vote_lifetime(Duration lease) { return lease / 5; }
 

@@ -2,6 +2,10 @@
 // It tells its clerks about challengers, publishes how many machines reach it, and invites
 // successors. It never resigns by itself: a challenger that has won claims the store.
 //
+// The *ballot* replaces a coordinator that still updates the view, if a *challenger* can fence
+// while it cannot, or is reached by the clerks of more machines. An invited successor is a
+// challenger that also wins a tie.
+//
 // Ownership  Borrows all constructor arguments. It may be destroyed after stop(), or when the
 //            executor has stopped.
 // Threads    The executor's.
@@ -25,21 +29,24 @@ class Incumbent {
 
   // To be called at every lockd::look_interval().
   void tick();
+  // Returns when no update of the ballot's register is in flight any more.
   Task<void> stop();
   // What to ask the clerk that has sent `vote`. A leaving clerk may set off a hand-over.
   lock::Poll poll_for(const lock::Vote& vote);
 
   // As Candidate::hand_over().
   Status hand_over(const std::string& to);
-  // Begins to hand over to a mount of another machine, if there is one and no member.
+  // Begins to hand over, because this machine is about to go away. It invites the members, and then
+  // the mounts of other machines. It does nothing during a hand-over, or if nobody can be invited.
+  // A permanent coordinator with members invites nobody either, because it need only resign.
   void leave_machine();
   bool is_handing_over() const { return !successors_.empty(); }
 
  private:
   struct Successor {
-    std::string label;    // HOST:PORT of a member, or HOST:DIR of a mount
-    std::string invitee;  // as in lock::Ballot::invited
-    bool is_neighbour = false;
+    std::string label;          // HOST:PORT of a member, or HOST:DIR of a mount
+    std::string invitee;        // as in lock::Ballot::invited
+    bool is_neighbour = false;  // It runs on the same machine as this coordinator.
   };
   static constexpr TimePoint never = TimePoint::max();
 

@@ -1,6 +1,10 @@
 // A clerk's part in the ballot (docs/design/election.md, "The ballot"). It connects to the
 // challengers that it hears of, and answers their polls and those of the coordinator.
 //
+// The *ballot* replaces a coordinator that still updates the view, if a *challenger* can fence
+// while it cannot, or is reached by the clerks of more machines. So a vote expresses no preference,
+// and goes to every candidate that the clerk reaches.
+//
 // Ownership  Borrows the transport, and sets its handlers of net::Channel::election.
 // Threads    The executor's.
 #pragma once
@@ -25,18 +29,21 @@ class Voter {
     std::function<void()> challenger_has_won;
   };
 
+  // `vote` is what it answers to every poll.
   Voter(World world, net::Transport& transport, lock::Vote vote, Handlers handlers);
   ~Voter();
   Voter(const Voter&) = delete;
   Voter& operator=(const Voter&) = delete;
 
-  // `coordinator` is a new peer of the transport, or none.
+  // Turns to another coordinator, and disconnects from all challengers. `coordinator` is a new peer
+  // of the transport, or none.
   void follow(net::PeerId coordinator, Duration lease_duration);
-  // Stays connected to these challengers for a while.
+  // Connects to these challengers, and stays connected for half a lease duration from now.
   void try_challengers(const std::vector<std::string>& addresses);
   // Repeats the first vote on the coordinator's connection, if that has not been answered.
   void remind() { introduce(coordinator_); }
-  // Returns when the coordinator does not need this machine any more, or after `timeout`.
+  // Marks all further votes as those of a leaving clerk. Returns when the coordinator does not need
+  // this machine any more (lock::Poll::needs_machine), or after `timeout`.
   Task<void> leave(Duration timeout);
 
  private:
