@@ -1,4 +1,5 @@
-// What the snapshot directory needs of a store. snapdir/in_process_snapshots.h implements it.
+// The interface through which the directory .snapshots of a mount lists the store's snapshots and
+// reads their files. snapdir/in_process_snapshots.h implements it.
 //
 // Threads    The executor's.
 // Errors     Those of the disk. A snapshot that is deleted while it is open fails with Errc::io.
@@ -21,7 +22,8 @@ class OpenSnapshot {
 
   // Only for operations that change nothing. Files can be read without a handle.
   virtual fs::Operations& operations() = 0;
-  // Requires: no operation is running, and no pin of a reply is left.
+  // Requires: no operation is running, and all pins that came with replies (fs::Covered) have been
+  // dropped.
   virtual Task<void> close() = 0;
 };
 

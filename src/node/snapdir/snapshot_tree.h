@@ -6,8 +6,8 @@
 //   bit  63   62 ............ 37   36 ................. 0
 //        0    id of the snapshot   number in the snapshot
 //
-// Ids start at 1 and are never reused. So such a number differs from all of the present and of
-// other snapshots, is the same on every mount, and needs no table.
+// Ids start at 1 and are never reused. So such a number differs from those of all live files and of
+// all files in other snapshots, is the same on every mount, and needs no table.
 #pragma once
 
 #include <cstdint>
@@ -50,7 +50,8 @@ constexpr bool is_in_snapshots(fs::InodeNumber number) {
   return id != disk::SnapshotId::none && id <= snapshot_id_max;
 }
 
-// These two turn what a snapshot has answered into what the kernel is told.
+// Both replace the inode numbers in a snapshot's answer with those that the kernel is given. The
+// parent of a snapshot's root becomes .snapshots. `directory` is the one that has the entry.
 fs::Attributes renumbered(disk::SnapshotId snapshot, fs::Attributes attributes);
 fs::DirectoryEntry renumbered(SnapshotInode directory, fs::DirectoryEntry entry);
 

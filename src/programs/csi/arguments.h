@@ -1,4 +1,5 @@
-// The arguments of the driver's calls, as values that have been checked. Nothing here does I/O.
+// The arguments of the calls that Kubernetes makes to the CSI driver, plumeria-csi(8), as values
+// that have been checked. Nothing here does I/O.
 //
 // Errors  Errc::invalid, unless a comment names another.
 #pragma once
@@ -12,7 +13,8 @@
 
 namespace plumeria::csi {
 
-// Is the name that the volume was created with, and always an ordinary name in a directory.
+// A volume's id is the name that it was created with. It is safe to use as a name in a directory:
+// it has 1 to 128 bytes, and no slash, control character or leading dot.
 class VolumeId {
  public:
   static Result<VolumeId> parse(const std::string& text);
@@ -30,7 +32,9 @@ struct CapacityRange {
   bool admits(std::int64_t bytes) const {
     return bytes >= required && (limit == 0 || bytes <= limit);
   }
-  // A capacity in the range, in whole pages. Errc::range: there is none.
+  // Returns the smallest capacity in the range that is a multiple of 4 KiB and at least 12 KiB. If
+  // `required` is 0, it aims at 1 GiB instead, or as much as `limit` allows. Errc::range: the range
+  // has no such capacity.
   Result<std::int64_t> choose() const;
 };
 
@@ -38,7 +42,8 @@ struct PublishOptions {
   // `flags` are options of mount(8), separated by commas. `group` is a number, or empty.
   static Result<PublishOptions> parse(std::string_view flags, const std::string& group);
 
-  unsigned long flags = 0;  // of mount(2); only those that forbid something
+  unsigned long flags = 0;  // only MS_RDONLY, MS_NOSUID, MS_NODEV and MS_NOEXEC of mount(2)
+  // The group to which a writable publication gives the volume's directory.
   std::optional<std::uint32_t> group;
 };
 

@@ -20,8 +20,10 @@ class Directory {
   // Errc::unavailable: `path` is not in a Plumeria mount whose daemon lives.
   static Result<Directory> open_root(const std::string& path);
 
+  // `name` is a single component. A symbolic link is not followed.
   Result<Directory> open(const std::string& name) const;
-  Result<Directory> open_or_make(const std::string& name) const;  // for its owner alone
+  Result<Directory> open_or_make(const std::string& name) const;  // A new one has mode 0700.
+  // Fails if `new_name` exists in `to`.
   Status rename(const std::string& name, const Directory& to, const std::string& new_name) const;
   Result<struct stat> attributes() const;
   // Makes all earlier changes of names durable that went through this mount.

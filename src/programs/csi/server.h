@@ -12,10 +12,11 @@
 namespace plumeria::csi {
 
 struct ServerOptions {
-  std::string root, socket;  // paths
-  std::string name = "csi.plumeria.example";
-  std::string node;  // empty: no node service
-  bool is_controller = false;
+  // The paths of the directory in a mount that has the volumes, and of the socket to listen at.
+  std::string root, socket;
+  std::string name = "csi.plumeria.example";  // of the driver, as Kubernetes knows it
+  std::string node;            // this node's name; empty: no node service, which publishes volumes
+  bool is_controller = false;  // whether it also creates, expands and deletes volumes
 };
 
 // Returns only if it cannot listen. A termination signal ends the process without waiting for

@@ -2,13 +2,15 @@
 //
 // Invariant  The mount table is the only state, and a mount appears there with all its flags. So a
 //            call may be killed anywhere, and then repeated.
-// Crashes    The mount of a daemon that has died is covered with a new one, for containers that
-//            start later. It is not removed first, because one that started just then would write
-//            to the node's own disk. It also records that older containers are still cut off.
+// Crashes    If the daemon of the mount has died, a new bind mount is stacked on the dead one and
+//            *covers* it, for containers that start later. The dead one is not removed first,
+//            because a container that started just then would write to the node's own disk. It
+//            also stays as the record that older containers are still cut off.
 // Ownership  Borrows the volumes.
 // Threads    Any, but one at a time for each path. Only mounting waits for a store that is away.
-// Errors     Errc::invalid: the path is not absolute and direct, or lies in a Plumeria mount.
-//            Errc::exist, in_use: something else is there. Otherwise those of csi/volumes.h.
+// Errors     Errc::invalid: the path is not absolute and normalized, leads through a symbolic link,
+//            or lies in a Plumeria mount. Errc::exist, in_use: something else is there. Otherwise
+//            those of csi/volumes.h.
 #pragma once
 
 #include <sys/statvfs.h>
@@ -31,11 +33,13 @@ class Target {
   Target(const Volumes& volumes, VolumeId id, std::string path)
       : volumes_(volumes), id_(std::move(id)), path_(std::move(path)) {}
 
-  // Makes the directory, whose parent must exist, and mounts the volume there.
+  // Makes the directory, whose parent must exist, and mounts the volume there. If it is published
+  // there already, the call succeeds, or fails with Errc::exist if the options do not match.
   Status publish(const PublishOptions& options) const;
   // Removes the mounts and the directory, if there are any. It needs no daemon.
   Status unpublish() const;
-  // Also covers a dead mount. Errc::no_entry: the volume is not published here.
+  // Returns the volume's usage and health, and covers the mount if it is dead. Errc::no_entry: the
+  // volume is not published here.
   Result<Condition> examine() const;
 
  private:

@@ -29,8 +29,9 @@ class Volumes {
 
   // Whether the store is mounted, and its daemon listens.
   bool is_ready() const;
-  // Both return the capacity in bytes, and never reduce it. If it is too large already, or in
-  // create() too small, they fail with Errc::exist and Errc::range respectively.
+  // Both return the capacity in bytes, and never reduce it. create() of a volume that exists
+  // changes nothing, and fails with Errc::exist if its capacity is outside `range`. expand() fails
+  // with Errc::range if the capacity is above `range` already.
   Result<std::int64_t> create(const VolumeId& id, CapacityRange range) const;
   Result<std::int64_t> expand(const VolumeId& id, CapacityRange range) const;
   // Moves the volume into the trash, even one that is half made. It succeeds if there is none.

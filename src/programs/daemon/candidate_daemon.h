@@ -1,6 +1,7 @@
 // `plumeria lockd` for a store that elects its coordinator: a serve::Candidate that answers
-// questions about itself, guards the fences of the store, and follows its machine's address. See
-// daemon/process.h for ownership and threads.
+// questions about itself. As the coordinator it restores the entries of fenced mounts that somebody
+// has removed from Ceph's blocklist. If its machine loses the address at which it listens, it
+// starts anew, or ends if it is provisional. See daemon/process.h for ownership and threads.
 #pragma once
 
 #include <optional>
@@ -24,8 +25,8 @@ namespace plumeria::daemon {
 
 struct CandidateDaemonOptions {
   std::string store;   // for messages
-  Duration timeout{};  // after which it is ready even without a role
-  // The address, `on_stuck` and what the superblock has are filled in.
+  Duration timeout{};  // after which it reports ready even if it is neither coordinator nor member
+  // The daemon itself sets `address`, `on_stuck`, `lease_duration`, `log_size` and `geometry`.
   serve::CandidateOptions candidate;
 };
 
@@ -35,6 +36,7 @@ class CandidateDaemon {
       : process_(process), seat_(seat), options_(std::move(options)) {}
 
   Task<Status> run();
+  // Makes run() return. If that takes more than ten seconds, the process ends as in a crash.
   void stop();
 
  private:

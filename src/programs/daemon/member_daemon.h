@@ -1,5 +1,6 @@
-// `plumeria lockd` beside a server: a lockd::Member that answers questions about itself, and gives
-// its locks back when it is stopped. See daemon/process.h for ownership and threads.
+// `plumeria lockd` for a store of `plumeria serve`: a further lock server (lockd::Member), which
+// manages a part of the locks until it is stopped, and answers questions about itself. See
+// daemon/process.h for ownership and threads.
 #pragma once
 
 #include <string>
@@ -17,12 +18,13 @@ namespace plumeria::daemon {
 
 class MemberDaemon {
  public:
-  // `transport` listens at `address`. It begins to connect to `server`.
+  // `transport` already listens, and clerks reach it at `address`. The constructor begins to
+  // connect to the coordinator, whose address is `server`.
   MemberDaemon(Process& process, net::Transport& transport, std::string address,
                std::string server);
 
   net::PeerId coordinator() const { return coordinator_; }
-  // Fails unless it has its share of the locks within `timeout`.
+  // Serves until stop(). Fails if it has not been given its part of the locks within `timeout`.
   Task<Status> run(Duration timeout);
   void stop();
 

@@ -26,10 +26,11 @@
 
 namespace plumeria::daemon {
 
-// The kernel and the rest of the machine around a mount.
+// What a mount's daemon needs of its machine: the FUSE session, the watchdog and the admin socket.
+// It is an interface so that the simulator can run the daemon too.
 class MountHost : public observe::CallSource {
  public:
-  // These are as in fuse::Session.
+  // These are as in fuse::Session. sync() acts for root, or else for the daemon's own user.
   virtual Task<Status> show_only(fs::Operations& operations, std::string path) = 0;
   virtual void start(fs::Operations& operations, Duration lease_margin, Callback ended) = 0;
   virtual Task<Status> sync(bool is_for_root) = 0;
@@ -44,6 +45,7 @@ class MountHost : public observe::CallSource {
   // Questions arrive on the transport once listen() has been called.
   virtual net::Transport& admin_transport() = 0;
   virtual void listen() = 0;
+  // Fills in those fields of the report that the host knows.
   virtual void report_to(admin::StatusReport& report) = 0;
 
   // In a take-over: gets the kernel's connection from the old daemon, in place of show_only().
@@ -61,8 +63,8 @@ struct MountDaemonOptions {
   std::string snapshot;          // its name; empty: the store itself
   std::string subdirectory;      // empty: the whole tree
   mount::MountOptions mount;
-  admin::AskCeph::Answer ceph;
-  bool takes_over = false;
+  admin::AskCeph::Answer ceph;  // how this daemon reaches Ceph, for processes that ask
+  bool takes_over = false;      // It replaces the daemon of an existing mount.
 };
 
 class MountDaemon {
@@ -71,9 +73,11 @@ class MountDaemon {
 
   // Returns after the unmount. Fails unless everything is written.
   Task<Status> run();
-  // Unmounts: at once if nothing is open, else after a grace period. Requires: it is ready.
+  // Unmounts. If files are open, the mount is detached, and they stay usable for a grace period of
+  // five seconds. Requires: run() has called Process::ready().
   void stop();
-  // Like stop(), but a repetition ends the grace period, and two more abandon the write-back.
+  // Like stop(), for a signal that the user may repeat. The second call ends the grace period. The
+  // second call during the final write-back ends the process, and loses what is not written.
   void insist_on_stop();
 
   admin::StatusReport status();

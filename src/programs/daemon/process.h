@@ -23,14 +23,16 @@ class Process {
 
   virtual World world() = 0;
   virtual int id() const = 0;
-  // The certificate of --tls that it shows now, if any.
+  // The certificate of --tls that the process presents to its peers now, if any.
   virtual std::optional<admin::CertificateReport> certificate() const { return std::nullopt; }
   // Lets the command that has started the daemon return, and print `message` unless that is empty.
   virtual void ready(const std::string& message) = 0;
-  // Both end the process as a crash would. The second starts it anew.
+  // Both end the process as a crash would. begin_again() then starts it anew with the same
+  // arguments.
   virtual void die(const Error& error) = 0;
   virtual void begin_again(const Error& error) = 0;
 
+  // Whether it was started with --metrics.
   virtual bool has_metrics() const { return false; }
   // `sample` must not wait. It is called for each scrape, until stop_metrics() frees the port.
   virtual void offer_metrics(std::function<observe::DaemonSample()> sample) = 0;

@@ -22,7 +22,7 @@
 
 namespace plumeria::daemon {
 
-// The store that is served, and the network around it.
+// What a server's daemon needs of its machine: the store that it serves, and the network.
 class ServerHost {
  public:
   virtual ~ServerHost() = default;
@@ -36,7 +36,7 @@ class ServerHost {
   virtual net::Transport& transport() = 0;
   // Lets clients connect, and returns the address.
   virtual Result<std::string> listen() = 0;
-  // Whether `plumeria discover` is to find it.
+  // Begins or ends the announcement by which `plumeria discover` finds the server.
   virtual void set_discoverable(bool is_discoverable) = 0;
 };
 

@@ -19,11 +19,12 @@
 
 namespace plumeria::access {
 
-// Counting a tree takes as long as the tree is large.
+// In effect no timeout, because counting the usage of a tree takes time in proportion to its size.
 constexpr Duration quota_timeout = 365 * 24h;
 
 // Returns when the tree is counted, and its limits are durable and hold on all mounts.
-// Errc::version: the store or the daemon must be upgraded. Errc::in_use: older ones are in the way.
+// Errc::version: the store or the daemon must be upgraded. Errc::in_use: the store cannot be
+// upgraded for quotas yet, because processes of an older version use it.
 Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
                                const Context& context, Duration timeout = quota_timeout);
 // Errc::no_data: the directory has no quota of its own.

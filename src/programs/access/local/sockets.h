@@ -1,5 +1,6 @@
-// The Unix sockets at which the daemons of this machine answer questions (admin/questions.h). They
-// lie in os::socket_directory(), and their names are derived from the store or the mount.
+// The *admin sockets*: the Unix sockets at which the daemons of this machine answer questions
+// (admin/questions.h). They lie in os::socket_directory(), and their names are derived from the
+// store or the mount. An *address* is "unix:" followed by the path of a socket.
 //
 // Threads  Any. No call waits for a daemon.
 #pragma once

@@ -25,9 +25,13 @@ class CandidateStarter {
   CandidateStarter(os::RealExecutor& executor, std::string url, JoinOptions options,
                    stores::CephOptions ceph);
 
-  // Does nothing while an earlier candidate is still at work on the same vacancy. One that has won
-  // and then fallen silent does not count, or a single mount would wait for it for ever.
-  // The candidate reaches Ceph as `store` does, whatever has become of the files.
+  // Starts a candidate; a failure is only logged. Does nothing in a watchdog, or while the latest
+  // candidate still runs and was started for an equal `vacancy`. If that candidate has won and then
+  // fallen silent, the vacancy differs, and another one is started. Otherwise a single mount would
+  // wait for the silent one for ever. Still older candidates count as stuck and are killed, unless
+  // the vacancy is a challenge to a living coordinator.
+  // The candidate inherits its access to Ceph from the connection `store`, so it works even if
+  // Ceph's configuration file or keyring has since been changed or removed.
   void start(const serve::Vacancy& vacancy, const disk::ObjectStore& store);
   // The candidates that have not ended.
   std::vector<pid_t> running() const;

@@ -1,4 +1,5 @@
-// How stores::CephOptions get from users and from other processes to this one.
+// Gets the settings with which this process reaches Ceph (stores::CephOptions): from the command
+// line, or from the daemon of a mount, which reports its own in answer to admin::AskCeph.
 //
 // Threads  Adopting and inheriting change the environment, so they come before any thread.
 #pragma once
@@ -20,10 +21,12 @@ std::vector<std::string> ceph_arguments(const stores::CephOptions& options);
 
 // The options together with Ceph's environment variables.
 admin::AskCeph::Answer describe_ceph_access(const stores::CephOptions& options);
-// Reaches the cluster as the mount that gave this answer does, unless one of the options is set.
+// Makes this process reach Ceph as the mount that gave this answer does. Does nothing if `options`
+// has a configuration file, a user or a keyring already.
 void adopt_ceph_access(const admin::AskCeph::Answer& answer, stores::CephOptions& options);
-// Takes from the answer each option that is not set, and the variables. With `keeps_variables`,
-// those that are set stay.
+// Takes from the answer each option that is not set, but the keyring only if the user is the same.
+// Also sets or unsets Ceph's environment variables as the answer has them. With `keeps_variables`,
+// variables that are set already keep their values.
 void inherit_ceph_access(const admin::AskCeph::Answer& answer, bool keeps_variables,
                          stores::CephOptions& options);
 

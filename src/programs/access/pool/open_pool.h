@@ -1,8 +1,9 @@
 // One process's connection to a store on a pool: its disk, its superblock and its secrets.
 //
 // Timeout    The disk waits for as long as the pool does not answer, but a command that starts must
-//            not. So each call of this class fails with Errc::unavailable after the timeout. Calls
-//            of disk() have none.
+//            not. So the calls of this class fail with Errc::unavailable if the pool is silent for
+//            timeout(). Calls of disk() have no timeout, nor has the creation of a store once the
+//            pool has answered.
 // Ownership  Borrows the runtime. What has timed out may still be in flight, so the object is
 //            destroyed only when the executor runs no more.
 // Threads    As for any OpenStore.
@@ -32,13 +33,13 @@ namespace plumeria::access {
 
 class OpenPool final : public OpenStore {
  public:
-  // What the certificate authorities come from (access/pool/pool_trust.h).
+  // The secrets from which the certificate authorities are derived (access/pool/pool_trust.h).
   struct Secrets {
     std::string of_store;  // Whoever may read the store knows it.
     stores::CephKey key;
   };
 
-  // Requires: `url` is the name of a Location.
+  // Requires: `url` is a valid rados://POOL/NAME, as locate() returns it in Location::name.
   OpenPool(Runtime& runtime, std::string url, Purpose purpose, Context context)
       : OpenStore(runtime, std::move(url), purpose), context_(std::move(context)) {}
 
@@ -56,16 +57,19 @@ class OpenPool final : public OpenStore {
   Result<lock::View> read_view();
   // Errc::in_use if somebody uses the store. See fsck::observe_use() for how long that takes.
   Result<fsck::StoreUse> observe_unused();
+  // Reads them over an encrypted connection of its own. Errc::corrupt: the store has no secret.
   Result<Secrets> secrets();
 
-  // These four may also follow an open() that has failed. See disk::ObjectDisk for the last two.
+  // The next four functions serve the removal of a store, and may also be called after open() has
+  // failed. disk::ObjectDisk describes is_partly_removed() and finish_removal().
   bool is_open() const { return is_open_; }
   // Errc::access unless the user may take every step of a removal. The store stays as it is.
   Status check_may_remove();
   Result<bool> is_partly_removed();
   Status finish_removal();  // closes the disk first, and has no timeout
 
-  // Both return the result of `task`, or Errc::unavailable in time. The task then goes on.
+  // Both return the result of `task`, or Errc::unavailable if the timeout passes first. The task
+  // then goes on in the background. run_in_time() runs the executor, so a task must not call it.
   template <class T>
   Task<Result<T>> within(Duration timeout, Task<Result<T>> task);
   template <class T>

@@ -1,5 +1,7 @@
-// How a process takes part in a store on a pool (access/link.h). Both fail with Errc::access if the
-// Ceph user could not act as a coordinator.
+// Makes the Link or the Seat (access/link.h) of a store on a pool. Both functions fail with
+// Errc::access if the Ceph user could not act as a coordinator.
+// A provisional candidate checks that only if it challenges a coordinator. Otherwise it relies on
+// the check of the process that has started it.
 #pragma once
 
 #include <memory>
@@ -12,11 +14,12 @@
 
 namespace plumeria::access {
 
-// Its lock server is whoever coordinates the store. It starts a candidate whenever nobody does.
+// For a mount, a command or a program. The link's lock server is whoever coordinates the store. The
+// link starts a candidate whenever nobody does, unless the process is a watchdog.
 Result<std::unique_ptr<Link>> start_pool_link(Runtime& runtime, const std::string& url,
                                               const Context& context, const JoinOptions& options);
 
-// It listens with a certificate that it has made for itself.
+// For a candidate. The seat listens with a certificate that it has made for itself.
 Result<std::unique_ptr<Seat>> take_pool_seat(Runtime& runtime, const std::string& url,
                                              const Context& context, const SeatOptions& options);
 

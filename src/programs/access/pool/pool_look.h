@@ -1,5 +1,5 @@
-// Finds out who coordinates a store on a pool, for the commands that only ask. No coordinator is
-// started, and a reader writes nothing.
+// Finds out the status of a store on a pool and who coordinates it, for the commands that only ask.
+// No coordinator is started, and with PeerRole::read_only nothing is written.
 //
 // Threads  Blocks, and has an executor of its own.
 #pragma once
@@ -14,9 +14,10 @@ namespace plumeria::access {
 
 struct PoolLook {
   admin::StatusReport status;
-  Approach approach;
+  Approach approach;  // where to ask the coordinator, and with which certificate
 };
 
+// A store without a coordinator is no error. Errc::unavailable: Ceph has not answered in time.
 // Takes a quarter of a lease duration if the view names a coordinator that has fallen silent.
 // `role` is that of the approach's certificate; see PoolTrust::load(). If Ceph does not answer
 // within a few seconds and `tells` is set, the user is told what is awaited.

@@ -1,9 +1,11 @@
 // Who is trusted by the processes of a store on a pool (docs/design/security.md, "Rights on a
 // pool").
 //
-// Each Ceph key yields a certificate authority. It counts once its certificate is in the store's
-// list of writers, which only a key that may write can bring about. The store's secret alone yields
-// the readers' authority, whose certificates are all read-only.
+// The processes make their own TLS certificates. A certificate authority is derived from each Ceph
+// key together with the store's secret. Others trust it once its certificate is in the store's
+// *list of writers*, where only a key that may write can put it. (That list is not the one of the
+// leases' writers in `control`.) The readers' authority is derived from the store's secret alone,
+// and its certificates are all read-only.
 //
 // Ownership  Borrows the store, whose disk is open, and like it is destroyed only when the executor
 //            runs no more.
@@ -34,13 +36,14 @@ class PoolTrust {
   // nothing. For any other role it enters the Ceph key into the list, or fails with Errc::access.
   Status load(PeerRole role);
 
-  // This process's, which trusts the writers that are in the list now. Requires: it is a writer.
+  // Returns this process's authority, with the certificates of all other writers appended to its
+  // own so that they are trusted too. Requires: load() for a role that may write.
   os::Authority authority() const;
-  // Issues a certificate for this process, which others reach at `hosts`; none for a client.
+  // Issues a certificate for this process, which others reach at `hosts`. A client passes no hosts.
   Result<Tls> identity(const std::vector<std::string>& hosts);
-  // Both keep that identity up to date with the list of writers and with a rotated Ceph key, until
-  // the store is closed. Its sessions must run on the executor. `on_revocation` is called when a
-  // writer has left the list.
+  // Both keep the result of identity() up to date with the list of writers and with a rotated Ceph
+  // key, until the store is closed. Requires: identity() was called, and the TLS sessions that use
+  // it run on the executor. `on_revocation` is called when a writer has left the list.
   void follow_as_client();
   void follow_as_server(std::function<void()> on_revocation);
 

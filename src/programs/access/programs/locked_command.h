@@ -1,8 +1,9 @@
-// Runs a command while this process holds a lock of programs (plumeria-lock(1)). The command is
-// stopped while the lease is in doubt, and ended if it is lost.
+// Runs a command while this process holds a lock of a program (plumeria-lock(1)). The command is
+// stopped by SIGSTOP while the lease is suspended. If the lease is lost, the command gets SIGTERM,
+// and SIGKILL five seconds later.
 //
 // Threads  Blocks, and takes the signals of the process.
-// Errors   The user has been told each already, when it happened. Errc::again: the lock was not
+// Errors   Each has been printed already, so the caller need not. Errc::again: the lock was not
 //          free in time. Errc::lost: the lease was lost.
 #pragma once
 
@@ -21,9 +22,9 @@ namespace plumeria::access {
 struct LockedCommand {
   lock::ProgramName name;
   lock::Mode mode = lock::Mode::exclusive;
-  std::optional<lock::Range> range;
-  std::optional<Duration> timeout;  // zero: only try
-  std::vector<std::string> command;
+  std::optional<lock::Range> range;  // nothing: the whole lock
+  std::optional<Duration> timeout;   // for getting the lock; nothing: no limit; zero: only try
+  std::vector<std::string> command;  // the program and its arguments; not empty
 };
 
 // Returns the exit code of the command, or 128 plus the signal that has ended the wait.

@@ -2,7 +2,7 @@
 //
 // Security  Anybody can announce anything. An announcement only suggests an address, and whether
 //           the server there is trusted depends on its certificate alone.
-// Threads   The functions that find block their caller.
+// Threads   discover_stores() and resolve_label() block their caller.
 #pragma once
 
 #include <memory>
@@ -29,7 +29,8 @@ Result<std::vector<AnnouncedStore>> discover_stores(Duration timeout);
 
 // Returns `text` if it names a directory, a file in a mount, a pool or a server (see locate()).
 // Otherwise it is taken for a label, which is looked for until `timeout`, and the result is the
-// address at which the one store of that label has answered.
+// address at which the one store of that label has answered. Errc::exist: several stores have it.
+// If none has, the error is that of locate().
 Result<std::string> resolve_label(const std::string& text, Duration timeout, Context context);
 
 }  // namespace plumeria::access

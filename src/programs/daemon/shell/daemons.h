@@ -1,5 +1,5 @@
-// Turns this process into one of the daemons. The shell puts real signals, sockets, stores and FUSE
-// around the logic in the directory above.
+// Turns this process into one of the daemons. The directory above has their logic, which the
+// simulator runs too. This directory, the *shell*, gives it real signals, sockets, stores and FUSE.
 //
 // Each function first checks what it can, and returns an error if that fails. Then it becomes a
 // daemon (os/process/daemon.h), and returns the daemon's exit code there, with its error reported.
@@ -22,50 +22,55 @@
 namespace plumeria::daemon {
 
 struct LaunchOptions : os::DaemonOptions {
-  std::string metrics;  // the address for them; empty: none
+  std::string metrics;  // the address at which Prometheus metrics are served; empty: none
   // How the program prints a message, and with which code it exits after an error.
   os::Daemon::Complain complain = nullptr;
   int (*exit_code_of)(const Error&) = nullptr;
 };
 
-constexpr std::uint64_t cache_size_min = 8u << 20;
+constexpr std::uint64_t cache_size_min = 8u << 20;  // bytes
 
 struct MountSettings {
-  fuse::MountPoint point;  // Its source is filled in.
+  fuse::MountPoint point;  // become_mount() sets its `source`.
   mount::MountOptions mount;
   std::string snapshot;      // its name; empty: the store itself
   std::string subdirectory;  // empty: the whole tree
+  // On a pool: the --listen of the candidates that this mount starts. It may be empty.
   std::string coordinator_listen;
-  bool over_files = false;  // The directory need not be empty.
-  bool has_snapshot_directory = true;
-  std::optional<std::uint64_t> cache_size;  // in place of that of `mount`
-  std::optional<bool> fails_after_loss;     // in place of that of `mount`
-  // Take the mount at the directory over from its daemon. The target may then be empty, and it and
-  // all else that is not set are as that daemon has them.
+  bool over_files = false;             // The directory need not be empty.
+  bool has_snapshot_directory = true;  // whether the mount shows .snapshots
+  // If set, these override the fields of the same names in `mount`, also in a take-over.
+  std::optional<std::uint64_t> cache_size;
+  std::optional<bool> fails_after_loss;
+  // Take the mount at `point.directory` over from its daemon. `target` may then be empty. The store
+  // and all settings that are not given are inherited from that daemon.
   bool takes_over = false;
 };
+// `target` names the store, as the user has written it.
 Result<int> become_mount(std::string target, access::Context context, MountSettings settings,
                          LaunchOptions options);
 
 struct ServeSettings {
   std::string listen{os::default_listen_address};
+  // An insecure server listens without TLS. A hidden one is not announced to `plumeria discover`.
   bool is_insecure = false, is_hidden = false;
-  std::optional<Duration> lease;  // nothing: the store's own
-  Duration revoke_deadline{};     // zero: none
+  std::optional<Duration> lease;  // the duration of leases; nothing: the store's own
+  // How long a program may keep a lock after its revoke, before it is evicted. Zero: for ever.
+  Duration revoke_deadline{};
 };
 Result<int> become_server(const std::string& directory, access::Context context,
                           const ServeSettings& settings, const LaunchOptions& options);
 
 struct LockdSettings {
   access::SeatOptions seat;
-  bool is_insecure = false;
-  Duration revoke_deadline{};
+  bool is_insecure = false;    // as in ServeSettings; only for a member
+  Duration revoke_deadline{};  // as in ServeSettings; only for a candidate
 };
-// It is a candidate if the store elects its coordinator, and otherwise a member.
+// The process becomes a candidate if the store elects its coordinator, and otherwise a member.
 Result<int> become_lock_server(access::Store& store, const LockdSettings& settings,
                                LaunchOptions options);
 
-// `announce` makes the line that is printed from the page's URL.
+// `announce` is given the page's URL, and returns the line that the command prints.
 Result<int> become_dashboard(access::Store& store, const std::string& listen,
                              const std::function<std::string(const std::string&)>& announce,
                              const LaunchOptions& options);

@@ -21,8 +21,8 @@ namespace plumeria::daemon {
 
 class Launch final : public os::Daemon {
  public:
-  // `name` begins each line of the log. From now on `context` tells the log and the waiting
-  // command.
+  // Forks as os::Daemon does. `name` begins each line of the log. Replaces `context.tell`, so that
+  // its messages go to the log and to the command that waits for the daemon to be ready.
   Launch(const LaunchOptions& options, const std::string& name, access::Context& context);
 
   // Reports the outcome, and returns its exit code.
@@ -42,9 +42,10 @@ class RealProcess final : public Process {
   explicit RealProcess(Launch& launch);
 
   access::Runtime& runtime() { return runtime_; }
-  // Comes first of all, so that a port in use stops the daemon before it has changed anything.
+  // Call it first of all, so that a port in use stops the daemon before it has changed anything.
   Status listen_for_metrics() { return metrics_.listen(launch_.metrics_address()); }
-  // Calls `handler` for each signal that asks for a stop. Before ready(), that ends the process.
+  // Calls `handler` for each signal that asks for a stop. Before ready(), such a signal ends the
+  // process instead.
   void on_stop(std::function<void(int signal)> handler);
 
   World world() override { return runtime_.world(); }
@@ -67,7 +68,8 @@ class RealProcess final : public Process {
   MetricsEndpoint metrics_{runtime_.executor};
 };
 
-// As os::AsioTransport::listen(), with advice if that would let everybody in.
+// As os::AsioTransport::listen(). If that refuses the address because anybody could connect there
+// without a certificate, the error also names --tls and --insecure.
 Result<std::string> listen_for_clients(os::AsioTransport& transport, const std::string& address);
 
 }  // namespace plumeria::daemon

@@ -1,7 +1,7 @@
 // The old daemon's side of a take-over (docs/design/take-over.md): it listens for a successor,
-// checks it, pauses the mount, and passes the device on.
+// checks it, pauses the mount, and passes on the *device*, the mount's descriptor of /dev/fuse.
 //
-// Invariant  Until Go has been sent, every failure leaves this daemon serving.
+// Invariant  Until the message Go has been sent, every failure leaves this daemon serving.
 // Ownership  Borrows what it uses, and is destroyed when the executor runs no more.
 // Threads    The executor's.
 // Errors     They go to the log and to the successor.
@@ -25,7 +25,8 @@ struct PredecessorUses {
   fuse::Watchdog& watchdog_;
   MountDaemon& daemon_;
   std::function<Offer()> make_offer_;
-  std::function<void()> free_resources_;  // the ports and files that the successor needs
+  // Called after Go. It gives up the ports and files that the successor needs.
+  std::function<void()> free_resources_;
 };
 
 class Predecessor : private PredecessorUses {

@@ -2,7 +2,8 @@
 //
 // Ownership  Borrows what it uses, and is destroyed when the executor runs no more.
 // Threads    The executor's. inherit_settings() blocks, and comes before any thread.
-// Errors     Each names the mount point, and leaves the old daemon serving.
+// Errors     Each names the mount point. One that comes before the message Go leaves the old daemon
+//            serving. After Go the old daemon leaves in any case.
 #pragma once
 
 #include <optional>
@@ -33,7 +34,8 @@ class Successor : private SuccessorUses {
  public:
   explicit Successor(SuccessorUses uses) : SuccessorUses(uses) {}
 
-  // Returns when the session has the device and may be started. `mount` has been started.
+  // Returns when the session has the mount's descriptor of /dev/fuse and may be started.
+  // `lease_margin` is as in fuse::Session::start(). Requires: `mount` has been started.
   Task<Status> take_device(mount::Mount& mount, Duration lease_margin);
   // Lets the old daemon leave, and waits briefly for that. Requires: Mount::protect_inherited().
   Task<void> relieve();

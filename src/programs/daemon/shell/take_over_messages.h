@@ -1,6 +1,6 @@
 // What two daemons of one mount say to each other (docs/design/take-over.md, "The conversation").
-// Each message is an os::Packet, whose body base/sections.h encodes. The two may be of different
-// versions, so no letter and no section ever changes.
+// Each message is an os::Packet. Its kind is the message's `letter`, and base/sections.h encodes
+// its body. The two daemons may be of different versions, so no letter and no section ever changes.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,8 @@
 
 namespace plumeria::daemon::take_over {
 
-// How the old daemon was started. It sends this to every process that could succeed it.
+// How the old daemon was started. It sends this to every process that could succeed it. Most fields
+// are settings of the same names in MountSettings, LaunchOptions and the structs within them.
 struct Offer {
   static constexpr char letter = 'o';
   int pid = 0;
@@ -40,7 +41,7 @@ struct Offer {
   }
 };
 
-// The new daemon has joined, under this DaemonName.
+// From the new daemon: it has joined the store, under this DaemonName.
 struct Hello {
   static constexpr char letter = 'h';
   std::string label;
@@ -48,20 +49,28 @@ struct Hello {
   void sections(auto&& section) { section(2, label, daemon_id); }
 };
 
+// From the old daemon, once it has paused the calls: all that the new one needs to go on.
 struct State : fuse::SavedSession {
   static constexpr char letter = 's';
 };
 
+// A message without contents.
 template <char its_letter>
 struct Step {
   static constexpr char letter = its_letter;
   void sections(auto&&) {}
 };
+// From the new daemon: it has restored the State.
 using Ready = Step<'r'>;
-using Go = Step<'g'>;  // The device is attached.
+// From the old daemon, with the descriptor of /dev/fuse attached. This is the point of no return.
+using Go = Step<'g'>;
+// From the old daemon: it has dropped its file locks.
 using Freed = Step<'f'>;
+// From the new daemon: it now keeps other mounts from freeing the inodes that the kernel holds.
 using Protected = Step<'p'>;
 
+// The old daemon's last message. It lists the directories that other mounts have renamed since Go,
+// which the new daemon has to make the kernel follow.
 struct Bye {
   static constexpr char letter = 'b';
   std::vector<fs::InodeNumber> missed_renames;
@@ -76,11 +85,12 @@ struct Decline {
   void sections(auto&& section) { section(2, is_busy, reason); }
 };
 
-// For a message that the other daemon has to do nothing for.
+// How long to wait for a message that the other daemon can send at once.
 constexpr Duration answer_timeout = 5s;
-// For the old daemon to write back, before it pauses calls.
+// How long the old daemon may take to write back, before it pauses calls.
 constexpr Duration preparation_timeout = 60s;
 
+// `attached` is a file descriptor to pass along, or -1.
 template <class Message>
 Status send(os::PacketSocket& socket, const Message& message, int attached = -1) {
   return socket.send(Message::letter, codec::encode_sections(message), attached);
@@ -90,7 +100,8 @@ inline void refuse(os::PacketSocket& socket, const Error& why) {
   (void)send(socket, Decline{why.code == Errc::busy, why.message()});
 }
 
-// A Decline becomes the error.
+// Decodes a packet that should be a `Message`. A Decline becomes Errc::busy or Errc::io with its
+// reason, and any other message Errc::corrupt.
 template <class Message>
 Result<Message> expect(const Result<os::Packet>& packet) {
   if (!packet) return fail(packet.error());

@@ -1,5 +1,6 @@
 // The Prometheus metrics of a mount, a server or a lock server, as a pure function of a copy of its
-// state. plumeria-metrics(7) lists them. Of the store's paths they have only those of quotas.
+// state. plumeria-metrics(7) lists them. The only paths of the store that they reveal are those of
+// directories with a quota.
 #pragma once
 
 #include <cstdint>
@@ -22,6 +23,7 @@ namespace plumeria::observe {
 struct MountSample {
   mount::MountStatus status;
   stats::Activity activity;
+  // The calls that are waiting now, and all that have ever counted as slow (SlowCalls).
   std::uint64_t waiting_calls = 0, slow_calls = 0;
   std::optional<stats::Outage> outage;
 };

@@ -1,5 +1,6 @@
-// Where a mount's calls come from, as far as its figures need to know: a fuse::Session and /proc,
-// or the simulator.
+// What a mount's figures need to know about its *calls*, the requests that applications make
+// through the kernel, and about the processes that make them. A real mount answers from its
+// fuse::Session and /proc. The simulator has an implementation of its own.
 //
 // Threads  The executor's. No call waits.
 #pragma once
@@ -22,8 +23,10 @@ class CallSource {
   virtual stats::Meters& meters() = 0;
   virtual std::vector<stats::PendingCall> pending_calls() = 0;  // the oldest first
   virtual mount::KernelCache& kernel_cache() = 0;
-  virtual fs::InodeNumber root() const = 0;
-  // The process of a caller, with up to `ancestors` of its ancestors.
+  virtual fs::InodeNumber root() const = 0;  // the directory that appears at the mount point
+  // Describes the process to which the thread with the id `thread` belongs, with up to `ancestors`
+  // of its ancestors. `uid` is the user that the request names. If the thread cannot be found, the
+  // result has only these two numbers.
   virtual stats::Process process_with(std::uint32_t thread, std::uint32_t uid,
                                       std::size_t ancestors) const = 0;
   virtual stats::Process daemon_process() const = 0;

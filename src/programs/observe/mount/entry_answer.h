@@ -13,8 +13,9 @@
 
 namespace plumeria::observe {
 
-// Answers within a second. A lookup that takes longer goes on in `tasks`, which must be destroyed
-// before the mount.
+// Answers within a second. If the lookup takes longer, the answer names the inode whose lock it
+// waits for (`blocked`), and the lookup goes on in `tasks`, which must be destroyed before the
+// mount. `root` is the directory in which to look if the question's `directory` is 0.
 Task<admin::AnswerTo<admin::AskEntry>> answer_entry(World world, mount::Mount& mount,
                                                     fs::InodeNumber root, TaskScope& tasks,
                                                     admin::AskEntry question);

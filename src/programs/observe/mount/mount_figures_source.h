@@ -30,17 +30,19 @@ class MountFiguresSource {
 
   MountFiguresSource(const Clock& clock, CallSource& calls, const mount::Mount& mount);
 
-  // To be called once every stats::report_interval. It moves the window of the recent activity.
+  // To be called once every stats::report_interval. The `recent` activity of the figures is what
+  // has happened since the last call but one.
   void tick();
-  // The figures without `waiting`, and without `slow_calls`. They have all that is known about the
-  // inode `of_interest`.
+  // Returns the figures, except for `waiting`, `waiting_count` and `state.slow_calls`, which
+  // MountObserver adds. `of_interest` is the inode that `who` has last asked about, or 0. Its last
+  // use is included, and the owners of its file locks come first in a list that may be cut off.
   stats::MountFigures figures(std::uint64_t of_interest) const;
   // The calls that have been unanswered for `at_least`, the oldest first.
   std::vector<Pending> pending(Duration at_least) const;
   stats::WaitingCall describe(const Pending& pending) const;
-  // Empty unless it is the lock of an inode.
+  // The path in the store of the inode whose lock this is, for people. Empty for any other lock.
   std::string path_of(lock::LockName name) const;
-  // As mount::KernelCache::path_below(), with the mount's label for its mount point.
+  // Turns a path in the store into one for messages that begins with the mount's label, HOST:DIR.
   std::string labelled(const std::string& path) const;
 
  private:

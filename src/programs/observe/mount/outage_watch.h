@@ -1,5 +1,6 @@
-// Collects a mount's symptoms for stats::diagnose(), and logs when an outage begins, changes its
-// cause, and ends. It asks the coordinator what the others see only while something is overdue.
+// Notices an *outage*: the mount gets no answers from its store or its coordinator. It collects the
+// symptoms for stats::diagnose(), and logs when an outage begins, changes its cause, and ends. Only
+// while an answer is overdue does it ask the coordinator what the other mounts see.
 //
 // Ownership  Borrows its constructor's arguments. It is destroyed when the executor runs no more.
 // Threads    The executor's. No call waits.
@@ -25,8 +26,9 @@ class OutageWatch {
 
   // To be called once every stats::report_interval.
   void tick();
-  // To be called when the mount has ended its lease, after which it misses nobody.
+  // To be called when the mount has ended its lease. No outage is reported after that.
   void stop() { is_stopped_ = true; }
+  // The present outage, if there is one.
   std::optional<stats::Outage> outage() const;
 
  private:

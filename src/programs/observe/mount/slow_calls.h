@@ -1,5 +1,6 @@
 // Logs each call of a mount that waits for more than five seconds, once, with its path and with who
-// holds the lock that it waits for.
+// holds the lock that it waits for. If many calls become slow at once, 32 are described and the
+// rest only counted.
 //
 // Ownership  Borrows the world and the source of the figures.
 // Threads    The executor's.
@@ -23,14 +24,17 @@ namespace plumeria::observe {
 class SlowCalls {
  public:
   static constexpr Duration threshold = 5s;
+  // Finds out who holds a lock and who waits for it. `path` names its file in the result.
   using FindChain = std::function<Task<stats::WaitChain>(lock::LockName, std::string path)>;
 
   SlowCalls(World world, const MountFiguresSource& source, FindChain find_chain);
 
   // To be called at intervals that are shorter than the threshold.
   void look();
-  // What the log has said that this call waits for; empty if it has not been logged.
+  // What the log has said that a call waits for; empty if it has not been logged, or has ended.
+  // `call` is a stats::PendingCall::id.
   std::string holder_for(std::uint64_t call) const;
+  // How many calls have been slow so far.
   std::uint64_t count() const { return count_; }
 
  private:

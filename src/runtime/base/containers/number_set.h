@@ -10,6 +10,7 @@
 
 namespace plumeria {
 
+// `Number` is an enum that stands for an integer, such as fs::InodeNumber.
 template <class Number>
 class NumberSet {
  public:

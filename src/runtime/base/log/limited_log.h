@@ -1,5 +1,6 @@
-// Writes lines to the log that a peer can cause at will, at a limited rate: a burst, and then one
-// line for each interval. The next line that is written says how many were left out.
+// Limits the rate of log lines that a peer can cause at will, so that it cannot flood the log. It
+// lets `burst` lines through at once, and after that one in each `interval`. The next line that is
+// written says how many were left out.
 //
 // Threads    One at a time. Reads no clock; `now` never goes back.
 #pragma once

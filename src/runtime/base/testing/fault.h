@@ -1,4 +1,6 @@
-// Faults that the tests plant to prove that they would find them.
+// Deliberate bugs that a test can switch on, or *plant*, to prove that it would find them. The code
+// asks planted() at the place where it would break the rule. The comment of each fault says what
+// goes wrong when it is planted.
 //
 // The linker decides whether faults can be planted. The product links no_fault.cc, in which none
 // ever is, and the test programs link planted_fault.cc (CMake: `planted_faults`). That way the
@@ -19,9 +21,11 @@ enum class Fault {
   gainer_grants_early,    // a restarted lock server grants before every live lease has reported
   in_transition_ignored,  // the lock server grants while a revoke is on its way
   kernel_invalidation_left_out,  // a lock is released without invalidating the kernel's cache
-  stale_end_ignored,             // a file grows over what lies behind its end
-  silent_holder_trusted,         // retained data are valid although a writer has not said so
-  clean_data_survive_revoke,     // cached file data stay when their lock is released
+  stale_end_ignored,             // a file grows without clearing the old bytes beyond its end
+  // A mount's cached data count as valid, although a later holder of the exclusive lock has not
+  // declared them unchanged.
+  silent_holder_trusted,
+  clean_data_survive_revoke,  // cached file data stay when their lock is released
   // Data are overwritten in place while a replay would restore the old ones.
   logged_data_overwritten,
   deferred_data_trimmed,       // the log is trimmed while it has the only copy of file data
@@ -36,16 +40,16 @@ enum class Fault {
   lost_write_ignored,          // a block that is read is not compared with the version table
   // Rules of dirty transfer (docs/design/file-data.md, "Dirty transfer").
   transfer_base_not_checked,          // a delta is applied to any version of its inode
-  transfer_request_without_delta,     // a request does not carry the copy
-  transfer_left_out_of_report,        // a report does not carry the copies
+  transfer_request_without_delta,     // a lock request omits the clerk's copy of the delta
+  transfer_left_out_of_report,        // a clerk's report omits its copies of deltas
   transfer_record_before_flush,       // the record that voids a delta precedes its data
   transfer_fdatasync_without_record,  // fdatasync writes a delta and leaves it valid
   transfer_copy_dropped_at_release,   // the sender of a delta keeps no copy
   transfer_forgotten_after_failure,   // the version rises after a failed commit
   transfer_not_adopted_at_read,       // an inode is read without adopting its delta
   // Rules of images (docs/design/locks.md, "Images").
-  images_outlast_grant,      // a lock server sends them with later grants too
-  images_fence_not_checked,  // a lock server takes them from an earlier hold
+  images_outlast_grant,      // a lock server sends images with later grants too
+  images_fence_not_checked,  // a lock server accepts images from an earlier hold of the lock
   // Rules of byte ranges of files (docs/design/file-data.md, "Byte ranges of files").
   range_released_before_flush,  // a range is released before its data are durable
   range_size_before_data,       // a new size is logged before its data are durable
@@ -73,7 +77,7 @@ enum class Fault {
   neighbour_expired_at_once,
   // A replay begins before the former coordinator is fenced.
   replay_before_fence,
-  // A coordinator that beats keeps its office, whoever reaches it.
+  // A coordinator that still updates the view is never replaced, even if no mount can reach it.
   coordinator_never_challenged,
   // A mount that has lost its store keeps its lease.
   stalled_mount_renewed,
@@ -97,7 +101,7 @@ enum class Fault {
   // sim/scenarios/names/order_test.cc.
   //
   rename_before_data,       // a rename replaces a file by one that is not committed
-  rename_before_overwrite,  // or by one whose overwrites are not flushed
+  rename_before_overwrite,  // a rename replaces a file by one whose overwrites are not flushed
   emptied_file_not_due,     // a rewritten file is committed later than its truncation is durable
   delta_before_log,         // a delta is sent although earlier records are not durable
   block_before_log,         // a lone block goes in place although earlier records are not durable
@@ -114,10 +118,11 @@ enum class Fault {
   fuse_append_not_invalidated,        // a relocated append leaves its bytes at the stale offset
   fuse_write_range_not_invalidated,   // a WRITE that met an invalidation leaves its pages cached
   fuse_size_told_once,                // sizes are sent in replies only, which may be ignored
-  fuse_old_names_survive_revoke,      // the name of an old file keeps its long timeout
-  fuse_old_names_survive_lease,       // the same at a suspension
+  fuse_old_names_survive_revoke,      // an old file's name keeps its long timeout after a revoke
+  fuse_old_names_survive_lease,       // an old file's name keeps its long timeout in a suspension
   fuse_all_files_old,                 // breaks no rule: tests need not wait for files to age
-  // Breaks no rule: O_RDWR handles are cached as before Linux 6.6, which some of these need.
+  // Breaks no rule: O_RDWR handles are cached as before Linux 6.6. Some of the faults above show
+  // only then.
   fuse_writers_cached,
 };
 

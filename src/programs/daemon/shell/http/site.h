@@ -18,7 +18,8 @@ namespace plumeria::daemon {
 
 os::HttpOptions dashboard_http_options(std::string address);
 
-// `state` returns Overview::to_json_text(), or nothing if that is not to be had now.
+// `state` returns Overview::to_json_text(), or nothing if that is not to be had now. The response
+// then has status 503.
 os::HttpResponse dashboard_response(std::string_view path,
                                     const std::function<std::optional<std::string>()>& state);
 
