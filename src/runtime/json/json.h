@@ -34,6 +34,7 @@ class Coder {
   bool is_reading() const { return is_reading_; }
   bool exists() const { return node_ != nullptr; }
   bool is_null() const;
+  // The place of a member of this object. While a document is written, this creates the member.
   Coder member(const char* name) const;
 
   // Reads or writes `content` at this place. Several structures may share one object.
@@ -66,7 +67,8 @@ class Coder {
   // A field that is a whole number of `unit`.
   void whole(const char* name, Duration& content, Duration unit = 1ms) const;
 
-  // These are for what is computed. They do nothing while a document is read.
+  // put() and put_each() write values that are computed, and so have no field to be read into. They
+  // do nothing while a document is read.
   template <class T>
   void put(const T& content) const {
     if (!is_reading_) value(const_cast<T&>(content));
@@ -84,7 +86,8 @@ class Coder {
     for (std::size_t i = 0; i < all.size(); ++i) describe(element(i), all[i]);
   }
 
-  // What the overloads of code() are made of. All require: exists().
+  // The next four methods are the parts from which overloads of code() are built. They require
+  // exists().
   void make_object() const;
   std::size_t make_array(std::size_t size) const;  // Returns the size that the document has.
   Coder element(std::size_t index) const;
@@ -130,6 +133,7 @@ enum class Layout {
 };
 using Visit = absl::FunctionRef<void(Coder)>;
 
+// Returns the document that `visit` writes into the Coder of its root.
 std::string write(Visit visit, Layout layout = Layout::line);
 // Returns false, without calling `visit`, unless `text` is a JSON object.
 bool read(std::string_view text, Visit visit);

@@ -36,7 +36,7 @@ enum class PeerId : std::uint64_t { none = 0 };
 
 // Which part of the receiver a message is for.
 enum class Channel : std::uint8_t { lock = 1, disk = 2, admin = 3, election = 4 };
-constexpr std::size_t channels = 5;  // above the number of each
+constexpr std::size_t channels = 5;  // the size of an array that is indexed by Channel
 
 constexpr std::size_t message_size_max = (4u << 20) + 4096;
 // The longest message that a peer without the right to write may send to a server, in bytes. Only
@@ -51,7 +51,8 @@ class Transport {
  public:
   // `message` is valid during the call only.
   using MessageHandler = absl::AnyInvocable<void(PeerId from, ByteView message)>;
-  // The message is `head` followed by `payload`, which is either the sender's payload or empty.
+  // The message is `head` followed by `payload`. If the transport has received the sender's payload
+  // separately, it is in `payload`. Otherwise `payload` is empty, and `head` is the whole message.
   using SplitHandler = absl::AnyInvocable<void(PeerId from, ByteView head, Bytes payload)>;
   // If `connected` is false, unanswered messages may be lost. If true, a new connection is up.
   using ConnectionHandler = absl::AnyInvocable<void(PeerId peer, bool connected)>;
@@ -87,16 +88,16 @@ class Transport {
   // so a coroutine keeps a copy.
   virtual const Identity& identity(PeerId /*peer*/) const { return Identity::trusted(); }
 
-  // The peer's bits on the present connection; nothing while there is none. The next connection
-  // may lead to an older program.
+  // The feature bits that the peer has announced on the present connection; nothing while there is
+  // no connection. The next connection may lead to an older program.
   virtual std::optional<FeatureBits> features(PeerId /*peer*/) const { return own_features; }
   bool has_feature(PeerId peer, FeatureBits wanted) const {
     return has_all(features(peer).value_or(0), wanted);
   }
   // Client side: whether the last handshake has failed for the server's version or features.
   virtual bool is_incompatible(PeerId /*server*/) const { return false; }
-  // Server side: `handler` is called whenever that happens to a client which has Right::write. It
-  // must not replace itself.
+  // Server side: `handler` is called whenever the handshake of a client which has Right::write
+  // fails for its version or features. The handler must not replace itself.
   virtual void on_incompatible(IncompatibleHandler /*handler*/) {}
 
   // Server side: ends the connections of these certificates, and refuses new ones. What is queued

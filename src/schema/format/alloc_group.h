@@ -3,6 +3,7 @@
 // Allocation group p is covered by a lock of its own. It hands out inodes [p·8192, …), directory
 // blocks [p·4096, …), small blocks [p·16384, …) and the numbers of data segments. An allocation
 // group that was never written is entirely free. Number 0 of each kind is never handed out.
+// Each group is one block, which has these fields after its header (format/block.h):
 //
 //   32  u64 version_floor          highest version of any block that was freed here; a new use
 //                                  starts above it, so versions never fall
@@ -33,6 +34,7 @@
 
 namespace plumeria::format {
 
+// The kinds of things for which an allocation group has a bitmap.
 enum class Unit : std::uint8_t { inode, directory_block, small_block };
 constexpr std::size_t unit_kinds = 3;
 
@@ -47,6 +49,7 @@ constexpr std::uint64_t units_per_alloc_group(Unit unit) {
   }
   return 0;
 }
+// The offset of the bitmap in the group's block, in bytes.
 constexpr std::size_t bitmap_at(Unit unit) {
   switch (unit) {
     case Unit::inode:
@@ -89,6 +92,7 @@ class AllocGroupView {
   std::uint32_t used(Unit unit) const {
     return load<std::uint32_t>(block_.data() + 48 + 4 * static_cast<std::size_t>(unit));
   }
+  // Requires: the number belongs to this allocation group.
   bool is_used(Unit unit, std::uint64_t number_in_store) const;
   // The first free number of this allocation group at or after `from`; never 0. Both are store-wide
   // numbers.
@@ -108,6 +112,7 @@ class AllocGroupEditor {
   explicit AllocGroupEditor(MutableByteView block) : block_(block) {}
   // Requires: the bit has the opposite value now.
   void set_used(Unit unit, std::uint64_t number_in_store, bool used);
+  // These two raise version_floor() and next_segment() to the given value, and never lower them.
   void raise_floor(std::uint64_t version);
   void raise_next_segment(std::uint64_t next);
   // Returns the full segment number. Requires: next_segment() < segments_per_alloc_group.
@@ -138,6 +143,8 @@ struct Orphan {
   bool is_segment() const { return kind != OrphanKind::inode && kind != OrphanKind::tail; }
   friend bool operator==(const Orphan&, const Orphan&) = default;
 };
+// These two read and write one entry of a block of an orphan list. Requires: index <
+// orphans_per_block.
 Orphan orphan_at(ByteView block, std::size_t index);
 void set_orphan(MutableByteView block, std::size_t index, Orphan orphan);
 Status check_orphan_list(ByteView block, BlockId id, std::uint32_t slot);

@@ -1,4 +1,5 @@
-// What a block of each region must look like inside, beyond its checksum.
+// Checks the contents of a metadata block against the rules of its region. A good checksum shows
+// only that the block is as it was written, and not that its values are possible.
 #pragma once
 
 #include "runtime/base/bytes.h"

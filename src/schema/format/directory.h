@@ -55,7 +55,8 @@ struct EntryView {
   std::string_view name;  // borrows the area
 };
 
-// Entry lists. Requires: the area passed check_entries().
+// The functions from here to is_empty_list() work on the entry list in `area`, and require that it
+// has passed check_entries(). `base` is the cookie_base() of the name.
 std::optional<EntryView> find_entry(ByteView area, std::uint64_t base, std::string_view name);
 // The lowest cookie at or above `base` that no entry of this hash has; nothing if all are taken.
 std::optional<std::uint64_t> free_cookie(ByteView area, std::uint64_t base);
@@ -63,6 +64,7 @@ std::optional<std::uint64_t> free_cookie(ByteView area, std::uint64_t base);
 bool insert_entry(MutableByteView area, const EntryView& entry);
 // Requires: an entry with this cookie exists.
 void remove_entry(MutableByteView area, std::uint64_t cookie);
+// Makes the entry name another inode. Requires: an entry with this cookie exists.
 void change_entry(MutableByteView area, std::uint64_t cookie, std::uint64_t inode,
                   std::uint8_t type);
 std::vector<EntryView> sorted_entries(ByteView area);  // by cookie
@@ -78,15 +80,15 @@ void format_leaf(MutableByteView block, std::uint64_t directory, std::uint64_t v
                  std::uint64_t low);
 
 struct Child {
-  std::uint64_t low = 0;
-  std::uint64_t block = 0;
+  std::uint64_t low = 0;    // the lowest cookie of the child's range
+  std::uint64_t block = 0;  // its number among the directory blocks
 };
 void format_inner(MutableByteView block, std::uint64_t directory, std::uint64_t version,
                   std::uint64_t low, std::uint32_t level);
 inline std::uint32_t inner_level(ByteView block) { return load<std::uint32_t>(block.data() + 40); }
 inline std::uint32_t inner_size(ByteView block) { return load<std::uint32_t>(block.data() + 44); }
 Child inner_child(ByteView block, std::size_t index);
-// The child whose range holds `cookie`.
+// Returns the index of the child whose range holds `cookie`.
 std::size_t inner_find(ByteView block, std::uint64_t cookie);
 // Requires: inner_size() < inner_fanout.
 void inner_insert(MutableByteView block, std::size_t index, Child child);

@@ -34,7 +34,7 @@ struct Geometry {
   // that the bytes it leaves out are zero.
   Bytes unpack(std::uint64_t segment, Bytes stored) const;
   Bytes pack(std::uint64_t segment, Bytes blocks) const;
-  // Whether nothing but zeros would be left out.
+  // Whether pack() can store the block: all bytes that it would leave out are zero.
   bool fits(ByteView block, BlockId id) const;
   // Errc::corrupt for an inode that claims another size than the store's.
   Status check_size(ByteView block, BlockId id) const;

@@ -9,15 +9,16 @@
 //  72  i64 atime    80  i64 mtime    88  i64 ctime    96  i64 btime      ns since 1970-01-01 UTC
 // 104  u64 xattr_block         first directory block with extended attributes; 0: none
 // 112  u64 data_segment        0: none
-// 120  u64 parent              of a directory
+// 120  u64 parent              of a directory: the inode number of ".."
 // 128  u64 directory_root      block number; 0: the entries are in the inline area
 // 136  u32 directory_levels    0: inline; 1: the root is a leaf
 // 140  u32 inline_length       bytes used of the inline area: data of a small file, or a symlink's
 //                              target
 // 144  u64 directory_entries   without "." and ".."
-// 152  u64 segment_bytes       space of the data segment at the last commit, or of a directory
+// 152  u64 segment_bytes       for st_blocks: the disk space of the data segment at the last
+//                              commit, or that of a directory's blocks
 // 160  u64 small[16]           small block of each of the first 16 pages; 0: none
-// 288  u32 more_xattr_blocks   behind the first
+// 288  u32 more_xattr_blocks   how many blocks of extended attributes follow the first
 // 292  u32 refusals            sets of changes that the disk has refused, and that the file lacks
 // 296  u16 loss_epoch          counts how often lost changes were cleared from `refusals`
 // 298  u16 was_disk_full       1: the last refusal was for lack of space
@@ -55,7 +56,9 @@ enum class QuotaId : std::uint64_t { none = 0 };
 // Which quota an inode counts for, and how. An inode inherits the tag of its directory.
 struct QuotaTag {
   QuotaId id{};
-  bool charges_blocks = false;  // False outside trees, and in those that version 1.1 has counted.
+  // Whether the inode's blocks of directory entries and of extended attributes count too. False
+  // outside trees, and in trees that version 1.1 has counted.
+  bool charges_blocks = false;
   friend bool operator==(const QuotaTag&, const QuotaTag&) = default;
 };
 

@@ -17,7 +17,7 @@ constexpr std::uint64_t inode_segment = 2;        // inodes; number 0 is never u
 constexpr std::uint64_t directory_segment = 3;    // directory and xattr blocks; 0 is never used
 constexpr std::uint64_t small_segment = 4;  // data blocks of small files; number 0 is never used
 constexpr std::uint64_t spare_superblock_segment = 5;
-constexpr std::uint64_t version_segment = 6;  // the version table
+constexpr std::uint64_t version_segment = 6;  // the version table (wal/version_table.h)
 // Segments 7 and 8 belong to src/file_system/backup and src/file_system/fsck.
 constexpr std::uint64_t account_segment = 9;  // accounts of quotas; number 0 is never used
 // Slot s of a mount: its log, its orphan list, and its ledger.

@@ -5,7 +5,8 @@
 //   8192 … size   the ring. The log is an endless stream of bytes; position p of it lies at
 //                 8192 + p % (size - 8192), so that a chunk may go round the ring's end.
 //
-// A chunk is written at once, and counts only if it is complete. It begins at a multiple of 512:
+// A *chunk* is a batch of consecutive records (format/log_record.h). It is written at once, and
+// counts only if it is complete. It begins at a multiple of 512:
 //
 //    0  u32 magic "PLMC"     4  u16 format version 1   6  u16 0
 //    8  u64 lease           16  u32 slot              20  u32 payload length
@@ -51,6 +52,7 @@ enum class LogState : std::uint16_t {
   in_use = 1,  // owned by `lease`
 };
 
+// A decoded log header. The opening comment describes its fields.
 struct LogHeader {
   std::uint64_t generation = 0;  // 0: the log was never used
   LogState state = LogState::empty;
@@ -69,7 +71,7 @@ struct LogHeader {
 inline BlockId log_header_block(std::uint32_t slot, std::uint64_t generation) {
   return BlockId{log_segment(slot), generation % log_header_blocks};
 }
-// A sealed block.
+// Returns the header's block with its checksum, ready to be written to log_header_block().
 Bytes encode_log_header(const LogHeader& header);
 // Generation 0 for a block of zeros. Errc::corrupt or Errc::version, naming the block.
 Result<LogHeader> decode_log_header(ByteView block, BlockId id);
@@ -85,6 +87,7 @@ constexpr std::uint64_t chunk_size_of(std::uint64_t payload) {
 constexpr std::uint64_t record_overhead_max =
     chunk_header_size + record_prefix_size + log_sector - 1;
 
+// The decoded header of a chunk. The opening comment describes its fields.
 struct ChunkHeader {
   std::uint64_t lease = 0;
   std::uint32_t slot = 0;

@@ -69,14 +69,15 @@ class RecordBuilder {
  public:
   // `block` has its new content and version; its checksum does not matter.
   void add_image(BlockId id, ByteView block);
-  // The difference of the two; `after` has the version that follows that of `before` (a CHECK).
-  // Becomes an image where that is shorter.
+  // Adds the bytes in which `after` differs from `before`, or an image of `after` if that is
+  // shorter. Requires: the version of `after` follows that of `before`.
   void add_delta(BlockId id, ByteView before, ByteView after);
   // Adds the content of the small block `number`.
   void add_data(std::uint64_t number, ByteView block);
   // Adds file data at a byte offset of their segment, as one change for each block.
   void add_data_range(std::uint64_t segment, std::uint64_t offset, ByteView data);
-  // The data of all records up to `last` are durable in their blocks.
+  // Adds the declaration that the data of all records up to number `last` are durable in their
+  // blocks.
   void add_data_in_place(std::uint64_t last);
 
   std::size_t size() const { return bytes_.size(); }

@@ -79,7 +79,8 @@ constexpr BlockId superblock_id{superblock_segment, 0};
 constexpr BlockId spare_superblock_id{spare_superblock_segment, 0};
 
 Bytes encode_superblock(const Superblock& superblock);  // sealed
-// Errc::not_a_store for zeros, Errc::corrupt, Errc::version.
+// Errc::not_a_store for a block of zeros, Errc::corrupt for a damaged one, and Errc::version for a
+// format version or a feature that this program does not know.
 Result<Superblock> decode_superblock(ByteView block);
 
 }  // namespace plumeria::format

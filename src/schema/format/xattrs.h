@@ -48,7 +48,8 @@ inline ByteView target_end_of(const Xattrs& xattrs) {
 std::size_t blocks_for(const Xattrs& xattrs);
 // The row of entries. Requires: names of 1 to 255 bytes, values of at most xattr_value_max.
 Bytes encode_xattrs(const Xattrs& xattrs);
-// Both change a block that format_block() made. Requires: at most xattr_part_max bytes.
+// These two set the part and the field `next` of a block that format_block() made. Requires: `part`
+// has at most xattr_part_max bytes.
 void set_xattr_part(MutableByteView block, ByteView part);
 void set_next_xattr_block(MutableByteView block, std::uint64_t number);
 
@@ -61,13 +62,13 @@ class XattrChain {
   // `first` is the block that the inode names; 0 is a chain without blocks.
   XattrChain(std::uint64_t inode, std::uint64_t first) : inode_(inode), next_(first) {}
 
-  // The block to add(); nothing at the end.
+  // The block that the caller is to read and pass to add(); nothing at the end of the chain.
   std::optional<BlockId> next() const;
   // Errc::corrupt names the block; the chain is of no use then.
   Status add(ByteView block);
   // Whether no further block can change what xattrs() says about this name.
   bool has_passed(const std::string& name) const;
-  Xattrs& xattrs() { return xattrs_; }  // those that are complete
+  Xattrs& xattrs() { return xattrs_; }  // the attributes that were read completely so far
 
  private:
   const char* take_entries();  // what is wrong, or nullptr

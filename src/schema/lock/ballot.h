@@ -2,6 +2,10 @@
 // (docs/design/election.md, "The ballot"). Votes and polls travel on net::Channel::election, and
 // the ballot is a register of the store.
 //
+// A *challenger* is a candidate that tries to replace a coordinator which still runs. Both *poll*
+// the clerks that are connected to them, and count the machines that answer with a *vote*. A
+// coordinator that wants to hand over *invites* a successor, which then also wins a tie.
+//
 // Errors  The decoders accept untrusted bytes, and return nothing for bad ones.
 #pragma once
 
@@ -26,9 +30,9 @@ enum class MachineId : std::uint64_t { none = 0 };
 // A clerk sends it to a candidate when it has connected, and in answer to each poll.
 struct Vote {
   MachineId machine{};
-  std::string label;  // of a mount that can start a candidate; otherwise empty
-  bool wants_poll = false;
-  bool is_leaving = false;  // Its lease has ended, and its process is about to.
+  std::string label;        // of a mount that can start a candidate; otherwise empty
+  bool wants_poll = false;  // The candidate is to answer with a poll at once.
+  bool is_leaving = false;  // The clerk's lease has ended, and its process is about to end.
   void fields(auto& wire) {
     wire(machine, label, wants_poll, is_leaving);
     wire.require(label.size() <= label_size_max);
@@ -52,9 +56,10 @@ struct Poll {
 
 // Challengers add their addresses. Everything else is written by the coordinator.
 struct Ballot {
-  LeaseNumber term{};
+  LeaseNumber term{};  // the lease of the coordinator that is being challenged
   std::vector<std::string> challengers;
-  std::optional<std::uint32_t> reach;  // the coordinator's machines, once it has counted them
+  // How many machines reach the coordinator; nothing until it has counted them.
+  std::optional<std::uint32_t> reach;
   // Who wins a tie: members by their addresses, provisional candidates by invitee_name().
   std::vector<std::string> invited;
   void fields(auto& wire) {
@@ -66,6 +71,7 @@ struct Ballot {
   friend bool operator==(const Ballot&, const Ballot&) = default;
 };
 
+// The entry of Ballot::invited that stands for a provisional candidate on this machine.
 std::string invitee_name(MachineId machine);
 
 Bytes encode(Vote vote);

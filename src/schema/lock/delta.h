@@ -22,6 +22,7 @@ constexpr std::uint64_t delta_end_max = (std::uint64_t{1} << 63) - 1;  // the lo
 // All that has changed in a regular file since one version of its inode. A later delta of the same
 // base contains the earlier ones. Every delta is void once the inode has another version.
 struct Delta {
+  // New bytes of the file, at a byte offset.
   struct Run {
     std::uint64_t offset = 0;
     SharedBytes bytes;
@@ -40,11 +41,11 @@ struct Delta {
   // The fence number of the grant under which it was made. Of two deltas of one lock, only the one
   // with the higher serial can be valid.
   std::uint64_t serial = 0;
-  Duration age{};  // of its oldest change, when it was sent
-  std::uint64_t size = 0;
-  std::int64_t mtime = 0, ctime = 0;
-  bool has_holes = false;  // the file may have holes that the inode does not show
-  std::vector<Run> runs;   // ascending and disjoint; none is empty
+  Duration age{};                     // of its oldest change, when it was sent
+  std::uint64_t size = 0;             // of the file with these changes, in bytes
+  std::int64_t mtime = 0, ctime = 0;  // ns since 1970-01-01 UTC
+  bool has_holes = false;             // the file may have holes that the inode does not show
+  std::vector<Run> runs;              // ascending and disjoint; none is empty
 
   std::size_t bytes() const {
     std::size_t sum = 0;

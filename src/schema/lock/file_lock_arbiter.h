@@ -3,7 +3,8 @@
 // the files that are delegated to it.
 //
 // An owner is a lease together with an owner number within that client. fcntl and flock locks do
-// not conflict with each other.
+// not conflict with each other. A *copy* is a second record of a lock under another lease, by which
+// a daemon that takes a mount over gets its locks (docs/design/application-locks.md, "Copies").
 //
 // Invariant   Locks of one kind on one file that have different owners do not conflict where they
 //             overlap, unless one is a copy of the other. No call waits that could be granted.
@@ -40,12 +41,15 @@ class FileLockArbiter {
   };
   using Answers = std::vector<Answer>;
 
-  // Appends the call's answer unless it must wait, and then those of the waiters that it lets in.
+  // Decides a call of the client with the lease `from`. Appends the call's answer to `out` unless
+  // it must wait, and then the answers of the waiting calls that can now be granted.
   void decide(LeaseNumber from, const FileLockCall& call, Answers& out);
-  // Drops the lease's locks. Requires: none of its calls waits.
+  // Drops the lease's locks, and appends the answers of the waiting calls that can now be granted.
+  // Requires: none of the lease's own calls waits.
   void drop_lease(LeaseNumber lease, Answers& out);
 
-  // These record what was decided elsewhere. They check for no conflict, and wake nobody.
+  // These three record what was decided elsewhere. They check for no conflict, and grant no waiting
+  // call. change() sets the lock, or unlocks its range if its mode is none.
   void change(LeaseNumber from, const FileLock& lock);
   void drop(LeaseNumber from, const FileLock& lock);  // all locks of its owner, kind and file
   void drop_file(std::uint64_t inode);

@@ -32,6 +32,7 @@ inline std::size_t group_of(LockName name) {
   return 1 + ((mixed >> 32) * (group_count - 1) >> 32);
 }
 
+// Identifies one lock server, and says where it is.
 struct ServerPlace {
   std::uint64_t instance = 0;  // random number of its process; 0: the coordinator
   std::string address;         // where clerks reach it; empty: the address at which they joined

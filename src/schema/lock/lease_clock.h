@@ -28,8 +28,10 @@ struct LeaseTerms {
   friend bool operator==(const LeaseTerms&, const LeaseTerms&) = default;
 };
 
-// A time that is ahead by less than this comes from another machine's clock, and later time stamps
-// do not fall below it. One that is further ahead comes from a clock that was wrong.
+// The greatest difference that is expected between the wall clocks of two machines. A time stamp
+// that is ahead of the present by less than this is taken to come from another machine's clock, and
+// later time stamps do not fall below it. One that is further ahead comes from a clock that was
+// wrong.
 constexpr Duration clock_difference_max = 2min;
 
 // The time from which the server may give this clerk's locks to others. `sent` is the clerk's clock

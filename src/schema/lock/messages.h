@@ -2,6 +2,11 @@
 // (docs/reference/wire.md, "Lock messages"). A transport message is a header and any number of
 // items.
 //
+// Some fields recur. `instance` is the random number by which a clerk or a lock server is known
+// apart from its lease. `sent` is a reading of the clerk's clock, which the server only echoes.
+// `sequence` is the number of the request that an item is about (docs/design/locks.md, "Sequence
+// numbers"). `fence` is the fence number of a grant, and `why` is a reason for people.
+//
 // A new item is a struct here, with its `type` and its fields() (base/codec.h), and an entry in
 // `Item`. If clerks send it, lockd/rights/item_rights.h must say who may. Programs refuse items
 // that they do not know, so it also needs a new feature bit. An existing item never changes.
@@ -62,6 +67,7 @@ inline bool is_whole_inode(LockName name, const std::optional<Range>& range) {
 
 // ---- Items that a clerk or a member sends ----
 
+// Asks the coordinator for a lease. The answer is Joined or JoinRefused.
 struct Join {
   static constexpr ItemType type{1, "join"};
   std::uint64_t instance = 0;
@@ -71,6 +77,7 @@ struct Join {
   void fields(auto& wire) { wire(instance, sent, label, has_log); }
   friend bool operator==(const Join&, const Join&) = default;
 };
+// Asks the coordinator to extend the lease. If it does, it answers Renewed.
 struct Renew {
   static constexpr ItemType type{2, "renew"};
   TimePoint sent{};
@@ -93,8 +100,10 @@ struct Waiting {
 // Precedes a renewal while the store, or a part of it, does not answer the mount.
 struct Stalled {
   static constexpr ItemType type{18, "stalled"};
-  Duration silence{};
-  bool is_wanted = false;  // A lock server keeps repeating a revoke.
+  Duration silence{};  // for how long the store has not answered
+  // Others may be waiting for the mount: a lock server keeps repeating a revoke, or the mount may
+  // be holding a snapshot up.
+  bool is_wanted = false;
   void fields(auto& wire) { wire(silence, is_wanted); }
   friend bool operator==(const Stalled&, const Stalled&) = default;
 };
@@ -116,6 +125,7 @@ struct Figures {
   }
   friend bool operator==(const Figures&, const Figures&) = default;
 };
+// Ends the lease of a client that has written everything back. The answer is Left or Lost.
 struct Leave {
   static constexpr ItemType type{3, "leave"};
   friend bool operator==(const Leave&, const Leave&) = default;
@@ -128,6 +138,9 @@ struct Abandon {
   void fields(auto& wire) { wire(why); }
   friend bool operator==(const Abandon&, const Abandon&) = default;
 };
+// Asks for a lock. The answer is Grant, or Refused for a *try*, which is a request that does not
+// wait for another client's work (docs/design/locks.md, "Try").
+//
 // Every item about one lock has a range if the request with its sequence number had one. Requests
 // with and without a range are numbered separately.
 struct Request {
@@ -138,7 +151,7 @@ struct Request {
   bool is_try = false;
   std::optional<Range> range;
   // These two only for the whole lock of an inode.
-  bool takes_delta = false;    // the feature bit: the sender adopts and commits deltas
+  bool takes_delta = false;    // The sender adopts and commits deltas.
   std::optional<Delta> delta;  // the sender's copy
   bool is_prefetch = false;    // a try for which the holders are asked, and which delays nobody
 
@@ -156,6 +169,8 @@ struct Request {
   }
   friend bool operator==(const Request&, const Request&) = default;
 };
+// Releases a lock, or downgrades it if `keep` is shared. It is not acknowledged: a server that has
+// missed it revokes again.
 struct Release {
   static constexpr ItemType type{5, "release"};
   LockName name;
@@ -175,7 +190,8 @@ struct Release {
   }
   friend bool operator==(const Release&, const Release&) = default;
 };
-// Precedes a release. The disk has the same blocks.
+// Precedes a release, with copies of blocks for the lock's next holder. The disk has the same
+// blocks.
 struct ReleaseImages : Images {
   static constexpr ItemType type{23, "release images"};
 };
@@ -184,6 +200,8 @@ struct ImagesWanted {
   static constexpr ItemType type{24, "images wanted"};
   friend bool operator==(const ImagesWanted&, const ImagesWanted&) = default;
 };
+// A holder's answer to a Revoke for a try: it keeps the lock, and so the try is refused. `round` is
+// that of the Revoke.
 struct Keep {
   static constexpr ItemType type{6, "keep"};
   LockName name;
@@ -208,6 +226,7 @@ struct Unchanged {
   }
   friend bool operator==(const Unchanged&, const Unchanged&) = default;
 };
+// A lock that a clerk holds, as an entry of its Report.
 struct Hold {
   LockName name;
   Sequence sequence{};
@@ -219,6 +238,8 @@ struct Hold {
   }
   friend bool operator==(const Hold&, const Hold&) = default;
 };
+// One page of all that a clerk holds, for a lock server that rebuilds its table
+// (docs/design/lock-servers.md, "Restart and rebuild"). ReportReceived acknowledges each page.
 struct Report {
   static constexpr ItemType type{7, "report"};
   std::uint32_t page = 0;
@@ -253,16 +274,19 @@ struct Unreachable {
   void fields(auto& wire) { wire(instance); }
   friend bool operator==(const Unreachable&, const Unreachable&) = default;
 };
+// `set` locks or unlocks a range, and `test` asks for a conflicting lock. `drop` removes all of the
+// owner's flock locks, or all of its fcntl locks, from the file. `cancel` ends a call that waits.
 enum class FileLockKind : std::uint8_t { set = 1, test = 2, drop = 3, cancel = 4 };
 constexpr bool is_known(FileLockKind kind) {
   return kind >= FileLockKind::set && kind <= FileLockKind::cancel;
 }
+// An application's call for a flock or fcntl lock. The coordinator answers with FileLockAnswer.
 struct FileLockCall {
   static constexpr ItemType type{8, "file lock"};
   CallNumber call{};        // for a cancel: the call that it ends
   CallNumber done_below{};  // all calls below have been answered, and the answers received
   FileLockKind kind = FileLockKind::set;
-  bool wait = false;
+  bool wait = false;  // On a conflict a `set` waits, instead of being answered with `again`.
   FileLock lock;
   void fields(auto& wire) { wire(call, done_below, kind, wait, lock); }
   friend bool operator==(const FileLockCall&, const FileLockCall&) = default;
@@ -331,6 +355,7 @@ struct Evict {
 
 // ---- Items that a server sends ----
 
+// The answer to a Join, with the new lease.
 struct Joined {
   static constexpr ItemType type{65, "joined"};
   std::uint64_t instance = 0;
@@ -388,12 +413,14 @@ struct Rejoin {
   void fields(auto& wire) { wire(layout); }
   friend bool operator==(const Rejoin&, const Rejoin&) = default;
 };
+// Tells a clerk that its lease is over, so that its locks are no longer valid.
 struct Lost {
   static constexpr ItemType type{69, "lost"};
   std::string why;
   void fields(auto& wire) { wire(why); }
   friend bool operator==(const Lost&, const Lost&) = default;
 };
+// Confirms a Leave.
 struct Left {
   static constexpr ItemType type{70, "left"};
   friend bool operator==(const Left&, const Left&) = default;
@@ -428,6 +455,7 @@ struct Intact {
   void fields(auto& wire) { wire(name, fence); }
   friend bool operator==(const Intact&, const Intact&) = default;
 };
+// The answer to a try that cannot be granted.
 struct Refused {
   static constexpr ItemType type{72, "refused"};
   LockName name;
@@ -436,6 +464,8 @@ struct Refused {
   void fields(auto& wire) { wire(name, sequence, range); }
   friend bool operator==(const Refused&, const Refused&) = default;
 };
+// Asks a holder to release the lock, or to downgrade it if `keep` is shared. With `is_try` the
+// holder may answer Keep instead.
 struct Revoke {
   static constexpr ItemType type{73, "revoke"};
   LockName name;
@@ -464,10 +494,12 @@ struct ReportReceived {
   void fields(auto& wire) { wire(page); }
   friend bool operator==(const ReportReceived&, const ReportReceived&) = default;
 };
+// The server has rebuilt its table and grants locks, so clerks repeat their unanswered requests.
 struct Ready {
   static constexpr ItemType type{75, "ready"};
   friend bool operator==(const Ready&, const Ready&) = default;
 };
+// The answer to a Ping, and one of the answers to a member's Serve.
 struct Pong {
   static constexpr ItemType type{77, "pong"};
   friend bool operator==(const Pong&, const Pong&) = default;
@@ -482,7 +514,7 @@ struct MembershipList {
   Layout layout;
   struct Lease {
     LeaseNumber lease{};
-    bool dying = false;
+    bool dying = false;  // It is no longer live. Its locks stay until it has been recovered.
     Principal owner{};
     bool is_read_only = false;
     void fields(auto& wire) { wire(lease, dying, owner, is_read_only); }
@@ -603,7 +635,7 @@ const ItemType& type_of(const Item& item);
 
 // Whether a clerk's message has a join, a renewal or a leave, which a coordinator answers promptly.
 bool asks_about_lease(const Message& message);
-// Whether a coordinator's message has the answer to one of these.
+// Whether a coordinator's message has the answer to a join, a renewal or a leave.
 bool answers_about_lease(const Message& message);
 
 // How many entries fit into one page of a report or of a membership list.

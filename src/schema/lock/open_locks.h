@@ -1,5 +1,7 @@
-// The numbers of the locks of the class open. An inode has two: its open lock and, for a directory,
-// its location lock (docs/design/namespace.md, "Held inodes" and "Renamed directories").
+// The numbers of the locks of LockClass::open. An inode has two such locks: its open lock and, for
+// a directory, its location lock (docs/design/namespace.md, "Held inodes" and "Renamed
+// directories"). The number of the open lock is the inode number, and that of the location lock has
+// location_lock_bit set as well.
 #pragma once
 
 #include <cstdint>

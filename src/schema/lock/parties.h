@@ -20,7 +20,8 @@ struct Parties {
   struct Mount {
     LeaseNumber lease{};
     Mode mode = Mode::none;
-    std::optional<Duration> since;  // nothing if an earlier server granted the lock
+    // For how long it has held or waited; nothing if an earlier server granted the lock.
+    std::optional<Duration> since;
   };
   struct Owner {
     LeaseNumber lease{};

@@ -20,9 +20,9 @@ namespace plumeria::lock {
 
 class ProgramNames {
  public:
-  // Records the name of `lock`. If there are too many names, it drops those not in use. `locks` is
-  // how many locks the caller has: so many names are never too many, which saves calling
-  // `is_in_use` for each. Requires: is_valid(called).
+  // Records that `called` is the name of `lock`. If there are too many names, it drops those for
+  // which `is_in_use` is false. `locks` is how many locks the caller has. Up to that many names do
+  // not count as too many, which saves calling `is_in_use` for each. Requires: is_valid(called).
   void learn(LockName lock, const ProgramName& called, absl::FunctionRef<bool(LockName)> is_in_use,
              std::size_t locks = 0);
   std::optional<ProgramName> find(LockName lock) const;

@@ -64,6 +64,8 @@ class RangeModes {
   void raise(Range range, Mode to) { clamp(range, to, Mode::exclusive); }
 
   RangeModes within(Range range) const;  // All other bytes have Mode::none.
+  // The highest and the lowest mode of any byte in `range`. A byte outside all spans has
+  // Mode::none.
   Mode strongest(Range range) const;
   Mode weakest(Range range) const;
   // The spans in which this has a stronger mode than `limit`. Each carries the mode that `limit`

@@ -15,6 +15,7 @@
 
 namespace plumeria::lock {
 
+// A point in the history of a store.
 struct StorePosition {
   std::uint64_t incarnation = 0;
   std::uint64_t id = 0;      // of the incarnation, random; 0: no position, which every store has

@@ -43,7 +43,8 @@ constexpr std::size_t revoked_max = 1000;   // certificates; they fit beside the
 // whole, so that different labels stay different.
 std::string recorded_label(const std::string& label);
 
-// The upper half of an instance identifies a mount's daemon, and is the same in all its leases.
+// The upper 32 bits of LeaseRecord::instance identify a mount's daemon, and are the same in all its
+// leases.
 constexpr int daemon_id_shift = 32;
 
 struct LeaseRecord {
@@ -78,7 +79,7 @@ struct Coordinator {
 struct View {
   Epoch epoch{};
   LeaseNumber next_lease{1};
-  Duration lease_duration{};  // the longest that may still be running
+  Duration lease_duration{};  // the longest duration of any lease that may still be running
   FeatureBits features = 0;   // that every mount and lock server must have; they only grow
   std::vector<LeaseRecord> leases;
   Coordinator coordinator;
@@ -86,6 +87,7 @@ struct View {
 
   LeaseRecord* find(LeaseNumber lease);
   const LeaseRecord* find(LeaseNumber lease) const;
+  // Returns the lease of the clerk that joined with this number, or null. It skips servers' leases.
   const LeaseRecord* find_instance(std::uint64_t instance) const;
   // Records a new live lease and returns it; its number is next_lease, which grows.
   LeaseRecord& add(LeaseRecord record);

@@ -73,7 +73,7 @@ struct Histogram {
 
 struct OperationStats {
   Histogram latency;         // of all calls, including those that failed
-  std::uint64_t errors = 0;  // replies with any errno; a lookup of a missing name is none
+  std::uint64_t errors = 0;  // replies with an errno, except for lookups of missing names
 
   friend bool operator==(const OperationStats&, const OperationStats&) = default;
 };

@@ -34,9 +34,9 @@ struct ClientView {
   Duration lease_left{};
   std::optional<MountFigures> figures;  // nothing until its first report to this coordinator
   Duration figures_age{};               // An idle mount rarely reports, so this may be large.
-  Duration store_silence{};             // as it has told with a recent renewal
+  Duration store_silence{};             // how long the store has not answered it, as last told
   std::string encoded_figures;          // `figures` in transit, since daemons pass them on unparsed
-  std::string version;                  // empty while it is not connected
+  std::string version;                  // of its program; empty while it is not connected
 };
 
 struct LockServerView {
@@ -80,8 +80,8 @@ struct Summary {
   std::vector<Waiting> waiting;          // the longest wait first
   std::vector<ContendedPath> contended;  // the worst first
 };
-// A mount whose figures are more than a few seconds old adds only to `total` and `contended`: it is
-// either idle or hung.
+// Adds up the figures of the clients. A mount whose figures are more than a few seconds old adds
+// only to `total` and `contended`: it is either idle or hung.
 Summary summarize(std::span<const ClientView> clients);
 
 // Puts the deaths of `earlier` that `view` lacks before its own, because a coordinator knows only

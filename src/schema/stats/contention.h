@@ -1,5 +1,6 @@
-// Counts, for each inode, how often this mount was in conflict about it and how long its calls
-// waited for it. Does no I/O and reads no clock.
+// Finds the files for which mounts compete. It counts, for each inode, this mount's *conflicts*
+// (revokes of its lock, and file locks that were refused or delayed), and how long calls waited for
+// it. Does no I/O and reads no clock.
 //
 // Memory     Bounded. When a scan by another mount revokes more locks than the table holds, the
 //            inodes with a single conflict are dropped first.
@@ -27,7 +28,8 @@ class Contention {
   static constexpr Duration wait_of_a_conflict = 10ms;
 
   void conflict(std::uint64_t inode) { ++entry(inode).conflicts; }
-  // A short wait counts only for an inode that has had a conflict.
+  // Adds the wait of one call. A wait shorter than wait_of_a_conflict counts only for an inode that
+  // is in the table already.
   void waited(std::uint64_t inode, Duration duration);
   // Forgets what is older than two periods. To be called every few seconds.
   void age(TimePoint now);

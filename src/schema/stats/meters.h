@@ -18,6 +18,8 @@
 
 namespace plumeria::stats {
 
+// One request of the kernel. `thread` is the id of the calling thread, or 0 if the kernel names
+// none. `since` is when the request arrived.
 struct Call {
   Operation operation = Operation::other;
   std::uint32_t thread = 0, uid = 0;
@@ -33,7 +35,8 @@ class CallMeter {
   void finished(const Call& call, TimePoint now, Outcome outcome, std::uint64_t bytes);
 
   const Activity& activity() const { return activity_; }
-  // The last call that did more than look the inode up. Calls on other inodes may displace it.
+  // The last successful call that did more than look at the inode's name or attributes. Calls on
+  // other inodes may displace it.
   std::optional<Call> last_use(std::uint64_t inode) const;
 
  private:
@@ -56,6 +59,7 @@ class FileLockOwners {
 
   // A call has set or removed this lock.
   void changed(TimePoint now, const lock::FileLock& lock, std::uint32_t uid);
+  // The owner has no locks of that kind on the file any more.
   void dropped(const Key& key);
   // ranges_of() returns how many ranges the user has locked, in all files. owners_of() returns how
   // many of the user's lock owners have locks on one file.

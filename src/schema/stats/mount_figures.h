@@ -78,7 +78,9 @@ struct MountState {
   std::uint64_t locks = 0, revokes = 0;
   std::uint64_t log_used = 0, cache_used = 0, dirty_data = 0;  // bytes
   std::uint64_t open_files = 0;
-  std::uint64_t rejoins = 0, losses_of_changes = 0, slow_calls = 0;  // since the mount began
+  // These count since the mount began: how often it has joined again after losing its lease, how
+  // often a file or directory has lost changes, and how many calls were logged as slow.
+  std::uint64_t rejoins = 0, losses_of_changes = 0, slow_calls = 0;
 
   friend bool operator==(const MountState&, const MountState&) = default;
 };

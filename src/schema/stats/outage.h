@@ -23,6 +23,8 @@ constexpr Duration outage_from = 5s;
 constexpr Duration suspicious_from = 1s;
 
 struct Outage {
+  // With store_unreachable this machine gets no answer from the store. With store_down the other
+  // mounts report the same.
   enum class Cause : std::uint8_t { store_unreachable, store_down, coordinator_unreachable };
 
   Cause cause = Cause::store_unreachable;
@@ -41,6 +43,7 @@ struct Symptoms {
   Duration coordinator_silence{};     // for how long it has lacked a connection or a due renewal
   const ClusterView* view = nullptr;  // the coordinator's answer; null if it has given none
 };
+// Returns nothing if the symptoms do not amount to an outage.
 std::optional<Outage> diagnose(const Symptoms& symptoms);
 
 // Says who cannot reach the store, as far as the coordinator knows. The texts are not escaped.

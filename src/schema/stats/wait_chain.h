@@ -17,6 +17,7 @@
 
 namespace plumeria::stats {
 
+// One holder or waiter of a lock, as people are shown it.
 struct Party {
   enum class Kind : std::uint8_t {
     lock,  // the lock that keeps the mounts' caches coherent
@@ -61,6 +62,7 @@ struct WaitChain {
 
 // The leases whose figures describe_lock() needs, the most important ones first.
 std::vector<lock::LeaseNumber> leases_among(const lock::Parties& parties);
+// Combines what the lock server knows (`parties`) with the figures of the mounts in `view`.
 LockReport describe_lock(lock::LockName name, std::string path, const lock::Parties& parties,
                          const ClusterView& view);
 // The path that some mount gives for a lock that it waits for; empty if none does.

@@ -39,15 +39,18 @@ class FileDescriptor {
 };
 
 // Converts an errno to an Error with the message "<path>: cannot <action>" and the matching code:
-// no_space, no_entry, not_directory, file_too_big, access, read_only or exist. Any other errno
-// becomes Errc::io, with " (<strerror>)" appended.
+// no_space, no_entry, not_directory, file_too_big, access, read_only, exist or not_supported. Any
+// other errno becomes Errc::io. For those, and for EDQUOT and EPERM, " (<strerror>)" is appended.
 Error host_error(int error_number, const std::string& action, const std::string& path);
 
+// Calls open(2), and always adds O_CLOEXEC to `flags`.
 Result<FileDescriptor> open_file(const std::string& path, int flags, unsigned mode = 0600);
-// Reads the whole file. Errc::corrupt if it is longer than `limit` bytes.
+// Reads the whole file. Errc::corrupt if it is longer than `limit` bytes, or is no regular file.
 Result<Bytes> read_file(const std::string& path, std::size_t limit);
-// Fills all of `into`. Holes, and bytes beyond the end of the file, read as zeros.
+// Fills all of `into`. Holes, and bytes beyond the end of the file, read as zeros. Here and in the
+// next two functions, `path` only names the file in an error.
 Status read_at(int fd, const std::string& path, std::uint64_t offset, MutableByteView into);
+// Writes all of `data`. After an error a part of it may have been written.
 Status write_at(int fd, const std::string& path, std::uint64_t offset, ByteView data);
 Status sync_data(int fd, const std::string& path);
 Status sync_directory(const std::string& path);
@@ -60,6 +63,7 @@ Result<std::vector<std::string>> names_in(const std::string& directory);
 // Returns the bytes of disk space that the directory's regular files occupy. Files may be removed
 // during the call.
 Result<std::uint64_t> space_in(const std::string& directory);
+// Creates the directory with mode 0700, and does not sync its parent. Errc::exist if it exists.
 Status make_directory(const std::string& path);
 // Replaces the file durably and atomically: a power cut leaves the old content or the new.
 Status replace_file(const std::string& directory, const std::string& name, ByteView content);

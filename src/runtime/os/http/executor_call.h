@@ -1,9 +1,9 @@
 // Lets the thread of an HttpServer have one job run on an executor, which owns the state that a
 // response is made from.
 //
-// Requests cannot keep the executor busy: after each run the next one waits for 20 ms, or for
-// twenty times as long as the job took if that is more. Nor does an executor that hangs make
-// requests pile up: while a run is overdue, further calls fail at once.
+// Requests cannot keep the executor busy: after each run the next one waits twenty times as long as
+// the job took, but at least 20 ms and at most 2 s. Nor does an executor that hangs make requests
+// pile up: while a run is overdue, further calls fail at once.
 //
 // Threads    run() comes from one thread, which is not the executor's. After it has returned true,
 //            that thread may read what the job has written, until its next call. close() and the
@@ -26,7 +26,9 @@ class ExecutorCall {
   ExecutorCall(const ExecutorCall&) = delete;
   ExecutorCall& operator=(const ExecutorCall&) = delete;
 
-  // Has the job run once. False if the executor does not get to it within `timeout`.
+  // Has the job run once, and waits for it. Returns false if it has not ended within `timeout`,
+  // which counts from the end of the pause between runs. The job then stays queued, and may still
+  // run.
   bool run(Duration timeout);
   // The job never runs again. run() returns false at once, also if it is waiting.
   void close();

@@ -53,7 +53,7 @@ class HttpServer {
   // Waits for a running handler, and closes the port.
   ~HttpServer();
 
-  // Where it listens, in numbers.
+  // The address at which the server listens, with a numeric host and the actual port.
   const std::string& address() const;
   bool is_on_loopback() const;
 

@@ -50,10 +50,11 @@ class Bell {
   bool works() const { return descriptor_ >= 0; }
 
   void ring();
-  // Returns 0 when the bell rings, ECANCELED if `stop` (optional) rings first, and EINTR after a
-  // signal handler has run.
+  // Returns 0 when the bell rings, ECANCELED if `stop` (which may be null) rings first, and EINTR
+  // after a signal handler has run. The bell keeps ringing.
   int wait(const Bell* stop) const;
-  // Waits for the bell in spite of signals. The caller then sees everything done before ring().
+  // Waits for the bell in spite of signals, and silences it. The caller then sees everything done
+  // before ring().
   void take();
 
  private:

@@ -6,7 +6,6 @@
 // open() that waits for the journal. A dedicated thread for the store would cost two hand-offs for
 // each request, and moving single calls to the pool would leave the next blocking call to be found.
 //
-//
 // The inner executor's work runs as one event of the outer executor. When such an event has lasted
 // for 10 to 20 ms, a standby thread runs the outer executor until the inner one is idle again:
 //

@@ -1,5 +1,5 @@
-// Starts a thread, or says why not. Threads are made when they are first needed, and by then a
-// limit (pids.max, RLIMIT_NPROC) may be reached.
+// Starts a thread, and returns Errc::io where std::thread would throw. Threads are made when they
+// are first needed, and by then a limit (pids.max, RLIMIT_NPROC) may have been reached.
 #pragma once
 
 #include <functional>

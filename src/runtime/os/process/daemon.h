@@ -31,10 +31,12 @@ struct DaemonOptions {
   // A file, or "syslog"; unused in the foreground. Empty: /var/log/plumeria.log for root, and
   // plumeria.log in $XDG_STATE_HOME or ~/.local/state for others; syslog if that cannot be written.
   std::string log;
-  std::string pid_file;         // empty: none
-  std::string name;             // in each line of the log
-  std::optional<int> nice;      // -20 to 19; default: -10, unless started with another level
-  bool raises_priority = true;  // If false, the default is the level that it was started with.
+  std::string pid_file;     // empty: none
+  std::string name;         // in each line of the log
+  std::optional<int> nice;  // -20 to 19; default: -10, unless started with another level
+  // If false, the default nice level is the one that the daemon was started with, and the daemon
+  // does not protect itself against the OOM killer.
+  bool raises_priority = true;
   // The process that this one is to replace, or 0. The pid file stays as it is until
   // take_pid_file(). In the background, the daemon joins that process in its unit of systemd.
   int predecessor = 0;
@@ -52,10 +54,13 @@ class Daemon {
   Daemon(const Daemon&) = delete;
   Daemon& operator=(const Daemon&) = delete;
 
-  // From now on, interrupting the command or its process group leaves the daemon alone. A
-  // successor that has been interrupted already exits.
+  // From now on, interrupting the command or its process group leaves the daemon alone. ready()
+  // calls this if nobody has. A daemon with a `predecessor` exits here if it has been interrupted
+  // already.
   void detach();
-  void take_pid_file();                                              // A failure is only a warning.
+  // Writes this process's id into the pid file, for a daemon that has replaced its `predecessor`. A
+  // failure is only a warning.
+  void take_pid_file();
   const std::string& pid_file() const { return options_.pid_file; }  // absolute, or empty
   // Makes the waiting command succeed and print `message`, if any, on standard output.
   void ready(std::string_view message);
@@ -78,8 +83,11 @@ class Daemon {
   // A value of DaemonOptions::log with which another daemon logs where this one does. It is
   // "syslog" unless this one's messages go to a regular file that can safely be opened again.
   std::string log_for_another() const;
+  // Whether begin_again() started this run, for code that runs before the Daemon is constructed.
+  // Afterwards it returns false, and is_again() has the answer.
   static bool is_next_life();
-  // Whether begin_again() started this run. No command waits for it, and errors may be transient.
+  // Whether begin_again() started this run, and the daemon has not been ready() since. No command
+  // waits for it, and errors may be transient.
   bool is_again() const { return attempts_ > 0; }
 
  private:

@@ -1,4 +1,6 @@
-// A file by which a process learns that its predecessor on this machine is dead.
+// A file by which a process learns that its predecessor on this machine is dead. Each process
+// writes a short text, its *note*, into the file, and removes the file when it ends in order. So a
+// note that is found was left by a process that died.
 //
 // The writer keeps the file locked with flock(2), so whoever gets the lock knows that the writer
 // has ended. That holds across PID namespaces. A note counts only in the file and the boot in

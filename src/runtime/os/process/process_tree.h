@@ -13,7 +13,8 @@ namespace plumeria::os {
 
 // From now on orphaned descendants become children of this process, and not of init.
 void adopt_orphans();
-// Returns the living descendants, without zombies, and without the `spared` and theirs.
+// Returns the living descendants. It leaves out zombies, the processes in `spared`, and the
+// descendants of those.
 std::vector<pid_t> descendants(const std::vector<pid_t>& spared = {});
 // Sends the signal to descendants(). SIGSTOP and SIGKILL also reach those started meanwhile.
 void signal_descendants(int number, const std::vector<pid_t>& spared = {});

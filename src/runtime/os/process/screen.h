@@ -23,10 +23,11 @@ class Screen {
   Screen(const Screen&) = delete;
   Screen& operator=(const Screen&) = delete;
 
-  std::size_t rows() const;
+  std::size_t rows() const;  // 24 if the terminal does not tell
   // Replaces what the screen shows. Lines that are too long are cut off.
   void show(std::string_view lines);
-  // Returns after `duration`, or at once when a key is pressed. Returns false if that key is q.
+  // Returns after `duration`, or at once when a key is pressed. Returns false if that key is q, or
+  // if the input has ended. A process in the background reads no keys.
   bool pause(Duration duration);
 
  private:

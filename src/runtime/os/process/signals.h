@@ -37,6 +37,7 @@ class EndingSignals {
 };
 
 // Has the kernel send `signal` to this process after `delay`, whatever the process is doing then.
+// If no timer can be set, the signal is sent at once.
 void raise_after(int signal, Duration delay);
 
 // Makes SIGINT and SIGTERM end the process even if its parent has ignored or blocked them, as a

@@ -16,7 +16,8 @@ int process_id();
 std::uint32_t user_id();
 std::uint32_t group_id();
 std::string host_name();
-// Is the same for the processes of one network namespace, until the machine is restarted.
+// A number that is the same for all processes of one network namespace, until the machine is
+// restarted.
 std::uint64_t network_stack_id();
 // Returns "HOST:PID WHAT", by which people can find this process. `what` defaults to the name of
 // the program.
@@ -48,7 +49,7 @@ std::size_t open_files_max();
 // Sets an environment variable for the programs that this process starts or executes. No other
 // thread may read the environment meanwhile.
 void pass_on_variable(const char* name, const std::string& value);
-// Removes an environment variable, under the same condition.
+// Removes an environment variable. No other thread may read the environment meanwhile.
 void withhold_variable(const char* name);
 
 }  // namespace plumeria::os

@@ -1,5 +1,7 @@
-// The leases that write through one ObjectDisk. Each is bound to an instance of its own at its
-// first write or discard, and stays bound until unbind().
+// Sends the writes and discards of one ObjectDisk through a separate Ceph client instance for each
+// lease, so that a fence can blocklist one lease alone. To *bind* a lease is to connect that
+// instance and record it as a writer (bound_writer.h). A lease is bound at its first write or
+// discard, and stays bound until unbind().
 //
 // Ownership  Borrows the control object. It may be destroyed after close(), or when the executor
 //            has stopped.
@@ -31,12 +33,15 @@ class Bindings {
   // may be stuck although those of other instances work, as when large packets vanish.
   Task<void> probe();
 
-  Task<Status> index(std::vector<ObjectId> objects, LeaseNumber lease);  // See SegmentWriter.
+  // Calls SegmentWriter::index() under `lease`.
+  Task<Status> index(std::vector<ObjectId> objects, LeaseNumber lease);
   // Makes each writer read its snapshot context again before its next change. The reads begin at
   // once in the background, so that a change seldom has to wait for one.
   void refresh_contexts();
+  // Starts unbind() without waiting for it. If it fails, the writer's record stays until the lease
+  // is fenced.
   void unbind_in_background(LeaseNumber lease);
-  // Unbinds all leases.
+  // Unbinds all leases, even after an error, and returns the first error.
   Task<Status> close();
 
  private:

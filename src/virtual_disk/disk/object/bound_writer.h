@@ -1,5 +1,6 @@
-// The instance through which one lease changes data and index objects, so that a fence can
-// blocklist it without harming anything else in its process.
+// The Ceph client instance (object_store.h) through which one lease changes data and index objects.
+// It serves no other lease, so a fence can blocklist it without harming anything else in its
+// process.
 //
 // It also keeps the writer's side of snapshots (docs/design/pool.md, "Snapshots on a pool"). Each
 // notification on `control` pauses it, and it answers once its changes in flight have ended. It
@@ -33,7 +34,7 @@ namespace plumeria::disk::object {
 
 class BoundWriter {
  public:
-  // Connects an instance, and records it as a writer of `lease`. Errc::fenced unless that is
+  // Connects an instance, and records it as a writer of `lease`. Errc::fenced unless the lease is
   // admitted.
   static Task<Result<std::unique_ptr<BoundWriter>>> bind(World world, const ControlObject& control,
                                                          LeaseNumber lease);
@@ -65,7 +66,8 @@ class BoundWriter {
   const std::string& store_name_;
   const LeaseNumber lease_;
   std::string key_;
-  Status standing_;  // An error once the instance has been answered in spite of its fence.
+  // Becomes Errc::fenced for good once an OSD has served the instance although it was fenced.
+  Status standing_;
   bool is_paused_ = true;
   std::uint64_t invalidations_ = 0;
   // How many former addresses of this instance have been blocklisted.

@@ -3,8 +3,9 @@
 // A pool keeps no list of what has changed. So this walks the index of both snapshots, and asks
 // each data object once whether it was cloned in between. It reads no data.
 //
-// The objects of a span that only one of the two lists count as changed without being asked. So a
-// rollback also finds the key that a crash has left without its object, and removes it.
+// The objects of a span (object_id.h) that only one of the two snapshots has count as changed
+// without being asked. So a rollback also finds the key that a crash has left without its object,
+// and removes it.
 //
 // Ownership  Borrows the instance. A finder outlives its calls.
 // Errors     Those of SegmentReader. It does not notice that a snapshot has been deleted.
@@ -23,7 +24,8 @@ class ChangeFinder {
   ChangeFinder(Executor& executor, ObjectStore& store, SnapshotIds older, SnapshotIds newer)
       : executor_(executor), store_(store), older_(older), newer_(newer) {}
 
-  // That of VirtualDisk. Each range is one data object, or the part of it from `from` on.
+  // Implements VirtualDisk::list_changes(). Each range is one data object, or the part of it from
+  // `from` on.
   Task<Result<std::vector<SegmentRange>>> list_changes(Address from, std::size_t limit) const;
 
  private:

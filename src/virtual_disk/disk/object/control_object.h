@@ -1,6 +1,10 @@
 // The object `control` of a disk on a pool: named values that are read and compared-and-swapped
 // together (docs/reference/format.md, "Store on a pool").
 //
+// One of the values is the *label* of the store, which has its format, its random identity and its
+// data pool. The *removal mark* is a label with identity 0, which says that the store is being
+// removed.
+//
 // Invariant  Every value has a checksum, and every call verifies that the object still belongs to
 //            the store that was opened. A store that was removed and made again is another one.
 // Ownership  Borrows the instance.
@@ -17,6 +21,7 @@
 
 namespace plumeria::disk::object {
 
+// One compare-and-swap: if all keys of `expected` have their values, those of `desired` get theirs.
 struct ControlUpdate {
   using Values = std::map<std::string, std::optional<Bytes>>;  // Nothing stands for no such key.
 
@@ -44,7 +49,8 @@ class ControlObject {
   // Errc::not_a_store, Errc::version or Errc::corrupt if there is no usable store. Makes `store`
   // use the data pool of the label.
   static Task<Result<ControlObject>> open(ObjectStore& store, std::string name);
-  // The update that makes open() fail, and every call on what it has returned.
+  // Returns the update that sets the removal mark. Once it is applied, open() fails, and so do the
+  // calls on every ControlObject that was opened before.
   ControlUpdate removal_mark() const;
   // Opens a store that has the removal mark. It sets the mark if the label is damaged or the data
   // pool is gone, since nobody can use such a store. Errc::in_use if open() would succeed.

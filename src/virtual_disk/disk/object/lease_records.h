@@ -18,17 +18,20 @@
 
 namespace plumeria::disk::object {
 
-// What a change reports if it cannot read `control`: the removal of a store ends its leases.
+// Converts an error of reading `control` into the error that a change reports. Errc::not_a_store
+// becomes Errc::fenced, because the removal of a store ends its leases.
 tl::unexpected<Error> as_error_of_change(const Error& error);
 
 class LeaseRecords {
  public:
+  // How many blocklisted writers `control` remembers for restore_blocklist().
   static constexpr std::size_t remembered_entries_max = 1000;
 
   explicit LeaseRecords(const ControlObject& control) : control_(control) {}
 
+  // Allows `lease` to change the disk. It may be repeated, and fails for a lease that was fenced.
   Task<Status> admit(LeaseNumber lease) const;
-  Task<Status> check(LeaseNumber lease) const;
+  Task<Status> check(LeaseNumber lease) const;  // Errc::fenced unless it is admitted.
   // Like ControlObject::read() and update(), but they fail with Errc::fenced unless `lease` is
   // admitted. The same request checks that.
   Task<Result<ObjectKeys>> read_as(LeaseNumber lease, std::vector<std::string> keys) const;
@@ -45,14 +48,17 @@ class LeaseRecords {
   Task<Status> shut_out_all_writers() const;
   // See ObjectDisk::restore_blocklist().
   Task<Result<std::vector<std::string>>> restore_blocklist(Executor& executor) const;
-  // Whether `instance` can still read although the writer `key` has been shut out. Errc::fenced if
-  // it is blocklisted.
+  // Whether `instance` has escaped its fence: it can still read, although `control` has neither
+  // `lease` nor the writer `key` any more. That happens if somebody has removed its blocklist
+  // entry. Errc::fenced if the instance is blocklisted; after any other error the result is false.
   static Task<Result<bool>> has_escaped(ObjectStore& instance, LeaseNumber lease, std::string key);
 
-  // Identifies the instance with that address as a writer of `lease`.
+  // The key in `control` that records the instance with this address as a writer of `lease`.
   static std::string writer_key(LeaseNumber lease, const std::string& address);
   Task<Status> add_writer(LeaseNumber lease, std::string address) const;
-  // Gives the writer `key` a new address. Requires: no request from the former one can land.
+  // Gives the writer `key` a new address, and so a new key. With `was_blocklisted`, the former
+  // address is remembered for restore_blocklist(). Requires: no request from the former address can
+  // land.
   Task<Status> move_writer(LeaseNumber lease, std::string key, std::string address,
                            bool was_blocklisted) const;
   // Requires: the writer has no request in flight, and will send none.

@@ -2,7 +2,8 @@
 // on a pool").
 //
 // Segments are cut into data objects. A pool cannot list objects in order, so each of them also has
-// a key in a tree of index objects:
+// a key in a tree of index objects. A *span* is objects_per_span consecutive data objects of one
+// segment, and a *group* is segments_per_group consecutive segments:
 //
 //   root ─► group ─► data object 0 of a segment
 //              └───► span ─► every other data object
@@ -76,7 +77,7 @@ struct ObjectRange {
 };
 std::vector<ObjectRange> split_at_objects(Address from, std::uint64_t length);
 
-// Sixteen hexadecimal digits.
+// Returns sixteen hexadecimal digits, so that the texts sort as the numbers do.
 std::string sortable(std::uint64_t number);
 
 }  // namespace plumeria::disk::object

@@ -88,8 +88,8 @@ struct ObjectRead {
   };
   // A deleted snapshot gives no error: it reads as a missing object, or as a later state.
   PoolSnapshot snapshot{};
-  std::optional<Extent> data;
-  bool size = false;
+  std::optional<Extent> data;  // the bytes to read
+  bool size = false;           // whether to ask for the object's size
   std::vector<std::string> keys;
   std::optional<KeyRange> key_range;
 };
@@ -163,7 +163,7 @@ class ObjectStore {
   // Requires: the instance has no other data pool, and no call in flight.
   virtual Task<Status> use_data_pool(PoolId id) = 0;
   virtual std::optional<PoolId> data_pool() const = 0;
-  // Those that differ, with the main pool first.
+  // The main pool, followed by the data pool if there is one.
   std::vector<Pool> pools() const {
     return data_pool() ? std::vector{Pool::main, Pool::data} : std::vector{Pool::main};
   }
@@ -216,7 +216,8 @@ class ObjectStore {
   virtual Task<Result<std::vector<Bytes>>> notify(std::string object, Bytes message,
                                                   Duration timeout) = 0;
 
-  // Both wait while the monitors are away. Removing an id twice is not an error.
+  // These two allocate and remove the id of a snapshot. They wait while Ceph's monitors are away.
+  // Removing an id twice is not an error.
   virtual Task<Result<PoolSnapshot>> create_snapshot_id(Pool which) = 0;
   virtual Task<Status> remove_snapshot_id(Pool which, PoolSnapshot id) = 0;
 

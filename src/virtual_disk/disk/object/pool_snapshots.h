@@ -1,8 +1,9 @@
 // Makes and deletes the snapshots of a disk on a pool (docs/design/pool.md, "Snapshots on a pool").
 //
-// An OSD clones an object at the first write that names a new snapshot, so each writer would cut at
-// a moment of its own. The maker therefore freezes all writers, in every process, and adds the
-// snapshot to the list while none of them has a change in flight. bound_writer.h has their side.
+// An OSD clones an object at the first write that names a new snapshot, so for each writer the
+// snapshot would begin at another moment. The maker therefore freezes all writers, in every
+// process, and adds the snapshot to the list while none of them has a change in flight.
+// bound_writer.h describes what the writers do.
 //
 // Ownership  Borrows the control object.
 // Errors     Those of VirtualDisk. Errc::unavailable: a writer neither answers nor is fenced.
@@ -25,7 +26,8 @@ class PoolSnapshots {
 
   PoolSnapshots(World world, const ControlObject& control);
 
-  // These are the calls of VirtualDisk. The first three finish deletions that were interrupted.
+  // These four implement prepare_snapshot(), create_snapshot(), delete_snapshot() and
+  // list_snapshots() of VirtualDisk. The first three also finish deletions that were interrupted.
   Task<Status> prepare();
   Task<Result<SnapshotId>> create(std::string name, WallTime created, LeaseNumber lease);
   Task<Status> remove(SnapshotId id, LeaseNumber lease);

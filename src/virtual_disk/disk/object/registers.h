@@ -9,7 +9,8 @@
 
 namespace plumeria::disk::object {
 
-// The calls are those of VirtualDisk and ObjectDisk.
+// read() and write() implement the calls of VirtualDisk for registers, and the other two methods
+// those of ObjectDisk for settings. PoolSnapshot::head reads a register's present value.
 class Registers {
  public:
   explicit Registers(const ControlObject& control) : control_(control) {}

@@ -27,7 +27,7 @@ class SegmentWriter {
   // `discard_progress` is raised whenever a discard has removed some objects.
   SegmentWriter(Executor& executor, BoundWriter& writer, std::uint64_t& discard_progress);
 
-  // Both are those of VirtualDisk.
+  // These two implement the calls of VirtualDisk that have the same names.
   Task<Status> write(Address to, SharedBytes data, Durability durability);
   Task<Status> discard(Address from, std::uint64_t length);
   // A hint that the object at this address exists, which saves its first write a round trip.

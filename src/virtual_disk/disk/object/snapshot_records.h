@@ -1,6 +1,9 @@
 // What the object `control` says about snapshots: their list, and whether the writers are frozen
 // (docs/design/pool.md, "Snapshots on a pool").
 //
+// A *freeze* is a value of `control` that keeps all writers paused while the list or its sequence
+// is changed (writer_pause.h). Its bytes differ for each attempt, and identify it.
+//
 // Ownership  Borrows the control object and the clock.
 #pragma once
 
@@ -21,7 +24,7 @@ struct SnapshotList {
   // The snapshot sequence: the highest id that any snapshot or fence has taken so far.
   PoolSnapshot sequence{};
   std::vector<Snapshot> snapshots;    // oldest first
-  std::vector<PoolSnapshot> deleted;  // The pool may still have these.
+  std::vector<PoolSnapshot> deleted;  // Their removal from the pool may be unfinished.
   // The data pool's id for each of the ids above; empty if the store has no data pool.
   std::map<PoolSnapshot, PoolSnapshot> in_data_pool;
 
@@ -34,6 +37,7 @@ struct SnapshotList {
   // Both require can_add(ids).
   void add(Snapshot snapshot, SnapshotIds ids);
   void raise_sequence(SnapshotIds ids);
+  // The snapshot context that changes must carry, for each pool.
   PerPool<SnapshotContext> contexts() const;
   Bytes encode() const;
   static std::optional<SnapshotList> decode(ByteView bytes);
@@ -64,14 +68,16 @@ class SnapshotRecords {
   // Reads the list and the freeze. If `reader` is not none, the same request verifies that this
   // lease is admitted, and fails with Errc::fenced otherwise.
   Task<Result<SnapshotState>> read_state(LeaseNumber reader = LeaseNumber::none) const;
-  // Returns nothing if there is a freeze. Ends one that these calls have seen for freeze_timeout,
-  // which is always safe: its snapshot then cannot be made.
+  // Returns the list, or nothing if there is a freeze. `reader` is as for read_state(). Ends a
+  // freeze that these calls have seen for freeze_timeout, which is always safe: its snapshot then
+  // cannot be made.
   Task<Result<std::optional<SnapshotList>>> read_unless_frozen(
       LeaseNumber reader = LeaseNumber::none);
   // Does nothing unless `freeze` is the present one.
   Task<Status> end_freeze(Bytes freeze) const;
 
-  // The update that replaces `before`, if the list still is that.
+  // Returns the update that replaces the list by `after`. It applies only if the list is still
+  // `before`.
   static ControlUpdate replacement(const SnapshotList& before, const SnapshotList& after);
   // Returns the update that begins `freeze`. It applies only if there is no other freeze, and the
   // list is still `list`.

@@ -1,4 +1,5 @@
-// Making and removing a disk on a pool. ObjectDisk has the contracts.
+// Makes and removes a disk on a pool. The three functions implement ObjectDisk::create(),
+// begin_removal() and finish_removal(), and object_disk.h has their contracts.
 //
 // The object `control` is created first and removed last, so a crash leaves no objects without it.
 //

@@ -18,7 +18,8 @@ namespace plumeria::disk::object {
 class UsageCache {
  public:
   static constexpr Duration refresh_interval = 5s;
-  // If nobody has asked for a whole further interval, callers wait so long for the refresh.
+  // get() normally returns the last figures at once. If there are none, or their refresh is overdue
+  // by a whole further interval because nobody has asked, it waits up to this long for new ones.
   static constexpr Duration wait_max = 1s;
   static constexpr std::uint64_t plenty = std::uint64_t{1} << 50;  // bytes
 

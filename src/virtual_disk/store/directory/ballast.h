@@ -1,6 +1,7 @@
 // Space of the host that is held back for metadata. If something else fills the host's disk, a new
 // inode or directory block could not be written. Its lock could then not be released, and other
-// mounts could not even remove files.
+// mounts could not even remove files. So the store keeps 4 MiB allocated, the *ballast*, and frees
+// them block by block for such writes.
 //
 // The space is in a file without a name, so it is no part of the store and ends with the process.
 //
@@ -23,7 +24,8 @@ class Ballast {
   void open(const std::string& directory) {
     file_ = os::FileDescriptor(::open(directory.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
   }
-  // Returns how many of the host's `available` bytes it has taken.
+  // Brings the ballast back to its full size, if the host has twice that size `available`. Returns
+  // how many bytes it has taken.
   std::uint64_t refill(std::uint64_t available) {
     const std::uint64_t missing = size_max - size_;
     if (!file_ || missing == 0 || available < 2 * size_max) return 0;

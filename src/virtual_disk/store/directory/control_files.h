@@ -1,6 +1,6 @@
 // The files of a directory store other than its segments (docs/reference/format.md, "Directory
 // store"). They record its identity, its holder, whether it was closed cleanly, its leases and its
-// registers.
+// registers. A *slot file* holds one value that is replaced atomically (slot_file.h).
 //
 //   store         identity, as text: format, identity number, checksum
 //   lock          flock(2)ed while the store is open; names the holder
@@ -42,6 +42,8 @@ constexpr std::uint32_t store_format = store_format_unreadable;  // the latest
 constexpr int regions_directory = 256;  // after the 256 directories of data segments
 constexpr int segment_directories = 257;
 
+// Segment files lie in directories with numbers from 0 to regions_directory. These three return the
+// path of directory `dir`, the number of a segment's directory, and the path of a segment's file.
 std::string segment_directory(const std::string& store, int dir);
 int directory_of(disk::Segment segment);
 std::string segment_path(const std::string& store, disk::Segment segment);
@@ -86,7 +88,8 @@ class ControlFiles {
   // call, even if another process has seen that error already. The first call may also report an
   // earlier failure. May be called from any thread.
   Status sync_host_file_system() const;
-  // Appends a remark to the holder's name, which other processes see when the store is in use.
+  // Notes in the file `lock` that this process is shutting down. Other processes see that in their
+  // error message, and through is_holder_ending().
   void say_ending();
   // Records a clean shutdown and releases the lock. Requires: everything is flushed.
   Status mark_clean();

@@ -20,8 +20,9 @@
 //             then broken: every change and flush fails with Errc::io until it is opened again, as
 //             after a power cut. It also breaks if its directory is moved or removed.
 // Damage      A page that the host cannot read can still be overwritten as a whole. The snapshots
-// that share the page then record it as unreadable. At the end of a scrub, when its snapshot is
-// deleted, the store checks its control files, and writes damaged ones again from memory.
+//             that share the page then record it as unreadable. At the end of a scrub, when its
+//             snapshot is deleted, the store checks its control files, and writes damaged ones
+//             again from memory.
 // Recovery    The host's page cache may hold data that never reached the device. So after an
 //             unclean shutdown the store syncs what the killed process left behind, and drops the
 //             cached pages of logs and metadata before it reads anything. After a breakdown it
@@ -63,8 +64,8 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
     bool snapshots_only = false;
   };
 
-  // Creates a store in `path` and opens it. Errc::not_empty unless `path` is missing or an empty
-  // directory.
+  // Creates a store in `path`, which must be missing or empty apart from lost+found, and opens it.
+  // Errc::exist if it holds a store, and Errc::not_empty if it holds anything else.
   static Result<std::unique_ptr<DirectoryStore>> create(os::RealExecutor& executor,
                                                         os::ThreadPool& pool, std::string path,
                                                         Options options);

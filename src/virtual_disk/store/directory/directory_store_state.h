@@ -162,6 +162,7 @@ struct DirectoryStore::State {
   // Bytes that stay free for copies of logs and metadata while there are snapshots.
   std::uint64_t snapshot_reserve() const;
   Result<disk::Usage> usage() const;
+  // A part of a read from a snapshot, whose bytes all come from one source.
   struct Part {
     SnapshotFiles::Source source;
     std::uint64_t at = 0, length = 0;  // in the result
@@ -211,6 +212,7 @@ struct DirectoryStore::State {
 
   std::map<Segment, SegmentFilePointer> dirty_files;  // written since the last flush began
   bool too_many_dirty = false;  // if so, the next flush syncs the host's whole file system
+  // True while a job in the pool asks the host to start writing a file out. The job shares it.
   const std::shared_ptr<bool> writes_behind = std::make_shared<bool>(false);
   std::map<int, std::uint64_t> dirty_directories;  // → segments_version of the last change
   OverflowFiles overflow;
@@ -218,9 +220,9 @@ struct DirectoryStore::State {
   bool flushing = false;
   Event flush_ended{executor};
 
-  std::map<LeaseNumber, std::size_t> under_way;
+  std::map<LeaseNumber, std::size_t> under_way;  // how many UnderWay objects each lease has
   Event change_ended{executor};
-  // The holder writes the list of leases for all callers that wait behind it, too.
+  // Whoever holds this mutex writes the file `leases` for all callers that wait for it, too.
   Mutex leases_mutex{executor};
   std::vector<LeaseNumber> to_admit;
   std::uint64_t fences_begun = 0, fences_durable = 0;

@@ -29,7 +29,7 @@ class OverflowFiles {
   // Bytes of a segment that lie in one file.
   struct Run {
     std::uint64_t offset = 0, length = 0;  // in the segment
-    disk::Address place;
+    disk::Address place;  // where they are stored: in the segment itself, or in a stand-in
   };
 
   explicit OverflowFiles(std::uint64_t reach = disk::segment_limit) : reach_(reach) {}
@@ -44,8 +44,9 @@ class OverflowFiles {
   // Whether every byte between `from` and `end` has a file assigned.
   bool covers(disk::Address from, std::uint64_t end) const;
   bool has(disk::Segment segment) const { return parts_.contains(segment); }
-  // Turns a list of segments that have files into the segments that callers see: up to `limit` of
-  // them, in ascending order, from `first` on.
+  // Turns a list of segments that have files into the segments that callers see: it drops
+  // stand-ins, and adds the segments that they stand in for. Returns up to `limit` of them, in
+  // ascending order, from `first` on.
   std::vector<disk::Segment> visible(std::vector<disk::Segment> with_files, disk::Segment first,
                                      std::size_t limit) const;
 

@@ -1,4 +1,6 @@
-// How a directory store that is opened for repair reports each step before it takes it.
+// The callback by which a directory store that is opened for repair reports each step before it
+// takes it. `outcome` says whether the step only repairs something or gives data up, and `what`
+// describes that for people.
 #pragma once
 
 #include <functional>

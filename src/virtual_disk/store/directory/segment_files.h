@@ -27,7 +27,7 @@ struct SegmentFile {
   std::uint64_t length = 0;  // only grows, until the file is unlinked
   std::mutex sync_mutex;     // guards sync_segment() and sync_failed
   bool sync_failed = false;
-  std::atomic<std::uint32_t> syncs = 0;
+  std::atomic<std::uint32_t> syncs = 0;           // how often sync_segment() has synced it
   std::uint64_t filled_from = 0, filled_end = 0;  // known to have no holes; see fill_ahead()
   std::atomic<std::uint64_t> unsent = 0;  // bytes written since the host last began to write it out
 };
@@ -43,8 +43,9 @@ Status sync_segment(SegmentFile& file, const std::string& path);
 
 class SegmentFiles {
  public:
-  // While `is_in_place` is false, the path `store` may lead to a copy of the store, so files that
-  // are not open already are treated as if the directory had been removed.
+  // `is_in_place` tells whether the path `store` still leads to this store. If not, it may lead to
+  // a copy, so files that are not open already are treated as if the directory had been removed.
+  // The cache exceeds `open_files_max` only while callers hold pointers to its files.
   SegmentFiles(std::string store, bool read_only, std::size_t open_files_max,
                std::function<bool()> is_in_place)
       : store_(std::move(store)),

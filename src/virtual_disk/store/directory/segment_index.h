@@ -19,9 +19,12 @@ namespace plumeria::stores {
 
 class SegmentIndex {
  public:
+  // With `skips_missing`, a missing directory of segments counts as empty. Otherwise it is an
+  // error.
   SegmentIndex(Executor& executor, os::ThreadPool& pool, std::string store, bool skips_missing)
       : pool_(pool), store_(std::move(store)), skips_missing_(skips_missing), loading_(executor) {}
 
+  // The store calls these two whenever it creates or removes a segment's file.
   void made(disk::Segment segment) { segments_.insert(segment); }
   void removed(disk::Segment segment) { segments_.erase(segment); }
 
@@ -37,7 +40,7 @@ class SegmentIndex {
  private:
   os::ThreadPool& pool_;
   const std::string store_;
-  const bool skips_missing_;  // directories, which are an error otherwise
+  const bool skips_missing_;
   Mutex loading_;
   int directories_read_ = 0;
   absl::btree_set<disk::Segment> segments_;

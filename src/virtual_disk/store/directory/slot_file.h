@@ -26,7 +26,8 @@ namespace plumeria::stores {
 
 class SlotFile {
  public:
-  // Bytes. A longer value may make a file that open() refuses.
+  // The longest value, in bytes. write() does not check it, and a longer value may make a file that
+  // open() refuses.
   static constexpr std::uint64_t value_size_max = (4u << 20) - 16;
 
   // Makes directory/name with this value, replacing what is there.

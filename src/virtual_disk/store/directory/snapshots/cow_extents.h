@@ -35,6 +35,7 @@ class CowExtents {
     std::uint64_t end = no_end;  // where the extent, or the gap, ends
     std::uint64_t place = 0;     // of the byte asked for; or `zeros`, or `unreadable`
   };
+  // Returns the extent that contains the byte at `offset`, or else the gap that does.
   Found find(std::uint64_t offset) const;
   // Returns the parts of [from, end) that no extent covers.
   std::vector<Range> gaps(std::uint64_t from, std::uint64_t end) const;
@@ -42,7 +43,9 @@ class CowExtents {
   void insert(Range range, std::uint64_t place);
   // Returns every extent with its place.
   std::vector<std::pair<Range, std::uint64_t>> all() const;
-  // Whether an extent lies within a file, even one with nothing but preallocated space.
+  // Whether the extents show that the segment had a host file, even one with nothing but
+  // preallocated space. An extent that ends at no_end does not show that: it stands for the bytes
+  // beyond the file's end.
   bool had_file() const;
   std::size_t size() const { return ranges_.size(); }
 

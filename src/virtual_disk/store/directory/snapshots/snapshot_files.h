@@ -43,16 +43,15 @@ namespace plumeria::stores {
 
 class SnapshotFiles {
  public:
-  // Receives a line for each thing that is lost or repaired, worded as in fsck/repair/repair.h.
   // Reads the snapshots and changes nothing on disk. Errc::corrupt names a damaged file. With
   // `salvage`, the snapshots that need that file are deleted in memory instead. Blocks.
   static Result<SnapshotFiles> open(std::string store, bool read_only, bool was_clean,
                                     const Salvage& salvage);
-  // Writes what open() has decided to the list. Call it before the store is marked unclean, because
-  // afterwards damage could be mistaken for a torn write. Blocks.
+  // Writes the list if open() has found it out of date or damaged. Call it before the store is
+  // marked unclean, because afterwards damage could be mistaken for a torn write. Blocks.
   Status write_decisions();
-  // Frees what those decisions, or a crash, have left behind. Call it after write_decisions() and
-  // before any change. Blocks.
+  // Frees the space of snapshots that open() has dropped, and what a crash has left behind. Call it
+  // after write_decisions() and before any change. Blocks.
   Status tidy(bool was_clean);
   // Writes the list to both of its slots before a clean shutdown, so that either suffices. Blocks.
   Status write_both_slots();
@@ -74,10 +73,12 @@ class SnapshotFiles {
 
   // Where a snapshot's byte is stored, along with the bytes that follow it up to `end`.
   struct Source {
+    // `data` is the data file of `snapshot`, `whole` is the segment file that has moved into
+    // `snapshot`, and `present` is the live segment file. The other two kinds have no file.
     enum class Kind : std::uint8_t { zeros, unreadable, data, whole, present };
     Kind kind = Kind::zeros;
     StoredSnapshotPointer snapshot;  // of `data` and `whole`
-    std::uint64_t place = 0;         // in that file
+    std::uint64_t place = 0;         // the byte's offset in the file
     std::uint64_t end = no_end;
     // For Kind::zeros: whether the byte lay beyond the end of the segment's host file, and not in a
     // hole.
@@ -104,6 +105,7 @@ class SnapshotFiles {
   // snapshot, and shows `deleted` as a rest.
   Bytes encode_list(const StoredSnapshotPointer& added = {},
                     const StoredSnapshotPointer& deleted = {}) const;
+  // Whether the list has room for one more snapshot with this name.
   bool list_can_hold(const std::string& name) const;
   Status write_list(ByteView list);
   void close_list() {

@@ -32,7 +32,7 @@ struct StoredSnapshot {
   std::string name;
   WallTime created{};
   bool is_made = false;  // until then a crash undoes its creation
-  bool is_rest = false;  // it was deleted
+  bool is_rest = false;  // It was deleted, but older snapshots may still need what it keeps.
   std::string dir;
   std::uint64_t index_length = 0, data_length = 0;  // valid bytes of the two files
   Registers registers;
@@ -44,6 +44,7 @@ struct StoredSnapshot {
   std::string index_path() const { return dir + "/index"; }
   std::string data_path() const { return dir + "/data"; }
   std::string whole_path(disk::Segment segment) const;
+  // The parts of the range that this snapshot does not keep itself.
   std::vector<Range> gaps(disk::Segment segment, Range range) const;
 };
 using StoredSnapshotPointer = std::shared_ptr<StoredSnapshot>;
@@ -56,6 +57,7 @@ struct ToKeep {
   SegmentFilePointer file;
   std::uint64_t stored = 0;
 };
+// A range that copy_away() has saved. `place` is as in CowExtents.
 struct NowKept {
   disk::Segment segment{};
   Range range;
