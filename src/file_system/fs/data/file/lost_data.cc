@@ -91,12 +91,12 @@ void LostData::tell_authors(InodeNumber inode) {
 }
 
 void LostData::note(const Loss& loss) {
-  without_space_.erase(loss.inode);
-  if (loss.cause == Errc::no_space) without_space_.insert(loss.inode);
   if (const FileRef file = files_.find(loss.inode)) {
     if (are_of_two_files(loss.generation, file->handles().generation)) return;
     file->lose();
   }
+  without_space_.erase(loss.inode);
+  if (loss.cause == Errc::no_space) without_space_.insert(loss.inode);
   if (!loss.of_changes) return;
   unreported_[loss.inode] = loss.generation;
   count_loss(loss.cause);
