@@ -331,16 +331,23 @@ Task<Status> DirectoryStore::State::free_unneeded(StoredSnapshotPointer deleted)
 }
 
 Task<Result<std::vector<disk::Snapshot>>> DirectoryStore::list_snapshots() {
-  std::vector<StoredSnapshotPointer> shown;
+  struct Entry {
+    StoredSnapshotPointer files;
+    bool is_rest = false;  // a copy, because the pool's thread must not read what may change
+  };
+  std::vector<Entry> shown;
   for (const StoredSnapshotPointer& snapshot : state_->snapshots.chain()) {
-    if (snapshot->is_made && !snapshot->is_rest) shown.push_back(snapshot);
+    const bool counts = snapshot->is_rest ? !shown.empty() : snapshot->is_made;
+    if (counts) shown.push_back({snapshot, snapshot->is_rest});
   }
   std::vector<disk::Snapshot> all;
   if (shown.empty()) co_return all;
   Task<std::vector<disk::Snapshot>> measuring = state_->pool.run([shown] {
     std::vector<disk::Snapshot> found;
-    for (const StoredSnapshotPointer& one : shown) {
-      found.push_back({one->id, one->name, one->created, space_of(*one)});
+    // What is left of a deleted snapshot is kept for the snapshot before it.
+    for (const auto& [one, is_rest] : shown) {
+      if (!is_rest) found.push_back({one->id, one->name, one->created, 0});
+      found.back().bytes += space_of(*one);
     }
     return found;
   });
