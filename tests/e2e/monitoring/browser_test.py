@@ -65,7 +65,8 @@ class Page(harness.Case):
         self.browser.open(self.dashboard.url)
         self.assertEqual(len(self.browser.texts("#mounts tbody tr")), 2, "at once")
         self.assertEqual(self.browser.texts("h1"), ["Plumeria builds"])
-        self.wait_for("#space", " % of ")
+        self.wait_for("#space", "in the pool" if harness.ON_A_POOL else "by the store", " % full")
+        self.wait_for("#space .figure", "iB")
         version = run(PLUMERIA, "--version").stdout.split()[1].rstrip(",")
         space = self.dashboard.state()["space"]
         width = self.browser.evaluate("return document.querySelector('.bar div').style.width")

@@ -54,6 +54,25 @@ class DashboardCommand(harness.Case):
         os.kill(said["pid"], signal.SIGTERM)
         self.eventually(lambda: not pid_file.exists() and not web.answers(url), 10, "it ends")
 
+    @harness.not_on_a_pool("only a directory store is measured")
+    def test_the_space_of_the_store_is_what_du_finds_and_not_that_of_its_host(self):
+        store = self.world.mkfs()
+        server = self.world.serve(store)
+        mount = self.world.mount(server, "a")
+        dashboard = web.Dashboard(self.world, server.address)
+        # The first contents are copied for the second snapshot, and stay there for the first.
+        for snapshots in (("monday", "deleted"), ("tuesday",)):
+            (mount / "file").write_bytes(os.urandom(8 << 20))
+            for snapshot in snapshots:
+                run(PLUMERIA, "snapshot", "create", mount.path, snapshot)
+        run(PLUMERIA, "snapshot", "delete", mount.path, "deleted")
+
+        def agrees(state):
+            found = run("du", "-scB1", store / "segments", store / "snapshots", check=False).stdout
+            used = state["space"]["used_by_store"] or 0
+            return used > 16 << 20 and abs(used - int(found.split()[-2])) < 2 << 20
+        dashboard.wait_for(agrees, "the figure is that of du", 90)
+
     @harness.not_on_a_pool("serve")
     def test_it_does_not_start_without_a_store_or_a_port(self):
         store, log = self.world.mkfs(), ["--log", self.world.directory / "log"]
@@ -72,7 +91,7 @@ class DashboardCommand(harness.Case):
     def test_a_read_only_certificate_is_enough(self):
         ca, servers, readers = (self.world.directory / name for name in ("ca", "server", "reader"))
         run(PLUMERIA, "cert", "init", ca)
-        run(PLUMERIA, "cert", "issue", ca, servers, harness.LOOPBACK)
+        run(PLUMERIA, "cert", "issue", ca, servers, harness.LOOPBACK, "--rights", "administrator")
         run(PLUMERIA, "cert", "issue", ca, readers, "--rights", "read-only")
         server = self.world.serve(self.world.mkfs("store", "--label", "home"),
                                   options=("--tls", servers))

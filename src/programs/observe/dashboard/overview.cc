@@ -157,6 +157,13 @@ bool Overview::is_stale(TimePoint now) const {
   return !view_error_.empty() || now - view_seen_at_ > view_fresh_for || is_pool_silent(now);
 }
 
+std::optional<std::uint64_t> Overview::used_by_store() const {
+  if (!allocated_ || !snapshots_) return std::nullopt;
+  std::uint64_t bytes = *allocated_;
+  for (const disk::Snapshot& one : *snapshots_) bytes += one.bytes;
+  return bytes;
+}
+
 Health Overview::health(TimePoint now) const {
   if (!is_stale(now)) return assess(view_, space_, scrub_);
   if (is_pool_silent(now)) {
@@ -196,6 +203,7 @@ std::string Overview::to_json_text(TimePoint now, WallTime wall) const {
     if (space_) {
       space.put("size", space_->total);
       space.put("available", space_->available);
+      space.put("used_by_store", used_by_store());
       space.put("nearly_full", space_->is_nearly_full());
     }
     if (snapshots_) {

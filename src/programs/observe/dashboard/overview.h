@@ -35,6 +35,8 @@ class Overview {
   void saw_pool(TimePoint now) { pool_seen_at_ = now; }
   void saw_label(std::string label) { label_ = std::move(label); }
   void saw_space(Result<disk::Usage> usage);
+  // The segments of the live disk take so many bytes, which is without what only snapshots keep.
+  void saw_allocated(std::uint64_t bytes) { allocated_ = bytes; }
   void saw_snapshots(Result<std::vector<disk::Snapshot>> snapshots);
   // `scrub` is empty if there has been none. After an error the result before stays.
   void saw_scrub(const Result<std::optional<admin::ScrubResult>>& scrub) {
@@ -54,6 +56,7 @@ class Overview {
   };
   bool is_pool_silent(TimePoint now) const;
   bool is_stale(TimePoint now) const;
+  std::optional<std::uint64_t> used_by_store() const;
 
   const std::string store_;
   std::string label_;
@@ -62,7 +65,8 @@ class Overview {
   std::string view_error_;  // empty if the latest attempt has succeeded
   std::optional<TimePoint> pool_seen_at_;
   std::deque<Point> history_;
-  std::optional<disk::Space> space_;
+  std::optional<disk::Space> space_;  // of the host's file system or the pool, which others share
+  std::optional<std::uint64_t> allocated_;
   std::optional<std::vector<disk::Snapshot>> snapshots_;
   std::string space_error_, snapshots_error_;
   std::optional<admin::ScrubResult> scrub_;

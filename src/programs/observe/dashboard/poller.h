@@ -44,6 +44,7 @@ class Poller {
   Task<void> watch_pool();
   Task<void> ask_disk();
   Task<void> watch_disk();
+  Task<void> watch_allocated();
 
   const World world_;
   disk::VirtualDisk& disk_;

@@ -209,14 +209,21 @@ function showActivity(state) {
   });
 }
 
-function showSpace({space, space_error}) {
+// The size and what is available are those of the host's file system or of the pool, which hold
+// other data too. On a pool the store's own use is not known.
+function showSpace({store, space, space_error}) {
+  const onPool = store.startsWith("rados://");
+  document.querySelector("#space h2").textContent =
+      onPool ? "Space used in the pool" : "Space used by the store";
   const percent = space?.size ? 100 * (1 - space.available / space.size) : 0;
   const bar = document.querySelector("#space .bar div");
   bar.style.width = `${percent}%`;
   bar.className = space?.nearly_full ? "warning" : "";
   if (!space) return setTile("space", UNKNOWN, space_error);
-  setTile("space", size(space.size - space.available),
-          `${count(percent)} % of ${size(space.size)}, ${size(space.available)} available`);
+  const used = onPool ? space.size - space.available : space.used_by_store;
+  setTile("space", used === null ? UNKNOWN : size(used),
+          `${onPool ? "pool" : "host's disk"}: ${count(percent)} % full, ` +
+          `${size(space.available)} available`);
 }
 
 function showMounts({mounts}) {
