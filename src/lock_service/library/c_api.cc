@@ -130,8 +130,11 @@ int plumeria_lock_open(plumeria_lock_client** client, const char* store,
   if (store == nullptr) store = std::getenv("PLUMERIA_STORE");
   if (store == nullptr) return EINVAL;
   std::vector<std::string> addresses = addresses_in(store);
-  for (const std::string& address : addresses) {
-    if (!plumeria::os::check_address(address)) return EINVAL;
+  for (std::string& address : addresses) {
+    // The client connects again later, when the program may have changed its directory.
+    const auto absolute = plumeria::os::absolute_address(address);
+    if (!absolute) return EINVAL;
+    address = *absolute;
   }
   Client::Options ours;
   ours.label = plumeria::os::process_label();

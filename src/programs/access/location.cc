@@ -3,6 +3,7 @@
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
 #include <cstdlib>
 
 #include "programs/access/asker.h"
@@ -24,6 +25,12 @@ constexpr Duration holder_answer_timeout = 5s;
 // Whether the text names a store by itself, without a look at any file or host.
 bool is_url(const std::string& text) { return stores::is_rados_url(text); }
 
+// Whether the part before the first slash has a colon, or the whole text is like 192.0.2.1.
+bool is_meant_as_address(const std::string& text) {
+  return absl::StrContains(text.substr(0, text.find('/')), ":") ||
+         (std::ranges::count(text, '.') == 3 && text.find_first_not_of("0123456789.") == text.npos);
+}
+
 Result<Location> parse_url(const std::string& text) {
   TRY(const stores::RadosUrl url, stores::parse_rados_url(text));
   return Location{Kind::pool, url.text()};
@@ -32,7 +39,8 @@ Result<Location> parse_url(const std::string& text) {
 Result<Location> parse(const std::string& text, Naming naming) {
   if (is_url(text)) return parse_url(text);
   if (naming == Naming::unchecked) return Location{Kind::directory, text};
-  const Result<std::string> path = directory_path(text);
+  const Result<std::string> path =
+      naming == Naming::store ? store_directory_path(text) : directory_path(text);
   if (path) return Location{Kind::directory, *path};
   if (naming == Naming::store) return fail(path.error());
   const bool is_file = path.error().code == Errc::not_directory;
@@ -45,13 +53,13 @@ Result<Location> parse(const std::string& text, Naming naming) {
     return fail(path.error().code,
                 absl::StrCat(text, " (neither a store nor HOST:PORT; mkfs makes a store)"));
   }
-  TRY_STATUS(os::check_address(text));
+  TRY(const std::string address, os::absolute_address(text));
   // A name without a port may be a misspelt directory, so do not wait for an unknown host.
   if (!absl::StrContains(text, ":") && !os::knows_host(text)) {
     return fail(Errc::unavailable, absl::StrCat("cannot find host ", text,
                                                 ", and there is no directory of this name"));
   }
-  return Location{Kind::served, text, text};
+  return Location{Kind::served, address, address};
 }
 
 Result<Location> source_of(const fuse::MountEntry& mount, const admin::StatusReport& status,
@@ -130,6 +138,20 @@ bool may_be_label(const std::string& text) {
 
 bool looks_like_address(const std::string& text) {
   return is_socket_address(text) || (absl::StrContains(text, ":") && !absl::StrContains(text, "/"));
+}
+
+Status check_new_directory(const std::string& path, const std::string& advice) {
+  if (!is_meant_as_address(path) || directory_path(path.substr(0, path.find('/')))) return {};
+  return fail(Errc::invalid, absl::StrCat(path, " is an address; ", advice, ", or write ./", path,
+                                          " for a directory of this name"));
+}
+
+Result<std::string> store_directory_path(const std::string& path) {
+  Result<std::string> found = directory_path(path);
+  if (found || !is_meant_as_address(path)) return found;
+  return fail(Errc::invalid, path +
+                                 " is an address; run the command on the store's machine, and "
+                                 "name the store's directory");
 }
 
 Result<std::string> directory_path(const std::string& path) {

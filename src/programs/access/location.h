@@ -49,6 +49,13 @@ bool may_be_path(const std::string& text);
 bool may_be_label(const std::string& text);
 // Whether the text is HOST:PORT or unix:PATH by its looks, whatever files there are.
 bool looks_like_address(const std::string& text);
+// For a path at which a command is to make a directory. Errc::invalid, with `advice` in the
+// message, if there is none yet and the text is plainly meant for an address: HOST:PORT,
+// HOST:/PATH, an IP address, unix:PATH or a URL.
+Status check_new_directory(const std::string& path, const std::string& advice);
+// Like directory_path(), for a store that this process is to open. Its error tells a user who has
+// given an address that a directory is needed.
+Result<std::string> store_directory_path(const std::string& path);
 
 // The absolute path of a directory, without symbolic links. Does not touch a Plumeria mount point,
 // whose daemon may not answer. Errors: those of os::real_directory().

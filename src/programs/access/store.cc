@@ -122,7 +122,8 @@ Result<admin::StatusReport> status_of(const std::string& text, const Context& co
     // wait while the mount's store is away.
     if (looks_like_address(text) && os::check_address(text) &&
         !fuse::mount_point_above(os::normal_path(text)).empty()) {
-      return store_at_server({Location::Kind::served, text, text}, context)->status();
+      TRY(const std::string address, os::absolute_address(text));
+      return store_at_server({Location::Kind::served, address, address}, context)->status();
     }
     const auto mount = fuse::mount_leading_to(text, path_lookup_timeout);
     if (mount && *mount) return status_of_mount(**mount);

@@ -54,6 +54,8 @@ def be_program():
             error = library.plumeria_lock_acquire(client, ctypes.byref(request), ctypes.byref(lock))
             locks[name] = lock
             say(name, "fence", -error if error else library.plumeria_lock_fence(lock))
+        elif what == "chdir":
+            os.chdir(name)
         elif what == "oblige":
             obliging.add(name)
         elif what == "check":
@@ -67,10 +69,11 @@ class Library(harness.Case):
         super().setUp()
         self.server = self.world.serve(self.world.mkfs(), lease=LEASE)
 
-    def program(self):
-        environment = {**os.environ, "PLUMERIA_STORE": self.server.address}
+    def program(self, address=None):
+        environment = {**os.environ, "PLUMERIA_STORE": address or self.server.address}
         process = subprocess.Popen([sys.executable, __file__, "--program"], env=environment,
-                                   text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+                                   text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                   cwd=self.world.directory)
 
         def end():
             process.send_signal(signal.SIGCONT)
@@ -96,6 +99,25 @@ class Library(harness.Case):
     def check(self, process, name):
         self.tell(process, f"check {name}")
         return self.hear(process, name, "check")
+
+    @harness.not_on_a_pool("a Unix socket")
+    def test_a_relative_socket_is_found_again_after_the_program_has_changed_its_directory(self):
+        store, socket = self.world.mkfs("other"), self.world.directory / "socket"
+
+        def serve(name):
+            server = harness.Process(self.world, name, "serve", store, "--foreground",
+                                     "--listen", f"unix:{socket}")
+            self.eventually(socket.exists, 30, "it listens")
+            return server
+        first, program = serve("first"), self.program("unix:socket")
+        self.tell(program, "chdir /")
+        self.assertGreater(self.acquire(program, "before"), 0)
+        first.signal(signal.SIGTERM)
+        first.wait()
+        serve("second")
+        self.tell(program, "acquire after")
+        lines = iter(program.stdout.readline, "")  # Events of the first lock may come before.
+        self.assertRegex(next(one for one in lines if one.startswith("after")), r"fence [1-9]")
 
     @harness.slow
     def test_many_locks_of_two_servers_are_listed(self):

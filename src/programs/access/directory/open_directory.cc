@@ -55,12 +55,7 @@ Status OpenDirectory::attach_for_restore() {
 }
 
 Status OpenDirectory::create() {
-  if (looks_like_address(name_) && !directory_path(name_)) {
-    return fail(
-        Errc::invalid,
-        absl::StrCat(name_, " is an address; make the store in a directory on that machine, ",
-                     "or write ./", name_, " for a directory of this name"));
-  }
+  TRY_STATUS(check_new_directory(name_, "make the store in a directory on that machine"));
   TRY(disk_, stores::DirectoryStore::create(runtime_.executor, runtime_.pool, name_, {}));
   is_new_ = true;
   return {};

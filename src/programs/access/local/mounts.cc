@@ -12,6 +12,7 @@
 #include "programs/access/location.h"
 #include "programs/admin/questions.h"
 #include "runtime/base/log/log.h"
+#include "runtime/os/file/host_file.h"
 #include "runtime/os/file/host_path.h"
 #include "runtime/os/process/this_process.h"
 #include "schema/stats/outage.h"
@@ -149,6 +150,11 @@ Status check_mount_point(const std::string& directory, bool over_files) {
     log_warning(absl::StrCat(directory, ": the mount of a daemon that died was still here"));
   }
   if (!over_files && os::has_entries(directory)) {
+    if (os::length_of(directory + "/store") && os::names_in(directory + "/registers")) {
+      return fail_because(
+          Errc::not_empty,
+          directory + " is a store; name the store first, and then the mount point");
+    }
     return fail(Errc::not_empty,
                 absl::StrCat(directory, " (a mount hides what is in it; -o nonempty allows that)"));
   }

@@ -79,7 +79,7 @@ Result<std::string> resolve_label(const std::string& text, Duration timeout, Con
   if (known) return text;
   const Error& unknown = known.error();
   if (unknown.code == Errc::not_directory && fuse::mount_containing(text)) return text;
-  if (!may_be_label(text)) return fail(unknown);
+  if (!may_be_label(text) || text.starts_with("unix:")) return fail(unknown);
   const auto found = stores_labelled(text, timeout);
   if (!found || found->empty()) {
     const std::string why = found ? "no store of this label is announced (see plumeria discover)"

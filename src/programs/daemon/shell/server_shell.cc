@@ -133,7 +133,7 @@ Result<int> become_server(const std::string& directory, access::Context context,
                 absl::StrCat(directory, " needs no server: mount it on each machine with ",
                              "`plumeria mount ", directory, " DIR` (see also plumeria-lockd(1))"));
   }
-  Result<std::string> path = access::directory_path(directory);
+  Result<std::string> path = access::store_directory_path(directory);
   if (!Launch::is_next_life()) TRY_STATUS(path);
   Launch launch(options, "serve " + path.value_or(directory), context);
   if (launch.is_again()) path = access::directory_path(directory);  // It may be there by now.

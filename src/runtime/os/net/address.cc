@@ -8,7 +8,14 @@
 #include <asio/io_context.hpp>
 #include <asio/ip/tcp.hpp>
 
+#include "runtime/os/file/host_path.h"
+
 namespace plumeria::os {
+namespace {
+
+constexpr std::size_t socket_path_max = sizeof(sockaddr_un::sun_path) - 1;
+
+}  // namespace
 
 Result<Place> parse_address(std::string_view address) {
   Place place;
@@ -19,11 +26,14 @@ Result<Place> parse_address(std::string_view address) {
   };
   if (text.starts_with("unix:")) {
     place.unix_path = text.substr(5);
-    if (place.unix_path.empty() || place.unix_path.size() >= sizeof(sockaddr_un::sun_path)) {
-      return wrong();
-    }
-    return place;
+    if (place.unix_path.empty()) return wrong();
+    if (place.unix_path.size() <= socket_path_max) return place;
+    return fail(Errc::invalid,
+                absl::StrCat("the path of the socket ", place.unix_path, " has ",
+                             place.unix_path.size(), " bytes, and Linux allows ", socket_path_max));
   }
+  // The resolver would take a port that stands alone for an IPv4 address.
+  if (text.find_first_not_of("0123456789") == text.npos) return wrong();
   place.port = absl::StrCat(default_port);
   if (text.starts_with("[")) {
     const std::size_t end = text.find(']');
@@ -46,6 +56,24 @@ Result<Place> parse_address(std::string_view address) {
 Status check_address(std::string_view address) {
   const Result<Place> place = parse_address(address);
   return place ? Status{} : fail(place.error());
+}
+
+Result<std::string> absolute_address(std::string_view address) {
+  TRY(const Place place, parse_address(address));
+  std::string_view rest = place.unix_path;
+  if (rest.empty() || rest.starts_with('/')) return std::string(address);
+  // Only "." and ".." at the beginning are resolved. A later ".." may follow a symbolic link.
+  std::string start = "./";
+  while (rest.starts_with("./") || rest.starts_with("../")) {
+    const std::size_t length = rest.find('/') + 1;
+    start += rest.substr(0, length);
+    rest.remove_prefix(length);
+  }
+  std::string whole = "unix:" + normal_path(start);
+  if (!whole.ends_with('/')) whole += '/';
+  whole += rest;
+  TRY_STATUS(check_address(whole));
+  return whole;
 }
 
 std::string join_address(const std::string& host, const std::string& port) {

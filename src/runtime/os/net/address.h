@@ -22,6 +22,10 @@ struct Place {
 // Errc::invalid, with a message that describes the expected forms.
 Result<Place> parse_address(std::string_view address);
 Status check_address(std::string_view address);
+// Checks the address, and resolves the PATH of unix:PATH against the working directory, so that it
+// stays right after a chdir(2). Accesses no file. Errc::invalid, also if the absolute path is too
+// long for a socket.
+Result<std::string> absolute_address(std::string_view address);
 // HOST:PORT, or [V6]:PORT.
 std::string join_address(const std::string& host, const std::string& port);
 // Whether `host` stands for all addresses of this machine. Nobody can connect to that.

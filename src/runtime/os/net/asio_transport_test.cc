@@ -518,7 +518,8 @@ TEST_P(GarbageTest, SilentStrangersGiveWayToAClientAndGetFewLines) {
 
 TEST_P(GarbageTest, WrongAddressesAreExplained) {
   Node node(executor);
-  for (const char* wrong : {"", ":80", "host:99999", "host:x", "[::1", "unix:", "[::1]80"}) {
+  for (const char* wrong :
+       {"", ":80", "host:99999", "host:x", "[::1", "unix:", "[::1]80", "7411"}) {
     const auto refused = node.transport->listen(wrong);
     ASSERT_FALSE(refused) << wrong;
     EXPECT_EQ(refused.error().code, Errc::invalid) << wrong;
