@@ -42,7 +42,7 @@ _plumeria_options() {
     who) echo "--tls --store --table --name --json $ceph" ;;
     top) echo "--tls --json --interval --count -n $ceph" ;;
     evict) echo "--tls --store --now --json $ceph" ;;
-    fsck) echo "--tls --findings --repair --snapshot $ceph" ;;
+    fsck) echo "--tls --findings --repair --snapshot --json $ceph" ;;
     scrub) echo "--tls --rate --data --json $ceph" ;;
     logdump) echo "--slot --block --verbose -v --json $ceph" ;;
     bench) echo "--files --size --threads --quick --json" ;;

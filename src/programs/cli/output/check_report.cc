@@ -83,4 +83,19 @@ std::string unreadable_text(const fsck::Report& report) {
   return text;
 }
 
+void put_findings(json::Coder to, const fsck::Report& report) {
+  to.make_object();
+  to.put("damaged", report.problems);
+  const std::vector files(report.unreadable.begin(), report.unreadable.end());
+  to.member("unreadable").put_each(files, [](json::Coder one, const auto& entry) {
+    one.put("inode", entry.first);
+    one.put("path", entry.second.path);
+    one.put("reason", entry.second.reason);
+    one.member("ranges").put_each(entry.second.ranges, [](json::Coder range, disk::Extent extent) {
+      range.put("offset", extent.offset);
+      range.put("length", extent.length);
+    });
+  });
+}
+
 }  // namespace plumeria::cli

@@ -10,6 +10,7 @@
 #include "file_system/fsck/scan/check.h"
 #include "file_system/fsck/scan/observer.h"
 #include "runtime/base/world.h"
+#include "runtime/json/json.h"
 
 namespace plumeria::cli {
 
@@ -43,5 +44,7 @@ std::string findings_text(const char* kind, const std::vector<std::string>& find
                           std::uint64_t count);
 // A line "unreadable: …" for each such file, and a note if the store cannot notice missing data.
 std::string unreadable_text(const fsck::Report& report);
+// Writes an object with the lists "damaged" and "unreadable".
+void put_findings(json::Coder to, const fsck::Report& report);
 
 }  // namespace plumeria::cli

@@ -34,23 +34,41 @@ std::string verdict(const fsck::Report& report) {
   return report.is_clean() ? "clean" : absl::StrCat(report.unreadable.size(), " unreadable");
 }
 
-Exit print_verdict(const fsck::Report& report, const std::string& what) {
-  print(absl::StrCat(what, ": ", verdict(report), "\n"));
+Exit exit_for(const fsck::Report& report) {
   if (report.problem_count > 0) return Exit::damaged;
   return report.is_clean() ? Exit::ok : Exit::missing;
 }
 
+void put_check(json::Coder to, const fsck::Report& report) {
+  to.put("clean", report.is_clean());
+  to.put("damaged", report.problem_count);
+  to.put("unreadable", report.unreadable.size());
+  to.put("unused", report.leak_count);
+  to.put("notices_missing_data", report.notices_missing_data);
+  to.put("files", report.files);
+  to.put("directories", report.directories);
+  to.put("symlinks", report.symlinks);
+  to.put("others", report.others);
+  to.put("orphans", report.orphans);
+  to.put("logs", report.logs);
+  to.put("replayed_blocks", report.replayed_blocks);
+  put_findings(to.member("findings"), report);
+  to.member("findings").put("unused", report.leaks);
+}
+
+// Text is printed as the work goes on. JSON is printed at the end, and only if there is a verdict.
 class Fsck {
  public:
-  Fsck(const FsckArguments& arguments, access::Store& store)
-      : arguments_(arguments), store_(store) {
+  Fsck(const FsckArguments& arguments, access::Store& store, const Invocation& invocation)
+      : arguments_(arguments), store_(store), invocation_(invocation) {
     end_at_signal();
   }
 
   Result<Exit> check() {
     TRY(open_, store_.open(runtime_, access::Purpose::read));
     TRY(const fsck::Report report, close_after(check_while_unused()));
-    return print_verdict(report, store_.name());
+    show(absl::StrCat(store_.name(), ": ", verdict(report), "\n"), &report);
+    return exit_for(report);
   }
 
   // The store may be in use meanwhile.
@@ -58,7 +76,9 @@ class Fsck {
     TRY(open_, store_.open(runtime_, access::Purpose::read_snapshots));
     TRY(const disk::Snapshot snapshot, runtime_.run(mount::find_snapshot(open_->disk(), name)));
     TRY(const fsck::Report report, close_after(check_and_print(snapshot.id)));
-    return print_verdict(report, absl::StrCat("snapshot ", name, " of ", store_.name()));
+    show(absl::StrCat("snapshot ", name, " of ", store_.name(), ": ", verdict(report), "\n"),
+         &report);
+    return exit_for(report);
   }
 
   Result<Exit> repair() {
@@ -74,16 +94,34 @@ class Fsck {
     if (!after && after.error().code == Errc::in_use) {
       complain(store_.name() +
                " is repaired and already in use again, so it was not checked once more");
+      show("", nullptr, &repaired);
       return repaired.has_changed() ? Exit::repaired : Exit::ok;
     }
     TRY_STATUS(after);
-    print(absl::StrCat(repaired.repairs, " repaired, ", repaired.losses, " lost, ", repaired.found,
-                       " put into lost+found\n"));
-    const Exit exit = print_verdict(*after, store_.name());
-    return after->is_clean() && repaired.has_changed() ? Exit::repaired : exit;
+    show(absl::StrCat(repaired.repairs, " repaired, ", repaired.losses, " lost, ", repaired.found,
+                      " put into lost+found\n", store_.name(), ": ", verdict(*after), "\n"),
+         &*after, &repaired);
+    return after->is_clean() && repaired.has_changed() ? Exit::repaired : exit_for(*after);
   }
 
  private:
+  // Prints the last lines of the text, or all of the JSON. A step that has not run is null.
+  void show(const std::string& text, const fsck::Report* checked,
+            const fsck::RepairReport* repaired = nullptr) const {
+    invocation_.show(text, [&](json::Coder to) {
+      to.put("store", store_.name());
+      if (!arguments_.snapshot.empty()) to.put("snapshot", arguments_.snapshot);
+      if (checked != nullptr) put_check(to, *checked);
+      if (!half_damaged_.empty()) to.member("findings").put("torn", half_damaged_);
+      if (repaired == nullptr) return;
+      const json::Coder repair = to.member("repair");
+      repair.put("repaired", repaired->repairs);
+      repair.put("lost", repaired->losses);
+      repair.put("found", repaired->found);
+      repair.put("actions", actions_);
+    });
+  }
+
   // For as long as nothing is changed, the command may end at any point.
   void end_at_signal() {
     runtime_.on_signal([this](int) {
@@ -102,10 +140,11 @@ class Fsck {
     auto report = runtime_.run(fsck::run(runtime_.world(), open_->disk(), options));
     progress_.clear();
     if (!report) return report;
-    const std::string half_damaged = arguments_.snapshot.empty() ? open_->half_damaged() : "";
-    if (!half_damaged.empty()) {
+    if (arguments_.snapshot.empty()) half_damaged_ = open_->half_damaged();
+    if (invocation_.wants_json) return report;
+    if (!half_damaged_.empty()) {
       std::printf("torn or damaged: %s: one of its two values; the other one serves\n",
-                  half_damaged.c_str());
+                  half_damaged_.c_str());
     }
     print(findings_text("damaged", report->problems, report->problem_count));
     print(unreadable_text(*report));
@@ -126,10 +165,15 @@ class Fsck {
   }
 
   // A second run would not repeat the line, so it goes to standard error if standard output fails.
+  // With --json it always does, because a repair that is interrupted prints no JSON.
   void tell_of_repair(std::string_view line) {
     progress_.clear();
-    print(std::string(line) + "\n");
-    if (std::ferror(stdout) != 0) complain(line);
+    if (invocation_.wants_json) {
+      actions_.emplace_back(line);
+    } else {
+      print(std::string(line) + "\n");
+    }
+    if (invocation_.wants_json || std::ferror(stdout) != 0) complain(line);
   }
 
   Result<fsck::RepairReport> open_and_repair() {
@@ -170,6 +214,9 @@ class Fsck {
 
   const FsckArguments& arguments_;
   access::Store& store_;
+  const Invocation& invocation_;
+  std::string half_damaged_;          // see access::OpenStore::half_damaged()
+  std::vector<std::string> actions_;  // the lines of a repair, for --json
   access::Runtime runtime_;
   CheckProgress progress_{runtime_.executor};
   std::unique_ptr<access::OpenStore> open_;
@@ -178,7 +225,7 @@ class Fsck {
 Result<Exit> run_fsck(FsckArguments& arguments, Invocation& invocation) {
   if (!arguments.snapshot.empty()) {
     TRY(const auto store, invocation.store(arguments.store, access::Naming::mount));
-    return Fsck(arguments, *store).check_snapshot(arguments.snapshot);
+    return Fsck(arguments, *store, invocation).check_snapshot(arguments.snapshot);
   }
   TRY(const auto store, invocation.store(arguments.store, access::Naming::store));
   if (access::is_mount_for_store(store->name())) {
@@ -187,7 +234,7 @@ Result<Exit> run_fsck(FsckArguments& arguments, Invocation& invocation) {
                     " is a mount, not the directory of a store: name that, after "
                     "unmounting, or check it as it is used with --snapshot or `plumeria scrub`");
   }
-  Fsck command(arguments, *store);
+  Fsck command(arguments, *store, invocation);
   return arguments.repair ? command.repair() : command.check();
 }
 
@@ -216,13 +263,14 @@ void add_fsck(Command parent) {
   command
       .option("--snapshot", "NAME", arguments.snapshot,
               "check this snapshot instead, while the store may be in use: STORE can be its "
-              "mount point or HOST[:PORT] as well")
+              "mount point or HOST[:PORT] as well (not with --repair)")
       .excludes(repair)
       .not_empty();
   command
       .option("--findings", "NUMBER", arguments.findings_max,
               "how many lines of each kind to print")
       .shows_default();
+  add_json_flag(command);
   add_access_options(command);
 }
 

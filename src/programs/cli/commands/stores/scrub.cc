@@ -36,21 +36,6 @@ std::string scrub_text(const access::ScrubOutcome& outcome, const std::string& s
                          result.verdict());
 }
 
-void put_findings(json::Coder to, const fsck::Report& report) {
-  to.make_object();
-  to.put("damaged", report.problems);
-  const std::vector files(report.unreadable.begin(), report.unreadable.end());
-  to.member("unreadable").put_each(files, [](json::Coder one, const auto& entry) {
-    one.put("inode", entry.first);
-    one.put("path", entry.second.path);
-    one.put("reason", entry.second.reason);
-    one.member("ranges").put_each(entry.second.ranges, [](json::Coder range, disk::Extent extent) {
-      range.put("offset", extent.offset);
-      range.put("length", extent.length);
-    });
-  });
-}
-
 Result<Exit> run_scrub(ScrubArguments& arguments, Invocation& invocation) {
   invocation.context.set_timeout(arguments.timeout);
   TRY(const auto store, invocation.store(arguments.store, access::Naming::mount));
