@@ -8,7 +8,7 @@ serve() {
   mount_disk
   if [ -n "${PLUMERIA_BENCH_TLS:-}" ]; then
     "$plumeria" cert init "$state/authority"
-    "$plumeria" cert issue "$state/authority" "$state/tls" 127.0.0.1
+    "$plumeria" cert issue "$state/authority" "$state/tls" 127.0.0.1 --rights administrator
   fi
   "$plumeria" mkfs "$state/disk/store"
   start_server

@@ -125,7 +125,7 @@ class Served(Remote, Case):
         super().setUp()
         authority, tls = self.world.directory / "ca", self.machine.path("/etc/plumeria/tls")
         run(PLUMERIA, "cert", "init", authority)
-        run(PLUMERIA, "cert", "issue", authority, tls, OUTSIDE)
+        run(PLUMERIA, "cert", "issue", authority, tls, OUTSIDE, "--rights", "administrator")
         self.source, self.access = f"{OUTSIDE}:7411", ("--tls", tls)
         self.signal_store = harness.Process(
             self.world, "serve", "serve", self.world.mkfs(), "--foreground", "--listen",

@@ -85,7 +85,8 @@ Status MachineIdentity::check_may_serve(const std::string& address, bool is_reac
   if (tls_->may_serve(is_reached_there ? place.host : "")) return {};
   return fail(Errc::invalid,
               "the certificate is not one of a server at " + address +
-                  "; make an administrator's with `plumeria cert issue AUTHORITY DIRECTORY HOST`");
+                  "; make an administrator's with `plumeria cert issue AUTHORITY DIRECTORY HOST "
+                  "--rights administrator`");
 }
 
 }  // namespace plumeria::access

@@ -47,7 +47,7 @@ class Discovery(harness.Case):
         authority, directory = self.world.directory / authority, self.world.directory / name
         if not authority.exists():
             run(PLUMERIA, "cert", "init", authority)
-        run(PLUMERIA, "cert", "issue", authority, directory, *hosts)
+        run(PLUMERIA, "cert", "issue", authority, directory, *hosts, "--rights", "administrator")
         return "--tls", directory
 
     def test_a_store_is_found_and_mounted_for_as_long_as_it_is_served(self):

@@ -9,7 +9,7 @@ from harness.throwaway import Machine, blocks, section
 
 CERTIFICATES = """
 rm -rf /etc/plumeria; mkdir /etc/plumeria; plumeria cert init /root/ca
-plumeria cert issue /root/ca /etc/plumeria/tls 192.0.2.1 192.0.2.2
+plumeria cert issue /root/ca /etc/plumeria/tls 192.0.2.1 192.0.2.2 --rights administrator
 """
 STORE = "plumeria mkfs /srv/store\n"
 MOUNTED = STORE + "plumeria mount /srv/store /mnt\n"
@@ -89,7 +89,7 @@ def commands(command=""):
 
 
 def examples_of(text):
-    return re.findall(r"(?m)^  ((?:plumeria|cp) .*)$", text)
+    return re.findall(r"(?m)^  ((?:plumeria|cp) .*)$", re.sub(r"\\\n +", "", text))
 
 
 class Examples(harness.Case):

@@ -50,7 +50,8 @@ class DeadDaemon(harness.Case):
     def test_a_certificate_that_may_not_evict_is_enough(self):
         authority, server, writer = (self.world.directory / name for name in ("ca", "s", "w"))
         run(PLUMERIA, "cert", "init", authority)
-        run(PLUMERIA, "cert", "issue", authority, server, harness.LOOPBACK)
+        run(PLUMERIA, "cert", "issue", authority, server, harness.LOOPBACK,
+            "--rights", "administrator")
         run(PLUMERIA, "cert", "issue", authority, writer, "--rights", "read-write")
         self.start(serve=("--tls", server), mount=("--tls", writer))
         self.a.signal(signal.SIGKILL)

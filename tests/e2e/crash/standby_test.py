@@ -28,8 +28,9 @@ class Standby(harness.Case):
         authority, client = self.world.directory / "ca", self.world.directory / "client"
         self.certificate = self.world.directory / "server"
         run(PLUMERIA, "cert", "init", authority)
-        run(PLUMERIA, "cert", "issue", authority, self.certificate, FLOATING)
-        run(PLUMERIA, "cert", "issue", authority, client)
+        run(PLUMERIA, "cert", "issue", authority, self.certificate, FLOATING,
+            "--rights", "administrator")
+        run(PLUMERIA, "cert", "issue", authority, client, "--rights", "administrator")
         self.enterContext(mock.patch.dict(os.environ, PLUMERIA_TLS=str(client)))
 
     def start_server(self):

@@ -18,7 +18,8 @@ class Metrics(harness.Case):
     def test_they_count_what_happens_and_are_documented(self):
         ca, tls = self.world.directory / "ca", self.world.directory / "tls"
         run(PLUMERIA, "cert", "init", ca)
-        run(PLUMERIA, "cert", "issue", ca, tls, harness.LOOPBACK, "127.0.0.1")
+        run(PLUMERIA, "cert", "issue", ca, tls, harness.LOOPBACK, "127.0.0.1",
+            "--rights", "administrator")
         self.enterContext(mock.patch.dict(os.environ, PLUMERIA_TLS=str(tls)))
         daemons = web.Daemons(self.world, lease=30)
         before = daemons.metrics("mount")

@@ -90,7 +90,8 @@ class Table(KeyCase):
         victim = self.client(self.issue("victim", "--rights", "read-only"))
         victim.say(struct.pack("<BQq", 1, 5, 0) + wire.text(b"victim") + b"\0")
         lease = max(one["lease"] for one in self.world.status(self.store)["leases"])
-        for role, directory in (("r", self.forge()), ("a", self.issue("a")),
+        for role, directory in (("r", self.forge()),
+                                ("a", self.issue("a", "--rights", "administrator")),
                                 ("r", self.issue("r", "--rights", "read-only")),
                                 ("w", self.issue("w", "--rights", "read-write"))):
             rights_table.check_messages(self, self.client(directory), role, lease, has_disk=False)
@@ -153,7 +154,7 @@ class Keys(KeyCase):
         second = Lockd(self.world, self.store, options=self.user("second", may_write=True))
         self.eventually(lambda: [one["groups"] > 0 for one in first.status()["server"]
                                  ["lock_servers"]] == [True, True], TIMEOUT, "it has a share")
-        program = self.issue("program")
+        program = self.issue("program", "--rights", "administrator")
         first.stop()
         second.wait_elected()
         self.assertIn("server", self.client(program).ask("status"))

@@ -27,8 +27,8 @@ class Certified(harness.Case):
     def setUp(self):
         super().setUp()
         run(PLUMERIA, "cert", "init", self.path("ca"))
-        self.issue("server", "127.0.0.1")
-        self.issue("admin")
+        self.issue("server", "127.0.0.1", "--rights", "administrator")
+        self.issue("admin", "--rights", "administrator")
         self.issue("writer", "--rights", "read-write")
         self.issue("reader", "--rights", "read-only")
         self.store = self.world.mkfs("store", "--log-size", "1M")
@@ -383,7 +383,7 @@ class Revocation(Certified):
 
     def test_a_server_that_has_a_new_certificate_gives_the_old_one_up(self):
         self.path("server").rename(self.path("former"))
-        self.issue("server", "127.0.0.1")
+        self.issue("server", "127.0.0.1", "--rights", "administrator")
         run(PLUMERIA, "cert", "revoke", self.store, self.path("former"))
         self.lockd()
 
@@ -431,7 +431,8 @@ class Renewal(Certified):
         own = self.id_of("server")
         shutil.rmtree(self.path("server"))
         run(PLUMERIA, "cert", "init", self.path("other"))
-        run(PLUMERIA, "cert", "issue", self.path("other"), self.path("server"), "127.0.0.1")
+        run(PLUMERIA, "cert", "issue", self.path("other"), self.path("server"), "127.0.0.1",
+            "--rights", "administrator")
         self.assertRaisesRegex(AssertionError, "another authority", self.renew, self.path("server"))
         self.assertEqual(self.world.status(self.store)["certificate"]["id"], own)
 

@@ -27,7 +27,8 @@ class Security(harness.Case):
         return self.world.directory / name
 
     def issue(self, authority, name, *names):
-        run(PLUMERIA, "cert", "issue", self.directory(authority), self.directory(name), *names)
+        run(PLUMERIA, "cert", "issue", self.directory(authority), self.directory(name), *names,
+            "--rights", "administrator")
 
     def serve(self, **options):
         os.environ["PLUMERIA_TLS"] = str(self.directory("server"))
@@ -183,7 +184,7 @@ class Security(harness.Case):
     def test_host_names_may_be_long_but_are_ascii(self):
         self.issue("ca", "long", "a" * 60 + ".example")
         done = run(PLUMERIA, "cert", "issue", self.directory("ca"), self.directory("odd"),
-                   "a" * 63 + "é", check=False)
+                   "a" * 63 + "é", "--rights", "administrator", check=False)
         self.assertIn("host name", done.stderr)
 
     def test_mistakes(self):

@@ -18,7 +18,7 @@ constexpr int usual_days = 825;
 
 struct CertArguments {
   std::string authority, directory, machine, store, certificate;
-  std::string rights = role_name(PeerRole::administrator);
+  std::string rights;  // empty unless --rights is given
   std::vector<std::string> names;
   int days = 0;
 };
@@ -40,14 +40,27 @@ PeerRole role_called(const std::string& name) {
   return *found;
 }
 
+// Only a server needs NAMES, and a certificate with the default rights would be of no use to it.
+Result<PeerRole> role_asked_for(const CertArguments& arguments) {
+  if (!arguments.rights.empty()) return role_called(arguments.rights);
+  if (arguments.names.empty()) return PeerRole::read_write;
+  return fail(Errc::invalid,
+              "NAMES are for a server, which needs --rights administrator; a machine that only "
+              "mounts needs no NAMES");
+}
+
 Result<Exit> run_cert_init(CertArguments& arguments, Invocation&) {
+  TRY_STATUS(access::check_new_directory(arguments.authority, "name a directory to create"));
   TRY_STATUS(os::make_authority(arguments.authority, arguments.days));
   return print(absl::StrCat("made ", arguments.authority, "; whoever has ca.key lets people in\n"));
 }
 
 Result<Exit> run_cert_issue(CertArguments& arguments, Invocation& invocation) {
+  TRY_STATUS(access::check_new_directory(arguments.directory,
+                                         "name a directory to create before the addresses"));
+  TRY(const PeerRole role, role_asked_for(arguments));
   const access::CertificateRequest request{machine_name(arguments), arguments.names, arguments.days,
-                                           role_called(arguments.rights)};
+                                           role};
   TRY(const os::CertificateFacts facts,
       access::issue_certificate(arguments.authority, request, arguments.directory,
                                 invocation.context));
@@ -105,7 +118,9 @@ Result<Exit> run_cert_revoke(CertArguments& arguments, Invocation& invocation) {
 
 void add_days(Command command, int& days, int usually) {
   days = usually;
-  command.option("--days", "N", days, "how long it is valid").between(1, 36500).shows_default();
+  command.option("--days", "N", days, "how long it is valid, 1 to 36500")
+      .between(1, 36500)
+      .shows_default();
 }
 
 void add_cert_init(Command parent) {
@@ -120,7 +135,8 @@ void add_cert_issue(Command parent) {
       "issue", "Make the certificate of one machine",
       "read-only may mount and read. read-write may also change files and create snapshots.\n"
       "administrator may also delete snapshots, evict, revoke, and be a server.\n"
-      "  plumeria cert issue ca disk1.tls disk1 192.0.2.1\n"
+      "  plumeria cert issue ca node7.tls\n"
+      "  plumeria cert issue ca disk1.tls disk1 192.0.2.1 --rights administrator\n"
       "  plumeria cert issue ca backup.tls --rights read-only\n");
   auto& arguments = command.runs(run_cert_issue);
   command
@@ -128,12 +144,14 @@ void add_cert_issue(Command parent) {
               "the directory that init made, or rados://POOL/NAME")
       .required();
   command.argument("DIRECTORY", arguments.directory, "the directory to create for that machine");
-  command.option("NAMES", "", arguments.names, "host names and addresses that clients use for it");
+  command.option(
+      "NAMES", "", arguments.names,
+      "for a server: the host names and addresses that clients use for it; needs --rights");
   std::vector<std::string> rights;
   for (const PeerRole role : os::certificate_roles) rights.emplace_back(role_name(role));
   command.option("--rights", "", arguments.rights, "what the machine may do")
       .one_of(rights)
-      .shows_default();
+      .shows_default(role_name(PeerRole::read_write));
   command
       .option("--name", "NAME", arguments.machine,
               "of the machine, for the log; each needs its own (default: the first of NAMES, "
@@ -195,9 +213,10 @@ void add_cert(Command parent) {
   Command group = parent.add_group(
       "cert", "Make, renew, list and revoke certificates, for --tls",
       "Machines with certificates of one authority may use each other's stores; nobody else may.\n"
-      "  plumeria cert init ca                             # once; keep ca/ca.key to yourself\n"
-      "  plumeria cert issue ca disk1.tls disk1 192.0.2.1  # for a server, with its addresses\n"
-      "  plumeria cert issue ca node7.tls --rights read-write  # for a machine that mounts\n"
+      "  plumeria cert init ca             # once; keep ca/ca.key to yourself\n"
+      "  plumeria cert issue ca node7.tls  # for a machine that mounts\n"
+      "A server needs its addresses, and more rights:\n"
+      "  plumeria cert issue ca disk1.tls disk1 192.0.2.1 --rights administrator\n"
       "Copy each directory to its machine, as /etc/plumeria/tls for instance, and name it with "
       "--tls.\n");
   add_cert_init(group);
