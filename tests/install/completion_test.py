@@ -47,7 +47,7 @@ def options(*words):
     found = []
     for line in explained(*words):
         if line.startswith("-"):
-            found += line.split()[0].split("=")[0].split(",")
+            found += re.match(r"-\S+(?: -\S+)?", line)[0].split(", ")
     return sorted(found)
 
 

@@ -1,7 +1,8 @@
 # The program.
 find_package(CLI11 REQUIRED)
 add_layer(cli
-  SOURCES command.cc exit.cc parser.cc program.cc commands/bench.cc commands/cluster/coordinator.cc
+  SOURCES command.cc exit.cc help.cc parser.cc program.cc
+    commands/bench.cc commands/cluster/coordinator.cc
     commands/cluster/discover.cc commands/cluster/evict.cc commands/cluster/lock.cc
     commands/cluster/locks.cc commands/cluster/status.cc commands/cluster/top.cc
     commands/daemons/dashboard.cc commands/daemons/lockd.cc commands/daemons/mount.cc
@@ -17,7 +18,7 @@ add_layer(cli
 # It alone compiles CLI11 and catches exceptions. tests/lint/symbols.py knows it by its name.
 set_source_files_properties(parser.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 add_unit_tests(cli
-  SOURCES command_test.cc output/lock_report_test.cc output/log_report_test.cc
+  SOURCES command_test.cc help_test.cc output/lock_report_test.cc output/log_report_test.cc
     output/status_report_test.cc output/top_report_test.cc)
 
 add_executable(plumeria main.cc)

@@ -10,6 +10,7 @@
 #include "programs/access/pool/ceph_access.h"
 #include "runtime/base/number.h"
 #include "runtime/os/http/http_server.h"
+#include "runtime/os/net/address.h"
 
 namespace plumeria::cli {
 namespace {
@@ -40,6 +41,25 @@ std::optional<double> parse_seconds(const std::string& text) {
     if (next == text.npos) return sum;
     at = next;
   }
+}
+
+constexpr std::string_view unit_letters = "KMGTPE";
+
+// 64M may also be written as 64MB, 64Mi or 64MiB, and 512 as 512B.
+std::optional<std::uint64_t> parse_size(const std::string& text) {
+  std::string bare = absl::AsciiStrToUpper(text);
+  if (bare.ends_with('B')) bare.pop_back();
+  if (bare.size() > 1 && bare.back() == 'I' && unit_letters.find(bare.end()[-2]) != bare.npos) {
+    bare.pop_back();
+  }
+  return parse_amount(bare, 1024);
+}
+
+// In the largest unit that needs no fraction.
+std::string size_text(std::uint64_t size) {
+  std::size_t power = 0;
+  for (; size > 0 && size % 1024 == 0; size /= 1024) ++power;
+  return absl::StrCat(size, power == 0 ? " bytes" : std::string(1, unit_letters[power - 1]));
 }
 
 std::string what_is_wrong(const Status& status) { return status ? "" : status.error().what; }
@@ -79,7 +99,7 @@ void add_ceph_options(Command command) {
   command
       .setting("--timeout", "DURATION", set, "for rados://: how long to wait for the Ceph cluster")
       .convert(seconds_between(0.1, 86400))
-      .shows_default("30");
+      .shows_default("30s");
 }
 
 void add_data_pool_option(Command command) {
@@ -170,30 +190,58 @@ Conversion seconds_between(double low, double high) {
   };
 }
 
+std::optional<std::uint64_t> parse_amount(std::string_view text, std::uint64_t base) {
+  std::uint64_t unit = 1;
+  const std::size_t letter =
+      text.empty()
+          ? text.npos
+          : unit_letters.find(absl::ascii_toupper(static_cast<unsigned char>(text.back())));
+  if (letter != text.npos) {
+    for (std::size_t power = 0; power <= letter; ++power) unit *= base;
+    text.remove_suffix(1);
+  }
+  const std::size_t point = text.find('.');
+  const std::string whole(text.substr(0, point));
+  const std::string decimals(point == text.npos ? "" : text.substr(point + 1));
+  const std::string digits = whole + decimals;
+  if (digits.empty() || digits.find_first_not_of("0123456789") != text.npos) return std::nullopt;
+  if (point != text.npos && (unit == 1 || decimals.empty())) return std::nullopt;
+  // Long multiplication from the last decimal on is exact, which a double is not. No step exceeds
+  // ten units, which fit into 64 bits.
+  std::uint64_t fraction = 0;
+  for (auto digit = decimals.rbegin(); digit != decimals.rend(); ++digit) {
+    fraction = (static_cast<std::uint64_t>(*digit - '0') * unit + fraction) / 10;
+  }
+  constexpr std::uint64_t most = ~std::uint64_t{0};
+  std::uint64_t units = 0;
+  if (!absl::SimpleAtoi("0" + whole, &units) || units > (most - fraction) / unit) return most;
+  const std::uint64_t amount = units * unit + fraction;
+  // Zero can mean "no limit", so nothing else is rounded down to it.
+  if (amount == 0 && digits.find_first_not_of('0') != text.npos) return std::nullopt;
+  return amount;
+}
+
 Conversion size_between(std::uint64_t low, std::uint64_t high, std::uint64_t multiple_of) {
   return [=](std::string& text) -> std::string {
-    const std::size_t digits = text.find_first_not_of("0123456789");
-    const std::string unit = digits == text.npos ? "" : absl::AsciiStrToUpper(text.substr(digits));
-    const std::size_t power = unit.empty() ? 0 : std::string_view("KMGT").find(unit[0]) + 1;
-    std::uint64_t number = 0;
-    const bool known =
-        unit.empty() ||
-        (power > 0 && (unit.size() == 1 || unit.substr(1) == "B" || unit.substr(1) == "IB"));
-    if (!known || !absl::SimpleAtoi(text.substr(0, digits), &number) ||
-        number > (~std::uint64_t{0} >> 10 * power)) {
-      return absl::StrCat("\"", text, "\" is not a size (such as 4194304, 512K, 64M or 2G)");
+    const std::optional<std::uint64_t> size = parse_size(text);
+    const std::string it_is = absl::StrCat("\"", text, "\" is ");
+    if (!size) return it_is + "not a size (such as 4096, 512K, 64M, 1.5G, 2T or 1P)";
+    if (*size < low) return it_is + "too small; the least is " + size_text(low);
+    if (*size > high) return it_is + "too large; the most is " + size_text(high);
+    if (*size % multiple_of != 0) {
+      return absl::StrCat(it_is, "not a multiple of ", multiple_of, " bytes");
     }
-    number <<= 10 * power;
-    if (number < low || number > high || number % multiple_of != 0) {
-      return absl::StrCat("\"", text, "\" is not between ", low, " and ", high, " bytes",
-                          multiple_of > 1 ? absl::StrCat(", in multiples of ", multiple_of) : "");
-    }
-    text = absl::StrCat(number);
+    text = absl::StrCat(*size);
     return {};
   };
 }
 
-std::string an_address(const std::string& text) { return what_is_wrong(os::check_address(text)); }
+std::string an_address(std::string& text) {
+  const Result<std::string> absolute = os::absolute_address(text);
+  if (!absolute) return absolute.error().what;
+  text = *absolute;
+  return {};
+}
 
 std::string an_http_address(const std::string& text) {
   return what_is_wrong(os::check_http_address(text));

@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -64,10 +65,15 @@ void add_any_store(Command command, const char* name, std::string& store);
 // Accepts a duration from `low` to `high` seconds: 90, 1.5m, 1m30s, 500ms.
 Conversion seconds_between(double low, double high);
 constexpr double lease_seconds_min = 1, lease_seconds_max = 3600;
-// Accepts a size with an optional unit (64M), and converts it to bytes.
+// Reads a number with an optional unit, such as 200k or 1.5M. The units K, M, G, T, P and E are the
+// powers of `base`, which is 1000 or 1024. A fraction needs a unit, and is rounded down to a whole
+// result. Returns 2^64 - 1 for anything larger, and nothing if the text is malformed.
+std::optional<std::uint64_t> parse_amount(std::string_view text, std::uint64_t base);
+// Accepts a size from `low` to `high` bytes (4096, 64M, 1.5GiB), and converts it to bytes.
 Conversion size_between(std::uint64_t low, std::uint64_t high, std::uint64_t multiple_of);
-// Accepts HOST:PORT, [V6]:PORT, HOST or unix:PATH.
-std::string an_address(const std::string& text);
+// A Conversion that accepts HOST:PORT, [V6]:PORT, HOST or unix:PATH. It makes PATH absolute,
+// because a daemon changes its working directory.
+std::string an_address(std::string& text);
 // Accepts HOST:PORT or [V6]:PORT.
 std::string an_http_address(const std::string& text);
 Status check_lock_name(const lock::ProgramName& name);

@@ -37,16 +37,18 @@ class Option {
   Option excludes(Option other);
   Option one_at_a_time();  // for a list: each use of the option adds one value
   Option hidden();
-  Option shows_default();  // the variable's present value
+  Option in_usage_as(const char* text);  // for a positional argument, instead of [NAME]
+  Option shows_default();                // the variable's present value
   Option shows_default(const std::string& text);
 
   Option check(Check check);
   Option convert(Conversion conversion);
   Option not_empty();
-  Option not_negative();
+  // The help does not show the range, so the option's text should tell a range that matters.
   Option between(int low, int high);
   Option between(std::uint64_t low, std::uint64_t high);
-  Option one_of(const std::vector<std::string>& choices, bool is_listed = true);
+  // The help lists the choices in place of the option's type, if that is empty.
+  Option one_of(const std::vector<std::string>& choices);
 
  private:
   CLI::Option* option_;
@@ -63,7 +65,9 @@ class Command {
   // Both add a subcommand, whose help ends with `details` and the exit codes.
   Command add(const char* name, const char* summary, const std::string& details);
   Command add_group(const char* name, const char* summary, const std::string& details);
-  void footer(const std::string& text);  // replaces that end
+  void footer(const std::string& text);  // replaces that end; see Help::details in cli/help.h
+  // Returns a handle whose new subcommands the help lists under this heading.
+  Command under(const char* heading) const;
 
   // Has `run` called if this is the command that was given. An error is printed, and decides the
   // exit code. Returns the arguments for the options to fill in.
@@ -101,6 +105,7 @@ class Command {
 
   Parser* parser_;
   CLI::App* app_;
+  const char* heading_ = "Commands";
 };
 
 class Parser {

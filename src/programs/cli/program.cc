@@ -60,15 +60,23 @@ void add_version(Command parent) {
 // The parser runs this one itself.
 void add_help(Command parent) {
   parent.add("help", "Explain a command, as its --help does", "  plumeria help snapshot create\n")
-      .setting("COMMAND", "", {}, "one word or two; without it, all commands are listed");
+      .setting("COMMAND", "", {}, "one word or two; without it, all commands are listed")
+      .in_usage_as("[COMMAND...]");
 }
 
-// In the order of the help.
-constexpr void (*all_commands[])(Command) = {
-    add_mkfs,     add_destroy, add_upgrade,   add_mount,   add_umount,      add_sync, add_serve,
-    add_discover, add_lockd,   add_snapshot,  add_quota,   add_status,      add_lock, add_locks,
-    add_who,      add_top,     add_dashboard, add_evict,   add_coordinator, add_fsck, add_scrub,
-    add_logdump,  add_bench,   add_cert,      add_version, add_help};
+void add_commands(Command root) {
+  const auto add_all = [root](const char* heading, std::initializer_list<void (*)(Command)> all) {
+    for (const auto add : all) add(root.under(heading));
+  };
+  add_all("Stores", {add_mkfs, add_upgrade, add_destroy});
+  add_all("Mounts", {add_mount, add_umount, add_sync, add_evict});
+  add_all("Sharing a store", {add_serve, add_discover, add_cert, add_lockd, add_coordinator});
+  add_all("Snapshots and quotas", {add_snapshot, add_quota});
+  add_all("Watching and measuring", {add_status, add_top, add_who, add_dashboard, add_bench});
+  add_all("Checking and repairing", {add_fsck, add_scrub, add_logdump});
+  add_all("Locks for programs", {add_lock, add_locks});
+  add_all("About this program", {add_version, add_help});
+}
 
 }  // namespace
 
@@ -80,7 +88,7 @@ int run_program(int argc, char** argv) {
   Parser parser("Plumeria: a POSIX file system that several machines mount at once", version(),
                 invocation);
   parser.root().footer(footer + exit_codes());
-  for (const auto add : all_commands) add(parser.root());
+  add_commands(parser.root());
   const Exit exit = parser.run(argc, argv, stores::make_ceph_environment_absolute);
   if (std::fflush(stdout) == 0 && std::ferror(stdout) == 0) return raw(exit);
   complain("the output could not be written");

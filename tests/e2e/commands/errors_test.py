@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Errors from outside: wrong arguments, foreign stores, garbage on the port, a full disk."""
 import errno
+import json
 import multiprocessing
 import os
 import random
@@ -63,7 +64,7 @@ class Errors(harness.Case):
                 ("--log-size|99999999999999999999", "mkfs", "x", "--log-size", "9" * 20),
                 ("--log-size", "mkfs", "x", "--log-size"),
                 ("--inode-size|256", "mkfs", "x", "--inode-size", "256"),
-                ("--inode-size|768|1024,2048", "mkfs", "x", "--inode-size", "768"),
+                ("--inode-size|768|1024, 2048", "mkfs", "x", "--inode-size", "768"),
                 ("--inode-size|1536", "mkfs", "x", "--inode-size", "1536"),
                 ("--inode-size|8K", "mkfs", "x", "--inode-size", "8K"),
                 ("--lease|0.5|between 1", "mkfs", "x", "--lease", "0.5"),
@@ -73,10 +74,11 @@ class Errors(harness.Case):
                 ("extra", "mount", store, point, "extra"),
                 ("-o|bogus", "mount", store, point, "-o", "ro,bogus"),
                 ("-o|snapshot=|name", "mount", store, point, "-o", "snapshot="),
-                ("--cache-size|1k|8388608", "mount", store, point, "--cache-size", "1k"),
+                ("--cache-size|1k|8M", "mount", store, point, "--cache-size", "1k"),
                 ("--timeout|-1", "mount", store, point, "--timeout", "-1"),
                 ("127.0.0.1:99999", "mount", "127.0.0.1:99999", point),
                 ("inside one another", "mount", store, store),
+                ("7411|HOST:PORT", "serve", store, "--listen", "7411"),
                 ("STORE", "serve"), ("--lease|-1", "serve", store, "--lease", "-1"),
                 ("--lease|x", "serve", store, "--lease", "x"),
                 ("--listen|nowhere:x", "serve", store, "--listen", "nowhere:x"),
@@ -91,6 +93,7 @@ class Errors(harness.Case):
         for words, *command in (
                 ("missing", "mkfs", self.world.directory / "missing/x"), ("file", "mkfs", file),
                 ("missing", "mount", store, self.world.directory / "missing"),
+                ("name the store first", "mount", point, store),
                 ("file", "mount", store, file), ("file", "mount", file, point),
                 ("./none|mkfs makes a store", "mount", "./none", point),
                 ("/none/log", "mount", store, point, "--log", "/none/log"),
@@ -108,8 +111,9 @@ class Errors(harness.Case):
                         "snapshot mount", "snapshot delete", "dashboard", "top", "evict"):
             *above, name = command.split()
             help_text = run(PLUMERIA, *above, name, "--help").stdout
+            summary = help_text.partition("\n\n")[0]
             self.assertRegex(run(PLUMERIA, *above, "--help").stdout,
-                             f"(?m)^ +{name} +{re.escape(help_text.splitlines()[0])}")
+                             f"(?m)^  {name} +" + r"\s+".join(map(re.escape, summary.split())))
             if command == "version":
                 continue
             self.assertIn("Exit codes", help_text, command)
@@ -230,6 +234,44 @@ class Errors(harness.Case):
         self.assertEqual((mount / "f").read_text(), "x")
         mount.umount()
         self.world.fsck(store)
+
+    @harness.not_on_a_pool("a file of the store is damaged")
+    def test_fsck_tells_the_same_as_json(self):
+        store = self.world.mkfs("store", "--log-size", "1M")
+        mount = self.world.mount(store, "m")
+        (mount / "large").write_bytes(b"x" * 300_000)
+        (mount / "small").write_bytes(b"to be damaged")
+        mount.umount()
+        run(PLUMERIA, "snapshot", "create", store, "monday")
+        manual = set(re.findall(r"\w+", (TREE / "man/plumeria-fsck.1").read_text()))
+
+        def fsck(code, *options):
+            done = run(PLUMERIA, "fsck", store, "--json", *options, check=False)
+            self.assertEqual(done.returncode, code, done)
+            self.assertEqual(set(re.findall(r'"(\w+)":', done.stdout)) - manual, set())
+            return json.loads(done.stdout), done.stderr
+
+        for options in ((), ("--snapshot", "monday"), ("--repair",)):
+            report, _ = fsck(0, *options)
+            self.assertEqual((report["clean"], report["files"]), (True, 2))
+        run(PLUMERIA, "snapshot", "delete", store, "monday")
+        for path in (store / "segments/regions").iterdir():
+            at = path.read_bytes().find(b"to be damaged")
+            if at >= 0:
+                with open(path, "r+b") as file:
+                    os.pwrite(file.fileno(), b"is now broken", at)
+        report, _ = fsck(4)
+        text = run(PLUMERIA, "fsck", store, check=False).stdout
+        self.assertEqual(report["findings"]["damaged"], re.findall(r"(?m)^damaged: (.*)", text))
+        self.assertEqual((report["clean"], report["damaged"] > 0), (False, True))
+        report, messages = fsck(6, "--repair")
+        self.assertEqual((report["clean"], report["repair"]["lost"] > 0), (True, True))
+        self.assertEqual(report["repair"]["actions"], re.findall(r"(?m)^plumeria: (.*)", messages))
+        for path in (store / "segments").rglob("*"):
+            if path.is_file() and "regions" not in path.parts:
+                path.unlink()
+        report, _ = fsck(8)
+        self.assertEqual([one["path"] for one in report["findings"]["unreadable"]], ["/large"])
 
     def test_a_store_whose_path_ends_like_a_snapshot(self):
         store = self.world.directory / "store@one"

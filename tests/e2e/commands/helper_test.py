@@ -117,13 +117,14 @@ class Helper(harness.Case):
         self.assertIn("noatime", self.options())
 
     def test_every_long_option_works_after_o(self):
-        names = set(re.findall(r"(?m)^ +(?:-\w, *)?--([a-z-]+)",
+        names = set(re.findall(r"(?m)^  (?:-\w, )?--([a-z-]+)",
                                run(PLUMERIA, "mount", "--help").stdout))
         self.assertLess({"foreground", "metrics"}, names)
         for name in names - {"help"}:
             done = run(PLUMERIA, "mount", "--fake", self.store, self.point, "-o", name, check=False)
             self.assertRegex(done.stderr, f"^$|--{name} needs a value")
-        for options, message in (("nice=99", "not in range"), ("no-transfer=1", "takes no value"),
+        for options, message in (("nice=99", "not between -20 and 19"),
+                                 ("no-transfer=1", "takes no value"),
                                  ("log=x,foreground", "excludes"), ("help", "unknown"),
                                  ("ro=1", "unknown"), ('context="a,ro', "security context")):
             self.assertIn(message,
@@ -254,7 +255,7 @@ class Helper(harness.Case):
         conf = self.world.directory / "home.conf"
         authority, tls = self.world.directory / "ca", self.world.directory / "tls"
         run(PLUMERIA, "cert", "init", authority)
-        run(PLUMERIA, "cert", "issue", authority, tls, "127.0.0.1")
+        run(PLUMERIA, "cert", "issue", authority, tls, "127.0.0.1", "--rights", "administrator")
         conf.write_text(example.replace("/srv/store", str(self.store))
                         .replace("192.0.2.1:7411", address)
                         .replace("/etc/plumeria/tls", str(tls)))

@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 """What all commands have in common: help, durations, signals, and errors with one reason. The
 commands are taken from the program's help, so a new one cannot be forgotten."""
+import collections
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -90,11 +92,117 @@ class Words(harness.Case):
             self.assertIn("segments", loser.communicate()[1])
         self.world.fsck(store)
 
+    def mistake(self, *words):
+        """The message for wrong arguments, which are given in the test's directory."""
+        done = run(PLUMERIA, *words, cwd=self.world.directory, check=False)
+        self.assertEqual((done.returncode, done.stdout), (2, ""), done)
+        return done.stderr
+
+    def test_every_help_fits_a_terminal_and_has_no_notation_of_the_parser(self):
+        for command in ["", *commands()]:
+            text = help_of(command)
+            self.assertEqual([line for line in text.splitlines() if len(line) > 80], [], command)
+            self.assertNotRegex(text, r"Excludes:|Needs:|INT\b|REQUIRED|:\{|Positionals", command)
+        groups = re.findall(r"(?m)^(.*):\n  [a-z]+ {2,}[A-Z]", help_of(""))
+        self.assertGreater(len(groups), 4)
+        self.assertEqual(len(groups), len(set(groups)))
+
+    def test_an_unknown_command_is_named_and_the_known_ones_are_listed(self):
+        below = collections.defaultdict(set)
+        for command in commands():
+            *above, name = command.split()
+            below[tuple(above)].add(name)
+            self.assertRegex(self.mistake(*above, name.title()),
+                             rf"unknown command {name.title()}.*; did you mean {name}\?")
+        del below["bench",]  # Its first word can also be a directory.
+        for group, names in below.items():
+            for words in ([], ["nonsense"], ["nonsense", "--help"], ["nonsense", "--json", "x"]):
+                message = self.mistake(*group, *words)
+                self.assertIn("unknown command nonsense\n" if words else "is required", message)
+                self.assertLessEqual(names, set(re.findall(r"\w+", message)), group)
+        self.assertIn("unknown command ls; did you mean list?", self.mistake("snapshot", "ls"))
+        self.assertIn("unknown command stauts; did you mean status?", self.mistake("stauts"))
+
+    def test_an_unknown_option_is_named_before_what_is_missing(self):
+        for command in ["", *commands()]:
+            message = self.mistake(*command.split(), "--hlep")
+            self.assertRegex(message, r"unknown option --hlep.*; did you mean --help\?")
+            self.assertIn(" ".join(["see plumeria", *command.split(), "--help"]), message)
+
     def test_an_address_does_not_become_a_directory(self):
-        done = run(PLUMERIA, "mkfs", "disk1:7411", cwd=self.world.directory, check=False)
-        self.assertEqual(done.returncode, 2)
-        self.assertIn("./disk1:7411", done.stderr)
-        self.assertFalse((self.world.directory / "disk1:7411").exists())
+        here = self.world.directory
+        run(PLUMERIA, "cert", "init", here / "ca")
+        store = self.world.mkfs()
+        run(PLUMERIA, "snapshot", "create", store, "monday")
+        before = set(os.listdir(here))
+        for address in ("disk1:7411", "[::1]:7411", "192.0.2.1", "disk1:/srv/store", "unix:socket",
+                        "unix:/run/socket", "nfs://disk1/store"):
+            for command in ("mkfs", "cert init", "cert issue ca"):
+                self.assertIn(f"./{address}", self.mistake(*command.split(), address))
+            for command in ("serve", "fsck", "logdump"):
+                self.assertIn("is an address", self.mistake(command, address))
+            done = run("sh", "-c", '"$0" snapshot send "$1" monday | "$0" snapshot receive "$2"',
+                       PLUMERIA, store, address, cwd=here, check=False)
+            self.assertIn("is an address", done.stderr)
+        self.assertEqual(set(os.listdir(here)), before)
+        run(PLUMERIA, "mkfs", "./disk1:7411", cwd=here)
+
+    def test_a_certificate_is_an_administrators_only_on_request(self):
+        here = self.world.directory
+        run(PLUMERIA, "cert", "init", here / "ca")
+        made = run(PLUMERIA, "cert", "issue", here / "ca", here / "node", "--json").stdout
+        self.assertEqual(json.loads(made)["rights"], "read-write")
+        self.assertIn("--rights administrator", self.mistake("cert", "issue", "ca", "tls", "disk1"))
+        self.assertFalse((here / "tls").exists())
+
+    def test_every_size_takes_fractions_and_large_units(self):
+        options = 0
+        for command in commands():
+            for option in re.findall(r"(?m)^  (--\S+) (?:SIZE|BYTES)", help_of(command)):
+                options += 1
+                good, large, bad = (self.mistake(*command.split(), option, value, "--nonsense")
+                                    for value in ("0.5K" if "inode" in option else "1.5G",
+                                                  "99999P", "1,5G"))
+                self.assertNotIn(option, good, command)
+                self.assertIn("is too large", large, command)
+                self.assertIn("is not a size", bad, command)
+        self.assertGreater(options, 6)
+
+    def test_a_size_means_what_it_says(self):
+        mount = self.world.mount(self.world.mkfs(), "m", "-o", "cache-size=12.5M")
+        self.assertIn("of 12.5 MiB used", run(PLUMERIA, "status", mount.path).stdout)
+        os.mkdir(mount / "d")
+        for limits, expected in ((("1P", "1.5k"), (2**50, 1500)), (("1.5G", "010"), (3 << 29, 10))):
+            quota = json.loads(run(PLUMERIA, "quota", "set", mount / "d", "--bytes", limits[0],
+                                   "--inodes", limits[1], "--json").stdout)
+            self.assertEqual((quota["bytes_limit"], quota["inodes_limit"]), expected)
+
+    def test_a_leading_zero_does_not_make_a_number_octal(self):
+        run(PLUMERIA, "mount", "--fake", "store", "point", "--nice", "09")
+        self.assertIn("not between", self.mistake("mount", "store", "point", "--nice", "020"))
+
+    @harness.not_on_a_pool("a server")
+    def test_the_path_of_a_socket_may_be_relative(self):
+        """The daemons go into the background, and so leave their working directory."""
+        here, store = self.world.directory, self.world.mkfs()
+        (here / "point").mkdir()
+
+        def start(name, *words, cwd=here):
+            pid_file = here / f"{name}.pid"
+            run(PLUMERIA, name, *words, "--pid-file", pid_file, "--log", here / "log", cwd=cwd)
+            self.addCleanup(self.eventually, lambda: not pid_file.exists(), 60, f"{name} ends")
+            self.addCleanup(os.kill, int(pid_file.read_text()), signal.SIGTERM)
+        start("serve", store, "--listen", "unix:server")
+        start("lockd", "unix:../server", "--listen", "unix:../member", cwd=here / "point")
+        start("mount", "unix:./server", "point")
+        start("dashboard", "unix:server", "--listen", "127.0.0.1:0")
+        self.assertTrue((here / "server").is_socket() and (here / "member").is_socket())
+        self.assertIn(f"unix:{here}/server ", pathlib.Path("/proc/self/mounts").read_text())
+        (here / "point/file").write_text("x")
+        run(PLUMERIA, "status", "unix:../server", cwd=here / "point")
+        run(PLUMERIA, "lock", "shared", "name", "--store", "unix:server", "--", "true", cwd=here)
+        for command in (("serve", store, "--listen"), ("status",)):
+            self.assertRegex(self.mistake(*command, "unix:" + "s" * 100), f"{here}/s+ .* 107")
 
     def test_every_duration_takes_units(self):
         options = 0
@@ -122,7 +230,8 @@ class Words(harness.Case):
         here = self.world.directory
         for authority, machine in (("ca", "server"), ("other", "stranger")):
             run(PLUMERIA, "cert", "init", here / authority)
-            run(PLUMERIA, "cert", "issue", here / authority, here / machine, "127.0.0.1")
+            run(PLUMERIA, "cert", "issue", here / authority, here / machine, "127.0.0.1",
+                "--rights", "administrator")
         store = self.world.mkfs()
         server = self.world.serve(store, options=("--tls", here / "server"))
         (here / "point").mkdir()

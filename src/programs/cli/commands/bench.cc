@@ -7,6 +7,7 @@
 
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
+#include "programs/cli/help.h"
 #include "programs/cli/output/bench_report.h"
 #include "runtime/os/loop/real_world.h"
 #include "runtime/os/process/signals.h"
@@ -79,6 +80,12 @@ class Watch {
 
 Result<Exit> run_bench(BenchArguments& arguments, Invocation& invocation) {
   if (arguments.directory.empty()) return wrong_usage("DIR is required", "plumeria bench");
+  if (!access::directory_path(arguments.directory) &&
+      !nearest_name(arguments.directory, {"lock"}).empty()) {
+    return wrong_usage(
+        "unknown command " + arguments.directory + ", and no directory; did you mean lock?",
+        "plumeria bench");
+  }
   bench::BenchPlan plan;
   TRY(plan.directory, access::directory_path(arguments.directory));
   plan.threads = arguments.threads;
@@ -121,7 +128,9 @@ void add_bench_lock(Command parent) {
       "  plumeria bench lock 127.0.0.1:7411\n");
   auto& arguments = command.runs(run_bench_lock);
   command.option("STORE", "", arguments.store, "HOST:PORT of `plumeria serve` (or PLUMERIA_STORE)");
-  command.option("--count", "N", arguments.count, "locks to take singly; scales the other parts")
+  command
+      .option("--count", "N", arguments.count,
+              "locks to take singly, at least 10; scales the other parts")
       .between(std::uint64_t{10}, std::uint64_t{10'000'000})
       .shows_default();
   add_json_flag(command);
@@ -139,16 +148,18 @@ void add_bench(Command parent) {
       "  plumeria bench /mnt --quick\n"
       "  plumeria bench /mnt --threads 4 --json\n");
   auto& arguments = command.runs(run_bench);
-  command.option("DIR", "", arguments.directory, "an existing directory").not_empty();
+  command.option("DIR", "", arguments.directory, "an existing directory")
+      .in_usage_as("DIR")
+      .not_empty();
   command.option("--files", "N", arguments.files, "number of small files (default: 4000)")
       .between(std::uint64_t{1}, files_max);
   command
-      .option("--size", "BYTES", arguments.size,
+      .option("--size", "SIZE", arguments.size,
               "size of the large files together, at least 1M (default: 256M)")
       .convert(size_between(size_min, size_max, 1));
   command
       .option("--threads", "N", arguments.threads,
-              "how many work at a time, each on files of its own")
+              "how many work at a time, each on files of its own; at most 1024")
       .between(std::uint64_t{1}, threads_max)
       .shows_default();
   command.flag("--quick", arguments.quick, "400 files and 16M, for a first impression");

@@ -45,7 +45,7 @@ void add_coordinator(Command parent) {
   command
       .option("--to", "HOST", arguments.to,
               "the host name of a mount, or the address of a `plumeria lockd`, as `plumeria "
-              "status` shows them (default: any)")
+              "status` shows them (default: any machine)")
       .not_empty();
   add_json_flag(command);
   add_ceph_options(command);

@@ -43,6 +43,7 @@ void add_lock(Command parent) {
       "After kill -9 of `plumeria lock` only the command itself is killed, not its children:\n"
       "against those, PLUMERIA_FENCE is the protection.\n"
       "  plumeria lock exclusive nightly-backup --store 192.0.2.1:7411 -- backup /srv\n"
+      "\n"
       "Exit codes: those of the command; 3 in use (--try); 5 nobody answers; 7 the lease was lost "
       "and the\n"
       "command ended; 8 not free in time (--timeout); 126, 127 the command cannot be run.");
@@ -52,7 +53,8 @@ void add_lock(Command parent) {
       .one_of({"exclusive", "shared"});
   command.argument("NAME", arguments.name, "of the lock, up to 4096 bytes");
   command.setting("COMMAND", "", {}, "the command and its arguments, after --")
-      .check([](const std::string&) { return "it stands after --"; });
+      .in_usage_as("-- COMMAND...")
+      .check([](const std::string&) { return "it must stand after --"; });
   add_lock_options(command, arguments.store, arguments.table);
   command
       .option("--range", "FIRST-LAST", arguments.range,
@@ -66,7 +68,8 @@ void add_lock(Command parent) {
                              .option("--timeout", "DURATION", arguments.timeout,
                                      "how long to wait for the lock (default: for ever)")
                              .convert(seconds_between(0, 1e9));
-  command.flag("--try", arguments.is_try, "do not wait for others").excludes(timeout);
+  command.flag("--try", arguments.is_try, "do not wait for others (not with --timeout)")
+      .excludes(timeout);
   add_access_options(command);
 }
 

@@ -83,8 +83,7 @@ void add_top(Command parent) {
   command.option("--interval", "DURATION", arguments.interval, "the time between two reports")
       .convert(seconds_between(0.1, 86400))
       .shows_default();
-  command.option("-n,--count", "N", arguments.count, "end after so many reports; 0: never")
-      .not_negative();
+  command.option("-n,--count", "N", arguments.count, "end after so many reports; 0: never");
   add_access_options(command);
 }
 

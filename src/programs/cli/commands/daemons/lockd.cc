@@ -29,7 +29,8 @@ void add_lockd(Command parent) {
       "Takes over its share of the locks from the server of the store, and the others like it.\n"
       "Mounts find it by themselves. Returns when it has its share, which is when every mount has\n"
       "connected to it; the daemon stays. SIGTERM gives the locks back to the others.\n"
-      "  plumeria lockd --store 192.0.2.1:7411 --tls /etc/plumeria/tls --listen 192.0.2.2:7412\n"
+      "  plumeria lockd --store 192.0.2.1:7411 --tls /etc/plumeria/tls \\\n"
+      "      --listen 192.0.2.2:7412\n"
       "For a store on a pool it stands for election as the coordinator, and has a share of the "
       "locks\n"
       "while another one is elected. It makes its own certificate.\n"
@@ -44,13 +45,13 @@ void add_lockd(Command parent) {
       .option("--listen", "ADDRESS", arguments.seat.listen,
               "address to serve at: HOST:PORT, [V6]:PORT or unix:PATH; port 0 takes a free one "
               "(default: one of 127.0.0.1, or of the address from which Ceph is reached)")
-      .check(an_address);
+      .convert(an_address);
   command.flag("--insecure", arguments.is_insecure,
                "serve other machines without --tls: everybody who gets there takes part");
   command
       .option("--address", "ADDRESS", arguments.seat.address,
               "where mounts reach it, if that is not where it listens")
-      .check(an_address);
+      .convert(an_address);
   command
       .option("--timeout", "DURATION", arguments.timeout,
               "how long to try to get a share, or to reach the Ceph cluster")

@@ -162,7 +162,7 @@ Option add_arguments(Command command, MountArguments& arguments) {
       .option("--timeout", "DURATION", arguments.timeout,
               "how long to try to reach the server, or the Ceph cluster")
       .convert(seconds_between(0.1, 86400))
-      .shows_default("30");
+      .shows_default("30s");
   add_launch_options(command, arguments.launch);
   add_ceph_options(command);
   return directory.not_empty();
@@ -173,18 +173,25 @@ Option add_arguments(Command command, MountArguments& arguments) {
 void add_mount(Command parent) {
   Command command = parent.add(
       "mount", "Mount a store of this machine or on a pool, or what a server shares",
-      "Returns when the mount can be used; the daemon stays until it is unmounted. Options of -o:\n"
-      "ro, rw, suid, nosuid, dev, nodev, exec, noexec and others that mount(8) has for all file\n"
-      "systems (default: rw,suid,dev,exec,noatime); remount to change them while it is mounted,\n"
-      "nonempty to mount over a directory that is not empty, nosyncfs to keep sync(2) from\n"
-      "reaching the daemon and waiting for it, idmap to allow idmapped mounts of it, allow_other\n"
-      "to open a user's mount to other users, and snapshot=NAME to mount a snapshot, read-only.\n"
-      "subdir=PATH mounts only that directory of the store. With dirsync, a change of a directory\n"
-      "is durable when its call returns.\n"
-      "Snapshots appear in the hidden directory DIR/.snapshots, unless nosnapdir is given.\n"
-      "asyncdio lets one thread queue many direct reads and writes; trust all users with it.\n"
-      "With onloss=fail, all calls fail after a loss of changes, until it is mounted again.\n"
-      "context=LABEL is for SELinux. Every --NAME VALUE above can be given as -o NAME=VALUE.\n"
+      "Returns when the mount can be used; the daemon stays until it is unmounted.\n"
+      "\n"
+      "-o takes every --NAME VALUE above as NAME=VALUE. It also takes ro, nosuid, nodev, noexec\n"
+      "and the others that mount(8) has for all file systems (default: rw,suid,dev,exec,noatime),\n"
+      "and these:\n"
+      "  remount        change those of mount(8) while it is mounted\n"
+      "  snapshot=NAME  mount a snapshot, read-only\n"
+      "  subdir=PATH    mount only this directory of the store\n"
+      "  nonempty       mount over a directory that is not empty\n"
+      "  allow_other    open a user's mount to other users\n"
+      "  dirsync        make each change of a directory durable before its call returns\n"
+      "  onloss=fail    after a loss of changes, fail all calls until the next mount\n"
+      "  nosnapdir      leave out DIR/.snapshots, the hidden directory of snapshots\n"
+      "  nosyncfs       keep sync(2) from reaching the daemon and waiting for it\n"
+      "  idmap          allow idmapped mounts of it\n"
+      "  asyncdio       let one thread queue many direct reads and writes; this needs\n"
+      "                 trust in all users\n"
+      "  context=LABEL  give all files this SELinux context\n"
+      "\n"
       "  plumeria mount /srv/store /mnt\n"
       "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"
       "  plumeria mount --take-over /mnt\n"

@@ -30,7 +30,7 @@ void add_serve(Command parent) {
   command
       .option("--listen", "ADDRESS", arguments.listen,
               "address to serve at: HOST:PORT, [V6]:PORT or unix:PATH; port 0 takes a free one")
-      .check(an_address)
+      .convert(an_address)
       .shows_default();
   command.flag("--insecure", arguments.is_insecure,
                "serve other machines without --tls: everybody who gets there reads and writes");

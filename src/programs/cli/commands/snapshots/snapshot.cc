@@ -111,10 +111,10 @@ Option add_name(Command command, SnapshotArguments& arguments) {
 }
 
 void add_create(Command parent) {
-  Command command = parent.add(
-      "create", "Make a snapshot; changes pause for a moment on all mounts",
-      "  plumeria snapshot create /mnt monday\n"
-      "  plumeria snapshot create /mnt hourly --keep 24    # makes hourly-YYYY-MM-DD-HHMMSS\n");
+  Command command =
+      parent.add("create", "Make a snapshot; changes pause for a moment on all mounts",
+                 "  plumeria snapshot create /mnt monday\n"
+                 "  plumeria snapshot create /mnt hourly --keep 24  # hourly-YYYY-MM-DD-HHMMSS\n");
   auto& arguments = command.runs(run_create);
   add_target(command, arguments);
   add_name(command, arguments);
@@ -154,7 +154,7 @@ void add_snapshot(Command parent) {
       "A snapshot shows everything that was written on any mount when it was made. It takes no\n"
       "space but for what is changed afterwards. Every mount shows it as .snapshots/NAME.\n"
       "  plumeria snapshot create /mnt monday\n"
-      "  plumeria snapshot mount /mnt monday /mnt.monday    # read-only, beside the store in use\n"
+      "  plumeria snapshot mount /mnt monday /mnt.monday    # read-only\n"
       "  plumeria snapshot delete /mnt monday\n");
   for (const auto add : {add_create, add_list, add_delete, add_mount_of_snapshot, add_snapshot_send,
                          add_snapshot_receive, add_snapshot_rollback}) {

@@ -63,7 +63,7 @@ void add_mkfs(Command parent) {
               "bytes of each inode: 512, 1K, 2K or 4K; all but 320 of them hold the data of a "
               "small file or directory")
       .convert(size_between(format::inode_size_min, format::block_size, 1))
-      .one_of({"512", "1024", "2048", "4096"}, /*is_listed=*/false)
+      .one_of({"512", "1024", "2048", "4096"})
       .shows_default("4K");
   command
       .option("--lease", "DURATION", arguments.format.lease_duration,

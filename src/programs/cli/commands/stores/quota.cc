@@ -1,8 +1,6 @@
 // plumeria quota set|show|list|remove
 #include "schema/format/quota.h"
 
-#include <absl/strings/ascii.h>
-#include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 #include <fcntl.h>
@@ -34,15 +32,11 @@ std::string a_byte_limit(std::string& text) {
 
 // The units are powers of 1,000, as in setquota(8).
 std::string an_inode_limit(std::string& text) {
-  std::string digits = text == "none" ? "0" : absl::AsciiStrToUpper(text);
-  const std::size_t unit =
-      digits.size() < 2 ? digits.npos : std::string("KMGT").find(digits.back());
-  if (unit != digits.npos) digits.replace(digits.size() - 1, 1, 3 * (unit + 1), '0');
-  std::uint64_t count = 0;
-  if (!absl::SimpleAtoi(digits, &count) || count > quota_limit_max) {
-    return absl::StrCat("\"", text, "\" is not a number of inodes (such as 5000, 200k or 1M)");
+  const std::optional<std::uint64_t> count = text == "none" ? 0 : parse_amount(text, 1000);
+  if (!count || *count > quota_limit_max) {
+    return absl::StrCat("\"", text, "\" is not a number of inodes (such as 5000, 200k or 1.5M)");
   }
-  text = absl::StrCat(count);
+  text = absl::StrCat(*count);
   return {};
 }
 
@@ -116,7 +110,7 @@ void add_quota_set(Command parent) {
   command.argument("DIR", arguments.path, "a directory in a mount");
   command
       .option("--bytes", "SIZE", arguments.limits.bytes,
-              "limit of the files' sizes, such as 500M or 10G; none or 0 for no limit")
+              "limit of the files' sizes, such as 500M or 1.5T; none or 0 for no limit")
       .convert(a_byte_limit);
   command
       .option("--inodes", "N", arguments.limits.inodes,
