@@ -152,8 +152,12 @@ class Words(harness.Case):
         run(PLUMERIA, "cert", "init", here / "ca")
         made = run(PLUMERIA, "cert", "issue", here / "ca", here / "node", "--json").stdout
         self.assertEqual(json.loads(made)["rights"], "read-write")
-        self.assertIn("--rights administrator", self.mistake("cert", "issue", "ca", "tls", "disk1"))
-        self.assertFalse((here / "tls").exists())
+        for name, options, rights in (("server", (), "administrator"),
+                                      ("named", ("--rights", "read-write"), "read-write")):
+            done = run(PLUMERIA, "cert", "issue", here / "ca", here / name, "disk1", "--json",
+                       *options)
+            self.assertEqual(json.loads(done.stdout)["rights"], rights)
+            self.assertEqual("a server's certificate" in done.stderr, not options)
 
     def test_every_size_takes_fractions_and_large_units(self):
         options = 0

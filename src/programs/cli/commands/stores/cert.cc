@@ -40,13 +40,10 @@ PeerRole role_called(const std::string& name) {
   return *found;
 }
 
-// Only a server needs NAMES, and a certificate with the default rights would be of no use to it.
-Result<PeerRole> role_asked_for(const CertArguments& arguments) {
+// NAMES ask for a server's certificate, and clients accept only an administrator's as that.
+PeerRole role_asked_for(const CertArguments& arguments) {
   if (!arguments.rights.empty()) return role_called(arguments.rights);
-  if (arguments.names.empty()) return PeerRole::read_write;
-  return fail(Errc::invalid,
-              "NAMES are for a server, which needs --rights administrator; a machine that only "
-              "mounts needs no NAMES");
+  return arguments.names.empty() ? PeerRole::read_write : PeerRole::administrator;
 }
 
 Result<Exit> run_cert_init(CertArguments& arguments, Invocation&) {
@@ -58,12 +55,16 @@ Result<Exit> run_cert_init(CertArguments& arguments, Invocation&) {
 Result<Exit> run_cert_issue(CertArguments& arguments, Invocation& invocation) {
   TRY_STATUS(access::check_new_directory(arguments.directory,
                                          "name a directory to create before the addresses"));
-  TRY(const PeerRole role, role_asked_for(arguments));
   const access::CertificateRequest request{machine_name(arguments), arguments.names, arguments.days,
-                                           role};
+                                           role_asked_for(arguments)};
   TRY(const os::CertificateFacts facts,
       access::issue_certificate(arguments.authority, request, arguments.directory,
                                 invocation.context));
+  if (arguments.rights.empty() && !arguments.names.empty()) {
+    complain(
+        "host names make this a server's certificate, which is an administrator's; a machine "
+        "that only mounts needs none");
+  }
   const admin::CertificateReport made = access::report_certificate(facts);
   const std::string text = absl::StrFormat("made %s for %s: %s, certificate %s\n",
                                            arguments.directory, made.name, made.rights, made.id);
@@ -144,9 +145,9 @@ void add_cert_issue(Command parent) {
               "the directory that init made, or rados://POOL/NAME")
       .required();
   command.argument("DIRECTORY", arguments.directory, "the directory to create for that machine");
-  command.option(
-      "NAMES", "", arguments.names,
-      "for a server: the host names and addresses that clients use for it; needs --rights");
+  command.option("NAMES", "", arguments.names,
+                 "for a server: the host names and addresses that clients use for it; they imply "
+                 "--rights administrator");
   std::vector<std::string> rights;
   for (const PeerRole role : os::certificate_roles) rights.emplace_back(role_name(role));
   command.option("--rights", "", arguments.rights, "what the machine may do")
