@@ -239,9 +239,9 @@ int Device::invalidate_pages(std::uint64_t inode, std::uint64_t begin, std::uint
 
 int Device::invalidate_dentry(std::uint64_t directory, std::string_view name,
                               std::uint32_t flags) const {
-  const fuse_notify_inval_entry_out body{.parent = swap_roots(directory),
-                                         .namelen = static_cast<std::uint32_t>(name.size()),
-                                         .flags = flags};
+  // Headers before 7.38 call the last member `padding`.
+  const fuse_notify_inval_entry_out body{swap_roots(directory),
+                                         static_cast<std::uint32_t>(name.size()), flags};
   return notify(FUSE_NOTIFY_INVAL_ENTRY, {bytes_at(&body, sizeof body),
                                           bytes_at(name.data(), name.size()), bytes_at("", 1)});
 }

@@ -17,6 +17,11 @@
 
 #include "node/fuse/page_size.h"
 
+// Since 7.38. Debian 12's cross compilers have the header of 7.37.
+#ifndef FUSE_EXPIRE_ONLY
+#define FUSE_EXPIRE_ONLY (1 << 0)
+#endif
+
 namespace plumeria::fuse {
 
 static_assert(FUSE_KERNEL_VERSION == 7);
@@ -25,7 +30,7 @@ constexpr std::uint32_t minor_we_speak = 38;  // Structures are those of protoco
 constexpr std::uint32_t minor_least = 31;     // The oldest that is accepted: Linux 5.4.
 
 // FUSE_HAS_EXPIRE_ONLY, bit 35 of INIT's flags since 7.38.
-constexpr std::uint32_t has_expire_only_2 = FUSE_HAS_EXPIRE_ONLY >> 32;
+constexpr std::uint32_t has_expire_only_2 = 1u << (35 - 32);
 
 // Bit 36 of INIT's flags, since 7.39: mappings of files that are read and written directly.
 constexpr std::uint32_t direct_io_allow_mmap_2 = 1u << (36 - 32);
