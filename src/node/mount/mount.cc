@@ -53,8 +53,8 @@ constexpr Duration join_on_broken_disk = 1s;
 constexpr Duration join_pause_max = 16s;     // between two attempts
 constexpr Duration abandon_interval = 50ms;  // until a lease is gone
 
-// A store from before version 1.0 lacks features that every mount uses. An upgrade adds them in the
-// view, and leaves the superblock as it is.
+// A store from before version 1.0 lacks features that every writer uses. An upgrade adds them in
+// the view, and leaves the superblock as it is.
 Task<Status> check_basic_features(disk::VirtualDisk& disk, std::uint64_t features) {
   if (has_all(features, format::basic_features)) co_return Status();
   CO_TRY(const disk::Register stored, co_await disk.read_register(lock::view_register));
@@ -567,7 +567,9 @@ Task<Status> Mount::start() {
   CHECK(!state_->serving);
   CO_TRY(state_->restore_version, co_await disk::check_not_half_restored(state_->disk));
   CO_TRY(state_->superblock, co_await fsck::read_superblock(state_->disk));
-  CO_TRY_STATUS(co_await check_basic_features(state_->disk, state_->superblock.features));
+  if (!state_->options.is_read_only) {
+    CO_TRY_STATUS(co_await check_basic_features(state_->disk, state_->superblock.features));
+  }
   CO_TRY(state_->scope, co_await state_->new_scope(state_->options.join_timeout));
   CO_TRY_STATUS(co_await state_->scope->file_system->start());
   if (state_->scope->clerk->status().lost || state_->has_given_up()) {

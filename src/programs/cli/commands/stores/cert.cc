@@ -152,7 +152,7 @@ void add_cert_issue(Command parent) {
   for (const PeerRole role : os::certificate_roles) rights.emplace_back(role_name(role));
   command.option("--rights", "", arguments.rights, "what the machine may do")
       .one_of(rights)
-      .shows_default(role_name(PeerRole::read_write));
+      .shows_default("read-write, or administrator with NAMES");
   command
       .option("--name", "NAME", arguments.machine,
               "of the machine, for the log; each needs its own (default: the first of NAMES, "

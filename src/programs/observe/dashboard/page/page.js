@@ -210,18 +210,18 @@ function showActivity(state) {
 }
 
 // The size and what is available are those of the host's file system or of the pool, which hold
-// other data too. On a pool the store's own use is not known.
+// other data too. On a pool and on an embedded mount the store's own use is not known.
 function showSpace({store, space, space_error}) {
   const onPool = store.startsWith("rados://");
+  const isOwn = !onPool && space?.used_by_store !== null;
   document.querySelector("#space h2").textContent =
-      onPool ? "Space used in the pool" : "Space used by the store";
+      `Space used ${isOwn ? "by the store" : onPool ? "in the pool" : "on the host's disk"}`;
   const percent = space?.size ? 100 * (1 - space.available / space.size) : 0;
   const bar = document.querySelector("#space .bar div");
   bar.style.width = `${percent}%`;
   bar.className = space?.nearly_full ? "warning" : "";
   if (!space) return setTile("space", UNKNOWN, space_error);
-  const used = onPool ? space.size - space.available : space.used_by_store;
-  setTile("space", used === null ? UNKNOWN : size(used),
+  setTile("space", size(isOwn ? space.used_by_store : space.size - space.available),
           `${onPool ? "pool" : "host's disk"}: ${count(percent)} % full, ` +
           `${size(space.available)} available`);
 }
