@@ -70,7 +70,7 @@ class Worker {
   }
   Status create(std::uint64_t i) {
     const std::string path = name("f", i);
-    TRY(const os::FileDescriptor file, open_file(path, O_WRONLY | O_CREAT | O_EXCL));
+    TRY(const os::FileDescriptor file, os::open_file(path, O_WRONLY | O_CREAT | O_EXCL));
     return {};
   }
   Status stat(std::uint64_t i) {
@@ -105,15 +105,15 @@ class Worker {
   Status write_synced(std::uint64_t i) { return write_whole(name("y", i), /*sync=*/true); }
   Status read_small(std::uint64_t i) {
     const std::string path = name("s", i);
-    TRY(const os::FileDescriptor file, open_file(path, O_RDONLY));
+    TRY(const os::FileDescriptor file, os::open_file(path, O_RDONLY));
     return read_all(file.get(), path, 0, small_size);
   }
 
   Status write_chunk(std::uint64_t i) {
     if (i == 0) {
-      TRY(large_, open_file(large_path(), O_RDWR | O_CREAT | O_EXCL));
+      TRY(large_, os::open_file(large_path(), O_RDWR | O_CREAT | O_EXCL));
     }
-    TRY_STATUS(write_at(large_.get(), large_path(), i * large_chunk, bytes_));
+    TRY_STATUS(os::write_at(large_.get(), large_path(), i * large_chunk, bytes_));
     if (i + 1 < share_.chunks) return {};
     return check(::fsync(large_.get()), "fsync", large_path());
   }
@@ -122,7 +122,7 @@ class Worker {
   }
   Status write_anywhere(std::uint64_t) {
     const ByteView bytes = ByteView(bytes_).first(small_size);
-    TRY_STATUS(write_at(large_.get(), large_path(), anywhere(), bytes));
+    TRY_STATUS(os::write_at(large_.get(), large_path(), anywhere(), bytes));
     return check(::fdatasync(large_.get()), "fdatasync", large_path());
   }
   Status read_anywhere(std::uint64_t) {
@@ -134,7 +134,7 @@ class Worker {
  private:
   static Status check(int result, const char* action, const std::string& path) {
     if (result == 0) return {};
-    return fail(host_error(errno, action, path));
+    return fail(os::host_error(errno, action, path));
   }
   std::string name(const char* kind, std::uint64_t i) const {
     return absl::StrCat(directory_, "/", kind, i);
@@ -145,8 +145,8 @@ class Worker {
   }
 
   Status write_whole(const std::string& path, bool sync) {
-    TRY(const os::FileDescriptor file, open_file(path, O_WRONLY | O_CREAT | O_EXCL));
-    TRY_STATUS(write_at(file.get(), path, 0, ByteView(bytes_).first(small_size)));
+    TRY(const os::FileDescriptor file, os::open_file(path, O_WRONLY | O_CREAT | O_EXCL));
+    TRY_STATUS(os::write_at(file.get(), path, 0, ByteView(bytes_).first(small_size)));
     return sync ? check(::fsync(file.get()), "fsync", path) : Status{};
   }
   // Unlike read_at(), reports a file that ends early. Makes one call unless the read is short.
@@ -322,10 +322,11 @@ auto watched(const BenchWatch& watch, const char* name, Work work) {
 Status make_directories(const std::string& parent, std::uint64_t threads, std::string& dir) {
   std::string made = parent + "/plumeria-bench-XXXXXX";
   if (::mkdtemp(made.data()) == nullptr) {
-    return fail(host_error(errno, "make a directory in it", parent));
+    return fail(os::host_error(errno, "make a directory in it", parent));
   }
   dir = made;
-  for (std::uint64_t i = 0; i < threads; ++i) TRY_STATUS(make_directory(absl::StrCat(dir, "/", i)));
+  for (std::uint64_t i = 0; i < threads; ++i)
+    TRY_STATUS(os::make_directory(absl::StrCat(dir, "/", i)));
   return {};
 }
 
@@ -372,7 +373,7 @@ Result<std::vector<Figure>> bench_directory(const BenchPlan& plan, const BenchWa
   Result<std::vector<Figure>> figures = made ? measure(plan, dir, watch) : fail(made.error());
   const std::error_code error = watched(
       watch, "remove", [&dir](std::atomic<std::uint64_t>& done) { return remove_tree(dir, done); });
-  if (error && figures) return fail(host_error(error.value(), "remove it", dir));
+  if (error && figures) return fail(os::host_error(error.value(), "remove it", dir));
   if (error) absl::StrAppend(&figures.error().what, "; ", dir, " could not be removed");
   return figures;
 }

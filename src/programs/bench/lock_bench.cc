@@ -96,7 +96,7 @@ class Client final : public clerk::RevokeHandler {
     tell_(absl::StrCat("the lease is lost: ", std::string(reason)));
   }
 
-  const Tell tell_;
+  const access::Tell tell_;
   os::AsioTransport transport_;
   clerk::Clerk clerk_;
 };
