@@ -223,11 +223,13 @@ Task<void> MountDaemon::unmount_when_asked() {
   host_.abort();
 }
 
-// Runs while the mount ends after a request to stop. Each step of ending can wait for the server,
-// for ever if that is away. So the daemon exits if the server is away and no change would be lost
-// by exiting. The other mounts then treat this one as dead, and have to wait until its lease
-// expires. To spare them that wait, the daemon does not exit early while the server answers.
+// Runs while the mount ends. Each step of ending can wait for the server, for ever if that is away.
+// So once it has been asked to stop, before or after the unmount, the daemon exits if the server is
+// away and no change would be lost by exiting. The other mounts then treat this one as dead, and
+// have to wait until its lease expires. To spare them that wait, the daemon does not exit early
+// while the server answers.
 Task<void> MountDaemon::exit_if_server_is_away() {
+  while (!is_stop_asked_) co_await changed_.next();
   co_await sleep_for(world_, leave_timeout);
   while (phase_ != Phase::left) {
     const bool is_away = !link_.is_connected() || mount_->status().clerk.suspended;
@@ -247,7 +249,7 @@ Task<Status> MountDaemon::write_back() {
   quota_watch_.stop();
   process_.stop_metrics();
   const bool has_deadline = is_stop_asked_ && link_.traits().is_shared;
-  if (has_deadline) tasks_.spawn(exit_if_server_is_away());
+  if (link_.traits().is_shared) tasks_.spawn(exit_if_server_is_away());
   while (host_.running() > 0) co_await sleep_for(world_, 1ms);
   if (has_deadline) {
     const Status synced = co_await mount_->operations().sync_everything();

@@ -198,7 +198,9 @@ class Unmounting(harness.Case):
         self.assertEqual(done.returncode, 1, done.stderr)
         self.assertIn("is unmounted, but its daemon is still writing back", done.stderr)
         self.assertNotIn(str(mount.path), harness.mount_table())
-        mount.kill()
+        mount.signal(signal.SIGTERM)
+        self.assertEqual(mount.wait(), 5)
+        self.assertIn("all is durable", mount.messages())
 
     @harness.timed
     def test_what_is_no_mount_and_no_store(self):
