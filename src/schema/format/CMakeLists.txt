@@ -7,7 +7,7 @@ add_layer(format
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS
   ${CMAKE_SOURCE_DIR}/docs/reference/format.md)
 file(READ ${CMAKE_SOURCE_DIR}/docs/reference/format.md FORMAT_DOCUMENT)
-configure_file(document.h.in ${CMAKE_BINARY_DIR}/generated/format/document.h @ONLY)
+configure_file(document.h.in ${CMAKE_BINARY_DIR}/generated/schema/format/document.h @ONLY)
 add_unit_tests(format
   SOURCES alloc_group_test.cc directory_test.cc document_test.cc expected_data_test.cc
     log_chunk_test.cc log_record_test.cc quota_test.cc xattrs_test.cc)
