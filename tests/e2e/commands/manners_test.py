@@ -152,6 +152,7 @@ class Words(harness.Case):
         run(PLUMERIA, "cert", "init", here / "ca")
         made = run(PLUMERIA, "cert", "issue", here / "ca", here / "node", "--json").stdout
         self.assertEqual(json.loads(made)["rights"], "read-write")
+        self.assertIn("--rights read-only", self.mistake("cert", "issue", "ca", "tls", "read-only"))
         for name, options, rights in (("server", (), "administrator"),
                                       ("named", ("--rights", "read-write"), "read-write")):
             done = run(PLUMERIA, "cert", "issue", here / "ca", here / name, "disk1", "--json",

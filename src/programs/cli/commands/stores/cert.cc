@@ -55,6 +55,12 @@ Result<Exit> run_cert_init(CertArguments& arguments, Invocation&) {
 Result<Exit> run_cert_issue(CertArguments& arguments, Invocation& invocation) {
   TRY_STATUS(access::check_new_directory(arguments.directory,
                                          "name a directory to create before the addresses"));
+  // Whoever forgets the word --rights would otherwise get an administrator's certificate.
+  for (const PeerRole role : os::certificate_roles) {
+    if (std::ranges::count(arguments.names, role_name(role)) == 0) continue;
+    return fail(Errc::invalid, absl::StrCat(role_name(role), " is no host name; write --rights ",
+                                            role_name(role)));
+  }
   const access::CertificateRequest request{machine_name(arguments), arguments.names, arguments.days,
                                            role_asked_for(arguments)};
   TRY(const os::CertificateFacts facts,
