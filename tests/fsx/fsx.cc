@@ -38,10 +38,11 @@ namespace {
 
 using Content = std::vector<std::uint8_t>;
 
-constexpr std::uint64_t page = 4096;
+constexpr std::uint64_t block = 4096;  // of the file system
+const auto page = static_cast<std::uint64_t>(::sysconf(_SC_PAGESIZE));
 constexpr std::uint64_t calls_per_file = 400;
 // One fits into an inode, one into small blocks, the others need a data segment.
-constexpr std::uint64_t size_limits[] = {3500, 15 * page, 70 * page, 700 * page};
+constexpr std::uint64_t size_limits[] = {3500, 15 * block, 70 * block, 700 * block};
 
 struct Arguments {
   std::vector<std::string> paths;
@@ -85,7 +86,7 @@ std::string text(std::uint64_t number) { return std::to_string(number); }
 class AlignedBuffer {
  public:
   explicit AlignedBuffer(std::size_t size)
-      : memory_(static_cast<std::uint8_t*>(std::aligned_alloc(page, size))) {}
+      : memory_(static_cast<std::uint8_t*>(std::aligned_alloc(block, size))) {}
   std::uint8_t* data() { return memory_.get(); }
 
  private:
@@ -185,7 +186,7 @@ class Exerciser {
     for (int round = 0; round < 3; ++round) {
       for (Side& side : sides_) {
         side_ = &side;
-        write_range({own_part().offset, 16 * page});
+        write_range({own_part().offset, 16 * block});
       }
     }
   }
@@ -203,10 +204,10 @@ class Exerciser {
 
   // --- Arguments ---------------------------------------------------------------------------------
 
-  // Often at, or near, a border of pages, or the end.
+  // Often at, or near, a border of blocks or of pages, or the end.
   std::uint64_t place(std::uint64_t limit) {
     std::uint64_t at = rng_.below(limit + 1);
-    if (rng_.one_in(3)) at = at / page * page;
+    if (rng_.one_in(3)) at -= at % (rng_.one_in(2) ? block : page);
     if (rng_.one_in(8)) at = std::min<std::uint64_t>(model_.size(), limit);
     if (rng_.one_in(8)) at = std::min(at + 1, limit);
     return at;
@@ -242,9 +243,9 @@ class Exerciser {
     range.length = some_length(part.end() - range.offset);
     return range;
   }
-  static Range whole_pages(Range range) {
-    const std::uint64_t from = range.offset / page * page;
-    return Range{from, (range.end() - from + page - 1) / page * page};
+  static Range whole_blocks(Range range) {
+    const std::uint64_t from = range.offset / block * block;
+    return Range{from, (range.end() - from + block - 1) / block * block};
   }
   Content new_bytes(std::uint64_t length) {
     Content bytes(length);
@@ -457,7 +458,7 @@ class Exerciser {
 
   void direct_read() {
     if (!has_direct_) return;
-    const Range range = whole_pages(range_anywhere());
+    const Range range = whole_blocks(range_anywhere());
     note("direct read", range);
     AlignedBuffer buffer(range.length);
     const ssize_t got =
@@ -466,8 +467,8 @@ class Exerciser {
     check_read(range, buffer.data(), static_cast<std::uint64_t>(got), "direct read");
   }
   void direct_write() {
-    if (!has_direct_ || limit_ < page) return;
-    const Range range = whole_pages(range_anywhere());
+    if (!has_direct_ || limit_ < block) return;
+    const Range range = whole_blocks(range_anywhere());
     note("direct write", range);
     const Content bytes = new_bytes(range.length);
     AlignedBuffer buffer(range.length);

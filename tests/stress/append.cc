@@ -26,7 +26,7 @@ struct Appended {
 
 void append_writer(const std::string& path, Appended* appended, std::uint32_t writer) {
   const int fd = open_file(path, (writer < 2 ? O_WRONLY : O_RDWR) | O_APPEND);
-  char buffer[2 * page];
+  char buffer[2 * block_size];
   std::uint32_t sequence = 0;
   while (!stopping() && appended->bytes < appended->limit) {
     Record record{record_magic, writer, sequence,
@@ -64,7 +64,7 @@ off_t check_records(int fd, off_t from, off_t size, std::uint32_t (&next)[4], co
       std::memcpy(&record, buffer + at, sizeof record);
       ++shared->checks;
       if (record.magic != record_magic || record.writer > 3 || record.length < sizeof record ||
-          record.length > 2 * page || record.sequence != next[record.writer]) {
+          record.length > 2 * block_size || record.sequence != next[record.writer]) {
         violation("append: %s: no record at %ld of %ld (magic %x, writer %u, sequence %u after %u)",
                   who, from + static_cast<off_t>(at), size, record.magic, record.writer,
                   record.sequence, record.writer <= 3 ? next[record.writer] : 0);

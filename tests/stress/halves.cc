@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <atomic>
 #include <utility>
+#include <vector>
 
 #include "tests/stress/parts.h"
 #include "tests/stress/work.h"
@@ -24,14 +25,14 @@ void halves_writer(const std::string& path, const std::string& source, Versions*
   const int fd = open_file(path, O_RDWR);
   void* slow = mmap(nullptr, page, PROT_READ, MAP_SHARED, open_file(source, O_RDONLY), 0);
   must(slow != MAP_FAILED, "mmap");
-  alignas(64) static std::uint64_t first[page / 8];
+  std::vector<std::uint64_t> first(page / 8);
   while (!stopping()) {
     const std::uint64_t version = ++versions->issued;
-    std::fill(std::begin(first), std::end(first), version);
-    const iovec parts[] = {{first, page}, {slow, page}};
+    std::ranges::fill(first, version);
+    const iovec parts[] = {{first.data(), page}, {slow, page}};
     {
       Call call("halves pwritev");
-      must(pwritev(fd, parts, 2, 0) == 2 * page, "pwritev");
+      must(pwritev(fd, parts, 2, 0) == static_cast<ssize_t>(2 * page), "pwritev");
     }
     versions->finished = version;
     usleep(static_cast<useconds_t>(below(1000)));
@@ -84,7 +85,7 @@ void add_halves() {
   const std::string name = "/halves", source = "/halves.source";
   for (const std::string& one : {name, source}) {
     const int fd = open_file(directories[0] + one, O_RDWR | O_CREAT | O_TRUNC);
-    must(ftruncate(fd, 2 * page) == 0, "ftruncate");
+    must(ftruncate(fd, static_cast<off_t>(2 * page)) == 0, "ftruncate");
     close(fd);
   }
   add("halves.writer",

@@ -18,7 +18,7 @@ namespace plumeria::stress {
 namespace {
 
 // Appends stop there until the file is cut; several may be on their way then.
-constexpr std::size_t mixed_long = History::longest - 4 * page;
+constexpr std::size_t mixed_long = History::longest - 4 * block_size;
 constexpr std::size_t record_max = 250;  // words
 constexpr std::uint64_t timeout_ms = 1000;
 
@@ -49,7 +49,7 @@ void pause_below(std::uint64_t us) { usleep(static_cast<useconds_t>(below(us)));
 bool is_stored(int slot) { return slot / History::writers % 2 == 1; }
 
 void mixed_writer(const MixedFile& file, int writer) {
-  alignas(64) static Word buffer[3 * page / sizeof(Word)];
+  alignas(64) static Word buffer[3 * block_size / sizeof(Word)];
   while (!stopping()) {
     const History::Slot slot = History::slot(static_cast<int>(below(History::slots)));
     if (History::writer_of(slot.number) != writer) continue;
@@ -139,7 +139,7 @@ Found look(const MixedFile& file, std::size_t offset, std::size_t length, bool b
 void mixed_reader(const MixedFile& file) {
   while (!stopping()) {
     const std::size_t offset = below(mixed_long) & ~(sizeof(Word) - 1);
-    const std::size_t length = (sizeof(Word) + below(3 * page)) & ~(sizeof(Word) - 1);
+    const std::size_t length = (sizeof(Word) + below(3 * block_size)) & ~(sizeof(Word) - 1);
     const bool by_mapping = below(2) == 0;
     const std::uint64_t timeout = now_ms() + timeout_ms;
     while (look(file, offset, length, by_mapping).ended && !stopping()) {

@@ -18,7 +18,7 @@
 namespace plumeria::stress {
 namespace {
 
-constexpr std::size_t model_max = 24 * page;
+constexpr std::size_t model_max = 24 * block_size;
 struct Model {
   std::atomic<int> turn;
   struct Done {
@@ -77,7 +77,7 @@ void tell(const Model* model) {
 void model_read(Model* model, ModelFile& file, char mount) {
   std::uint8_t buffer[model_max];
   const std::size_t offset = below(model->size + 100);
-  const std::size_t length = 1 + below(below(2) == 0 ? 200 : 5 * page);
+  const std::size_t length = 1 + below(below(2) == 0 ? 200 : 5 * block_size);
   note(model, "pread", offset, length);
   const std::size_t expected = offset >= model->size ? 0 : std::min(length, model->size - offset);
   ssize_t got;
@@ -104,8 +104,8 @@ void model_read(Model* model, ModelFile& file, char mount) {
 void model_load(Model* model, ModelFile& file, char mount) {
   if (model->size == 0) return;
   const std::size_t offset = below(model->size);
-  const std::size_t length = std::min<std::size_t>(1 + below(2 * page), model->size - offset);
-  std::uint8_t buffer[2 * page];
+  const std::size_t length = std::min<std::size_t>(1 + below(2 * block_size), model->size - offset);
+  std::uint8_t buffer[2 * block_size];
   note(model, "load", offset, length);
   bool done;
   {
@@ -136,7 +136,7 @@ void model_load(Model* model, ModelFile& file, char mount) {
 void model_store(Model* model, ModelFile& file) {
   if (model->size == 0) return;
   const std::size_t offset = below(model->size);
-  const std::size_t length = std::min<std::size_t>(1 + below(page), model->size - offset);
+  const std::size_t length = std::min<std::size_t>(1 + below(block_size), model->size - offset);
   const std::uint8_t value = static_cast<std::uint8_t>(below(256));
   note(model, "store", offset, length);
   // A store where the kernel does not yet know the file to reach is lost with a signal: ask first.
@@ -152,12 +152,12 @@ void model_store(Model* model, ModelFile& file) {
 }
 
 void model_write(Model* model, ModelFile& file, bool append) {
-  std::uint8_t buffer[3 * page];
+  std::uint8_t buffer[3 * block_size];
   std::size_t offset = append ? model->size : below(model->size + 300);
-  std::size_t length = 1 + below(below(2) == 0 ? 300 : 3 * page);
+  std::size_t length = 1 + below(below(2) == 0 ? 300 : 3 * block_size);
   if (below(4) == 0 && !append) {
-    offset &= ~(page - 1);
-    length = std::max<std::size_t>(length & ~(page - 1), page);
+    offset &= ~(block_size - 1);
+    length = std::max<std::size_t>(length & ~(block_size - 1), block_size);
   }
   if (offset + length > model_max) return;
   const std::uint8_t value = static_cast<std::uint8_t>(below(256));

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <cstring>
+#include <vector>
 
 #include "tests/stress/parts.h"
 #include "tests/stress/work.h"
@@ -15,7 +15,7 @@ namespace plumeria::stress {
 namespace {
 
 constexpr int slot_pages = 16, slots_per_page = 8;
-constexpr std::size_t slot_size = page / slots_per_page;
+const std::size_t slot_size = page / slots_per_page;
 struct Slots {
   std::atomic<std::uint64_t> issued[slot_pages * slots_per_page];
   std::atomic<std::uint64_t> finished[slot_pages * slots_per_page];
@@ -47,7 +47,7 @@ void pages_writer(const std::string& path, Slots* slots, int writer) {
   auto* mapping = static_cast<char*>(
       mmap(nullptr, slot_pages * page, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0));
   must(mapping != MAP_FAILED, "mmap");
-  alignas(8) char buffer[page];
+  std::vector<std::uint64_t> words;
   while (!stopping()) {
     const int page_number = static_cast<int>(below(slot_pages));
     const int slot = page_number < 4 ? 0 : static_cast<int>(below(slots_per_page));
@@ -59,16 +59,17 @@ void pages_writer(const std::string& path, Slots* slots, int writer) {
         static_cast<std::size_t>(page_number) * page + static_cast<std::size_t>(slot) * slot_size;
     switch (how_of(page_number, slot)) {
       case How::write_page: {
-        for (std::size_t i = 0; i < page; i += 8) std::memcpy(buffer + i, &version, 8);
+        words.assign(page / 8, version);
         Call call("pwrite of a page");
-        must(pwrite(fd, buffer, page, static_cast<off_t>(offset)) == static_cast<ssize_t>(page),
+        must(pwrite(fd, words.data(), page, static_cast<off_t>(offset)) ==
+                 static_cast<ssize_t>(page),
              "pwrite");
         break;
       }
       case How::write_part: {
-        for (std::size_t i = 0; i < slot_size; i += 8) std::memcpy(buffer + i, &version, 8);
+        words.assign(slot_size / 8, version);
         Call call("pwrite of a part");
-        must(pwrite(fd, buffer, slot_size, static_cast<off_t>(offset)) ==
+        must(pwrite(fd, words.data(), slot_size, static_cast<off_t>(offset)) ==
                  static_cast<ssize_t>(slot_size),
              "pwrite");
         break;
@@ -125,7 +126,7 @@ void add_pages() {
   auto* slots = share<Slots>();
   const std::string name = "/pages";
   const int fd = open_file(directories[0] + name, O_RDWR | O_CREAT | O_TRUNC);
-  must(ftruncate(fd, slot_pages * page) == 0, "ftruncate");
+  must(ftruncate(fd, static_cast<off_t>(slot_pages * page)) == 0, "ftruncate");
   close(fd);
   for (int i = 0; i < 4; ++i) {
     add("pages.writer", [=] { pages_writer(directories[i % 2] + name, slots, i); });

@@ -20,7 +20,7 @@ namespace {
 constexpr std::uint64_t ranges_parts = 4, ranges_part_blocks = 16;
 constexpr std::uint64_t ranges_fixed_blocks = ranges_parts * ranges_part_blocks;
 constexpr std::uint64_t ranges_blocks_max = ranges_fixed_blocks + 1024;
-constexpr std::size_t ranges_block = 16 * page;  // bytes; each is filled with its version
+constexpr std::size_t ranges_block = 16 * block_size;  // bytes; each is filled with its version
 
 struct RangesState {
   struct Block {

@@ -11,7 +11,7 @@
 namespace plumeria::stress {
 namespace {
 
-constexpr std::size_t truncate_size = 64 * page;
+constexpr std::size_t truncate_size = 64 * block_size;
 
 void truncate_worker(const std::string& path, int role, int mount) {
   signal(SIGBUS, on_bus);
@@ -19,11 +19,11 @@ void truncate_worker(const std::string& path, int role, int mount) {
   auto* mapping = static_cast<std::uint8_t*>(
       mmap(nullptr, truncate_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0));
   must(mapping != MAP_FAILED, "mmap");
-  static std::uint8_t buffer[16 * page];
+  static std::uint8_t buffer[16 * block_size];
   while (!stopping()) {
     const std::size_t offset = below(truncate_size - sizeof buffer);
     const std::size_t length = 1 + below(below(2) == 0 ? 100 : sizeof buffer);
-    const auto stamp = static_cast<std::uint8_t>(1 + (offset / page) % 200);
+    const auto stamp = static_cast<std::uint8_t>(1 + (offset / block_size) % 200);
     switch (role) {
       case 0: {
         Call call("truncate");
@@ -33,7 +33,7 @@ void truncate_worker(const std::string& path, int role, int mount) {
       }
       case 1: {
         for (std::size_t i = 0; i < length; ++i) {
-          buffer[i] = static_cast<std::uint8_t>(1 + ((offset + i) / page) % 200);
+          buffer[i] = static_cast<std::uint8_t>(1 + ((offset + i) / block_size) % 200);
         }
         Call call("truncate pwrite");
         must(pwrite(fd, buffer, length, static_cast<off_t>(offset)) == static_cast<ssize_t>(length),
@@ -53,7 +53,7 @@ void truncate_worker(const std::string& path, int role, int mount) {
         }
         for (ssize_t i = 0; i < got; ++i) {
           const std::size_t at = offset + static_cast<std::size_t>(i);
-          const auto wanted = static_cast<std::uint8_t>(1 + (at / page) % 200);
+          const auto wanted = static_cast<std::uint8_t>(1 + (at / block_size) % 200);
           ++shared->checks;
           if (buffer[i] == 0 || buffer[i] == wanted) continue;
           violation("truncate: mount %c: byte %u at %zu instead of 0 or %u", 'A' + mount, buffer[i],

@@ -87,9 +87,9 @@ void watch_disk(const std::string& directory) {
   if (!go_first()) _exit(0);
   static std::atomic<std::uint64_t> since;  // 0: no write is under way
   std::thread([fd] {
-    for (static const char bytes[page] = {};; usleep(pause_ms * 1000)) {
+    for (static const char bytes[block_size] = {};; usleep(pause_ms * 1000)) {
       since = now_ms();
-      must(pwrite(fd, bytes, page, 0) == page, "a write to the disk that is watched");
+      must(pwrite(fd, bytes, block_size, 0) == block_size, "a write to the disk that is watched");
       since = 0;
     }
   }).detach();

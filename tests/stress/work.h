@@ -5,6 +5,7 @@
 #include <setjmp.h>
 #include <signal.h>
 #include <sys/types.h>
+#include <unistd.h>
 
 #include <atomic>
 #include <cstddef>
@@ -15,7 +16,8 @@
 
 namespace plumeria::stress {
 
-constexpr std::size_t page = 4096;
+constexpr std::size_t block_size = 4096;  // of the file system
+inline const auto page = static_cast<std::size_t>(sysconf(_SC_PAGESIZE));
 constexpr int workers_max = 128, cpus_max = 256;
 
 // How long a call takes: by the clock, and without the time in which the machine was away, or the

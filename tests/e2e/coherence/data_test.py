@@ -11,7 +11,7 @@ import harness
 
 ROUNDS = 60 if harness.LONG else 16
 KIB, MIB = 1 << 10, 1 << 20
-PAGE = 4096
+PAGE = mmap.PAGESIZE
 # Around the borders of pages, of what lies in the inode, in small blocks, in a segment.
 SIZES = [0, 1, 100, 3600, 3700, 4095, 4096, 4097, 8192, 12345, 64 * KIB - 1, 64 * KIB,
          64 * KIB + 1, 100_000, 300_000]

@@ -11,7 +11,7 @@ import harness
 from harness.posix_tree import AT_FDCWD, KEEP_SIZE, PUNCH
 
 SECONDS = 10 if harness.LONG else 1.5
-PAGE = 4096
+PAGE = mmap.PAGESIZE
 STATX_BASIC_STATS, AT_STATX_FORCE_SYNC = 0x7ff, 0x2000
 libc = ctypes.CDLL(None, use_errno=True)
 busy = mmap.mmap(-1, 1)  # shared with all Hands

@@ -17,7 +17,7 @@ import time
 
 import harness
 
-PAGE = 4096
+PAGE = mmap.PAGESIZE
 # <asm/unistd.h>, <linux/userfaultfd.h>
 SYS_USERFAULTFD = {"x86_64": 323, "aarch64": 282}[platform.machine()]
 UFFDIO_API, UFFDIO_REGISTER, UFFD_API, MODE_MISSING = 0xC018AA3F, 0xC020AA00, 0xAA, 1
