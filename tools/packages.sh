@@ -6,9 +6,11 @@ packages_build="g++ ccache cmake ninja-build pkg-config git ca-certificates liba
   libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libradospp-dev
   libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3 procps"
 packages_build+=" libavahi-client-dev libmicrohttpd-dev prometheus-cpp-dev"
-packages_test="clang-format-19 dpkg-dev e2fsprogs file fio gcc gcc-multilib iproute2 libeatmydata1
+packages_test="clang-format-19 dpkg-dev e2fsprogs file fio gcc iproute2 libeatmydata1
   libsqlite3-dev make man-db mount openssl psmisc python3 rsync spin sqlite3 strace stress-ng
   systemd tar util-linux xz-utils"
+# For a test with a 32-bit program. Debian has no such package for arm64.
+[ "$(uname -m)" != x86_64 ] || packages_test+=" gcc-multilib"
 
 # The lints of shell and Python.
 packages_test+=" pyflakes3 shellcheck"
@@ -42,6 +44,13 @@ packages_package="dpkg-dev file"
 packages_long+=" systemd-container"
 # What runs the pods of tests/kubernetes.
 packages_long+=" containerd runc"
+# The emulated arm64 machine of tests/vm.
+packages_long+=" qemu-system-arm"
+# For the root of tools/cross_build, which also gets build_libraries for arm64.
+packages_cross_arm64="cmake g++-aarch64-linux-gnu git ninja-build pkgconf:arm64"
+
+# The libraries among packages_build, one on a line.
+build_libraries() { grep -o '[^ ]*-dev\b' <<<"$packages_build"; }
 
 # So that ccache knows a file again in another clone.
 export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1
