@@ -1,4 +1,5 @@
-# Debian 12's kernels, booted by QEMU. The tests there run the host's programs.
+# Debian 12's kernels, booted by QEMU. The tests there run the host's programs, or on arm64 those
+# of tools/cross_build.
 if(NOT CMAKE_LIBRARY_ARCHITECTURE STREQUAL x86_64-linux-gnu)
   return()
 endif()
@@ -17,3 +18,8 @@ endfunction()
 add_vm_test(6.1 short full 1800)
 add_vm_test(6.1 all long 14400)
 add_vm_test(6.12 all long 14400)
+
+# The program for arm64, which the test builds itself, with pages of 16 KiB.
+add_program_test(NAME vm.arm64 TIER long COST 300 TIMEOUT 21600 LABELS vm fuse BUILDS plumeria
+  COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria>
+    ${CMAKE_SOURCE_DIR}/tests/e2e/run ${CMAKE_CURRENT_SOURCE_DIR}/arm64_test.py)
