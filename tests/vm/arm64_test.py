@@ -96,7 +96,8 @@ class Arm64(harness.Case):
         disk = HostDisk(self.world, "16G")
         store = self.used_store(disk.path / "store")
 
-        self.run_with_disk(disk, TREE / "tests/vm/suite", "arm64", PLUMERIA_STORE="/disk/store")
+        self.run_with_disk(disk, TREE / "tests/vm/suite", "arm64",
+                           PLUMERIA_ORIGINAL="/disk/store")
 
         copies = list(copies_of(store).iterdir())
         programs = list(TREE.glob("tests/e2e/coherence/*_test.py"))

@@ -19,7 +19,7 @@ Environment:
   PLUMERIA_SEED        Repeats the run with this seed.
   PLUMERIA_POOL        memstore, bluestore or erasure: the stores are on a Ceph cluster of that
                        kind, which the program starts (harness/pool.py).
-  PLUMERIA_STORE       The tests get copies of this store, and make none (harness/copies.py).
+  PLUMERIA_ORIGINAL    The tests get copies of this store, and make none (harness/copies.py).
   PLUMERIA_CONTAINED=1 Each mount has a PID namespace of its own, and cannot see its callers.
   PLUMERIA_BUSY        The number of processes that spin beside the tests.
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
@@ -596,8 +596,8 @@ class World:
 
 
 def new_world(seconds, mount_options, **pool_options):
-    """A World with the kind of store that PLUMERIA_POOL or PLUMERIA_STORE asks for."""
-    if "PLUMERIA_STORE" in os.environ:
+    """A World with the kind of store that PLUMERIA_POOL or PLUMERIA_ORIGINAL asks for."""
+    if "PLUMERIA_ORIGINAL" in os.environ:
         from harness.copies import CopyWorld  # pylint: disable=import-outside-toplevel
         return CopyWorld(seconds, mount_options)
     if not ON_A_POOL:

@@ -1,7 +1,7 @@
-"""A World whose stores are copies of the store in the directory PLUMERIA_STORE, so that tests can
-run on a store that another machine has made. The root of its file system must be empty.
+"""A World whose stores are copies of the store in the directory PLUMERIA_ORIGINAL, so that tests
+can run on a store that another machine has made. The root of its file system must be empty.
 
-The copies outlive the tests, in the directory PLUMERIA_STORE.copies, for that machine to check.
+The copies outlive the tests, in the directory PLUMERIA_ORIGINAL.copies, for that machine to check.
 """
 import os
 import pathlib
@@ -18,7 +18,7 @@ def copies_of(store):
 class CopyWorld(harness.World):
     def mkfs(self, name="store", *options):
         assert not options, f"a copy of a store cannot have the options {options}"
-        original = os.environ["PLUMERIA_STORE"]
+        original = os.environ["PLUMERIA_ORIGINAL"]
         copies_of(original).mkdir(exist_ok=True)
         copy = pathlib.Path(tempfile.mkdtemp(dir=copies_of(original)))
         harness.run("cp", "--archive", "--no-target-directory", original, copy)
