@@ -143,11 +143,14 @@ function(add_mount_test)
 endfunction()
 
 # add_unit_tests(LAYER SOURCES file… [NAME name] [LINKS library…] [COST n] [SANITIZER_TIER tier]):
-# one GoogleTest program `NAME_test`, run by ctest.
+# one GoogleTest program `NAME_test`, run by ctest. There is none if BUILD_TESTING is off.
 #   NAME            default: LAYER
 #   COST            it takes long
 #   SANITIZER_TIER  the first tier that runs it with sanitizers; default: full
 function(add_unit_tests layer)
+  if(NOT BUILD_TESTING)
+    return()
+  endif()
   cmake_parse_arguments(ARG "" "NAME;COST;SANITIZER_TIER" "SOURCES;LINKS" ${ARGN})
   if(NOT ARG_NAME)
     set(ARG_NAME ${layer})

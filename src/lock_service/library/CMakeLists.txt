@@ -34,8 +34,15 @@ target_link_options(plumeria-lock PRIVATE
 if(NOT PLUMERIA_SANITIZE)
   target_link_options(plumeria-lock PRIVATE -Wl,--no-undefined)  # A source that is missing is seen here.
 endif()
+# The file finds its prefix from its own place, because `cmake --install --prefix` may change that.
+file(RELATIVE_PATH prefix_from_pkgconfig ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig
+  ${CMAKE_INSTALL_PREFIX})
+string(REGEX REPLACE "/$" "" prefix_from_pkgconfig ${prefix_from_pkgconfig})
 configure_file(plumeria-lock.pc.in plumeria-lock.pc @ONLY)
 
+if(NOT BUILD_TESTING)
+  return()
+endif()
 add_executable(library_test library_test.cc)
 target_link_libraries(library_test PRIVATE plumeria-lock os serve store GTest::gmock GTest::gtest_main)
 runs_briefly(library_test)

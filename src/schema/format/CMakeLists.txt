@@ -11,4 +11,6 @@ configure_file(document.h.in ${CMAKE_BINARY_DIR}/generated/schema/format/documen
 add_unit_tests(format
   SOURCES alloc_group_test.cc directory_test.cc document_test.cc expected_data_test.cc
     log_chunk_test.cc log_record_test.cc quota_test.cc xattrs_test.cc)
-target_include_directories(format_test PRIVATE ${CMAKE_BINARY_DIR}/generated)
+if(BUILD_TESTING)
+  target_include_directories(format_test PRIVATE ${CMAKE_BINARY_DIR}/generated)
+endif()
