@@ -1,8 +1,8 @@
-# Sourced by ./run, ./test, bench/run and tools/deb: the Debian packages that the project needs, and
-# how to get them. Every name must exist in both Debian 12 and 13.
+# Sourced by ./run, ./test, bench/run and some tools: the Debian packages that the project needs,
+# and how to get them. Every name must exist in both Debian 12 and 13.
 # shellcheck shell=bash disable=SC2034 # The lists are read by their names, as ${!names}.
 
-packages_build="g++ ccache cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
+packages_build="g++ ccache cmake ninja-build pkgconf git ca-certificates libabsl-dev libasio-dev
   libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libradospp-dev
   libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3 procps"
 packages_build+=" libavahi-client-dev libmicrohttpd-dev prometheus-cpp-dev"
@@ -34,12 +34,14 @@ packages_full+=" age btrfs-progs"
 packages_full+=" nftables"
 # What tools/fetch_conda downloads and unpacks with.
 packages_full+=" bzip2 curl zstd"
-# For the slowest tier: what unpacks the image.
-packages_long="umoci"
+# What makes and checks the Debian packages.
+packages_full+=" build-essential debhelper lintian"
+# For tools/image, which the slowest tier runs.
+packages_image="buildah"
+packages_long=$packages_image
 # For bench/run: its workloads and virtual machine, and the file systems that it compares with.
 packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql qemu-system-x86"
 packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
-packages_package="dpkg-dev file"
 # The container in which the units are tested.
 packages_long+=" systemd-container"
 # What runs the pods of tests/kubernetes.
@@ -86,7 +88,7 @@ install_with_apt() {
     echo "== install ${missing[*]}"
     [ -n "$is_updated" ] || as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq || return
     is_updated=yes
-    if [[ $list =~ ^(build|csi|test|package)$ ]]; then
+    if [[ $list =~ ^(build|csi|test)$ ]]; then
       as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
         "${missing[@]}" || return
     else

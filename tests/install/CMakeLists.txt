@@ -7,13 +7,23 @@ if(TARGET plumeria-csi)
 endif()
 add_program_test(NAME install.hardening LABELS install BUILDS plumeria plumeria-lock ${driver}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/hardening_test.py ${CMAKE_BINARY_DIR})
-add_program_test(NAME install.image TIER long LABELS install TIMEOUT 1800
-  BUILDS plumeria plumeria-lock
-  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/image_test.py ${CMAKE_BINARY_DIR})
-add_program_test(NAME install.package TIER full LABELS install TIMEOUT 600
-  BUILDS plumeria plumeria-lock
-  COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
-    python3 ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py ${CMAKE_BINARY_DIR})
+
+set(python python3 -B)
+set(packaged plumeria plumeria-lock ${driver})
+add_program_test(NAME install.debian LABELS install
+  COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.py)
+add_program_test(NAME install.package TIER full LABELS install TIMEOUT 900 BUILDS ${packaged}
+  COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py ${CMAKE_BINARY_DIR})
+add_program_test(NAME install.upgrade TIER long LABELS install TIMEOUT 1800 BUILDS ${packaged}
+  COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/upgrade_test.py ${CMAKE_BINARY_DIR})
+# Each of these three compiles the product once more.
+add_program_test(NAME install.image TIER long LABELS install TIMEOUT 7200
+  COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/image_test.py)
+foreach(suite bookworm trixie)
+  add_program_test(NAME install.clean_build.${suite} TIER long LABELS install TIMEOUT 7200
+    COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/clean_build_test.py ${suite})
+endforeach()
+
 if(PLUMERIA_HAS_RADOS)
   # The program runs on the release that it was built on, and on later ones.
   cmake_host_system_information(RESULT release QUERY DISTRIB_VERSION_CODENAME)
@@ -23,7 +33,7 @@ if(PLUMERIA_HAS_RADOS)
   endif()
   foreach(suite ${suites})
     add_program_test(NAME install.systemd.${suite} TIER long WAITS LABELS install e2e TIMEOUT 3600
-      BUILDS plumeria plumeria-lock
+      BUILDS ${packaged}
       COMMAND env PLUMERIA=$<TARGET_FILE:plumeria> ${CMAKE_SOURCE_DIR}/tests/e2e/run
         ${CMAKE_CURRENT_SOURCE_DIR}/systemd_test.py ${suite})
   endforeach()

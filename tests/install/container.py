@@ -1,4 +1,4 @@
-"""A Debian system with Plumeria installed, which boots its own systemd under systemd-nspawn.
+"""A Debian system with the package plumeria, which boots its own systemd under systemd-nspawn.
 
 Its root is a layer of memory over one of tools/debian_root. Its only link leads to the test's
 network namespace, and its control groups lie below one that is removed afterwards.
@@ -15,6 +15,8 @@ from harness import PLUMERIA, TREE, run
 
 OUTSIDE, INSIDE = "192.0.2.1", "192.0.2.2"
 LOG = "/var/log/plumeria.log"
+PACKAGE = "/root/plumeria.deb"
+INSTALL = f"dpkg --force-depends --install {PACKAGE}"
 NETWORK = f"""
 [Unit]
 Wants=network.target
@@ -51,7 +53,7 @@ def make_network():
 
 
 class Container:
-    def __init__(self, base, directory):
+    def __init__(self, base, package, directory):
         self.root = directory / "root"
         self.nspawn = self.init = None
         run("mount", "--mkdir", "-t", "tmpfs", "none", directory)
@@ -59,17 +61,17 @@ class Container:
             (directory / name).mkdir()
         run("mount", "-t", "overlay", "none", self.root, "-o",
             f"lowerdir={base},upperdir={directory}/upper,workdir={directory}/work")
-        self.install_plumeria()
+        self.install_plumeria(package)
         self.add_service("network", NETWORK)
         hierarchy = run("findmnt", "-fnt", "cgroup2", "-o", "TARGET").stdout.strip()
         own, = re.findall(r"(?m)^0::(.*)", pathlib.Path("/proc/self/cgroup").read_text())
         self.cgroup = pathlib.Path(f"{hierarchy}{own}/plumeria-test-{os.getpid()}")
         self.cgroup.mkdir()
 
-    def install_plumeria(self):
+    def install_plumeria(self, package):
         """With the libraries that the root lacks, so that one build serves later releases too."""
-        run("cmake", "--install", pathlib.Path(PLUMERIA).parent, "--prefix", "/usr",
-            env={**os.environ, "DESTDIR": str(self.root)})
+        shutil.copy(package, self.path(PACKAGE))
+        run("chroot", self.root, "sh", "-c", INSTALL)
         for library in re.findall(r"=> (/\S+)", run("ldd", PLUMERIA).stdout):
             if not os.path.lexists(self.path(library)):
                 self.path(library).parent.mkdir(exist_ok=True)

@@ -1,50 +1,57 @@
 #!/usr/bin/env python3
-"""The archive of tools/image is an OCI image whose program mounts, and reads the keys of Ceph 20.
+"""The Containerfile builds, and the program in the image mounts, and reads the keys of Ceph 20.
 
-    image_test.py BUILD_DIRECTORY     needs root, and a mirror of Debian
+Needs root, and a mirror of Debian.
+
+Environment:
+  PLUMERIA_IMAGE    An archive of tools/image. By default one is made, which compiles the programs.
 """
 import base64
 import json
 import os
 import pathlib
+import re
 import struct
-import subprocess
-import sys
 import tempfile
 import unittest
 
-TREE = pathlib.Path(__file__).resolve().parents[2]
+from packages import TREE, run
+
 KEY_TYPE_AES256K = 2
-
-
-def run(*command, **options):
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                          check=False, **options)
-    assert done.returncode == 0, f"{command}: exit {done.returncode}\n{done.stdout}"
-    return done.stdout
 
 
 class Image(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         work = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory(dir="/var/tmp")))
-        run("cpack", "-G", "DEB", "-B", work, cwd=BUILD)
-        package, = work.glob("plumeria_*.deb")
-        cls.version = package.name.split("_")[1]
-        run(TREE / "tools/image", "-o", work / "image.tar", package)
-        run("tar", "xf", "image.tar", "--one-top-level=layout", cwd=work)
-        # This also verifies every digest.
-        run("umoci", "unpack", "--image", f"layout:{cls.version}", "bundle", cwd=work)
-        cls.bundle = work / "bundle"
+        cls.archive = os.environ.get("PLUMERIA_IMAGE")
+        if not cls.archive:
+            cls.archive = work / "image.tar"
+            run(TREE / "tools/image", "-o", cls.archive, timeout=None)
+
+        def buildah(*arguments):
+            return run("buildah", "--root", work / "storage", "--runroot", work / "run",
+                       "--storage-driver", "vfs", *arguments).stdout.strip()
+        container = buildah("from", f"docker-archive:{cls.archive}")
+        cls.root = pathlib.Path(buildah("mount", container))
+        cls.config = json.loads(buildah("inspect", container))["OCIv1"]["config"]
 
     def inside(self, *command):
-        return run(TREE / "tools/in_root", self.bundle / "rootfs", *command, timeout=120)
+        done = run(TREE / "tools/in_root", self.root, *command, timeout=120)
+        return done.stdout + done.stderr
 
     def test_it_starts_the_program(self):
-        process = json.loads((self.bundle / "config.json").read_text())["process"]
-        said = self.inside("env", "-i", *process["env"], *process["args"])
+        said = self.inside("env", "-i", *self.config["Env"], *self.config["Entrypoint"],
+                           *self.config["Cmd"])
         self.assertIn("Usage: plumeria", said)
-        self.assertIn(self.version, self.inside("plumeria", "--version"))
+
+    def test_it_has_the_name_that_the_manifests_use_and_the_driver(self):
+        version, = re.findall(r"newTag: ([\d.]+)",
+                              (TREE / "share/kubernetes/base/kustomization.yaml").read_text())
+        manifest, = json.loads(run("tar", "xOf", self.archive, "manifest.json").stdout)
+        self.assertEqual(manifest["RepoTags"], [f"localhost/plumeria:{version}"])
+        for program in "plumeria", "plumeria-csi":
+            self.assertIn(version, self.inside(program, "--version"))
 
     def test_it_mounts(self):
         said = self.inside("sh", "-ec", """
@@ -55,13 +62,12 @@ class Image(unittest.TestCase):
 
     def test_its_librados_reads_a_key_of_ceph_20(self):
         key = base64.b64encode(struct.pack("<HQH", KEY_TYPE_AES256K, 0, 32) + os.urandom(32))
-        (self.bundle / "rootfs/tmp/keyring").write_bytes(b"[client.admin]\nkey = %s\n" % key)
-        (self.bundle / "rootfs/tmp/conf").write_text("[global]\nmon_host = v2:127.0.0.1:1\n")
+        (self.root / "tmp/keyring").write_bytes(b"[client.admin]\nkey = %s\n" % key)
+        (self.root / "tmp/conf").write_text("[global]\nmon_host = v2:127.0.0.1:1\n")
         said = self.inside("sh", "-c", "! plumeria mount rados://pool/name /mnt --timeout 3 "
                            "--ceph-conf /tmp/conf --ceph-keyring /tmp/keyring")
         self.assertIn("no answer from the monitors", said)
 
 
 if __name__ == "__main__":
-    BUILD = sys.argv.pop(1)
     unittest.main(verbosity=2)

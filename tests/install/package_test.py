@@ -1,50 +1,42 @@
 #!/usr/bin/env python3
-"""The Debian package installs, works and goes again, on this machine's system as it is.
+"""The Debian packages pass lintian, install, work and go again, on this machine's system as it is.
 
-Everything happens in a mount namespace whose root is a layer of memory over the real one, so that
-the machine itself does not change. Needs root.
+They are installed on a layer of memory, so that the machine itself does not change. Needs root.
 
-    package_test.py BUILD_DIRECTORY       the release build, with the program in it
+    package_test.py DIRECTORY     the release build, whose programs are then packaged,
+                                  or the packages that tools/deb has made
 """
 import os
 import pathlib
 import re
-import subprocess
 import sys
 import tempfile
 import unittest
 
-TREE = pathlib.Path(__file__).resolve().parents[2]
-# The layer is mounted at $1; the rest is a command for it, which finds the packages in /tmp/deb.
-LAYER = """
-set -e
-layer=$1 packages=$2
-shift 2
-mount -t tmpfs tmpfs "$layer"
-mkdir "$layer/upper" "$layer/work" "$layer/root"
-mount -t overlay overlay \
-  -o lowerdir=/,upperdir="$layer/upper",workdir="$layer/work" "$layer/root"
-mount --rbind /dev "$layer/root/dev"
-mount -t proc proc "$layer/root/proc"
-mkdir "$layer/root/tmp/deb"
-mount --bind "$packages" "$layer/root/tmp/deb"
-exec chroot "$layer/root" "$@"
-"""
+import packages
+from packages import TREE, run
+
+LIBRARIES = "/usr/lib/" + run("dpkg-architecture", "-qDEB_HOST_MULTIARCH").stdout.strip()
+BINARIES = {"plumeria": "/usr/bin/plumeria", "plumeria-csi": "/usr/bin/plumeria-csi",
+            "libplumeria-lock1": f"{LIBRARIES}/libplumeria-lock.so.1.0.0"}
+# Its arguments are the names of the packages.
 INSIDE = r"""
 set -eu
-export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 PATH=/usr/sbin:/usr/bin
 step() { echo "== $1"; }
+debs=$(for name; do ls /tmp/deb/"$name"_*.deb; done)
 find /usr /etc | sort >/tmp/before
 step install
-dpkg -i /tmp/deb/*.deb
+dpkg -i $debs
 dpkg -s plumeria | grep '^Status: install ok installed'
+find /etc/systemd | grep plumeria && exit 1
 step version
 cd /
 plumeria --version
 plumeria --help >/dev/null
+plumeria-csi --version
 step manual
 for page in plumeria plumeria_lock plumeria-cert plumeria-mount plumeria-umount plumeria-logdump \
-    mount.fuse.plumeria plumeria-csi; do
+    mount.fuse.plumeria umount.fuseblk.plumeria plumeria-csi; do
   man --warnings=w "$page" 2>&1 >/dev/null | sed "s/^/$page: /" >&2
 done
 step library
@@ -68,12 +60,15 @@ cut -d ' ' -f 1 counter
 ./lock-cc
 kill $server
 wait $server
-nm -D --defined-only /usr/lib/libplumeria-lock.so | grep -v ' [TA] plumeria_lock_' && exit 1
+nm -D --defined-only /usr/lib/*/libplumeria-lock.so | grep -v ' [TA] plumeria_lock_' && exit 1
 cd /
 step helper
 mount.fuse.plumeria /srv/store /mnt -fv -o ro
-mkdir /tmp/store-parent
-plumeria mkfs /tmp/store-parent/store
+plumeria mkfs /tmp/store
+mount --mkdir -t fuse.plumeria /tmp/store /tmp/point
+echo written >/tmp/point/file
+umount /tmp/point
+grep 'all is written' /var/log/plumeria.log
 step unit
 cp /etc/plumeria/example.conf /etc/plumeria/demo.conf
 systemd-analyze verify $(dpkg -L plumeria | sed -n 's|.*/system/\(.*@\)|\1demo|p')
@@ -85,11 +80,11 @@ step completion
 bash -c 'source /usr/share/bash-completion/completions/plumeria && complete -p plumeria'
 step again
 echo '# edited' >>/etc/logrotate.d/plumeria
-dpkg -i /tmp/deb/*.deb
+dpkg -i $debs
 grep -q edited /etc/logrotate.d/plumeria
 rm /etc/plumeria/demo.conf
 step remove
-dpkg -P plumeria
+dpkg -P "$@"
 if dpkg -s plumeria 2>/dev/null; then exit 1; fi
 find /usr /etc | sort >/tmp/after
 diff /tmp/before /tmp/after
@@ -97,103 +92,128 @@ step end
 """
 
 
-def run(*command, **options):
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True,
-                          check=False, timeout=240, **options)
-    assert done.returncode == 0, f"{command[0]}: exit {done.returncode}\n{done.stdout}{done.stderr}"
-    return done
-
-
-class Package(unittest.TestCase):
+class Packages(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.directory = tempfile.TemporaryDirectory(prefix="plumeria-package-")
-        cls.deb_directory = pathlib.Path(cls.directory.name) / "deb"
-        # Like tools/deb, but leaving the build directory as it is.
-        run("cpack", "-G", "DEB", "-B", cls.deb_directory, cwd=BUILD)
-        cls.debs = list(cls.deb_directory.glob("*.deb"))
+        cls.work = pathlib.Path(cls.enterClassContext(
+            tempfile.TemporaryDirectory(prefix="plumeria-package-")))
+        cls.directory = GIVEN
+        if (GIVEN / "CMakeCache.txt").exists():
+            cls.directory = cls.work / "deb"
+            packages.make(GIVEN, cls.directory)
+        cls.unpacked = cls.work / "unpacked"
+        for package in cls.directory.glob("*.deb"):
+            run("dpkg-deb", "-x", package, cls.unpacked)
 
-    @classmethod
-    def tearDownClass(cls):
-        cls.directory.cleanup()
+    def field(self, name, field):
+        return run("dpkg-deb", "-f", packages.find(self.directory, name), field).stdout.strip()
 
-    def test_what_it_says_of_itself(self):
-        self.assertEqual(len(self.debs), 1)
-        version = run(BUILD / "plumeria", "version").stdout.split()[1].rstrip(",")
-        architecture = run("dpkg", "--print-architecture").stdout.strip()
-        self.assertEqual(self.debs[0].name, f"plumeria_{version}_{architecture}.deb")
-        fields = run("dpkg-deb", "-f", self.debs[0]).stdout
-        for line in ("Package: plumeria", f"Version: {version}", "Section: admin",
-                     "Maintainer: .+ <.+@.+>", "Description: POSIX file system .+",
-                     "Depends: .*fuse3", r"Depends: .*libc6 \(>= .*libstdc\+\+6"):
-            self.assertRegex(fields, f"(?m)^{line}")
+    def files(self, name):
+        """The mode and the owner of each path."""
+        listing = run("dpkg-deb", "-c", packages.find(self.directory, name)).stdout
+        return {words[5].removeprefix("."): tuple(words[:2])
+                for words in map(str.split, listing.splitlines())}
+
+    def test_lintian_has_no_error_and_no_warning(self):
+        changes, = self.directory.glob("*.changes")
+        run("lintian", "--no-cfg", "--allow-root", "--fail-on", "error,warning", changes)
+
+    def test_what_they_say_of_themselves(self):
+        self.assertCountEqual([path.name.split("_")[0] for path in self.directory.glob("*.deb")],
+                              packages.NAMES + [f"{name}-dbgsym" for name in BINARIES])
+        version = run(self.unpacked / "usr/bin/plumeria", "version").stdout.split()[1].rstrip(",")
+        self.assertEqual(self.field("plumeria", "Version").removesuffix("+dev"), version)
+        for needed in "fuse3", "libc6 (>= ", "libstdc++6", "librados2":
+            self.assertIn(needed, self.field("plumeria", "Depends"))
 
     def test_only_the_package_of_the_driver_needs_grpc(self):
-        directory = pathlib.Path(self.directory.name) / "csi"
-        run("cpack", "--config", "CPackCsi.cmake", "-B", directory, cwd=BUILD)
-        (driver,) = directory.glob("plumeria-csi_*.deb")
-        self.assertCountEqual(re.findall(r"(?m)^-.* \.(/.+)", run("dpkg-deb", "-c", driver).stdout),
-                              ["/usr/bin/plumeria-csi", "/usr/share/doc/plumeria-csi/copyright"])
-        self.assertIn("grpc", run("dpkg-deb", "-f", driver, "Depends").stdout)
-        self.assertNotIn("grpc", run("dpkg-deb", "-f", self.debs[0], "Depends").stdout)
+        self.assertEqual([name for name in packages.NAMES if "grpc" in self.field(name, "Depends")],
+                         ["plumeria-csi"])
 
-    def test_it_has_everything(self):
-        listing = run("dpkg-deb", "-c", self.debs[0]).stdout
-        files = {line.split()[5].removeprefix("."): line.split() for line in listing.splitlines()}
-        wanted = {"/usr/bin/plumeria": "-rwxr-xr-x", "/usr/sbin/mount.fuse.plumeria": "-rwxr-xr-x",
-                  "/usr/sbin/umount.fuse.plumeria": "-rwxr-xr-x",
-                  "/usr/sbin/mount.fuseblk.plumeria": "-rwxr-xr-x",
-                  "/usr/sbin/umount.fuseblk.plumeria": "-rwxr-xr-x",
-                  "/usr/lib/systemd/system/plumeria-serve@.service": "-rw-r--r--",
-                  "/usr/lib/systemd/system/plumeria-lockd@.service": "-rw-r--r--",
-                  "/usr/lib/systemd/system/plumeria-snapshot@.service": "-rw-r--r--",
-                  "/usr/lib/systemd/system/plumeria-snapshot@.timer": "-rw-r--r--",
-                  "/usr/lib/systemd/system/plumeria-dashboard@.service": "-rw-r--r--",
-                  "/etc/plumeria/example.conf": "-rw-r--r--",
-                  "/etc/logrotate.d/plumeria": "-rw-r--r--",
-                  "/usr/share/bash-completion/completions/plumeria": "-rw-r--r--",
-                  "/usr/share/doc/plumeria/examples/ganesha.conf": "-rw-r--r--",
-                  "/usr/share/plumeria/plumeria-alerts.yml": "-rw-r--r--",
-                  "/usr/share/doc/plumeria/copyright": "-rw-r--r--",
-                  "/usr/lib/pkgconfig/plumeria-lock.pc": "-rw-r--r--",
-                  "/usr/include/plumeria/lock.h": "-rw-r--r--",
-                  "/usr/include/plumeria/lock.hpp": "-rw-r--r--",
-                  "/usr/lib/libplumeria-lock.so": "lrwxrwxrwx",
-                  "/usr/lib/libplumeria-lock.so.1": "lrwxrwxrwx"}
+    def test_the_debug_symbols_are_apart_and_name_the_sources(self):
+        for name, path in BINARIES.items():
+            with self.subTest(name):
+                shown = run("readelf", "--wide", "--sections", "--notes",
+                            f"{self.unpacked}{path}").stdout
+                self.assertNotRegex(shown, r" \.(symtab|debug_\w+) ")
+                build_id, = re.findall(r"Build ID: (\w+)", shown)
+                symbols = f"/usr/lib/debug/.build-id/{build_id[:2]}/{build_id[2:]}.debug"
+                self.assertIn(symbols, self.files(f"{name}-dbgsym"))
+                # addr2line would take minutes for so large a program.
+                shown = run("readelf", "--wide", "--sections", "--decompress",
+                            "--string-dump=.debug_line_str", f"{self.unpacked}{symbols}").stdout
+                for part in r" \.symtab ", r" \.debug_line ", r"\b(main|c_api)\.cc\b":
+                    self.assertTrue(re.search(part, shown), part)
+
+    def test_their_scripts_only_make_systemd_read_the_units(self):
+        """systemd_test.py shows the effect under a real systemd, but only in the slowest tier."""
+        commands = []
+        for name in packages.NAMES:
+            run("dpkg-deb", "--control", packages.find(self.directory, name), self.work / name)
+            for script in (self.work / name).glob("p*"):
+                commands += re.findall(r"(?:systemctl|deb-systemd-\w+|\w+-rc\.d) [\w-]+",
+                                       script.read_text())
+        self.assertEqual(set(commands), {"systemctl daemon-reload"})
+
+    def test_they_have_everything(self):
+        program, text, link = "-rwxr-xr-x", "-rw-r--r--", "lrwxrwxrwx"
+        wanted = {
+            "plumeria": {"/usr/bin/plumeria": program,
+                         "/usr/sbin/plumeria-supervise": program,
+                         "/usr/sbin/mount.fuse.plumeria": program,
+                         "/usr/sbin/umount.fuse.plumeria": program,
+                         "/usr/sbin/mount.fuseblk.plumeria": program,
+                         "/usr/sbin/umount.fuseblk.plumeria": program,
+                         "/etc/plumeria/example.conf": text,
+                         "/etc/logrotate.d/plumeria": text,
+                         "/usr/share/bash-completion/completions/plumeria": text,
+                         "/usr/share/doc/plumeria/examples/ganesha.conf": text,
+                         "/usr/share/plumeria/plumeria-alerts.yml": text,
+                         "/usr/share/plumeria/kubernetes/base/kustomization.yaml": text},
+            "plumeria-csi": {"/usr/bin/plumeria-csi": program},
+            "libplumeria-lock1": {f"{LIBRARIES}/libplumeria-lock.so.1": link},
+            "libplumeria-lock-dev": {f"{LIBRARIES}/libplumeria-lock.so": link,
+                                     f"{LIBRARIES}/pkgconfig/plumeria-lock.pc": text,
+                                     "/usr/include/plumeria/lock.h": text,
+                                     "/usr/include/plumeria/lock.hpp": text}}
+        for unit in (*TREE.glob("share/*.service"), *TREE.glob("share/*.timer")):
+            wanted["plumeria"][f"/usr/lib/systemd/system/{unit.name}"] = text
         for document in (TREE / "README.md", *TREE.glob("docs/**/*.md")):
-            wanted[f"/usr/share/doc/plumeria/{document.relative_to(TREE)}"] = "-rw-r--r--"
+            wanted["plumeria"][f"/usr/share/doc/plumeria/{document.relative_to(TREE)}"] = text
+        owners = {"plumeria-csi.8": "plumeria-csi", "plumeria_lock.3": "libplumeria-lock-dev"}
         for page in (TREE / "man").iterdir():
-            wanted[f"/usr/share/man/man{page.suffix[1:]}/{page.name}"] = "-rw-r--r--"
-        for path, mode in wanted.items():
-            self.assertIn(path, files)
-            self.assertEqual((files[path][0], files[path][1]), (mode, "root/root"), path)
+            path = f"/usr/share/man/man{page.suffix[1:]}/{page.name}.gz"
+            is_alias = page.read_text().startswith(".so ")
+            wanted[owners.get(page.name, "plumeria")][path] = link if is_alias else text
+        for name, modes in wanted.items():
+            files = self.files(name)
+            for path, mode in {**modes, f"/usr/share/doc/{name}/copyright": text}.items():
+                self.assertEqual(files.get(path), (mode, "root/root"), f"{name}: {path}")
 
-    def test_its_links_lead_to_its_own_files(self):
-        root = pathlib.Path(self.directory.name) / "unpacked"
-        run("dpkg-deb", "-x", self.debs[0], root)
-        targets = list(root.rglob("*"))  # Some are symbolic links.
-        for document in root.rglob("*.md"):
+    def test_their_links_lead_to_their_own_files(self):
+        """Or to the licence that every Debian system has."""
+        (self.unpacked / "usr/share/common-licenses").symlink_to("/usr/share/common-licenses")
+        targets = list(self.unpacked.rglob("*"))  # Some are symbolic links.
+        for document in self.unpacked.rglob("*.md"):
             links = re.findall(r"\]\((?!\w+:)([^)#]+)", document.read_text())
             targets += [document.parent / link for link in links]
         self.assertEqual([target for target in targets if not target.exists()], [])
 
-    def test_it_installs_works_and_goes(self):
-        layer = pathlib.Path(self.directory.name) / "layer"
-        layer.mkdir()
-        done = run("unshare", "-m", "sh", "-c", LAYER, "sh", layer, self.deb_directory, "sh", "-c",
-                   INSIDE)
+    def test_they_install_work_and_go(self):
+        done = run(TREE / "tests/install/layer", self.directory, "sh", "-c", INSIDE, "sh",
+                   *packages.NAMES)
         self.assertIn("== end", done.stdout)
         self.assertIn("\n5\nthe first reader has it\n", done.stdout)
         self.assertIn("the writer still holds it; the first reader does not\n", done.stdout)
         self.assertRegex(done.stdout, r"(?m)^plumeria \d+\.\d+\.\d+, store format \d+")
         self.assertIn("plumeria mount -o ro /srv/store /mnt", done.stdout)
-        messages = [line for line in done.stderr.splitlines() if re.match("plumeria|mount.fuse|man",
-                                                                          line)]
+        messages = [line for line in done.stderr.splitlines()
+                    if re.match("plumeria|u?mount.fuse|man", line)]
         self.assertEqual(messages, [], done.stderr)
 
 
 if __name__ == "__main__":
     if os.geteuid() != 0:
-        sys.exit("this test installs a package (in a namespace of its own): it needs root")
-    BUILD = pathlib.Path(sys.argv.pop(1)).resolve()
+        sys.exit("this test installs packages (in a namespace of its own): it needs root")
+    GIVEN = pathlib.Path(sys.argv.pop(1)).resolve()
     unittest.main(verbosity=2)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Mounts and the shipped units under the real systemd and util-linux of a Debian release.
+"""The package, its units and mounts under the real systemd and util-linux of a Debian release.
 
     tests/e2e/run tests/install/systemd_test.py bookworm|trixie [CLASS[.TEST]...]
 """
@@ -12,6 +12,7 @@ import time
 
 import container
 import harness
+import packages
 from container import LOG, OUTSIDE
 from harness import PLUMERIA, TREE, run
 
@@ -33,7 +34,7 @@ class Case(harness.Case):
 
     def setUp(self):
         super().setUp()
-        self.machine = container.Container(ROOT, self.world.directory / "machine")
+        self.machine = container.Container(ROOT, PACKAGE, self.world.directory / "machine")
         self.addCleanup(self.machine.close)
         self.addCleanup(lambda: harness.has_failed(self) and print(self.machine.messages()))
         self.sh, self.wait_for = self.machine.sh, self.machine.wait_for
@@ -209,6 +210,17 @@ class Local(Case):
         self.boot("127.0.0.1:7411", "_netdev,x-systemd.requires=plumeria-serve@home.service")
         self.check_services("serve")
 
+    def test_the_package_starts_restarts_and_stops_nothing(self):
+        self.machine.write("/etc/plumeria/home.conf", "STORE=/srv/store\n")
+        self.boot("127.0.0.1:7411", "_netdev,x-systemd.requires=plumeria-serve@home.service")
+        self.wait_until_mounted()
+        state = (f"systemctl show -p Id,ActiveState,InvocationID '{UNIT}' {WATCH} "
+                 "plumeria-{serve,lockd,dashboard}@home plumeria-{scrub,snapshot}@home.timer")
+        before = self.sh(state)
+        for command in container.INSTALL, "dpkg --remove plumeria", container.INSTALL:
+            self.sh(f"{command}; echo written >{POINT}/file; sync {POINT}/file")
+            self.assertEqual(self.sh(state), before, command)
+
     def test_an_embedded_mount_and_its_log(self):
         self.boot("/srv/store", "defaults")
         self.check_recovery_from_a_kill()
@@ -224,4 +236,7 @@ def setUpModule():
 
 if __name__ == "__main__":
     ROOT = container.make_root(sys.argv.pop(1))
-    harness.main()
+    with tempfile.TemporaryDirectory() as directory:
+        packages.make(pathlib.Path(PLUMERIA).parent, directory)
+        PACKAGE = packages.find(directory, "plumeria")
+        harness.main()

@@ -8,7 +8,6 @@ Environment:
                       `podman save` writes them. By default the tests make their calls.
 """
 import errno
-import glob
 import json
 import os
 import pathlib
@@ -251,9 +250,8 @@ class RookOverlay(ClusterCase):
 def make_image(build):
     archive = build / "plumeria-image.tar"
     with tempfile.TemporaryDirectory() as packages:
-        for configuration in "CPackConfig.cmake", "CPackCsi.cmake":
-            run("cpack", "--config", configuration, "-B", packages, cwd=build, timeout=600)
-        run(TREE / "tools/image", "-o", archive, *glob.glob(f"{packages}/*.deb"), timeout=3600)
+        run(TREE / "tools/deb", "--from", build, "-o", packages, timeout=1800)
+        run(TREE / "tools/image", "--packages", packages, "-o", archive, timeout=3600)
     return archive
 
 
