@@ -98,7 +98,8 @@ class Embedded(harness.Case):
         self.assertFails(2, "--bytes or --inodes", "set", self.tree)
         for option in ("--bytes", "--inodes"):
             for value in ("-1", "1X", "M", "9999999T"):
-                self.assertFails(2, f'"{value}" is not', "set", self.tree, f"{option}={value}")
+                why = "too large" if (option, value) == ("--bytes", "9999999T") else "not"
+                self.assertFails(2, f'"{value}" is {why}', "set", self.tree, f"{option}={value}")
         for code, reason, path in ((1, "not a directory", self.mount / "file"),
                                    (1, "no such file", self.mount / "missing"),
                                    (2, "not in a Plumeria file system", self.world.directory),

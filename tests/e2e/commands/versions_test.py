@@ -11,29 +11,41 @@ from harness import PLUMERIA, rights_table, run, wire
 from harness.versions import JOINED, check_all_refuse, join_by_hand, with_later_feature
 
 SMALL_INODES = 4  # the one superblock feature that only mkfs can choose
-TARGET, VALUE = "x" * 4000, b"v" * 10_000
+FEATURES_OF_1_0 = 31
 
 
 class Versions(harness.Case):
-    def older_store(self, name="store"):
+    def older_store(self, name="store", features=FEATURES_OF_1_0):
         store = self.world.mkfs(name, "--log-size", "1M")
         for segment in (0, 5):
             path = store / f"segments/regions/{segment:016x}"
             block = bytearray(path.read_bytes()[:4096])
-            block[40] &= SMALL_INODES
+            block[40] &= features
+            block[161] = 0  # Its first quota does not upgrade it.
             head = wire.checksum(bytes(block[:16]), wire.checksum(bytes(16)))
             struct.pack_into("<Q", block, 16, wire.checksum(bytes(block[24:]), head))
             path.write_bytes(block)
         return store
 
+    def set_quota(self, directory, check=True):
+        directory.mkdir(exist_ok=True)
+        return run(PLUMERIA, "quota", "set", directory, "--inodes", 10, check=check)
+
     def check_upgrade(self, name, mount):
-        self.assertErrno(errno.ENAMETOOLONG, os.symlink, TARGET, mount / "link")
-        self.assertErrno(errno.ENOSPC, os.setxattr, mount.path, "user.a", VALUE)
+        self.assertIn("plumeria upgrade", self.set_quota(mount / "tree", check=False).stderr)
         for has_changed in (True, False):
             told = json.loads(run(PLUMERIA, "upgrade", name, "--json").stdout)
             self.assertEqual((told["up_to_date"], told["changed"]), (True, has_changed))
-        os.symlink(TARGET, mount / "link")
-        os.setxattr(mount.path, "user.a", VALUE)
+        self.set_quota(mount / "tree")
+
+    def test_a_store_from_before_the_first_release_is_refused_until_its_upgrade(self):
+        store, point = self.older_store(features=SMALL_INODES), self.world.directory / "m"
+        point.mkdir()
+        done = run(PLUMERIA, "mount", store, point, "--foreground", check=False)
+        self.assertEqual(done.returncode, 4)
+        self.assertIn("run `plumeria upgrade`", done.stderr)
+        run(PLUMERIA, "upgrade", store)
+        os.symlink("x" * 4000, self.world.mount(store, "m") / "link")
 
     def test_an_old_mount_is_named_and_then_kept_out(self):
         server = self.world.serve(self.older_store(), lease=60)
@@ -64,7 +76,7 @@ class Versions(harness.Case):
         run(PLUMERIA, "snapshot", "rollback", store, "before")
         for one in (store, copy):
             self.world.fsck(one)
-            os.symlink(TARGET, self.world.mount(one, f"{one.name}.mount") / "second link")
+            self.set_quota(self.world.mount(one, f"{one.name}.mount") / "second tree")
 
     def test_an_upgrade_makes_the_losses_of_older_files_give_errors(self):
         for way in ("unused", "embedded", "served"):

@@ -9,7 +9,7 @@ import struct
 LOCK, DISK, ADMIN = 1, 2, 3
 PROTOCOL_VERSION, LOCK_VERSION = 12, 9
 LIST_CHANGES, WRITE_BATCH, NOT_PERMITTED = 22, 23, 11  # of the disk
-FEATURES = 1  # that the program requires of servers; this client claims none
+FEATURES = 3  # that the program requires of servers; this client claims none
 DENIED = 85  # of the lock service
 XXHASH = ctypes.CDLL("libxxhash.so.0")
 XXHASH.XXH3_64bits_withSeed.restype = ctypes.c_uint64
