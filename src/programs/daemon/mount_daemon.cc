@@ -230,10 +230,14 @@ Task<void> MountDaemon::unmount_when_asked() {
 // while the server answers.
 Task<void> MountDaemon::exit_if_server_is_away() {
   while (!is_stop_asked_) co_await changed_.next();
-  co_await sleep_for(world_, leave_timeout);
+  TimePoint deadline = world_.clock.now() + leave_timeout;
   while (phase_ != Phase::left) {
+    // A server that has just taken the last changes is back, and gets the time to see the rest.
+    if (!has_synced_at_end_ && mount_->has_changes_at_risk()) {
+      deadline = world_.clock.now() + leave_timeout;
+    }
     const bool is_away = !link_.is_connected() || mount_->status().clerk.suspended;
-    if (is_away && (has_synced_at_end_ || !mount_->has_changes_at_risk())) {
+    if (is_away && world_.clock.now() >= deadline) {
       if (const Status kept = check_nothing_lost(); !kept) co_return give_up(kept.error());
       const char* const why = " does not answer; all is durable, and the lease is left to expire";
       co_return give_up(Error(Errc::unavailable, what() + why));
