@@ -175,7 +175,7 @@ class Helper(harness.Case):
         self.use_fstab("nosyncfs")
 
     def test_fstab_with_a_plain_root(self):
-        self.use_fstab("defaults", harness.TREE / "tests/e2e/harness/without_fsmount.py")
+        self.use_fstab("defaults", harness.TREE / "tests/e2e/harness/without_open_tree.py")
 
     def use_fstab(self, option, *launcher):
         fstab = self.world.directory / "fstab"

@@ -531,7 +531,7 @@ class World:
 
     def mount_plain(self, target, name, *options):
         """A mount with a plain root, as a daemon makes it where the new mount API is forbidden."""
-        launcher = (pathlib.Path(__file__).with_name("without_fsmount.py"), PLUMERIA)
+        launcher = (pathlib.Path(__file__).with_name("without_open_tree.py"), PLUMERIA)
         kind = type("PlainMount", (Mount,), {"command": launcher})
         mount = kind(self, getattr(target, "address", target), name, *options)
         root = run("findmnt", "-no", "FSROOT", mount.path).stdout
