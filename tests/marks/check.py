@@ -17,10 +17,11 @@ TREE = HERE.parents[1]
 
 def marks_in_sources():
     """{text: file}. The sources are searched, because some are in no program that records."""
+    mark_or_comment = re.compile(r'rarely<\s*"([^"]+)"|^ *//.*', re.MULTILINE)
     return {text: path.relative_to(TREE)
             for top in ("src", "sim") for path in (TREE / top).rglob("*")
             if path.suffix in (".cc", ".h")
-            for text in re.findall(r'rarely<\s*"([^"]+)"', path.read_text(encoding="utf-8"))}
+            for text in mark_or_comment.findall(path.read_text(encoding="utf-8")) if text}
 
 
 def exemptions():
