@@ -157,11 +157,13 @@ class Surroundings(harness.Case):
         self.assertEqual((done.returncode, os.listdir(dir_path)), (1, []))
 
     def test_a_lock_waits_while_no_thread_can_be_made(self):
-        resource.setrlimit(resource.RLIMIT_STACK,
-                           (8 * MIB, resource.getrlimit(resource.RLIMIT_STACK)[1]))
         server = self.world.serve(self.world.mkfs())
-        # Mounting otherwise takes a thread, whose stack the C library would use again.
-        a = self.world.mount_plain(server, "a", "-o", "nosyncfs")
+        # The stacks of the daemon's threads are so large that the C library keeps none for reuse,
+        # and that no change of the heap makes room for one.
+        stacks = resource.getrlimit(resource.RLIMIT_STACK)
+        self.addCleanup(resource.setrlimit, resource.RLIMIT_STACK, stacks)
+        resource.setrlimit(resource.RLIMIT_STACK, (1024 * MIB, stacks[1]))
+        a = self.world.mount(server, "a")
         b = self.world.mount(server, "b")
         (b / "f").write_bytes(b"old")
         reader = os.open(a / "f", os.O_RDONLY)  # Only the pages of open files need a thread to go.
@@ -169,9 +171,10 @@ class Surroundings(harness.Case):
         self.assertEqual(os.pread(reader, 9, 0), b"old")
         with open(f"/proc/{a.popen.pid}/statm", encoding="ascii") as file:
             size = int(file.read().split()[0]) * PAGE
-        # No room for the stack of a thread.
+        threads = pathlib.Path(f"/proc/{a.popen.pid}/task").glob("*/comm")
+        self.assertNotIn("notify\n", [name.read_text() for name in threads], "the pool is empty")
         before = resource.prlimit(a.popen.pid, resource.RLIMIT_AS)
-        resource.prlimit(a.popen.pid, resource.RLIMIT_AS, (size + 4 * MIB, before[1]))
+        resource.prlimit(a.popen.pid, resource.RLIMIT_AS, (size + 256 * MIB, before[1]))
         writer = self.hands()
         writer.begin((b / "f").write_bytes, b"new")
         self.eventually(lambda: "cannot make a thread" in a.messages(), 10, "it says so")
