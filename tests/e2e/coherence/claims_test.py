@@ -232,6 +232,30 @@ class Claims(harness.SharedCase):
 
         self.assertEqual(self.in_rounds(step), 0)
 
+    def test_a_rename_that_is_overtaken_once_succeeds_while_others_keep_its_directory_locked(self):
+        """The others delay the kernel's move of the exchanged directories past the first try."""
+        def step(who, i, wait):
+            if who == 0:
+                for name in ("from/x", "from/y", "to"):
+                    os.makedirs(f"{i}/{name}")
+            wait()
+            directories = [os.open(f"{i}/from/{name}", os.O_PATH) for name in "xy"]
+            wait()
+            if who == 0:
+                with contextlib.suppress(FileNotFoundError):  # The other came first.
+                    exchange_soon(f"{i}/from/x", f"{i}/from/y")
+            elif who in (3, 5):
+                time.sleep(random.random() / 1000)
+                for number in range(3):
+                    os.mknod(f"{i}/from/{who}.{number}")
+            has_renamed = who == 1 and is_renamed(f"{i}/from/x", f"{i}/to/z")
+            wait()
+            for directory in directories:
+                os.close(directory)
+            return has_renamed
+
+        self.assertEqual(self.in_rounds(step, count=6), ROUNDS)
+
     def test_the_new_name_of_a_directory_in_use_is_taken_while_its_old_parent_is_busy(self):
         os.makedirs(self.a / "d/0")
         self.hands().begin(keep_renaming, self.a / "d/0")

@@ -305,11 +305,13 @@ bool DentryCache::may_rename(fs::Dentry dentry, fs::InodeNumber file) const {
 }
 
 // No dentry in the two directories is cached for a while. The second try thus finds only dentries
-// that it has just looked up, and may_rename() does not refuse those.
-void DentryCache::rename_refused(const Request& request, fs::Dentry target) {
-  for (const fs::InodeNumber directory : {request.inode, target.parent}) {
+// that it has just looked up, and may_rename() does not refuse those. Nor must it meet a
+// placeholder. So it is recorded as a restart, which waits until renamed directories have moved.
+Task<void> DentryCache::rename_refused(Request request) {
+  for (const fs::InodeNumber directory : {request.inode, request.new_parent}) {
     table_.set_contended(kernel_.now(), directory);
   }
+  co_await keep_locks(request.thread, no_inode, request.inode, request.new_parent);
 }
 
 // The kernel moves the inode that it has under the old name, which may not be the one that was

@@ -98,8 +98,9 @@ class DentryCache {
   // Whether a RENAME may move `file` away from this name. It may not if the kernel has cached
   // another inode there, because the kernel would move that stale dentry, with its timeout.
   bool may_rename(fs::Dentry dentry, fs::InodeNumber file) const;
-  // To be called when a RENAME gets ESTALE, so that its second try is not refused as well.
-  void rename_refused(const Request& request, fs::Dentry target);
+  // To be called before a RENAME gets ESTALE, so that its second try is not refused as well.
+  // Requires: nothing is pinned.
+  Task<void> rename_refused(Request request);
   void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved, fs::InodeNumber exchanged);
 
   // ---- Other events ----

@@ -371,7 +371,7 @@ Task<void> NameRequests::rename(Request request, std::string name, std::string n
       cache_.dentries.will_cache_name(request, directory);
     }
   } else if (done.error().code == Errc::stale) {
-    cache_.dentries.rename_refused(request, {request.new_parent, new_name});
+    co_await cache_.dentries.rename_refused(request);
   }
   replies_.status(request, done);
 }
