@@ -1,5 +1,6 @@
 // Machines that half work or leave (docs/design/election.md, "The ballot" and "Handing over").
 // Random partitions of whole clusters are in sim/cluster/faults/lasting_faults.h.
+#include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -215,6 +216,39 @@ TEST_F(HalfADisk, Rule14_NobodyIsBlamedIfAllMissIt) {
   EXPECT_TRUE(b.holds(contested));
   EXPECT_FALSE(a.is_lost);
   EXPECT_EQ(cluster.lockds.size(), 1u);
+}
+
+// A coordinator is often in trouble because the cluster is overloaded. A challenger on every machine
+// would add to that load.
+class ManyMachines : public testing::Test {
+ protected:
+  static constexpr std::size_t machines = 64;
+
+  ManyMachines() {
+    while (cluster.mounts.size() < machines)
+      cluster.add_mount(absl::StrCat("m", cluster.mounts.size()), {.starts_candidates = true});
+  }
+  void expect_few_challengers_to_replace_it() {
+    cluster.run_for(2 * lease_time);
+    EXPECT_NE(cluster.view().coordinator.address, first.name);
+    EXPECT_LE(cluster.lockds.size(), machines / 2);
+    for (const Mount& mount : cluster.mounts) EXPECT_FALSE(mount.is_lost) << mount.name;
+  }
+
+  Cluster cluster;
+  Lockd& first = cluster.add_coordinator("first");
+};
+
+TEST_F(ManyMachines, FewChallengeACoordinatorThatNobodyReaches) {
+  for (const Mount& mount : cluster.mounts) cluster.network.cut_both(first.name, mount.name);
+  expect_few_challengers_to_replace_it();
+}
+
+TEST_F(ManyMachines, FewChallengeACoordinatorThatCannotFence) {
+  cluster.gate.holds = [](const Call& call) {
+    return call.by == "first" && call.kind == Call::probe;
+  };
+  expect_few_challengers_to_replace_it();
 }
 
 }  // namespace

@@ -162,11 +162,16 @@ class Finder final : public CoordinatorFinder {
 
   void polled(const lock::Poll& poll) {
     if (is_stopped_) return;
-    report(watch_.polled(now(), poll, prober_.reached_at()));
-    if (poll.misses_disk) prober_.start(view_.lease_duration / 2);
+    report(watch_.polled(now(), poll, prober_.reached_at()), poll.is_invitation);
+    if (!poll.misses_disk) return;
+    prober_.start(view_.lease_duration / 2);
+    schedule();
   }
-  void report(const std::optional<Vacancy>& vacancy) {
-    if (vacancy && options_.on_vacancy) options_.on_vacancy(*vacancy);
+  // The challengers that this clerk reaches get its vote, so one of its own would add little.
+  void report(const std::optional<Vacancy>& vacancy, bool is_invited = false) {
+    if (!vacancy || !options_.on_vacancy) return;
+    const bool has_enough = voter_.challengers_reached() >= VacancyWatch::first_wave_size;
+    if (!vacancy->challenged_term || is_invited || !has_enough) options_.on_vacancy(*vacancy);
   }
   void look_now() {
     if (!is_looking_ && !is_stopped_) tasks_.spawn(look());

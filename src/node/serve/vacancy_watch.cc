@@ -21,7 +21,9 @@ void VacancyWatch::received(bool is_about_lease) {
 }
 
 TimePoint VacancyWatch::next_look(TimePoint now, bool is_connected) const {
-  if (!is_connected) return std::max(looks_from_, now);
+  // A challenge needs a recent view, because the number of clerks decides about its wave.
+  const bool may_challenge = misses_disk_since_ != never && seen_at_ < misses_disk_since_;
+  if (!is_connected || may_challenge) return std::max(looks_from_, now);
   const TimePoint silent_since =
       has_many_leases_ ? lease_asked_at_ : std::min(asked_at_, lease_asked_at_);
   if (silent_since == never) return never;
@@ -33,7 +35,9 @@ std::optional<Vacancy> VacancyWatch::saw(TimePoint now, const lockd::Sighting& s
   const lock::View& view = sighting.view;
   lease_duration_ = sighting.lease_duration_or(lease_duration_);
   beat_.saw(now, sighting);
+  seen_at_ = now;
   has_many_leases_ = view.leases.size() > few_leases_max;
+  wave_delay_ = delay_of_wave(view);
   if (view.coordinator.lease != term_) {
     term_ = view.coordinator.lease;
     unheard_since_ = misses_disk_since_ = never;
@@ -56,12 +60,12 @@ std::optional<Vacancy> VacancyWatch::saw(TimePoint now, const lockd::Sighting& s
   std::optional<Vacancy> vacancy;
   if (beat_.stillness() >= vacant_after) {
     const bool is_due = reported_epoch_ != view.epoch || now - reported_at_ >= lease_duration_ / 2;
-    if (is_due && beat_.stillness() >= vacant_after + delay_of_wave(view)) {
+    if (is_due && beat_.stillness() >= vacant_after + wave_delay_) {
       vacancy = Vacancy{.stalled_version = sighting.version};
       reported_epoch_ = view.epoch;
       reported_at_ = now;
     }
-  } else if (is_out_of_reach() && now - unheard_since_ >= delay) {
+  } else if (is_out_of_reach() && now - unheard_since_ >= delay + wave_delay_) {
     vacancy = challenge(now, lease_duration_ * std::min(challenges_, 4) * 3 / 2);
   }
 
@@ -82,7 +86,8 @@ std::optional<Vacancy> VacancyWatch::polled(TimePoint now, const lock::Poll& pol
   const bool does_better =
       can_fence_at >= std::max(misses_disk_since_, now - lease_duration_ / 2) &&
       now - can_fence_at >= lease_duration_ / 5;
-  return does_better ? challenge(now, 2 * lease_duration_) : std::nullopt;
+  const bool is_due = does_better && now - misses_disk_since_ >= lease_duration_ / 5 + wave_delay_;
+  return is_due ? challenge(now, 2 * lease_duration_) : std::nullopt;
 }
 
 // How much later than the first wave this clerk reports a vacancy. Its wave is random, because the

@@ -10,7 +10,8 @@
 //
 // Clerks report a vacancy in waves, so that few of many start a candidate. The first wave has about
 // `first_wave_size` clerks. While the view still stands still, each further wave doubles the number
-// of those that have reported, and lockd::last_wave has all the rest.
+// of those that have reported, and lockd::last_wave has all the rest. Clerks that challenge a
+// coordinator without an invitation do so in the same waves.
 #pragma once
 
 #include <cstdint>
@@ -61,7 +62,10 @@ class VacancyWatch {
   const std::uint64_t random_;
   lockd::BeatWatch beat_;
   TimePoint looks_from_{};
-  bool has_many_leases_ = false;  // the view, when it was last read
+  // What the view said when it was last read.
+  TimePoint seen_at_{};
+  bool has_many_leases_ = false;
+  Duration wave_delay_{};
 
   lock::LeaseNumber lease_{};         // the clerk's
   TimePoint asked_at_ = never;        // the first message since the coordinator's last

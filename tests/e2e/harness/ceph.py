@@ -50,9 +50,17 @@ class Cluster:
         self.script("stop")
         shutil.rmtree(self.directory)
 
-    def signal(self, daemon, number):
+    def pid(self, daemon):
         """`daemon` is mon, mgr or osd.N."""
-        os.kill(int((self.directory / f"{daemon}.pid").read_text()), number)
+        return int((self.directory / f"{daemon}.pid").read_text())
+
+    def signal(self, daemon, number):
+        os.kill(self.pid(daemon), number)
+
+    def set_nice(self, daemon, nice):
+        """Linux has a priority for each thread."""
+        for thread in os.listdir(f"/proc/{self.pid(daemon)}/task"):
+            os.setpriority(os.PRIO_PROCESS, int(thread), nice)
 
     def signal_osds(self, number):
         for osd in range(self.osds):

@@ -63,6 +63,9 @@ class ManyMounts(PoolCase):
 
     def setUp(self):
         super().setUp()
+        # Ceph has no CPUs of its own here, and so many mounts at their nice -10 would starve it.
+        for daemon in ("mon", "osd.0"):
+            self.cluster.set_nice(daemon, -20)
         self.store = self.world.mkfs()
         self.mounts = []
         self.counts = {}  # by the names of the simulator's figures

@@ -38,6 +38,13 @@ void Voter::try_challengers(const std::vector<std::string>& addresses) {
   }
 }
 
+std::size_t Voter::challengers_reached() const {
+  const auto is_reached = [this](const auto& one) {
+    return transport_.features(one.second.peer).has_value();
+  };
+  return static_cast<std::size_t>(std::ranges::count_if(challengers_, is_reached));
+}
+
 void Voter::drop_old_links() {
   for (auto& [address, link] : std::exchange(challengers_, {})) {
     if (world_.clock.now() < link.until) {

@@ -40,6 +40,8 @@ class Voter {
   void follow(net::PeerId coordinator, Duration lease_duration);
   // Connects to these challengers, and stays connected for half a lease duration from now.
   void try_challengers(const std::vector<std::string>& addresses);
+  // To how many challengers it is connected now.
+  std::size_t challengers_reached() const;
   // Repeats the first vote on the coordinator's connection, if that has not been answered.
   void remind() { introduce(coordinator_); }
   // Marks all further votes as those of a leaving clerk. Returns when the coordinator does not need
