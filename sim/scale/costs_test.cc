@@ -339,8 +339,10 @@ using Costs = std::map<std::string, double>;  // by the names of Testbed::count(
 Result<Costs> costs_of(const Setting& setting, std::size_t mounts) {
   Experiment experiment;
   experiment.mounts = mounts;
-  // Both sizes get the same pool, with one OSD for every ten of the many mounts.
-  if (setting.is_on_pool) experiment.hardware.osds = static_cast<std::uint32_t>(many_mounts() / 10);
+  // The pool grows with the mounts. The coordinator probes every placement group, and on a large
+  // pool those requests would outweigh all that few mounts do.
+  const auto osds = static_cast<std::uint32_t>(std::max<std::size_t>(3, mounts / 10));
+  if (setting.is_on_pool) experiment.hardware.osds = osds;
   Testbed testbed(experiment, mounts);
   TRY_STATUS(setting.row.run(testbed));
   TRY(const std::vector<Figure> noted, testbed.finish());
