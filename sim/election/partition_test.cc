@@ -218,8 +218,8 @@ TEST_F(HalfADisk, Rule14_NobodyIsBlamedIfAllMissIt) {
   EXPECT_EQ(cluster.lockds.size(), 1u);
 }
 
-// A coordinator is often in trouble because the cluster is overloaded. A challenger on every machine
-// would add to that load.
+// A coordinator is often in trouble because the cluster is overloaded. A challenger on every
+// machine would add to that load.
 class ManyMachines : public testing::Test {
  protected:
   static constexpr std::size_t machines = 64;
