@@ -19,6 +19,7 @@ bool RemoteDisk::State::is_kept(const Request& request) {
 // ---- sessions
 
 void RemoteDisk::State::connection(bool connected) {
+  connection_incarnation = seen.get().incarnation;
   if (connected) return ask_for_session();
   phase = Phase::disconnected;
 }
@@ -45,6 +46,7 @@ void RemoteDisk::State::opened(const wire::Opened& message) {
   if (phase != Phase::opening) ++answers;
   if (phase != Phase::opening || message.nonce != nonce) return;
   seen.update(message.position);
+  connection_incarnation = seen.get().incarnation;
   if (message.session == session) return continue_session();
   if (session.incarnation != 0 && message.session.incarnation != session.incarnation) {
     ++counters.restarts;
@@ -275,6 +277,12 @@ void RemoteDisk::State::tick() {
   timer_armed = false;
   // The clerk may have learned of the rollback first.
   if (seen.is_rolled_back()) return end_after_rollback();
+  // If the clerk has reached a later incarnation, this connection leads to a server that is gone.
+  // After that server's machine has lost power, TCP may take longer than a lease to notice.
+  if (phase != Phase::disconnected && seen.get().incarnation > connection_incarnation) {
+    connection_incarnation = seen.get().incarnation;
+    transport.disconnect(server, "disk: the server has been restarted");
+  }
   const TimePoint now = world.clock.now();
   fail_expired_calls();
   if (phase == Phase::opening && now - asked >= ask_timeout) {

@@ -104,6 +104,7 @@ struct RemoteDisk::State {
   Phase phase = Phase::disconnected;
   wire::SessionId session;
   lock::SeenPosition seen;
+  std::uint64_t connection_incarnation = 0;  // of `seen`, when the server last accepted or opened
   std::uint64_t nonce = 0;
   TimePoint asked{};
   Duration ask_timeout{};

@@ -408,6 +408,23 @@ TEST_P(FactTest, ARestartWithoutLossChangesNothingButTime) {
   EXPECT_EQ(medium.peek({segment, 512}, 512), bytes(2));
 }
 
+// The seed decides whether the client notices the crash soon, or only after the keep-alive time.
+TEST_P(FactTest, AConnectionEndsWhenTheClerkHasSeenALaterIncarnation) {
+  sim::NetworkOptions options = network.options();
+  options.keep_alive = 60s;
+  network.set_options(options);
+  const auto remote = connect();
+  ASSERT_TRUE(wait(direct->admit(me)));
+  for (int restart = 0; restart < 8; ++restart) {
+    ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
+    restart_server(Unflushed::kept);
+    remote->seen_position().update({.incarnation = incarnation, .id = incarnation});
+    const TimePoint began = observer.world().clock.now();
+    ASSERT_TRUE(write(*remote, {segment, 0}, bytes(2)));
+    EXPECT_LT(observer.world().clock.now() - began, 10s);
+  }
+}
+
 TEST_P(FactTest, ALossThatTheServerDoesNotTakeBackFailsEveryFlush) {
   auto remote = connect();
   ASSERT_TRUE(wait(direct->admit(me)));
