@@ -73,6 +73,13 @@ groups:
         annotations:
           summary: The mount at {{ $labels.instance }} has lost unsynced changes; see its log.
 
+      - alert: PlumeriaDaemonDied
+        expr: increase(plumeria_daemon_deaths_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The daemon of the mount at {{ $labels.instance }} has died; see its log.
+
       - alert: PlumeriaIOErrors
         expr: increase(plumeria_errors_total{error="io"}[15m]) > 0
         labels:

@@ -14,7 +14,7 @@ list(APPEND quick coherence/ext4 coherence/links posix/root posix/space_back)
 list(APPEND quick commands/manners commands/manuals commands/subdir)
 list(APPEND quick commands/observe commands/scrub)
 list(APPEND quick commands/backup commands/versions crash/dead_daemon crash/watchdog)
-list(APPEND quick crash/lost_changes)
+list(APPEND quick crash/lost_changes crash/survival)
 list(APPEND quick coherence/transfer coherence/former_names coherence/logs coherence/old_files)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full applications/ccache applications/fio applications/postgresql applications/stress_ng

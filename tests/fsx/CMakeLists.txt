@@ -6,6 +6,9 @@ add_mount_test(NAME fsx SCRIPT fsx_test.py ENVIRONMENT PLUMERIA_FSX=$<TARGET_FIL
 set(take_over SCRIPT take_over_test.py LABELS e2e fuse BUILDS plumeria-fsx
   ENVIRONMENT PLUMERIA_FSX=$<TARGET_FILE:plumeria-fsx>)
 add_mount_test(NAME fsx.take_over ${take_over})
+set(survival SCRIPT survival_test.py LABELS e2e fuse BUILDS plumeria-fsx
+  ENVIRONMENT PLUMERIA_FSX=$<TARGET_FILE:plumeria-fsx>)
+add_mount_test(NAME fsx.survival ${survival} TIER full)
 if(PLUMERIA_HAS_RADOS)
   set(fsx SCRIPT fsx_test.py LABELS e2e fuse BUILDS plumeria-fsx
     ENVIRONMENT PLUMERIA_FSX=$<TARGET_FILE:plumeria-fsx>)
@@ -14,4 +17,6 @@ if(PLUMERIA_HAS_RADOS)
   add_mount_test(NAME fsx.bluestore ${fsx} PLUMERIA_POOL=bluestore TIER long ALONE)
   add_mount_test(NAME fsx.erasure ${fsx} PLUMERIA_POOL=erasure TIER long ALONE)
   add_mount_test(NAME fsx.take_over.bluestore ${take_over} PLUMERIA_POOL=bluestore TIER long ALONE)
+  add_mount_test(NAME fsx.survival.bluestore ${survival} PLUMERIA_POOL=bluestore PLUMERIA_KILLS=40
+    TIER long ALONE)
 endif()

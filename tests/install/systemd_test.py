@@ -15,6 +15,7 @@ import harness
 import packages
 from container import LOG, OUTSIDE
 from harness import PLUMERIA, TREE, run
+from harness.survival import needs_resend
 
 POINT = "/mnt/my-files"  # The hyphen is escaped in the names of units.
 UNIT, WATCH = r"mnt-my\x2dfiles.mount", r"'plumeria-watch@mnt-my\x2dfiles'"
@@ -26,6 +27,14 @@ After={UNIT}
 [Service]
 ExecStart=sleep infinity
 ExecStop=-sh -c 'seq 1000000 >{POINT}/last'
+"""
+# It ends at the first failure to read a file through its descriptor or its working directory.
+READER = f"""[Unit]
+After={UNIT}
+[Service]
+WorkingDirectory={POINT}
+ExecStart=sh -ec 'until [ -s file ]; do sleep 0.1; done; exec 3<file; \
+  while :; do grep -q kept /dev/fd/3; grep -q kept file; echo yes >/run/read; sleep 0.1; done'
 """
 
 
@@ -84,6 +93,26 @@ class Remote:
         self.sh(f"umount {POINT}; mount {POINT}")
         self.check_recovery_from_a_kill()
         self.sh(f"systemctl stop {POINT}")
+        self.check_that_nothing_is_left()
+
+    @needs_resend
+    def test_a_mount_with_survive_outlives_its_daemons(self):
+        self.machine.add_service("reader", READER, wanted_by=UNIT)
+        self.boot(self.source, "_netdev,survive")
+        self.wait_until_mounted()
+        self.sh(f"echo kept >{POINT}/file; plumeria sync {POINT}")
+        self.wait_for("[ -s /run/read ]")
+        for _ in range(2):
+            dead = self.daemon()
+            self.sh(f"kill -9 {dead}; sleep 0.5; rm /run/read")
+            self.wait_for("[ -s /run/read ]")
+            self.wait_for(f"plumeria status {POINT}")
+            self.assertNotEqual(self.daemon(), dead)
+            self.assertIn("/plumeria-mount-", self.sh(f"cat /proc/{self.daemon()}/cgroup"))
+        self.assertNotIn("plumeria", self.sh("systemctl --failed"))
+        self.sh(f"systemctl is-active reader && systemctl is-active {WATCH}")
+        self.assertNotEqual(self.sh("systemctl show -P OOMPolicy 'plumeria-mount-*'"), "stop")
+        self.sh(f"systemctl stop reader; systemctl stop {POINT}")
         self.check_that_nothing_is_left()
 
     def test_an_absent_store_is_tried_until_it_is_there(self):

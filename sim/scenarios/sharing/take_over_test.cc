@@ -140,6 +140,39 @@ TEST_P(TakeOverTest, TheOwnerOfALockDoesNotMeetItsOriginal) {
   expect_rival_gets_it_only_now();
 }
 
+// The files are of different ages when the daemon dies, so only some of them are durable.
+TEST_P(TakeOverTest, AfterADeathEachFileIsWholeOrFails) {
+  std::vector<fs::Opened> opened;
+  for (int i = 0; i < 12; ++i) {
+    opened.push_back(create(std::to_string(i).c_str(), 100));
+    if (i < 2) ASSERT_TRUE(fsync(opened.back().inode));
+    if (i < 10) wait(200ms);
+  }
+  const mount::Risks risks = cluster_.mount(serving_).risks().value();
+  const std::vector<fs::Handle> handles = cluster_.mount(serving_).handles();
+  cluster_.crash_mount(serving_);
+  ASSERT_TRUE(inherit({.is_read_only = true, .handles = handles}));
+  std::swap(serving_, next_);
+  const auto suffer = [](mount::Mount* mount, mount::Risks lost) -> Task<Status> {
+    co_return mount->suffer(lost);
+  };
+  mount::Risks elsewhere = risks, restored = risks;
+  ++elsewhere.uuid[1];
+  ++restored.restore_version;
+  for (const mount::Risks& other : {elsewhere, restored}) {
+    EXPECT_EQ(error_of(cluster_.run(serving_, suffer(&cluster_.mount(serving_), other))),
+              Errc::mismatch);
+  }
+  ASSERT_TRUE(cluster_.run(serving_, suffer(&cluster_.mount(serving_), risks)));
+  EXPECT_TRUE(has_bytes(opened.front().inode, 100));
+  EXPECT_EQ(error_of(read(opened.back().inode)), Errc::io);
+  for (const fs::Opened& file : opened) {
+    EXPECT_TRUE(error_of(read(file.inode)) == Errc::io || has_bytes(file.inode, 100));
+    close(file);
+  }
+  EXPECT_EQ(error_of(cluster_.run(serving_, files(serving_).sync_everything())), Errc::io);
+}
+
 TEST_P(TakeOverTest, DelegatedLocksPassInSeveralPages) {
   const auto byte = [](std::uint64_t at) {
     return FileLock{.inode = 8, .owner = at % 600, .start = at, .end = at, .mode = Mode::exclusive};

@@ -344,7 +344,9 @@ std::uint64_t FileSystem::clean_bytes() const { return parts_->data_cache.bytes(
 
 std::size_t FileSystem::open_files() const { return parts_->open_files.size(); }
 
-std::size_t FileSystem::lost_files() const { return parts_->files.select(&File::is_lost).size(); }
+std::vector<InodeNumber> FileSystem::lost_files() const {
+  return parts_->files.select(&File::is_lost);
+}
 
 std::uint64_t FileSystem::losses_noted() const { return parts_->lost_data.losses_noted(); }
 

@@ -229,8 +229,8 @@ class FileSystem : public Operations {
   std::uint64_t dirty_bytes() const;
   std::uint64_t clean_bytes() const;
   std::size_t open_files() const;
-  // How many open files fail check_lost().
-  std::size_t lost_files() const;
+  // The open files that fail check_lost().
+  std::vector<InodeNumber> lost_files() const;
   // How many losses of changes were recorded, including adopted ones.
   std::uint64_t losses_noted() const;
 

@@ -17,7 +17,9 @@ add_layer(fuse
     mounting/fusermount.cc mounting/mount_device.cc mounting/mount_flags.cc mounting/mount_table.cc
     mounting/outer_root.cc mounting/syncfs_route.cc protocol/call_kinds.cc
     protocol/encode.cc protocol/errno.cc takeover/pause.cc watchdog/cache_register.cc
-    watchdog/purge.cc watchdog/watchdog.cc
+    watchdog/kept_connection.cc watchdog/name_register.cc watchdog/purge.cc
+    watchdog/register_keeper.cc watchdog/register_state.cc watchdog/risk_register.cc
+    watchdog/watchdog.cc
   LINKS base fuse_policy json lock mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse

@@ -6,14 +6,17 @@
 #include <algorithm>
 #include <array>
 #include <cstdio>
+#include <cstdlib>
 #include <thread>
 
 #include "node/fuse/connection/self_calls.h"
 #include "node/fuse/handlers/dispatcher.h"
 #include "node/fuse/handlers/status_request.h"
 #include "node/fuse/timeouts.h"
+#include "node/fuse/watchdog/register_keeper.h"
 #include "node/mount/subdirectory.h"
 #include "node/snapdir/router.h"
+#include "runtime/base/log/log.h"
 #include "runtime/os/loop/try_thread.h"
 #include "runtime/os/process/descriptor_table.h"
 
@@ -64,6 +67,8 @@ Status unmount_without_descriptors(const Device& device, bool lazily) {
 
 }  // namespace
 
+bool kernel_resends_requests() { return kernel_version() >= KernelVersion{6, 9, 0}; }
+
 Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor,
                                                CacheRegister& cache_register,
                                                SessionOptions options) {
@@ -80,7 +85,11 @@ Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device,
       connection_(executor, std::move(device), cache_register),
       losses_(executor, connection_.replies(),
               /*knows_users=*/(connection_.device().init().flags2 & allow_idmap_2) == 0) {
-  connection_.replies().set_filter(std::bind_front(&LossReporter::replying, &losses_));
+  connection_.replies().set_filter([this](const Request& request, int error, ByteView body) {
+    error = losses_.replying(request, error, body);
+    if (keeper_ != nullptr) keeper_->replying(request, error, body);
+    return error;
+  });
 }
 
 Session::~Session() { connection_.close(); }
@@ -94,7 +103,10 @@ Task<Status> Session::show_only(fs::Operations& operations, std::string path) {
 // Unlike the root of the store, a subdirectory can be removed by another mount. A lookup that the
 // kernel never forgets keeps its number from being reused, as for a working directory.
 void Session::hold_subdirectory(KernelState& kernel) {
-  kernel.inodes.add(subdirectory_->value);
+  const fs::Attributes& directory = subdirectory_->value;
+  kernel.inodes.add(directory);
+  connection_.cache_register().add_inode(device().root_node(), /*lookups=*/0, directory.generation,
+                                         directory.mode);
   subdirectory_.reset();
 }
 
@@ -143,6 +155,12 @@ void Session::initialize(fs::Operations& operations, Duration lease_margin) {
   // this, and the daemon reads ahead by itself as well.
   const std::uint32_t reads = options_.reads_far_ahead ? 16 : 2;
   (void)device.set_read_ahead(reads * (fs::io_size_max / 1024));
+}
+
+void Session::keep_register(const mount::Mount& mount) {
+  if (keeper_ != nullptr || !connection_.cache_register().is_complete()) return;
+  keeper_ = std::make_unique<RegisterKeeper>(
+      RegisterKeeperUses{*cache_.parts(), *dispatcher_, losses_, mount});
 }
 
 void Session::end() {
@@ -216,6 +234,15 @@ SavedSession Session::save() {
   return saved;
 }
 
+void Session::check_register(const SavedSession& exact) {
+  if (keeper_ == nullptr || std::getenv("PLUMERIA_DEBUG") == nullptr) return;
+  const auto registered = connection_.cache_register().save(device().save(), /*is_snapshot=*/false);
+  if (!registered) return;
+  const std::vector<std::string> gaps = gaps_of_register(exact, *registered);
+  for (const std::string& gap : gaps) log_error("the register does not know that " + gap);
+  if (gaps.empty()) log_debug("the register agrees with the state of the take-over");
+}
+
 void Session::handed_over() {
   is_handed_over_ = true;
   ended_ = nullptr;
@@ -227,19 +254,11 @@ Task<void> Session::restore(fs::Operations& operations, Duration lease_margin,
                             const SavedSession* saved) {
   connection_.freeze();
   initialize(operations, lease_margin);
-  register_inherited(*saved);
+  connection_.cache_register().inherit(*saved, device().save());
   dispatcher_->restore(*saved);
   losses_.restore(*saved);
   if (snapshots_) snapshots_->continue_with(saved->next_snapshot_handle);
   return cache_.parts()->restore(saved);
-}
-
-void Session::register_inherited(const SavedSession& saved) {
-  CacheRegister& shared = connection_.cache_register();
-  for (const SavedInode& one : saved.inodes) {
-    shared.add_lookups(device().swap_roots(raw(one.inode)), one.lookups);
-  }
-  for (const SavedHandle& one : saved.handles) shared.add_handle(raw(one.inode));
 }
 
 }  // namespace plumeria::fuse

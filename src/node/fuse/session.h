@@ -36,6 +36,10 @@
 namespace plumeria::fuse {
 
 class Dispatcher;
+class RegisterKeeper;
+
+// Whether this kernel can send a dead daemon's requests again, which -o survive needs.
+bool kernel_resends_requests();
 
 struct SessionOptions {
   MountPoint mount_point;
@@ -112,12 +116,19 @@ class Session {
   // Requests being worked on; after `ended` they only become fewer.
   std::size_t running() const;
 
+  // Begins to keep what a complete register has beyond requests and replies. It can be called
+  // again, to no effect. Requires: start() or restore(), and that `mount` serves the operations.
+  void keep_register(const mount::Mount& mount);
+
   // ---- A take-over (docs/design/take-over.md) ----
 
   const Device& device() { return connection_.device(); }
   // For the old daemon. save() and handed_over() require that the Pause is frozen and intact.
   Pause pause(mount::Mount& mount) { return {*cache_.parts(), *dispatcher_, mount}; }
   SavedSession save();
+  // With PLUMERIA_DEBUG and a complete register: logs what `exact`, the whole state of a take-over,
+  // has and the register lacks.
+  void check_register(const SavedSession& exact);
   // Records that the successor has the device now. The callback `ended` is then never called.
   void handed_over();
   // The directories that other mounts have renamed since handed_over(). The successor has to make
@@ -140,7 +151,6 @@ class Session {
 
   void initialize(fs::Operations& operations, Duration lease_margin);
   void hold_subdirectory(KernelState& kernel);
-  void register_inherited(const SavedSession& saved);
   void end();
 
   const SessionOptions options_;
@@ -150,6 +160,7 @@ class Session {
   std::unique_ptr<fs::Operations> router_;  // to snapshots_ and the live files
   KernelCache cache_;
   std::unique_ptr<Dispatcher> dispatcher_;  // from start() on
+  std::unique_ptr<RegisterKeeper> keeper_;
   fs::Operations* operations_ = nullptr;
   std::optional<fs::Covered<fs::Attributes>> subdirectory_;  // from show_only() until start()
   Callback ended_;

@@ -21,6 +21,8 @@ constexpr Duration history_timeout = 5s;
 constexpr Duration cache_timeout_max = 1s;
 // How often the watchdog looks whether the daemon is dying.
 constexpr Duration watchdog_interval = 500ms;
+// With -o survive: how often the daemon reports to its watchdog what its death would lose.
+constexpr Duration report_interval = 250ms;
 // A take-over waits this long for a running call. If the call has changed nothing by then, it is
 // passed on to the successor.
 constexpr Duration stalled_call_timeout = 500ms;

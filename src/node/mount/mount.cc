@@ -133,6 +133,8 @@ struct Mount::State : clerk::RevokeHandler {
   Task<void> end_evicted_lease();
   void give_up(std::string why);
   void changes_lost(const std::vector<fs::Author>& authors);
+  void report_losses(const std::vector<fs::Loss>& lost_files,
+                     const std::vector<fs::Author>& authors, const std::string& why);
   Task<void> end_failed_lease();
   bool has_given_up() const { return is_store_gone || is_rolled_back() || has_failed; }
   bool is_rolled_back() const {
@@ -432,6 +434,20 @@ void Mount::State::changes_lost(const std::vector<fs::Author>& authors) {
   if (serving) tasks.spawn(end_failed_lease());
 }
 
+// Tells people and processes what the end of a lease has taken. `why` is for the log.
+void Mount::State::report_losses(const std::vector<fs::Loss>& lost_files,
+                                 const std::vector<fs::Author>& authors, const std::string& why) {
+  for (const fs::Loss& lost : lost_files) {
+    if (lost.of_changes) {
+      lost_paths.report(lost.inode, why);
+    } else {
+      log_error(absl::StrCat(kernel.path_below(options.label, kernel.path_of(lost.inode)),
+                             " lost its file locks, or had lost changes before"));
+    }
+  }
+  if (!lost_files.empty() || !authors.empty()) changes_lost(authors);
+}
+
 // Ends the lease of a mount that has failed after a loss (onloss=fail). It first commits the
 // changes of other files, which can still be saved. Ending the lease then invalidates the kernel's
 // caches, so that reads fail too.
@@ -481,16 +497,8 @@ Task<void> Mount::State::rejoin() {
   std::vector<fs::Handle> handles = scope->file_system->handles();
   const std::vector<fs::Loss> lost_files = scope->file_system->losses();
   const std::optional<Errc> unsynced_loss = scope->file_system->unsynced_loss();
-  for (const fs::Loss& lost : lost_files) {
-    if (lost.of_changes) {
-      lost_paths.report(lost.inode, absl::StrCat("lease ", raw(lease), " has ended"));
-    } else {
-      log_error(absl::StrCat(kernel.path_below(options.label, kernel.path_of(lost.inode)),
-                             " lost its file locks, or had lost changes before"));
-    }
-  }
-  const std::vector<fs::Author> authors = scope->file_system->authors_at_risk();
-  if (!lost_files.empty() || !authors.empty()) changes_lost(authors);
+  report_losses(lost_files, scope->file_system->authors_at_risk(),
+                absl::StrCat("lease ", raw(lease), " has ended"));
   co_await scope->file_system->wait_for_tasks();
   co_await scope->clerk->wait_for_handler();
   // Invalidate again: the replies to the last calls have entered the kernel's cache since.
@@ -537,7 +545,7 @@ Task<void> Mount::State::rejoin() {
   for (fs::InodeNumber inode : proxy.take_refused()) scope->file_system->note_lost(inode);
   ++rejoins;
   log_warning(absl::StrCat(options.label, ": joined again with a new lease; ",
-                           scope->file_system->lost_files(), " open files lost changes"));
+                           scope->file_system->lost_files().size(), " open files lost changes"));
   serving = true;
   disk_error.reset();
   proxy.serve_from(scope->file_system.get());
@@ -805,7 +813,54 @@ Task<Status> Mount::inherit(Inheritance inheritance) {
 // If the lease is lost meanwhile, the next one does it again.
 Task<void> Mount::protect_inherited() { (void)co_await state_->proxy.protect_held(); }
 
+// ---- The death of a daemon ----
+
+// A late write has been answered, but is not in the file system yet.
+std::optional<Risks> Mount::risks() const {
+  State& state = *state_;
+  if (!state.serving || state.rejoining || state.proxy.mapped_writes().any_late()) return {};
+  const fs::FileSystem& file_system = *state.scope->file_system;
+  const lock::SeenPosition* const seen = state.options.seen_position;
+  return Risks{.uuid = state.superblock.uuid,
+               .restore_version = state.restore_version,
+               .position = seen != nullptr ? seen->get() : lock::StorePosition(),
+               .losses = file_system.losses(),
+               .authors = file_system.authors_at_risk(),
+               .unsynced_loss = file_system.unsynced_loss(),
+               .lost_paths = state.lost_paths.last()};
+}
+
+std::vector<fs::Handle> Mount::handles() const { return state_->scope->file_system->handles(); }
+
+// In another store, or in a restored one, the inode numbers and generations that the kernel knows
+// may belong to other files.
+Status Mount::suffer(const Risks& lost) {
+  State& state = *state_;
+  TRY_STATUS(state.check_usable());
+  if (lost.uuid != state.superblock.uuid || lost.restore_version != state.restore_version) {
+    return fail_because(Errc::mismatch,
+                        "the store has been replaced or restored since the daemon died");
+  }
+  state.lost_paths.inherit(lost.lost_paths);
+  state.scope->file_system->adopt({}, lost.losses, lost.unsynced_loss);
+  state.report_losses(lost.losses, lost.authors, "the daemon has died");
+  return {};
+}
+
+bool Mount::has_given_up() const { return state_->has_given_up(); }
+
 // ---- Queries ----
+
+std::vector<std::string> Mount::lost_open_paths() const {
+  constexpr std::size_t count_max = 200, path_max = 1024;
+  std::vector<std::string> paths;
+  if (!state_->knows_file_system()) return paths;
+  for (const fs::InodeNumber inode : state_->scope->file_system->lost_files()) {
+    if (paths.size() == count_max) break;
+    paths.push_back(state_->kernel.path_of(inode).substr(0, path_max));
+  }
+  return paths;
+}
 
 fs::Operations& Mount::operations() { return state_->proxy; }
 
@@ -870,7 +925,7 @@ MountStatus Mount::status() const {
   status.clean_data = scope.file_system->clean_bytes();
   status.cache_used = blocks.blocks * format::block_size + status.dirty_data + status.clean_data;
   status.open_files = scope.file_system->open_files();
-  status.lost_files = scope.file_system->lost_files();
+  status.lost_files = scope.file_system->lost_files().size();
   status.losses_of_changes += scope.file_system->losses_noted();
   return status;
 }

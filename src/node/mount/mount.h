@@ -39,6 +39,7 @@
 #include "node/mount/callers.h"
 #include "node/mount/inheritance.h"
 #include "node/mount/kernel_cache.h"
+#include "node/mount/risks.h"
 #include "node/mount/snapshot.h"
 #include "runtime/base/coro/task.h"
 #include "runtime/base/result.h"
@@ -80,8 +81,10 @@ struct MountStatus {
   std::uint64_t open_files = 0, lost_files = 0, rejoins = 0;
   std::uint64_t losses_of_changes = 0;  // grows whenever a file or directory loses changes
   std::vector<std::string> lost_paths;  // of the last of those, the newest last
-  bool rejoining = false;               // a lease was lost, and its cleanup has not finished
-  std::uint64_t fenced_writes = 0;      // writes that the disk refused because the lease was over
+  // The paths of some of the `lost_files`. Mount::status() leaves them out; see lost_open_paths().
+  std::vector<std::string> lost_open_paths;
+  bool rejoining = false;           // a lease was lost, and its cleanup has not finished
+  std::uint64_t fenced_writes = 0;  // writes that the disk refused because the lease was over
   bool rolled_back = false;  // the store has gone back in time, and nothing is served any more
   bool failed_after_loss = false;  // see MountOptions::fails_after_loss
   bool is_read_only = false;
@@ -167,8 +170,22 @@ class Mount {
   // Keeps other mounts from freeing what the kernel holds. Until then the predecessor does that.
   Task<void> protect_inherited();
 
+  // The successor of a dead daemon (docs/design/survival.md) calls start(), inherit() without
+  // file locks, and then suffer() with the dead daemon's last risks().
+  //
+  // Nothing while the mount cannot tell: it is between two leases, or has late mapped writes.
+  std::optional<Risks> risks() const;
+  std::vector<fs::Handle> handles() const;  // Requires: risks() would return some.
+  // Goes on as after a lost lease. Errc::mismatch: this is another store, or it has been restored.
+  Status suffer(const Risks& lost);
+  // Whether every call fails until the unmount.
+  bool has_given_up() const;
+
   fs::Operations& operations();
   MountStatus status() const;
+  // The paths of the first 200 open files that fail since a loss, as KernelCache::path_of() gives
+  // them, each cut to 1,024 bytes.
+  std::vector<std::string> lost_open_paths() const;
   // The time until the deadline of the lease; zero if there is none.
   Duration lease_left() const;
   // What a name leads to, if anything. Takes the directory's lock, but not that of the entry.

@@ -8,6 +8,7 @@
 
 #include "programs/access/identity.h"
 #include "runtime/base/time.h"
+#include "schema/lock/store_history.h"
 #include "virtual_disk/store/rados/rados_store.h"
 
 namespace plumeria::access {
@@ -19,6 +20,8 @@ struct Context {
   Duration server_timeout = 30s;
   stores::CephOptions ceph;
   std::string data_pool;  // for a store that is made on a pool; may be empty
+  // A server refuses this process if its store has gone back behind this position.
+  lock::StorePosition known_position;
   Tell tell = [](std::string_view) {};
 };
 

@@ -243,8 +243,11 @@ void StatusReport::json_fields(json::Coder coder) {
     const json::Coder paths = coder.member("mount").member("files").member("lost_paths");
     paths.value(mount->lost_paths);
     if (!paths.exists()) hides_lost_paths = true;
+    coder.member("mount").member("files").sparse("lost_open_paths", mount->lost_open_paths);
   }
   coder.sparse("unchangeable", is_unchangeable);
+  coder.sparse("survive", survives);
+  coder.sparse("daemon_deaths", daemon_deaths);
   coder.sparse("syncfs", receives_syncfs);
   coder.sparse("open_snapshots", open_snapshots);
   coder.sparse("kernel", kernel);

@@ -95,6 +95,8 @@ struct StatusReport {
   std::optional<mount::MountStatus> mount;
   bool hides_lost_paths = false;  // Every user of the mount can read this report.
   bool is_unchangeable = false;
+  bool survives = false;            // -o survive is in effect.
+  std::uint64_t daemon_deaths = 0;  // that the mount has survived
   std::optional<bool> receives_syncfs;
   std::optional<std::uint64_t> open_snapshots;
   std::optional<Kernel> kernel;

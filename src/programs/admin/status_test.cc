@@ -34,7 +34,9 @@ TEST(PoolReport, ACoordinatorThatHasResignedIsNull) {
 }
 
 TEST(StatusReport, WhatIsDerivedOrHiddenSurvivesTheWire) {
-  StatusReport sent{.mount = mount::MountStatus{.losses_of_changes = 3, .lost_paths = {"/secret"}}};
+  StatusReport sent{.mount = mount::MountStatus{.losses_of_changes = 3,
+                                                .lost_paths = {"/secret"},
+                                                .lost_open_paths = {"/secret"}}};
   sent.mount->clerk.suspended = true;
   sent.coordinator.emplace();
   for (const bool hides : {false, true}) {

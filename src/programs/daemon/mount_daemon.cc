@@ -141,7 +141,10 @@ admin::StatusReport MountDaemon::status() {
                              .outage = observer_.outage(),
                              .source = options_.store,
                              .subdirectory = options_.subdirectory,
-                             .mount = mount_->status()};
+                             .mount = mount_->status(),
+                             .survives = options_.survives,
+                             .daemon_deaths = options_.deaths};
+  report.mount->lost_open_paths = mount_->lost_open_paths();
   host_.report_to(report);
   link_.report_to(report);
   report.scrub = scrub_watch_.last();
@@ -154,7 +157,8 @@ observe::DaemonSample MountDaemon::metrics_sample() {
                                         .activity = figures.total,
                                         .waiting_calls = figures.waiting_count,
                                         .slow_calls = figures.state.slow_calls,
-                                        .outage = observer_.outage()},
+                                        .outage = observer_.outage(),
+                                        .daemon_deaths = options_.deaths},
           .last_snapshot_age = space_watch_->last_snapshot_age(),
           .space = space_watch_->space(),
           .scrub = scrub_watch_.last(),

@@ -40,7 +40,8 @@ class MountHost : public observe::CallSource {
   virtual bool is_connected() = 0;
   virtual std::size_t running() const = 0;
 
-  // If the daemon dies, a watchdog tries for so long to end its lease. Zero: it does not.
+  // If the daemon dies, a watchdog tries for so long to end its lease. Zero: it does not, and
+  // does not stand in for the daemon either.
   virtual void arm_watchdog(Duration timeout) = 0;
   // Questions arrive on the transport once listen() has been called.
   virtual net::Transport& admin_transport() = 0;
@@ -65,6 +66,9 @@ struct MountDaemonOptions {
   mount::MountOptions mount;
   admin::AskCeph::Answer ceph;  // how this daemon reaches Ceph, for processes that ask
   bool takes_over = false;      // It replaces the daemon of an existing mount.
+  // For reports: whether the mount outlives this daemon, and how many others it has outlived.
+  bool survives = false;
+  std::uint64_t deaths = 0;
 };
 
 class MountDaemon {

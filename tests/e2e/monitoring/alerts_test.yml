@@ -128,6 +128,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'plumeria_daemon_deaths_total{instance="bad"}'
+        values: 0x18 1x1
+      - series: 'plumeria_daemon_deaths_total{instance="good"}'
+        values: 0 1x19
+    alert_rule_test:
+      - alertname: PlumeriaDaemonDied
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: warning}
+            exp_annotations:
+              summary: The daemon of the mount at bad has died; see its log.
+
+  - interval: 1m
+    input_series:
       - series: 'plumeria_errors_total{error="io", instance="bad"}'
         values: 0x18 1x1
       - series: 'plumeria_errors_total{error="io", instance="good"}'

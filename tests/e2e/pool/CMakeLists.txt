@@ -39,6 +39,8 @@ endforeach()
 add_on_a_pool(memstore commands/snapshot_directory TIER full SAMPLE)
 add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE
   DeadDaemon.test_the_coordinator_dies_with_it)
+add_on_a_pool(memstore crash/survival TIER full SAMPLE)
+add_on_a_pool(bluestore crash/survival TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
 add_on_a_pool(memstore commands/observe TIER full SAMPLE)
 add_on_a_pool(memstore commands/quota TIER full SAMPLE
   Shared.test_eight_mounts_fill_a_tree_to_its_last_page)

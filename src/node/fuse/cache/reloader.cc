@@ -249,6 +249,9 @@ void Reloader::save(SavedSession& saved) const {
   saved.private_directory = directory_name_;
 }
 
-void Reloader::restore(const SavedSession& saved) { directory_name_ = saved.private_directory; }
+// After a daemon's death the name is unknown. The kernel then moves the directory to the new one.
+void Reloader::restore(const SavedSession& saved) {
+  if (!saved.private_directory.empty()) directory_name_ = saved.private_directory;
+}
 
 }  // namespace plumeria::fuse

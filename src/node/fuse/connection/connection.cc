@@ -1,6 +1,8 @@
 #include "node/fuse/connection/connection.h"
 
+#include <fcntl.h>
 #include <sys/epoll.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -33,9 +35,15 @@ void describe_handle(Request& request, Arguments arguments) {
     case FUSE_TMPFILE:
       request.open_flags = arguments.get<fuse_create_in>().flags;
       break;
-    case FUSE_WRITE:
-      request.lock_owner = arguments.get<fuse_write_in>().lock_owner;
+    case FUSE_WRITE: {
+      const auto in = arguments.get<fuse_write_in>();
+      request.lock_owner = in.lock_owner;
+      request.is_page = (in.write_flags & FUSE_WRITE_CACHE) != 0;
+      // The kernel sends FSYNC after a synchronous write only if that went through its pages.
+      request.is_durable =
+          (in.write_flags & FUSE_WRITE_LOCKOWNER) != 0 && (in.flags & O_DSYNC) != 0;
       break;
+    }
     case FUSE_FLUSH: {
       const auto in = arguments.get<fuse_flush_in>();
       request.handle = fs::HandleId{in.fh};
@@ -60,7 +68,7 @@ Connection::Connection(os::RealExecutor& executor, std::unique_ptr<Device> devic
       threads_(executor, pool_threads_kept, device_->descriptors_to_notify()),
       reply_threads_(executor, pool_threads_kept, device_->descriptors_to_reply()),
       replies_(executor, *device_, reply_threads_, register_) {
-  register_.add_lookups(device_->root_node(), 1);
+  register_.add_inode(device_->root_node(), /*lookups=*/1, /*generation=*/0, S_IFDIR);
 }
 
 void Connection::serve(Listener listener, bool polls) {
@@ -216,7 +224,7 @@ void Connection::handle(MutableByteView bytes) {
   describe_handle(request, arguments);
   if (needs_reply(header.opcode)) {
     ++requests_;
-    replies_.expect(request);
+    replies_.expect(request, bytes.first(bytes.size() - data.size()));
   }
   if (header.opcode == FUSE_LOOKUP && !is_whole_name(arguments)) {
     return replies_.failed(request, ENOENT);  // The kernel then looks the name up afresh.

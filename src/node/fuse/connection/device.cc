@@ -161,8 +161,7 @@ void Device::set_root(std::uint64_t inode, std::string path) {
 }
 
 std::uint64_t Device::swap_roots(std::uint64_t number) const {
-  if (number == root_) return root_node_;
-  return number == root_node_ ? root_ : number;
+  return swap_if_either(number, root_, root_node_);
 }
 
 // Somebody may have unmounted the file system and mounted another one in its place, and that one

@@ -34,6 +34,13 @@
 
 namespace plumeria::fuse {
 
+// Returns `other` for `one`, `one` for `other`, and any other number as it is.
+constexpr std::uint64_t swap_if_either(std::uint64_t number, std::uint64_t one,
+                                       std::uint64_t other) {
+  if (number == one) return other;
+  return number == other ? one : number;
+}
+
 // The constant properties of a connection, which a daemon sends to its successor in a take-over.
 // The successor may be of another version, so the fields must never change.
 struct SavedDevice {
@@ -43,6 +50,10 @@ struct SavedDevice {
   std::uint64_t root_node = 0, root = 0;
   std::string root_path, selinux_options;
 
+  // As Device::swap_roots().
+  std::uint64_t swap_roots(std::uint64_t number) const {
+    return swap_if_either(number, root, root_node);
+  }
   SyncfsRoute syncfs_route() const {
     if ((flags2 & has_syncfs_2) != 0) return SyncfsRoute::init_flag;
     return has_loop_device ? SyncfsRoute::block_device : SyncfsRoute::none;

@@ -60,14 +60,15 @@ void ThrottledLog::write(const std::string& line) {
   log_warning(more == 0 ? line : absl::StrCat(line, " (and ", more, " more)"));
 }
 
-void Replies::expect(const Request& request) {
+void Replies::expect(const Request& request, ByteView bytes) {
   unanswered_.try_emplace(request.unique, Unanswered{.opcode = request.opcode,
                                                      .thread = request.thread,
                                                      .inode = request.inode,
                                                      .new_parent = request.new_parent,
                                                      .uid = request.caller.uid,
                                                      .lock_owner = request.lock_owner,
-                                                     .since = now()});
+                                                     .since = now(),
+                                                     .arriving = bytes});
 }
 
 void Replies::describe(std::uint64_t unique, ByteView bytes, const SharedBytes& data) {
@@ -159,14 +160,9 @@ const Replies::Unanswered* Replies::find_killable(std::uint64_t unique) const {
   return found != unanswered_.end() && found->second.is_killable ? &found->second : nullptr;
 }
 
-// The kernel invalidates a dentry, and so detaches what is mounted below it, after EINTR for a
-// removal or a rename. The caller never sees the error.
 void Replies::kill(std::uint64_t unique) {
   CHECK(find_killable(unique) != nullptr);
-  const std::uint32_t opcode = find_killable(unique)->opcode;
-  const bool removes_name = opcode == FUSE_UNLINK || opcode == FUSE_RMDIR ||
-                            opcode == FUSE_RENAME || opcode == FUSE_RENAME2;
-  const int error = removes_name ? EIO : EINTR;
+  const int error = errno_for_killed(find_killable(unique)->opcode);
   finish(unique, EINTR, {});
   killed_.insert(unique);
   write_reply(device_, unique, error, {});
@@ -179,11 +175,20 @@ bool Replies::may_take_effect(std::uint64_t unique) {
   return true;
 }
 
+CacheRegister::Asked Replies::for_register(const Request& request) const {
+  CacheRegister::Asked asked{request.opcode, device_.swap_roots(raw(request.inode)), request.unique,
+                             request.open_flags};
+  const auto found = register_.is_complete() ? unanswered_.find(request.unique) : unanswered_.end();
+  if (found != unanswered_.end()) asked.arguments = found->second.arguments();
+  return asked;
+}
+
 int Replies::transmit(const Request& request, int error, ByteView body) {
   if (!killed_.empty() && killed_.erase(request.unique) > 0) return ENOENT;
   if (filter_) error = filter_(request, error, body);
-  if (error == 0) register_.replying(request.opcode, device_.swap_roots(raw(request.inode)), body);
+  if (error == 0) register_.replying(for_register(request), body);
   const int refusal = write_reply(device_, request.unique, error, body);
+  register_.replied();
   finish(request.unique, error, body);  // after the reply, so that the caller does not wait for it
   executor_.expect_work();
   if (refusal != 0 && refusal != ENOENT && refusal != ENODEV && refusal != ECONNABORTED) {

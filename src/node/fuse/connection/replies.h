@@ -54,9 +54,10 @@ class Replies {
     std::string name;
     Bytes bytes;
     SharedBytes data;
+    ByteView arriving;  // The bytes until describe() has copied them.
 
     Arguments arguments() const {
-      return Arguments(ByteView(bytes).subspan(sizeof(fuse_in_header)));
+      return Arguments((bytes.empty() ? arriving : bytes).subspan(sizeof(fuse_in_header)));
     }
   };
 
@@ -70,8 +71,9 @@ class Replies {
   using Filter = absl::AnyInvocable<int(const Request&, int error, ByteView body)>;
   void set_filter(Filter filter) { filter_ = std::move(filter); }
 
-  // To be called for each request that is going to be answered.
-  void expect(const Request& request);
+  // To be called for each request that is going to be answered. Its `bytes` must stay valid until
+  // describe().
+  void expect(const Request& request, ByteView bytes);
   // Keeps the bytes of a request, the `data` of a WRITE, and the name that it is about, if it is
   // still unanswered. Most are answered at once, and need no copy.
   void describe(std::uint64_t unique, ByteView bytes, const SharedBytes& data);
@@ -130,6 +132,7 @@ class Replies {
 
  private:
   void finish(std::uint64_t unique, int error, ByteView body);
+  CacheRegister::Asked for_register(const Request& request) const;
   int transmit(const Request& request, int error, ByteView body);
   int errno_for(const Request& request, const Error& error);
 

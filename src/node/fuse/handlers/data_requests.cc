@@ -184,9 +184,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
 
 Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes bytes) {
   kernel_.contended.written(request.inode);
-  if ((in.write_flags & FUSE_WRITE_CACHE) != 0) {
-    return write_pages_back(std::move(request), in, std::move(bytes));
-  }
+  if (request.is_page) return write_pages_back(std::move(request), in, std::move(bytes));
   HeldData::Share held = kernel_.connection.held_data().hold_written(request.caller.uid, in.size);
   return write_for_caller(std::move(request), in, std::move(bytes), std::move(held));
 }
@@ -254,10 +252,8 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
   const bool kills_suid = (in.write_flags & write_kill_suidgid) != 0;
   const Sender sender(request);
   const Sender* by = kills_suid ? &sender : nullptr;
-  // The kernel sends FSYNC after a synchronous write only if that went through its pages.
-  const bool is_durable = is_direct(in) && (in.flags & O_DSYNC) != 0;
-  auto done = co_await operations_.write(inode, in.offset, bytes, appends(in), by, is_durable,
-                                         access, request.unique);
+  auto done = co_await operations_.write(inode, in.offset, bytes, appends(in), by,
+                                         request.is_durable, access, request.unique);
   if (is_killed(request)) co_return done;
   if (done) {
     cache_.pages.new_files().written(inode, done->offset, bytes.slice(0, done->written));

@@ -36,10 +36,7 @@ void Dispatcher::resume() {
 void Dispatcher::dispatch(Request request, Arguments& arguments) {
   if (dispatch_unanswered(request, arguments)) return;
   // Some kernels name the thread that happens to write a page back. It is not a caller.
-  if (request.opcode == FUSE_WRITE &&
-      (Arguments(arguments).get<fuse_write_in>().write_flags & FUSE_WRITE_CACHE) != 0) {
-    request.thread = 0;
-  }
+  if (request.is_page) request.thread = 0;
   Reloader& reloader = cache_.sizes.reloader();
   if (reloader.owns(request)) return tasks_.spawn(reloader.answer(std::move(request)));
   cache_.heard_from(request);

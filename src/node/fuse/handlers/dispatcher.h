@@ -42,6 +42,8 @@ class Dispatcher : public Handler {
   // For a take-over.
   void save(SavedSession& saved) const;
   void restore(const SavedSession& saved);
+  // The part of save() that tells which loss a sync has yet to report, and to whom.
+  void save_syncs(SavedSession& saved) const { syncs_.save(saved); }
 
  private:
   // Returns false if the request needs a reply.

@@ -33,6 +33,9 @@ class LossReporter final : public mount::Callers {
   std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const override;
   void changes_lost(const std::vector<fs::Author>& authors) override;
 
+  // The author of a change whose request has these three.
+  fs::Author author_of(std::uint32_t thread, std::uint32_t uid, std::uint64_t lock_owner);
+
   // To be called for each reply, before it is sent. Returns the errno that the reply is to have.
   // That is `error`, except that a successful fsync or close gets EIO if a notice demands it.
   int replying(const Request& request, int error, ByteView body);
@@ -42,7 +45,6 @@ class LossReporter final : public mount::Callers {
   void restore(const SavedSession& saved);
 
  private:
-  fs::Author author_of(std::uint32_t thread, std::uint32_t uid, std::uint64_t lock_owner);
   void opened(const Request& request, fs::InodeNumber inode, fuse_open_out out);
   int report(const Request& request, int error, LossNotices::Call call);
   void forget_ended_processes();

@@ -1,5 +1,8 @@
 #include "node/fuse/protocol/call_kinds.h"
 
+#include <cerrno>
+#include <cstdio>
+
 #include "node/fuse/protocol/wire.h"
 
 namespace plumeria::fuse {
@@ -101,6 +104,44 @@ std::string name_in(std::uint32_t opcode, Arguments arguments) {
       return {};
   }
   return arguments.text();
+}
+
+Renaming renaming_in(std::uint32_t opcode, Arguments arguments) {
+  const auto in = opcode == FUSE_RENAME2 ? arguments.get<fuse_rename2_in>()
+                                         : fuse_rename2_in{arguments.get<fuse_rename_in>().newdir};
+  return {in.newdir, arguments.text(), arguments.text(), (in.flags & RENAME_EXCHANGE) != 0};
+}
+
+bool changes_files(std::uint32_t opcode) {
+  switch (operation_of(opcode)) {
+    using enum stats::Operation;
+    case setattr:
+    case create:
+    case mkdir:
+    case symlink:
+    case link:
+    case unlink:
+    case rmdir:
+    case rename:
+    case write:
+    case fallocate:
+      return true;
+    default:
+      return opcode == FUSE_SETXATTR || opcode == FUSE_REMOVEXATTR;
+  }
+}
+
+bool makes_durable(std::uint32_t opcode) {
+  return opcode == FUSE_FSYNC || opcode == FUSE_FSYNCDIR || opcode == FUSE_SYNCFS ||
+         opcode == FUSE_IOCTL;
+}
+
+// The kernel invalidates a dentry, and so detaches what is mounted below it, after EINTR for a
+// removal or a rename. The caller never sees the error.
+int errno_for_killed(std::uint32_t opcode) {
+  const bool removes_name = opcode == FUSE_UNLINK || opcode == FUSE_RMDIR ||
+                            opcode == FUSE_RENAME || opcode == FUSE_RENAME2;
+  return removes_name ? EIO : EINTR;
 }
 
 }  // namespace plumeria::fuse

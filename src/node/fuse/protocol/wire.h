@@ -46,6 +46,11 @@ constexpr std::uint32_t minor_with_fuseblk_syncfs = 45;
 constexpr std::uint32_t minor_with_syncfs_flag = 47;
 constexpr std::uint32_t has_syncfs_2 = 1u << (44 - 32);
 
+// FUSE_NOTIFY_RESEND, since 7.40 (Linux 6.9): the kernel sends all requests again that have been
+// read but not answered. It sets FUSE_UNIQUE_RESEND in their numbers.
+constexpr std::int32_t notify_resend = 7;
+constexpr std::uint64_t resend_bit = 1ull << 63;
+
 // FUSE_NOTIFY_PRUNE, since 7.45 (Linux 6.18). The node ids follow the structure.
 constexpr std::int32_t notify_prune = 9;
 struct NotifyPruneOut {

@@ -13,6 +13,8 @@
 #include "node/fuse/cache/policy/saved_records.h"
 #include "node/fuse/losses/loss_notices.h"
 #include "node/mount/inheritance.h"
+#include "node/mount/risks.h"
+#include "runtime/base/sections.h"
 #include "schema/lock/file_locks.h"
 
 namespace plumeria::fuse {
@@ -94,6 +96,11 @@ struct SavedSession {
   std::vector<LossNotice> loss_notices;
   std::vector<SavedMapper> mappers;
 
+  // Only a watchdog that stands in for a dead daemon sets these two (docs/design/survival.md).
+  // `missing_inodes` are those of `inodes` that the kernel did not have at the purge.
+  std::optional<mount::Risks> lost;
+  std::vector<fs::InodeNumber> missing_inodes;
+
   void sections(auto&& section) {
     section(2, mount);
     section(4, requests);
@@ -106,6 +113,7 @@ struct SavedSession {
     section(16, sync_loss, users_told);
     section(17, permissions);
     section(51, loss_notices, mappers);
+    if (lost || codec::is_decoding(section)) section(52, lost, missing_inodes);
   }
 };
 

@@ -4,13 +4,19 @@
 
 #include <algorithm>
 
+#include "node/fuse/cache/reloader.h"
+#include "node/fuse/mounting/outer_root.h"
+#include "node/fuse/protocol/call_kinds.h"
 #include "node/fuse/protocol/wire.h"
+#include "node/fuse/timeouts.h"
 #include "node/snapdir/snapshot_tree.h"
 
 namespace plumeria::fuse {
 namespace {
 
-// The capacity of the table. An inode and its dentry take about 1 KiB of the kernel's memory, so a
+constexpr std::uint8_t doubts_max = 3;
+
+// The capacity of each table. An inode and its dentry take about 1 KiB of the kernel's memory, so a
 // table with one slot for every 256 bytes of memory cannot fill up. The lower limit is for small
 // virtual machines that are given more memory later.
 std::uint32_t kernel_inodes_max() {
@@ -19,16 +25,33 @@ std::uint32_t kernel_inodes_max() {
 
 }  // namespace
 
-Result<CacheRegister> CacheRegister::map() {
-  TRY(auto memory, os::SharedMemory::map(sizeof(std::atomic<TimePoint>)));
-  TRY(auto inodes, SharedTable<Inode>::map(kernel_inodes_max()));
-  return CacheRegister(std::move(memory), std::move(inodes));
+Result<CacheRegister> CacheRegister::map(bool is_complete) {
+  const std::uint32_t capacity = kernel_inodes_max();
+  TRY(auto memory, os::SharedMemory::map(sizeof(Header)));
+  TRY(auto inodes, SharedTable<Inode>::map(capacity));
+  CacheRegister shared(std::move(memory), std::move(inodes));
+  if (!is_complete) return shared;
+  TRY(auto names, NameRegister::map(capacity));
+  TRY(auto handles, SharedTable<Handle>::map(capacity));
+  TRY(auto placeholders, SharedTable<Placeholder>::map(capacity));
+  TRY(auto risks, RiskRegister::map());
+  shared.survival_.emplace(
+      Survival{std::move(names), std::move(handles), std::move(placeholders), std::move(risks)});
+  return shared;
 }
 
 CacheRegister::CacheRegister(os::SharedMemory memory, SharedTable<Inode> inodes)
-    : memory_(std::move(memory)),
-      deadline_(new(memory_.data()) std::atomic(TimePoint::max())),
-      inodes_(std::move(inodes)) {}
+    : memory_(std::move(memory)), header_(new(memory_.data()) Header), inodes_(std::move(inodes)) {}
+
+// Whether the node is the private directory of reloads, or a placeholder.
+bool CacheRegister::is_made_up(std::uint64_t node) {
+  return node >= raw(Reloader::private_directory) && node != inner_root_node;
+}
+
+void CacheRegister::Inode::describe(std::uint64_t its_generation, std::uint32_t its_mode) {
+  if (its_generation != 0) generation = its_generation;
+  if (its_mode != 0) type = static_cast<std::uint8_t>(its_mode >> 12);
+}
 
 void CacheRegister::heard(std::uint32_t opcode, std::uint64_t node, Arguments arguments) {
   if (opcode == FUSE_FORGET) {
@@ -40,70 +63,147 @@ void CacheRegister::heard(std::uint32_t opcode, std::uint64_t node, Arguments ar
       forget(one.nodeid, one.nlookup);
     }
   } else if (opcode == FUSE_RELEASE) {
-    Inode* const inode = inodes_.find(node);
-    if (inode == nullptr || inode->handles <= 0) return;
-    if (--inode->handles == 0) inode->may_be_dirty = false;
-  } else if (opcode == FUSE_OPEN && (arguments.get<fuse_open_in>().flags & O_ACCMODE) == O_RDWR) {
-    note_writer(node);
+    release(node, arguments.get<fuse_release_in>().fh);
   }
 }
 
-void CacheRegister::replying(std::uint32_t opcode, std::uint64_t node, ByteView body) {
-  const auto entry = [body] { return Arguments(body).get<fuse_entry_out>().nodeid; };
-  switch (opcode) {
+void CacheRegister::replying(const Asked& request, ByteView body) {
+  Arguments out(body);
+  switch (request.opcode) {
     case FUSE_LOOKUP:
     case FUSE_MKNOD:
     case FUSE_MKDIR:
     case FUSE_SYMLINK:
     case FUSE_LINK:
-      return add_lookups(entry(), 1);
     case FUSE_CREATE:
-    case FUSE_TMPFILE:
-      add_lookups(entry(), 1);
-      note_writer(entry());
-      return add_handle(entry());
+    case FUSE_TMPFILE: {
+      const auto entry = out.get<fuse_entry_out>();
+      add_entry(request.node, name_in(request.opcode, request.arguments), entry);
+      if (request.opcode != FUSE_CREATE && request.opcode != FUSE_TMPFILE) return;
+      return opened(request, entry.nodeid, entry.generation, out.get<fuse_open_out>().fh);
+    }
     case FUSE_OPEN:
-      return add_handle(node);
+      return opened(request, request.node, generation(request.node), out.get<fuse_open_out>().fh);
     case FUSE_READDIRPLUS:
-      return add_listing(body);
+      return add_listing(request.node, body);
+    case FUSE_RENAME:
+    case FUSE_RENAME2:
+      return rename(request);
     default:
       return;
   }
 }
 
-void CacheRegister::note_writer(std::uint64_t node) {
-  if (Inode* const inode = inodes_.find(node)) inode->may_be_dirty = true;
+// A new generation is recorded only after its reply. If it were recorded and the reply not sent, a
+// successor would take the kernel's inode of the former file for the new file. The opposite mistake
+// only causes ESTALE.
+void CacheRegister::replied() {
+  for (const fuse_entry_out& entry : reuses_) {
+    Inode& inode = inodes_.find_or_add(entry.nodeid);
+    inode.is_reused = true;
+    inode.describe(entry.generation, entry.attr.mode);
+  }
+  reuses_.clear();
 }
 
-// Adds a lookup for each entry in the reply to a READDIRPLUS.
-void CacheRegister::add_listing(ByteView entries) {
+void CacheRegister::add_entry(std::uint64_t parent, std::string_view name,
+                              const fuse_entry_out& entry) {
+  const std::uint64_t node = entry.nodeid, known = generation(node);
+  if (known != 0 && entry.generation != 0 && known != entry.generation) {
+    add_inode(node, 1, 0, 0);
+    reuses_.push_back(entry);
+  } else {
+    add_inode(node, 1, entry.generation, entry.attr.mode);
+  }
+  if (!survival_ || node == raw(Reloader::private_directory)) return;
+  if (is_made_up(node)) survival_->placeholders.find_or_add(node).inode = entry.attr.ino;
+  const bool is_long = entry.entry_valid == std::uint64_t{long_timeout / 1s};
+  add_name({parent, name, node, /*is_current=*/true, is_long});
+}
+
+void CacheRegister::add_listing(std::uint64_t directory, ByteView entries) {
   for (Arguments rest(entries); rest.ok() && !rest.rest().empty();) {
-    const std::uint64_t node = rest.get<fuse_entry_out>().nodeid;
+    const auto entry = rest.get<fuse_entry_out>();
     const std::uint32_t length = rest.get<fuse_dirent>().namelen;
     const std::string_view name = as_text(rest.bytes(FUSE_DIRENT_ALIGN(length))).substr(0, length);
-    if (name != "." && name != "..")
-      add_lookups(node, 1);  // The kernel counts no lookup for these.
+    // The kernel counts no lookup for these two.
+    if (name != "." && name != "..") add_entry(directory, name, entry);
   }
 }
 
 // A reply has the node id 0 for a name that does not exist, and for an entry of a listing that
 // comes without attributes.
-void CacheRegister::add_lookups(std::uint64_t node, std::uint64_t count) {
+void CacheRegister::add_inode(std::uint64_t node, std::uint64_t lookups, std::uint64_t generation,
+                              std::uint32_t mode) {
   if (node == 0 || snapdir::is_in_snapshots(fs::InodeNumber{node})) return;
-  inodes_.find_or_add(node).lookups += static_cast<std::uint32_t>(count);
+  Inode& inode = inodes_.find_or_add(node);
+  inode.describe(generation, mode);
+  inode.lookups += static_cast<std::uint32_t>(lookups);
+  inode.doubts = 0;
 }
 
-void CacheRegister::add_handle(std::uint64_t node) {
+// The kernel makes no dentry for "." and "..", by which it resolves a file handle.
+void CacheRegister::add_name(const NameRegister::Entry& name) {
+  if (name.text.empty() || name.text == "." || name.text == "..") return;
+  if (name.parent == 0 || is_made_up(name.parent) || inodes_.find(name.node) == nullptr) return;
+  survival_->names.add(name);
+}
+
+// The kernel moves the dentries with their timeouts. The old name stays until it is pruned.
+void CacheRegister::rename(const Asked& request) {
+  if (!survival_) return;
+  const Renaming names = renaming_in(request.opcode, request.arguments);
+  const auto moved = survival_->names.find_current(request.node, names.from);
+  const auto replaced = survival_->names.find_current(names.new_parent, names.to);
+  if (moved) add_name({names.new_parent, names.to, moved->node, true, moved->is_long});
+  if (replaced && names.is_exchange) {
+    add_name({request.node, names.from, replaced->node, true, replaced->is_long});
+  }
+}
+
+void CacheRegister::opened(const Asked& request, std::uint64_t node, std::uint64_t its_generation,
+                           std::uint64_t handle) {
+  header_->last_opener.store(0, std::memory_order_release);
+  header_->last_handle.store(handle, std::memory_order_release);
+  header_->last_opener.store(request.unique & ~resend_bit, std::memory_order_release);
+  const bool may_be_linked = request.opcode == FUSE_TMPFILE && (request.open_flags & O_EXCL) == 0;
+  add_handle(
+      node, request.open_flags,
+      {.id = fs::HandleId{handle}, .generation = its_generation, .may_be_linked = may_be_linked});
+}
+
+void CacheRegister::add_handle(std::uint64_t node, std::uint32_t flags, const fs::Handle& handle) {
   if (Inode* const inode = inodes_.find(node)) {
+    if ((flags & O_ACCMODE) == O_RDWR) inode->may_be_dirty = true;
     inode->handles = std::max(inode->handles.load(), 0) + 1;
   }
+  if (!survival_) return;
+  Handle& record = survival_->handles.find_or_add(raw(handle.id));
+  record.generation = handle.generation;
+  record.flags = flags;
+  record.may_be_linked = handle.may_be_linked;
+  record.node.store(node, std::memory_order_release);
+}
+
+void CacheRegister::release(std::uint64_t node, std::uint64_t handle) {
+  if (Handle* const record = survival_ ? survival_->handles.find(handle) : nullptr) {
+    survival_->handles.remove(*record);
+  }
+  Inode* const inode = inodes_.find(node);
+  if (inode == nullptr || inode->handles <= 0) return;
+  if (--inode->handles == 0) inode->may_be_dirty = false;
 }
 
 void CacheRegister::forget(std::uint64_t node, std::uint64_t count) {
   Inode* const inode = inodes_.find(node);
   if (inode == nullptr) return;
   inode->lookups -= static_cast<std::uint32_t>(count);
-  if (inode->lookups == 0) inodes_.remove(*inode);
+  inode->doubts = 1;
+  if (inode->lookups != 0) return;
+  inodes_.remove(*inode);
+  if (Placeholder* const one = survival_ ? survival_->placeholders.find(node) : nullptr) {
+    survival_->placeholders.remove(*one);
+  }
 }
 
 std::vector<CachedNode> CacheRegister::nodes() const {
@@ -117,6 +217,38 @@ std::vector<CachedNode> CacheRegister::nodes() const {
   });
   all.insert(all.end(), dirty.begin(), dirty.end());
   return all;
+}
+
+std::uint64_t CacheRegister::generation(std::uint64_t node) {
+  const Inode* const inode = inodes_.find(node);
+  return inode == nullptr ? 0 : inode->generation;
+}
+
+void CacheRegister::prune_names(absl::FunctionRef<bool(const NameRegister::Entry&)> is_needed) {
+  survival_->names.prune([&](const NameRegister::Entry& name) {
+    return inodes_.find(name.node) != nullptr && (is_made_up(name.node) || is_needed(name));
+  });
+}
+
+std::vector<std::uint64_t> CacheRegister::doubted() const {
+  std::vector<std::uint64_t> all;
+  inodes_.for_each([&all](std::uint64_t node, const Inode& inode) {
+    if (inode.doubts > 0 && !is_made_up(node)) all.push_back(node);
+  });
+  return all;
+}
+
+bool CacheRegister::resolve_doubt(std::uint64_t node, bool is_missing) {
+  Inode* const inode = inodes_.find(node);
+  if (inode == nullptr || inode->doubts == 0) return false;
+  inode->doubts = is_missing ? static_cast<std::uint8_t>(inode->doubts + 1) : 0;
+  if (inode->doubts <= doubts_max) return false;
+  inodes_.remove(*inode);
+  return true;
+}
+
+std::uint64_t CacheRegister::handle_opened_by(std::uint64_t unique) const {
+  return header_->last_opener == (unique & ~resend_bit) ? header_->last_handle.load() : 0;
 }
 
 }  // namespace plumeria::fuse

@@ -19,14 +19,30 @@ namespace {
 constexpr Duration purge_look_interval = 500us;
 constexpr std::int64_t attributes_only = -1;
 
-// Invalidates the attributes, and the pages from byte `offset` on. Returns an errno, or 0.
-int invalidate_node(int device, std::uint64_t node, std::int64_t offset) {
+// Invalidates the attributes, and the pages of `length` bytes from `offset` on. A length of 0 means
+// all the rest. Returns an errno, or 0.
+int invalidate_node(int device, std::uint64_t node, std::int64_t offset, std::int64_t length = 0) {
   const struct {
     fuse_out_header header;
     fuse_notify_inval_inode_out body;
   } message{{.len = sizeof message, .error = FUSE_NOTIFY_INVAL_INODE},
-            {.ino = node, .off = offset}};
+            {.ino = node, .off = offset, .len = length}};
   return ::write(device, &message, sizeof message) < 0 ? errno : 0;
+}
+
+// `avoided` is sorted by the starts of its ranges.
+int invalidate_node_around(int device, std::uint64_t node, const std::vector<Range>& avoided) {
+  std::uint64_t from = 0;
+  for (const Range range : avoided) {
+    if (range.begin > from) {
+      invalidate_node(device, node, static_cast<std::int64_t>(from),
+                      static_cast<std::int64_t>(range.begin - from));
+    }
+    from = std::max(from, range.end);
+  }
+  const bool has_rest = from <= fs::file_size_max;
+  return invalidate_node(device, node,
+                         has_rest ? static_cast<std::int64_t>(from) : attributes_only);
 }
 
 }  // namespace
@@ -86,6 +102,34 @@ Task<Status> Purge::and_abort(const ControlFiles& control, std::function<bool()>
   while (!aborted && !may_leave()) co_await sleep_until(executor_, executor_.now() + stuck_timeout);
   executor_.unwatch(clone_);
   co_return aborted;
+}
+
+Task<Result<std::vector<CachedNode>>> Purge::around(const KeptRequests* kept, TimePoint deadline) {
+  must_end_ = [=, this] { return executor_.now() >= deadline; };
+  const auto pass = std::make_shared<Pass>(register_.nodes());
+  const std::vector<std::uint64_t> blocked = co_await invalidate(pass);
+  for (const std::uint64_t node : blocked) co_await invalidate_around(node, kept);
+  if (must_end_()) co_return fail_because(Errc::busy, "the kernel's pages cannot be invalidated");
+  co_return pass->missing();
+}
+
+// A thread that meets the page of a new READ stays behind, and another one goes around that page.
+// No READ is answered, so each reader can cause that only a few times.
+Task<void> Purge::invalidate_around(std::uint64_t node, const KeptRequests* kept) {
+  std::shared_ptr<BlockingCall> call;
+  std::vector<Range> avoided;
+  while (!must_end_() && (call == nullptr || !call->is_done())) {
+    std::vector<Range> locked = kept->locked_pages(node);
+    if (call == nullptr || locked != avoided) {
+      avoided = std::move(locked);
+      call = threads_.start([device = clone_, node, avoided] {
+        return invalidate_node_around(device, node, avoided);
+      });
+    } else if (call->asleep_for(executor_.now()) > stuck_timeout) {
+      kept->refuse_truncations(node);
+    }
+    co_await sleep_until(executor_, executor_.now() + purge_look_interval);
+  }
 }
 
 // Invalidates the inodes of the pass. Returns the node ids at which a thread was left behind.

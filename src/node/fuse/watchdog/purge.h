@@ -6,7 +6,7 @@
 // sleeps at a dirty page, which the kernel wants to write back first. The purge does not wait for
 // such a thread. It leaves the thread behind, and goes on with the next inode on another one.
 //
-// Life       An object serves for a single call of one of its two methods.
+// Life       An object serves for a single call of one of its methods.
 // Threads    The executor's. The invalidations run in the thread pool.
 // Ownership  Borrows everything in PurgeUses. Threads that were left behind may outlast the object,
 //            and go on using the descriptor `clone_`.
@@ -16,6 +16,7 @@
 #include <memory>
 #include <vector>
 
+#include "node/fuse/cache/policy/range.h"
 #include "node/fuse/connection/thread_pool.h"
 #include "node/fuse/mounting/control_files.h"
 #include "node/fuse/watchdog/cache_register.h"
@@ -44,11 +45,24 @@ class Purge : private PurgeUses {
   // in either case.
   Task<Status> and_abort(const ControlFiles& control, std::function<bool()> may_leave);
 
+  // What a purge has to know of requests that stay unanswered. Both functions get a node id.
+  struct KeptRequests {
+    // Returns the bytes of the pages that these requests have locked, by ascending start.
+    std::function<std::vector<Range>(std::uint64_t node)> locked_pages;
+    // Fails the truncations of the file. While one is unanswered, no dirty page is written back.
+    std::function<void(std::uint64_t node)> refuse_truncations;
+  };
+  // Purges a connection that is going to be served again. It leaves out the pages that the kept
+  // requests have locked, which have no contents yet. Returns the inodes that the kernel does not
+  // have. Errc::busy: the purge has not ended by `deadline`. `kept` must outlive the task.
+  Task<Result<std::vector<CachedNode>>> around(const KeptRequests* kept, TimePoint deadline);
+
  private:
   struct Pass;
 
   Task<std::vector<std::uint64_t>> invalidate(std::shared_ptr<Pass> pass);
   Task<void> invalidate_behind_blocked_pages(std::uint64_t node);
+  Task<void> invalidate_around(std::uint64_t node, const KeptRequests* kept);
   Task<bool> run_unless_blocked(BlockingCall::Work work);
   void refuse_request();
 

@@ -14,6 +14,7 @@
 #include <absl/container/flat_hash_set.h>
 #include <absl/hash/hash.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <vector>
@@ -49,6 +50,16 @@ class SharedTable {
     record.key.store(0, std::memory_order_release);
     free_.push_back(slot);
   }
+  // Calls `visit(record)` for the records in the next `count` slots, and for none twice. Successive
+  // calls go round the table. `visit` may remove its record.
+  template <class Visit>
+  void visit_next(std::size_t count, Visit visit) {
+    const std::uint32_t slots = header_->slots_used;
+    for (count = std::min<std::size_t>(count, slots); count > 0; --count) {
+      cursor_ = (cursor_ + 1) % slots;
+      if (records_[cursor_].key != 0) visit(records_[cursor_]);
+    }
+  }
 
   // ---- For any reader ----
 
@@ -56,8 +67,7 @@ class SharedTable {
   // `record` may already show the members of another one that has taken the slot.
   template <class Visit>
   void for_each(Visit visit) const {
-    for (std::uint32_t slot = 0; slot < header_->slots_used;
-         ++slot) {  // Slots from this number on have never been used.
+    for (std::uint32_t slot = 0; slot < header_->slots_used; ++slot) {
       const Record& record = records_[slot];
       if (const std::uint64_t key = record.key; key != 0) visit(key, record);
     }
@@ -102,6 +112,7 @@ class SharedTable {
   Record* records_ = reinterpret_cast<Record*>(header_ + 1);
   absl::flat_hash_set<Slot, ByKey, ByKey> index_{0, ByKey{records_}, ByKey{records_}};
   std::vector<Slot> free_;
+  std::uint32_t cursor_ = 0;  // the slot at which visit_next() has stopped
 };
 
 }  // namespace plumeria::fuse

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <syslog.h>
@@ -18,6 +19,7 @@
 
 #include "node/fuse/mounting/control_files.h"
 #include "node/fuse/timeouts.h"
+#include "node/fuse/watchdog/kept_connection.h"
 #include "node/fuse/watchdog/purge.h"
 #include "runtime/base/log/log.h"
 #include "runtime/os/net/local_sockets.h"
@@ -86,13 +88,20 @@ class Watchdog::Child {
   Child(Daemon daemon, const CacheRegister& shared, os::FileDescriptor from_daemon)
       : daemon_(daemon), register_(shared), from_daemon_(std::move(from_daemon)) {}
 
-  // Watches the daemon until it is dead or dying, and then purges and aborts its connection.
-  // Returns the time that the cleanup may take, or zero if the cleanup is not armed.
-  std::chrono::seconds run() {
+  // Watches the daemon until it is dead or dying, and then stands in for it, or purges and aborts
+  // its connection. Returns the time that the cleanup may take, or zero if that is not armed.
+  std::chrono::seconds run(const StandIn& stand_in) {
     executor_.run_until_done(watch_daemon());
-    if (watched_ && is_device_connected(watched_->clone.get())) {
+    finish_take_over();
+    if (is_connected() && original_ && !offer_.empty()) {
+      KeptConnection kept(purge_uses(), std::move(original_));
+      // No destructor must run, because a thread may sleep until the successor answers.
+      if (executor_.run_until_done(stand_in(&kept, offer_))) std::_Exit(0);
+    }
+    original_.reset();
+    if (is_connected()) {
       const auto has_ended = [this] { return has_daemon_ended(); };
-      (void)executor_.run_until_done(purge().and_abort(watched_->control, has_ended));
+      (void)executor_.run_until_done(Purge(purge_uses()).and_abort(watched_->control, has_ended));
     }
     return cleanup_timeout_;
   }
@@ -109,7 +118,7 @@ class Watchdog::Child {
       const TimePoint deadline = register_.deadline();
       if (watched_ && deadline != purged_for) {
         if (deadline <= executor_.now()) {
-          Purge stalled = purge();
+          Purge stalled(purge_uses());
           std::function<bool()> is_over = [this] { return is_daemon_dying(); };
           co_await stalled.beside_stalled_daemon(deadline, std::move(is_over));
           purged_for = deadline;
@@ -132,10 +141,26 @@ class Watchdog::Child {
       const auto argument = Arguments(packet->body).get<std::uint32_t>();
       switch (Order{packet->kind}) {
         case Order::watch:
+          take_over_.reset();
           watch(argument, std::move(packet->attached));
           break;
+        case Order::keep:
+          original_ = std::move(packet->attached);
+          break;
         case Order::release:
+          take_over_.reset();
+          original_.reset();
           watched_.reset();
+          break;
+        case Order::release_to:
+          watched_.reset();
+          [[fallthrough]];
+        case Order::expect_from:
+          take_over_ = {Order{packet->kind}, argument,
+                        os::PacketSocket(std::move(packet->attached))};
+          break;
+        case Order::offer:
+          offer_ = std::move(packet->body);
           break;
         case Order::arm:
           cleanup_timeout_ = std::chrono::seconds(argument);
@@ -143,6 +168,27 @@ class Watchdog::Child {
       }
     }
     return true;
+  }
+
+  // For a daemon that has died while the device was on its way. The shutdown decides atomically:
+  // either the device is in the socket already, or the old daemon fails to send it and goes on.
+  void finish_take_over() {
+    std::optional<TakeOver> unfinished = std::exchange(take_over_, std::nullopt);
+    if (!unfinished) return;
+    os::PacketSocket& socket = unfinished->socket;
+    if (unfinished->order == Order::release_to) {
+      if (original_)
+        (void)socket.send(static_cast<char>(unfinished->argument), {}, original_.get());
+      return;
+    }
+    ::shutdown(socket.fd(), SHUT_RD);
+    Result<os::Packet> packet = socket.receive(Duration());
+    Result<os::FileDescriptor> clone = open_fuse_device();
+    if (!packet || !packet->attached || !clone) return;
+    original_ = std::move(packet->attached);
+    auto number = static_cast<std::uint32_t>(original_.get());
+    if (::ioctl(clone->get(), FUSE_DEV_IOC_CLONE, &number) != 0) return;
+    watch(unfinished->argument, *std::move(clone));
   }
 
   void watch(std::uint32_t connection, os::FileDescriptor clone) {
@@ -155,7 +201,17 @@ class Watchdog::Child {
 
   bool has_daemon_ended() const { return os::wait_for_end(daemon_.pidfd, Duration()); }
   bool is_daemon_dying() const { return has_daemon_ended() || is_stuck(daemon_.pid); }
-  Purge purge() { return Purge({executor_, watched_->threads, register_, watched_->clone.get()}); }
+  bool is_connected() const { return watched_ && is_device_connected(watched_->clone.get()); }
+  PurgeUses purge_uses() {
+    return {executor_, watched_->threads, register_, watched_->clone.get()};
+  }
+
+  // An order `release_to` or `expect_from` that is in force.
+  struct TakeOver {
+    Order order{};
+    std::uint32_t argument = 0;
+    os::PacketSocket socket;
+  };
 
   const Daemon daemon_;
   const CacheRegister& register_;
@@ -163,11 +219,15 @@ class Watchdog::Child {
   os::RealExecutor executor_;
   Event woken_{executor_};
   std::optional<WatchedConnection> watched_;
+  os::FileDescriptor original_;  // of the device; the threads of `watched_` do not have it
+  std::optional<TakeOver> take_over_;
+  Bytes offer_;
   std::chrono::seconds cleanup_timeout_{};
 };
 
-Result<Watchdog> Watchdog::start(std::uint32_t daemon_id, const std::function<void()>& clean_up) {
-  TRY(CacheRegister shared, CacheRegister::map());
+Result<Watchdog> Watchdog::start(std::uint32_t daemon_id, const std::function<void()>& clean_up,
+                                 const StandIn& stand_in) {
+  TRY(CacheRegister shared, CacheRegister::map(/*is_complete=*/stand_in != nullptr));
   std::array<int, 2> ends{};
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends.data()) != 0) {
     return fail(watchdog_error("cannot make a socket"));
@@ -181,7 +241,8 @@ Result<Watchdog> Watchdog::start(std::uint32_t daemon_id, const std::function<vo
   if (child > 0) return Watchdog(std::move(shared), std::move(to_child));
 
   detach_from_daemon({pidfd.get(), from_daemon.get()});
-  const auto timeout = Child({daemon, daemon_id, pidfd}, shared, std::move(from_daemon)).run();
+  const auto timeout =
+      Child({daemon, daemon_id, pidfd}, shared, std::move(from_daemon)).run(stand_in);
   if (timeout > 0s) {
     os::raise_after(SIGKILL, timeout);
     if (os::wait_for_end(pidfd, timeout)) clean_up();
@@ -190,18 +251,32 @@ Result<Watchdog> Watchdog::start(std::uint32_t daemon_id, const std::function<vo
 }
 
 void Watchdog::watch(const Device& device) {
+  if (register_.is_complete()) send(Order::keep, 0, device.fd());
   send(Order::watch, device.connection(), device.clone_fd());
 }
 
 void Watchdog::release() { send(Order::release); }
+
+void Watchdog::release_to(const os::PacketSocket& socket, char kind) {
+  send(Order::release_to, static_cast<std::uint32_t>(kind), socket.fd());
+}
+
+void Watchdog::expect_from(const os::PacketSocket& socket, std::uint32_t connection) {
+  send(Order::expect_from, connection, socket.fd());
+}
+
+void Watchdog::set_offer(ByteView offer) { send(Order::offer, offer); }
 
 void Watchdog::arm(std::chrono::seconds timeout) {
   send(Order::arm, static_cast<std::uint32_t>(timeout.count()));
 }
 
 void Watchdog::send(Order order, std::uint32_t argument, int attached) {
-  const Status sent =
-      to_child_.send(static_cast<char>(order), std::as_bytes(std::span(&argument, 1)), attached);
+  send(order, std::as_bytes(std::span(&argument, 1)), attached);
+}
+
+void Watchdog::send(Order order, ByteView body, int attached) {
+  const Status sent = to_child_.send(static_cast<char>(order), body, attached);
   if (!sent) log_warning("cannot reach the watchdog: " + sent.error().message());
 }
 

@@ -19,7 +19,9 @@ class OpenRemote final : public OpenStore {
       : OpenStore(runtime, location.name, purpose),
         context_(context),
         transport_(runtime.executor, runtime.random, client_options(context.identity.tls())),
-        disk_(runtime.world(), transport_, location.address, {}) {}
+        disk_(runtime.world(), transport_, location.address, {}) {
+    disk_.seen_position().update(context.known_position);
+  }
 
   disk::RemoteDisk& disk() override { return disk_; }
   Status check_unused() override { return fail(Errc::in_use, name_); }

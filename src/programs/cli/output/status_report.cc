@@ -115,6 +115,10 @@ class StatusText {
   }
 
   void add_kernel(const admin::StatusReport& report) {
+    if (report.survives || report.daemon_deaths > 0) {
+      line("survive", report.survives ? "on" : "off", "; ", report.daemon_deaths,
+           " deaths of the daemon so far");
+    }
     if (report.receives_syncfs == true) {
       line("sync", "sync(2), syncfs(2) and `plumeria sync` make everything durable");
     } else if (report.receives_syncfs == false) {

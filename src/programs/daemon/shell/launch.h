@@ -28,6 +28,7 @@ class Launch final : public os::Daemon {
   // Reports the outcome, and returns its exit code.
   int finish(const Status& outcome);
   [[noreturn]] void die(const Error& error) { Daemon::die(error, settings_.exit_code_of(error)); }
+  int exit_code_of(const Error& error) const { return settings_.exit_code_of(error); }
   const std::string& metrics_address() const { return settings_.metrics; }
   const access::Tls& tls() const { return tls_; }
   std::optional<int> nice() const { return settings_.nice; }

@@ -22,6 +22,7 @@
 #include "programs/daemon/mount_daemon.h"
 #include "programs/daemon/shell/launch.h"
 #include "programs/daemon/shell/predecessor.h"
+#include "programs/daemon/shell/stand_in.h"
 #include "programs/daemon/shell/successor.h"
 #include "runtime/base/checksum.h"
 #include "runtime/base/log/log.h"
@@ -65,10 +66,14 @@ class MountShell final : public MountHost {
         !has_port && offer_ && port_in(offer_->metrics) == port_in(launch_.metrics_address());
     if (!awaits_metrics_port_) TRY_STATUS(has_port);
     // logind sends SIGHUP along with SIGTERM, and they arrive in either order: that is one request.
-    process_.on_stop(
-        [this](int signal) { signal == SIGHUP ? daemon_->stop() : daemon_->insist_on_stop(); });
+    process_.on_stop([this](int signal) {
+      watchdog_.set_offer({});
+      signal == SIGHUP ? daemon_->stop() : daemon_->insist_on_stop();
+    });
+    const TimePoint began = runtime_.executor.now();
     TRY(link_, join());
     if (!offer_) succeed_dead_daemon();
+    if (offer_ && offer_->death && link_->traits().is_shared) abandon_after(*offer_->death, began);
     if (offer_ && !may_be_same_store()) {
       (void)runtime_.run(link_->stop());
       return fail_because(Errc::mismatch,
@@ -83,7 +88,9 @@ class MountShell final : public MountHost {
                                .subdirectory = settings_.subdirectory,
                                .mount = settings_.mount,
                                .ceph = access::describe_ceph_access(store_.context().ceph),
-                               .takes_over = offer_.has_value()};
+                               .takes_over = offer_.has_value(),
+                               .survives = survives(),
+                               .deaths = offer_ ? offer_->deaths : 0};
     options.mount.callers = &session_->callers();
     options.mount.is_transferring = [meter = os::TransferMeter()](TimePoint now) mutable {
       return meter.is_transferring(now);
@@ -125,6 +132,26 @@ class MountShell final : public MountHost {
     while (fuse::has_watchdog(dead.id))
       co_await sleep_for(runtime_.world(), fuse::watchdog_interval);
     co_await abandon_leases(runtime_.world(), *link_, dead, dead_since, &is_link_stopped_);
+  }
+
+  // Abandons the leases of the daemon for which a watchdog stands in. The watchdog has purged
+  // before it made its offer, which had arrived by `offered`. This cannot wait until the mount has
+  // started, because the dead daemon may hold the lock of the root. An old death counts as one of a
+  // few seconds ago, so that abandon_timeout has not passed yet.
+  void abandon_after(const take_over::Death& death, TimePoint offered) {
+    const TimePoint dead_since = std::max(offered - death.age, runtime_.executor.now() - 5s);
+    tasks_.spawn(abandon_leases(runtime_.world(), *link_, {death.label, death.daemon_id},
+                                dead_since, &is_link_stopped_));
+  }
+
+  // An embedded mount holds its store alone, so it cannot be taken over.
+  bool survives() const {
+    return *settings_.survives && (link_->traits().is_shared || !settings_.snapshot.empty());
+  }
+
+  void prepare_for_death() {
+    session_->keep_register(daemon_->mount());
+    if (survives()) watchdog_.set_offer(codec::encode_sections(make_offer()));
   }
 
   // Keeps moving the watchdog's deadline, after which the watchdog takes the daemon for stopped and
@@ -207,12 +234,16 @@ class MountShell final : public MountHost {
             .pid_file = launch_.pid_file(),
             .metrics = launch_.metrics_address(),
             .nice = launch_.nice(),
-            .fails_after_loss = settings_.mount.fails_after_loss};
+            .fails_after_loss = settings_.mount.fails_after_loss,
+            .survives = survives(),
+            .deaths = offer_ ? offer_->deaths : 0,
+            .failures = offer_ ? offer_->failures : std::vector<TimePoint>()};
   }
 
   Task<Status> take_device(Duration lease_margin) override {
     successor_.emplace(take_over::SuccessorUses{runtime_.executor, launch_, *session_, watchdog_,
-                                                settings_, *offer_});
+                                                settings_, *offer_,
+                                                [this] { prepare_for_death(); }});
     return successor_->take_device(daemon_->mount(), lease_margin);
   }
 
@@ -270,6 +301,12 @@ class MountShell final : public MountHost {
   }
   void start(fs::Operations& operations, Duration lease_margin, Callback ended) override {
     session_->start(operations, lease_margin, std::move(ended));
+    if (!offer_) prepare_for_death();
+    if (*settings_.survives && !survives()) {
+      launch_.still_waits(
+          "warning: -o survive has no effect on a store that is mounted directly; use `plumeria "
+          "serve`");
+    }
     if (link_->traits().is_shared) tasks_.spawn(feed_watchdog(lease_margin));
     const std::string warning = fuse::request_timeout_warning();
     if (!warning.empty()) launch_.still_waits(warning);
@@ -287,6 +324,7 @@ class MountShell final : public MountHost {
   std::size_t running() const override { return session_->running(); }
   void leave_link() override { is_link_stopped_ = true; }
   void arm_watchdog(Duration timeout) override {
+    if (timeout == Duration()) watchdog_.set_offer({});
     watchdog_.arm(std::chrono::ceil<std::chrono::seconds>(timeout));
   }
   net::Transport& admin_transport() override { return transport_; }
@@ -372,9 +410,20 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
     options.complain("warning: the certificate is read-only, so the store is mounted read-only");
     fuse::apply_flag("ro", settings.point.flags);
   }
+  const bool wants_to_survive = settings.survives.value_or(false);
+  settings.survives = wants_to_survive && fuse::kernel_resends_requests();
   Launch launch(options, "mount " + settings.point.directory, store->context());
+  if (wants_to_survive && !*settings.survives) {
+    launch.still_waits("warning: -o survive has no effect, because it needs Linux 6.9");
+  }
+  const fuse::Watchdog::StandIn stand_in = [&](fuse::KeptConnection* kept, Bytes its_offer) {
+    const std::string ceph = json::encode(access::describe_ceph_access(store->context().ceph));
+    return take_over::stand_in(&launch, kept, std::move(its_offer),
+                               {.label = mount.label, .daemon_id = mount.daemon_id, .ceph = ceph});
+  };
   auto watchdog = fuse::Watchdog::start(
-      mount.daemon_id, [&] { abandon_leases_and_exit(*store, {mount.label, mount.daemon_id}); });
+      mount.daemon_id, [&] { abandon_leases_and_exit(*store, {mount.label, mount.daemon_id}); },
+      *settings.survives ? stand_in : nullptr);
   if (!watchdog) return launch.finish(fail(watchdog.error()));
   MountShell shell(launch, *watchdog, *store, settings, offer);
   const Status ended = shell.run();

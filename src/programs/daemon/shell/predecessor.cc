@@ -93,6 +93,7 @@ Task<Status> Predecessor::offer_state(std::shared_ptr<Attempt> attempt) {
   CO_TRY(attempt->offered, co_await daemon_.mount().bequeath(attempt->lease));
   State state{session_.save()};
   state.mount = *attempt->offered;
+  session_.check_register(state);
   attempt->deadline += std::ssize(state.names) * pause_timeout_per_name;
   attempt->awaited = "the new daemon";
   co_return send(attempt->socket, state);
@@ -124,9 +125,13 @@ Task<Status> Predecessor::supervise(std::shared_ptr<Attempt> attempt) {
   // Release the watchdog before sending Go. If this daemon died just after Go, its watchdog would
   // otherwise abort the connection that the successor is serving. Being without a watchdog for this
   // moment is safe, because the pause has left nothing in the kernel that could become stale.
-  watchdog_.release();
+  watchdog_.release_to(attempt->socket, Go::letter);
   const Status sent = send(attempt->socket, Go(), session_.device().fd());
-  if (!sent) watchdog_.watch(session_.device());
+  if (sent) {
+    watchdog_.release();
+  } else {
+    watchdog_.watch(session_.device());
+  }
   co_return sent;
 }
 

@@ -80,6 +80,7 @@ void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   settings.mount.transfers &= old.transfers;
   settings.mount.cache_size = old.cache_size;
   settings.mount.fails_after_loss = old.fails_after_loss;
+  if (!settings.survives) settings.survives = old.survives;
   inherit(settings.coordinator_listen, old.coordinator_listen);
   inherit(launch.log, old.log);
   inherit(launch.pid_file, old.pid_file);
@@ -119,7 +120,12 @@ Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, Laun
   if (!has_target || !context.identity.tls()) {
     TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
   }
-  if (os::is_socket_directory_trusted()) {
+  if (offer.death) {
+    const auto ceph = json::decode<admin::AskCeph::Answer>(offer.death->ceph);
+    if (!ceph) return fail(Errc::corrupt, "the settings for Ceph");
+    access::inherit_ceph_access(*ceph, has_target, context.ceph);
+    context.known_position = offer.death->position;
+  } else if (os::is_socket_directory_trusted()) {
     TRY(const auto ceph, access::ask_daemon(daemon, admin::AskCeph(), answer_timeout));
     access::inherit_ceph_access(ceph, has_target, context.ceph);
   }
@@ -145,15 +151,20 @@ Task<Status> Successor::negotiate(mount::Mount& mount, Duration lease_margin) {
   CO_TRY(State state, expect<State>(co_await socket_->receive(executor_, 2 * preparation_timeout)));
   co_await session_.restore(mount.operations(), lease_margin, &state);
   CO_TRY_STATUS(co_await mount.inherit(state.mount));
+  if (state.lost) CO_TRY_STATUS(mount.suffer(*state.lost));
+  prepare_for_death_();
+  watchdog_.expect_from(*socket_, offer_.device.connection);
 
   // From here on the old daemon decides. To leave without its answer could lose the device.
   launch_.detach();
   (void)send(*socket_, Ready());
-  Result<os::Packet> go = co_await socket_->receive(executor_, 24h);
+  // Go stays in the socket until the watchdog has the device, so that a death cannot lose it.
+  Result<os::Packet> go = co_await socket_->receive(executor_, 24h, /*peeks=*/true);
   CO_TRY_STATUS(expect<Go>(go));
   if (!go->attached) co_return fail(Errc::corrupt, "a message without the device");
   CO_TRY_STATUS(session_.own(std::move(go->attached), std::move(state.requests)));
   watchdog_.watch(session_.device());
+  (void)socket_->receive(Duration());
   launch_.take_pid_file();
   co_return Status();
 }
@@ -162,6 +173,7 @@ Task<Status> Successor::take_device(mount::Mount& mount, Duration lease_margin) 
   const Status taken = co_await negotiate(mount, lease_margin);
   if (!taken) {
     if (socket_) refuse(*socket_, taken.error());
+    watchdog_.release();
     session_.disown();
     co_return cannot_take_over(settings_.point.directory, taken.error());
   }

@@ -6,6 +6,7 @@
 //            serving. After Go the old daemon leaves in any case.
 #pragma once
 
+#include <functional>
 #include <optional>
 
 #include "node/fuse/session.h"
@@ -28,11 +29,13 @@ struct SuccessorUses {
   fuse::Watchdog& watchdog_;
   const MountSettings& settings_;
   const Offer& offer_;
+  // Called when the state is restored. It lets the mount survive this daemon, if that is wanted.
+  std::function<void()> prepare_for_death_;
 };
 
 class Successor : private SuccessorUses {
  public:
-  explicit Successor(SuccessorUses uses) : SuccessorUses(uses) {}
+  explicit Successor(SuccessorUses uses) : SuccessorUses(std::move(uses)) {}
 
   // Returns when the session has the mount's descriptor of /dev/fuse and may be started.
   // `lease_margin` is as in fuse::Session::start(). Requires: `mount` has been started.

@@ -16,6 +16,16 @@
 
 namespace plumeria::daemon::take_over {
 
+// What a watchdog tells of the dead daemon for which it stands in (docs/design/survival.md).
+struct Death {
+  std::string label;  // This and the next field are the daemon's DaemonName.
+  std::uint32_t daemon_id = 0;
+  Duration age{};                // of the death, when the offer is sent
+  std::string ceph;              // admin::AskCeph::Answer as JSON, since nobody can be asked for it
+  lock::StorePosition position;  // as in mount::Risks
+  void fields(auto& wire) { wire(label, daemon_id, age, ceph, position); }
+};
+
 // How the old daemon was started. It sends this to every process that could succeed it. Most fields
 // are settings of the same names in MountSettings, LaunchOptions and the structs within them.
 struct Offer {
@@ -29,7 +39,11 @@ struct Offer {
   std::uint64_t cache_size = 0;
   std::string coordinator_listen, log, pid_file, metrics;
   std::optional<int> nice;
-  bool fails_after_loss = false;
+  bool fails_after_loss = false, survives = false;
+  std::uint64_t deaths = 0;  // that the mount has survived
+  // When its daemons have died or have failed to start, as far as that is recent.
+  std::vector<TimePoint> failures;
+  std::optional<Death> death;  // Only a watchdog sets it.
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -38,6 +52,11 @@ struct Offer {
     // This section is written only if the option is set. A successor that is too old to know it
     // then refuses the take-over, but can still take over any other mount.
     if (fails_after_loss || codec::is_decoding(section)) section(50, fails_after_loss);
+    // A successor before version 1.2 skips the first of these two, and refuses the second.
+    if (survives || deaths > 0 || codec::is_decoding(section)) {
+      section(53, survives, deaths, failures);
+    }
+    if (death || codec::is_decoding(section)) section(54, death);
   }
 };
 

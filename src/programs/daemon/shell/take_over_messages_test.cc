@@ -111,6 +111,42 @@ TEST(TakeOverMessages, AnOfferHasTheSectionOfOnlossOnlyIfTheMountHasThatOption) 
   EXPECT_TRUE(codec::decode_sections<Offer>(bytes).value().fails_after_loss);
 }
 
+TEST(TakeOverMessages, TheSectionsOfSurvivalAreSentOnlyIfTheyAreNeeded) {
+  const auto added = []<class Message>(const Message& message) {
+    const Bytes bytes = codec::encode_sections(message);
+    EXPECT_EQ(codec::encode_sections(codec::decode_sections<Message>(bytes).value()), bytes);
+    const ByteView rest = ByteView(bytes).subspan(codec::encode_sections(Message()).size());
+    return absl::BytesToHexString(std::string(as_text(rest)));
+  };
+  EXPECT_EQ(added(Offer{.survives = true, .deaths = 2, .failures = {TimePoint(3ns)}}),
+            "35001500000000000000"
+            "01"
+            "0200000000000000"
+            "01000000"
+            "0300000000000000");
+  EXPECT_EQ(added(Offer{.death = Death{"a", 1, 2ns, "b", {3, 4, 5, 6}}}),
+            "36003700000000000000"
+            "01"
+            "0100000061"
+            "01000000"
+            "0200000000000000"
+            "0100000062"
+            "0300000000000000040000000000000005000000000000000600000000000000");
+  State state;
+  state.lost = {{1, 2}, 3, {4, 5, 6, 7}, {}, {{8, 9, 10}}, {}, {"p"}};
+  state.missing_inodes = {fs::InodeNumber{11}};
+  EXPECT_EQ(added(state),
+            "34006700000000000000"
+            "01"
+            "010000000000000002000000000000000300000000000000"
+            "0400000000000000050000000000000006000000000000000700000000000000"
+            "00000000"
+            "0100000008000000090000000a00000000000000"
+            "00"
+            "010000000100000070"
+            "010000000b00000000000000");
+}
+
 TEST(TakeOverMessages, OnlyOddSectionsAreSkipped) {
   EXPECT_TRUE(codec::decode_sections<Ready>(codec::encode_sections(Bye())));
   EXPECT_EQ(codec::decode_sections<Ready>(codec::encode_sections(Hello())).error().code,

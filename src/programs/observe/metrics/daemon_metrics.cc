@@ -32,6 +32,8 @@ void add_calls(MetricFamilies& to, const MountSample& mount) {
   to.gauge("waiting_calls", "Calls that have not been answered yet.", mount.waiting_calls);
   to.counter("slow_calls_total", "Calls that were logged for waiting more than five seconds.",
              mount.slow_calls);
+  to.counter("daemon_deaths_total", "Deaths of its daemon that the mount has survived.",
+             mount.daemon_deaths);
 }
 
 std::string lease_state_of(const mount::MountStatus& status) {

@@ -26,6 +26,7 @@ struct MountSample {
   // The calls that are waiting now, and all that have ever counted as slow (SlowCalls).
   std::uint64_t waiting_calls = 0, slow_calls = 0;
   std::optional<stats::Outage> outage;
+  std::uint64_t daemon_deaths = 0;  // that the mount has survived
 };
 
 struct CoordinatorSample {

@@ -81,12 +81,12 @@ bool PacketSocket::wait(Duration timeout) const {
   return ::poll(&readable, 1, static_cast<int>(timeout / 1ms)) == 1;
 }
 
-Result<Packet> PacketSocket::receive(Duration timeout) {
+Result<Packet> PacketSocket::receive(Duration timeout, bool peeks) {
   if (!wait(timeout)) return fail(Errc::unavailable, "the other process does not answer");
   PacketHeader header;
   ssize_t length = 0;
   do {  // A peer that leaves packets unread resets the connection, but its own still arrive.
-    length = ::recvmsg(fd(), &header.message, MSG_CMSG_CLOEXEC);
+    length = ::recvmsg(fd(), &header.message, MSG_CMSG_CLOEXEC | (peeks ? MSG_PEEK : 0));
   } while (length < 0 && errno == ECONNRESET);
   if (length <= 0) return peer_is_gone();
   Descriptors descriptors{-1, -1};
@@ -106,7 +106,7 @@ Result<Packet> PacketSocket::receive(Duration timeout) {
   return packet;
 }
 
-Task<Result<Packet>> PacketSocket::receive(RealExecutor& executor, Duration timeout) {
+Task<Result<Packet>> PacketSocket::receive(RealExecutor& executor, Duration timeout, bool peeks) {
   Event woken(executor);
   const auto wake = [&woken] { woken.notify_all(); };
   const TimePoint deadline = executor.now() + timeout;
@@ -115,7 +115,7 @@ Task<Result<Packet>> PacketSocket::receive(RealExecutor& executor, Duration time
   CO_TRY_STATUS(executor.watch(fd(), EPOLLIN, wake));
   while (!is_readable() && executor.now() < deadline) co_await woken.next();
   executor.unwatch(fd());
-  co_return receive(Duration());
+  co_return receive(Duration(), peeks);
 }
 
 Status PacketListener::listen(std::function<void(PacketSocket)> on_connection) {

@@ -31,8 +31,10 @@ class PacketSocket {
   Status send(char kind, ByteView body = {}, int attached = -1);
   // Whether receive() need not wait.
   bool is_readable() const { return wait({}); }
-  Result<Packet> receive(Duration timeout);  // blocks the thread
-  Task<Result<Packet>> receive(RealExecutor& executor, Duration timeout);
+  // The first of these blocks the thread. With `peeks` the packet also stays in the socket, with
+  // its descriptors, and the next call returns it again.
+  Result<Packet> receive(Duration timeout, bool peeks = false);
+  Task<Result<Packet>> receive(RealExecutor& executor, Duration timeout, bool peeks = false);
 
  private:
   bool wait(Duration timeout) const;

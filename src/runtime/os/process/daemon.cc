@@ -340,12 +340,15 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
   options_.pid_file = absolute(options_.pid_file);
   if (!options_.foreground && options_.log != "syslog") log_file_.emplace(options_.log);
   if (options_.foreground) standard_error_file_ = file_of_standard_error();
+  // A DetachedProcess, which a successor may be too, would otherwise have the name "exe".
+  if (options_.is_detached || options_.predecessor != 0) {
+    ::prctl(PR_SET_NAME, program_invocation_short_name);
+  }
   std::string wrong;
   if (is_again()) {
     pause_before_retry(attempts_, options_.foreground);
     if (!options_.foreground && ::chdir("/") != 0) wrong = "cannot change to /";
   } else if (options_.is_detached) {
-    ::prctl(PR_SET_NAME, program_invocation_short_name);  // instead of "exe"
     if (!redirect(options_.log).empty()) {
       options_.log = "syslog";
       log_file_.reset();
@@ -453,6 +456,13 @@ std::string Daemon::log_for_another() const {
   // In the foreground, standard error is often a pipe or a terminal, which must not be kept open.
   return standard_error_file_ && standard_error_file_->check() ? standard_error_file_->name()
                                                                : "syslog";
+}
+
+void Daemon::log_again() {
+  DaemonOptions options{.log = log_for_another(), .name = options_.name};
+  if (!redirect(options.log).empty()) options.log = "syslog";
+  spdlog::drop_all();
+  open_log(options);
 }
 
 bool Daemon::is_next_life() { return std::getenv(attempts_variable) != nullptr; }

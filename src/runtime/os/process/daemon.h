@@ -83,6 +83,9 @@ class Daemon {
   // A value of DaemonOptions::log with which another daemon logs where this one does. It is
   // "syslog" unless this one's messages go to a regular file that can safely be opened again.
   std::string log_for_another() const;
+  // For a process that the daemon has forked before it was ready, and that has closed the log. It
+  // then logs where log_for_another() says, or else to syslog.
+  void log_again();
   // Whether begin_again() started this run, for code that runs before the Daemon is constructed.
   // Afterwards it returns false, and is_again() has the answer.
   static bool is_next_life();

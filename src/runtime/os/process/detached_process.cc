@@ -26,9 +26,10 @@ int spawn_this_program(std::vector<std::string> words, int input, pid_t& pid) {
 
   posix_spawn_file_actions_t actions;
   ::posix_spawn_file_actions_init(&actions);
-  ::posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
-  ::posix_spawn_file_actions_addclosefrom_np(&actions, STDOUT_FILENO);
-  for (int fd = STDOUT_FILENO; fd <= STDERR_FILENO; ++fd) {
+  if (input >= 0) ::posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
+  const int first_closed = input >= 0 ? STDOUT_FILENO : STDIN_FILENO;
+  ::posix_spawn_file_actions_addclosefrom_np(&actions, first_closed);
+  for (int fd = first_closed; fd <= STDERR_FILENO; ++fd) {
     ::posix_spawn_file_actions_addopen(&actions, fd, "/dev/null", O_RDWR, 0);
   }
   ::posix_spawn_file_actions_addchdir_np(&actions, "/");
@@ -81,8 +82,8 @@ DetachedProcess::~DetachedProcess() {
 }
 
 // The process id cannot be reused before reap(), so the signal cannot hit another process.
-void DetachedProcess::kill() const {
-  if (!has_ended()) ::kill(pid_, SIGKILL);
+void DetachedProcess::kill(int signal) const {
+  if (!has_ended()) ::kill(pid_, signal);
 }
 
 bool DetachedProcess::is_stopped() const {

@@ -11,6 +11,7 @@
 
 #include <sys/types.h>
 
+#include <csignal>
 #include <functional>
 #include <memory>
 #include <string>
@@ -27,7 +28,8 @@ class DetachedProcess {
   // Receives the exit code, or 128 plus the number of the signal that ended the process.
   using Ended = std::function<void(int exit_code)>;
 
-  // `arguments` do not include the name of the program. `ended` must not destroy the object.
+  // `arguments` do not include the name of the program. If `input` is invalid, the process reads
+  // /dev/null. `ended` must not destroy the object.
   static Result<std::unique_ptr<DetachedProcess>> start(RealExecutor& executor,
                                                         std::vector<std::string> arguments,
                                                         FileDescriptor input, Ended ended);
@@ -37,8 +39,8 @@ class DetachedProcess {
 
   pid_t pid() const { return pid_; }
   bool has_ended() const { return !handle_; }
-  // Sends SIGKILL, unless it has ended.
-  void kill() const;
+  // Sends the signal, unless the process has ended.
+  void kill(int signal = SIGKILL) const;
   // Whether a signal such as SIGSTOP has stopped it.
   bool is_stopped() const;
 

@@ -85,7 +85,9 @@ Status apply_long_option(const fuse::MountOption& option, Command command) {
 Status apply_option(const fuse::MountOption& option, MountArguments& arguments) {
   const std::string &name = option.name, value = option.value.value_or("");
   if (is_ignored(name) || (!option.value && apply_switch(name, arguments))) return {};
-  if (name == "snapshot") {
+  if (!option.value && (name == "survive" || name == "nosurvive")) {
+    arguments.settings.survives = name == "survive";
+  } else if (name == "snapshot") {
     if (value.empty()) return wrong_option("snapshot= needs the name of a snapshot");
     arguments.settings.snapshot = value;
   } else if (name == "subdir") {
@@ -185,6 +187,7 @@ void add_mount(Command parent) {
       "  allow_other    open a user's mount to other users\n"
       "  dirsync        make each change of a directory durable before its call returns\n"
       "  onloss=fail    after a loss of changes, fail all calls until the next mount\n"
+      "  survive        keep the mount if its daemon dies, and start another daemon\n"
       "  nosnapdir      leave out DIR/.snapshots, the hidden directory of snapshots\n"
       "  nosyncfs       keep sync(2) from reaching the daemon and waiting for it\n"
       "  idmap          allow idmapped mounts of it\n"

@@ -1,0 +1,233 @@
+#include "node/fuse/watchdog/kept_connection.h"
+
+#include <fcntl.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <tuple>
+
+#include "node/fuse/connection/thread_state.h"
+#include "node/fuse/protocol/call_kinds.h"
+#include "node/fuse/protocol/wire.h"
+#include "node/fuse/timeouts.h"
+
+namespace plumeria::fuse {
+namespace {
+
+// A purge may take longer if the lease lasts, because each dirty page costs a round trip.
+constexpr Duration purge_timeout_min = 5s, purge_timeout_max = 60s;
+
+bool is_truncation(const fuse_in_header& header, Arguments arguments) {
+  return header.opcode == FUSE_SETATTR &&
+         (arguments.get<fuse_setattr_in>().valid & FATTR_SIZE) != 0;
+}
+
+}  // namespace
+
+KeptConnection::KeptConnection(PurgeUses uses, os::FileDescriptor device)
+    : PurgeUses(uses),
+      device_(std::move(device)),
+      buffer_(fs::io_size_max + FUSE_MIN_READ_BUFFER) {}
+
+KeptConnection::~KeptConnection() {
+  executor_.unwatch(fd());
+  for (const auto& [number, request] : kept_) answer(request.header.unique, ENOTCONN);
+}
+
+Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
+  // A thread of the dying daemon may still be reading a request, which would not be sent again. The
+  // wait also lets callers take the last replies, whose inodes the purge would miss otherwise.
+  co_await sleep_until(executor_, died_at_ + reply_timeout);
+  saved_device_ = std::move(device);
+  std::optional<SavedSession> saved = register_.save(saved_device_, is_snapshot);
+  if (!saved) co_return fail_because(Errc::io, "the mount had failed before");
+  state_ = *std::move(saved);
+  for (const fs::Handle& one : state_.mount.handles) {
+    if (one.writable) writers_.insert(raw(one.id));
+  }
+  for (const fs::Loss& loss : state_.lost->losses) {
+    if (loss.of_changes) with_lost_changes_.insert(loss.inode);
+  }
+  const fuse_out_header resend{.len = sizeof resend, .error = notify_resend};
+  if (::write(fd(), &resend, sizeof resend) < 0) {
+    co_return fail(system_error("the kernel does not send the requests again", errno));
+  }
+  resume();
+  read_requests();
+  tasks_.spawn(release_killed_callers());
+  if (is_snapshot) co_return Status();
+
+  Purge purge({executor_, threads_, register_, clone_});
+  const Purge::KeptRequests kept{std::bind_front(&KeptConnection::locked_pages, this),
+                                 std::bind_front(&KeptConnection::refuse_truncations, this)};
+  const TimePoint now = executor_.now();
+  const TimePoint deadline =
+      std::clamp(register_.deadline(), now + purge_timeout_min, now + purge_timeout_max);
+  CO_TRY(const std::vector<CachedNode> missing, co_await purge.around(&kept, deadline));
+  for (const CachedNode& one : missing) {
+    state_.missing_inodes.push_back(fs::InodeNumber{saved_device_.swap_roots(one.node)});
+  }
+  co_return Status();
+}
+
+SavedSession KeptConnection::pause() {
+  is_paused_ = true;
+  executor_.unwatch(fd());
+  SavedSession saved = state_;
+  for (const auto& [number, request] : kept_) {
+    saved.requests.push_back(request.bytes);
+    if (!request.interrupt.empty()) saved.requests.push_back(request.interrupt);
+  }
+  absl::flat_hash_set<fs::HandleId> open;
+  for (const SavedHandle& one : saved.handles) {
+    if (!released_.contains(raw(one.handle))) open.insert(one.handle);
+  }
+  const auto is_closed = [&open](const auto& one) { return !open.contains(one.handle); };
+  std::erase_if(saved.handles, is_closed);
+  std::erase_if(saved.mappers, is_closed);
+  std::erase_if(saved.mount.handles, [&open](const auto& one) { return !open.contains(one.id); });
+  return saved;
+}
+
+void KeptConnection::resume() {
+  is_paused_ = false;
+  (void)executor_.watch(fd(), EPOLLIN, [this] { read_requests(); });
+}
+
+// The loop ends, because each caller soon sends a request that is kept.
+void KeptConnection::read_requests() {
+  for (;;) {
+    const ssize_t length = ::read(fd(), buffer_.data(), buffer_.size());
+    if (length > 0) {
+      take(ByteView(buffer_).first(static_cast<std::size_t>(length)));
+    } else if (errno != EINTR && errno != ENOENT) {
+      if (errno != EAGAIN) executor_.unwatch(fd());
+      return;
+    }
+  }
+}
+
+void KeptConnection::take(ByteView request) {
+  Arguments arguments(request);
+  const auto header = arguments.get<fuse_in_header>();
+  if (header.opcode == FUSE_INTERRUPT) {
+    const auto kept = kept_.find(arguments.get<fuse_interrupt_in>().unique & ~resend_bit);
+    if (kept != kept_.end()) kept->second.interrupt = to_bytes(request);
+  } else if (!needs_reply(header.opcode)) {
+    state_.requests.push_back(to_bytes(request));
+  } else {
+    // If the daemon has died while it replied to this request, the kernel has not got that handle.
+    released_.insert(register_.handle_opened_by(header.unique));
+    if (const std::optional<int> error = answer_for(header, arguments)) {
+      return answer(header.unique, *error);
+    }
+    kept_[header.unique & ~resend_bit] = {header, to_bytes(request)};
+  }
+}
+
+// Returns the errno, or 0, with which the request is answered now. Nothing means that it is kept.
+std::optional<int> KeptConnection::answer_for(const fuse_in_header& header, Arguments arguments) {
+  const fs::InodeNumber inode{saved_device_.swap_roots(header.nodeid)};
+  const bool is_resent = (header.unique & resend_bit) != 0;
+  switch (header.opcode) {
+    case FUSE_RELEASE:
+      released_.insert(arguments.get<fuse_release_in>().fh);
+      return 0;
+    case FUSE_RELEASEDIR:
+    case FUSE_DESTROY:
+      return 0;
+    // No signal ends the wait for a FLUSH, so keeping it would keep killed processes from exiting.
+    // The successor cannot tell this caller of a loss then, so close(2) does it.
+    case FUSE_FLUSH: {
+      const bool writes = writers_.contains(arguments.get<fuse_flush_in>().fh);
+      return writes && with_lost_changes_.contains(inode) ? EIO : 0;
+    }
+    // A page belongs to the dead lease, and may be older than what other mounts write next.
+    case FUSE_WRITE: {
+      const auto in = arguments.get<fuse_write_in>();
+      if ((in.write_flags & FUSE_WRITE_LOCKOWNER) == 0) {
+        lose_page(inode);
+        return EIO;
+      }
+      if (is_resent) with_refused_write_.insert(in.fh);
+      break;
+    }
+    // The kernel undoes a failed direct write by a truncation to the size that it knows. That could
+    // cut off what other mounts have appended.
+    case FUSE_SETATTR: {
+      const auto in = Arguments(arguments).get<fuse_setattr_in>();
+      const bool may_undo = (in.valid & FATTR_FH) != 0 && with_refused_write_.contains(in.fh);
+      if (may_undo && is_truncation(header, arguments)) return EIO;
+      break;
+    }
+    default:
+      break;
+  }
+  // The dead daemon may have made the change already, and a sync may have used up the report of a
+  // loss.
+  if (!is_resent || !(changes_files(header.opcode) || makes_durable(header.opcode))) return {};
+  with_lost_changes_.insert(inode);
+  return EIO;
+}
+
+void KeptConnection::lose_page(fs::InodeNumber inode) {
+  if (!with_lost_pages_.insert(inode).second) return;
+  with_lost_changes_.insert(inode);
+  state_.lost->losses.push_back({inode});
+  for (const SavedMapper& mapper : state_.mappers) {
+    if (mapper.inode == inode) state_.lost->authors.push_back(mapper.author);
+  }
+}
+
+void KeptConnection::answer(std::uint64_t unique, int error) const {
+  const fuse_out_header reply{.len = sizeof reply, .error = -error, .unique = unique};
+  std::ignore = ::write(fd(), &reply, sizeof reply);
+}
+
+// The kernel names the lock owner only when it reads directly, which locks no page of the file.
+std::vector<Range> KeptConnection::locked_pages(std::uint64_t node) const {
+  std::vector<Range> locked;
+  for (const auto& [number, request] : kept_) {
+    if (request.header.nodeid != node) continue;
+    if (request.header.opcode == FUSE_READLINK) return {Range()};
+    if (request.header.opcode != FUSE_READ) continue;
+    const auto in = request.arguments().get<fuse_read_in>();
+    if ((in.read_flags & FUSE_READ_LOCKOWNER) != 0) continue;
+    locked.push_back(pages_touched(Range::of(in.offset, in.size)));
+  }
+  std::ranges::sort(locked, {}, &Range::begin);
+  return locked;
+}
+
+void KeptConnection::refuse_truncations(std::uint64_t node) {
+  std::erase_if(kept_, [&](const auto& entry) {
+    const Kept& request = entry.second;
+    if (request.header.nodeid != node) return false;
+    if (!is_truncation(request.header, request.arguments())) return false;
+    answer(request.header.unique, EIO);
+    return true;
+  });
+}
+
+// Once a request has been read, even SIGKILL does not end its caller's wait. The kernel sends an
+// INTERRUPT instead, except for the background requests of a direct read. This also frees the dead
+// daemon's own threads.
+Task<void> KeptConnection::release_killed_callers() {
+  const auto release_if_killed = [this](const auto& entry) {
+    const Kept& request = entry.second;
+    const bool reads_directly = request.header.opcode == FUSE_READ &&
+                                (request.arguments().get<fuse_read_in>().flags & O_DIRECT) != 0;
+    if (request.interrupt.empty() && !reads_directly) return false;
+    if (request.header.pid == 0 || !is_being_killed(request.header.pid)) return false;
+    answer(request.header.unique, errno_for_killed(request.header.opcode));
+    return true;
+  };
+  for (;;) {
+    co_await sleep_until(executor_, executor_.now() + kill_check_interval);
+    if (!is_paused_) std::erase_if(kept_, release_if_killed);
+  }
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,71 @@
+// A connection whose daemon has died, while its watchdog stands in for it
+// (docs/design/survival.md, "The stand-in"). It fails the requests that must not be repeated, and
+// keeps the others for a successor.
+//
+// Invariant  No page is filled and no attributes are given, so what the purge has invalidated stays
+//            invalid until the successor serves.
+// Threads    The watchdog's executor.
+// Ownership  Borrows everything in PurgeUses. Owns the descriptor from which the daemon has read
+//            its requests. The destructor fails all kept requests with ENOTCONN.
+#pragma once
+
+#include <absl/container/flat_hash_set.h>
+
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "node/fuse/takeover/saved_session.h"
+#include "node/fuse/watchdog/purge.h"
+
+namespace plumeria::fuse {
+
+class KeptConnection : private PurgeUses {
+ public:
+  // To be constructed as soon as the death is noticed.
+  KeptConnection(PurgeUses uses, os::FileDescriptor device);
+  ~KeptConnection();
+
+  // Has the kernel send the dead daemon's requests again, and purges unless the mount is that of a
+  // snapshot. The daemon's lease may be abandoned only after this has succeeded.
+  Task<Status> begin(SavedDevice device, bool is_snapshot);
+  // Returns the state for a successor. No request is read or answered from then until resume().
+  // Both require that begin() has succeeded, as does risks().
+  SavedSession pause();
+  void resume();
+  const mount::Risks& risks() const { return *state_.lost; }
+
+  os::RealExecutor& executor() { return executor_; }
+  TimePoint died_at() const { return died_at_; }
+  int fd() const { return device_.get(); }
+
+ private:
+  struct Kept {
+    fuse_in_header header{};
+    Bytes bytes, interrupt;  // the request, and the INTERRUPT for it if one has come
+    Arguments arguments() const { return Arguments(ByteView(bytes).subspan(sizeof header)); }
+  };
+
+  void read_requests();
+  void take(ByteView request);
+  std::optional<int> answer_for(const fuse_in_header& header, Arguments arguments);
+  void lose_page(fs::InodeNumber inode);
+  void answer(std::uint64_t unique, int error) const;
+  std::vector<Range> locked_pages(std::uint64_t node) const;
+  void refuse_truncations(std::uint64_t node);
+  Task<void> release_killed_callers();
+
+  const os::FileDescriptor device_;
+  const TimePoint died_at_ = executor_.now();
+  SavedDevice saved_device_;
+  SavedSession state_;                  // `requests` has only the FORGETs.
+  std::map<std::uint64_t, Kept> kept_;  // by the number of the request, without resend_bit
+  // Handles: those that can write, those that have been closed, and those with a failed write.
+  absl::flat_hash_set<std::uint64_t> writers_, released_, with_refused_write_;
+  absl::flat_hash_set<fs::InodeNumber> with_lost_pages_, with_lost_changes_;
+  bool is_paused_ = false;
+  Bytes buffer_;
+  TaskScope tasks_;
+};
+
+}  // namespace plumeria::fuse
