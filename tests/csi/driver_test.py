@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """plumeria-csi on real mounts, called as kubelet and the sidecars would, and as they would not."""
 import concurrent.futures
+import contextlib
 import errno
+import fcntl
 import itertools
 import json
 import os
@@ -9,13 +11,17 @@ import pathlib
 import re
 import signal
 import socket
+import time
+import unittest
 
 import harness
 from harness import PLUMERIA, TREE, csi, run
+from harness.idmap import FIRST_MAPPED, idmapped
 
 DRIVER = os.environ.get("PLUMERIA_CSI", pathlib.Path(PLUMERIA).with_name("plumeria-csi"))
 MIB, OVERHEAD = 1 << 20, 8192
 MARK = "user.plumeria.csi"
+HAS_IDMAP = harness.KERNEL >= (6, 12)
 
 
 class Driver(harness.Process):
@@ -37,12 +43,13 @@ class Driver(harness.Process):
 
 
 class DriverCase(harness.Case):
-    mount_options = ("-o", "nosyncfs")
+    mount_options = ("-o", "nosyncfs,idmap" if HAS_IDMAP else "nosyncfs")
+    root_options = ()
 
     def setUp(self):
         super().setUp()
         self.server = self.world.serve(self.world.mkfs(), lease=harness.short_lease(3))
-        self.root = self.world.mount(self.server, "root")
+        self.root = self.world.mount(self.server, "root", *self.root_options)
         run("mount", "--make-shared", self.root.path)
         self.driver = Driver(self.world, self.root.path)
         self.client = self.connect()
@@ -51,8 +58,8 @@ class DriverCase(harness.Case):
         self.a, self.b = self.pods / "a", self.pods / "b"
         self.client.create("v", MIB)
 
-    def connect(self):
-        client = csi.Client(self.driver.socket)
+    def connect(self, seconds=60):
+        client = csi.Client(self.driver.socket, seconds)
         self.addCleanup(client.close)
         return client
 
@@ -63,8 +70,8 @@ class DriverCase(harness.Case):
     def assertReadOnly(self, path):
         self.assertErrno(errno.EROFS, (path / "new").mkdir)
 
-    def problem(self, path):
-        condition = self.client.stats("v", path)["volume_condition"]
+    def problem(self, path, name="v", client=None):
+        condition = (client or self.client).stats(name, path)["volume_condition"]
         return condition["message"] if condition["abnormal"] else ""
 
     def wait_for_empty_trash(self):
@@ -133,6 +140,35 @@ class Calls(DriverCase):
         self.assertRefused("OUT_OF_RANGE", self.client.create, "w", 2**63 - 1)
         self.assertEqual(os.listdir(self.root / "volumes"), ["v"])
 
+    def test_only_the_attributes_of_kubernetes_are_taken(self):
+        def validate(**fields):
+            return self.client.call("ValidateVolumeCapabilities", volume_id="v",
+                                    volume_capabilities=[csi.capability()], **fields)
+
+        known = {"csi.storage.k8s.io/pod.name": "x",
+                 "storage.kubernetes.io/csiProvisionerIdentity": "y"}
+        unknown = {**known, "subdir": "inner"}
+        self.assertRefused("INVALID_ARGUMENT.*subdir", self.client.publish, "v", self.a,
+                           attributes=unknown)
+        self.assertEqual(os.listdir(self.pods), [])
+        self.assertNotIn("confirmed", validate(volume_context=unknown))
+        self.assertNotIn("confirmed", validate(parameters=unknown))
+        self.assertIn("confirmed", validate(volume_context=known))
+        self.client.publish("v", self.a, attributes=known)
+
+    @unittest.skipUnless(HAS_IDMAP, "FUSE has idmapped mounts from Linux 6.12 on")
+    def test_a_pod_with_a_user_namespace_writes(self):
+        def as_a_user_of_the_pod(_):
+            os.fchdir(idmapped(self.a))
+            os.setgid(FIRST_MAPPED + 6)
+            os.setuid(FIRST_MAPPED + 5)
+            pathlib.Path("file").write_text("data")
+
+        self.client.publish("v", self.a)
+        harness.together(as_a_user_of_the_pod, count=1)
+        written = (self.root / "volumes/v/data/file").stat()
+        self.assertEqual((written.st_uid, written.st_gid, written.st_size), (5, 6, 4))
+
     def test_a_volume_that_was_deleted_can_be_unpublished(self):
         self.client.publish("v", self.a)
         self.client.delete("v")
@@ -168,10 +204,63 @@ class Calls(DriverCase):
         with socket.socket(socket.AF_UNIX) as stranger:
             stranger.connect(str(self.driver.socket))
             stranger.sendall(bytes(range(256)))
-        self.assertEqual(self.client.call("GetInfo")["name"], "csi.plumeria.example")
+        self.assertEqual(self.client.call("GetInfo")["name"], "csi.plumeria")
         self.driver.signal(signal.SIGTERM)
         self.assertEqual((self.driver.wait(), self.driver.socket.exists()), (0, False))
         self.assertNotIn("grpc", run("ldd", PLUMERIA).stdout)
+
+
+class ExistingDirectories(DriverCase):
+    def setUp(self):
+        super().setUp()
+        self.directory = self.root / "projects/web"
+        self.directory.mkdir(0o750, parents=True)
+        (self.directory / "file").write_text("old")
+
+    def test_it_is_shown_and_never_changed_by_the_driver(self):
+        before = self.directory.stat()
+        for _ in range(2):
+            self.client.publish("/projects/web", self.a, volume_mount_group="7")
+        self.assertEqual(len(harness.mounts_below(self.pods)), 1)
+        self.assertEqual((self.a / "file").read_text(), "old")
+        (self.a / "file").write_text("new")
+        self.assertEqual(self.problem(self.a, "/projects/web"), "")
+        self.assertRefused("ALREADY_EXISTS", self.client.publish, "/projects", self.a)
+        self.assertRefused("INVALID_ARGUMENT", self.client.expand, "/projects/web", MIB)
+        self.client.unpublish("/projects/web", self.a)
+        self.client.delete("/projects/web")
+        after = self.directory.stat()
+        self.assertEqual((after.st_mode, after.st_gid, (self.directory / "file").read_text()),
+                         (before.st_mode, before.st_gid, "new"))
+        self.assertEqual((os.listdir(self.root / "trash"), os.listdir(self.pods)), ([], []))
+
+    def test_a_handle_leads_nowhere_else(self):
+        (self.root / "link").symlink_to("projects")
+        (self.root / "foreign").mkdir()
+        run("mount", "-t", "tmpfs", "tmpfs", self.root / "foreign")
+        self.addCleanup(run, "umount", self.root / "foreign")
+        for handle, code in (("/missing", "NOT_FOUND"), ("/link/web", "FAILED_PRECONDITION"),
+                             ("/projects/web/file", "FAILED_PRECONDITION"), ("/", "INVALID"),
+                             ("/projects/../..", "INVALID"), ("/volumes/v/data", "INVALID"),
+                             ("/foreign", "INVALID")):
+            self.assertRefused(code, self.client.publish, handle, self.a)
+        self.assertEqual((os.listdir(self.pods), (self.root / "missing").exists()), ([], False))
+
+    def test_a_pod_can_leave_after_it_was_moved_or_removed(self):
+        other = self.world.mount(self.server, "other")
+        for mount, is_removed in itertools.product((self.root, other), (False, True)):
+            (self.root / "brief").mkdir()
+            self.client.publish("/brief", self.a)
+            (mount / "brief").rename(mount / "moved")
+            if is_removed:
+                (mount / "moved").rmdir()
+            self.assertEqual((self.root / "moved").exists(), not is_removed)
+            if mount is self.root:
+                self.assertIn("moved", self.problem(self.a, "/brief"))
+            self.client.unpublish("/brief", self.a)
+            self.assertEqual(os.listdir(self.pods), [])
+            if not is_removed:
+                (mount / "moved").rmdir()
 
 
 class Confinement(DriverCase):
@@ -192,7 +281,9 @@ class Confinement(DriverCase):
             code = "INVALID_ARGUMENT" if name in malformed else "FAILED_PRECONDITION"
             self.assertRefused(code, self.client.create, name, MIB)
             self.assertRefused(code, self.client.expand, name, 2 * MIB)
-            self.assertRefused(code, self.client.publish, name, self.a)
+            # For a node, an absolute path names a directory of the store.
+            self.assertRefused("NOT_FOUND" if name == self.outside else code, self.client.publish,
+                               name, self.a)
         os.setxattr(self.root / "volumes/inner", MARK, b"")
         for name in (*malformed, "inner"):
             self.client.delete(name)
@@ -261,6 +352,121 @@ class Confinement(DriverCase):
             directory = self.open(f"/proc/self/fd/{directory}/{'d' * 200}", os.O_RDONLY)
         self.client.delete("v")
         self.wait_for_empty_trash()
+
+
+@harness.slow
+class Deadlines(DriverCase):
+    """The volume `w` is made on another mount, so that this node has nothing of it in its cache."""
+
+    def setUp(self):
+        super().setUp()
+        self.impatient = self.connect(seconds=3)
+        self.client.publish("v", self.b)
+        (self.world.mount(self.server, "other") / "volumes/w/data").mkdir(parents=True)
+
+    def stop(self, process):
+        process.signal(signal.SIGSTOP)
+        self.addCleanup(process.signal, signal.SIGCONT)
+
+    def resume(self, process):
+        """Returns when the abandoned publish has ended. A malformed one is refused as a repetition
+        until then, and changes nothing."""
+        def has_ended():
+            with self.assertRaises(csi.Refused) as refusal:
+                self.client.publish("w", self.a, mode="UNKNOWN")
+            return refusal.exception.code == "INVALID_ARGUMENT"
+
+        self.assertFalse(has_ended())
+        process.signal(signal.SIGCONT)
+        self.eventually(has_ended, 60, "the abandoned call ends")
+        self.assertFalse(self.a.exists())
+
+    def check_pods_leave_while_stopped(self, process):
+        self.stop(process)
+        self.eventually(lambda: self.problem(self.b, client=self.impatient), 30,
+                        "the volume is abnormal, and each answer comes in time")
+        self.assertRefused("DEADLINE_EXCEEDED", self.impatient.publish, "w", self.a)
+        self.impatient.unpublish("w", self.a)
+        self.impatient.unpublish("v", self.b)
+        self.resume(process)
+        self.assertEqual(os.listdir(self.pods), [])
+        self.assertTrue(self.client.publish("w", self.a).is_mount())
+
+    @harness.not_on_a_pool("it stops the server")
+    def test_pods_leave_while_the_server_is_stopped(self):
+        self.check_pods_leave_while_stopped(self.server)
+
+    def test_pods_leave_while_the_daemon_is_stopped(self):
+        self.check_pods_leave_while_stopped(self.root)
+
+    def test_a_publish_mounts_nothing_after_its_deadline(self):
+        self.stop(self.root)
+        self.assertRefused("DEADLINE_EXCEEDED", self.impatient.publish, "w", self.a)
+        self.resume(self.root)
+
+
+@harness.slow
+class LostFiles(DriverCase):
+    root_options = ("-o", "survive")
+
+    def setUp(self):
+        super().setUp()
+        self.client.create("neighbour", MIB)
+        self.client.publish("v", self.a)
+        self.client.publish("neighbour", self.b)
+        self.open(self.b / "file", os.O_RDWR | os.O_CREAT)
+        self.locked = open(self.a / "database", "wb", buffering=0)
+        self.addCleanup(self.close_locked)
+        fcntl.flock(self.locked, fcntl.LOCK_EX)
+        run(PLUMERIA, "sync", self.a)
+
+    def close_locked(self):
+        with contextlib.suppress(OSError):
+            self.locked.close()
+
+    def check_only_the_volume_of_the_lost_file_is_abnormal(self):
+        self.eventually(lambda: "an open file has lost" in self.problem(self.a), 60,
+                        "the volume is abnormal")
+        self.assertErrno(errno.EIO, self.locked.write, b"x")
+        self.assertEqual(int(self.client.stats("v", self.a)["usage"][0]["total"]), MIB)
+        self.assertEqual(self.problem(self.b, "neighbour"), "")
+        self.close_locked()
+        self.eventually(lambda: not self.problem(self.a), 10, "the volume is healthy again")
+
+    def test_after_a_lost_lease(self):
+        other = self.world.mount(self.server, "other")
+        self.root.signal(signal.SIGSTOP)
+        try:
+            with open(other / "volumes/v/data/database", "rb") as file:
+                fcntl.flock(file, fcntl.LOCK_EX)
+        finally:
+            self.root.signal(signal.SIGCONT)
+        self.check_only_the_volume_of_the_lost_file_is_abnormal()
+
+    @harness.not_on_a_pool("it stops the server")
+    @unittest.skipIf(harness.KERNEL < (6, 9), "-o survive needs Linux 6.9")
+    def test_after_a_death_of_the_daemon_while_the_store_was_away(self):
+        time.sleep(1)  # Until then the watchdog counts the neighbour's new file as unsynced.
+        self.server.signal(signal.SIGSTOP)
+        try:
+            os.kill(self.root.popen.pid, signal.SIGKILL)
+            self.root.wait()
+            self.assertIn("died", self.problem(self.a, client=self.connect(seconds=10)))
+        finally:
+            self.server.signal(signal.SIGCONT)
+        self.eventually(lambda: self.client.call("Probe")["ready"], 60, "a new daemon serves")
+        self.end_with_the_world(self.root.status()["pid"])
+        self.check_only_the_volume_of_the_lost_file_is_abnormal()
+        self.assertEqual(len(harness.mounts_below(self.pods)), 2)
+
+    def end_with_the_world(self, daemon):
+        def end():
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+            os.close(pidfd)
+        pidfd = os.pidfd_open(daemon)
+        self.root.find_survivors(daemon)
+        self.world.cleanups.append(end)
 
 
 @harness.slow

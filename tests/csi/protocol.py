@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """protocol.py SOCKET: makes calls of csi/*.proto. It needs Debian's Python, which has gRPC.
 
-Each line of input is the JSON [METHOD, REQUEST], and is answered by [CODE, REPLY or MESSAGE].
+Each line of input is the JSON [METHOD, REQUEST, SECONDS UNTIL THE DEADLINE], and is answered by
+[CODE, REPLY or MESSAGE].
 """
 import json
 import pathlib
@@ -27,13 +28,13 @@ def main(socket):
     types = message_factory.GetMessages(files)
     methods = {method.name: (f"/{file.package}.{service.name}/{method.name}", method)
                for file in files for service in file.service for method in service.method}
-    for name, fields in map(json.loads, sys.stdin):
+    for name, fields, seconds in map(json.loads, sys.stdin):
         path, method = methods[name]
         request = json_format.ParseDict(fields, types[method.input_type[1:]]())
         # A connection for each call, because the driver may have been restarted.
         with grpc.insecure_channel(f"unix:{socket}", [("grpc.use_local_subchannel_pool", 1)]) as to:
             try:
-                reply = to.unary_unary(path)(request.SerializeToString(), timeout=60)
+                reply = to.unary_unary(path)(request.SerializeToString(), timeout=seconds)
                 answer = "OK", json_format.MessageToDict(
                     types[method.output_type[1:]].FromString(reply),
                     including_default_value_fields=True, preserving_proto_field_name=True)

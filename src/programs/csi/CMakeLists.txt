@@ -26,9 +26,11 @@ target_link_libraries(csi_generated PUBLIC PkgConfig::GRPC)
 set_source_files_properties(${generated_root}/programs/csi/registration.pb.cc
   PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
-add_layer(csi SOURCES arguments.cc directory.cc server.cc target.cc trash.cc volumes.cc
-  LINKS access admin base csi_generated format fuse json os absl::cleanup absl::strings)
-add_unit_tests(csi SOURCES arguments_test.cc)
+add_layer(csi
+  SOURCES arguments.cc call.cc directory.cc health.cc server.cc target.cc trash.cc volumes.cc
+  LINKS access admin base csi_generated format fuse json os absl::cleanup absl::function_ref
+    absl::strings)
+add_unit_tests(csi SOURCES arguments_test.cc call_test.cc health_test.cc)
 
 add_executable(plumeria-csi main.cc)
 target_link_libraries(plumeria-csi PRIVATE csi)

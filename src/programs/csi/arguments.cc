@@ -3,9 +3,11 @@
 #include <absl/strings/ascii.h>
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_split.h>
 #include <sys/mount.h>
 
 #include <algorithm>
+#include <vector>
 
 #include "node/fuse/mounting/mount_flags.h"
 #include "schema/format/quota.h"
@@ -22,6 +24,31 @@ Result<VolumeId> VolumeId::parse(const std::string& text) {
                 "character or leading dot");
   }
   return VolumeId(text);
+}
+
+Result<VolumePath> VolumePath::parse(const std::string& handle) {
+  if (!handle.starts_with('/')) {
+    TRY(const VolumeId id, VolumeId::parse(handle));
+    return VolumePath(absl::StrCat("/volumes/", id.text(), "/data"));
+  }
+  constexpr std::size_t bytes_max = 512;
+  const std::vector<std::string> names = absl::StrSplit(handle.substr(1), '/');
+  const auto is_odd = [](const std::string& name) {
+    return name.empty() || name == "." || name == "..";
+  };
+  // Kubernetes splits the name of an attached volume at '^'.
+  const auto is_forbidden = [](char one) { return one == '^' || absl::ascii_iscntrl(one); };
+  if (handle.size() > bytes_max || std::ranges::any_of(names, is_odd) ||
+      std::ranges::any_of(handle, is_forbidden)) {
+    return fail(Errc::invalid,
+                "the path of an existing directory must be in its shortest form, have 2 to 512 "
+                "bytes, and no ^ or control character");
+  }
+  // What lies in the first two can be deleted with somebody else's claim.
+  if (names[0] == "volumes" || names[0] == "trash" || names[0] == ".snapshots") {
+    return fail(Errc::invalid, "an existing directory must not lie in /" + names[0]);
+  }
+  return VolumePath(handle);
 }
 
 Result<std::int64_t> CapacityRange::choose() const {

@@ -25,6 +25,20 @@ class VolumeId {
   std::string text_;
 };
 
+// The directory that pods see, as a path below the driver's root. Kubernetes names it by a handle,
+// which is a VolumeId, or else begins with a slash and is the path of an *existing* directory.
+// Creating, expanding and deleting take only a VolumeId, so they cannot reach such a directory.
+class VolumePath {
+ public:
+  static Result<VolumePath> parse(const std::string& handle);
+  const std::string& text() const { return text_; }  // "/volumes/ID/data", or the handle
+  bool is_existing() const { return !text_.starts_with("/volumes/"); }
+
+ private:
+  explicit VolumePath(std::string text) : text_(std::move(text)) {}
+  std::string text_;
+};
+
 // The capacities that a caller accepts, in bytes. 0 leaves that end open.
 struct CapacityRange {
   std::int64_t required = 0, limit = 0;

@@ -1,5 +1,6 @@
 #include "programs/csi/arguments.h"
 
+#include <absl/strings/str_cat.h>
 #include <gtest/gtest.h>
 #include <sys/mount.h>
 
@@ -14,6 +15,26 @@ TEST(VolumeIdTest, IsOneOrdinaryName) {
       "", ".", "..", "/", "a/b", "a\n", std::string("a\0b", 3), std::string(129, 'x')};
   for (const std::string& text : good) EXPECT_TRUE(VolumeId::parse(text)) << text;
   for (const std::string& text : bad) EXPECT_FALSE(VolumeId::parse(text)) << text;
+}
+
+TEST(VolumePathTest, AnIdLeadsToTheDataOfItsVolume) {
+  const VolumePath path = VolumePath::parse("pvc-1").value();
+  EXPECT_EQ(path.text(), "/volumes/pvc-1/data");
+  EXPECT_FALSE(path.is_existing());
+}
+
+TEST(VolumePathTest, AnExistingDirectoryLiesBelowTheRootAndOutsideTheDriversOwn) {
+  for (const char* handle : {"/a", "/a b/ü", "/.a/b..", "/volumes2", "/a/volumes/trash"}) {
+    const VolumePath path = VolumePath::parse(handle).value();
+    EXPECT_EQ(path.text(), handle);
+    EXPECT_TRUE(path.is_existing()) << handle;
+  }
+  for (const char* handle : {"", "a/b", "/", "//a", "/a/", "/a/./b", "/a/../b", "/..", "/a^b",
+                             "/a\n", "/volumes", "/volumes/v/data", "/trash/1", "/.snapshots/s"}) {
+    EXPECT_FALSE(VolumePath::parse(handle)) << handle;
+  }
+  EXPECT_FALSE(VolumePath::parse(std::string("/a\0b", 4)));
+  EXPECT_FALSE(VolumePath::parse(absl::StrCat("/", std::string(512, 'x'))));
 }
 
 TEST(CapacityRangeTest, ChoosesWholePagesWithinTheRange) {

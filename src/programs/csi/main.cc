@@ -24,7 +24,7 @@ Usage: plumeria-csi --root DIR --socket PATH [--controller] [--node NAME] [--nam
   --socket PATH   the Unix socket to listen at
   --controller    create, expand and delete volumes
   --node NAME     publish volumes on this node, and answer kubelet's registration
-  --name DRIVER   the name of the driver, one for each store (default: csi.plumeria.example)
+  --name DRIVER   the name of the driver, one for each store (default: csi.plumeria)
   --json          write each line of the log as a JSON object
   --version       print the version and exit
   --help          print this and exit

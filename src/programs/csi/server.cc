@@ -1,16 +1,16 @@
 #include "programs/csi/server.h"
 
-#include <absl/cleanup/cleanup.h>
+#include <absl/functional/function_ref.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 #include <grpc/support/log.h>
 #include <grpcpp/grpcpp.h>
 #include <sys/mount.h>
 
+#include <chrono>
 #include <cstdlib>
-#include <mutex>
-#include <set>
 
+#include "programs/csi/call.h"
 #include "programs/csi/csi.grpc.pb.h"
 #include "programs/csi/registration.grpc.pb.h"
 #include "programs/csi/target.h"
@@ -54,35 +54,28 @@ grpc::StatusCode code_of(Errc code) {
   }
 }
 
-// Runs one call at a time for each subject, which is a volume or a target.
-class Calls {
- public:
-  grpc::Status run(const char* verb, const std::string& subject,
-                   const std::function<Status()>& call) {
-    constexpr std::size_t part_max = 500;  // Clients drop a reply whose message is very long.
-    const Status done = run_alone(subject, call);
-    if (done) return {};
-    const std::string message = absl::StrCat("cannot ", verb, " ", subject.substr(0, part_max),
-                                             ": ", done.error().message().substr(0, part_max));
-    log_warning(message);
-    return {code_of(done.error().code), message};
-  }
+// Turns the result of a call into its reply, and logs a failure.
+grpc::Status answer(const char* verb, const std::string& subject, const Status& done) {
+  constexpr std::size_t part_max = 500;  // Clients drop a reply whose message is very long.
+  if (done) return {};
+  const std::string message = absl::StrCat("cannot ", verb, " ", subject.substr(0, part_max), ": ",
+                                           done.error().message().substr(0, part_max));
+  log_warning(message);
+  return {code_of(done.error().code), message};
+}
 
- private:
-  Status run_alone(const std::string& subject, const std::function<Status()>& call) {
-    if (const std::lock_guard held(mutex_); !running_.insert(subject).second) {
-      return fail_because(Errc::again, "an earlier call for it is still running");
+// Kubernetes adds keys of its own. Each provisioned volume has one with the second prefix.
+Status check_no_keys(const google::protobuf::Map<std::string, std::string>& given,
+                     const char* what) {
+  for (const auto& entry : given) {
+    const std::string& key = entry.first;
+    if (key.starts_with("csi.storage.k8s.io/") || key.starts_with("storage.kubernetes.io/")) {
+      continue;
     }
-    const absl::Cleanup end = [&] {
-      const std::lock_guard held(mutex_);
-      running_.erase(subject);
-    };
-    return call();
+    return fail(Errc::invalid, absl::StrCat("the driver takes no ", what, ", but got ", key));
   }
-
-  std::mutex mutex_;
-  std::set<std::string> running_;  // guarded by mutex_
-};
+  return {};
+}
 
 Status require(bool is_present, const char* field) {
   return is_present ? Status() : fail(Errc::invalid, absl::StrCat("the request has no ", field));
@@ -104,6 +97,12 @@ Result<PublishOptions> options_of(const v1::VolumeCapability& capability) {
     options.flags |= MS_RDONLY;
   }
   return options;
+}
+
+Status check_offered(const v1::ValidateVolumeCapabilitiesRequest& request) {
+  for (const auto& one : request.volume_capabilities()) TRY_STATUS(options_of(one));
+  TRY_STATUS(check_no_keys(request.volume_context(), "volume attributes"));
+  return check_no_keys(request.parameters(), "parameters of a StorageClass");
 }
 
 class Identity final : public v1::Identity::Service {
@@ -153,17 +152,14 @@ class Controller final : public v1::Controller::Service {
 
   grpc::Status CreateVolume(ServerContext*, const v1::CreateVolumeRequest* request,
                             v1::CreateVolumeResponse* reply) override {
-    return calls_.run("create", request->name(), [&]() -> Status {
+    return run("create", request->name(), [&]() -> Status {
       TRY(const VolumeId id, VolumeId::parse(request->name()));
       TRY_STATUS(require(!request->volume_capabilities().empty(), "capabilities"));
       for (const auto& one : request->volume_capabilities()) TRY_STATUS(options_of(one));
       if (request->has_volume_content_source()) {
         return fail(Errc::invalid, "a volume cannot be made from a snapshot or another volume");
       }
-      for (const auto& parameter : request->parameters()) {
-        if (parameter.first.starts_with("csi.storage.k8s.io/")) continue;
-        return fail(Errc::invalid, "the StorageClass has the unknown parameter " + parameter.first);
-      }
+      TRY_STATUS(check_no_keys(request->parameters(), "parameters of a StorageClass"));
       TRY(const auto capacity, volumes_.create(id, range_of(request->capacity_range())));
       reply->mutable_volume()->set_volume_id(id.text());
       reply->mutable_volume()->set_capacity_bytes(capacity);
@@ -174,10 +170,12 @@ class Controller final : public v1::Controller::Service {
 
   grpc::Status DeleteVolume(ServerContext*, const v1::DeleteVolumeRequest* request,
                             v1::DeleteVolumeResponse*) override {
-    return calls_.run("delete", request->volume_id(), [&]() -> Status {
+    return run("delete", request->volume_id(), [&]() -> Status {
       TRY_STATUS(require(!request->volume_id().empty(), "volume id"));
       const auto id = VolumeId::parse(request->volume_id());
-      if (!id) return {};  // No volume has this id, which the specification counts as success.
+      // The driver has made no such volume, which the specification counts as success. So an
+      // existing directory stays.
+      if (!id) return {};
       TRY_STATUS(volumes_.remove(*id));
       trash_.wake();
       log_info("deleted " + id->text());
@@ -188,7 +186,7 @@ class Controller final : public v1::Controller::Service {
   grpc::Status ControllerExpandVolume(ServerContext*,
                                       const v1::ControllerExpandVolumeRequest* request,
                                       v1::ControllerExpandVolumeResponse* reply) override {
-    return calls_.run("expand", request->volume_id(), [&]() -> Status {
+    return run("expand", request->volume_id(), [&]() -> Status {
       TRY(const VolumeId id, VolumeId::parse(request->volume_id()));
       const CapacityRange range = range_of(request->capacity_range());
       TRY_STATUS(require(range.required != 0 || range.limit != 0, "capacity"));
@@ -202,15 +200,13 @@ class Controller final : public v1::Controller::Service {
   grpc::Status ValidateVolumeCapabilities(ServerContext*,
                                           const v1::ValidateVolumeCapabilitiesRequest* request,
                                           v1::ValidateVolumeCapabilitiesResponse* reply) override {
-    return calls_.run("validate", request->volume_id(), [&]() -> Status {
-      TRY(const VolumeId id, VolumeId::parse(request->volume_id()));
+    return run("validate", request->volume_id(), [&]() -> Status {
+      TRY(const VolumePath volume, VolumePath::parse(request->volume_id()));
       TRY_STATUS(require(!request->volume_capabilities().empty(), "capabilities"));
-      TRY_STATUS(volumes_.open_data(id));
-      for (const auto& one : request->volume_capabilities()) {
-        if (const auto options = options_of(one); !options) {
-          reply->set_message(options.error().message());
-          return {};
-        }
+      TRY_STATUS(volumes_.open_data(volume));
+      if (const Status offered = check_offered(*request); !offered) {
+        reply->set_message(offered.error().message());
+        return {};
       }
       *reply->mutable_confirmed()->mutable_volume_capabilities() = request->volume_capabilities();
       return {};
@@ -218,6 +214,14 @@ class Controller final : public v1::Controller::Service {
   }
 
  private:
+  // These calls complete even after their deadline. The sidecars repeat each until it is answered,
+  // and a volume has one call at a time, so no late call can undo a newer one.
+  grpc::Status run(const char* verb, const std::string& volume, absl::FunctionRef<Status()> body) {
+    const auto no_deadline = [] { return Duration::max(); };
+    const auto run_body = [&](const Call&) { return body(); };
+    return answer(verb, volume, calls_.run(volume, Call::Kind::ordinary, no_deadline, run_body));
+  }
+
   const Volumes& volumes_;
   Trash trash_;
   Calls calls_;
@@ -256,43 +260,57 @@ class Node final : public v1::Node::Service {
     return {};
   }
 
-  grpc::Status NodePublishVolume(ServerContext*, const v1::NodePublishVolumeRequest* request,
+  grpc::Status NodePublishVolume(ServerContext* context,
+                                 const v1::NodePublishVolumeRequest* request,
                                  v1::NodePublishVolumeResponse*) override {
-    return calls_.run("publish at", request->target_path(), [&]() -> Status {
-      TRY(const Target target, target_of(request->volume_id(), request->target_path()));
+    const auto publish = [&](const Target& target) -> Status {
+      TRY_STATUS(check_no_keys(request->volume_context(), "volume attributes"));
       TRY(PublishOptions options, options_of(request->volume_capability()));
       if (request->readonly()) options.flags |= MS_RDONLY;
       return target.publish(options);
-    });
+    };
+    const std::string& path = request->target_path();
+    return answer("publish at", path,
+                  run(*context, Call::Kind::ordinary, request->volume_id(), path, publish));
   }
 
-  grpc::Status NodeUnpublishVolume(ServerContext*, const v1::NodeUnpublishVolumeRequest* request,
+  grpc::Status NodeUnpublishVolume(ServerContext* context,
+                                   const v1::NodeUnpublishVolumeRequest* request,
                                    v1::NodeUnpublishVolumeResponse*) override {
-    return calls_.run("unpublish", request->target_path(), [&]() -> Status {
-      TRY(const Target target, target_of(request->volume_id(), request->target_path()));
-      return target.unpublish();
-    });
+    const auto unpublish = [](const Target& target) { return target.unpublish(); };
+    const std::string& path = request->target_path();
+    return answer("unpublish", path,
+                  run(*context, Call::Kind::unpublish, request->volume_id(), path, unpublish));
   }
 
-  grpc::Status NodeGetVolumeStats(ServerContext*, const v1::NodeGetVolumeStatsRequest* request,
+  grpc::Status NodeGetVolumeStats(ServerContext* context,
+                                  const v1::NodeGetVolumeStatsRequest* request,
                                   v1::NodeGetVolumeStatsResponse* reply) override {
-    return calls_.run("examine", request->volume_path(), [&]() -> Status {
-      TRY(const Target target, target_of(request->volume_id(), request->volume_path()));
+    const std::string& path = request->volume_path();
+    const auto examine = [&](const Target& target) -> Status {
       TRY(const Target::Condition condition, target.examine());
       add_usage(condition.usage, *reply);  // Even zeros: kubelet drops a reply without usage.
       const bool is_healthy = condition.problem.empty();
       reply->mutable_volume_condition()->set_abnormal(!is_healthy);
       reply->mutable_volume_condition()->set_message(is_healthy ? "healthy" : condition.problem);
-      if (!is_healthy) log_warning(request->volume_path() + ": " + condition.problem);
+      if (!is_healthy) log_warning(path + ": " + condition.problem);
       return {};
-    });
+    };
+    return answer("examine", path,
+                  run(*context, Call::Kind::statistics, request->volume_id(), path, examine));
   }
 
  private:
-  Result<Target> target_of(const std::string& volume, const std::string& path) const {
-    TRY(const VolumeId id, VolumeId::parse(volume));
+  Status run(const ServerContext& context, Call::Kind kind, const std::string& handle,
+             const std::string& path, absl::FunctionRef<Status(const Target&)> body) {
+    TRY(const VolumePath volume, VolumePath::parse(handle));
     TRY_STATUS(require(!path.empty(), "path"));
-    return Target(volumes_, id, path);
+    const auto time_left = [&context]() -> Duration {
+      if (context.IsCancelled()) return Duration::zero();
+      return context.deadline() - std::chrono::system_clock::now();
+    };
+    return calls_.run(path, kind, time_left,
+                      [&](const Call& call) { return body(Target(volumes_, call, volume, path)); });
   }
 
   const Volumes& volumes_;

@@ -1,8 +1,8 @@
 // The gRPC services of plumeria-csi(8). They check each request, and leave the work to
 // csi/volumes.h and csi/target.h. Only server.cc compiles gRPC.
 //
-// Threads  Each call runs on a thread of gRPC's, and may block it. A second call for the same
-//          volume or target is refused meanwhile, so retries do not pile up during an outage.
+// Threads  Each call runs on a thread of gRPC's, and may block it. csi/call.h tells which calls
+//          for one volume or target may run together, and what a late one may still do.
 #pragma once
 
 #include <string>
@@ -14,7 +14,7 @@ namespace plumeria::csi {
 struct ServerOptions {
   // The paths of the directory in a mount that has the volumes, and of the socket to listen at.
   std::string root, socket;
-  std::string name = "csi.plumeria.example";  // of the driver, as Kubernetes knows it
+  std::string name = "csi.plumeria";  // of the driver, as Kubernetes knows it
   std::string node;            // this node's name; empty: no node service, which publishes volumes
   bool is_controller = false;  // whether it also creates, expands and deletes volumes
 };

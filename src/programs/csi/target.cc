@@ -1,6 +1,5 @@
 #include "programs/csi/target.h"
 
-#include <absl/strings/str_cat.h>
 #include <fcntl.h>
 #include <sys/mount.h>
 #include <unistd.h>
@@ -8,12 +7,15 @@
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
+#include <future>
+#include <thread>
 
 #include "node/fuse/mounting/control_files.h"
 #include "node/fuse/mounting/mount_flags.h"
 #include "programs/access/asker.h"
 #include "programs/access/local/sockets.h"
 #include "programs/admin/questions.h"
+#include "programs/csi/health.h"
 #include "runtime/base/log/log.h"
 #include "runtime/os/file/host_path.h"
 
@@ -21,6 +23,8 @@ namespace plumeria::csi {
 namespace {
 
 constexpr Duration unpublish_sync_timeout = 10s;
+constexpr Duration usage_timeout = 10s;
+constexpr const char* volume_is_gone = "the volume was deleted or moved";
 
 Status make_mount_point(const std::string& path) {
   struct statx found{};
@@ -63,14 +67,20 @@ unsigned long flags_of(const fuse::MountEntry& entry) {
   return flags;
 }
 
-// What keeps the daemon of this mount from serving it; empty if nothing does.
-std::string problem_of_daemon(const fuse::MountEntry& entry) {
-  const auto status = access::ask_daemon(access::admin_address(entry.connection),
-                                         admin::AskStatus(), access::status_timeout);
-  if (!status) return "the node's daemon does not answer: " + status.error().message();
-  if (status->outage) return status->outage->text;
-  const std::string lease = status->mount ? admin::lease_state(*status->mount) : "live";
-  return lease == "live" ? "" : "the lease of the node's daemon is " + lease;
+using Usage = struct statvfs;
+
+// A daemon takes some seconds to notice that its store is away, and statvfs() hangs meanwhile. So
+// another thread calls it, and stays behind after `timeout` until the store is back.
+Result<Usage> usage_of(const std::string& path, Duration timeout) {
+  std::packaged_task<Result<Usage>()> ask([path]() -> Result<Usage> {
+    Usage usage{};
+    if (::statvfs(path.c_str(), &usage) == 0) return usage;
+    return fail(os::host_error(errno, "get the usage", path));
+  });
+  std::future<Result<Usage>> asked = ask.get_future();
+  std::thread(std::move(ask)).detach();
+  if (asked.wait_for(timeout) == std::future_status::ready) return asked.get();
+  return fail_because(Errc::unavailable, "the store does not answer");
 }
 
 }  // namespace
@@ -89,27 +99,32 @@ Status Target::check_path() const {
 }
 
 bool Target::is_in_its_place(const fuse::MountEntry& entry) const {
-  return entry.root.ends_with(absl::StrCat("/volumes/", id_.text(), "/data"));
+  return entry.root.ends_with(volume_.text());
 }
 
-// A volume that was deleted while it was published has lost its id, and passes for any.
+// A directory that was moved or deleted while it was published has lost its path, and passes for
+// any volume. Otherwise its pod could never leave.
 std::optional<fuse::MountEntry> Target::find() const {
   auto entry = fuse::find_mount(path_);
   if (!entry || is_in_its_place(*entry)) return entry;
   const std::filesystem::path shown = entry->root;
-  const bool is_in_trash = shown.parent_path().parent_path().filename() == "trash";
-  return shown.filename() == "data" && is_in_trash ? entry : std::nullopt;
+  const bool is_another_volume =
+      shown.filename() == "data" && shown.parent_path().parent_path().filename() == "volumes";
+  if (entry->is_whole || is_another_volume) return std::nullopt;
+  return entry;
 }
 
 Status Target::cover_if_dead(const fuse::MountEntry& entry) const {
   // A daemon that listens is alive. If it hangs, statvfs() would too.
   if (access::may_ask(access::admin_address(entry.connection))) return {};
+  // statvfs() would also hang while a watchdog keeps the mount for a successor (-o survive).
+  if (!volumes_.is_ready()) return fail_because(Errc::unavailable, "no daemon serves the store");
   fuse::abort_abandoned_connections();
   struct statvfs unused{};
   if (::statvfs(path_.c_str(), &unused) == 0 || errno != ENOTCONN) return {};
-  if (!is_in_its_place(entry)) return fail_because(Errc::no_entry, "the volume was deleted");
-  TRY(const Directory data, volumes_.open_data(id_));
-  return bind_mount(data, path_, flags_of(entry));
+  if (!is_in_its_place(entry)) return fail_because(Errc::no_entry, volume_is_gone);
+  TRY(const Directory data, volumes_.open_data(volume_));
+  return call_.commit([&] { return bind_mount(data, path_, flags_of(entry)); });
 }
 
 Status Target::publish(const PublishOptions& options) const {
@@ -122,11 +137,14 @@ Status Target::publish(const PublishOptions& options) const {
     }
     return fail_because(Errc::exist, "it is published there with the options " + entry->options);
   }
-  TRY(const Directory data, volumes_.open_data(id_));
+  TRY(const Directory data, volumes_.open_data(volume_));
   if (!is_read_only) TRY_STATUS(data.check(::faccessat(data.fd(), ".", W_OK, 0), "write"));
-  TRY_STATUS(make_mount_point(path_));
-  if (options.group && !is_read_only) TRY_STATUS(give_to_group(data, *options.group));
-  return bind_mount(data, path_, options.flags);
+  TRY_STATUS(call_.commit([&] { return make_mount_point(path_); }));
+  // A pod's author chooses the group, and must not open somebody's existing directory to it.
+  if (options.group && !is_read_only && !volume_.is_existing()) {
+    TRY_STATUS(give_to_group(data, *options.group));
+  }
+  return call_.commit([&] { return bind_mount(data, path_, options.flags); });
 }
 
 Status Target::unpublish() const {
@@ -135,7 +153,7 @@ Status Target::unpublish() const {
   // has lost the store, and the daemon keeps what it cannot write yet.
   if (const auto entry = find()) {
     const auto synced = access::ask_daemon(access::admin_address(entry->connection),
-                                           admin::AskSync(), unpublish_sync_timeout);
+                                           admin::AskSync(), call_.timeout(unpublish_sync_timeout));
     if (!synced) log_warning(path_ + " is not synced: " + synced.error().message());
   }
   while (find()) {
@@ -149,20 +167,28 @@ Status Target::unpublish() const {
 Result<Target::Condition> Target::examine() const {
   const auto entry = find();
   if (!entry) return fail_because(Errc::no_entry, "the volume is not published there");
-  if (!is_in_its_place(*entry)) return Condition{.problem = "the volume was deleted"};
+  if (!is_in_its_place(*entry)) return Condition{.problem = volume_is_gone};
   if (const Status covered = cover_if_dead(*entry); !covered) {
     return Condition{.problem = "the node's daemon has died: " + covered.error().message()};
   }
-  Condition condition{.problem = problem_of_daemon(find().value_or(*entry))};
-  if (!condition.problem.empty()) return condition;
-  if (::statvfs(path_.c_str(), &condition.usage) != 0) {
-    condition.problem = os::host_error(errno, "get the usage", path_).message();
-  } else if (std::ranges::count(fuse::all_mounts(), path_, &fuse::MountEntry::directory) > 1) {
-    condition.problem =
-        "the node's daemon has died, and containers that were running then have lost the volume; "
-        "replace the pod";
+  const fuse::MountEntry top = find().value_or(*entry);
+  const auto status = access::ask_daemon(access::admin_address(top.connection), admin::AskStatus(),
+                                         call_.timeout(access::status_timeout));
+  if (!status) {
+    return Condition{.problem = "the node's daemon does not answer: " + status.error().message()};
   }
-  return condition;
+  if (const std::string problem = problem_of_daemon(*status); !problem.empty()) {
+    return Condition{.problem = problem};
+  }
+  const Result<Usage> usage = usage_of(path_, call_.timeout(usage_timeout));
+  if (!usage) return Condition{.problem = usage.error().message()};
+  if (std::ranges::count(fuse::all_mounts(), path_, &fuse::MountEntry::directory) > 1) {
+    return Condition{.usage = *usage,
+                     .problem =
+                         "the node's daemon has died, and containers that were running then "
+                         "have lost the volume; replace the pod"};
+  }
+  return Condition{.usage = *usage, .problem = problem_of_lost_files(*status, top.root)};
 }
 
 }  // namespace plumeria::csi

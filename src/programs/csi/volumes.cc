@@ -1,11 +1,13 @@
 #include "programs/csi/volumes.h"
 
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_split.h>
 #include <fcntl.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
 #include <cerrno>
+#include <vector>
 
 #include "node/fuse/mounting/mount_table.h"
 #include "programs/access/local/quotas.h"
@@ -19,6 +21,12 @@ constexpr const char* volume_mark = "user.plumeria.csi";
 
 bool is_missing(const Result<Directory>& opened) {
   return !opened && opened.error().code == Errc::no_entry;
+}
+
+bool is_mount_point(const Directory& directory) {
+  struct statx found{};
+  return ::statx(directory.fd(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &found) == 0 &&
+         (found.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 }
 
 // Returns 0 for a volume without a limit of its own, which somebody has made by hand.
@@ -136,9 +144,15 @@ Result<Directory> Volumes::open_volume(const VolumeId& id) const {
   return all.open(id.text());
 }
 
-Result<Directory> Volumes::open_data(const VolumeId& id) const {
-  TRY(const Directory volume, open_volume(id));
-  return volume.open("data");
+Result<Directory> Volumes::open_data(const VolumePath& volume) const {
+  const std::vector<std::string> names = absl::StrSplit(volume.text(), '/', absl::SkipEmpty());
+  TRY(Directory reached, Directory::open_root(root_));
+  for (const std::string& name : names) {
+    TRY(reached, reached.open(name));
+    // The mount table would not show a bind of another mount as this volume.
+    if (is_mount_point(reached)) return fail(Errc::invalid, reached.path() + " is a mount point");
+  }
+  return reached;
 }
 
 Result<Directory> Volumes::open_trash() const {

@@ -5,7 +5,8 @@
 //   trash/NUMBER      was the volumes/ID with this inode number, and is being removed
 //
 // Others may use directories called `volumes` and `trash` too. So the driver marks each volumes/ID
-// with an extended attribute, and neither adopts nor deletes what it has not made.
+// with an extended attribute, and neither adopts nor deletes what it has not made. Any directory
+// outside those two can be an existing volume (csi/arguments.h), which is only ever opened.
 //
 // Invariant  A volume exists if and only if its `data` does. One rename makes it appear, with its
 //            quota, and one makes it vanish. So a call may be killed anywhere, and then repeated.
@@ -37,7 +38,8 @@ class Volumes {
   // Moves the volume into the trash, even one that is half made. It succeeds if there is none.
   Status remove(const VolumeId& id) const;
 
-  Result<Directory> open_data(const VolumeId& id) const;
+  // Follows no symbolic link. Errc::invalid: something else is mounted on the way.
+  Result<Directory> open_data(const VolumePath& volume) const;
   Result<Directory> open_trash() const;
   // Opens an entry of the trash. Errc::no_entry unless remove() has put it there.
   static Result<Directory> open_deleted(const Directory& trash, const std::string& name);

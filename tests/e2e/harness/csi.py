@@ -20,7 +20,9 @@ def capability(mode="MULTI_NODE_MULTI_WRITER", **mount):
 class Client:
     """gRPC runs in a process of its own, because it does not survive the forks of a test."""
 
-    def __init__(self, socket):
+    def __init__(self, socket, seconds=60):
+        """Each call has a deadline of `seconds`."""
+        self.seconds = seconds
         self.process = subprocess.Popen([TREE / "tests/csi/protocol.py", socket], text=True,
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
@@ -29,7 +31,8 @@ class Client:
         self.process.communicate()
 
     def call(self, method, **fields):
-        print(json.dumps([method, fields], default=str), file=self.process.stdin, flush=True)
+        line = json.dumps([method, fields, self.seconds], default=str)
+        print(line, file=self.process.stdin, flush=True)
         code, reply = json.loads(self.process.stdout.readline())
         if code != "OK":
             raise Refused(code, reply)
@@ -47,9 +50,9 @@ class Client:
     def delete(self, name):
         self.call("DeleteVolume", volume_id=name)
 
-    def publish(self, name, path, readonly=False, **options):
+    def publish(self, name, path, readonly=False, attributes=None, **options):
         self.call("NodePublishVolume", volume_id=name, target_path=path, readonly=readonly,
-                  volume_capability=capability(**options))
+                  volume_capability=capability(**options), volume_context=attributes or {})
         return path
 
     def unpublish(self, name, path):

@@ -1,12 +1,10 @@
 #!/usr/bin/env python3
 """A daemon in a container serves callers outside it, and containers mount things inside a mount."""
-import ctypes
 import errno
 import os
 import pathlib
 import shutil
 import signal
-import struct
 import subprocess
 import time
 import unittest
@@ -14,26 +12,7 @@ import unittest
 import harness
 from harness import NOBODY, run
 from harness.confined import Coherence, ConfinedMount, container, mount_in_container
-
-# <linux/mount.h>, <fcntl.h>
-OPEN_TREE_CLONE, MOUNT_ATTR_IDMAP, AT_FDCWD, AT_EMPTY_PATH = 1, 0x100000, -100, 0x1000
-FIRST_MAPPED = 100_000
-libc = ctypes.CDLL(None, use_errno=True)
-
-
-def idmapped(path):
-    """A descriptor of a mount of `path` on which the user 0 is FIRST_MAPPED, and so on."""
-    with subprocess.Popen(["unshare", "--user", "sh", "-c", "echo; read _"],
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
-        holder.stdout.readline()
-        for name in ("uid_map", "gid_map"):
-            pathlib.Path(f"/proc/{holder.pid}/{name}").write_text(f"0 {FIRST_MAPPED} 65536")
-        namespace = os.open(f"/proc/{holder.pid}/ns/user", os.O_RDONLY)
-    tree = libc.open_tree(AT_FDCWD, bytes(path), OPEN_TREE_CLONE)
-    attributes = struct.pack("4Q", MOUNT_ATTR_IDMAP, 0, 0, namespace)
-    if libc.mount_setattr(tree, b"", AT_EMPTY_PATH, attributes, ctypes.c_size_t(len(attributes))):
-        raise OSError(ctypes.get_errno(), "mount_setattr")
-    return tree
+from harness.idmap import FIRST_MAPPED, idmapped
 
 
 class DaemonInAContainer(Coherence, harness.Case):
