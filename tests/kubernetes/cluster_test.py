@@ -4,8 +4,9 @@
 
 Environment:
   PLUMERIA_IMAGE      An archive of tools/image. By default one is made of the program's build.
-  PLUMERIA_SIDECARS   A directory with archives of the provisioner's and the resizer's images, as
-                      `podman save` writes them. By default the tests make their calls.
+  PLUMERIA_SIDECARS   A directory with archives of the images of the provisioner, the resizer and
+                      the attacher, as `podman save` writes them. By default the tests do their
+                      work.
 """
 import errno
 import json
@@ -16,9 +17,10 @@ import tempfile
 import time
 
 import harness
-from harness import TREE, run
+from harness import PLUMERIA, TREE, run
 from harness.pool import PoolWorld
-from installation import PLAIN, STORE, WITH_ROOK, Installation
+from installation import (DRIVER, EXISTING, PLAIN, STORE, TWO_LOCKDS_ON_ONE_NODE, WITH_ROOK,
+                          Installation, patch)
 from node import Node, wait_until
 
 MIB = 1 << 20
@@ -33,6 +35,23 @@ for ((line = 0; ; line++)); do
   [ ! -e stop ] || exit 0
   sleep 0.05
 done
+"""
+# It reads through a descriptor and through its working directory, and ends at its first error.
+READER = """
+exec 3<numbers
+for ((expected = 0; ; expected++)); do
+  read -r number <&3
+  [ $number = $expected ]
+  cat message
+  sleep 0.1
+done
+"""
+OTHER_NODE = """
+apiVersion: v1
+kind: Node
+metadata:
+  name: other
+  annotations: {volumes.kubernetes.io/controller-managed-attach-detach: "true"}
 """
 
 
@@ -53,6 +72,9 @@ class ClusterCase(harness.AnyCase):
         user, = ceph.ceph("auth", "get-or-create", "client.plumeria", *caps[0], *caps[1])
         try:
             cls.install(re.search(r"mon_host = (.*)", ceph.conf.read_text())[1], user["key"])
+            wait_until(lambda: any(cls.plumeria.restarts("lockd")), "lockd fails without a store")
+            assert run(PLUMERIA, "status", STORE, check=False).returncode != 0, "it made a store"
+            cls.plumeria.create_store()
         except Exception:
             cls.node.show_logs()
             raise
@@ -64,7 +86,11 @@ class ClusterCase(harness.AnyCase):
         directory = cls.plumeria.directory
         (directory / "ceph.conf").write_text(f"[global]\nmon_host = {monitors}\n")
         (directory / "ceph.client.plumeria.keyring").write_text(f"[client.plumeria]\nkey = {key}\n")
-        cls.plumeria.apply(PLAIN)
+        cls.apply()
+
+    @classmethod
+    def apply(cls):
+        cls.plumeria.apply(PLAIN, TWO_LOCKDS_ON_ONE_NODE)
 
     @classmethod
     def tearDownClass(cls):
@@ -80,21 +106,27 @@ class ClusterCase(harness.AnyCase):
         self.addCleanup(self.node.kubectl, "delete", "pods", "--all")
         self.addCleanup(lambda: harness.has_failed(self) and self.node.show_logs())
 
-    def claim(self, name, size=64 * MIB):
+    def claim(self, name, size=64 * MIB, mode="ReadWriteMany"):
         """Returns the volume's directory in the mount outside."""
-        return self.outside / "volumes" / self.plumeria.claim(name, size) / "data"
+        return self.outside / "volumes" / self.plumeria.claim(name, size, mode) / "data"
 
-    def start_pod(self, name, claim, script="sleep infinity", is_read_only=False):
+    def create_pod(self, name, claim, script="sleep infinity", is_read_only=False, **more):
         container = {"name": "main", "image": self.image, "command": ["bash", "-ec", script],
                      "workingDir": "/data",
                      "volumeMounts": [{"name": "data", "mountPath": "/data"}]}
         source = {"claimName": claim, "readOnly": is_read_only}
         spec = {"hostNetwork": True, "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
                 "securityContext": {"runAsUser": 1000, "fsGroup": 2000}, "containers": [container],
-                "volumes": [{"name": "data", "persistentVolumeClaim": source}]}
+                "volumes": [{"name": "data", "persistentVolumeClaim": source}], **more}
         self.node.create(json.dumps(
             {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}))
-        wait_until(lambda: self.phase(name) != "Pending", f"the pod {name} starts")
+
+    def start_pod(self, name, *arguments, **options):
+        def has_started():
+            self.plumeria.attach()
+            return self.phase(name) != "Pending"
+        self.create_pod(name, *arguments, **options)
+        wait_until(has_started, f"the pod {name} starts")
 
     def phase(self, pod):
         return self.node.get("pod", pod)["status"]["phase"]
@@ -104,6 +136,15 @@ class ClusterCase(harness.AnyCase):
 
     def wait_for_metric(self, name, claim, value):
         wait_until(lambda: self.node.volume_metric(name, claim) == value, f"{name} is {value}")
+
+    def check_goes_on(self, log):
+        def has_written():
+            self.assertEqual(self.phase("writer"), "Running")
+            return log.stat().st_size > size + 20
+        wait_until(log.exists, "the writer begins")
+        size = log.stat().st_size
+        wait_until(has_written, "the writer goes on")
+        self.assertEqual(run("flock", "--nonblock", log, "true", check=False).returncode, 1)
 
 
 class Volumes(ClusterCase):
@@ -146,6 +187,36 @@ class Volumes(ClusterCase):
         self.node.shell("filler", fill)
         self.assertEqual((outside / "file").stat().st_size, 12 * MIB)
 
+    def test_an_existing_directory_outlives_its_claim_and_its_volume(self):
+        directory = self.outside / "datasets/images"
+        directory.mkdir(parents=True)
+        (directory / "file").write_text("old")
+        self.node.create(EXISTING)
+        self.start_pod("user", "images")
+        self.assertEqual(self.node.shell("user", "cat file"), "old")
+        self.assertFailsIn("user", "touch new", errno.EACCES)  # fsGroup has not been applied.
+        for kind, name in ("pod", "user"), ("pvc", "images"), ("pv", "images"):
+            self.node.kubectl("delete", kind, name)
+        self.assertEqual((directory / "file").read_text(), "old")
+
+    def test_a_second_node_waits_only_for_read_write_once(self):
+        def nodes_of(claim):
+            volume = self.node.get("pvc", claim)["spec"]["volumeName"]
+            return {one["spec"]["nodeName"] for one in self.plumeria.attach()
+                    if one["spec"]["source"]["persistentVolumeName"] == volume}
+        self.node.create(OTHER_NODE)  # It has no kubelet, so its pods need force.
+        self.addCleanup(self.node.kubectl, "delete", "node", "other")
+        for name, mode in ("once", "ReadWriteOnce"), ("many", "ReadWriteMany"):
+            self.claim(name, mode=mode)
+            self.start_pod(name, name)
+            self.create_pod(f"{name}-other", name, nodeName="other")
+            self.addCleanup(self.node.kubectl, "delete", "pod", "--force", f"{name}-other")
+        wait_until(lambda: nodes_of("many") == {"node", "other"}, "both nodes have the shared one")
+        wait_until(lambda: "Multi-Attach" in self.node.kubectl("get", "events"), "a pod waits")
+        self.assertEqual(nodes_of("once"), {"node"})
+        self.node.kubectl("delete", "pod", "once")
+        wait_until(lambda: nodes_of("once") == {"other"}, "the volume moves to the other node")
+
     def test_it_is_deleted_with_its_claim(self):
         outside = self.claim("brief")
         (outside / "file").write_text("data")
@@ -155,15 +226,6 @@ class Volumes(ClusterCase):
 
 
 class Restarts(ClusterCase):
-    def check_goes_on(self, log):
-        def has_written():
-            self.assertEqual(self.phase("writer"), "Running")
-            return log.stat().st_size > size + 20
-        wait_until(log.exists, "the writer begins")
-        size = log.stat().st_size
-        wait_until(has_written, "the writer goes on")
-        self.assertEqual(run("flock", "--nonblock", log, "true", check=False).returncode, 1)
-
     def test_a_writer_sees_no_error_when_pods_are_replaced(self):
         outside = self.claim("busy")
         self.start_pod("writer", "busy", WRITER)
@@ -192,6 +254,30 @@ class Restarts(ClusterCase):
         self.plumeria.kubectl("rollout", "undo", "daemonset/plumeria-mount")
         self.assertEqual(self.plumeria.daemon_pid(), daemon)
 
+    def test_the_old_pod_takes_the_mount_back_only_if_the_update_is_undone(self):
+        def set_min_ready(seconds):
+            self.plumeria.kubectl("patch", "daemonset/plumeria-mount", "--patch",
+                                  json.dumps({"spec": {"minReadySeconds": seconds}}))
+
+        def has_daemon():
+            return self.plumeria.kubectl("exec", old, "--", "ls", "/tmp", check=False).count(".pid")
+        log = self.claim("undone") / "log"
+        self.start_pod("writer", "undone", WRITER)
+        old = self.plumeria.pod("mount")["metadata"]["name"]
+        restarts = self.plumeria.restarts("mount")
+        set_min_ready(90)
+        self.addCleanup(set_min_ready, 5)
+        self.plumeria.kubectl("rollout", "status", "daemonset/plumeria-mount")
+        self.plumeria.kubectl("rollout", "restart", "daemonset/plumeria-mount")
+        wait_until(lambda: not has_daemon(), "the new pod takes over")
+        time.sleep(35)  # Without the new pod's lock, the old container would have ended by now.
+        self.assertCountEqual(self.plumeria.restarts("mount"), [*restarts, 0])
+        self.assertFalse(has_daemon())
+        self.plumeria.kubectl("rollout", "undo", "daemonset/plumeria-mount")
+        wait_until(has_daemon, "the old pod takes the mount back")
+        self.assertEqual(self.plumeria.pod("mount")["metadata"]["name"], old)
+        self.check_goes_on(log)
+
     def test_a_deleted_pod_serves_until_a_late_successor_comes(self):
         log = self.claim("late") / "log"
         self.start_pod("writer", "late", WRITER)
@@ -204,7 +290,46 @@ class Restarts(ClusterCase):
         self.assertNotEqual(self.plumeria.daemon_pid(), daemon)
         self.check_goes_on(log)
 
-    def test_after_a_crash_the_volume_is_abnormal_and_new_pods_work(self):
+    def test_a_pod_reads_on_after_its_daemon_is_killed(self):
+        def beside_daemon(*command):  # This one does not wait until the pod is ready.
+            return self.plumeria.kubectl("exec", pod, "--", *command).strip()
+
+        def check_reads(message):
+            def has_read():
+                self.assertEqual(self.phase("reader"), "Running")
+                return message in self.node.kubectl("logs", "--tail=3", "reader")
+            (outside / "message").write_text(message + "\n")
+            wait_until(has_read, f"the reader sees: {message}")
+
+        def is_ready():
+            return self.plumeria.pods("mount")[0]["status"]["containerStatuses"][0]["ready"]
+        outside, locked = self.claim("survivor"), self.claim("locked") / "locked"
+        (outside / "numbers").write_text("".join(f"{number}\n" for number in range(100_000)))
+        (outside / "message").touch()
+        self.start_pod("reader", "survivor", READER)
+        self.start_pod("locker", "locked", "exec 3>file; flock 3; touch locked; sleep infinity")
+        wait_until(locked.exists, "the locker has its lock")
+        check_reads("before")
+        pod = self.plumeria.pod("mount")["metadata"]["name"]
+        restarts = self.plumeria.restarts("mount")
+        for count in range(3):
+            daemon = beside_daemon("cat", "/tmp/daemon.pid")
+            beside_daemon("sh", "-c", f"kill -9 {daemon}")
+            wait_until(lambda: beside_daemon("cat", "/tmp/daemon.pid") not in ("", daemon),
+                       "there is a new daemon")
+            check_reads(f"after death {count}")
+        self.assertEqual(self.plumeria.restarts("mount"), restarts)
+        wait_until(lambda: not is_ready(), "the daemon's pod is not ready")
+        self.wait_for_metric("health_status_abnormal", "locked", 1)
+        self.wait_for_metric("health_status_abnormal", "survivor", 0)
+
+        wait_until(is_ready, "the daemon's pod is ready again")
+        self.plumeria.kubectl("rollout", "restart", "daemonset/plumeria-mount")
+        self.plumeria.kubectl("rollout", "status", "daemonset/plumeria-mount")
+        self.assertNotEqual(self.plumeria.pod("mount")["metadata"]["name"], pod)
+        check_reads("after the update")
+
+    def test_after_a_crash_of_the_container_the_volume_is_abnormal_and_new_pods_work(self):
         def restarts():
             return self.plumeria.pod("mount")["status"]["containerStatuses"][0]["restartCount"]
         outside = self.claim("crashed")
@@ -212,8 +337,9 @@ class Restarts(ClusterCase):
         wait_until((outside / "done").exists, "the pod has written")
         self.wait_for_metric("health_status_abnormal", "crashed", 0)
         before = restarts()
-        self.plumeria.beside_daemon(
-            "sh", "-c", f"(sleep 1; kill -9 {self.plumeria.daemon_pid()}) >/dev/null 2>&1 &")
+        daemon = self.plumeria.daemon_pid()
+        both = f"{daemon} $(cat /proc/{daemon}/task/{daemon}/children)"  # with its watchdog
+        self.plumeria.beside_daemon("sh", "-c", f"(sleep 1; kill -9 {both}) >/dev/null 2>&1 &")
         wait_until(lambda: restarts() > before, "the daemon is started again")
         self.wait_for_metric("health_status_abnormal", "crashed", 1)
 
@@ -222,6 +348,27 @@ class Restarts(ClusterCase):
         self.assertEqual((outside / "file").read_text(), "before\nafter\n")
         self.node.kubectl("delete", "pod", "old")
         self.wait_for_metric("health_status_abnormal", "crashed", 0)
+
+
+class OldName(ClusterCase):
+    """It begins with the CSIDriver of version 1.1."""
+    kustomization = PLAIN + "components: [old-name]\n"
+
+    @classmethod
+    def apply(cls):
+        cls.plumeria.driver = f"{DRIVER}.example"
+        cls.plumeria.apply(cls.kustomization, TWO_LOCKDS_ON_ONE_NODE,
+                           patch("CSIDriver", "csi.*", ("/spec/attachRequired", False)))
+
+    def test_pods_go_on_and_start_after_the_csidriver_is_replaced(self):
+        log = self.claim("old") / "log"
+        self.start_pod("writer", "old", WRITER)
+        self.assertEqual(self.plumeria.attach(), [])
+        self.node.kubectl("delete", "csidriver", self.plumeria.driver)
+        self.plumeria.apply(self.kustomization, TWO_LOCKDS_ON_ONE_NODE)
+        self.start_pod("new", "old")
+        self.assertEqual(len(self.plumeria.attach()), 1)
+        self.check_goes_on(log)
 
 
 class RookOverlay(ClusterCase):
@@ -234,7 +381,7 @@ class RookOverlay(ClusterCase):
         for name, entry in (("rook-ceph-config", f"mon_host=[{monitors}]"),
                             ("rook-ceph-client-plumeria", f"plumeria={key}")):
             cls.plumeria.kubectl("create", "secret", "generic", name, "--from-literal", entry)
-        cls.plumeria.apply(WITH_ROOK)
+        cls.plumeria.apply(WITH_ROOK, patch("Deployment", "plumeria-lockd", ("/spec/replicas", 1)))
 
     def test_a_pod_writes(self):
         outside = self.claim("first")

@@ -10,8 +10,8 @@ from node import wait_until
 
 STORE = "rados://plumeria/kubernetes"
 MOUNT_POINT = "/var/lib/plumeria/mnt"
-DRIVER = "csi.plumeria.example"
-PLAIN, WITH_ROOK, CLAIM = map(textwrap.dedent, re.findall(
+DRIVER = "csi.plumeria"
+PLAIN, WITH_ROOK, CLAIM, EXISTING = map(textwrap.dedent, re.findall(
     r"```yaml\n(.*?) *```", (TREE / "docs/guide/kubernetes.md").read_text(), re.DOTALL))
 VOLUME = """
 apiVersion: v1
@@ -19,11 +19,29 @@ kind: PersistentVolume
 metadata: {{name: {name}}}
 spec:
   storageClassName: plumeria
-  accessModes: [ReadWriteMany]
+  accessModes: [{mode}]
   capacity: {{storage: {size}}}
   claimRef: {{namespace: default, name: {name}}}
-  csi: {{driver: {driver}, volumeHandle: {name}}}
+  csi:
+    driver: {driver}
+    volumeHandle: {name}
+    volumeAttributes: {{storage.kubernetes.io/csiProvisionerIdentity: test}}
 """
+POD = "/spec/template/spec"
+
+
+def patch(kind, name, *changes):
+    """An entry of a kustomization's `patches`. A change is (path, value), or a path to remove."""
+    steps = [{"op": "remove", "path": one} if isinstance(one, str)
+             else {"op": "add", "path": one[0], "value": one[1]} for one in changes]
+    return {"target": {"kind": kind, "name": name}, "patch": json.dumps(steps)}
+
+
+# The one node may have only two CPUs.
+SMALL_REQUEST = (f"{POD}/containers/0/resources/requests/cpu", "100m")
+TWO_LOCKDS_ON_ONE_NODE = patch(
+    "Deployment", "plumeria-lockd", f"{POD}/affinity", f"{POD}/containers/0/ports", SMALL_REQUEST,
+    (f"{POD}/containers/0/env/-", {"name": "LOCKD_PORT", "value": "0"}))
 
 
 class Installation:
@@ -31,23 +49,27 @@ class Installation:
 
     def __init__(self, node, namespace, has_sidecars):
         self.node, self.namespace, self.has_sidecars = node, namespace, has_sidecars
+        self.driver = DRIVER
         self.directory = shutil.copytree(TREE / "share/kubernetes", node.directory / "plumeria")
 
-    def apply(self, kustomization):
-        pod = "/spec/template/spec"
-        changes = [{"op": "add", "path": f"{pod}/hostNetwork", "value": True}]
-        if not self.has_sidecars:
-            changes += [{"op": "remove", "path": f"{pod}/containers/{index}"} for index in (2, 1)]
-        patch = {"target": {"kind": "Deployment", "name": "plumeria-controller"},
-                 "patch": json.dumps(changes)}
+    def apply(self, kustomization, *patches):
+        sidecars = [] if self.has_sidecars else [f"{POD}/containers/{at}" for at in (3, 2, 1)]
+        patches = [
+            patch("Deployment", "plumeria-controller", (f"{POD}/hostNetwork", True), *sidecars),
+            patch("DaemonSet", "plumeria-mount", SMALL_REQUEST, ("/spec/minReadySeconds", 5)),
+            *patches]
         (self.directory / "kustomization.yaml").write_text(
             kustomization.replace("registry.example.org", "localhost")
-            + f"patches: [{json.dumps(patch)}]\n")
+            + f"patches: {json.dumps(patches)}\n")
         self.node.kubectl("apply", "-k", self.directory)
-        self.kubectl("rollout", "status", "daemonset,deployment")
 
-    def kubectl(self, *words):
-        return self.node.kubectl("--namespace", self.namespace, *words)
+    def create_store(self):
+        for change in f"CREATE_STORE={STORE}", "CREATE_STORE-":
+            self.kubectl("set", "env", "deployment/plumeria-lockd", change)
+            self.kubectl("rollout", "status", "daemonset,deployment")
+
+    def kubectl(self, *words, **options):
+        return self.node.kubectl("--namespace", self.namespace, *words, **options)
 
     def pods(self, part):
         return self.node.get("pods", "-n", self.namespace, "-l", f"app=plumeria-{part}")["items"]
@@ -66,6 +88,21 @@ class Installation:
     def daemon_pid(self):
         return json.loads(self.beside_daemon("plumeria", "status", "--json", MOUNT_POINT))["pid"]
 
+    def restarts(self, part):
+        """Of the first container of each of the part's pods."""
+        return [one["restartCount"] for pod in self.pods(part)
+                for one in pod["status"].get("containerStatuses", ())[:1]]
+
+    def attach(self):
+        """Does the attacher's work, and returns the attachments."""
+        attachments = self.node.get("volumeattachments")["items"]
+        for one in attachments:
+            if not self.has_sidecars and not one["status"]["attached"]:
+                self.node.kubectl("patch", "volumeattachment", one["metadata"]["name"],
+                                  "--subresource=status", "--type=merge",
+                                  '--patch={"status": {"attached": true}}', check=False)
+        return attachments
+
     def controller(self):
         pod = self.node.directory / "lib/kubelet/pods" / self.pod("controller")["metadata"]["uid"]
         link = self.node.directory / "csi"  # The real path is too long for a socket's address.
@@ -74,13 +111,14 @@ class Installation:
         wait_until(link.exists, "the controller listens")
         return contextlib.closing(csi.Client(link))
 
-    def claim(self, name, size):
+    def claim(self, name, size, mode):
         """Returns the name of the claim's volume."""
         if not self.has_sidecars:
             with self.controller() as controller:
                 capacity = controller.create(name, size)
-            self.node.create(VOLUME.format(name=name, size=capacity, driver=DRIVER))
-        self.node.create(CLAIM.replace("shared", name).replace("10Gi", str(size)))
+            self.node.create(VOLUME.format(name=name, size=capacity, driver=self.driver, mode=mode))
+        self.node.create(
+            CLAIM.replace("shared", name).replace("10Gi", str(size)).replace("ReadWriteMany", mode))
         return wait_until(lambda: self.node.get("pvc", name)["spec"].get("volumeName"),
                           f"the claim {name} is bound")
 

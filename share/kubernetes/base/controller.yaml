@@ -1,5 +1,5 @@
-# Creates, expands and deletes volumes, through the mount of its node. Kubernetes' two sidecars
-# watch the claims, and only they use the rights below.
+# Creates, expands and deletes volumes, through the mount of its node. Kubernetes' three sidecars
+# watch the claims and the attachments, and only they use the rights below.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: plumeria-controller}
@@ -13,6 +13,10 @@ spec:
       priorityClassName: system-cluster-critical
       serviceAccountName: plumeria-controller
       nodeSelector: {kubernetes.io/os: linux}
+      # No pod with a volume starts without the attacher, so it soon leaves a node that has failed.
+      tolerations:
+        - {key: node.kubernetes.io/not-ready, effect: NoExecute, tolerationSeconds: 30}
+        - {key: node.kubernetes.io/unreachable, effect: NoExecute, tolerationSeconds: 30}
       securityContext: {runAsUser: 0}  # The sockets are root's.
       containers:
         - name: plumeria
@@ -36,6 +40,12 @@ spec:
             - --leader-election
             - --timeout=60s
             - --handle-volume-inuse-error=false
+          volumeMounts:
+            - {name: csi, mountPath: /csi}
+        # The driver has nothing to attach, so this one confirms each attachment by itself.
+        - name: attacher
+          image: registry.k8s.io/sig-storage/csi-attacher:v4.10.0
+          args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=60s]
           volumeMounts:
             - {name: csi, mountPath: /csi}
       volumes:
@@ -64,6 +74,8 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses, csinodes, volumeattributesclasses]
     verbs: [get, list, watch]
+  - {apiGroups: [storage.k8s.io], resources: [volumeattachments], verbs: [get, list, watch, patch]}
+  - {apiGroups: [storage.k8s.io], resources: [volumeattachments/status], verbs: [patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

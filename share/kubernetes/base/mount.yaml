@@ -9,6 +9,7 @@ spec:
   # replaces a deleted pod while that is still terminating.
   updateStrategy:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+  minReadySeconds: 120  # An image whose daemon soon dies reaches no second node.
   template:
     metadata:
       labels: {app: plumeria-mount}
@@ -31,15 +32,21 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: status.hostIP}
           securityContext: {privileged: true}
-          # There is no other probe, and no limit of memory. Each could end a daemon that only waits
-          # for Ceph, and with it all volumes of the node.
+          # There is no liveness probe, and no limit of memory. Each could end a container that only
+          # waits for Ceph, and with it all volumes of the node.
           startupProbe:
             exec: {command: [test, -e, /tmp/mounted]}
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 600
+          # The container outlives a daemon's death, so an update would not notice it otherwise.
+          readinessProbe:
+            exec: {command: [test, "!", -e, /tmp/died]}
+            periodSeconds: 5
+            timeoutSeconds: 10
+            failureThreshold: 3
           resources:
-            requests: {cpu: 250m, memory: 512Mi}
+            requests: {cpu: "1", memory: 512Mi}  # This is the CPU weight of all volumes' I/O.
           volumeMounts:
             - {name: mount, mountPath: /var/lib/plumeria, mountPropagation: Bidirectional}
             - {name: sockets, mountPath: /run/plumeria}

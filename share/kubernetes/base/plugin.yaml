@@ -20,7 +20,7 @@ spec:
           command:
             - plumeria-csi
             - --root=/var/lib/plumeria/mnt
-            - --socket=/var/lib/kubelet/plugins_registry/csi.plumeria.example.sock
+            - --socket=/var/lib/kubelet/plugins_registry/plumeria.sock
             - --node=$(NODE)
           env:
             - name: NODE
