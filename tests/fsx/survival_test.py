@@ -51,12 +51,13 @@ def with_retries(attempt):
 class Teller(Load):
     """Commits transfers, each in a new process, because a lost mapping ends one with SIGBUS."""
 
-    def __init__(self, bank, side):
-        self.bank, self.side = bank, side
+    def __init__(self, bank, side, mount):
+        self.bank, self.side, self.place = bank, side, bank.sides[side].relative_to(mount.path)
         super().__init__(bank.sides[side], pause=0.05)  # SQLite's locks have no queue.
 
     def transfer(self, number):
         with connect(self.directory) as connection:
+            connection.execute("pragma synchronous=extra")  # It syncs the removal of a journal.
             stored = self.stored(connection)
             assert stored >= self.bank.commits[self.side], "a commit is lost"
             self.bank.commits[self.side] = stored
@@ -71,9 +72,11 @@ class Teller(Load):
     def attempt(self, number):
         try:
             self.transfer(number)
-        except sqlite3.OperationalError as error:
-            # SQLite reports an EIO under the name of what it was doing.
-            if not re.search("I/O error|unable to open|locking protocol|is locked", str(error)):
+        except sqlite3.DatabaseError as error:
+            # SQLite reports an EIO under the name of what it was doing, and that of a read as a
+            # malformed image. Real damage would stay, and would stop this load or fail its check.
+            if not re.search("I/O error|unable to open|locking protocol|is locked|malformed",
+                             str(error)):
                 raise
             os._exit(errno.EIO)
 
@@ -94,7 +97,7 @@ class Teller(Load):
             time.sleep(0.05)
 
     def check(self, directory):
-        with connect(directory) as connection:
+        with connect(directory / self.place) as connection:
             assert value(connection, "pragma integrity_check") == "ok"
             assert value(connection, "select sum(balance) from accounts") == ACCOUNTS * BALANCE
             assert self.stored(connection) >= self.bank.commits[self.side], "a commit is lost"
@@ -168,23 +171,37 @@ class Watcher(Load):
 
 
 class Exerciser(Load):
-    """Runs fsx through both mounts, on a new file after each EIO."""
+    """Runs fsx through these mounts, on a new file after each EIO.
+
+    Only the mount that has lost a change fails. Another one shows the file without that change,
+    which fsx takes for a difference. That is accepted only if the loss has been reported."""
 
     def __init__(self, mounts, seed):
         self.mounts, self.numbers = mounts, itertools.count(seed)
         super().__init__(mounts[0].path)
 
+    def is_reported_by_another(self, name, complaint):
+        others = [one for one in self.mounts if f"{one / name} " not in f"{complaint} "]
+        for _ in range(100 if len(self.mounts) > 1 else 0):
+            if any(re.search(rf"/{name} \S+ \S+ lost changes", one.messages()) for one in others):
+                return True
+            time.sleep(0.1)
+        return False
+
     def step(self, i):
         while True:
             number = next(self.numbers)
-            paths = [mount / f"fsx{number}" for mount in self.mounts]
-            done = run(FSX, *paths, "--calls", 300, "--seed", number, check=False, timeout=300)
+            name = f"fsx{len(self.mounts)}-{number}"
+            paths = [mount / name for mount in self.mounts]
+            done = run(FSX, *paths, "--calls", 100, "--seed", number, check=False, timeout=300)
+            complaint = done.stderr.partition("\n")[0]
+            assert (done.returncode in (0, -signal.SIGBUS) or
+                    complaint.endswith(os.strerror(errno.EIO)) or
+                    self.is_reported_by_another(name, complaint)), done.stderr[:3000]
             with contextlib.suppress(OSError):
                 os.unlink(paths[0])
             if done.returncode == 0:
                 return
-            has_failed = done.stderr.partition("\n")[0].endswith(os.strerror(errno.EIO))
-            assert has_failed or done.returncode == -signal.SIGBUS, done.stderr[:3000]
 
 
 class KillingComparison(Comparison):
@@ -253,11 +270,18 @@ class Kills(harness.Case):
         for name in "counter", "replaced":
             write_synced(third / name, b"0" * 12)
         write_synced(third / "log", b"")
-        bank = Bank([mount.path for mount in self.mounts])
+        a, b = self.mounts
+        for name in "journal", "wal":
+            (a / name).mkdir()
+        # WAL mode is not safe from a crash if several mounts use it (docs/guide/tuning.md).
+        shared, local = Bank([a / "journal", b / "journal"]), Bank([a / "wal", a / "wal"])
+        with connect(a / "journal") as connection:
+            self.assertEqual(value(connection, "pragma journal_mode=delete"), "delete")
         counter = Counter(third.path, pause=0.01)
-        checked = [Teller(bank, 0), Teller(bank, 1), *(Appender(one.path) for one in self.mounts)]
+        checked = [Teller(shared, 0, a), Teller(shared, 1, b), Teller(local, 0, a),
+                   Teller(local, 1, a), Appender(a.path), Appender(b.path)]
         loads = [*checked, counter, *(Watcher(one.path, counter) for one in self.mounts),
-                 Exerciser(self.mounts, choices.randrange(10**6))]
+                 *(Exerciser(some, choices.randrange(10**6)) for some in ([a], [a, b]))]
         for load in loads:
             self.addCleanup(load.process.kill)
         go_on(*loads)

@@ -90,11 +90,13 @@ Task<Status> RemoteDisk::wait_until_connected(Duration timeout) {
   const TimePoint deadline = state.world.clock.now() + timeout;
   const TimerId timer =
       state.world.executor.at(deadline, [&state] { state.ready_again.notify_all(); });
-  while (state.phase != State::Phase::ready && state.world.clock.now() < deadline) {
+  while (state.phase != State::Phase::ready && !state.seen.is_rolled_back() &&
+         state.world.clock.now() < deadline) {
     co_await state.ready_again.next();
   }
   state.world.executor.cancel(timer);
   if (state.phase == State::Phase::ready) co_return Status();
+  if (state.seen.is_rolled_back()) co_return fail(*state.rollback_answer().reply.error);
   std::string why = state.transport.last_error(state.server);
   if (why.empty()) why = "no answer";
   co_return fail(Errc::unavailable, absl::StrCat(state.address, ": ", why));

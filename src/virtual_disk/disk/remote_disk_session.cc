@@ -167,6 +167,7 @@ void RemoteDisk::State::end_after_rollback() {
   replays_to_send.clear();
   for (auto& [order, call] : std::exchange(calls, {})) call.promise->set(rollback_answer());
   call_ended.notify_all();
+  ready_again.notify_all();
 }
 
 // ---- messages

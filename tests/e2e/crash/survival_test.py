@@ -127,6 +127,19 @@ class LivesOn(Base):
         self.assertEqual((self.b / "file").read_text(), "onetwo")
 
     @harness.slow
+    def test_the_reader_of_changes_that_have_travelled_with_the_lock(self):
+        self.start()
+        write_synced(self.b / "file", b"0")
+        reader, writer = self.hold(self.a / "file"), self.hold(self.b / "file", os.O_WRONLY)
+        for letter in "abcdefghijklmnop":
+            os.pwrite(writer, letter.encode(), 0)
+            self.assertEqual(os.pread(reader, 1, 0), letter.encode())
+            time.sleep(0.04)
+        self.assertGreater(self.a.status()["mount"]["locks"]["deltas_received"], 0)
+        self.a.crash()
+        self.assertEqual(os.pread(reader, 1, 0), b"p")
+
+    @harness.slow
     def test_a_subdirectory_that_is_mounted_read_only(self):
         self.start()
         (self.b / "part/below").mkdir(parents=True)
@@ -447,17 +460,19 @@ def read_one_request(daemon):
 class StoreIsAway(Base):
     def test_callers_wait_and_can_be_killed(self):
         self.start()
-        write_synced(self.b / "file", b"kept")
+        for name in "file", "other", "third":
+            write_synced(self.b / name, b"kept")
         writer = self.spawn("sh", "-c", f"exec 3>>{self.a / 'open'}; echo; exec sleep 600")
         writer.stdout.readline()
         with self.store_away():
-            early = self.spawn("cat", self.a / "file")
+            early = self.spawn("cat", self.a / "other")
             self.eventually(lambda: is_waiting(early.pid), 30, "it waits")
             early.send_signal(signal.SIGSTOP)  # The kernel sends its only INTERRUPT to this daemon.
             time.sleep(0.3)
             self.a.kill_daemon()
             self.wait_for_message("has died")
-            patient, late = (self.spawn("cat", self.a / "file") for _ in range(2))
+            # Two lookups of one name would wait for each other in the kernel, unkillably.
+            patient, late = (self.spawn("cat", self.a / name) for name in ("file", "third"))
             time.sleep(1)
             for process in early, late, writer:
                 process.kill()
@@ -478,8 +493,12 @@ class StoreIsAway(Base):
         with self.store_away():
             self.a.kill_daemon()
             self.wait_for_message("has died")
+            self.eventually(lambda: len(self.a.processes()) >= 4, 30, "a successor has started")
             run("umount", "-cl", self.a.path)
-            self.a.wait_until_gone()
+            self.wait_for_message("it has been unmounted")
+            # The watchdog stays, to abandon the lease.
+            self.eventually(lambda: len(self.a.processes()) == 1, 10, "the successor has ended")
+        self.a.wait_until_gone()
 
     def test_sigterm_ends_the_wait(self):
         self.start()

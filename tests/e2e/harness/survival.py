@@ -62,7 +62,8 @@ class SurvivingMount(harness.Mount):
     def kill_daemon(self, how=signal.SIGKILL):
         """Returns the daemon's ID once the signal is sent."""
         pid, _ = harness.wait_until(self.pid, 10, "the pid file is written")
-        resource.prlimit(pid, resource.RLIMIT_CORE, (0, 0))
+        if how in (signal.SIGABRT, signal.SIGSEGV):
+            resource.prlimit(pid, resource.RLIMIT_CORE, (0, 0))
         os.kill(pid, how)
         return pid
 
@@ -74,8 +75,9 @@ class SurvivingMount(harness.Mount):
     def wait_until_settled(self):
         """Waits until one daemon and its watchdog are left, and the daemon is ready."""
         def is_settled():
-            ready = f" {self.pid()} mount {self.path} info mounted "
-            return len(self.processes()) == 2 and ready in self.messages()
+            pid, processes = self.pid(), self.processes()
+            ready = f" {pid} mount {self.path} info mounted "
+            return len(processes) == 2 and pid in processes and ready in self.messages()
         harness.wait_until(is_settled, 60, "one daemon serves the mount")
 
     def crash(self, how=signal.SIGKILL):

@@ -62,7 +62,7 @@ void RegisterKeeper::mark_change(const Request& request, fs::InodeNumber made,
   RiskRegister& risks = register_.risks();
   mark_loss(request.inode, /*of_changes=*/true);
   if (request.new_parent != no_inode) mark_loss(request.new_parent, /*of_changes=*/true);
-  if (made != no_inode) risks.mark(fs::Loss{made, generation});
+  if (made != no_inode) mark_loss(made, /*of_changes=*/true, generation);
   if (request.is_page) {
     for (const fs::Author& mapper : losses_.mappers_of(request.inode)) risks.mark(mapper);
   } else {
@@ -70,9 +70,23 @@ void RegisterKeeper::mark_change(const Request& request, fs::InodeNumber made,
   }
 }
 
-void RegisterKeeper::mark_loss(fs::InodeNumber inode, bool of_changes) {
-  const std::uint64_t node = connection_.device().swap_roots(raw(inode));
-  register_.risks().mark(fs::Loss{inode, register_.generation(node), of_changes});
+void RegisterKeeper::mark_loss(fs::InodeNumber inode, bool of_changes,
+                               std::optional<std::uint64_t> generation) {
+  if (!generation) generation = register_.generation(connection_.device().swap_roots(raw(inode)));
+  register_.risks().mark(fs::Loss{inode, *generation, of_changes});
+  at_risk_[inode] |= of_changes;
+}
+
+// The file system also counts the changes that have only travelled here with a lock. Their sender
+// keeps a copy, so a death loses none of them, and the readers of such a file must go on. A report
+// therefore has only what a reply has put at risk, and what this daemon has inherited.
+void RegisterKeeper::keep_own_losses(std::vector<fs::Loss>& losses) {
+  const auto marked = std::exchange(at_risk_, {});
+  if (std::exchange(has_reported_, true)) {
+    std::erase_if(losses, [&marked](const fs::Loss& one) { return !marked.contains(one.inode); });
+    for (fs::Loss& loss : losses) loss.of_changes &= marked.at(loss.inode);
+  }
+  for (const fs::Loss& loss : losses) at_risk_[loss.inode] = loss.of_changes;
 }
 
 // The report is made in one step of the executor. So it has every change that was marked, unless
@@ -84,6 +98,7 @@ void RegisterKeeper::renew_report() {
   SavedSession report;
   report.lost = mount_.risks();
   if (!report.lost) return;
+  keep_own_losses(report.lost->losses);
   report.mount.handles = mount_.handles();
   std::erase_if(report.mount.handles, [](const fs::Handle& one) { return one.loss_epoch == 0; });
   losses_.save(report);
