@@ -173,17 +173,20 @@ class Watcher(Load):
 class Exerciser(Load):
     """Runs fsx through these mounts, on a new file after each EIO.
 
-    Only the mount that has lost a change fails. Another one shows the file without that change,
-    which fsx takes for a difference. That is accepted only if the loss has been reported."""
+    A file that has lost a change fails only on its own mount, and only until it is closed.
+    Elsewhere and later it is shown without that change, which fsx takes for a difference. That is
+    accepted only if the mount's log has reported the loss."""
 
     def __init__(self, mounts, seed):
         self.mounts, self.numbers = mounts, itertools.count(seed)
         super().__init__(mounts[0].path)
 
-    def is_reported_by_another(self, name, complaint):
-        others = [one for one in self.mounts if f"{one / name} " not in f"{complaint} "]
-        for _ in range(100 if len(self.mounts) > 1 else 0):
-            if any(re.search(rf"/{name} \S+ \S+ lost changes", one.messages()) for one in others):
+    def is_reported(self, name, printed):
+        complaint, *_, last_call, _ = printed.splitlines()
+        is_reopened = " reopen " in last_call
+        losers = [one for one in self.mounts if is_reopened or f"{one / name} " not in complaint]
+        for _ in range(100):
+            if any(re.search(rf"/{name} \S+ \S+ lost changes", one.messages()) for one in losers):
                 return True
             time.sleep(0.1)
         return False
@@ -197,7 +200,7 @@ class Exerciser(Load):
             complaint = done.stderr.partition("\n")[0]
             assert (done.returncode in (0, -signal.SIGBUS) or
                     complaint.endswith(os.strerror(errno.EIO)) or
-                    self.is_reported_by_another(name, complaint)), done.stderr[:3000]
+                    self.is_reported(name, done.stderr)), done.stderr
             with contextlib.suppress(OSError):
                 os.unlink(paths[0])
             if done.returncode == 0:

@@ -145,7 +145,7 @@ TEST_P(TakeOverTest, AfterADeathEachFileIsWholeOrFails) {
   std::vector<fs::Opened> opened;
   for (int i = 0; i < 12; ++i) {
     opened.push_back(create(std::to_string(i).c_str(), 100));
-    if (i < 2) ASSERT_TRUE(fsync(opened.back().inode));
+    ASSERT_TRUE(i >= 2 || fsync(opened.back().inode));
     if (i < 10) wait(200ms);
   }
   const mount::Risks risks = cluster_.mount(serving_).risks().value();

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """With -o survive, the death of a daemon is a lost lease and no more (docs/design/survival.md)."""
+import concurrent.futures
 import contextlib
 import ctypes
 import errno
@@ -8,6 +9,7 @@ import mmap
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -207,6 +209,32 @@ class LivesOn(Base):
             self.assertEqual(web.metrics(address)["daemon_deaths_total"], deaths)
             self.assertIn(f"has died, which is death {deaths} of this mount", self.a.messages())
         self.assertIn("2 deaths", run(PLUMERIA, "status", self.a.path).stdout)
+
+    @harness.slow
+    def test_the_metrics_return_when_their_port_is_free(self):
+        """A daemon that dumps core keeps its port for a while. Here the test takes it."""
+        port = harness.free_port()
+        self.start("--metrics", f"{harness.LOOPBACK}:{port}")
+        dead = self.a.kill_daemon()
+        self.eventually(lambda: has_ended(dead), 30, "it has ended")
+        with contextlib.suppress(OSError), socket.create_server((harness.LOOPBACK, port)):
+            self.a.wait_for_successor(dead)
+            self.assertIn("warning: --metrics", self.a.messages())
+        self.wait_for_message("metrics at http", count=2)
+
+    @harness.slow
+    @harness.not_on_a_pool("it starts a server with a certificate")
+    def test_the_certificate_stays(self):
+        authority, own = self.world.directory / "authority", self.world.directory / "own"
+        run(PLUMERIA, "cert", "init", authority)
+        run(PLUMERIA, "cert", "issue", authority, own, harness.LOOPBACK, "--rights",
+            "administrator")
+        server = self.world.serve(self.world.mkfs(), options=("--tls", own))
+        mount = SurvivingMount(self.world, server, "a", "--tls", own)
+        for note in self.world.directory.glob("run/**/*.note"):
+            note.unlink()  # An old daemon removes it when it leaves.
+        mount.crash()
+        self.assertEqual(mount.status()["certificate"]["directory"], str(own))
 
     @harness.long_only
     def test_many_inodes(self):
@@ -456,6 +484,53 @@ def read_one_request(daemon):
             return
 
 
+def close_for_ever(fd):
+    while True:
+        os.close(os.dup(fd))
+
+
+def write_at_once(directory, count, size):
+    """Returns how much each of `count` threads has written, once the test has sent SIGUSR1."""
+    fds = [os.open(directory / f"{number}", os.O_WRONLY) for number in range(count)]
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+    (directory.parent / "ready").touch()
+    signal.sigwait([signal.SIGUSR1])
+    with concurrent.futures.ThreadPoolExecutor(count) as threads:
+        return list(threads.map(os.write, fds, [bytes(size)] * count))
+
+
+@harness.slow
+class GreedyUsers(Base):
+    def test_calls_that_the_watchdog_answers_do_not_hold_it_up(self):
+        self.start()
+        fd = self.hold(self.a / "file", os.O_CREAT | os.O_RDONLY)
+        self.a.make_safe()
+        closers = [self.hands() for _ in range(16)]
+        for closer in closers:
+            closer.begin(close_for_ever, fd)
+        self.a.crash()
+        self.assertFalse(any(closer.is_done() for closer in closers))
+
+    def test_the_watchdog_keeps_only_so_many_bytes(self):
+        self.start()
+        count, size = 200, 1 << 19
+        for number in range(count):
+            (self.a / f"{number}").touch()
+        writer = self.hands()
+        writer.begin(write_at_once, self.a.path, count, size)
+        self.eventually((self.world.directory / "ready").exists, 30, "the files are open")
+        self.a.make_safe()
+        with self.store_away():
+            self.a.kill_daemon()
+            self.wait_for_message("has died")
+            os.kill(writer.process.pid, signal.SIGUSR1)
+            threads = f"/proc/{writer.process.pid}/task"
+            self.eventually(lambda: sum(map(is_waiting, os.listdir(threads))) == count, 30,
+                            "all threads wait")
+            time.sleep(0.5)
+        self.assertEqual(set(writer.result()), {size, mmap.PAGESIZE})
+
+
 @harness.slow
 class StoreIsAway(Base):
     def test_callers_wait_and_can_be_killed(self):
@@ -610,6 +685,14 @@ class Ends(Base):
         self.assertIn("10 times within a minute", self.a.messages())
         files.change()  # The lease of a minute has been abandoned.
         self.assertEqual(files.stale(), [])
+
+    def test_successors_that_cannot_reach_the_watchdog_are_given_up(self):
+        self.start()
+        with self.store_away():
+            self.a.kill_daemon()
+            self.eventually(lambda: len(self.a.processes()) >= 4, 30, "a successor has started")
+            shutil.rmtree(os.environ["PLUMERIA_RUN"])
+        self.assert_is_dead()
 
     def test_a_daemon_that_was_told_to_stop_stays_dead(self):
         self.start()

@@ -18,11 +18,8 @@ namespace {
 
 // A purge may take longer if the lease lasts, because each dirty page costs a round trip.
 constexpr Duration purge_timeout_min = 5s, purge_timeout_max = 60s;
-
-bool is_truncation(const fuse_in_header& header, Arguments arguments) {
-  return header.opcode == FUSE_SETATTR &&
-         (arguments.get<fuse_setattr_in>().valid & FATTR_SIZE) != 0;
-}
+// Beyond this, a WRITE is kept with its first page only, and its caller gets a short count.
+constexpr std::size_t kept_bytes_max = 64 << 20;
 
 }  // namespace
 
@@ -55,7 +52,10 @@ Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
     co_return fail(system_error("the kernel does not send the requests again", errno));
   }
   resume();
-  read_requests();
+  // The resent requests are at the head of the queue, and none must be left for the successor.
+  while (const std::optional<fuse_in_header> header = read_request()) {
+    if (needs_reply(header->opcode) && (header->unique & resend_bit) == 0) break;
+  }
   tasks_.spawn(release_killed_callers());
   if (is_snapshot) co_return Status();
 
@@ -91,89 +91,96 @@ SavedSession KeptConnection::pause() {
   return saved;
 }
 
+// One request is read at a time, because callers that are answered can keep the queue from ever
+// being empty. The executor calls again for as long as there are more.
 void KeptConnection::resume() {
   is_paused_ = false;
-  (void)executor_.watch(fd(), EPOLLIN, [this] { read_requests(); });
+  (void)executor_.watch(fd(), EPOLLIN, [this] { (void)read_request(); });
 }
 
-// The loop ends, because each caller soon sends a request that is kept.
-void KeptConnection::read_requests() {
-  for (;;) {
-    const ssize_t length = ::read(fd(), buffer_.data(), buffer_.size());
-    if (length > 0) {
-      take(ByteView(buffer_).first(static_cast<std::size_t>(length)));
-    } else if (errno != EINTR && errno != ENOENT) {
-      if (errno != EAGAIN) executor_.unwatch(fd());
-      return;
-    }
+// Returns nothing if no request is waiting.
+std::optional<fuse_in_header> KeptConnection::read_request() {
+  ssize_t length = 0;
+  do {
+    length = ::read(fd(), buffer_.data(), buffer_.size());
+  } while (length < 0 && (errno == EINTR || errno == ENOENT));
+  if (length <= 0) {
+    if (errno != EAGAIN) executor_.unwatch(fd());
+    return std::nullopt;
   }
+  take(ByteView(buffer_).first(static_cast<std::size_t>(length)));
+  return Arguments(buffer_).get<fuse_in_header>();
 }
 
 void KeptConnection::take(ByteView request) {
   Arguments arguments(request);
   const auto header = arguments.get<fuse_in_header>();
-  if (header.opcode == FUSE_INTERRUPT) {
-    const auto kept = kept_.find(arguments.get<fuse_interrupt_in>().unique & ~resend_bit);
-    if (kept != kept_.end()) kept->second.interrupt = to_bytes(request);
-  } else if (!needs_reply(header.opcode)) {
-    state_.requests.push_back(to_bytes(request));
-  } else {
-    // If the daemon has died while it replied to this request, the kernel has not got that handle.
-    released_.insert(register_.handle_opened_by(header.unique));
-    if (const std::optional<int> error = answer_for(header, arguments)) {
-      return answer(header.unique, *error);
-    }
-    kept_[header.unique & ~resend_bit] = {header, to_bytes(request)};
-  }
-}
-
-// Returns the errno, or 0, with which the request is answered now. Nothing means that it is kept.
-std::optional<int> KeptConnection::answer_for(const fuse_in_header& header, Arguments arguments) {
-  const fs::InodeNumber inode{saved_device_.swap_roots(header.nodeid)};
-  const bool is_resent = (header.unique & resend_bit) != 0;
+  // If the daemon has died while it replied to this request, the kernel has not got that handle.
+  if (const auto handle = register_.handle_opened_by(header.unique)) released_.insert(handle);
   switch (header.opcode) {
+    case FUSE_FORGET:
+    case FUSE_BATCH_FORGET:
+      return state_.requests.push_back(to_bytes(request));
+    case FUSE_INTERRUPT: {
+      const auto kept = kept_.find(arguments.get<fuse_interrupt_in>().unique & ~resend_bit);
+      if (kept != kept_.end()) kept->second.interrupt = to_bytes(request);
+      return;
+    }
     case FUSE_RELEASE:
       released_.insert(arguments.get<fuse_release_in>().fh);
-      return 0;
+      [[fallthrough]];
     case FUSE_RELEASEDIR:
     case FUSE_DESTROY:
-      return 0;
+      return answer(header.unique, 0);
     // No signal ends the wait for a FLUSH, so keeping it would keep killed processes from exiting.
     // The successor cannot tell this caller of a loss then, so close(2) does it.
     case FUSE_FLUSH: {
+      const fs::InodeNumber inode{saved_device_.swap_roots(header.nodeid)};
       const bool writes = writers_.contains(arguments.get<fuse_flush_in>().fh);
-      return writes && with_lost_changes_.contains(inode) ? EIO : 0;
+      return answer(header.unique, writes && with_lost_changes_.contains(inode) ? EIO : 0);
     }
     // A page belongs to the dead lease, and may be older than what other mounts write next.
-    case FUSE_WRITE: {
-      const auto in = arguments.get<fuse_write_in>();
-      if ((in.write_flags & FUSE_WRITE_LOCKOWNER) == 0) {
-        lose_page(inode);
-        return EIO;
-      }
-      if (is_resent) with_refused_write_.insert(in.fh);
-      break;
-    }
-    // The kernel undoes a failed direct write by a truncation to the size that it knows. That could
-    // cut off what other mounts have appended.
-    case FUSE_SETATTR: {
-      const auto in = Arguments(arguments).get<fuse_setattr_in>();
-      const bool may_undo = (in.valid & FATTR_FH) != 0 && with_refused_write_.contains(in.fh);
-      if (may_undo && is_truncation(header, arguments)) return EIO;
-      break;
-    }
+    case FUSE_WRITE:
+      if ((arguments.get<fuse_write_in>().write_flags & FUSE_WRITE_LOCKOWNER) != 0) break;
+      return refuse(header, EIO);
     default:
       break;
   }
   // The dead daemon may have made the change already, and a sync may have used up the report of a
   // loss.
-  if (!is_resent || !(changes_files(header.opcode) || makes_durable(header.opcode))) return {};
-  with_lost_changes_.insert(inode);
-  return EIO;
+  const bool is_resent = (header.unique & resend_bit) != 0;
+  if (is_resent && (changes_files(header.opcode) || makes_durable(header.opcode))) {
+    with_lost_changes_.insert(fs::InodeNumber{saved_device_.swap_roots(header.nodeid)});
+    return refuse(header, EIO);
+  }
+  keep(header, request);
 }
 
-void KeptConnection::lose_page(fs::InodeNumber inode) {
-  if (!with_lost_pages_.insert(inode).second) return;
+// No limit of a user covers the watchdog's memory, so WRITEs are shortened as the daemon shortens
+// them (Connection::cut_unless_room).
+void KeptConnection::keep(const fuse_in_header& header, ByteView request) {
+  Kept& kept = kept_[header.unique & ~resend_bit] = {header};
+  constexpr std::size_t head_size = sizeof header + sizeof(fuse_write_in);
+  const bool is_cut = header.opcode == FUSE_WRITE && kept_bytes_ > kept_bytes_max &&
+                      request.size() > head_size + page_size &&
+                      (saved_device_.flags & FUSE_ASYNC_DIO) == 0;
+  kept.bytes = to_bytes(is_cut ? request.first(head_size + page_size) : request);
+  kept_bytes_ += kept.bytes.size();
+  if (!is_cut) return;
+  auto in = kept.arguments().get<fuse_write_in>();
+  in.size = static_cast<std::uint32_t>(page_size);
+  kept.header.len = static_cast<std::uint32_t>(kept.bytes.size());
+  store(kept.bytes.data(), kept.header);
+  store(kept.bytes.data() + sizeof header, in);
+}
+
+// A file counts as lost once a WRITE of it has failed. That tells whoever has mapped it. It also
+// makes the successor refuse the truncation by which the kernel may undo a failed direct write,
+// and which could cut off what other mounts have appended.
+void KeptConnection::refuse(const fuse_in_header& header, int error) {
+  answer(header.unique, error);
+  const fs::InodeNumber inode{saved_device_.swap_roots(header.nodeid)};
+  if (header.opcode != FUSE_WRITE || !with_refused_write_.insert(inode).second) return;
   with_lost_changes_.insert(inode);
   state_.lost->losses.push_back({inode});
   for (const SavedMapper& mapper : state_.mappers) {
@@ -204,8 +211,8 @@ std::vector<Range> KeptConnection::locked_pages(std::uint64_t node) const {
 void KeptConnection::refuse_truncations(std::uint64_t node) {
   std::erase_if(kept_, [&](const auto& entry) {
     const Kept& request = entry.second;
-    if (request.header.nodeid != node) return false;
-    if (!is_truncation(request.header, request.arguments())) return false;
+    if (request.header.nodeid != node || request.header.opcode != FUSE_SETATTR) return false;
+    if ((request.arguments().get<fuse_setattr_in>().valid & FATTR_SIZE) == 0) return false;
     answer(request.header.unique, EIO);
     return true;
   });
@@ -221,7 +228,7 @@ Task<void> KeptConnection::release_killed_callers() {
                                 (request.arguments().get<fuse_read_in>().flags & O_DIRECT) != 0;
     if (request.interrupt.empty() && !reads_directly) return false;
     if (request.header.pid == 0 || !is_being_killed(request.header.pid)) return false;
-    answer(request.header.unique, errno_for_killed(request.header.opcode));
+    refuse(request.header, errno_for_killed(request.header.opcode));
     return true;
   };
   for (;;) {

@@ -13,6 +13,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <vector>
 
 #include "node/fuse/takeover/saved_session.h"
@@ -46,10 +47,10 @@ class KeptConnection : private PurgeUses {
     Arguments arguments() const { return Arguments(ByteView(bytes).subspan(sizeof header)); }
   };
 
-  void read_requests();
+  std::optional<fuse_in_header> read_request();
   void take(ByteView request);
-  std::optional<int> answer_for(const fuse_in_header& header, Arguments arguments);
-  void lose_page(fs::InodeNumber inode);
+  void keep(const fuse_in_header& header, ByteView request);
+  void refuse(const fuse_in_header& header, int error);
   void answer(std::uint64_t unique, int error) const;
   std::vector<Range> locked_pages(std::uint64_t node) const;
   void refuse_truncations(std::uint64_t node);
@@ -60,9 +61,10 @@ class KeptConnection : private PurgeUses {
   SavedDevice saved_device_;
   SavedSession state_;                  // `requests` has only the FORGETs.
   std::map<std::uint64_t, Kept> kept_;  // by the number of the request, without resend_bit
-  // Handles: those that can write, those that have been closed, and those with a failed write.
-  absl::flat_hash_set<std::uint64_t> writers_, released_, with_refused_write_;
-  absl::flat_hash_set<fs::InodeNumber> with_lost_pages_, with_lost_changes_;
+  std::size_t kept_bytes_ = 0;          // of all requests that were ever kept
+  // The handles that can write, and those that have been closed.
+  absl::flat_hash_set<std::uint64_t> writers_, released_;
+  absl::flat_hash_set<fs::InodeNumber> with_refused_write_, with_lost_changes_;
   bool is_paused_ = false;
   Bytes buffer_;
   TaskScope tasks_;

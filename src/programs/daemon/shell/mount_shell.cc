@@ -252,10 +252,20 @@ class MountShell final : public MountHost {
     log_info(absl::StrCat("took over from process ", offer_->pid));
     succeed_dead_daemon();
     const Status has_port = awaits_metrics_port_ ? process_.listen_for_metrics() : Status();
-    if (!has_port) launch_.still_waits("warning: " + has_port.error().message());
+    if (!has_port) {
+      launch_.still_waits("warning: " + has_port.error().message());
+      tasks_.spawn(wait_for_metrics_port());
+    }
     co_await daemon_->mount().protect_inherited();
     listen_for_successor();
     co_await successor_->relieve();
+  }
+
+  // A daemon that has crashed keeps the port for as long as it dumps core.
+  Task<void> wait_for_metrics_port() {
+    do {
+      co_await sleep_for(runtime_.world(), 1s);
+    } while (session_->is_connected() && !process_.listen_for_metrics());
   }
 
   void listen_for_successor() {

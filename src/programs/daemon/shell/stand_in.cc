@@ -92,6 +92,7 @@ class StandIn {
   }
 
   void start_successor(const std::string& directory) {
+    has_offered_ = false;
     auto started = os::DetachedProcess::start(executor_, {"mount", "--take-over", directory}, {},
                                               std::bind_front(&StandIn::successor_ended, this));
     if (!started) return attempt_failed(started.error().message());
@@ -100,7 +101,8 @@ class StandIn {
 
   void successor_ended(int exit_code) {
     if (is_handed_over_) return;
-    if (exit_code != unreachable_code_) {
+    // Without the offer it has not even tried to reach the store.
+    if (exit_code != unreachable_code_ || !has_offered_) {
       return attempt_failed(
           absl::StrCat("`plumeria mount --take-over` has exited with ", exit_code));
     }
@@ -132,6 +134,7 @@ class StandIn {
     CO_TRY_STATUS(fuse::check_successor(static_cast<std::uint32_t>(peer.process), peer.user));
     offer_.death->age = executor_.now() - kept_.died_at();
     CO_TRY_STATUS(send(*socket, offer_));
+    has_offered_ = true;
     CO_TRY_STATUS(expect<Hello>(co_await socket->receive(executor_, answer_timeout)));
     // The register has no dentries with the short timeout, so they must all have timed out.
     const Duration dentry_lifetime = fuse::cache_timeout_max + fuse::reply_timeout;
@@ -166,7 +169,8 @@ class StandIn {
   os::PacketListener listener_{executor_, access::take_over_socket(offer_.device.connection)};
   std::unique_ptr<os::DetachedProcess> command_;  // It ends when its daemon is ready or has failed.
   TimePoint next_attempt_{};
-  bool is_busy_ = false;  // A successor is getting the state, or has got the device.
+  bool has_offered_ = false;  // since the start of `command_`
+  bool is_busy_ = false;      // A successor is getting the state, or has got the device.
   bool is_handed_over_ = false;
   Status status_;  // An error ends the stand-in.
   Event changed_{executor_};
