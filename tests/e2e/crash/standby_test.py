@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """The server's machine loses power, and a standby takes over its disk and its floating address
-(docs/guide/setup.md). The mounts wait, keep their leases, and lose nothing."""
+(docs/guide/pair.md). The mounts wait, keep their leases, and lose nothing."""
 import os
 import time
 from unittest import mock
@@ -8,7 +8,7 @@ from unittest import mock
 import harness
 from harness import PLUMERIA, machines, run
 from harness.host_disk import HostDisk
-from harness.loads import start_loads
+from harness.loads import FsyncLoad, start_loads
 
 FLOATING = "10.0.0.100"
 PORT = 7411
@@ -56,6 +56,24 @@ class Standby(harness.Case):
         self.eventually(lambda: all(load.done.value >= steps or load.error.value
                                     for load, steps in zip(loads, wanted)), 60, "all work")
         self.assertEqual([load.error.value for load in loads], [0] * len(loads))
+
+    @harness.alone
+    def test_a_mount_does_not_wait_for_a_retransmission(self):
+        """After 14 s of silence, TCP's next retransmission is 12 s away."""
+        self.start_server()
+        a, b = self.mount("a"), self.mount("b")
+        load = FsyncLoad(a / "files")
+        self.addCleanup(load.process.kill)
+        self.let_work([load])
+        self.cut_power()
+        time.sleep(14)
+        self.disk.power_on()
+        self.start_server()
+        began = time.monotonic()
+        os.listdir(b / "files")  # B was idle, and wants a lock of A.
+        self.let_work([load])
+        self.assertLess(time.monotonic() - began, harness.limit(5))
+        self.assertEqual(a.status()["mount"]["rejoins"], 0)
 
     def test_a_second_server_takes_over_the_store_and_the_address(self):
         self.start_server()
