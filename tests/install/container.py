@@ -17,32 +17,36 @@ OUTSIDE, INSIDE = "192.0.2.1", "192.0.2.2"
 LOG = "/var/log/plumeria.log"
 PACKAGE = "/root/plumeria.deb"
 INSTALL = f"dpkg --force-depends --install {PACKAGE}"
-NETWORK = f"""
+NETWORK = """
 [Unit]
 Wants=network.target
 Before=network.target network-online.target
 [Service]
 Type=oneshot
 RemainAfterExit=yes
-ExecStart=sh -c 'ip address add {INSIDE}/24 dev host0 && ip link set host0 up'
-ExecStop=sh -c 'ip link set host0 down && echo the network is down >>{LOG}'
+ExecStart=sh -c 'ip address add {address}/24 dev host0 && ip link set host0 up'
+ExecStop=sh -c 'ip link set host0 down && echo the network is down >>{log}'
 """
-# The container gets a unified hierarchy of control groups, whichever kind this machine has.
+# The container gets a unified hierarchy of control groups, whichever kind this machine has. Its
+# copies of the test's Plumeria mounts are detached, because they would keep the daemons alive.
 BOOT = """
-echo $$ >"$1/cgroup.procs" && exec unshare --cgroup --pid --kill-child --mount-proc sh -ec '
+echo $$ >"$1/cgroup.procs" && shift &&
+exec unshare --cgroup --pid --kill-child --mount-proc sh -ec '
+  umount --all --types fuse.plumeria,fuseblk.plumeria --lazy --internal-only --no-canonicalize
   umount --recursive /sys/fs/cgroup
   mount -t cgroup2 none /sys/fs/cgroup
   mount -t tmpfs none /run
-  exec systemd-nspawn --boot --directory "$0" --keep-unit --register=no --link-journal=no \
-    --console=passive --network-bridge=br0 --bind=/dev/fuse --machine "$1"' "$2" "test$$"
+  exec systemd-nspawn --boot --keep-unit --register=no --link-journal=no --console=passive \
+    --network-bridge=br0 --bind=/dev/fuse "$@"' sh "$@"
 """
 
 
-def make_root(suite):
-    """Needs this machine's own network."""
-    root = pathlib.Path(os.environ.get("PLUMERIA_ROOTS", TREE / "build/roots")) / suite
+def make_root(suite, name=None, further=()):
+    """Needs this machine's own network. `further` packages would start their services in every
+    container of the root, so such a root needs a `name` of its own."""
+    root = pathlib.Path(os.environ.get("PLUMERIA_ROOTS", TREE / "build/roots")) / (name or suite)
     run(TREE / "tools/debian_root", suite, root, "systemd", "systemd-sysv", "dbus", "fuse3",
-        "iproute2", "logrotate", "procps", timeout=1800)
+        "iproute2", "logrotate", "procps", *further, timeout=1800)
     return root
 
 
@@ -53,7 +57,10 @@ def make_network():
 
 
 class Container:
-    def __init__(self, base, package, directory):
+    def __init__(self, base, package, directory, address=INSIDE, options=()):
+        """The container is named after `directory`. `options` are for systemd-nspawn."""
+        self.name, self.options = directory.name, options
+        self.link = f"vb-{self.name}"  # the bridge's end
         self.root = directory / "root"
         self.nspawn = self.init = None
         run("mount", "--mkdir", "-t", "tmpfs", "none", directory)
@@ -62,11 +69,11 @@ class Container:
         run("mount", "-t", "overlay", "none", self.root, "-o",
             f"lowerdir={base},upperdir={directory}/upper,workdir={directory}/work")
         self.install_plumeria(package)
-        self.add_service("network", NETWORK)
+        self.write("/etc/hostname", f"{self.name}\n")
+        self.add_service("network", NETWORK.format(address=address, log=LOG))
         hierarchy = run("findmnt", "-fnt", "cgroup2", "-o", "TARGET").stdout.strip()
         own, = re.findall(r"(?m)^0::(.*)", pathlib.Path("/proc/self/cgroup").read_text())
-        self.cgroup = pathlib.Path(f"{hierarchy}{own}/plumeria-test-{os.getpid()}")
-        self.cgroup.mkdir()
+        self.cgroup = pathlib.Path(f"{hierarchy}{own}/plumeria-test-{os.getpid()}-{self.name}")
 
     def install_plumeria(self, package):
         """With the libraries that the root lacks, so that one build serves later releases too."""
@@ -90,8 +97,11 @@ class Container:
         run("systemctl", "--root", self.root, "enable", name)
 
     def boot(self):
+        """The container ends with the calling thread, which therefore must be the main one."""
+        self.cgroup.mkdir()
         self.nspawn = subprocess.Popen(
-            ["setpriv", "--pdeathsig=KILL", "sh", "-c", BOOT, "sh", self.cgroup, self.root],
+            ["setpriv", "--pdeathsig=KILL", "sh", "-c", BOOT, "sh", self.cgroup,
+             "--directory", self.root, "--machine", self.name, *self.options],
             stdin=subprocess.DEVNULL, env={**os.environ, "SYSTEMD_LOG_LEVEL": "warning"})
 
         def find_init():
@@ -117,7 +127,11 @@ class Container:
                    f"mount -t proc none /proc; journalctl -D /var/log/journal; cat {LOG}",
                    check=False).stdout
 
-    def close(self):
+    def kill(self):
+        """Ends all processes of the container, which can be booted again."""
+        if not self.cgroup.exists():
+            return
+        run("ip", "link", "delete", self.link, check=False)  # Its peers are told nothing.
         (self.cgroup / "cgroup.kill").write_text("1")
         harness.wait_until(lambda: "populated 0" in (self.cgroup / "cgroup.events").read_text(), 60,
                            "the container ends")
@@ -125,4 +139,7 @@ class Container:
             self.nspawn.wait()
         for directory, _, _ in os.walk(self.cgroup, topdown=False):
             os.rmdir(directory)
+
+    def close(self):
+        self.kill()
         run("umount", "--recursive", self.root.parent)

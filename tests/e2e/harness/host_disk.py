@@ -10,6 +10,17 @@ from harness import run
 SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 
 
+def shut_down(path, device=None):
+    """Shuts down the ext4 at `path`. If it is not on the device number `device`, it is left alone:
+    a path at which nothing is mounted would lead to the machine's own file system."""
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        assert device in (None, os.fstat(fd).st_dev), f"{path} is on another device"
+        fcntl.ioctl(fd, SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
+    finally:
+        os.close(fd)
+
+
 class HostDisk:
     def __init__(self, world, size="1G"):
         self.image, self.path = world.directory / "image", world.directory / "disk"
@@ -19,9 +30,7 @@ class HostDisk:
 
     def cut_power(self):
         """What was not synced is lost; whoever uses it gets errors."""
-        fd = os.open(self.path, os.O_RDONLY)
-        fcntl.ioctl(fd, SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
-        os.close(fd)
+        shut_down(self.path)
 
     def power_on(self):
         """Requires: nobody uses it any more."""
