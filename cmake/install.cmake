@@ -41,6 +41,7 @@ install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY bench/results bench/workloads DESTINATION ${CMAKE_INSTALL_DOCDIR}/bench
   PATTERN __pycache__ EXCLUDE)
 install(FILES share/ganesha.conf DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
+install(DIRECTORY share/pair DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 
 # The driver is installed only with `--component csi`.
 if(TARGET plumeria-csi)

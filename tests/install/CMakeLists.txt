@@ -36,5 +36,9 @@ if(PLUMERIA_HAS_RADOS)
       BUILDS ${packaged}
       COMMAND env PLUMERIA=$<TARGET_FILE:plumeria> ${CMAKE_SOURCE_DIR}/tests/e2e/run
         ${CMAKE_CURRENT_SOURCE_DIR}/systemd_test.py ${suite})
+    add_program_test(NAME install.pair.${suite} TIER long ALONE LABELS install e2e TIMEOUT 5400
+      BUILDS ${packaged}
+      COMMAND env PLUMERIA=$<TARGET_FILE:plumeria> ${CMAKE_SOURCE_DIR}/tests/e2e/run
+        ${CMAKE_CURRENT_SOURCE_DIR}/pair_test.py ${suite})
   endforeach()
 endif()

@@ -178,6 +178,8 @@ class Packages(unittest.TestCase):
                                      "/usr/include/plumeria/lock.hpp": text}}
         for unit in (*TREE.glob("share/*.service"), *TREE.glob("share/*.timer")):
             wanted["plumeria"][f"/usr/lib/systemd/system/{unit.name}"] = text
+        for name in ("corosync.conf", "home.conf", "pacemaker.crm"):
+            wanted["plumeria"][f"/usr/share/doc/plumeria/examples/pair/{name}"] = text
         for document in (TREE / "README.md", *TREE.glob("docs/**/*.md")):
             wanted["plumeria"][f"/usr/share/doc/plumeria/{document.relative_to(TREE)}"] = text
         owners = {"plumeria-csi.8": "plumeria-csi", "plumeria_lock.3": "libplumeria-lock-dev"}
