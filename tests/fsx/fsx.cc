@@ -81,6 +81,12 @@ std::string text(std::uint64_t number) { return std::to_string(number); }
 
 [[noreturn]] void fail(const std::string& what) { throw Failure(what); }
 [[noreturn]] void fail_errno(const std::string& what) { fail(what + ": " + std::strerror(errno)); }
+// A call that fails halfway returns a short count. If the file fails now, that error is named too.
+[[noreturn]] void fail_short(int file, const std::string& what) {
+  struct stat status{};
+  if (::fstat(file, &status) != 0) fail_errno(what);
+  fail(what);
+}
 
 // For O_DIRECT.
 class AlignedBuffer {
@@ -298,8 +304,8 @@ class Exerciser {
       const ssize_t got = ::pread(side.file, bytes.data(), bytes.size(), 0);
       if (got < 0) fail_errno("pread of all");
       if (static_cast<std::size_t>(got) != model_.size()) {
-        fail(side.path + " has " + text(static_cast<std::uint64_t>(got)) + " bytes, not " +
-             text(model_.size()));
+        fail_short(side.file, side.path + " has " + text(static_cast<std::uint64_t>(got)) +
+                                  " bytes, not " + text(model_.size()));
       }
       compare(0, bytes.data(), model_.size(), ("all of " + side.path).c_str());
     }
@@ -326,7 +332,8 @@ class Exerciser {
         range.offset >= model_.size()
             ? 0
             : std::min<std::uint64_t>(range.length, model_.size() - range.offset);
-    if (got != there) fail(std::string(how) + ": " + text(got) + " bytes, not " + text(there));
+    if (got != there)
+      fail_short(side_->file, std::string(how) + ": " + text(got) + " bytes, not " + text(there));
     if (there > 0) compare(range.offset, bytes, there, how);
   }
 
@@ -341,7 +348,7 @@ class Exerciser {
     const ssize_t written = ::pwrite(file, bytes, range.length, static_cast<off_t>(range.offset));
     if (written < 0) fail_errno("pwrite");
     if (static_cast<std::uint64_t>(written) != range.length) {
-      fail("pwrite: " + text(static_cast<std::uint64_t>(written)) + " bytes");
+      fail_short(file, "pwrite: " + text(static_cast<std::uint64_t>(written)) + " bytes");
     }
   }
 
@@ -352,7 +359,8 @@ class Exerciser {
     const Content bytes = new_bytes(range.length);
     const ssize_t written = ::write(side_->appending, bytes.data(), bytes.size());
     if (written < 0) fail_errno("write");
-    if (static_cast<std::uint64_t>(written) != range.length) fail("append: a short write");
+    if (static_cast<std::uint64_t>(written) != range.length)
+      fail_short(side_->file, "append: a short write");
     model_write(range.offset, bytes);
   }
 

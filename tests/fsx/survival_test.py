@@ -182,11 +182,12 @@ class Exerciser(Load):
         super().__init__(mounts[0].path)
 
     def is_reported(self, name, printed):
-        complaint, *_, last_call, _ = printed.splitlines()
-        is_reopened = " reopen " in last_call
+        complaint, *calls, _ = printed.splitlines()
+        is_reopened = not calls or " reopen " in calls[-1]  # It begins by opening the file twice.
         losers = [one for one in self.mounts if is_reopened or f"{one / name} " not in complaint]
         for _ in range(100):
             if any(re.search(rf"/{name} \S+ \S+ lost changes", one.messages()) for one in losers):
+                print(f"after a reported loss: {complaint}", flush=True)
                 return True
             time.sleep(0.1)
         return False

@@ -101,7 +101,7 @@ class Remote:
         self.boot(self.source, "_netdev,survive")
         self.wait_until_mounted()
         self.sh(f"echo kept >{POINT}/file; plumeria sync {POINT}")
-        self.wait_for("[ -s /run/read ]")
+        self.wait_for("sleep 0.6; [ -s /run/read ]")  # A busy daemon may report the sync late.
         for _ in range(2):
             dead = self.daemon()
             self.sh(f"kill -9 {dead}; sleep 0.5; rm /run/read")

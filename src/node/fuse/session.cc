@@ -217,7 +217,11 @@ Task<void> Session::flush_mappings() {
 }
 
 Task<Status> Session::sync(std::uint32_t uid) {
-  return dispatcher_ != nullptr ? dispatcher_->sync(uid) : operations_->sync_everything();
+  Task<Status> syncing =
+      dispatcher_ != nullptr ? dispatcher_->sync(uid) : operations_->sync_everything();
+  const Status synced = co_await syncing;
+  if (keeper_ != nullptr) keeper_->renew_report();
+  co_return synced;
 }
 
 bool Session::is_connected() {

@@ -127,6 +127,12 @@ class LivesOn(Base):
         os.write(fd, b"two")
         os.fsync(fd)
         self.assertEqual((self.b / "file").read_text(), "onetwo")
+        time.sleep(0.1)
+        os.write(fd, b"three")
+        run(PLUMERIA, "sync", self.a.path)
+        time.sleep(0 if harness.ALONE else 0.6)
+        self.a.crash()
+        os.fsync(fd)
 
     @harness.slow
     def test_the_reader_of_changes_that_have_travelled_with_the_lock(self):
@@ -456,17 +462,25 @@ class Losses(Base):
     def test_an_inode_whose_forget_was_lost_is_freed(self):
         """The test reads the FORGET itself, as a daemon does that dies before recording it."""
         self.start()
-        write_synced(self.b / "file", bytes(8 << 20))
-        free = os.statvfs(self.b.path).f_ffree
+
+        def used_inodes():
+            figures = os.statvfs(self.b.path)
+            return figures.f_files - figures.f_ffree
+        write_synced(self.b / "file", b"data")
+        used = used_inodes()
         by_path = os.open(self.a / "file", os.O_PATH)
-        os.unlink(self.b / "file")
-        self.a.crash()
+        os.rename(self.b / "file", self.b / "renamed")
+        self.assertFalse((self.a / "file").exists())  # The kernel drops the dentry.
         self.a.kill_daemon(signal.SIGSTOP)
+        time.sleep(0.1)
         os.close(by_path)
         read_one_request(self.a.pid())
         self.a.crash()
         self.world.watch(300)
-        self.eventually(lambda: os.statvfs(self.b.path).f_ffree > free, 200, "the inode is freed")
+        os.unlink(self.b / "renamed")
+        time.sleep(10)
+        self.assertEqual(used_inodes(), used, "the successor does not hold the inode")
+        self.eventually(lambda: used_inodes() < used, 200, "the inode is freed")
 
 
 def read_one_request(daemon):
@@ -686,6 +700,7 @@ class Ends(Base):
         files.change()  # The lease of a minute has been abandoned.
         self.assertEqual(files.stale(), [])
 
+    @harness.long_only
     def test_successors_that_cannot_reach_the_watchdog_are_given_up(self):
         self.start()
         with self.store_away():

@@ -45,7 +45,7 @@ void RegisterKeeper::replying(const Request& request, int error, ByteView body) 
   } else if (request.opcode == FUSE_SETLK || request.opcode == FUSE_SETLKW) {
     mark_loss(request.inode, /*of_changes=*/false);
   } else if (makes_durable(request.opcode)) {
-    renew_report();  // The caller is then not told of a loss of what it has just synced.
+    renew_report();
   }
   if ((creates || request.opcode == FUSE_OPEN) && (request.open_flags & O_ACCMODE) == O_RDWR) {
     register_.risks().mark(SavedMapper{creates ? made : request.inode,

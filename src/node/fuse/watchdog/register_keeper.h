@@ -36,13 +36,15 @@ class RegisterKeeper : private RegisterKeeperUses {
 
   // To be called for each reply, before it is sent, with the errno that it is going to have.
   void replying(const Request& request, int error, ByteView body);
+  // Makes a report now, unless the last one was only just made. After a sync, this keeps its caller
+  // from being told of a loss of what is durable.
+  void renew_report();
 
  private:
   void mark_change(const Request& request, fs::InodeNumber made, std::uint64_t generation);
   void mark_loss(fs::InodeNumber inode, bool of_changes,
                  std::optional<std::uint64_t> generation = {});
   void keep_own_losses(std::vector<fs::Loss>& losses);
-  void renew_report();
   void prune_names();
   Task<void> renew_and_prune();
   Task<void> drop_surplus_lookups();
