@@ -75,7 +75,8 @@ class Teller(Load):
         except sqlite3.DatabaseError as error:
             # SQLite reports an EIO under the name of what it was doing, and that of a read as a
             # malformed image. Real damage would stay, and would stop this load or fail its check.
-            if not re.search("I/O error|unable to open|locking protocol|is locked|malformed",
+            # After an EIO at the opening for writing, it opens the database read-only.
+            if not re.search("I/O error|unable to open|locking protocol|locked|malformed|readonly",
                              str(error)):
                 raise
             os._exit(errno.EIO)

@@ -314,7 +314,7 @@ class Setup(harness.Case):
                 known = json.dumps(asked[part])
                 for name in re.findall(r"[a-z]\w+", re.sub(r"\([^)]*\)| and ", " ", line[3:])):
                     # These appear only when something is wrong.
-                    if name not in ("tried", "refused", "why_not", "error"):
+                    if name not in ("tried", "refused", "why_not", "error", "lost_open_paths"):
                         self.assertIn(f'"{name}"', known, line)
         text = run(PLUMERIA, "status", server.address).stdout
         for mount in (a, b):

@@ -67,7 +67,7 @@ Connection::Connection(os::RealExecutor& executor, std::unique_ptr<Device> devic
       register_(cache_register),
       threads_(executor, pool_threads_kept, device_->descriptors_to_notify()),
       reply_threads_(executor, pool_threads_kept, device_->descriptors_to_reply()),
-      replies_(executor, *device_, reply_threads_, register_) {
+      replies_(executor, *device_, reply_threads_, threads_, register_) {
   register_.add_inode(device_->root_node(), /*lookups=*/1, /*generation=*/0, S_IFDIR);
 }
 

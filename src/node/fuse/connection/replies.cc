@@ -179,7 +179,9 @@ CacheRegister::Asked Replies::for_register(const Request& request) const {
   CacheRegister::Asked asked{request.opcode, device_.swap_roots(raw(request.inode)), request.unique,
                              request.open_flags};
   const auto found = register_.is_complete() ? unanswered_.find(request.unique) : unanswered_.end();
-  if (found != unanswered_.end()) asked.arguments = found->second.arguments();
+  if (found == unanswered_.end()) return asked;
+  asked.arguments = found->second.arguments();
+  asked.is_own = request.thread != 0 && own_callers_.has_thread(request.thread);
   return asked;
 }
 

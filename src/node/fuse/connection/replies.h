@@ -61,9 +61,14 @@ class Replies {
     }
   };
 
+  // `threads` send replies. `callers` are the daemon's threads that make calls on its own mount.
   Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads,
-          CacheRegister& cache_register)
-      : executor_(executor), device_(device), threads_(threads), register_(cache_register) {}
+          const ThreadPool& callers, CacheRegister& cache_register)
+      : executor_(executor),
+        device_(device),
+        threads_(threads),
+        own_callers_(callers),
+        register_(cache_register) {}
 
   // The filter is called for each reply that a handler sends from the executor's thread, and
   // returns the errno that the reply is to have instead of `error`. It may turn a success into an
@@ -139,6 +144,7 @@ class Replies {
   os::RealExecutor& executor_;
   const Device& device_;
   ThreadPool& threads_;
+  const ThreadPool& own_callers_;
   CacheRegister& register_;
   Filter filter_;
   absl::flat_hash_map<std::uint64_t, Unanswered> unanswered_;  // by Request::unique

@@ -78,14 +78,14 @@ void CacheRegister::replying(const Asked& request, ByteView body) {
     case FUSE_CREATE:
     case FUSE_TMPFILE: {
       const auto entry = out.get<fuse_entry_out>();
-      add_entry(request.node, name_in(request.opcode, request.arguments), entry);
+      add_entry(request, name_in(request.opcode, request.arguments), entry);
       if (request.opcode != FUSE_CREATE && request.opcode != FUSE_TMPFILE) return;
       return opened(request, entry.nodeid, entry.generation, out.get<fuse_open_out>().fh);
     }
     case FUSE_OPEN:
       return opened(request, request.node, generation(request.node), out.get<fuse_open_out>().fh);
     case FUSE_READDIRPLUS:
-      return add_listing(request.node, body);
+      return add_listing(request, body);
     case FUSE_RENAME:
     case FUSE_RENAME2:
       return rename(request);
@@ -106,7 +106,7 @@ void CacheRegister::replied() {
   reuses_.clear();
 }
 
-void CacheRegister::add_entry(std::uint64_t parent, std::string_view name,
+void CacheRegister::add_entry(const Asked& request, std::string_view name,
                               const fuse_entry_out& entry) {
   const std::uint64_t node = entry.nodeid, known = generation(node);
   if (known != 0 && entry.generation != 0 && known != entry.generation) {
@@ -116,18 +116,20 @@ void CacheRegister::add_entry(std::uint64_t parent, std::string_view name,
     add_inode(node, 1, entry.generation, entry.attr.mode);
   }
   if (!survival_ || node == raw(Reloader::private_directory)) return;
+  // The daemon itself keeps looking up an inode that another mount wants to free (Pruner).
+  if (Inode* const inode = request.is_own ? nullptr : inodes_.find(node)) inode->doubts = 0;
   if (is_made_up(node)) survival_->placeholders.find_or_add(node).inode = entry.attr.ino;
   const bool is_long = entry.entry_valid == std::uint64_t{long_timeout / 1s};
-  add_name({parent, name, node, /*is_current=*/true, is_long});
+  add_name({request.node, name, node, /*is_current=*/true, is_long});
 }
 
-void CacheRegister::add_listing(std::uint64_t directory, ByteView entries) {
+void CacheRegister::add_listing(const Asked& request, ByteView entries) {
   for (Arguments rest(entries); rest.ok() && !rest.rest().empty();) {
     const auto entry = rest.get<fuse_entry_out>();
     const std::uint32_t length = rest.get<fuse_dirent>().namelen;
     const std::string_view name = as_text(rest.bytes(FUSE_DIRENT_ALIGN(length))).substr(0, length);
     // The kernel counts no lookup for these two.
-    if (name != "." && name != "..") add_entry(directory, name, entry);
+    if (name != "." && name != "..") add_entry(request, name, entry);
   }
 }
 
@@ -139,7 +141,6 @@ void CacheRegister::add_inode(std::uint64_t node, std::uint64_t lookups, std::ui
   Inode& inode = inodes_.find_or_add(node);
   inode.describe(generation, mode);
   inode.lookups += static_cast<std::uint32_t>(lookups);
-  inode.doubts = 0;
 }
 
 // The kernel makes no dentry for "." and "..", by which it resolves a file handle.
@@ -198,7 +199,7 @@ void CacheRegister::forget(std::uint64_t node, std::uint64_t count) {
   Inode* const inode = inodes_.find(node);
   if (inode == nullptr) return;
   inode->lookups -= static_cast<std::uint32_t>(count);
-  inode->doubts = 1;
+  if (inode->doubts == 0) inode->doubts = 1;
   if (inode->lookups != 0) return;
   inodes_.remove(*inode);
   if (Placeholder* const one = survival_ ? survival_->placeholders.find(node) : nullptr) {

@@ -57,7 +57,8 @@ class CacheRegister {
     std::uint32_t opcode = 0;
     std::uint64_t node = 0, unique = 0;
     std::uint32_t open_flags = 0;
-    Arguments arguments{ByteView()};  // Only a complete register reads them.
+    Arguments arguments{ByteView()};  // Only a complete register reads these two.
+    bool is_own = false;              // The request comes from a thread of the daemon.
   };
   // To be called for each successful reply, before it is sent. `body` is the reply without its
   // header. replied() must follow when it has been sent.
@@ -87,7 +88,7 @@ class CacheRegister {
 
   // An inode is *doubted* if the register may count lookups that the kernel does not. That is so
   // after a FORGET that leaves some, and if the purge after a death has missed the inode. The next
-  // lookup ends the doubt.
+  // lookup by an application ends the doubt.
   std::vector<std::uint64_t> doubted() const;
   // Records whether the kernel has a doubted inode. If it has lacked the inode three times in a
   // row, the inode is removed, and the result is true.
@@ -152,8 +153,8 @@ class CacheRegister {
 
   CacheRegister(os::SharedMemory memory, SharedTable<Inode> inodes);
   static bool is_made_up(std::uint64_t node);
-  void add_entry(std::uint64_t parent, std::string_view name, const fuse_entry_out& entry);
-  void add_listing(std::uint64_t directory, ByteView entries);
+  void add_entry(const Asked& request, std::string_view name, const fuse_entry_out& entry);
+  void add_listing(const Asked& request, ByteView entries);
   void add_name(const NameRegister::Entry& name);
   void rename(const Asked& request);
   void opened(const Asked& request, std::uint64_t node, std::uint64_t its_generation,

@@ -177,7 +177,14 @@ std::vector<std::string> gaps_of_register(const SavedSession& exact,
   absl::flat_hash_set<std::string> present;
   absl::flat_hash_map<fs::InodeNumber, std::uint64_t> lookups;
   absl::flat_hash_set<fs::InodeNumber> misplaced;
-  const auto lines_of = [](const SavedSession& saved) {
+  // The register drops a handle when it hears the RELEASE, which may still be unanswered.
+  absl::flat_hash_set<std::uint64_t> released;
+  for (const Bytes& request : exact.requests) {
+    Arguments arguments(request);
+    if (arguments.get<fuse_in_header>().opcode != FUSE_RELEASE) continue;
+    released.insert(arguments.get<fuse_release_in>().fh);
+  }
+  const auto lines_of = [&released](const SavedSession& saved) {
     std::vector<std::pair<fs::InodeNumber, std::string>> lines;
     const auto add = [&lines](fs::InodeNumber inode, const auto&... words) {
       if (inode == fs::root_inode || snapdir::is_in_snapshots(inode)) return;
@@ -191,9 +198,11 @@ std::vector<std::string> gaps_of_register(const SavedSession& exact,
       if (one.is_current) add(one.link.inode, " at ", raw(one.link.parent), "/", one.link.name);
     }
     for (const fs::Handle& one : saved.mount.handles) {
+      if (released.contains(raw(one.id))) continue;
       add(one.inode, " has handle ", raw(one.id), " of generation ", one.generation);
     }
     for (const SavedHandle& one : saved.handles) {
+      if (released.contains(raw(one.handle))) continue;
       add(one.inode, " has handle ", raw(one.handle), " with flags ", one.flags);
     }
     for (const SavedPlaceholder& one : saved.placeholders) {
