@@ -43,7 +43,19 @@ struct LeaseScope {
   std::unique_ptr<wal::Log> log;
   std::unique_ptr<cache::BlockCache> cache;
   std::unique_ptr<fs::FileSystem> file_system;
+  std::vector<clerk::Pin> inherited_pins;  // of MountOptions::inherited_files
 };
+
+Task<void> pin_open_locks(LeaseScope* scope, std::vector<fs::InodeNumber> inodes) {
+  std::vector<LockName> names(inodes.size());
+  std::ranges::transform(inodes, names.begin(), fs::open_lock);
+  if (!names.empty())
+    (void)co_await scope->clerk->prefetch(names, Mode::shared, clerk::Take::always);
+  for (const LockName name : names) {
+    Result<clerk::Pin> pin = co_await scope->clerk->acquire(name, Mode::shared);
+    if (pin) scope->inherited_pins.push_back(*std::move(pin));
+  }
+}
 
 // How long the kernel is given to invalidate its caches once the lease is lost.
 constexpr Duration invalidation_timeout = 2s;
@@ -579,6 +591,8 @@ Task<Status> Mount::start() {
     CO_TRY_STATUS(co_await check_basic_features(state_->disk, state_->superblock.features));
   }
   CO_TRY(state_->scope, co_await state_->new_scope(state_->options.join_timeout));
+  co_await pin_open_locks(state_->scope.get(), std::move(state_->options.inherited_files));
+  state_->options.on_protected();
   CO_TRY_STATUS(co_await state_->scope->file_system->start());
   if (state_->scope->clerk->status().lost || state_->has_given_up()) {
     co_return fail_because(Errc::lost, "the lease ended before the mount was up");
@@ -603,6 +617,7 @@ void Mount::store_is_gone(const std::string& why) {
 Task<Status> Mount::stop() {
   State& state = *state_;
   state.stopping = true;
+  if (state.scope != nullptr) state.scope->inherited_pins.clear();
   state.proxy.end();
   if (state.knows_file_system()) state.scope->file_system->stop_walks();
   co_await state.proxy.drained();
@@ -806,6 +821,7 @@ Task<Status> Mount::inherit(Inheritance inheritance) {
   CO_TRY_STATUS(co_await state.in_scope(std::move(copying)));
   state.scope->file_system->inherit(inheritance.handles, inheritance.losses,
                                     inheritance.unsynced_loss);
+  state.scope->inherited_pins.clear();
   state.lost_paths.inherit(inheritance.lost_paths);
   co_return Status();
 }

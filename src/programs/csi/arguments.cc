@@ -7,6 +7,7 @@
 #include <sys/mount.h>
 
 #include <algorithm>
+#include <climits>
 #include <vector>
 
 #include "node/fuse/mounting/mount_flags.h"
@@ -34,7 +35,7 @@ Result<VolumePath> VolumePath::parse(const std::string& handle) {
   constexpr std::size_t bytes_max = 512;
   const std::vector<std::string> names = absl::StrSplit(handle.substr(1), '/');
   const auto is_odd = [](const std::string& name) {
-    return name.empty() || name == "." || name == "..";
+    return name.empty() || name.size() > NAME_MAX || name == "." || name == "..";
   };
   // Kubernetes splits the name of an attached volume at '^'.
   const auto is_forbidden = [](char one) { return one == '^' || absl::ascii_iscntrl(one); };
@@ -42,7 +43,7 @@ Result<VolumePath> VolumePath::parse(const std::string& handle) {
       std::ranges::any_of(handle, is_forbidden)) {
     return fail(Errc::invalid,
                 "the path of an existing directory must be in its shortest form, have 2 to 512 "
-                "bytes, and no ^ or control character");
+                "bytes, no name of over 255, and no ^ or control character");
   }
   // What lies in the first two can be deleted with somebody else's claim.
   if (names[0] == "volumes" || names[0] == "trash" || names[0] == ".snapshots") {

@@ -34,7 +34,10 @@ TEST(VolumePathTest, AnExistingDirectoryLiesBelowTheRootAndOutsideTheDriversOwn)
     EXPECT_FALSE(VolumePath::parse(handle)) << handle;
   }
   EXPECT_FALSE(VolumePath::parse(std::string("/a\0b", 4)));
-  EXPECT_FALSE(VolumePath::parse(absl::StrCat("/", std::string(512, 'x'))));
+  const std::string longest = absl::StrCat("/", std::string(255, 'x'));
+  EXPECT_TRUE(VolumePath::parse(longest + longest));
+  EXPECT_FALSE(VolumePath::parse(longest + longest + "/x"));
+  EXPECT_FALSE(VolumePath::parse(longest + "x"));
 }
 
 TEST(CapacityRangeTest, ChoosesWholePagesWithinTheRange) {

@@ -7,6 +7,7 @@ import errno
 import fcntl
 import mmap
 import os
+import resource
 import shutil
 import signal
 import socket
@@ -45,12 +46,31 @@ def is_traced(pid):
         return "TracerPid:\t0\n" not in status.read()
 
 
+def open_sparse_files(directory, count):
+    """Makes the process that of the user nobody. Returns the descriptors."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (count + 100,) * 2)
+    os.setresuid(*[harness.NOBODY] * 3)
+    descriptors = []
+    for number in range(count):
+        with open(directory / f"{number}", "wb") as file:
+            file.truncate(1 << 32)
+        descriptors.append(os.open(directory / f"{number}", os.O_RDONLY))
+    return descriptors
+
+
+def read_ahead(descriptors, pages):
+    """Causes a READ for every second page, and waits for none."""
+    for fd in descriptors:
+        for page in range(pages):
+            os.posix_fadvise(fd, 2 * page * mmap.PAGESIZE, mmap.PAGESIZE, os.POSIX_FADV_WILLNEED)
+
+
 @needs_resend
 @harness.stops_daemons
 class Base(harness.Case):
-    def start(self, *options):
+    def start(self, *options, lease=60):
         self.enterContext(mock.patch.dict(os.environ, PLUMERIA_DEBUG="1"))
-        self.server = self.world.serve(self.world.mkfs("store", "--lease", 60))
+        self.server = self.world.serve(self.world.mkfs("store", "--lease", lease))
         self.a = SurvivingMount(self.world, self.server, "a", *options)
         self.b = self.world.mount(self.server, "b")
         self.addCleanup(lambda: self.assertNotIn("the register does not know", self.a.messages()))
@@ -190,6 +210,38 @@ class LivesOn(Base):
         self.assertEqual(os.pread(removed, 9, 0), b"mine")
         run("ln", "-L", f"/proc/{os.getpid()}/fd/{unnamed}", self.a / "named")
         self.assertEqual((self.b / "named").read_text(), "mine")
+
+    @harness.slow
+    def test_an_open_file_that_is_removed_between_the_two_leases(self):
+        """The stopped watchdog keeps the successor from learning which handles there are."""
+        self.start()
+        write_synced(self.b / "file", b"mine")
+        fd = self.hold(self.a / "file")
+        watchdog, = self.a.watchdogs_alive()
+        with self.store_away():
+            dead = self.a.kill_daemon()
+            self.eventually(lambda: len(self.a.processes()) >= 4, 30, "a successor has started")
+            os.kill(watchdog, signal.SIGSTOP)
+        os.unlink(self.b / "file")
+        time.sleep(1)
+        os.kill(watchdog, signal.SIGCONT)
+        self.a.wait_for_successor(dead)
+        self.assertEqual(os.pread(fd, 9, 0), b"mine")
+
+    @harness.slow
+    def test_a_log_that_cannot_be_opened_again(self):
+        point, logs = self.world.directory / "point", self.world.directory / "logs"
+        for directory in point, logs:
+            directory.mkdir()
+        pid_file = self.world.directory / "pid"
+        run(PLUMERIA, "mount", self.world.serve(self.world.mkfs()).address, point, "-o",
+            f"survive,nosyncfs,log={logs}/log,pid-file={pid_file}")
+        self.addCleanup(run, PLUMERIA, "umount", point)
+        shutil.rmtree(logs)
+        dead = int(pid_file.read_text())
+        os.kill(dead, signal.SIGKILL)
+        self.eventually(lambda: has_ended(dead), 30, "it has ended")
+        os.mkdir(point / "new")
 
     @harness.slow
     def test_a_waiter_for_a_file_lock(self):
@@ -352,6 +404,33 @@ class NothingIsStale(Base):
             file.write(b"n" * (9 * page))
         self.assertEqual(set(mapping[4 * page:5 * page]), set(b"n"))
         self.assertEqual(set(mapping[:]), set(b"n"))
+
+
+@harness.slow
+class GreedyReader(Base):
+    """Another user locks pages as fast as possible, from the moment of the death."""
+
+    def check_survives(self, files, pages):
+        self.start(lease=10)  # With a longer one, the purge may take longer.
+        for directory in self.world.directory.parent, self.world.directory, self.a.path:
+            directory.chmod(0o1777)
+        greedy = self.hands()
+        descriptors = greedy.do(open_sparse_files, self.a.path, files)
+        cached = CachedFiles(self.a, self.b, names=("read", "private"))
+        self.addCleanup(cached.close)
+        self.a.make_safe()
+        dead = self.a.kill_daemon()
+        greedy.begin(read_ahead, descriptors, pages)
+        cached.change()
+        self.assertEqual([cached.shows(name) for name in ("read", "private")], [NEW, NEW])
+        self.a.wait_for_successor(dead)
+        greedy.result(120)
+
+    def test_a_page_of_many_files(self):
+        self.check_survives(files=4000, pages=1)
+
+    def test_more_pages_than_the_kernel_has_requests(self):
+        self.check_survives(files=1, pages=80_000)
 
 
 class Losses(Base):
@@ -598,6 +677,27 @@ class StoreIsAway(Base):
             time.sleep(0.5)
             os.kill(watchdog, signal.SIGTERM)
             self.eventually(lambda: error_of(os.statvfs, self.a.path) == "ENOTCONN", 30, "it ends")
+
+    def test_the_lease_is_abandoned_after_a_long_last_purge(self):
+        """The purge outlasts the timers of the stand-in, and a successor is in mid-conversation."""
+        self.start()
+        for number in range(12_000):
+            os.mknod(self.a / f"{number}")
+        removed = os.open(self.a.path, os.O_TMPFILE | os.O_RDWR)
+        self.a.make_safe()
+        watchdog, = self.a.watchdogs_alive()
+        self.b.umount()
+        path, = self.world.directory.glob("run/*.next")
+        with self.store_away(), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as successor:
+            self.a.kill_daemon()
+            self.eventually(lambda: len(self.a.processes()) >= 4, 30, "a successor has started")
+            os.close(removed)  # The purge comes back to an inode that it has missed.
+            successor.connect(str(path))
+            self.assertTrue(successor.recv(1))
+            os.kill(watchdog, signal.SIGTERM)
+            self.eventually(lambda: error_of(os.statvfs, self.a.path) == "ENOTCONN", 30, "it ends")
+        self.eventually(lambda: "is ended: its daemon has died" in self.server.messages(), 30,
+                        "the lease is abandoned")
 
 
 @harness.slow

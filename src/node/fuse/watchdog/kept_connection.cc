@@ -20,6 +20,13 @@ namespace {
 constexpr Duration purge_timeout_min = 5s, purge_timeout_max = 60s;
 // Beyond this, a WRITE is kept with its first page only, and its caller gets a short count.
 constexpr std::size_t kept_bytes_max = 64 << 20;
+// Until the purge has ended, only so many READs of pages are kept for each user, and none beyond so
+// many requests in all. Nobody notices that read-ahead fails. Without the bound, the kernel would
+// reach its own (`max_background`), and then lock pages of which no READ tells the purge.
+constexpr std::size_t kept_reads_max = 8192, kept_requests_max = 49152;
+
+// The kernel names the lock owner only when it reads directly, which locks no page of the file.
+bool locks_pages(const fuse_read_in& in) { return (in.read_flags & FUSE_READ_LOCKOWNER) == 0; }
 
 }  // namespace
 
@@ -38,6 +45,7 @@ Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
   // wait also lets callers take the last replies, whose inodes the purge would miss otherwise.
   co_await sleep_until(executor_, died_at_ + reply_timeout);
   saved_device_ = std::move(device);
+  is_purged_ = is_snapshot;
   std::optional<SavedSession> saved = register_.save(saved_device_, is_snapshot);
   if (!saved) co_return fail_because(Errc::io, "the mount had failed before");
   state_ = *std::move(saved);
@@ -56,7 +64,7 @@ Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
   while (const std::optional<fuse_in_header> header = read_request()) {
     if (needs_reply(header->opcode) && (header->unique & resend_bit) == 0) break;
   }
-  tasks_.spawn(release_killed_callers());
+  release_killed_callers();
   if (is_snapshot) co_return Status();
 
   Purge purge({executor_, threads_, register_, clone_});
@@ -65,7 +73,8 @@ Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
   const TimePoint now = executor_.now();
   const TimePoint deadline =
       std::clamp(register_.deadline(), now + purge_timeout_min, now + purge_timeout_max);
-  CO_TRY(const std::vector<CachedNode> missing, co_await purge.around(&kept, deadline));
+  CO_TRY(const std::vector<CachedNode> missing, co_await purge.around(kept, deadline - now));
+  is_purged_ = true;
   for (const CachedNode& one : missing) {
     state_.missing_inodes.push_back(fs::InodeNumber{saved_device_.swap_roots(one.node)});
   }
@@ -89,6 +98,12 @@ SavedSession KeptConnection::pause() {
   std::erase_if(saved.mappers, is_closed);
   std::erase_if(saved.mount.handles, [&open](const auto& one) { return !open.contains(one.id); });
   return saved;
+}
+
+std::vector<fs::InodeNumber> KeptConnection::open_files() const {
+  absl::flat_hash_set<fs::InodeNumber> inodes;
+  for (const fs::Handle& one : state_.mount.handles) inodes.insert(one.inode);
+  return {inodes.begin(), inodes.end()};
 }
 
 // One request is read at a time, because callers that are answered can keep the queue from ever
@@ -143,6 +158,9 @@ void KeptConnection::take(ByteView request) {
     case FUSE_WRITE:
       if ((arguments.get<fuse_write_in>().write_flags & FUSE_WRITE_LOCKOWNER) != 0) break;
       return refuse(header, EIO);
+    case FUSE_READ:
+      if (!locks_pages(arguments.get<fuse_read_in>()) || may_keep_read(header.uid)) break;
+      return answer(header.unique, EIO);
     default:
       break;
   }
@@ -193,18 +211,21 @@ void KeptConnection::answer(std::uint64_t unique, int error) const {
   std::ignore = ::write(fd(), &reply, sizeof reply);
 }
 
-// The kernel names the lock owner only when it reads directly, which locks no page of the file.
-std::vector<Range> KeptConnection::locked_pages(std::uint64_t node) const {
-  std::vector<Range> locked;
+bool KeptConnection::may_keep_read(std::uint32_t user) {
+  return is_purged_ ||
+         (kept_.size() < kept_requests_max && ++reads_by_user_[user] <= kept_reads_max);
+}
+
+Purge::LockedPages KeptConnection::locked_pages() const {
+  Purge::LockedPages locked;
   for (const auto& [number, request] : kept_) {
-    if (request.header.nodeid != node) continue;
-    if (request.header.opcode == FUSE_READLINK) return {Range()};
+    if (request.header.opcode == FUSE_READLINK) locked[request.header.nodeid].emplace_back();
     if (request.header.opcode != FUSE_READ) continue;
     const auto in = request.arguments().get<fuse_read_in>();
-    if ((in.read_flags & FUSE_READ_LOCKOWNER) != 0) continue;
-    locked.push_back(pages_touched(Range::of(in.offset, in.size)));
+    if (!locks_pages(in)) continue;
+    locked[request.header.nodeid].push_back(pages_touched(Range::of(in.offset, in.size)));
   }
-  std::ranges::sort(locked, {}, &Range::begin);
+  for (auto& [node, ranges] : locked) std::ranges::sort(ranges, {}, &Range::begin);
   return locked;
 }
 
@@ -221,7 +242,7 @@ void KeptConnection::refuse_truncations(std::uint64_t node) {
 // Once a request has been read, even SIGKILL does not end its caller's wait. The kernel sends an
 // INTERRUPT instead, except for the background requests of a direct read. This also frees the dead
 // daemon's own threads.
-Task<void> KeptConnection::release_killed_callers() {
+void KeptConnection::release_killed_callers() {
   const auto release_if_killed = [this](const auto& entry) {
     const Kept& request = entry.second;
     const bool reads_directly = request.header.opcode == FUSE_READ &&
@@ -231,10 +252,8 @@ Task<void> KeptConnection::release_killed_callers() {
     refuse(request.header, errno_for_killed(request.header.opcode));
     return true;
   };
-  for (;;) {
-    co_await sleep_until(executor_, executor_.now() + kill_check_interval);
-    if (!is_paused_) std::erase_if(kept_, release_if_killed);
-  }
+  if (!is_paused_) std::erase_if(kept_, release_if_killed);
+  next_kill_check_.set(executor_.now() + kill_check_interval);
 }
 
 }  // namespace plumeria::fuse

@@ -9,6 +9,7 @@
 //            its requests. The destructor fails all kept requests with ENOTCONN.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
 #include <cstdint>
@@ -31,10 +32,11 @@ class KeptConnection : private PurgeUses {
   // snapshot. The daemon's lease may be abandoned only after this has succeeded.
   Task<Status> begin(SavedDevice device, bool is_snapshot);
   // Returns the state for a successor. No request is read or answered from then until resume().
-  // Both require that begin() has succeeded, as does risks().
+  // Both require that begin() has succeeded, as do the two functions after them.
   SavedSession pause();
   void resume();
   const mount::Risks& risks() const { return *state_.lost; }
+  std::vector<fs::InodeNumber> open_files() const;
 
   os::RealExecutor& executor() { return executor_; }
   TimePoint died_at() const { return died_at_; }
@@ -52,9 +54,10 @@ class KeptConnection : private PurgeUses {
   void keep(const fuse_in_header& header, ByteView request);
   void refuse(const fuse_in_header& header, int error);
   void answer(std::uint64_t unique, int error) const;
-  std::vector<Range> locked_pages(std::uint64_t node) const;
+  bool may_keep_read(std::uint32_t user);
+  Purge::LockedPages locked_pages() const;
   void refuse_truncations(std::uint64_t node);
-  Task<void> release_killed_callers();
+  void release_killed_callers();
 
   const os::FileDescriptor device_;
   const TimePoint died_at_ = executor_.now();
@@ -65,9 +68,10 @@ class KeptConnection : private PurgeUses {
   // The handles that can write, and those that have been closed.
   absl::flat_hash_set<std::uint64_t> writers_, released_;
   absl::flat_hash_set<fs::InodeNumber> with_refused_write_, with_lost_changes_;
-  bool is_paused_ = false;
+  absl::flat_hash_map<std::uint32_t, std::size_t> reads_by_user_;  // kept ones, until `is_purged_`
+  bool is_purged_ = false, is_paused_ = false;
   Bytes buffer_;
-  TaskScope tasks_;
+  Alarm next_kill_check_{executor_, [this] { release_killed_callers(); }};
 };
 
 }  // namespace plumeria::fuse

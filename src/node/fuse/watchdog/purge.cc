@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
+#include <mutex>
 #include <optional>
 #include <tuple>
 
@@ -45,6 +46,11 @@ int invalidate_node_around(int device, std::uint64_t node, const std::vector<Ran
                          has_rest ? static_cast<std::int64_t>(from) : attributes_only);
 }
 
+std::vector<Range> pages_of(std::uint64_t node, const Purge::LockedPages& locked) {
+  const auto found = locked.find(node);
+  return found == locked.end() ? std::vector<Range>() : found->second;
+}
+
 }  // namespace
 
 // One pass over a list of inodes. The threads that work on it share it, and may outlast the Purge.
@@ -60,18 +66,32 @@ struct Purge::Pass {
     return found;
   }
 
+  // Each thread has a `current` node id, which is 0 once the thread is left behind. It then takes
+  // no further inode, so that it cannot be at one of which the executor does not know.
+  std::optional<std::size_t> take(std::uint64_t& current) {
+    const std::lock_guard lock(mutex);
+    if (current == 0 || next == nodes.size()) return std::nullopt;
+    current = nodes[next].node;
+    return next++;
+  }
+  std::uint64_t leave_behind(std::uint64_t& current) {
+    const std::lock_guard lock(mutex);
+    return std::exchange(current, 0);
+  }
+
   const std::vector<CachedNode> nodes;
   // If it is set, the pass ends as soon as the register has another deadline.
   const std::optional<TimePoint> deadline;
   std::vector<std::atomic<bool>> is_missing;  // for each of `nodes`: the kernel did not have it
   std::atomic<std::size_t> next = 0;
+  std::mutex mutex;  // guards the changes of `next`, and each `current`
 };
 
 Task<void> Purge::beside_stalled_daemon(TimePoint deadline, std::function<bool()> is_dying) {
   must_end_ = [=, this] { return register_.deadline() != deadline || is_dying(); };
   const auto pass = std::make_shared<Pass>(register_.nodes(), deadline);
-  const std::vector<std::uint64_t> blocked = co_await invalidate(pass);
-  for (const std::uint64_t node : blocked) co_await invalidate_behind_blocked_pages(node);
+  const std::vector<Blocked> blocked = co_await invalidate(pass);
+  for (const Blocked& file : blocked) co_await invalidate_behind_blocked_pages(file.node);
 }
 
 // The abort must come after the purge, because the kernel accepts no new notification after an
@@ -94,66 +114,79 @@ Task<Status> Purge::and_abort(const ControlFiles& control, std::function<bool()>
   // A thread may have been left behind while it slept for some other reason, before the kernel had
   // accepted its notification. The abort would make that notification fail, so it gets some time.
   const TimePoint enough = executor_.now() + reply_timeout;
-  while (!std::ranges::all_of(blocked_calls_, &BlockingCall::is_done) && executor_.now() < enough) {
+  while (!std::ranges::all_of(left_behind_, &BlockingCall::is_done) && executor_.now() < enough) {
     co_await sleep_until(executor_, executor_.now() + purge_look_interval);
   }
   const Status aborted = control.abort();
-  for (const auto& call : blocked_calls_) (void)co_await ThreadPool::finish(call);
+  for (const auto& call : left_behind_) (void)co_await ThreadPool::finish(call);
   while (!aborted && !may_leave()) co_await sleep_until(executor_, executor_.now() + stuck_timeout);
   executor_.unwatch(clone_);
   co_return aborted;
 }
 
-Task<Result<std::vector<CachedNode>>> Purge::around(const KeptRequests* kept, TimePoint deadline) {
-  must_end_ = [=, this] { return executor_.now() >= deadline; };
+// The pass has no timeout, however large the cache is: it never waits for a page, and giving the
+// mount up would take the same pass.
+Task<Result<std::vector<CachedNode>>> Purge::around(KeptRequests kept, Duration timeout) {
+  kept_ = std::move(kept);
   const auto pass = std::make_shared<Pass>(register_.nodes());
-  const std::vector<std::uint64_t> blocked = co_await invalidate(pass);
-  for (const std::uint64_t node : blocked) co_await invalidate_around(node, kept);
-  if (must_end_()) co_return fail_because(Errc::busy, "the kernel's pages cannot be invalidated");
-  co_return pass->missing();
+  TimePoint deadline = executor_.now() + timeout;
+  must_end_ = [&, reached = std::size_t{0}]() mutable {
+    const std::size_t next = pass->next;
+    if (std::exchange(reached, next) != next) deadline = executor_.now() + timeout;
+    return executor_.now() >= deadline;
+  };
+  std::vector<Blocked> blocked = co_await invalidate(pass);
+  const auto is_done = [](const Blocked& file) {
+    return std::ranges::any_of(file.calls, &BlockingCall::is_done);
+  };
+  while (!blocked.empty() && !must_end_()) {
+    const TimePoint began = executor_.now();
+    const LockedPages locked = kept_.locked_pages();
+    for (Blocked& file : blocked) get_past_obstacle(file, pages_of(file.node, locked));
+    // The executor needs most of its time for the requests, on which the threads are waiting.
+    const TimePoint now = executor_.now();
+    co_await sleep_until(executor_, now + std::max(purge_look_interval, 4 * (now - began)));
+    std::erase_if(blocked, is_done);
+  }
+  if (blocked.empty() && pass->next == pass->nodes.size()) co_return pass->missing();
+  co_return fail_because(Errc::busy, "the kernel's pages cannot be invalidated");
 }
 
-// A thread that meets the page of a new READ stays behind, and another one goes around that page.
-// No READ is answered, so each reader can cause that only a few times.
-Task<void> Purge::invalidate_around(std::uint64_t node, const KeptRequests* kept) {
-  std::shared_ptr<BlockingCall> call;
-  std::vector<Range> avoided;
-  while (!must_end_() && (call == nullptr || !call->is_done())) {
-    std::vector<Range> locked = kept->locked_pages(node);
-    if (call == nullptr || locked != avoided) {
-      avoided = std::move(locked);
-      call = threads_.start([device = clone_, node, avoided] {
-        return invalidate_node_around(device, node, avoided);
-      });
-    } else if (call->asleep_for(executor_.now()) > stuck_timeout) {
-      kept->refuse_truncations(node);
-    }
-    co_await sleep_until(executor_, executor_.now() + purge_look_interval);
+// A thread that has met the page of a new READ stays behind, and another one goes around that page.
+void Purge::get_past_obstacle(Blocked& file, const std::vector<Range>& locked) {
+  const Duration asleep = file.calls.back()->asleep_for(executor_.now());
+  if (asleep > Duration() && locked != file.avoided) {
+    file.avoided = locked;
+    file.calls.push_back(threads_.start([device = clone_, node = file.node, locked] {
+      return invalidate_node_around(device, node, locked);
+    }));
+  } else if (asleep > stuck_timeout) {
+    kept_.refuse_truncations(file.node);
   }
 }
 
-// Invalidates the inodes of the pass. Returns the node ids at which a thread was left behind.
-Task<std::vector<std::uint64_t>> Purge::invalidate(std::shared_ptr<Pass> pass) {
-  std::vector<std::uint64_t> blocked;
+// Invalidates the inodes of the pass. Returns those at which a thread was left behind.
+Task<std::vector<Purge::Blocked>> Purge::invalidate(std::shared_ptr<Pass> pass) {
+  std::vector<Blocked> blocked;
   while (pass->next < pass->nodes.size() && !must_end_()) {
-    // The node id that the thread is working on. The executor sets it to 0 when it leaves the
-    // thread behind. The thread then stops taking inodes from the list, so that it cannot still be
-    // working through them, unnoticed, after this function has returned.
-    const auto current = std::make_shared<std::atomic<std::uint64_t>>(FUSE_ROOT_ID);
-    BlockingCall::Work work = [pass, current, device = clone_, &shared = register_] {
-      for (std::size_t i = 0; *current != 0 && (i = pass->next++) < pass->nodes.size();) {
+    const auto locked = std::make_shared<const LockedPages>(kept_.locked_pages());
+    const auto current = std::make_shared<std::uint64_t>(FUSE_ROOT_ID);
+    BlockingCall::Work work = [pass, locked, current, device = clone_, &shared = register_] {
+      while (const std::optional<std::size_t> index = pass->take(*current)) {
         if (pass->deadline && shared.deadline() != *pass->deadline) continue;
-        const auto [node, may_show_pages] = pass->nodes[i];
-        const bool is_last = current->exchange(node) == 0;
-        const int error = invalidate_node(device, node, may_show_pages ? 0 : attributes_only);
-        pass->is_missing[i] = error == ENOENT;
-        if (is_last) break;
+        const auto [node, may_show_pages] = pass->nodes[*index];
+        const int error = may_show_pages
+                              ? invalidate_node_around(device, node, pages_of(node, *locked))
+                              : invalidate_node(device, node, attributes_only);
+        pass->is_missing[*index] = error == ENOENT;
       }
       return 0;
     };
     Task<bool> running = run_unless_blocked(std::move(work));
     const bool is_done = co_await running;
-    if (!is_done) blocked.push_back(current->exchange(0));
+    if (is_done) continue;
+    const std::uint64_t node = pass->leave_behind(*current);
+    blocked.push_back({node, {left_behind_.back()}, pages_of(node, *locked)});
   }
   co_return blocked;
 }
@@ -185,7 +218,7 @@ Task<bool> Purge::run_unless_blocked(BlockingCall::Work work) {
     co_await call->ended().next();
     if (call->is_done()) co_return true;
   } while (call->thread() == 0 ? !must_end_() : call->asleep_for(executor_.now()) == Duration());
-  blocked_calls_.push_back(call);
+  left_behind_.push_back(call);
   co_return false;
 }
 

@@ -12,6 +12,8 @@
 //            and go on using the descriptor `clone_`.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+
 #include <functional>
 #include <memory>
 #include <vector>
@@ -45,30 +47,37 @@ class Purge : private PurgeUses {
   // in either case.
   Task<Status> and_abort(const ControlFiles& control, std::function<bool()> may_leave);
 
-  // What a purge has to know of requests that stay unanswered. Both functions get a node id.
+  // For each node id, the bytes of the pages that requests have locked, by ascending start.
+  using LockedPages = absl::flat_hash_map<std::uint64_t, std::vector<Range>>;
+  // What a purge has to know of requests that stay unanswered.
   struct KeptRequests {
-    // Returns the bytes of the pages that these requests have locked, by ascending start.
-    std::function<std::vector<Range>(std::uint64_t node)> locked_pages;
+    std::function<LockedPages()> locked_pages;
     // Fails the truncations of the file. While one is unanswered, no dirty page is written back.
     std::function<void(std::uint64_t node)> refuse_truncations;
   };
   // Purges a connection that is going to be served again. It leaves out the pages that the kept
   // requests have locked, which have no contents yet. Returns the inodes that the kernel does not
-  // have. Errc::busy: the purge has not ended by `deadline`. `kept` must outlive the task.
-  Task<Result<std::vector<CachedNode>>> around(const KeptRequests* kept, TimePoint deadline);
+  // have. Errc::busy: a file is still blocked `timeout` after all the others were invalidated.
+  Task<Result<std::vector<CachedNode>>> around(KeptRequests kept, Duration timeout);
 
  private:
   struct Pass;
+  // A file at which a thread was left behind.
+  struct Blocked {
+    std::uint64_t node = 0;
+    std::vector<std::shared_ptr<BlockingCall>> calls;  // The end of any one is enough.
+    std::vector<Range> avoided;                        // by the last call
+  };
 
-  Task<std::vector<std::uint64_t>> invalidate(std::shared_ptr<Pass> pass);
+  Task<std::vector<Blocked>> invalidate(std::shared_ptr<Pass> pass);
   Task<void> invalidate_behind_blocked_pages(std::uint64_t node);
-  Task<void> invalidate_around(std::uint64_t node, const KeptRequests* kept);
+  void get_past_obstacle(Blocked& file, const std::vector<Range>& locked);
   Task<bool> run_unless_blocked(BlockingCall::Work work);
   void refuse_request();
 
   std::function<bool()> must_end_ = [] { return false; };
-  std::vector<std::shared_ptr<BlockingCall>>
-      blocked_calls_;  // those whose threads were left behind
+  KeptRequests kept_{.locked_pages = [] { return LockedPages(); }};
+  std::vector<std::shared_ptr<BlockingCall>> left_behind_;
   Bytes request_;
 };
 

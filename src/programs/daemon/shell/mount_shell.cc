@@ -37,6 +37,9 @@ namespace {
 
 using As = access::JoinOptions::As;
 
+// A dead daemon's lease is abandoned after this time, even if its open files are not protected yet.
+constexpr Duration protection_timeout = 2s;
+
 // For the watchdog of a daemon that has ended, which also bounds the time.
 [[noreturn]] void abandon_leases_and_exit(access::Store& store, const DaemonName& dead) {
   store.context().tell = [](std::string_view) {};
@@ -73,7 +76,7 @@ class MountShell final : public MountHost {
     const TimePoint began = runtime_.executor.now();
     TRY(link_, join());
     if (!offer_) succeed_dead_daemon();
-    if (offer_ && offer_->death && link_->traits().is_shared) abandon_after(*offer_->death, began);
+    if (offer_ && offer_->death && link_->traits().is_shared) tasks_.spawn(succeed_stand_in(began));
     if (offer_ && !may_be_same_store()) {
       (void)runtime_.run(link_->stop());
       return fail_because(Errc::mismatch,
@@ -92,6 +95,8 @@ class MountShell final : public MountHost {
                                .survives = survives(),
                                .deaths = offer_ ? offer_->deaths : 0};
     options.mount.callers = &session_->callers();
+    if (offer_ && offer_->death) options.mount.inherited_files = offer_->death->open_files;
+    options.mount.on_protected = [this] { are_open_files_protected_ = true; };
     options.mount.is_transferring = [meter = os::TransferMeter()](TimePoint now) mutable {
       return meter.is_transferring(now);
     };
@@ -138,10 +143,15 @@ class MountShell final : public MountHost {
   // before it made its offer, which had arrived by `offered`. This cannot wait until the mount has
   // started, because the dead daemon may hold the lock of the root. An old death counts as one of a
   // few seconds ago, so that abandon_timeout has not passed yet.
-  void abandon_after(const take_over::Death& death, TimePoint offered) {
-    const TimePoint dead_since = std::max(offered - death.age, runtime_.executor.now() - 5s);
-    tasks_.spawn(abandon_leases(runtime_.world(), *link_, {death.label, death.daemon_id},
-                                dead_since, &is_link_stopped_));
+  Task<void> succeed_stand_in(TimePoint offered) {
+    const take_over::Death& death = *offer_->death;
+    const TimePoint began = runtime_.executor.now();
+    while (!are_open_files_protected_ && runtime_.executor.now() < began + protection_timeout) {
+      co_await sleep_for(runtime_.world(), 5ms);
+    }
+    const DaemonName dead{death.label, death.daemon_id};
+    const TimePoint dead_since = std::max(offered - death.age, began - 5s);
+    co_await abandon_leases(runtime_.world(), *link_, dead, dead_since, &is_link_stopped_);
   }
 
   // An embedded mount holds its store alone, so it cannot be taken over.
@@ -360,7 +370,7 @@ class MountShell final : public MountHost {
   const MountSettings& settings_;
   const std::optional<take_over::Offer>& offer_;
   bool awaits_metrics_port_ = false;  // The old daemon has it.
-  bool is_link_stopped_ = false;
+  bool is_link_stopped_ = false, are_open_files_protected_ = false;
   RealProcess process_{launch_};
   access::Runtime& runtime_ = process_.runtime();
   os::AsioTransport transport_{runtime_.executor, runtime_.random, {}};

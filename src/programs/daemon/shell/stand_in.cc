@@ -1,10 +1,12 @@
 #include "programs/daemon/shell/stand_in.h"
 
+#include <absl/container/flat_hash_set.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
 #include <csignal>
 #include <memory>
+#include <optional>
 
 #include "node/fuse/cache/policy/inode_names.h"
 #include "node/fuse/connection/thread_state.h"
@@ -38,7 +40,17 @@ class StandIn {
     if (command_ != nullptr && !is_handed_over_) command_->kill(SIGTERM);
   }
 
+  // The executor goes on after this object, so no conversation may be left waiting.
   Task<Status> run() {
+    const Status passed = co_await find_successor();
+    listener_.reset();
+    for (os::PacketSocket* socket : conversations_) socket->shut_down();
+    while (!conversations_.empty()) co_await changed_.next();
+    co_return is_handed_over_ ? Status() : passed;
+  }
+
+ private:
+  Task<Status> find_successor() {
     signals_.watch(executor_, [this](int signal) {
       if (signal == SIGTERM) end(fail_because(Errc::interrupted, "the watchdog has got SIGTERM"));
     });
@@ -46,8 +58,10 @@ class StandIn {
     CO_TRY_STATUS(status_);
     CO_TRY_STATUS(co_await kept_.begin(offer_.device, !offer_.snapshot.empty()));
     offer_.death->position = kept_.risks().position;
+    offer_.death->open_files = kept_.open_files();
     // A successor that gets the offer abandons the dead lease, so this must follow the purge.
-    CO_TRY_STATUS(listener_.listen(
+    listener_.emplace(executor_, access::take_over_socket(offer_.device.connection));
+    CO_TRY_STATUS(listener_->listen(
         [this](os::PacketSocket socket) { tasks_.spawn(converse(std::move(socket))); }));
     Alarm next_look(executor_, [this] { changed_.notify_all(); });
     while (!is_handed_over_) {
@@ -61,7 +75,6 @@ class StandIn {
     co_return Status();
   }
 
- private:
   void end(Status why) {
     status_ = std::move(why);
     changed_.notify_all();
@@ -117,16 +130,17 @@ class StandIn {
   }
 
   Task<void> converse(os::PacketSocket socket) {
-    const Status admitted = co_await admit(&socket);
-    if (!admitted) co_return refuse(socket, admitted.error());
-    is_busy_ = true;
-    const Status passed = co_await pass_device(&socket);
-    is_handed_over_ = passed.has_value();
+    conversations_.insert(&socket);
+    Status status = co_await admit(&socket);
+    if (status) {
+      is_busy_ = true;
+      status = co_await pass_device(&socket);
+      is_busy_ = is_handed_over_ = status.has_value();
+      if (!status) kept_.resume();
+    }
+    if (!status) refuse(socket, status.error());
+    conversations_.erase(&socket);
     changed_.notify_all();
-    if (passed) co_return;
-    refuse(socket, passed.error());
-    kept_.resume();
-    is_busy_ = false;
   }
 
   Task<Status> admit(os::PacketSocket* socket) {
@@ -166,7 +180,8 @@ class StandIn {
   os::RealExecutor& executor_ = kept_.executor();
   Offer offer_;
   os::EndingSignals signals_;
-  os::PacketListener listener_{executor_, access::take_over_socket(offer_.device.connection)};
+  std::optional<os::PacketListener> listener_;
+  absl::flat_hash_set<os::PacketSocket*> conversations_;
   std::unique_ptr<os::DetachedProcess> command_;  // It ends when its daemon is ready or has failed.
   TimePoint next_attempt_{};
   bool has_offered_ = false;  // since the start of `command_`

@@ -23,7 +23,8 @@ struct Death {
   Duration age{};                // of the death, when the offer is sent
   std::string ceph;              // admin::AskCeph::Answer as JSON, since nobody can be asked for it
   lock::StorePosition position;  // as in mount::Risks
-  void fields(auto& wire) { wire(label, daemon_id, age, ceph, position); }
+  std::vector<fs::InodeNumber> open_files;
+  void fields(auto& wire) { wire(label, daemon_id, age, ceph, position, open_files); }
 };
 
 // How the old daemon was started. It sends this to every process that could succeed it. Most fields

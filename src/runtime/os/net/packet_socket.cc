@@ -106,6 +106,8 @@ Result<Packet> PacketSocket::receive(Duration timeout, bool peeks) {
   return packet;
 }
 
+void PacketSocket::shut_down() { ::shutdown(fd(), SHUT_RDWR); }
+
 Task<Result<Packet>> PacketSocket::receive(RealExecutor& executor, Duration timeout, bool peeks) {
   Event woken(executor);
   const auto wake = [&woken] { woken.notify_all(); };

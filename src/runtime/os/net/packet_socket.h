@@ -31,6 +31,8 @@ class PacketSocket {
   Status send(char kind, ByteView body = {}, int attached = -1);
   // Whether receive() need not wait.
   bool is_readable() const { return wait({}); }
+  // Ends a receive() that waits, and makes later calls fail. The descriptor stays open.
+  void shut_down();
   // The first of these blocks the thread. With `peeks` the packet also stays in the socket, with
   // its descriptors, and the next call returns it again.
   Result<Packet> receive(Duration timeout, bool peeks = false);

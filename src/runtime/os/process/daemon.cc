@@ -460,7 +460,11 @@ std::string Daemon::log_for_another() const {
 
 void Daemon::log_again() {
   DaemonOptions options{.log = log_for_another(), .name = options_.name};
-  if (!redirect(options.log).empty()) options.log = "syslog";
+  if (!redirect(options.log).empty()) {
+    options.log = "syslog";
+    log_file_.reset();
+    standard_error_file_.reset();
+  }
   spdlog::drop_all();
   open_log(options);
 }
