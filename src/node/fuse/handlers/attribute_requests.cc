@@ -218,6 +218,10 @@ Task<AttributeRequests::Found> AttributeRequests::truncate(Turn& turn, Request r
 
 Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   const fs::InodeNumber inode = request.inode;
+  // This may be the reload of a dead predecessor, whose thread has slept behind a writer until now.
+  // Nobody could tell it from a chown(2), which clears the set-id bits.
+  const bool is_empty = (in.valid & ~FATTR_KILL_SUIDGID) == 0;
+  if (is_empty && is_being_killed(request.thread)) co_return replies_.failed(request, EINTR);
   const fs::Changes changes = decode_changes(in);
   if (changes.kill_suid) identify(request.caller);
   if (changes.kill_suid && request.caller.uid != 0)

@@ -1,5 +1,6 @@
 #include "node/fuse/watchdog/cache_register.h"
 
+#include <absl/hash/hash.h>
 #include <fcntl.h>
 
 #include <algorithm>
@@ -143,11 +144,17 @@ void CacheRegister::add_inode(std::uint64_t node, std::uint64_t lookups, std::ui
   inode.lookups += static_cast<std::uint32_t>(lookups);
 }
 
+std::uint32_t CacheRegister::tag_of(const NameRegister::Entry& name) {
+  return static_cast<std::uint32_t>(absl::HashOf(name.parent, name.text));
+}
+
 // The kernel makes no dentry for "." and "..", by which it resolves a file handle.
-void CacheRegister::add_name(const NameRegister::Entry& name) {
+void CacheRegister::add_name(const NameRegister::Entry& name, bool is_last) {
   if (name.text.empty() || name.text == "." || name.text == "..") return;
-  if (name.parent == 0 || is_made_up(name.parent) || inodes_.find(name.node) == nullptr) return;
+  Inode* const inode = inodes_.find(name.node);
+  if (name.parent == 0 || is_made_up(name.parent) || inode == nullptr) return;
   survival_->names.add(name);
+  if (is_last) inode->last_name = tag_of(name);
 }
 
 // The kernel moves the dentries with their timeouts. The old name stays until it is pruned.

@@ -117,12 +117,13 @@ class CacheRegister {
     std::uint64_t generation;  // 0: unknown
     // The file has been created, or opened with O_RDWR, since it was last without a handle.
     std::atomic<bool> may_be_dirty;
-    std::uint8_t type;    // the bits S_IFMT of its mode, shifted down; 0: unknown
-    bool is_reused;       // as in KnownInodes
-    std::uint8_t doubts;  // 0: it is not doubted. Otherwise one more than its misses.
+    std::uint8_t type;        // the bits S_IFMT of its mode, shifted down; 0: unknown
+    bool is_reused;           // as in KnownInodes
+    std::uint8_t doubts;      // 0: it is not doubted. Otherwise one more than its misses.
+    std::uint32_t last_name;  // tag_of() the name that it was given last; only for messages
 
     void clear() {
-      generation = lookups = 0;
+      generation = lookups = last_name = 0;
       handles = never_opened;
       may_be_dirty = is_reused = false;
       type = doubts = 0;
@@ -155,7 +156,8 @@ class CacheRegister {
   static bool is_made_up(std::uint64_t node);
   void add_entry(const Asked& request, std::string_view name, const fuse_entry_out& entry);
   void add_listing(const Asked& request, ByteView entries);
-  void add_name(const NameRegister::Entry& name);
+  static std::uint32_t tag_of(const NameRegister::Entry& name);
+  void add_name(const NameRegister::Entry& name, bool is_last = true);
   void rename(const Asked& request);
   void opened(const Asked& request, std::uint64_t node, std::uint64_t its_generation,
               std::uint64_t handle);

@@ -131,6 +131,31 @@ TEST_F(CompleteRegisterTest, ARenameTakesTheTimeoutAlongAndLeavesAFormerName) {
   EXPECT_THAT(names(), testing::ElementsAre("1/a 2 long", "1/b 2 long", "1/b 3 former"));
 }
 
+TEST_F(CompleteRegisterTest, OnlyTheNewestNameOfAFileIsItsLast) {
+  const auto last_names = [](const SavedSession& saved) {
+    std::vector<std::string> last;
+    for (const SavedName& one : saved.names) {
+      if (one.is_last) last.push_back(one.link.name);
+    }
+    return last;
+  };
+  look_up(root, "removed", entry(2));
+  const std::uint64_t lookups = 1;
+  shared_.heard(FUSE_FORGET, 2, Arguments(view_of(lookups)));
+  look_up(root, "temporary", entry(2));
+  EXPECT_THAT(last_names(save()), testing::ElementsAre("temporary"));
+  rename("temporary", root, "final");
+  look_up(root, "link", entry(2));
+  look_up(root, "final", entry(2));
+  EXPECT_THAT(last_names(save()), testing::ElementsAre("final"));
+
+  CacheRegister successor = CacheRegister::map(/*is_complete=*/true).value();
+  prepare(successor);
+  successor.inherit(save(), device_);
+  EXPECT_THAT(last_names(successor.save(device_, /*is_snapshot=*/false).value()),
+              testing::ElementsAre("final"));
+}
+
 TEST_F(CompleteRegisterTest, AnExchangeGivesBothNames) {
   look_up(root, "a", entry(2));
   look_up(root, "b", entry(3));

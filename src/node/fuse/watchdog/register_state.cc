@@ -39,12 +39,14 @@ void CacheRegister::inherit(const SavedSession& saved, const SavedDevice& device
   }
   for (const SavedName& one : saved.names) {
     if (!one.is_current && !one.is_active && !one.is_last) continue;
-    add_name({node_of(one.link.parent), one.link.name, node_of(one.link.inode), one.is_current});
+    add_name({node_of(one.link.parent), one.link.name, node_of(one.link.inode), one.is_current},
+             one.is_last);
   }
   for (const SavedLink& one : saved.old_names) {
     const auto current = survival_->names.find_current(node_of(one.parent), one.name);
     const bool is_current = current && current->node == node_of(one.inode);
-    add_name({node_of(one.parent), one.name, node_of(one.inode), is_current, /*is_long=*/true});
+    add_name({node_of(one.parent), one.name, node_of(one.inode), is_current, /*is_long=*/true},
+             /*is_last=*/false);
   }
   for (const fs::InodeNumber missing : saved.missing_inodes) {
     if (Inode* const inode = inodes_.find(node_of(missing))) inode->doubts = 1;
@@ -143,7 +145,10 @@ class CacheRegister::Saver {
       const bool is_same = place.link.parent == link.parent && place.link.name == link.name;
       if (!is_same) place.link.parent = no_inode;
     } else {
-      saved_.names.push_back({link, name.is_current, /*is_active=*/true, name.is_current});
+      // Until they are pruned, there are also the names from before a rename, and those of an
+      // earlier file of this number. A loss must not be reported under one of them.
+      const bool is_last = name.is_current && tag_of(name) == inode.last_name;
+      saved_.names.push_back({link, name.is_current, /*is_active=*/true, is_last});
       if (name.is_long && S_ISREG(inode.mode())) saved_.old_names.push_back(link);
     }
   }
