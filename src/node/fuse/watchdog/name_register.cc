@@ -27,7 +27,7 @@ Result<NameRegister> NameRegister::map(std::uint32_t capacity) {
 // A forked process has the shared memory at the same address, so it can follow the pointer.
 NameRegister::Entry NameRegister::Record::entry() const {
   const char* first = text.data();
-  if (length > text.size()) std::memcpy(&first, text.data(), sizeof first);
+  if (length > text.size()) std::memcpy(static_cast<void*>(&first), text.data(), sizeof first);
   return {parent, {first, length}, node, is_current, is_long};
 }
 
@@ -43,7 +43,7 @@ void NameRegister::add(const Entry& name) {
     char* text = record.text.data();
     if (record.length > record.text.size()) {
       text = long_texts_.find_or_add(key).text.data();
-      std::memcpy(record.text.data(), &text, sizeof text);
+      std::memcpy(record.text.data(), static_cast<const void*>(&text), sizeof text);
     }
     std::ranges::copy(name.text, text);
   } else if (record.node != name.node) {
