@@ -16,6 +16,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <system_error>
 #include <vector>
 
 #include "runtime/base/check.h"
@@ -367,23 +368,28 @@ void AsioTransport::State::begin_attempt(PeerId id) {
     endpoints->emplace_back(asio::local::stream_protocol::endpoint(place->unix_path));
     return try_endpoints(id, attempt, endpoints, 0);
   }
-  const BlockedSignals blocked;  // The first call starts the thread of the resolver.
-  resolver.async_resolve(
-      place->host, place->port,
-      [weak = weak_from_this(), id, attempt, endpoints, host = place->host](
-          asio::error_code error, const asio::ip::tcp::resolver::results_type& results) {
-        const auto state = weak.lock();
-        if (!state) return;
-        if (error) {
-          return state->attempt_failed(
-              id, attempt, absl::StrCat("cannot find host ", host, ": ", error.message()),
-              Failure::Cause::unknown_host);
-        }
-        for (const auto& entry : results) {
-          endpoints->emplace_back(entry.endpoint());
-        }
-        state->try_endpoints(id, attempt, endpoints, 0);
-      });
+  auto on_resolved = [weak = weak_from_this(), id, attempt, endpoints, host = place->host](
+                         asio::error_code error,
+                         const asio::ip::tcp::resolver::results_type& results) {
+    const auto state = weak.lock();
+    if (!state) return;
+    if (error) {
+      return state->attempt_failed(id, attempt,
+                                   absl::StrCat("cannot find host ", host, ": ", error.message()),
+                                   Failure::Cause::unknown_host);
+    }
+    for (const auto& entry : results) {
+      endpoints->emplace_back(entry.endpoint());
+    }
+    state->try_endpoints(id, attempt, endpoints, 0);
+  };
+  // The first call starts the thread of the resolver, and throws if the kernel refuses it.
+  try {
+    const BlockedSignals blocked;
+    resolver.async_resolve(place->host, place->port, std::move(on_resolved));
+  } catch (const std::system_error& error) {
+    attempt_failed(id, attempt, absl::StrCat("cannot start a thread: ", error.code().message()));
+  }
 }
 
 void AsioTransport::State::try_endpoints(PeerId id, std::uint64_t attempt,

@@ -5,6 +5,7 @@
 #include <arpa/inet.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <pthread.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -154,6 +155,37 @@ TEST_P(AsioTransportTest, AClientConnectsAgainWhenItsServerComesBack) {
   client.transport->send(peer, Channel::disk, text("hello"), {});
   until([&] { return server->seen.size() == 2; });
   EXPECT_EQ(server->seen.back(), "hello");
+}
+
+// No thread can be started while this object lives, because no stack can be that large.
+class NoThreads {
+ public:
+  NoThreads() {
+    CHECK(::pthread_getattr_default_np(&before_) == 0);
+    pthread_attr_t huge;
+    CHECK(::pthread_attr_init(&huge) == 0);
+    CHECK(::pthread_attr_setstacksize(&huge, std::size_t{1} << 60) == 0);
+    CHECK(::pthread_setattr_default_np(&huge) == 0);
+    ::pthread_attr_destroy(&huge);
+  }
+  ~NoThreads() {
+    CHECK(::pthread_setattr_default_np(&before_) == 0);
+    ::pthread_attr_destroy(&before_);
+  }
+
+ private:
+  pthread_attr_t before_;
+};
+
+TEST_F(AsioTransportTest, AClientThatGetsNoThreadForItsResolverTriesAgain) {
+  Node server(executor), client(executor);
+  const PeerId peer = client.transport->connect(*server.transport->listen("127.0.0.1:0"));
+  {
+    const NoThreads no_threads;
+    until([&] { return !client.transport->last_error(peer).empty(); });
+  }
+  EXPECT_THAT(client.transport->last_error(peer), HasSubstr("cannot start a thread"));
+  until([&] { return client.seen.size() == 1; });
 }
 
 TEST_P(AsioTransportTest, EitherSideMayDisconnect) {

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <linux/close_range.h>
 #include <malloc.h>
+#include <sched.h>
 #include <spdlog/sinks/stdout_color_sinks.h>
 #include <spdlog/sinks/syslog_sink.h>
 #include <spdlog/spdlog.h>
@@ -498,6 +499,9 @@ void Daemon::begin_again(const Error& error) {
   pointers.push_back(nullptr);
   ::setenv(attempts_variable, std::to_string(attempts_ + 1).c_str(), 1);
   ::close_range(STDERR_FILENO + 1, ~0u, CLOSE_RANGE_CLOEXEC);
+  // The other threads run on until execv() ends them. While it is under way, clone(2) fails with
+  // EAGAIN for all that share this thread's working directory (copy_fs() in Linux's kernel/fork.c).
+  (void)::unshare(CLONE_FS);
   // Relative paths in the arguments refer to the original working directory.
   if (::chdir(started_in_.c_str()) == 0) ::execv("/proc/self/exe", pointers.data());
   die(Error{Errc::io, absl::StrCat("cannot begin anew: ", std::strerror(errno))}, EXIT_FAILURE);

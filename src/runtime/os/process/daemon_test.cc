@@ -5,9 +5,11 @@
 
 #include <cstdlib>
 #include <future>
+#include <thread>
 #include <vector>
 
 #include "runtime/base/check.h"
+#include "runtime/os/loop/try_thread.h"
 #include "runtime/os/process/log_writer.h"
 
 namespace plumeria::os {
@@ -23,6 +25,29 @@ TEST(DaemonDeathTest, FailedCheckReachesSyslog) {
     CHECK(false);
   };
   EXPECT_DEATH(fail_as_daemon(), "daemon_test: plumeria: CHECK failed");
+}
+
+// The test below begins this program anew, which then has nothing to do.
+[[gnu::constructor]] void end_next_life() {
+  if (Daemon::is_next_life()) std::_Exit(EXIT_SUCCESS);
+}
+
+TEST(DaemonDeathTest, OtherThreadsCanStartThreadsWhileItBeginsAnew) {
+  const auto begin_again = [] {
+    ::setenv("PLUMERIA_ATTEMPTS", "1", 1);
+    DaemonOptions options;
+    options.foreground = true;
+    Daemon daemon(options, [](std::string_view) {});
+    std::promise<void> is_running;
+    std::thread([&is_running] {
+      is_running.set_value();
+      while (try_thread([] {}).map(&std::thread::join)) continue;
+      std::_Exit(EXIT_FAILURE);
+    }).detach();
+    is_running.get_future().wait();
+    daemon.begin_again(Error(Errc::stale, "a test"));
+  };
+  for (int i = 0; i < 3; ++i) EXPECT_EXIT(begin_again(), testing::ExitedWithCode(0), "anew");
 }
 
 TEST(LogWriter, ABlockedLogDropsLinesAndSaysSo) {
