@@ -11,6 +11,7 @@ import resource
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import threading
 import time
@@ -25,6 +26,8 @@ from harness.survival import SurvivingMount, has_ended, needs_resend
 
 OLD_FILE_SECONDS = 5.5
 LONG_NAME = "n" * 255
+FLOCK = struct.Struct("hhqqi4x")
+ATTENDANCE_OF_A_DAEMON = 0x706c756d00000001  # the byte in fuse/mounting/control_files.cc
 
 
 def error_of(call, *arguments):
@@ -255,6 +258,34 @@ class LivesOn(Base):
         self.assertIsNone(waiter.poll())
         fcntl.flock(holder, fcntl.LOCK_UN)
         self.assertEqual(waiter.wait(30), 0)
+
+    def test_the_successor_attends_before_the_watchdog_lets_go(self):
+        """Any `plumeria mount` on the machine aborts a connection that nobody attends."""
+        self.start()
+        marks = self.open(harness.control_directory(self.a.connection) / "waiting", os.O_RDONLY)
+
+        def a_daemon_attends():
+            asked = FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, ATTENDANCE_OF_A_DAEMON, 1, 0)
+            return FLOCK.unpack(fcntl.fcntl(marks, fcntl.F_OFD_GETLK, asked))[0] != fcntl.F_UNLCK
+
+        self.assertTrue(a_daemon_attends())
+        watchdog, = self.a.watchdogs_alive()
+        # No successor gets as far as the connection while the server is stopped.
+        self.server.signal(signal.SIGSTOP)
+        dead = self.a.kill_daemon()
+        self.eventually(lambda: has_ended(dead), 30, "the daemon has ended")
+        self.assertFalse(a_daemon_attends())
+        self.server.signal(signal.SIGCONT)
+        self.eventually(lambda: "lease 4 " in self.server.messages(), 30, "the successor joins")
+        # The watchdog keeps the device for over a second after the death.
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(watchdog, signal.SIGSTOP)
+        try:
+            self.eventually(a_daemon_attends, 3, "the successor attends")
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(watchdog, signal.SIGCONT)
+        self.a.wait_for_successor(dead)
 
     @harness.slow
     def test_deaths_are_shown(self):

@@ -208,12 +208,16 @@ def mount_table():
     return {point: number for point, kind, number in mounts_below("/") if kind in MOUNT_TYPES}
 
 
-def abort_connection(connection):
+def control_directory(connection):
     if not (FUSE_CONNECTIONS / str(connection)).exists():
         # A child process would hang when it closes its copies of the mount's descriptors.
         ctypes.CDLL(None).mount(b"fusectl", bytes(FUSE_CONNECTIONS), b"fusectl", 0, None)
+    return FUSE_CONNECTIONS / str(connection)
+
+
+def abort_connection(connection):
     try:
-        (FUSE_CONNECTIONS / str(connection) / "abort").write_text("1")
+        (control_directory(connection) / "abort").write_text("1")
     except OSError:
         pass
 

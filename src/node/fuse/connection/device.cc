@@ -97,6 +97,7 @@ Result<std::unique_ptr<Device>> Device::inherit(const MountPoint& where, const S
   if (device->connection_ != saved.connection) {
     return fail_because(Errc::no_entry, where.directory + ": it has been unmounted meanwhile");
   }
+  device->control_.announce();
   device->mount_namespace_ = hold_mount_namespace();
   TRY(device->fd_, open_fuse_device());
   TRY(device->clone_, open_fuse_device());

@@ -92,6 +92,8 @@ void ControlFiles::attend(std::uint32_t daemon_id) {
   set_mark(sleepers_mark_, F_RDLCK, sleepers_byte, 1);
 }
 
+void ControlFiles::announce() { set_mark(attendance_mark_, F_RDLCK, first_attendance_byte, 1); }
+
 void ControlFiles::leave() {
   set_mark(sleepers_mark_, F_UNLCK, 0, all_that_follow);
   set_mark(attendance_mark_, F_UNLCK, 0, all_that_follow);

@@ -43,6 +43,9 @@ class ControlFiles {
   // watchdog passes the id of its daemon, and the daemon itself passes 0.
   void attend(std::uint32_t daemon_id);
   void leave();
+  // Sets only the attendance mark of a daemon. A successor does so before it gets the device,
+  // because a watchdog that stands in for a dead daemon exits as soon as it has sent that.
+  void announce();
   // The descriptor that holds the sleepers' mark, or -1. Every thread that can sleep in a call on
   // the connection must keep it in its own table of descriptors.
   int sleepers_mark() const { return sleepers_mark_.get(); }
