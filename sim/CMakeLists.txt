@@ -125,6 +125,8 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/sharing/take_over_test.cc scenarios/sharing/transfer_test.cc
     scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
   COST 100 SANITIZER_TIER full)
+add_unit_tests(sim_cluster NAME sim_events
+  SOURCES scenarios/sharing/events_test.cc world/tell_run.cc SANITIZER_TIER long)
 add_unit_tests(sim_cluster NAME sim_fsync
   SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
     world/tell_run.cc

@@ -12,6 +12,9 @@ packages_test="clang-format-19 dpkg-dev e2fsprogs file fio gcc iproute2 libeatmy
 # For a test with a 32-bit program. Debian has no such package for arm64.
 [ "$(uname -m)" != x86_64 ] || packages_test+=" gcc-multilib"
 
+# The watchers of -o events.
+packages_test+=" inotify-tools"
+
 # The lints of shell and Python.
 packages_test+=" pyflakes3 shellcheck"
 
@@ -30,6 +33,8 @@ packages_full+=" avahi-daemon dbus-daemon libnfs-dev nfs-ganesha nfs-ganesha-vfs
 packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 # A host with checksums below a scrub, and the guide's encrypted backup.
 packages_full+=" age btrfs-progs"
+# Further watchers of -o events.
+packages_full+=" nodejs python3-watchdog"
 # The switch of tests/partitions.
 packages_full+=" nftables"
 # What tools/fetch_conda downloads and unpacks with.

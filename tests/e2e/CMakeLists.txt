@@ -14,7 +14,7 @@ list(APPEND quick coherence/ext4 coherence/links posix/root posix/space_back)
 list(APPEND quick commands/manners commands/manuals commands/subdir)
 list(APPEND quick commands/observe commands/scrub)
 list(APPEND quick commands/backup commands/versions crash/dead_daemon crash/watchdog)
-list(APPEND quick crash/lost_changes crash/survival)
+list(APPEND quick coherence/events crash/lost_changes crash/survival)
 list(APPEND quick coherence/transfer coherence/former_names coherence/logs coherence/old_files)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full applications/ccache applications/fio applications/postgresql applications/stress_ng
@@ -22,7 +22,7 @@ set(full applications/ccache applications/fio applications/postgresql applicatio
   commands/commands commands/examples commands/helper commands/mount_table commands/surroundings
   crash/broken_disk crash/damage crash/failing_calls crash/lockd harness/harness harness/scripts
   posix/exec posix/failed_writes posix/new_files)
-list(APPEND full applications/nfs commands/discover)
+list(APPEND full applications/nfs applications/watchers commands/discover)
 list(APPEND quick monitoring/dashboard monitoring/metrics)
 list(APPEND full coherence/trees crash/bad_pages crash/lost_files crash/sound_files)
 list(APPEND quick commands/quota commands/take_over)
@@ -68,7 +68,15 @@ foreach(name claims data held model moved_trees names old_files order)
   add_mount_test(NAME e2e.harsh.${name} SCRIPT coherence/${name}_test.py ALONE TIER long LABELS e2e
     ENVIRONMENT ${harsh} PLUMERIA_QUICK=1 PLUMERIA_LONG=0)
 endforeach()
-# The same with every file cached as an old one.
+# With -o events and a recursive watcher on every mount, beside processes that spin.
+set(watched PLUMERIA_WATCHED=1 PLUMERIA_BUSY=4 PLUMERIA_QUICK=1 PLUMERIA_LONG=0)
+add_mount_test(NAME e2e.watched.names SCRIPT coherence/names_test.py ALONE LABELS e2e
+  ENVIRONMENT ${watched})
+foreach(name claims data dentries ext4 former_names links model moved_trees order serial trees)
+  add_mount_test(NAME e2e.watched.${name} SCRIPT coherence/${name}_test.py ALONE TIER long
+    LABELS e2e ENVIRONMENT ${watched})
+endforeach()
+# The harsh conditions with every file cached as an old one.
 foreach(name claims data dentries former_names held model moved_trees names serial)
   add_mount_test(NAME e2e.old.${name} SCRIPT coherence/${name}_test.py PROGRAM plumeria-planted
     ALONE TIER long LABELS e2e

@@ -90,7 +90,7 @@ class Completion(unittest.TestCase):
                     (("mount", "--log", "=", "sta"), ["state.log"]),
                     (("mount", "--log", "="), ["other", "state.log", "store", "syslog"]),
                     (("mount", "-o", "nos"), ["nosnapdir", "nosuid", "nosurvive", "nosyncfs"]),
-                    (("mount", "-o", "ro,noe"), ["ro,noexec"]),
+                    (("mount", "-o", "ro,noe"), ["ro,noevents", "ro,noexec"]),
                     (("mount", "-o", "ro,ceph_u"), ["ro,ceph_user="]),
                     (("mkfs", "--ceph-conf", "sta"), ["state.log"]),
                     (("destroy", "st"), []),

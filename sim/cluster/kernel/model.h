@@ -190,6 +190,10 @@ class Kernel final : public mount::KernelCache {
   Task<bool> invalidate_all(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }
+  InodeNumber inode_at(fs::Dentry dentry) const override { return names_.inode_at(dentry); }
+  std::string name_of(InodeNumber inode) const override {
+    return names_.last_name(inode).value_or(fuse::Name()).text;
+  }
 
   // fs::Upcalls.
   std::uint64_t cached_generation(InodeNumber inode) const override {

@@ -284,6 +284,7 @@ bool FileSystem::allocates_from(std::uint64_t alloc_group) const {
 
 bool FileSystem::is_held(InodeNumber inode) const { return parts_->held.is_held(inode); }
 
+const Handle* FileSystem::find_handle(HandleId id) const { return parts_->open_files.find(id); }
 std::vector<Handle> FileSystem::handles() const { return parts_->open_files.handles(); }
 
 std::vector<Loss> FileSystem::losses() const {

@@ -186,6 +186,8 @@ class FileSystem : public Operations {
   void end_anticipated_size(InodeNumber inode);
   // Whether this is the allocation group from which the mount allocates at present.
   bool allocates_from(std::uint64_t alloc_group) const;
+  // Null if there is no such handle. The result is valid until the next call.
+  const Handle* find_handle(HandleId id) const;
   // Whether the inode has a handle here, or the kernel has not forgotten it.
   bool is_held(InodeNumber inode) const;
   // Whether another mount may have this lock, which it has only prefetched (an inode's lock) or

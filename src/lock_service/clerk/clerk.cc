@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "lock_service/clerk/changes/change_feed.h"
 #include "lock_service/clerk/file_locks/file_lock_calls.h"
 #include "lock_service/clerk/lease/lease_client.h"
 #include "lock_service/clerk/locks/locks.h"
@@ -68,6 +69,7 @@ struct Clerk::State {
   Ranges ranges;
   FileLockCalls file_locks;
   LeaseClient lease_client;
+  ChangeFeed changes{world, servers, lease_client};
   std::uint64_t messages_received = 0;
   // The newest epoch that a server has sent, and the highest count of recovered leases in that
   // epoch.
@@ -179,6 +181,10 @@ void Clerk::State::receive_of_epoch(std::size_t server, const lock::Item& item) 
     if (inodes->serial != count_serial) return;
     counted = *inodes;
     count_ends.notify_all();
+  } else if (const auto* demand = std::get_if<lock::ChangesWanted>(&item)) {
+    changes.receive(*demand);
+  } else if (const auto* forwarded = std::get_if<lock::ChangesForwarded>(&item)) {
+    changes.receive(*forwarded);
   } else if (const auto* evicted = std::get_if<lock::Evicted>(&item)) {
     if (options.on_evicted && !lease_client.is_over()) options.on_evicted(evicted->why);
   }
@@ -281,6 +287,7 @@ void Clerk::cancel(std::uint64_t request) {
 
 Ranges& Clerk::ranges() { return state_->ranges; }
 Deltas& Clerk::deltas() { return state_->locks.deltas(); }
+ChangeFeed& Clerk::changes() { return state_->changes; }
 
 std::optional<Pin> Clerk::try_local(LockName name, Mode mode, std::source_location by) {
   if (!state_->pin_now(name, mode)) return std::nullopt;
@@ -366,7 +373,11 @@ Task<Result<JoinResult>> Clerk::join(Duration timeout) {
   return s->lease_client.join(timeout);
 }
 
-Task<Status> Clerk::leave() { return state_->lease_client.leave(); }
+Task<Status> Clerk::leave() {
+  state_->changes.finish();
+  return state_->lease_client.leave();
+}
+
 void Clerk::declare_lost(std::string reason) { state_->lease_client.lose(reason); }
 Task<void> Clerk::wait_for_handler() { return state_->locks.wait_for_handler(); }
 

@@ -67,6 +67,7 @@ using lock::LeaseNumber;
 using lock::LockName;
 using lock::Mode;
 
+class ChangeFeed;
 class Clerk;
 class Deltas;
 class Ranges;
@@ -303,6 +304,8 @@ class Clerk final : public PinOwner {
   Ranges& ranges();
   // The changes of files that travel with their locks: clerk/locks/deltas.h.
   Deltas& deltas();
+  // The records from which other mounts raise events: clerk/changes/change_feed.h.
+  ChangeFeed& changes();
   // Whether this exclusive lock is being revoked for a client that takes a delta.
   bool may_transfer(LockName name) const;
   // The fence number of the grant that is held. It is greater than that of every earlier grant of

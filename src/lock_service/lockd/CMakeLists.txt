@@ -1,5 +1,6 @@
 add_layer(lockd
-  SOURCES inode_counter.cc server.cc election/beat.cc election/election.cc election/term.cc
+  SOURCES change_relay.cc inode_counter.cc server.cc
+    election/beat.cc election/election.cc election/term.cc
     file_locks/delegations.cc file_locks/file_lock_table.cc leases/lease_table.cc leases/leases.cc
     members/groups.cc members/member.cc members/member_table.cc members/members.cc
     members/report_table.cc rights/peer_bounds.cc rights/revocations.cc

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "lock_service/lockd/change_relay.h"
 #include "lock_service/lockd/election/term.h"
 #include "lock_service/lockd/inode_counter.h"
 #include "lock_service/lockd/leases/leases.h"
@@ -64,6 +65,7 @@ struct LockServer::State {
   Members members;
   Leases leases;
   InodeCounter inode_counter;
+  ChangeRelay change_relay{world, transport, term, groups};
   MismatchWatch mismatch_watch{world, transport, term, leases, groups};
   Upgrader upgrader{world, transport, term, leases, groups, members};
   struct Reported {
@@ -136,6 +138,7 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
     rarely<"lock server: a clerk has not heard of the last change of the servers">();
     groups.send(header.lease, lock::Rejoin{groups.layout()});
   }
+  change_relay.heard(header.lease);
   for (const lock::Item& item : message->items) {
     if (!leases.live(header.lease)) break;  // It has just left.
     receive_item(from, header, item);
@@ -193,6 +196,10 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
     figures[lease] = {report->encoded, world.clock.now()};
   } else if (const auto* question = std::get_if<lock::CountInodes>(&item)) {
     inode_counter.ask(lease, *question);
+  } else if (const auto* changes = std::get_if<lock::ChangesMade>(&item)) {
+    change_relay.forward(lease, *changes);
+  } else if (std::get_if<lock::Subscribe>(&item) != nullptr) {
+    change_relay.subscribe(lease);
   } else if (std::get_if<lock::Leave>(&item) != nullptr) {
     leases.leave(lease);
   } else if (const auto* request = std::get_if<lock::Join>(&item)) {
@@ -221,6 +228,7 @@ void LockServer::State::tick() {
   leases.tick();
   groups.tick();
   members.tick();
+  change_relay.tick();
   absl::erase_if(figures,
                  [this](const auto& one) { return term.view().find(one.first) == nullptr; });
   rearm();

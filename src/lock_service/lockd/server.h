@@ -4,7 +4,8 @@
 // It is a thin shell around pure state machines for locks, file locks and leases. It receives the
 // clerks' messages, keeps the leases in the store's register "view" by compare-and-swap, admits and
 // fences leases at the disk, and has the logs of dead mounts replayed. It also counts the inodes
-// for the `df` of all mounts (lockd/inode_counter.h).
+// for the `df` of all mounts (lockd/inode_counter.h), and forwards their change records
+// (lockd/change_relay.h).
 //
 // Invariant   The locks of a dead lease are granted to others only after it is fenced and its log
 //             is replayed.

@@ -9,6 +9,8 @@ add_layer(fuse
     connection/device.cc connection/held_data.cc
     connection/kernel_locks.cc connection/replies.cc connection/self_calls.cc
     connection/thread_pool.cc connection/thread_state.cc connection/write_buffer.cc
+    events/echo_calls.cc events/echo_gate.cc events/echo_series.cc events/echo_thread.cc
+    events/events.cc events/watches.cc
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
     handlers/placeholders.cc handlers/statfs_requests.cc handlers/status_request.cc
@@ -25,4 +27,4 @@ add_layer(fuse
 add_unit_tests(fuse
   SOURCES connection/held_data_test.cc connection/kernel_locks_test.cc connection/thread_pool_test.cc
     connection/write_buffer_test.cc mounting/syncfs_route_test.cc protocol/encode_test.cc
-    protocol/request_test.cc watchdog/cache_register_test.cc)
+    events/watches_test.cc protocol/request_test.cc watchdog/cache_register_test.cc)

@@ -10,6 +10,8 @@
 #include <thread>
 
 #include "node/fuse/connection/self_calls.h"
+#include "node/fuse/connection/thread_state.h"
+#include "node/fuse/events/events.h"
 #include "node/fuse/handlers/dispatcher.h"
 #include "node/fuse/handlers/status_request.h"
 #include "node/fuse/timeouts.h"
@@ -163,6 +165,15 @@ void Session::keep_register(const mount::Mount& mount) {
       RegisterKeeperUses{*cache_.parts(), *dispatcher_, losses_, mount});
 }
 
+Status Session::check_events() { return events::check_support(device().init()); }
+
+void Session::set_events(bool are_raised, mount::Mount& mount) {
+  if (!are_raised) return connection_.cache_register().set_events_complete_until({});
+  events_ = std::make_unique<events::Events>(*cache_.parts(), cache_, dispatcher_->echo_gate());
+  mount.subscribe(events_->queue());
+  connection_.cache_register().set_events_complete_until(events_->queue().complete_until());
+}
+
 void Session::end() {
   if (dispatcher_ != nullptr) dispatcher_->stop();
   if (ended_) connection_.executor().post(std::move(ended_));
@@ -172,6 +183,10 @@ SessionStatistics Session::statistics() {
   SessionStatistics statistics{connection_.requests(), connection_.replies().errors()};
   if (const CacheParts* parts = cache_.parts()) statistics.cache = parts->kernel.statistics;
   if (snapshots_) statistics.open_snapshots = snapshots_->open_snapshots();
+  if (events_ != nullptr) {
+    const events::EchoCounts& counts = events_->counts();
+    statistics.events = {counts.raised, counts.weakened, events_->queue().gaps_so_far()};
+  }
   return statistics;
 }
 
@@ -184,9 +199,7 @@ std::vector<stats::PendingCall> Session::pending_calls() {
   return calls;
 }
 
-fs::InodeNumber Session::last_inode_at(fs::Dentry dentry) const {
-  return cache_.parts() == nullptr ? no_inode : cache_.parts()->kernel.names.inode_at(dentry);
-}
+fs::InodeNumber Session::last_inode_at(fs::Dentry dentry) const { return cache_.inode_at(dentry); }
 
 bool Session::allows_idmap() const {
   return cache_.parts() != nullptr && cache_.parts()->kernel.options.allows_idmap;
@@ -234,6 +247,9 @@ SavedSession Session::save() {
   cache_.parts()->save(saved);
   dispatcher_->save(saved);
   losses_.save(saved);
+  if (events_ != nullptr) saved.events_complete_until = events_->queue().complete_until();
+  saved.echo_threads = connection_.cache_register().echo_marks().all();
+  std::erase_if(saved.echo_threads, std::not_fn(may_be_killed));
   if (snapshots_) saved.next_snapshot_handle = snapshots_->next_handle();
   return saved;
 }

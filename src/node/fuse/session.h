@@ -6,6 +6,7 @@
 //   connection/  the device, replies in flight, threads
 //   handlers/    one class for each group of requests
 //   cache/       what the kernel caches, and its invalidation
+//   events/      the inotify events of other mounts' changes
 //   losses/      the errors by which a process hears that its change was lost
 //   takeover/    the pause in which another daemon takes over, and what it is told
 //   watchdog/    the process that acts for a dead or stopped daemon, and what it knows
@@ -37,6 +38,9 @@ namespace plumeria::fuse {
 
 class Dispatcher;
 class RegisterKeeper;
+namespace events {
+class Events;
+}
 
 // Whether this kernel can send a dead daemon's requests again, which -o survive needs.
 bool kernel_resends_requests();
@@ -62,10 +66,15 @@ struct SessionOptions {
   std::optional<SavedDevice> inherited = {};
 };
 
+struct EventStatistics {
+  std::uint64_t raised = 0, weakened = 0, gaps = 0;
+};
+
 struct SessionStatistics {
   std::uint64_t requests = 0, errors = 0;
   CacheStatistics cache;
   std::size_t open_snapshots = 0;
+  std::optional<EventStatistics> events;  // if it raises any
 };
 
 class Session {
@@ -120,6 +129,12 @@ class Session {
   // again, to no effect. Requires: start() or restore(), and that `mount` serves the operations.
   void keep_register(const mount::Mount& mount);
 
+  // Fails, with the reason, unless this session could raise events (fuse/events/events.h).
+  Status check_events();
+  // Decides whether the session raises the events of other mounts' changes. To be called once,
+  // after start(), with the mount that serves the operations. That must not outlive the session.
+  void set_events(bool are_raised, mount::Mount& mount);
+
   // ---- A take-over (docs/design/take-over.md) ----
 
   const Device& device() { return connection_.device(); }
@@ -161,6 +176,7 @@ class Session {
   KernelCache cache_;
   std::unique_ptr<Dispatcher> dispatcher_;  // from start() on
   std::unique_ptr<RegisterKeeper> keeper_;
+  std::unique_ptr<events::Events> events_;
   fs::Operations* operations_ = nullptr;
   std::optional<fs::Covered<fs::Attributes>> subdirectory_;  // from show_only() until start()
   Callback ended_;

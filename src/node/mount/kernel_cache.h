@@ -69,6 +69,10 @@ class KernelCache : public fs::Upcalls {
   virtual std::string path_of(fs::InodeNumber inode) const {
     return "inode " + std::to_string(raw(inode));
   }
+  // For change records: the inode that the kernel has last had under this name, or 0, and the name
+  // that an inode has last had in directory_of(), or an empty one.
+  virtual fs::InodeNumber inode_at(fs::Dentry) const { return {}; }
+  virtual std::string name_of(fs::InodeNumber) const { return {}; }
   // The directory of the store that the mount shows; empty for the root.
   virtual std::string root_path() const { return {}; }
   // Turns a path of path_of() into one below `mount_point`, for messages.

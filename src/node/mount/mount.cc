@@ -10,7 +10,9 @@
 #include "file_system/fs/file_system.h"
 #include "file_system/fs/locks.h"
 #include "file_system/fsck/scan/superblocks.h"
+#include "lock_service/clerk/changes/change_feed.h"
 #include "lock_service/clerk/ranges/ranges.h"
+#include "node/mount/changes/change_queue.h"
 #include "node/mount/counting_disk.h"
 #include "node/mount/lost_paths.h"
 #include "node/mount/reconnecting_proxy.h"
@@ -133,10 +135,12 @@ struct Mount::State : clerk::RevokeHandler {
   Event scope_call_ended{world.executor};
   std::optional<Inheritance> bequest;  // from bequeath() until resume()
   std::uint64_t resumptions = 0;
+  ChangeQueue* change_queue = nullptr;  // from subscribe() on
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
   TaskScope tasks;
 
   Task<Result<std::unique_ptr<LeaseScope>>> new_scope(Duration timeout);
+  void begin_to_serve();
   void fenced(lock::LeaseNumber lease);
   void cannot_write(const Error& error);
   Task<Status> check_not_restored(lock::LeaseNumber lease);
@@ -241,6 +245,13 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   co_return fresh;
 }
 
+void Mount::State::begin_to_serve() {
+  serving = true;
+  proxy.recorder().set_feed(&scope->clerk->changes());
+  proxy.serve_from(scope->file_system.get());
+  if (change_queue != nullptr) scope->clerk->changes().subscribe(*change_queue);
+}
+
 // Whether a lock that looks idle should be kept. The kernel uses the inodes that it caches without
 // telling the mount, and the other locks named here would be requested again at once.
 bool Mount::State::is_needed(LockName name) const {
@@ -318,6 +329,7 @@ Task<void> Mount::State::prepare_release(LockName name, Mode keep) {
   }
   if (!knows_file_system()) co_return;
   co_await scope->file_system->prepare_release(name, keep);
+  if (name.lock_class == LockClass::inode) scope->clerk->changes().flush();
   if (name.lock_class == LockClass::inode && kernel.keeps_write(fs::InodeNumber{name.number})) {
     scope->clerk->will_be_missed(name);
   }
@@ -493,6 +505,7 @@ Task<void> Mount::State::end_scope() {
   CHECK(scope_calls == 0);
   earlier_losses_of_changes += scope->file_system->losses_noted();
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
+  proxy.recorder().set_feed(nullptr);
   scope.reset();
   disk.forget(lease);
 }
@@ -558,9 +571,8 @@ Task<void> Mount::State::rejoin() {
   ++rejoins;
   log_warning(absl::StrCat(options.label, ": joined again with a new lease; ",
                            scope->file_system->lost_files().size(), " open files lost changes"));
-  serving = true;
   disk_error.reset();
-  proxy.serve_from(scope->file_system.get());
+  begin_to_serve();
   co_await invalidate_rest(invalidated_all);
 }
 
@@ -603,8 +615,7 @@ Task<Status> Mount::start() {
     const Error& why = root.error();
     co_return fail(why.code, "the root directory can't be read, see `plumeria fsck`: " + why.what);
   }
-  state_->serving = true;
-  state_->proxy.serve_from(state_->scope->file_system.get());
+  state_->begin_to_serve();
   co_return Status();
 }
 
@@ -864,6 +875,30 @@ Status Mount::suffer(const Risks& lost) {
 }
 
 bool Mount::has_given_up() const { return state_->has_given_up(); }
+
+// ---- Change records ----
+
+void Mount::subscribe(ChangeQueue& queue) {
+  State& state = *state_;
+  const std::int64_t offset = state.scope ? state.scope->clerk->join_result().wall_offset : 0;
+  queue.begin(WallTime{raw(state.world.clock.wall()) + offset});
+  state.change_queue = &queue;
+  state.proxy.recorder().set_queue(&queue);
+  if (state.serving) state.scope->clerk->changes().subscribe(queue);
+}
+
+Status Mount::check_subscription() const {
+  if (state_->scope == nullptr || !state_->scope->clerk->changes().is_coordinator_too_old()) {
+    return {};
+  }
+  return fail_because(Errc::version,
+                      "-o events needs a coordinator of version 1.2 or later; upgrade that first");
+}
+
+std::vector<std::string> Mount::too_old_for_records() const {
+  if (state_->scope == nullptr) return {};
+  return state_->scope->clerk->changes().too_old();
+}
 
 // ---- Queries ----
 

@@ -50,6 +50,8 @@
 
 namespace plumeria::mount {
 
+class ChangeQueue;
+
 struct MountOptions {
   std::string label;                        // host:directory, for status and messages
   std::uint32_t daemon_id = 0;              // as in clerk::ClerkOptions
@@ -185,6 +187,14 @@ class Mount {
   Status suffer(const Risks& lost);
   // Whether every call fails until the unmount.
   bool has_given_up() const;
+
+  // Has the change records of other mounts put into `queue`, under this lease and all later ones
+  // (docs/design/events.md). The queue outlives the mount. Requires: start() has succeeded.
+  void subscribe(ChangeQueue& queue);
+  // Errc::version if the coordinator is too old to forward them.
+  Status check_subscription() const;
+  // For a subscriber, as in clerk::ChangeFeed.
+  std::vector<std::string> too_old_for_records() const;
 
   fs::Operations& operations();
   MountStatus status() const;

@@ -124,6 +124,7 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
     ++running_;
     auto result = co_await call(*before);
     if (result && author) before->note_author(*author, change->kind, change->inode);
+    if (result && change) recorder_.made(std::move(change->records));
     --running_;
     if (running_ == 0) changed_.notify_all();
     if (result || result.error().code != Errc::lost) co_return result;
@@ -186,12 +187,12 @@ Task<Result<Covered<Attributes>>> ReconnectingProxy::setattr(InodeNumber inode, 
                                                              Caller caller, Access access) {
   if (!changes.size) {
     return after_late_writes(
-        inode, run_change({ChangeKind::attributes, caller.request}, [=](FileSystem& f) {
-          return f.setattr(inode, changes, caller, access);
-        }));
+        inode,
+        run_change(change_of_attributes(caller, recorder_.of_setattr(inode, changes)),
+                   [=](FileSystem& f) { return f.setattr(inode, changes, caller, access); }));
   }
   return run_change(
-      {ChangeKind::truncation, caller.request, inode},
+      change_of_data(ChangeKind::truncation, caller.request, inode),
       [=, this](FileSystem& f) {
         return mapped_writes_.truncate(&f, inode, changes, caller, access);
       },
@@ -203,42 +204,50 @@ Task<Result<std::string>> ReconnectingProxy::readlink(InodeNumber inode) {
 Task<Result<Covered<Attributes>>> ReconnectingProxy::mknod(InodeNumber parent, std::string name,
                                                            std::uint32_t mode, std::uint32_t rdev,
                                                            Caller caller) {
-  return run_change({ChangeKind::names, caller.request},
+  auto records = recorder_.of_creation({parent, name}, /*is_directory=*/false);
+  return run_change(change_of_names(caller, std::move(records)),
                     [=](FileSystem& f) { return f.mknod(parent, name, mode, rdev, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::mkdir(InodeNumber parent, std::string name,
                                                            std::uint32_t mode, Caller caller) {
-  return run_change({ChangeKind::names, caller.request},
+  auto records = recorder_.of_creation({parent, name}, /*is_directory=*/true);
+  return run_change(change_of_names(caller, std::move(records)),
                     [=](FileSystem& f) { return f.mkdir(parent, name, mode, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::symlink(InodeNumber parent, std::string name,
                                                              std::string target, Caller caller) {
-  return run_change({ChangeKind::names, caller.request},
+  auto records = recorder_.of_creation({parent, name}, /*is_directory=*/false);
+  return run_change(change_of_names(caller, std::move(records)),
                     [=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::link(InodeNumber inode, InodeNumber parent,
                                                           std::string name, Caller caller) {
-  return run_change({ChangeKind::names, caller.request},
+  auto records = recorder_.of_creation({parent, name}, /*is_directory=*/false, inode);
+  return run_change(change_of_names(caller, std::move(records)),
                     [=](FileSystem& f) { return f.link(inode, parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::Caller caller) {
-  return run_change({ChangeKind::names, caller.request},
+  auto records = recorder_.of_removal({parent, name}, /*is_directory=*/false);
+  return run_change(change_of_names(caller, std::move(records)),
                     [=](FileSystem& f) { return f.unlink(parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::rmdir(InodeNumber parent, std::string name, fs::Caller caller) {
-  return run_change({ChangeKind::names, caller.request},
+  auto records = recorder_.of_removal({parent, name}, /*is_directory=*/true);
+  return run_change(change_of_names(caller, std::move(records)),
                     [=](FileSystem& f) { return f.rmdir(parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                                        std::string new_name, std::uint32_t flags,
                                        fs::Caller caller) {
-  return run_change({ChangeKind::names, caller.request}, [=](FileSystem& f) {
+  auto records = recorder_.of_rename({parent, name}, {new_parent, new_name}, flags);
+  return run_change(change_of_names(caller, std::move(records)), [=](FileSystem& f) {
     return f.rename(parent, name, new_parent, new_name, flags, caller);
   });
 }
 Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
     InodeNumber parent, std::string name, std::uint32_t mode, std::uint32_t flags, Caller caller) {
-  return run_change({ChangeKind::names, caller.request},
+  auto records = recorder_.of_creation({parent, name}, /*is_directory=*/false);
+  return run_change(change_of_names(caller, std::move(records)),
                     [=](FileSystem& f) { return f.create(parent, name, mode, flags, caller); });
 }
 Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint32_t flags) {
@@ -251,6 +260,10 @@ Task<Status> ReconnectingProxy::release(fs::HandleId handle) {
   if (file_system_ == nullptr && !ended_) {
     released_.insert(handle);
     co_return Status();
+  }
+  const fs::Handle* const closed = ended_ ? nullptr : file_system_->find_handle(handle);
+  if (closed != nullptr && closed->writable) {
+    recorder_.made(recorder_.of_file(lock::ChangeKind::closed, closed->inode));
   }
   co_return co_await run([=](FileSystem& f) { return f.release(handle); });
 }
@@ -310,7 +323,7 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write(InodeNumber inode, std::ui
                                                       Access access, std::uint64_t request) {
   const ChangeKind kind = durable ? ChangeKind::durable_write : ChangeKind::write;
   return after_late_writes(inode, run_change(
-                                      {kind, request, inode},
+                                      change_of_data(kind, request, inode),
                                       [=](FileSystem& f) {
                                         return f.write(inode, offset, data, append, by, durable,
                                                        access, request);
@@ -322,7 +335,7 @@ Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offse
                                           const fs::Unprivileged* by, Access access,
                                           std::uint64_t request) {
   return after_late_writes(inode, run_change(
-                                      {ChangeKind::allocation, request, inode},
+                                      change_of_data(ChangeKind::allocation, request, inode),
                                       [=](FileSystem& f) {
                                         return f.fallocate(inode, offset, length, mode, by, access,
                                                            request);
@@ -422,13 +435,13 @@ Task<Result<std::vector<std::string>>> ReconnectingProxy::listxattr(InodeNumber 
 }
 Task<Status> ReconnectingProxy::setxattr(InodeNumber inode, std::string name, Bytes value,
                                          std::uint32_t flags, bool kill_sgid, fs::Caller caller) {
-  return run_change({ChangeKind::attributes, caller.request}, [=](FileSystem& f) {
-    return f.setxattr(inode, name, value, flags, kill_sgid, caller);
-  });
+  return run_change(
+      change_of_attributes(caller, recorder_.of_xattr(inode, name)),
+      [=](FileSystem& f) { return f.setxattr(inode, name, value, flags, kill_sgid, caller); });
 }
 Task<Status> ReconnectingProxy::removexattr(InodeNumber inode, std::string name,
                                             fs::Caller caller) {
-  return run_change({ChangeKind::attributes, caller.request},
+  return run_change(change_of_attributes(caller, recorder_.of_xattr(inode, name)),
                     [=](FileSystem& f) { return f.removexattr(inode, name, caller); });
 }
 Task<Status> ReconnectingProxy::set_file_lock(clerk::FileLock lock, bool wait,

@@ -21,6 +21,7 @@
 #include "file_system/fs/file_system.h"
 #include "file_system/fs/operations.h"
 #include "node/mount/callers.h"
+#include "node/mount/changes/change_recorder.h"
 #include "node/mount/kernel_cache.h"
 #include "node/mount/lost_paths.h"
 #include "node/mount/mapped_writes.h"
@@ -59,6 +60,7 @@ class ReconnectingProxy : public fs::Operations {
   void refuse_mapped() { refusing_mapped_ = true; }
   void accept_mapped() { refusing_mapped_ = false; }
   MappedWrites& mapped_writes() { return mapped_writes_; }
+  ChangeRecorder& recorder() { return recorder_; }
   // The files whose mapped writes were refused while nothing served, since the last call.
   std::vector<fs::InodeNumber> take_refused();
   // The handles that were released while nothing served.
@@ -158,11 +160,13 @@ class ReconnectingProxy : public fs::Operations {
     fs::Access access = fs::Access::normal;
   };
   // Describes a call that changes something. run() gets its author from `callers_` before each
-  // attempt, and notes the author in the file system if the call succeeds.
+  // attempt, and notes the author in the file system if the call succeeds. It then also
+  // passes the records on.
   struct Change {
     fs::ChangeKind kind{};
     std::uint64_t request = 0;
     fs::InodeNumber inode{};  // only for a change of data
+    ChangeRecorder::Records records;
   };
   template <class Call>
   std::invoke_result_t<Call, fs::FileSystem&> run(Call call,
@@ -171,7 +175,16 @@ class ReconnectingProxy : public fs::Operations {
                                                   std::optional<Change> change = {});
   template <class Call>
   auto run_change(Change change, Call call, std::optional<BlockingRequest> request = {}) {
-    return run(std::move(call), request, nullptr, change);
+    return run(std::move(call), request, nullptr, std::move(change));
+  }
+  static Change change_of_names(const fs::Caller& caller, ChangeRecorder::Records records) {
+    return {fs::ChangeKind::names, caller.request, {}, std::move(records)};
+  }
+  static Change change_of_attributes(const fs::Caller& caller, ChangeRecorder::Records records) {
+    return {fs::ChangeKind::attributes, caller.request, {}, std::move(records)};
+  }
+  Change change_of_data(fs::ChangeKind kind, std::uint64_t request, fs::InodeNumber inode) const {
+    return {kind, request, inode, recorder_.of_file(lock::ChangeKind::modified, inode)};
   }
   Result<fs::Author> begin_change(const Change& change);
   std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const;
@@ -181,6 +194,7 @@ class ReconnectingProxy : public fs::Operations {
   Result<fs::WriteReply> refuse(fs::InodeNumber inode);
 
   KernelCache& kernel_;
+  ChangeRecorder recorder_{kernel_};
   LostPaths& lost_paths_;
   Callers* const callers_;
   const fs::OnAuthorsLoss on_loss_;

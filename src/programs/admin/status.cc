@@ -221,6 +221,13 @@ void StatusReport::Kernel::json_fields(json::Coder coder) {
   coder.field("expired_waits", expired_waits);
 }
 
+void StatusReport::Events::json_fields(json::Coder coder) {
+  coder.field("raised", raised);
+  coder.field("weakened", weakened);
+  coder.field("gaps", gaps);
+  coder.field("too_old", too_old);
+}
+
 void StatusReport::Snapshot::json_fields(json::Coder coder) {
   coder.field("id", id);
   coder.field("name", name);
@@ -251,6 +258,7 @@ void StatusReport::json_fields(json::Coder coder) {
   coder.sparse("syncfs", receives_syncfs);
   coder.sparse("open_snapshots", open_snapshots);
   coder.sparse("kernel", kernel);
+  coder.sparse("events", events);
   coder.sparse("snapshot", snapshot);
   coder.sparse("disk", disk);
   coder.sparse("certificate", certificate);

@@ -76,6 +76,11 @@ struct StatusReport {
     std::uint64_t failed_invalidations = 0, expired_waits = 0;
     void json_fields(json::Coder coder);
   };
+  struct Events {
+    std::uint64_t raised = 0, weakened = 0, gaps = 0;
+    std::vector<std::string> too_old;  // as in clerk::ChangeFeed
+    void json_fields(json::Coder coder);
+  };
   struct Snapshot {
     disk::SnapshotId id{};
     std::string name;
@@ -100,6 +105,7 @@ struct StatusReport {
   std::optional<bool> receives_syncfs;
   std::optional<std::uint64_t> open_snapshots;
   std::optional<Kernel> kernel;
+  std::optional<Events> events;  // with -o events
   std::optional<Snapshot> snapshot;
   std::optional<disk::RemoteDisk::Counters> disk;
   std::optional<CertificateReport> certificate;  // also of a server

@@ -53,6 +53,8 @@ Task<Status> MountDaemon::start() {
   const Duration lease = mount_->status().clerk.join_result.lease_duration;
   const Duration margin = lock::lease_margin({.duration = lease});
   if (link_.traits().is_shared) host_.arm_watchdog(lease);
+  Task<Status> checking = Task<Status>::ready(host_.check_options());
+  CO_TRY_STATUS(co_await leave_unless(std::move(checking)));
   if (options_.takes_over) {
     CO_TRY_STATUS(co_await leave_unless(host_.take_device(margin)));
   } else if (!options_.subdirectory.empty()) {

@@ -49,6 +49,8 @@ class MountHost : public observe::CallSource {
   // Fills in those fields of the report that the host knows.
   virtual void report_to(admin::StatusReport& report) = 0;
 
+  // Fails if the options ask for something that the mount, which has its lease now, cannot do.
+  virtual Status check_options() { return {}; }
   // In a take-over: gets the kernel's connection from the old daemon, in place of show_only().
   virtual Task<Status> take_device(Duration /*lease_margin*/) {
     co_return fail(Errc::not_supported);

@@ -28,10 +28,13 @@ constexpr FeatureBits feature_waiting = 64;
 constexpr FeatureBits feature_ordered_batch = 128;
 // The coordinator counts the inodes for statfs(2): the items lock::CountInodes and InodesCounted.
 constexpr FeatureBits feature_inode_count = 256;
+// Mounts send change records, and the coordinator forwards them (lock/change_record.h).
+constexpr FeatureBits feature_change_records = 512;
 
 constexpr FeatureBits own_features =
     feature_base | feature_1_0 | feature_quotas | feature_fence_sequence | feature_missing_data |
-    feature_full_charges | feature_waiting | feature_ordered_batch | feature_inode_count;
+    feature_full_charges | feature_waiting | feature_ordered_batch | feature_inode_count |
+    feature_change_records;
 // The bits that `plumeria upgrade` makes a store require of its mounts and lock servers.
 constexpr FeatureBits store_features =
     feature_1_0 | feature_quotas | feature_missing_data | feature_full_charges;

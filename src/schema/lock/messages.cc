@@ -22,6 +22,7 @@ constexpr std::size_t file_lock_size = 38;
 static_assert(header_size + 16 + report_holds_max * hold_size <= lock_message_max);
 static_assert(header_size + 64 + report_file_locks_max * file_lock_size <= lock_message_max);
 static_assert(header_size + 16 + figures_size_max <= lock_message_max);
+static_assert(header_size + 32 + change_records_max * change_record_size_max <= lock_message_max);
 constexpr std::size_t delta_size_max = encoded_delta_bound(delta_runs_max, delta_bytes_max);
 static_assert(header_size + 64 + delta_size_max + image_size_max <= lock_message_max);
 static_assert(header_size + 32 + images_max * (20 + image_size_max) <= lock_message_max);
@@ -125,6 +126,13 @@ std::string details(const DelegationReturn& i) {
 }
 std::string details(const FileLockCopy& i) {
   return StrCat(" call ", raw(i.call), " of ", i.locks.size(), " locks of lease ", raw(i.holder));
+}
+std::string details(const ChangesMade& i) {
+  return StrCat(" #", i.serial, " with ", i.records.size(), " records", i.is_last ? " last" : "");
+}
+std::string details(const ChangesWanted& i) { return i.are_wanted ? " yes" : " no"; }
+std::string details(const ChangesForwarded& i) {
+  return StrCat(" #", i.serial, " with ", i.records.size(), " records");
 }
 std::string details(const DelegationRecall& i) { return StrCat(" inode=", i.inode); }
 std::string details(const FileLockAnswer& i) {

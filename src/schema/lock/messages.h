@@ -26,6 +26,7 @@
 #include "runtime/base/bytes.h"
 #include "runtime/base/features.h"
 #include "runtime/base/result.h"
+#include "schema/lock/change_record.h"
 #include "schema/lock/delta.h"
 #include "schema/lock/file_locks.h"
 #include "schema/lock/images.h"
@@ -44,6 +45,8 @@ constexpr std::uint16_t layout_version = 9;
 constexpr std::size_t lock_message_max = 64u << 10;  // bytes
 constexpr std::size_t figures_size_max = 60'000;     // bytes
 constexpr std::size_t left_out_max = 1024;           // allocation groups in one CountInodes
+constexpr std::size_t change_records_max = 100;      // in one item
+constexpr std::size_t too_old_max = 16;              // labels in one ChangesForwarded
 
 // The number of a request. It comes from the clerk's own counter and grows with every request.
 enum class Sequence : std::uint64_t { none = 0 };
@@ -137,6 +140,27 @@ struct CountInodes {
     wire.require(left_out.size() <= left_out_max);
   }
   friend bool operator==(const CountInodes&, const CountInodes&) = default;
+};
+// A mount's next change records, for the coordinator (docs/design/events.md, "Records"). It is sent
+// only after ChangesWanted, then at least once a second, and is not acknowledged.
+struct ChangesMade {
+  static constexpr ItemType type{32, "changes made", feature_change_records};
+  // Counts these items from 1 within a lease. A number is skipped for changes that have no record.
+  std::uint64_t serial = 0;
+  WallTime sent{};       // the store's time
+  bool is_last = false;  // The mount leaves, and makes no more changes.
+  std::vector<ChangeRecord> records;
+  void fields(auto& wire) {
+    wire(serial, sent, is_last, records);
+    wire.require(records.size() <= change_records_max);
+  }
+  friend bool operator==(const ChangesMade&, const ChangesMade&) = default;
+};
+// Asks the coordinator for the change records of other mounts, until the lease ends. It is repeated
+// once a second, and each one is answered with a ChangesForwarded.
+struct Subscribe {
+  static constexpr ItemType type{33, "subscribe", feature_change_records};
+  friend bool operator==(const Subscribe&, const Subscribe&) = default;
 };
 // Ends the lease of a client that has written everything back. The answer is Left or Lost.
 struct Leave {
@@ -569,6 +593,29 @@ struct InodesCounted {
   void fields(auto& wire) { wire(serial, used); }
   friend bool operator==(const InodesCounted&, const InodesCounted&) = default;
 };
+// Tells a mount whether another one subscribes, and so whether it is to send ChangesMade.
+struct ChangesWanted {
+  static constexpr ItemType type{101, "changes wanted", feature_change_records};
+  bool are_wanted = false;
+  void fields(auto& wire) { wire(are_wanted); }
+  friend bool operator==(const ChangesWanted&, const ChangesWanted&) = default;
+};
+// Change records of other mounts, for a subscriber.
+struct ChangesForwarded {
+  static constexpr ItemType type{102, "changes forwarded", feature_change_records};
+  // Counts the items to this subscriber. A number is skipped for records that are lost.
+  std::uint64_t serial = 0;
+  // The store's time up to which all changes have been forwarded, or reported by a skipped number.
+  WallTime complete_until{};
+  std::vector<ChangeRecord> records;
+  // Only without records: the labels of the first mounts that are too old to send any.
+  std::vector<std::string> too_old;
+  void fields(auto& wire) {
+    wire(serial, complete_until, records, too_old);
+    wire.require(records.size() <= change_records_max && too_old.size() <= too_old_max);
+  }
+  friend bool operator==(const ChangesForwarded&, const ChangesForwarded&) = default;
+};
 // An administrator has evicted this lease. It lasts until it runs out or is abandoned.
 struct Evicted {
   static constexpr ItemType type{82, "evicted"};
@@ -612,7 +659,8 @@ using Item =
                  MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
                  Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
                  DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact,
-                 StoreFeatures, FileLockCopy, Waiting, CountInodes, InodesCounted>;
+                 StoreFeatures, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
+                 Subscribe, ChangesWanted, ChangesForwarded>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

@@ -19,6 +19,11 @@ inline Delta some_delta() {
 }
 inline InodeImage some_image() { return {8, to_bytes(as_bytes("inode")), true}; }
 
+inline std::vector<ChangeRecord> some_change_records() {
+  return {{ChangeKind::modified, false, false, {2, 3}, {{4, 5}, "a"}},
+          {ChangeKind::moved, true, true, {2, 3}, {{4, 5}, "a"}, {{6, 7}, "b"}, {8, 9}}};
+}
+
 inline std::vector<Item> clerk_items() {
   return {Join{1, TimePoint(2ns), "host:/mnt", false},
           Renew{TimePoint(3ns)},
@@ -30,6 +35,8 @@ inline std::vector<Item> clerk_items() {
           StoreTime{WallTime{7}},
           Figures{to_bytes(as_bytes("{}"))},
           CountInodes{3, {4, 5}},
+          ChangesMade{3, WallTime{4}, true, some_change_records()},
+          Subscribe{},
           Leave{},
           Abandon{"broken disk"},
           Request{some_name, Sequence{4}, Mode::exclusive, true},
@@ -97,6 +104,8 @@ inline std::vector<Item> server_items() {
           Removed{8, "out of reach"},
           FiguresWanted{17},
           InodesCounted{3, 9},
+          ChangesWanted{true},
+          ChangesForwarded{3, WallTime{4}, some_change_records(), {"old"}},
           Evicted{"by order"},
           StoreFeatures{2},
           RolledBack{9}};

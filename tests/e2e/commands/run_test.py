@@ -173,7 +173,7 @@ END
         path = re.search(r"`(PATH=.*?)`", tour)[1]
         said = self.machine.sh("".join((f"cd {TREE}; {path}\n", *blocks(tour))), timeout=120)
         self.assertRegex(said, r"(?ms)\Ahello\nhello\nagain\nb waited for the lock\n"
-                               r".*^hello\nagain\n.*^safe$")
+                               r".*^hello\nagain\n.*^safe$.*^b/ CREATE new$")
 
 
 if __name__ == "__main__":

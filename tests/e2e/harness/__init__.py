@@ -21,6 +21,7 @@ Environment:
                        kind, which the program starts (harness/pool.py).
   PLUMERIA_ORIGINAL    The tests get copies of this store, and make none (harness/copies.py).
   PLUMERIA_CONTAINED=1 Each mount has a PID namespace of its own, and cannot see its callers.
+  PLUMERIA_WATCHED=1   Each mount that can have -o events has it, and a recursive watcher.
   PLUMERIA_BUSY        The number of processes that spin beside the tests.
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
 """
@@ -51,6 +52,7 @@ LONG = os.environ.get("PLUMERIA_LONG") == "1"
 QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
 ALONE = os.environ.get("PLUMERIA_ALONE") == "1"
 CONTAINED = os.environ.get("PLUMERIA_CONTAINED") == "1"
+WATCHED = os.environ.get("PLUMERIA_WATCHED") == "1"
 BUSY = int(os.environ.get("PLUMERIA_BUSY", 0))
 CLONE_NEWPID = 0x20000000
 POOL_BACKEND = os.environ.get("PLUMERIA_POOL")
@@ -388,12 +390,23 @@ def new_pid_namespace():
             libc.setns(own.fileno(), CLONE_NEWPID)
 
 
+class RecursiveWatcher(Process):
+    """Watches a whole tree with inotify, and prints nothing."""
+    command = ("inotifywait", "--monitor", "--recursive", "-qq")
+
+
 class Mount(Process):
     def __init__(self, world, target, name, *options, waits=True):
         """Without `waits` the caller must call wait_started() before it uses the mount."""
         self.path = world.directory / name
         self.connection = None
         self.watchdogs, self.life_notes = [], []
+        # A confined daemon and a read-only mount refuse the option.
+        self.is_watched = WATCHED and len(self.command) == 1 and not any(
+            "ro" in str(one).split(",") for one in options)
+        self.watcher = None
+        if self.is_watched:
+            options = (*options, "-o", "events")
         if str(self.path) not in mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
         if CONTAINED:
@@ -407,6 +420,8 @@ class Mount(Process):
     def wait_started(self):
         self.wait_usable()
         self.find_survivors(self.popen.pid)
+        if self.is_watched:
+            self.watcher = RecursiveWatcher(self.world, f"watcher-{self.path.name}", self.path)
 
     def find_survivors(self, pid):
         """Notes what outlives the daemon, but not its machine. `pid` may be a confining program."""
@@ -487,6 +502,8 @@ class Mount(Process):
 
     def umount(self, timeout=60):
         """Returns the warnings of the command."""
+        if self.watcher:
+            self.watcher.kill()  # It keeps the mount busy while it lists a new directory.
         done = run(PLUMERIA, "umount", self.path, timeout=timeout)
         code = self.wait()
         if code != 0:
@@ -760,6 +777,8 @@ class SharedCase(AnyCase):
     def tearDownClass(cls):
         try:
             cls.world.watch(cls.seconds)
+            if WATCHED and not any(mount.status()["events"]["raised"] for mount in cls.mounts):
+                raise AssertionError("no event was raised")
             for mount in cls.mounts:
                 mount.umount()
             cls.server.stop()

@@ -129,6 +129,8 @@ LOCK_ITEMS = [
     (30, "waiting", b"", "wa"),
     (16, "figures", bytes(2), "rwa"),
     (31, "count inodes", bytes(10), "rwa"),
+    (32, "changes made", bytes(19), "wa"),
+    (33, "subscribe", b"", "rwa"),
     (17, "store time", bytes(8), "wa"),
     (18, "stalled", bytes(9), "rwa"),
     (19, "delegation request", bytes(24), "wa"),

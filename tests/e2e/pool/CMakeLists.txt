@@ -33,7 +33,7 @@ foreach(program coherence/ext4 coherence/model coherence/order crash/crash crash
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()
 # These depend little on the kind of store.
-foreach(program coherence/names monitoring/dashboard posix/posix posix/xattrs)
+foreach(program coherence/events coherence/names monitoring/dashboard posix/posix posix/xattrs)
   add_on_a_pool(memstore ${program} TIER long SAMPLE)
 endforeach()
 add_on_a_pool(memstore commands/snapshot_directory TIER full SAMPLE)

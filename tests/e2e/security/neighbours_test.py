@@ -20,6 +20,7 @@ import time
 
 import harness
 from harness import NOBODY, PLUMERIA, greed, run, web, wire
+from harness.inotify import Watcher
 
 BYSTANDER = 4242  # a user, and a group
 GROWTH_MAX = 768  # MiB, with the default cache of 256 MiB
@@ -113,6 +114,25 @@ class ControlGroup:
         self.path.rmdir()
 
 
+def watch_and_never_read():
+    """Makes each scan for watches slow, with many descriptors and many watches."""
+    watcher = Watcher(pathlib.Path(), ".")
+    for number in range(2000):
+        os.mkdir(f"watched-{number}")
+        watcher.add(f"watched-{number}")
+    with contextlib.suppress(OSError):
+        for _ in range(100_000):
+            os.dup(0)
+    os.mknod("ready")
+    signal.pause()
+
+
+def flood_with_changes():
+    for _ in range(30_000):
+        os.mknod("n" * 255)
+        os.unlink("n" * 255)
+
+
 def cpu_time(pid):
     return pathlib.Path(f"/proc/{pid}/schedstat").read_text(encoding="ascii").split()[0]
 
@@ -165,6 +185,20 @@ class Neighbours(harness.Case):
         now = web.metrics(self.metrics)
         self.assertEqual((now["server_epoch"], now["coordinator"], now["leases_expired_total"]),
                          (self.epoch, 1, 0))
+
+    def test_watchers_and_a_flood_of_events(self):
+        self.start("-o", "events")
+        watcher = Watcher(self.b.path, "near")
+        self.addCleanup(watcher.close)
+        self.addCleanup(as_user(NOBODY, self.b / "greedy", watch_and_never_read).kill)
+        self.eventually((self.b / "greedy/ready").exists, 60, "the greedy user watches")
+        flood = self.start_greedy(flood_with_changes)
+        flood.join()
+        self.assertEqual(flood.exitcode, 0)
+        os.mknod(self.a / "near/mark")
+        os.unlink(self.a / "near/mark")
+        watcher.until_event("DELETE", "near/mark")
+        self.judge()
 
     def disturb(self):
         """A snapshot, a take-over and an outage, one after the other."""

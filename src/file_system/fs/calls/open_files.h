@@ -37,6 +37,11 @@ class OpenFiles : private OpenFilesUses {
   bool may_be_mapped(InodeNumber inode) const;  // whether it is open for reading and writing
 
   std::size_t size() const { return handles_.size(); }
+  // Null if there is no such handle. The result is valid until the next call.
+  const Handle* find(HandleId id) const {
+    const auto entry = handles_.find(id);
+    return entry == handles_.end() ? nullptr : &entry->second;
+  }
   std::vector<Handle> handles() const;
   void adopt(const std::vector<Handle>& handles);  // of another lease
 

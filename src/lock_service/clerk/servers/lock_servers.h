@@ -92,6 +92,13 @@ class LockServers {
   bool is_coordinator_incompatible() const {
     return transport_.is_incompatible(servers_[coordinator].peer);
   }
+  // Whether the coordinator is connected, and has not announced this feature.
+  bool coordinator_lacks(FeatureBits feature) const {
+    return !has_all(transport_.features(servers_[coordinator].peer).value_or(feature), feature);
+  }
+  std::size_t queued_for_coordinator() const {  // bytes
+    return transport_.queued(servers_[coordinator].peer);
+  }
   bool is_certificate_revoked() const {
     return transport_.is_revoked_at(servers_[coordinator].peer);
   }

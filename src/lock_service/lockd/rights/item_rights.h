@@ -35,6 +35,9 @@ class ItemRights {
   bool operator()(const lock::StoreTime&) const { return may(Right::write); }
   bool operator()(const lock::Figures&) const { return may(Right::read); }
   bool operator()(const lock::CountInodes&) const { return may(Right::read); }
+  // Records name files, which only a reader may know, and make other machines raise events.
+  bool operator()(const lock::Subscribe&) const { return may(Right::read); }
+  bool operator()(const lock::ChangesMade&) const { return may(Right::write); }
 
   // A delta changes a file, and brings an exclusive grant to whoever takes it.
   bool operator()(const lock::Request& request) const {

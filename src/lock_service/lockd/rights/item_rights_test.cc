@@ -107,6 +107,8 @@ TEST(ItemRightsTest, OnlyWritersGetALogAndOnlyAdministratorsAreLockServers) {
   EXPECT_EQ(senders_of(lock::Request{of_scrubs, lock::Sequence{1}, lock::Mode::shared}), "wa");
   EXPECT_EQ(senders_of(lock::Figures{}), "rwa");
   EXPECT_EQ(senders_of(lock::CountInodes{}), "rwa");
+  EXPECT_EQ(senders_of(lock::Subscribe{}), "rwa");
+  EXPECT_EQ(senders_of(lock::ChangesMade{}), "wa");
   EXPECT_EQ(senders_of(lock::Serve{}), "a");
   EXPECT_EQ(senders_of(lock::Evict{}), "a");
   EXPECT_EQ(senders_of(lock::Grant{}), "");

@@ -121,6 +121,8 @@ class DentryCache {
   // Whether the kernel is being made to follow a rename of this directory.
   bool is_following(fs::InodeNumber directory) const { return moves_.is_following(directory); }
 
+  DirectoryMoves& moves() { return moves_; }
+
   // For a take-over.
   bool is_any_move_blocked() { return moves_.is_any_blocked(); }
   void names_are_durable(TimePoint until) { table_.names_are_durable(until); }

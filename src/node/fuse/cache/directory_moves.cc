@@ -79,6 +79,13 @@ bool DirectoryMoves::is_mover(std::uint32_t thread) const {
          });
 }
 
+bool DirectoryMoves::is_target_of_another(std::uint32_t thread, fs::Dentry dentry) const {
+  return std::ranges::any_of(moves_, [&](const auto& entry) {
+    const Move& move = entry.second;
+    return move.target.is(dentry) && (move.call == nullptr || move.call->thread() != thread);
+  });
+}
+
 Duration DirectoryMoves::blocked_for(fs::InodeNumber directory) {
   const auto found = moves_.find(directory);
   if (found == moves_.end()) return {};
@@ -267,8 +274,16 @@ Task<int> DirectoryMoves::try_to_move(fs::InodeNumber directory, Move* move) {
     (void)co_await ThreadPool::finish(move->call);
   }
   const bool was_uncertain = move->is_uncertain;
-  move->call = kernel_.connection.threads().start(
-      [&device = kernel_.connection.device(), steps = *path] { return walk_path(device, steps); });
+  bool is_renamed = false;
+  if (move_by_rename_ && !was_uncertain) {
+    is_renamed = co_await move_by_rename_(directory, move->target, &move->call);
+  }
+  if (!is_renamed) {
+    move->call =
+        kernel_.connection.threads().start([&device = kernel_.connection.device(), steps = *path] {
+          return walk_path(device, steps);
+        });
+  }
   const int error = co_await ThreadPool::finish(move->call);
   if (error != 0) move->is_uncertain = was_uncertain;
   if (error == ESTALE || !kernel_.inodes.is_directory(directory)) co_return error;

@@ -18,6 +18,7 @@
 //            directory stays under its former parent.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <set>
@@ -52,6 +53,17 @@ class DirectoryMoves {
   // The caller must then not record the new name; this class does so once the move has succeeded.
   bool is_moved_by_reply(std::uint32_t thread, fs::InodeNumber directory);
   bool is_mover(std::uint32_t thread) const;
+  // Whether the directory is being moved, or is the old or the new parent of one that is.
+  bool is_part_of_a_move(fs::InodeNumber directory) const;
+  // Whether a directory is being moved to this name, and `thread` is not its mover.
+  bool is_target_of_another(std::uint32_t thread, fs::Dentry dentry) const;
+
+  // Sets a way of moving that is tried before the new path is looked up. It is an echoed rename(2),
+  // of which inotify watchers hear (fuse/events/events.h). It sets `*call` to its thread, which
+  // then counts as the mover, and returns whether the kernel has made the move.
+  using MoveByRename = std::function<Task<bool>(fs::InodeNumber directory, Name target,
+                                                std::shared_ptr<BlockingCall>* call)>;
+  void set_move_by_rename(MoveByRename move) { move_by_rename_ = std::move(move); }
 
   // For how long locks in the kernel have been preventing the move of this directory.
   Duration blocked_for(fs::InodeNumber directory);
@@ -108,7 +120,6 @@ class DirectoryMoves {
   Task<int> try_to_move(fs::InodeNumber directory, Move* move);
   Task<int> take_out_of_the_tree(fs::InodeNumber directory);
   void set_target(Move& move, fs::Dentry target);
-  bool is_part_of_a_move(fs::InodeNumber directory) const;
   // The directory's present path from the mount's root. It is empty if the directory has been
   // removed, or lies outside the mount. Errc::stale: something was renamed during the search.
   Task<Result<std::vector<PathStep>>> path_to(fs::InodeNumber directory, std::string hint);
@@ -119,6 +130,7 @@ class DirectoryMoves {
   const DentryTable& table_;
   Reloader& reloader_;
   Event& ended_;
+  MoveByRename move_by_rename_;
   std::map<fs::InodeNumber, Move> moves_;
   // These two are updated only while there are moves. They tell when each directory was last seen
   // locked, and when a rename between two directories was last seen to hold the rename mutex.

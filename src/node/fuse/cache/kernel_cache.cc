@@ -210,6 +210,14 @@ std::string KernelCache::path_of(fs::InodeNumber inode) const {
   return parts_ != nullptr ? parts_->kernel.path_of(inode) : mount::KernelCache::path_of(inode);
 }
 
+fs::InodeNumber KernelCache::inode_at(fs::Dentry dentry) const {
+  return parts_ != nullptr ? parts_->kernel.names.inode_at(dentry) : no_inode;
+}
+
+std::string KernelCache::name_of(fs::InodeNumber inode) const {
+  return parts_ != nullptr ? parts_->kernel.names.last_name(inode).value_or(Name()).text : "";
+}
+
 std::string KernelCache::root_path() const {
   return parts_ != nullptr ? parts_->kernel.connection.device().root_path() : "";
 }

@@ -99,6 +99,8 @@ class KernelCache final : public mount::KernelCache {
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;
   std::string path_of(fs::InodeNumber inode) const override;
+  fs::InodeNumber inode_at(fs::Dentry dentry) const override;
+  std::string name_of(fs::InodeNumber inode) const override;
   std::string root_path() const override;
 
   std::uint64_t cached_generation(fs::InodeNumber inode) const override;

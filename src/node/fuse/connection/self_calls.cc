@@ -83,17 +83,6 @@ int walk(const Device& device, const std::vector<PathStep>& path, bool enters_la
   return directory ? walk_from(device, path, enters_last, directory) : error;
 }
 
-// The handles of FUSE have Linux's type FILEID_INO64_GEN.
-os::FileDescriptor open_by_handle(const os::FileDescriptor& mount, const Route& route) {
-  const std::array words{static_cast<std::uint32_t>(route.inode >> 32),
-                         static_cast<std::uint32_t>(route.inode),
-                         static_cast<std::uint32_t>(route.generation)};
-  alignas(file_handle) std::array<std::byte, sizeof(file_handle) + sizeof words> bytes{};
-  auto* handle = new (bytes.data()) file_handle{.handle_bytes = sizeof words, .handle_type = 0x81};
-  std::memcpy(bytes.data() + sizeof(file_handle), words.data(), sizeof words);
-  return os::FileDescriptor(::open_by_handle_at(mount.get(), handle, O_PATH | O_CLOEXEC));
-}
-
 int reach(const Device& device, const Route& route, os::FileDescriptor& directory) {
   if (route.inode != device.root() && may_open_by_handle()) {
     // A descriptor with O_PATH cannot name the mount.
@@ -105,6 +94,17 @@ int reach(const Device& device, const Route& route, os::FileDescriptor& director
 }
 
 }  // namespace
+
+// The handles of FUSE have Linux's type FILEID_INO64_GEN.
+os::FileDescriptor open_by_handle(const os::FileDescriptor& mount, const Route& route) {
+  const std::array words{static_cast<std::uint32_t>(route.inode >> 32),
+                         static_cast<std::uint32_t>(route.inode),
+                         static_cast<std::uint32_t>(route.generation)};
+  alignas(file_handle) std::array<std::byte, sizeof(file_handle) + sizeof words> bytes{};
+  auto* handle = new (bytes.data()) file_handle{.handle_bytes = sizeof words, .handle_type = 0x81};
+  std::memcpy(bytes.data() + sizeof(file_handle), words.data(), sizeof words);
+  return os::FileDescriptor(::open_by_handle_at(mount.get(), handle, O_PATH | O_CLOEXEC));
+}
 
 // The file system of an eventfd has no handles, but only a permitted caller is told so.
 bool may_open_by_handle() {

@@ -40,6 +40,10 @@ struct Route {
   std::optional<std::vector<PathStep>> path;
 };
 
+// Opens the inode with O_PATH by its file handle. `mount` is a descriptor of the mount without
+// O_PATH. On failure the result is invalid, and errno is set.
+os::FileDescriptor open_by_handle(const os::FileDescriptor& mount, const Route& route);
+
 // The request by which a reload (fuse/cache/reloader.h) gives the kernel an inode's attributes.
 enum class ReloadBy : std::uint8_t {
   lookup,   // A LOOKUP. Writers are not kept out while the kernel takes its attributes.

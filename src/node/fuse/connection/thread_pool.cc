@@ -170,14 +170,19 @@ void ThreadPool::serve(Worker& worker) {
 }
 
 void ThreadPool::report_end(std::shared_ptr<BlockingCall> call) {
-  Callback report = [this, guard = std::weak_ptr(alive_), ended = std::move(call)] {
-    if (guard.expired()) return;
+  post([this, ended = std::move(call)] {
     unfinished_.erase(ended->place_);
     ended->is_done_ = true;
     ended->work_ = nullptr;
     ended->ended_.notify_all();
+  });
+}
+
+void ThreadPool::post(Callback callback) {
+  Callback guarded = [guard = std::weak_ptr(alive_), run = std::move(callback)]() mutable {
+    if (!guard.expired()) run();
   };
-  if (executor_.post_without_waking(std::move(report))) ::eventfd_write(wake_executor_.get(), 1);
+  if (executor_.post_without_waking(std::move(guarded))) ::eventfd_write(wake_executor_.get(), 1);
 }
 
 }  // namespace plumeria::fuse

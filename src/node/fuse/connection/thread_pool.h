@@ -75,6 +75,8 @@ class ThreadPool {
   std::shared_ptr<BlockingCall> start(BlockingCall::Work work);
   // Returns the call's error() when it is done.
   static Task<int> finish(std::shared_ptr<BlockingCall> call);
+  // For a call that is running: has the executor run `callback`, unless the pool is gone by then.
+  void post(Callback callback);
   // Waits for the running calls and ends all threads, which closes their descriptors. Threads that
   // are started afterwards get none of the constructor's.
   void close_descriptors();

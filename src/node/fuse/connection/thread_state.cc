@@ -101,6 +101,14 @@ bool is_being_killed(std::uint32_t thread) {
   return (status_mask(thread, "SigPnd") & (std::uint64_t{1} << (SIGKILL - 1))) != 0;
 }
 
+bool may_be_killed(std::uint32_t thread) {
+  const std::string pending = status_field(thread, "SigPnd");
+  if (pending.empty()) return ::kill(static_cast<pid_t>(thread), 0) == 0 || errno != ESRCH;
+  return (std::strtoull(pending.c_str(), nullptr, 16) >> (SIGKILL - 1) & 1) != 0;
+}
+
+std::uint64_t capabilities_of(std::uint32_t thread) { return status_mask(thread, "CapEff"); }
+
 std::optional<ProcessState> process_of(std::uint32_t thread) {
   const std::string text = "\n" + read_proc(thread, "status");
   const auto number = [&text](const char* name) {
@@ -139,7 +147,7 @@ Status check_successor(std::uint32_t process, std::uint32_t uid) {
     return refuse("the new daemon must run in the user namespace of the old one");
   }
   constexpr std::uint64_t needed = 1u << CAP_SYS_ADMIN | 1u << CAP_DAC_READ_SEARCH;
-  if ((status_mask(self, "CapEff") & ~status_mask(process, "CapEff") & needed) != 0) {
+  if ((capabilities_of(self) & ~capabilities_of(process) & needed) != 0) {
     return refuse("the old daemon has CAP_SYS_ADMIN or CAP_DAC_READ_SEARCH, and the new one not");
   }
   return {};
@@ -168,7 +176,7 @@ fs::Credentials credentials_of(const fs::Caller& caller, const fs::Permissions& 
   const bool lacks_ids = caller.uid == unknown_id;
   const bool are_its_own =
       found.is_complete || (lacks_ids && status_field(thread, "Kthread") == "0");
-  const std::uint64_t capabilities = are_its_own ? status_mask(thread, "CapEff") : 0;
+  const std::uint64_t capabilities = are_its_own ? capabilities_of(thread) : 0;
   if (capabilities != 0 && maps_id(thread, "uid_map", file.uid, lacks_ids)) {
     const auto has = [capabilities](int one) { return (capabilities >> one & 1) != 0; };
     const bool maps_group = maps_id(thread, "gid_map", file.gid, lacks_ids);

@@ -37,6 +37,10 @@ bool waits_in_lookup(std::uint32_t thread);
 // Whether SIGKILL is pending for it. The kernel turns every signal that ends a process without a
 // core dump into that one. False if the thread cannot be seen.
 bool is_being_killed(std::uint32_t thread);
+// Like is_being_killed(), but true if the thread exists and cannot be seen.
+bool may_be_killed(std::uint32_t thread);
+// Its effective capabilities, as bits; none if it cannot be seen.
+std::uint64_t capabilities_of(std::uint32_t thread);
 
 struct ProcessState {
   std::uint32_t pid = 0, parent = 0, uid = 0;

@@ -222,6 +222,7 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   // Nobody could tell it from a chown(2), which clears the set-id bits.
   const bool is_empty = (in.valid & ~FATTR_KILL_SUIDGID) == 0;
   if (is_empty && is_being_killed(request.thread)) co_return replies_.failed(request, EINTR);
+  if (cache_.sizes.reloader().is_late(request)) co_return co_await repeat_attributes(request);
   const fs::Changes changes = decode_changes(in);
   if (changes.kill_suid) identify(request.caller);
   if (changes.kill_suid && request.caller.uid != 0)
@@ -234,16 +235,28 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   if (changes.mtime && !changes.size && cache_.pages.may_have_dirty_pages(inode)) {
     co_await cache_.pages.flush(inode, Range());
   }
-  Task<Found> call = cache_.sizes.reloader().is_late(request) ? operations_.getattr(inode)
-                     : changes.size
+  Task<Found> call = changes.size
                          ? truncate(turn, request, changes, undoes_write)
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
   Found done = co_await call;
+  co_await reply_to_setattr(turn, std::move(request), std::move(done), changes.size.has_value());
+}
+
+Task<void> AttributeRequests::repeat_attributes(Request request) {
+  cache_.sizes.is_settled(request.inode);
+  Turn turn(cache_.gates, request.inode, {request.unique, DataKind::truncate, {0, Range::no_end}});
+  Found found = co_await operations_.getattr(request.inode);
+  co_await reply_to_setattr(turn, std::move(request), std::move(found), /*is_truncation=*/false);
+}
+
+Task<void> AttributeRequests::reply_to_setattr(Turn& turn, Request request, Found done,
+                                               bool is_truncation) {
+  const fs::InodeNumber inode = request.inode;
   if (would_mislead_reader(done)) {
     done = co_await wait_and_get_again(turn, lock::Mode::exclusive, std::move(done));
   }
   failed_writes_.erase(request.thread);
-  if (!done && !changes.size) co_return co_await refuse(request, inode, done.error());
+  if (!done && !is_truncation) co_return co_await refuse(request, inode, done.error());
   if (!done) co_return replies_.failed(request, done.error());
   if (cache_.sizes.may_be_outdated(inode)) {
     co_await cache_.sizes.make_at_least(inode, done->value.size);

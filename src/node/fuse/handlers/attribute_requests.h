@@ -25,6 +25,8 @@ class AttributeRequests : public Handler {
   // Answers for an inode in .snapshots, which needs neither the gate nor a correction.
   Task<void> getattr_in_snapshots(Request request);
   Task<void> setattr(Request request, fuse_setattr_in in);
+  // Answers a SETATTR with the file's present attributes, and changes nothing.
+  Task<void> repeat_attributes(Request request);
 
   // Takes the request through its file's gate, and returns the file's attributes under a lock of at
   // least `mode`.
@@ -72,6 +74,7 @@ class AttributeRequests : public Handler {
   Task<Found> wait_and_get_again(Turn& turn, lock::Mode mode, Found found);
   bool undoes_failed_write(const Request& request, const fuse_setattr_in& in);
   Task<Found> truncate(Turn& turn, Request request, fs::Changes changes, bool undoes_write);
+  Task<void> reply_to_setattr(Turn& turn, Request request, Found done, bool is_truncation);
 
   std::map<std::uint32_t, FailedWrite> failed_writes_;  // by thread
 };

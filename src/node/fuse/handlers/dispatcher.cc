@@ -5,6 +5,8 @@
 
 #include <cerrno>
 
+#include "node/fuse/events/ghosts.h"
+
 namespace plumeria::fuse {
 
 Dispatcher::Dispatcher(CacheParts& cache, const fuse_init_out& init)
@@ -37,6 +39,8 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
   if (dispatch_unanswered(request, arguments)) return;
   // Some kernels name the thread that happens to write a page back. It is not a caller.
   if (request.is_page) request.thread = 0;
+  if (auto answer = echo_gate_.intercept(request, arguments))
+    return tasks_.spawn(*std::move(answer));
   Reloader& reloader = cache_.sizes.reloader();
   if (reloader.owns(request)) return tasks_.spawn(reloader.answer(std::move(request)));
   cache_.heard_from(request);
@@ -50,6 +54,7 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
   if (!arguments.ok()) {
     return replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").value());
   }
+  handler = echo_gate_.after_echoes(request, std::move(handler));
   if (holds_back_ && holds_back_(request, unread)) {
     held_back_.emplace(request.unique, std::move(handler));
   } else {
@@ -69,7 +74,7 @@ bool Dispatcher::is_skipped(std::uint32_t opcode) const {
 }
 
 void Dispatcher::forget(fs::InodeNumber inode, std::uint64_t count) {
-  if (!placeholders_.forget(inode)) cache_.forget(inode, count);
+  if (!events::is_ghost(raw(inode)) && !placeholders_.forget(inode)) cache_.forget(inode, count);
 }
 
 bool Dispatcher::dispatch_unanswered(const Request& request, Arguments& arguments) {

@@ -4,6 +4,7 @@
 // Ownership  Borrows the CacheParts. Owns the handlers and their tasks.
 #pragma once
 
+#include "node/fuse/events/echo_gate.h"
 #include "node/fuse/handlers/attribute_requests.h"
 #include "node/fuse/handlers/data_requests.h"
 #include "node/fuse/handlers/killed_callers.h"
@@ -22,6 +23,7 @@ class Dispatcher : public Handler {
   Dispatcher(CacheParts& cache, const fuse_init_out& init);
 
   void dispatch(Request request, Arguments& arguments);
+  events::EchoGate& echo_gate() { return echo_gate_; }
   Task<Status> sync(std::uint32_t uid) { return syncs_.sync(uid); }
   // To be called when the connection has ended. Resumes every request that waits for the kernel or
   // for a file lock.
@@ -58,6 +60,7 @@ class Dispatcher : public Handler {
 
   const bool is_setxattr_extended_;
   AttributeRequests attributes_{cache_};
+  events::EchoGate echo_gate_{cache_, attributes_};
   LockRequests locks_{kernel_.connection.executor(), operations_, replies_, attributes_};
   DataRequests data_{cache_, attributes_, locks_};
   Placeholders placeholders_{cache_};

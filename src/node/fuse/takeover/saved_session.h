@@ -101,6 +101,11 @@ struct SavedSession {
   std::optional<mount::Risks> lost;
   std::vector<fs::InodeNumber> missing_inodes;
 
+  // With -o events: the store's time before which all events are raised, and the threads that may
+  // still send the request of an echo. Only a dead daemon has such threads.
+  std::optional<WallTime> events_complete_until;
+  std::vector<std::uint32_t> echo_threads;
+
   void sections(auto&& section) {
     section(2, mount);
     section(4, requests);
@@ -114,6 +119,8 @@ struct SavedSession {
     section(17, permissions);
     section(51, loss_notices, mappers);
     if (lost || codec::is_decoding(section)) section(52, lost, missing_inodes);
+    if (events_complete_until || codec::is_decoding(section)) section(55, events_complete_until);
+    if (!echo_threads.empty() || codec::is_decoding(section)) section(56, echo_threads);
   }
 };
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "node/fuse/cache/reloader.h"
+#include "node/fuse/events/ghosts.h"
 #include "node/fuse/mounting/outer_root.h"
 #include "node/fuse/protocol/call_kinds.h"
 #include "node/fuse/protocol/wire.h"
@@ -110,6 +111,7 @@ void CacheRegister::replied() {
 void CacheRegister::add_entry(const Asked& request, std::string_view name,
                               const fuse_entry_out& entry) {
   const std::uint64_t node = entry.nodeid, known = generation(node);
+  if (events::is_ghost(node)) return;
   if (known != 0 && entry.generation != 0 && known != entry.generation) {
     add_inode(node, 1, 0, 0);
     reuses_.push_back(entry);
@@ -171,6 +173,7 @@ void CacheRegister::rename(const Asked& request) {
 
 void CacheRegister::opened(const Asked& request, std::uint64_t node, std::uint64_t its_generation,
                            std::uint64_t handle) {
+  if (handle == events::echo_handle) return;
   header_->last_opener.store(0, std::memory_order_release);
   header_->last_handle.store(handle, std::memory_order_release);
   header_->last_opener.store(request.unique & ~resend_bit, std::memory_order_release);
@@ -194,6 +197,7 @@ void CacheRegister::add_handle(std::uint64_t node, std::uint32_t flags, const fs
 }
 
 void CacheRegister::release(std::uint64_t node, std::uint64_t handle) {
+  if (handle == events::echo_handle) return;
   if (Handle* const record = survival_ ? survival_->handles.find(handle) : nullptr) {
     survival_->handles.remove(*record);
   }

@@ -8,8 +8,8 @@
 //
 // The lists are derived from the raw requests and replies alone, so no handler can forget to update
 // them. They name inodes by the kernel's node ids. They leave out the inodes below .snapshots,
-// which never change. Both processes run the same program, so the layout may change between
-// versions.
+// which never change, and what only echoes are given (fuse/events/ghosts.h). Both processes run
+// the same program, so the layout may change between versions.
 //
 // Invariant  At every instant the lists contain all that the kernel has, and perhaps more. An inode
 //            or a handle is added before the reply that gives it to the kernel, and is removed only
@@ -26,6 +26,7 @@
 #include <vector>
 
 #include "node/fuse/connection/device.h"
+#include "node/fuse/events/echo_marks.h"
 #include "node/fuse/protocol/request.h"
 #include "node/fuse/watchdog/name_register.h"
 #include "node/fuse/watchdog/risk_register.h"
@@ -79,6 +80,18 @@ class CacheRegister {
   TimePoint deadline() const { return header_->deadline; }
   void set_deadline(TimePoint deadline) { header_->deadline = deadline; }
 
+  // Any thread may change the marks.
+  events::EchoMarks& echo_marks() { return header_->echo_marks; }
+  const events::EchoMarks& echo_marks() const { return header_->echo_marks; }
+  // As in SavedSession.
+  std::optional<WallTime> events_complete_until() const {
+    const WallTime time = header_->events_complete_until;
+    return time == WallTime() ? std::nullopt : std::optional(time);
+  }
+  void set_events_complete_until(std::optional<WallTime> time) {
+    header_->events_complete_until = time.value_or(WallTime());
+  }
+
   // ---- The rest requires a complete register ----
 
   RiskRegister& risks() { return survival_->risks; }
@@ -106,6 +119,8 @@ class CacheRegister {
   struct Header {
     std::atomic<TimePoint> deadline = TimePoint::max();
     std::atomic<std::uint64_t> last_opener = 0, last_handle = 0;
+    std::atomic<WallTime> events_complete_until{};
+    events::EchoMarks echo_marks;
   };
   struct Inode {
     static constexpr std::int32_t never_opened = -1;

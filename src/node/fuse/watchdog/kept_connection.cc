@@ -164,6 +164,10 @@ void KeptConnection::take(ByteView request) {
     default:
       break;
   }
+  // An echo has changed nothing, and must not be carried out.
+  if (register_.echo_marks().contains(header.pid) && may_be_killed(header.pid)) {
+    return answer(header.unique, EINTR);
+  }
   // The dead daemon may have made the change already, and a sync may have used up the report of a
   // loss.
   const bool is_resent = (header.unique & resend_bit) != 0;

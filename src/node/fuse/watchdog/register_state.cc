@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "node/fuse/cache/reloader.h"
+#include "node/fuse/connection/thread_state.h"
 #include "node/fuse/watchdog/cache_register.h"
 #include "node/snapdir/snapshot_tree.h"
 
@@ -13,6 +14,11 @@ namespace plumeria::fuse {
 
 void CacheRegister::inherit(const SavedSession& saved, const SavedDevice& device) {
   const auto node_of = [&device](fs::InodeNumber inode) { return device.swap_roots(raw(inode)); };
+  set_events_complete_until(saved.events_complete_until);
+  // No thread is marked yet, and the predecessor had no more marks than there is room for.
+  for (const std::uint32_t thread : saved.echo_threads) {
+    if (may_be_killed(thread)) CHECK(echo_marks().add(thread));
+  }
   for (const SavedInode& one : saved.inodes) {
     add_inode(node_of(one.inode), one.lookups, one.generation, one.is_directory ? S_IFDIR : 0);
     if (Inode* const inode = inodes_.find(node_of(one.inode))) inode->is_reused = one.is_reused;
@@ -168,6 +174,8 @@ std::optional<SavedSession> CacheRegister::save(const SavedDevice& device, bool 
   saver.save_inodes();
   saver.save_names();
   saver.save_handles();
+  saved->events_complete_until = events_complete_until();
+  saved->echo_threads = echo_marks().all();
   if (is_snapshot) {  // What the kernel has of a snapshot never becomes stale.
     saved->sizes.clear();
     saved->closed_with_pages.clear();

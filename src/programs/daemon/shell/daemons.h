@@ -44,6 +44,7 @@ struct MountSettings {
   std::optional<bool> fails_after_loss;
   // -o survive or nosurvive. Without either it is off, or stays as it is in a take-over.
   std::optional<bool> survives;
+  std::optional<bool> raises_events;  // -o events or noevents, likewise
   // Take the mount at `point.directory` over from its daemon. `target` may then be empty. The store
   // and all settings that are not given are inherited from that daemon.
   bool takes_over = false;

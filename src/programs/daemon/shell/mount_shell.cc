@@ -159,6 +159,22 @@ class MountShell final : public MountHost {
     return *settings_.survives && (link_->traits().is_shared || !settings_.snapshot.empty());
   }
 
+  // A mount that is alone, or is that of a snapshot, has no other mount's changes to hear of. An
+  // inherited option never fails a take-over, because the former daemon may be dead.
+  Status check_options() override {
+    raises_events_ = settings_.raises_events.value_or(false) && link_->traits().is_shared;
+    if (!raises_events_) return {};
+    Status usable = session_->check_events();
+    if (usable && (settings_.mount.is_read_only || fuse::is_read_only(settings_.point.flags))) {
+      usable = fail_because(Errc::read_only, "-o events needs a mount that is not read-only");
+    }
+    if (!offer_ || !offer_->raises_events)
+      return usable ? daemon_->mount().check_subscription() : usable;
+    if (!usable) launch_.still_waits("warning: " + usable.error().message());
+    raises_events_ = usable.has_value();
+    return {};
+  }
+
   void prepare_for_death() {
     session_->keep_register(daemon_->mount());
     if (survives()) watchdog_.set_offer(codec::encode_sections(make_offer()));
@@ -247,7 +263,8 @@ class MountShell final : public MountHost {
             .fails_after_loss = settings_.mount.fails_after_loss,
             .survives = survives(),
             .deaths = offer_ ? offer_->deaths : 0,
-            .failures = offer_ ? offer_->failures : std::vector<TimePoint>()};
+            .failures = offer_ ? offer_->failures : std::vector<TimePoint>(),
+            .raises_events = raises_events_};
   }
 
   Task<Status> take_device(Duration lease_margin) override {
@@ -321,6 +338,7 @@ class MountShell final : public MountHost {
   }
   void start(fs::Operations& operations, Duration lease_margin, Callback ended) override {
     session_->start(operations, lease_margin, std::move(ended));
+    session_->set_events(raises_events_, daemon_->mount());
     if (!offer_) prepare_for_death();
     if (*settings_.survives && !survives()) {
       launch_.still_waits(
@@ -362,6 +380,9 @@ class MountShell final : public MountHost {
     report.open_snapshots = all.open_snapshots;
     report.kernel =
         admin::StatusReport::Kernel{all.cache.failed_invalidations, all.cache.expired_waits};
+    if (!all.events) return;
+    report.events = {all.events->raised, all.events->weakened, all.events->gaps,
+                     daemon_->mount().too_old_for_records()};
   }
 
   Launch& launch_;
@@ -370,6 +391,7 @@ class MountShell final : public MountHost {
   const MountSettings& settings_;
   const std::optional<take_over::Offer>& offer_;
   bool awaits_metrics_port_ = false;  // The old daemon has it.
+  bool raises_events_ = false;
   bool is_link_stopped_ = false, are_open_files_protected_ = false;
   RealProcess process_{launch_};
   access::Runtime& runtime_ = process_.runtime();

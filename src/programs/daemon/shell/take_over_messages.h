@@ -45,6 +45,7 @@ struct Offer {
   // When its daemons have died or have failed to start, as far as that is recent.
   std::vector<TimePoint> failures;
   std::optional<Death> death;  // Only a watchdog sets it.
+  bool raises_events = false;
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -58,6 +59,7 @@ struct Offer {
       section(53, survives, deaths, failures);
     }
     if (death || codec::is_decoding(section)) section(54, death);
+    if (raises_events || codec::is_decoding(section)) section(55, raises_events);
   }
 };
 

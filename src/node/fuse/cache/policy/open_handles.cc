@@ -44,6 +44,7 @@ OpenHandles::Counts OpenHandles::counts(fs::InodeNumber inode) const {
 void OpenHandles::count(Counts& counts, std::uint32_t flags, int step) const {
   if (is_writable(flags)) counts.writers += step;
   if (is_mappable(flags)) counts.mappable += step;
+  if (opens_for_execution(flags)) counts.executions += step;
   if (is_writable(flags) && !is_direct(flags)) counts.cached_writers += step;
   if (is_mappable(flags) && is_direct(flags)) counts.had_direct_map = true;
 }

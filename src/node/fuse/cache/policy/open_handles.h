@@ -15,6 +15,9 @@
 
 namespace plumeria::fuse {
 
+// Whether the flags of an OPEN are those of an execve(2): Linux's __FMODE_EXEC.
+constexpr bool opens_for_execution(std::uint32_t flags) { return (flags & 0x20) != 0; }
+
 class OpenHandles {
  public:
   struct Options {
@@ -40,6 +43,7 @@ class OpenHandles {
 
   bool is_open(fs::InodeNumber inode) const { return files_.contains(inode); }
   bool has_writer(fs::InodeNumber inode) const { return counts(inode).writers > 0; }
+  bool is_executed(fs::InodeNumber inode) const { return counts(inode).executions > 0; }
   // Whether the file has an O_RDWR handle. Only such a handle allows a shared writable mapping, and
   // the kernel does not tell the daemon whether there is one.
   bool may_be_mapped(fs::InodeNumber inode) const { return counts(inode).mappable > 0; }
@@ -60,7 +64,7 @@ class OpenHandles {
 
  private:
   struct Counts {
-    std::uint32_t handles = 0, writers = 0, mappable = 0, cached_writers = 0;
+    std::uint32_t handles = 0, writers = 0, mappable = 0, cached_writers = 0, executions = 0;
     bool had_direct_map = false;
   };
   bool is_direct(std::uint32_t flags) const;

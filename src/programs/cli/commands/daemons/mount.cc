@@ -87,6 +87,8 @@ Status apply_option(const fuse::MountOption& option, MountArguments& arguments) 
   if (is_ignored(name) || (!option.value && apply_switch(name, arguments))) return {};
   if (!option.value && (name == "survive" || name == "nosurvive")) {
     arguments.settings.survives = name == "survive";
+  } else if (!option.value && (name == "events" || name == "noevents")) {
+    arguments.settings.raises_events = name == "events";
   } else if (name == "snapshot") {
     if (value.empty()) return wrong_option("snapshot= needs the name of a snapshot");
     arguments.settings.snapshot = value;
@@ -188,6 +190,7 @@ void add_mount(Command parent) {
       "  dirsync        make each change of a directory durable before its call returns\n"
       "  onloss=fail    after a loss of changes, fail all calls until the next mount\n"
       "  survive        keep the mount if its daemon dies, and start another daemon\n"
+      "  events         let inotify watchers hear of other mounts' changes\n"
       "  nosnapdir      leave out DIR/.snapshots, the hidden directory of snapshots\n"
       "  nosyncfs       keep sync(2) from reaching the daemon and waiting for it\n"
       "  idmap          allow idmapped mounts of it\n"

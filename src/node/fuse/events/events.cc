@@ -1,0 +1,288 @@
+#include "node/fuse/events/events.h"
+
+#include <linux/capability.h>
+#include <sys/inotify.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "node/fuse/connection/thread_state.h"
+#include "node/mount/changes/change_listing.h"
+
+namespace plumeria::fuse::events {
+namespace {
+
+// A series ends after either of these. The pause between two lets records gather, so that a
+// directory's lock is taken from its writer less often.
+constexpr std::size_t series_records_max = 1024;
+constexpr Duration series_time_max = 250ms, series_pause = 10ms;
+// After a scan, nine times its CPU time passes before the next.
+constexpr int scan_pause_factor = 9;
+// While records arrive, a scan is made this often to notice the watches that have been removed.
+constexpr Duration watches_age_max = 2s;
+constexpr Duration register_interval = 500ms;
+constexpr std::size_t moved_directories_max = 4096;
+
+// The events that a record raises in the directories of its names.
+std::uint32_t mask_of(lock::ChangeKind kind) {
+  using enum lock::ChangeKind;
+  switch (kind) {
+    case created:
+      return IN_CREATE;
+    case removed:
+      return IN_DELETE;
+    case moved:
+      return IN_MOVE;
+    case modified:
+      return IN_MODIFY;
+    case attributes:
+      return IN_ATTRIB;
+    case closed:
+      return IN_CLOSE_WRITE;
+  }
+  return 0;
+}
+
+// The events that it raises on its inodes.
+std::uint32_t own_mask_of(lock::ChangeKind kind) {
+  return lock::changes_name(kind) ? IN_ATTRIB | IN_DELETE_SELF : mask_of(kind);
+}
+
+}  // namespace
+
+Status check_support(const fuse_init_out& init) {
+  if ((init.flags2 & has_expire_only_2) == 0) {
+    return fail_because(Errc::not_supported, "-o events needs Linux 6.5, or Debian's 6.1");
+  }
+  constexpr std::uint64_t needed = 1u << CAP_DAC_OVERRIDE | 1u << CAP_FOWNER | 1u << CAP_SYS_PTRACE;
+  if (may_open_by_handle() && (capabilities_of(::getpid()) & needed) == needed) return {};
+  return fail_because(Errc::not_permitted,
+                      "-o events needs root outside of any user namespace, with CAP_DAC_OVERRIDE, "
+                      "CAP_DAC_READ_SEARCH, CAP_FOWNER and CAP_SYS_PTRACE");
+}
+
+Events::Events(CacheParts& cache, const fs::Upcalls& upcalls, EchoGate& gate)
+    : cache_(cache),
+      gate_(gate),
+      queue_(upcalls, connection_.cache_register().events_complete_until(), [this] { wake(); }) {
+  cache_.dentries.moves().set_move_by_rename(std::bind_front(&Events::move_directory, this));
+}
+
+Events::~Events() {
+  cache_.dentries.moves().set_move_by_rename(nullptr);
+  if (scan_ != nullptr) scan_->is_cancelled = true;
+}
+
+// A mount of a subdirectory does not have the store's root.
+bool Events::is_reachable(const lock::FileId& file) const {
+  const fs::InodeNumber inode{file.inode};
+  return inode == fs::root_inode ? inode == connection_.root() : queue_.is_in_kernel(file);
+}
+
+bool Events::is_watched(const lock::FileId& file, std::uint32_t mask) const {
+  const auto found = watches_.find(file.inode);
+  return found != watches_.end() && (found->second & mask) != 0 && is_reachable(file);
+}
+
+bool Events::is_any_name_watched(const lock::ChangeRecord& record) const {
+  return is_watched(record.name.directory, mask_of(record.kind)) ||
+         is_watched(record.new_name.directory, mask_of(record.kind));
+}
+
+// Whether one side of a move is watched, and the other one could be.
+bool Events::has_unknown_side(const lock::ChangeRecord& record) const {
+  const auto is_unknown = [this](const lock::ChangedName& name) {
+    return is_reachable(name.directory) && !is_watched(name.directory, IN_MOVE);
+  };
+  return record.kind == lock::ChangeKind::moved && is_any_name_watched(record) &&
+         (is_unknown(record.name) || is_unknown(record.new_name));
+}
+
+// ---- Records ----
+
+void Events::wake() {
+  if (kernel_.now() >= register_at_) {
+    register_at_ = kernel_.now() + register_interval;
+    connection_.cache_register().set_events_complete_until(queue_.complete_until());
+  }
+  const bool has_work = queue_.ready() > 0 || queue_.has_gaps();
+  if (has_work && !std::exchange(is_working_, true)) tasks_.spawn(work());
+}
+
+Task<void> Events::work() {
+  co_await yield_to(connection_.executor());  // The caller of wake() must not be called back.
+  while (!connection_.has_ended() && (queue_.ready() > 0 || queue_.has_gaps())) {
+    if (may_echo()) co_await echo_queued();
+    if (may_echo() && queue_.has_gaps()) co_await close_gaps();
+    const bool is_behind = may_echo() && queue_.ready() >= series_records_max;
+    co_await sleep_until(connection_.executor(),
+                         kernel_.now() + (is_behind ? Duration() : series_pause));
+  }
+  is_working_ = false;
+}
+
+// Both halves of a move must be raised by one call. So such a record waits for its scan, and the
+// records behind it wait too.
+Task<void> Events::echo_queued() {
+  EchoSeries series(cache_, gate_, counts_);
+  const TimePoint end = kernel_.now() + series_time_max;
+  bool awaits_scan = false;
+  for (std::size_t left = std::min(queue_.ready(), series_records_max);
+       left > 0 && may_echo() && kernel_.now() < end; --left) {
+    const lock::ChangeRecord* const next = queue_.front();
+    awaits_scan = next != nullptr && !queue_.is_front_scanned() && has_unknown_side(*next);
+    if (next == nullptr || awaits_scan) break;
+    Task<void> echoing = echo(&series, queue_.take(), /*may_postpone=*/true);
+    co_await echoing;
+    queue_.done();
+    if (queue_.postponed() > 0) request_scan();
+  }
+  co_await series.finish();
+  if (kernel_.now() - scanned_at_ > watches_age_max) request_scan();
+  if (awaits_scan) co_await wait_for_new_scan();
+}
+
+// The parts of the record that are not known to be watched are postponed one by one, before
+// anything waits. So an unwatched directory delays no event of a watched one.
+Task<void> Events::echo(EchoSeries* series, lock::ChangeRecord record, bool may_postpone) {
+  std::vector<fs::InodeNumber> inodes;
+  const bool is_named = is_any_name_watched(record);
+  for (const lock::FileId& file : std::array{record.file, record.replaced}) {
+    if (is_watched(file, own_mask_of(record.kind))) {
+      inodes.push_back(fs::InodeNumber{file.inode});
+    } else if (may_postpone && is_reachable(file)) {
+      queue_.postpone({.kind = record.kind, .file = file});
+    }
+  }
+  if (may_postpone && !is_named &&
+      (is_reachable(record.name.directory) || is_reachable(record.new_name.directory))) {
+    queue_.postpone(record);
+  }
+  for (lock::ChangedName* const name : std::array{&record.name, &record.new_name}) {
+    if (!is_watched(name->directory, mask_of(record.kind))) *name = {};
+  }
+  bool is_raised = !is_named;
+  if (is_named) is_raised = co_await was_raised_by_move(record);
+  if (!is_raised) {
+    const bool has_reached_inode = co_await series->raise_for_names(record);
+    if (has_reached_inode) co_return;
+  }
+  for (const fs::InodeNumber inode : inodes) co_await series->raise_for_inode(inode, record.kind);
+}
+
+// ---- Renamed directories ----
+
+Task<bool> Events::move_directory(fs::InodeNumber directory, Name target,
+                                  std::shared_ptr<BlockingCall>* call) {
+  moved_.erase(directory);
+  if (!may_echo()) co_return false;
+  EchoSeries series(cache_, gate_, counts_);
+  const bool is_moved = co_await series.move_directory(directory, target, call);
+  co_await series.finish();
+  if (moved_.size() >= moved_directories_max) moved_.clear();  // Their events may be repeated.
+  if (is_moved) moved_[directory] = std::move(target);
+  co_return is_moved;
+}
+
+// One move in the kernel may stand for several renames, so the entry stays until the last of them.
+Task<bool> Events::was_raised_by_move(lock::ChangeRecord record) {
+  if (record.kind != lock::ChangeKind::moved || !record.is_directory) co_return false;
+  const fs::InodeNumber directory{record.file.inode};
+  const auto is_still = [this, directory] {
+    return !cache_.dentries.is_following(directory) || kernel_.is_leaving;
+  };
+  (void)co_await connection_.poll(cache_timeout_max, is_still);
+  const auto moved = moved_.find(directory);
+  if (moved == moved_.end()) co_return false;
+  const Name place = kernel_.names.last_name(directory).value_or(Name());
+  const bool is_valid = queue_.is_in_kernel(record.file) && moved->second.is(place.dentry());
+  const lock::ChangedName& name = record.new_name;
+  if (!is_valid || moved->second.is({fs::InodeNumber{name.directory.inode}, name.text})) {
+    moved_.erase(moved);
+  }
+  co_return is_valid;
+}
+
+// ---- Gaps ----
+
+Task<void> Events::close_gaps() {
+  const mount::ChangeQueue::Gaps gaps = queue_.take_gaps();
+  co_await wait_for_new_scan();
+  std::vector<std::pair<fs::InodeNumber, WallTime>> to_list;
+  for (const auto& [inode, mask] : watches_) {
+    std::optional<WallTime> since;
+    for (const std::uint64_t key : std::array{inode, mount::ChangeQueue::every_inode}) {
+      const auto gap = gaps.find(key);
+      if (gap != gaps.end()) since = std::min(since.value_or(gap->second), gap->second);
+    }
+    if (since && is_reachable({inode})) to_list.emplace_back(fs::InodeNumber{inode}, *since);
+  }
+  for (const auto& one : to_list) co_await list(one.first, one.second);
+  // After a take-over the register has to keep the gap, so that the successor lists again.
+  if (!connection_.has_ended()) queue_.done();
+}
+
+// No thread is kept while the listing waits for a lock, because that would hold a take-over up.
+Task<void> Events::list(fs::InodeNumber watched, WallTime since) {
+  mount::ChangeListing listing(kernel_.operations, watched, since);
+  const auto is_free = [this] { return !kernel_.is_leaving; };
+  while (!listing.is_done() && !connection_.has_ended()) {
+    const std::vector<lock::ChangeRecord> records = co_await listing.next();
+    for (auto record = records.begin(); record != records.end() && !connection_.has_ended();) {
+      (void)co_await connection_.poll(for_ever, is_free);
+      EchoSeries series(cache_, gate_, counts_);
+      for (; record != records.end() && may_echo(); ++record) {
+        co_await echo(&series, *record, /*may_postpone=*/false);
+      }
+      co_await series.finish();
+    }
+    co_await yield_to(connection_.executor());
+  }
+}
+
+// ---- Scans ----
+
+void Events::request_scan() {
+  wants_scan_ = true;
+  if (!std::exchange(is_scanning_, true)) tasks_.spawn(scan());
+}
+
+Task<void> Events::wait_for_new_scan() {
+  const std::uint64_t begun = scans_begun_;
+  request_scan();
+  while (scans_ended_ <= begun && is_scanning_) co_await scan_ended_.next();
+}
+
+Task<void> Events::scan() {
+  const auto is_wanted = [this](const lock::ChangeRecord& record) {
+    const bool is_of_inode = record.name.empty() && record.new_name.empty();
+    return is_of_inode ? is_watched(record.file, own_mask_of(record.kind))
+                       : is_any_name_watched(record);
+  };
+  while ((wants_scan_ || queue_.postponed() > 0) && !connection_.has_ended()) {
+    co_await sleep_until(connection_.executor(), may_scan_at_);
+    wants_scan_ = false;
+    ++scans_begun_;
+    const std::uint64_t mark = queue_.begin_scan();
+    scan_ = std::make_shared<Scan>();
+    const auto call = scanner_.start([number = connection_.device().connection(), its = scan_] {
+      scan_watches(number, *its);
+      return 0;
+    });
+    (void)co_await ThreadPool::finish(call);
+    watches_ = std::move(scan_->watches);
+    // Until the kernel has the attributes of the mount's root, it gives that the number 1.
+    if (auto root = watches_.extract(FUSE_ROOT_ID))
+      watches_[raw(connection_.root())] |= root.mapped();
+    scanned_at_ = kernel_.now();
+    may_scan_at_ = scanned_at_ + scan_pause_factor * scan_->cpu_time;
+    queue_.end_scan(mark, is_wanted);
+    ++scans_ended_;
+    scan_ended_.notify_all();
+    wake();
+  }
+  is_scanning_ = false;
+  scan_ended_.notify_all();
+}
+
+}  // namespace plumeria::fuse::events
