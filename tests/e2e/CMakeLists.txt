@@ -47,7 +47,8 @@ foreach(name IN LISTS quick full alone)
   add_mount_test(NAME ${test} SCRIPT ${name}_test.py ${options} LABELS e2e BUILDS plumeria-lock)
 endforeach()
 # They build the program of an earlier commit.
-set(long commands/earlier_quotas commands/earlier_version commands/previous_release)
+set(long commands/earlier_quotas commands/earlier_version commands/previous_release
+  commands/rolling_upgrade)
 foreach(name IN LISTS long)
   string(REPLACE / . test e2e/${name})
   add_mount_test(NAME ${test} SCRIPT ${name}_test.py TIER long ALONE LABELS e2e)

@@ -36,6 +36,15 @@ WorkingDirectory={POINT}
 ExecStart=sh -ec 'until [ -s file ]; do sleep 0.1; done; exec 3<file; \
   while :; do grep -q kept /dev/fd/3; grep -q kept file; echo yes >/run/read; sleep 0.1; done'
 """
+# A hot folder: each file that appears in it is moved out.
+INBOX = f"""[Unit]
+DefaultDependencies=no
+After={UNIT}
+[Path]
+DirectoryNotEmpty={POINT}/inbox
+MakeDirectory=yes
+"""
+EMPTIER = f"[Service]\nType=oneshot\nExecStart=sh -c 'mv {POINT}/inbox/* /run'\n"
 
 
 class Case(harness.Case):
@@ -113,6 +122,22 @@ class Remote:
         self.sh(f"systemctl is-active reader && systemctl is-active {WATCH}")
         self.assertNotEqual(self.sh("systemctl show -P OOMPolicy 'plumeria-mount-*'"), "stop")
         self.sh(f"systemctl stop reader; systemctl stop {POINT}")
+        self.check_that_nothing_is_left()
+
+    def test_a_path_unit_hears_of_the_files_of_another_machine(self):
+        self.machine.options = ["--system-call-filter=open_by_handle_at"]
+        self.machine.write("/etc/systemd/system/inbox.path", INBOX)
+        self.machine.write("/etc/systemd/system/inbox.service", EMPTIER)
+        self.boot(self.source, "_netdev,events")
+        self.wait_until_mounted()
+        self.sh("systemctl start inbox.path")
+        other = self.world.mount(self.source, "outside", *self.access)
+        for name in ("first", "second"):
+            (other / "draft").write_text(name)
+            (other / "draft").rename(other / "inbox" / name)
+            self.wait_for(f"grep {name} /run/{name} && ! systemctl is-active inbox.service")
+        other.umount()
+        self.sh(f"systemctl stop inbox.path; systemctl stop {POINT}")
         self.check_that_nothing_is_left()
 
     def test_an_absent_store_is_tried_until_it_is_there(self):

@@ -65,7 +65,7 @@ class Watcher {
       if (inode != ChangeQueue::every_inode && inode != raw(watched_.number)) continue;
       (void)cluster.run(0, list_into(&lines, &cluster.mount(0).operations(), watched_, since));
     }
-    queue->done();
+    queue->close_gaps();
     return lines;
   }
   Lines heard_after(Duration time) {
@@ -227,6 +227,24 @@ TEST(ChangeRecordsTest, APostponedRecordIsDroppedOnlyByAScanThatBeganAfterIt) {
   queue.changed({.name = {{raw(fs::root_inode)}, "afterwards"}});
   queue.end_scan(queue.begin_scan(), [](const lock::ChangeRecord&) { return true; });
   EXPECT_THAT(watcher.heard(), ElementsAre("created meanwhile", "created afterwards"));
+}
+
+TEST(ChangeRecordsTest, WhatAListingFindsComesBetweenEarlierAndLaterChanges) {
+  Watcher watcher;
+  ChangeQueue& queue = *watcher.queue;
+  const auto created = [](const char* name) {
+    return lock::ChangeRecord{.name = {{raw(fs::root_inode)}, name}};
+  };
+  queue.changed(created("earlier"));
+  queue.gap();
+  (void)queue.take_gaps();
+  const std::uint64_t place = queue.reserve_place();
+  queue.changed(created("later"));
+  queue.add_listed(place, {created("listed 1"), created("listed 2")});
+  EXPECT_FALSE(queue.has_passed(place));
+  EXPECT_THAT(watcher.heard(), ElementsAre("created earlier", "created listed 1",
+                                           "created listed 2", "created later"));
+  EXPECT_TRUE(queue.has_passed(place));
 }
 
 TEST(ChangeRecordsTest, MountsAndCoordinatorsThatAreTooOldAreNamed) {

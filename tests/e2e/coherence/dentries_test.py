@@ -190,6 +190,9 @@ class Dentries(harness.Case):
         stopped = self.world.mount(self.server, "c")
         os.mknod(self.a / "f")
         os.mkdir(self.a / "later")  # Its lock is not kept while that of an older file is awaited.
+        for watcher in filter(None, (self.a.watcher, self.b.watcher)):
+            time.sleep(0.3)  # It adds its watch. Its own lstat(2) of "g" would lock the directory.
+            watcher.signal(signal.SIGSTOP)
         os.link(self.b / "f", self.b / "later/g")
         os.chmod(stopped / "f", 0o600)
         stopped.signal(signal.SIGSTOP)

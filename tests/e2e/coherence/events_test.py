@@ -4,21 +4,26 @@ import collections
 import concurrent.futures
 import contextlib
 import ctypes
+import errno
 import itertools
 import os
+import pathlib
 import random
 import shutil
+import signal
 import stat
 import subprocess
 import threading
 import time
+import unittest
 
 import harness
 from harness import PLUMERIA, run
+from harness.idmap import idmapped
 from harness.inotify import Watcher
 from harness.survival import SurvivingMount, needs_resend
 
-AT_FDCWD, RENAME_EXCHANGE = -100, 2
+AT_FDCWD, RENAME_EXCHANGE, MNT_EXPIRE = -100, 2, 4
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -197,6 +202,19 @@ class Events(Base):
             append(self.a / "w/f")
             self.assertRegex(watcher.stdout.read(), "CLOSE_WRITE,CLOSE f")
 
+    @unittest.skipIf(harness.KERNEL < (6, 12), "FUSE has idmapped mounts from Linux 6.12 on")
+    def test_a_watcher_of_an_idmapped_mount(self):
+        self.start("-o", "idmap")
+        tree = idmapped(self.b.path)
+        self.addCleanup(os.close, tree)
+        watcher = self.watch(pathlib.Path(f"/proc/self/fd/{tree}"), "w")
+        self.drain(watcher)
+        append(self.a / "w/f")
+        os.chown(self.a / "w/f", 5, 6)
+        os.rename(self.a / "w/f", self.a / "w/g")
+        self.assertEqual([one.kind for one in watcher.until_event("MOVED_TO", "w/g")],
+                         ["CREATE", "MODIFY", "CLOSE_WRITE", "ATTRIB", "MOVED_FROM", "MOVED_TO"])
+
     @harness.not_on_a_pool("a pool has no further lock servers")
     def test_with_a_further_lock_server(self):
         self.start()
@@ -236,10 +254,38 @@ class NoEffect(Base):
                         self.assertTrue(stat.S_ISREG(os.stat(self.b / "w" / name).st_mode))
                         self.assertLess(os.stat(self.b / "w" / name).st_ino, 1 << 63)
                 time.sleep(0.03)
-            # The mount is busy for an instant while a series of echoes clones it.
-            self.assertTrue(any(run("umount", self.b.path, check=False).returncode == 0
-                                for _ in range(3)))
+            # An unmount with MNT_EXPIRE only marks a mount that is not busy, and stat(2) takes that
+            # mark away again.
+            raised = self.b.status()["events"]["raised"]
+            end = time.monotonic() + 2
+            while time.monotonic() < end:
+                os.stat(self.b.path)
+                libc.umount2(bytes(self.b.path), MNT_EXPIRE)
+                self.assertEqual(ctypes.get_errno(), errno.EAGAIN)
+            self.assertGreater(self.b.status()["events"]["raised"], raised)
+            run("umount", self.b.path)
             self.assertEqual(self.b.wait(), 0)
+
+    def test_an_echo_makes_no_lookup_wait_behind_one_that_waits_for_a_stopped_mount(self):
+        self.start(lease=60)
+        stopped = self.world.mount(self.server, "c")
+        os.mknod(self.a / "f")
+        os.mkdir(self.a / "later")  # Its lock is not kept while that of an older file is awaited.
+        os.link(self.a / "f", self.a / "later/g")
+        os.chmod(stopped / "f", 0o600)
+        time.sleep(1.5)  # The listing with which a mount begins would wait for the file too.
+        watcher = self.watch(self.b.path, "later")
+        stopped.signal(signal.SIGSTOP)
+        waiter, other = self.hands(), self.hands()
+        waiter.begin(os.stat, self.b / "later/g")
+        self.assertFalse(waiter.is_done(0.2))
+        os.mknod(self.a / "later/new")
+        self.assertEqual(watcher.read(0.5), [])
+        other.begin(os.stat, self.b / "later/new")
+        self.assertTrue(other.is_done(20))
+        self.assertFalse(waiter.is_done(0))
+        stopped.signal(signal.SIGCONT)
+        watcher.until_event("CREATE", "later/new")
 
     def test_links_and_mounts_lead_no_echo_to_another_file_system(self):
         self.start()
@@ -315,6 +361,31 @@ class Deaths(Base):
                 self.b.wait_for_successor(self.b.kill_daemon())
         names = {f"w/{name}" for name in os.listdir(self.a / "w")}
         watcher.until(lambda _: names <= watcher.heard)
+
+    def test_a_successor_refuses_an_echo_that_the_dead_daemon_had_left_unanswered(self):
+        """The echo of a write is a utimensat(2). Here it waits for the lock of a stopped writer,
+        and the kernel sends its request again."""
+        self.start(lease=30)
+        writer = self.open(self.a / "w/f", os.O_WRONLY | os.O_CREAT)
+        watcher = self.watch(self.b.path, "w/f")
+        os.write(writer, b"x")
+        watcher.until_event("MODIFY", "w/f")
+        while watcher.read(1.5):  # The listing with which a mount begins takes the lock too.
+            pass
+        run("touch", "-ah", self.a / "w/f")  # This takes the lock back, and makes no record.
+        os.kill(self.b.pid(), signal.SIGSTOP)
+        os.write(writer, b"x")
+        before = status_of(self.a / "w/f")
+        time.sleep(0.5)
+        self.a.signal(signal.SIGSTOP)
+        os.kill(self.b.pid(), signal.SIGCONT)
+        self.eventually(lambda: "slow call: setattr" in self.b.messages(), 20, "the echo waits")
+        dead = self.b.kill_daemon()
+        time.sleep(0.1)
+        self.a.signal(signal.SIGCONT)
+        self.b.wait_for_successor(dead)
+        watcher.until_event("MODIFY", "w/f")
+        self.assertEqual([status_of(mount / "w/f") for mount in (self.a, self.b)], [before] * 2)
 
     def test_the_files_of_a_writer_that_dies_are_heard_of(self):
         self.start(lease=2)

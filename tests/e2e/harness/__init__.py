@@ -470,9 +470,9 @@ class Mount(Process):
         return Process(self.world, self.log.stem, "mount", "--take-over", self.path, "--foreground",
                        *options)
 
-    def take_over(self):
+    def take_over(self, *options):
         """Replaces the daemon, and returns when the old one has ended."""
-        successor = self.start_successor()
+        successor = self.start_successor(*options)
         wait_until(lambda: not (self.alive() and successor.alive()), 60, "a daemon ends")
         if self.popen.poll() != 0 or not successor.alive():
             raise AssertionError(f"the take-over has failed\n{self.messages()[-3000:]}")

@@ -298,11 +298,16 @@ os::FileDescriptor Device::open_root() const {
   for (const MountEntry& elsewhere : mounts_of(connection_)) {
     if (!root && elsewhere.is_whole) root = open_if_root(AT_FDCWD, elsewhere.directory);
   }
-  if (root || !is_connected()) return root;
-  root = syncfs_route_ == SyncfsRoute::block_device
-             ? mount_again_on_loop_device(makedev(connection_ >> 20, connection_ & 0xfffff),
-                                          selinux_options_)
-             : mount_again(clone_fd(), selinux_options_);
+  return root ? std::move(root) : open_private_root();
+}
+
+os::FileDescriptor Device::open_private_root() const {
+  if (!is_owned_ || !is_connected()) return {};
+  os::FileDescriptor root =
+      syncfs_route_ == SyncfsRoute::block_device
+          ? mount_again_on_loop_device(makedev(connection_ >> 20, connection_ & 0xfffff),
+                                       selinux_options_)
+          : mount_again(clone_fd(), selinux_options_);
   // Once the file system has ended, its loop device may belong to another.
   if (!is_connected()) return {};
   return root_node_ == FUSE_ROOT_ID ? std::move(root) : open_inner_root(root);

@@ -132,9 +132,12 @@ class Device {
   int store(std::uint64_t inode, std::span<const ByteView> buffers) const;
 
   // An O_PATH descriptor of the file system's root: where it was mounted, or has been moved or
-  // bound to. It keeps that mount busy. If all of these are covered or gone, it is the root of a
-  // mount of its own, or invalid if the daemon may not mount. It can block.
+  // bound to. It keeps that mount busy. If all of these are covered or gone, it is the result of
+  // open_private_root(). It can block.
   os::FileDescriptor open_root() const;
+  // Likewise, but in a new mount that is attached nowhere and has nothing mounted on it. It keeps
+  // the file system alive, and no other mount busy. Invalid if the daemon may not mount.
+  os::FileDescriptor open_private_root() const;
 
   // Sets how far the kernel reads ahead of a sequential reader. The reply to INIT can only lower
   // the default of 128 KiB, so call this afterwards. Needs root, and a /sys that can be written.

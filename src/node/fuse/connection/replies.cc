@@ -147,11 +147,12 @@ bool Replies::has_name_request_since(TimePoint then) const {
   });
 }
 
-bool Replies::may_lock(fs::InodeNumber directory) const {
-  return std::ranges::any_of(unanswered_, [directory](const auto& entry) {
+bool Replies::may_lock(fs::InodeNumber directory, TimePoint time) const {
+  return std::ranges::any_of(unanswered_, [directory, time](const auto& entry) {
     const Unanswered& request = entry.second;
     return (request.inode == directory || request.new_parent == directory) &&
-           request.opcode != FUSE_GETATTR && request.opcode != opcode_statx;
+           request.opcode != FUSE_GETATTR && request.opcode != opcode_statx &&
+           request.since <= time;
   });
 }
 

@@ -96,9 +96,9 @@ class Replies {
   void refuse_all();
   // The unanswered requests, the oldest first, without `named_inode`.
   std::vector<stats::PendingCall> pending_calls() const;
-  // Whether an unanswered request other than a GETATTR is about this directory. Its caller may have
-  // the directory locked in the kernel.
-  bool may_lock(fs::InodeNumber directory) const;
+  // Whether an unanswered request other than a GETATTR is about this directory, and has arrived by
+  // `time`. Its caller may have the directory locked in the kernel.
+  bool may_lock(fs::InodeNumber directory, TimePoint time = TimePoint::max()) const;
   // Whether a request that changes a name or looks one up has been waiting since before then.
   bool has_name_request_since(TimePoint then) const;
 

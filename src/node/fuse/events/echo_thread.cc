@@ -1,7 +1,6 @@
 #include "node/fuse/events/echo_thread.h"
 
 #include <fcntl.h>
-#include <sys/mount.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -9,19 +8,6 @@
 #include <mutex>
 
 namespace plumeria::fuse::events {
-namespace {
-
-// Without the right to clone it, this is the mount itself.
-os::FileDescriptor open_clone_of_mount(const Device& device) {
-  constexpr unsigned flags = OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH;
-  os::FileDescriptor root = device.open_root();
-  if (const int clone = ::open_tree(root.get(), "", flags); clone >= 0) {
-    root = os::FileDescriptor(clone);
-  }
-  return os::FileDescriptor(::openat(root.get(), ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-}
-
-}  // namespace
 
 struct EchoThread::Mailbox {
   std::mutex mutex;  // guards all that follows
@@ -45,7 +31,11 @@ int EchoThread::serve(Connection& connection, Mailbox& mailbox) {
   const auto id = static_cast<std::uint32_t>(::gettid());
   const bool is_marked = marks.add(id);
   os::FileDescriptor root;
-  if (is_marked) root = open_clone_of_mount(connection.device());
+  if (is_marked) {
+    // A descriptor with O_PATH cannot name the mount of a file handle.
+    const os::FileDescriptor path = connection.device().open_private_root();
+    root = os::FileDescriptor(::openat(path.get(), ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  }
   for (;;) {
     std::unique_lock lock(mailbox.mutex);
     mailbox.filled.wait(lock, [&mailbox] { return mailbox.result || mailbox.is_closed; });

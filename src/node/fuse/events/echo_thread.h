@@ -1,8 +1,8 @@
 // A thread of the connection's pool that makes a series of echoes, one after the other. It is
 // marked for as long as it lives (events/echo_marks.h), and a take-over waits for its end.
 //
-// It works on a clone of the mount. So it does not keep the user's mount busy, and meets nothing
-// that is mounted inside. The clone keeps the file system alive, so a series has to be short.
+// It works on a private mount. So it does not keep the user's mount busy, and meets nothing that is
+// mounted inside. Its mount keeps the file system alive, so a series has to be short.
 //
 // Threads    The executor's. Jobs run on the thread, and must own everything that they use.
 // Ownership  Borrows the connection.

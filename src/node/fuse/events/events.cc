@@ -54,11 +54,12 @@ Status check_support(const fuse_init_out& init) {
   if ((init.flags2 & has_expire_only_2) == 0) {
     return fail_because(Errc::not_supported, "-o events needs Linux 6.5, or Debian's 6.1");
   }
-  constexpr std::uint64_t needed = 1u << CAP_DAC_OVERRIDE | 1u << CAP_FOWNER | 1u << CAP_SYS_PTRACE;
+  constexpr std::uint64_t needed =
+      1u << CAP_DAC_OVERRIDE | 1u << CAP_FOWNER | 1u << CAP_SYS_ADMIN | 1u << CAP_SYS_PTRACE;
   if (may_open_by_handle() && (capabilities_of(::getpid()) & needed) == needed) return {};
   return fail_because(Errc::not_permitted,
                       "-o events needs root outside of any user namespace, with CAP_DAC_OVERRIDE, "
-                      "CAP_DAC_READ_SEARCH, CAP_FOWNER and CAP_SYS_PTRACE");
+                      "CAP_DAC_READ_SEARCH, CAP_FOWNER, CAP_SYS_ADMIN and CAP_SYS_PTRACE");
 }
 
 Events::Events(CacheParts& cache, const fs::Upcalls& upcalls, EchoGate& gate)
@@ -98,6 +99,20 @@ bool Events::has_unknown_side(const lock::ChangeRecord& record) const {
          (is_unknown(record.name) || is_unknown(record.new_name));
 }
 
+// An echo that slept for the kernel's lock of a directory would make all later lookups there sleep
+// behind it. So it begins only after the requests that have arrived by `time` are answered.
+bool Events::would_wait_in_kernel(const lock::ChangeRecord& record, TimePoint time) const {
+  if (!is_any_name_watched(record) && !is_watched(record.file, own_mask_of(record.kind))) {
+    return false;
+  }
+  const auto may_be_locked = [&](const lock::FileId& directory) {
+    return is_reachable(directory) &&
+           connection_.replies().may_lock(fs::InodeNumber{directory.inode}, time);
+  };
+  return may_be_locked(record.name.directory) || may_be_locked(record.new_name.directory) ||
+         (record.is_directory && may_be_locked(record.file));
+}
+
 // ---- Records ----
 
 void Events::wake() {
@@ -105,15 +120,14 @@ void Events::wake() {
     register_at_ = kernel_.now() + register_interval;
     connection_.cache_register().set_events_complete_until(queue_.complete_until());
   }
-  const bool has_work = queue_.ready() > 0 || queue_.has_gaps();
-  if (has_work && !std::exchange(is_working_, true)) tasks_.spawn(work());
+  if (queue_.ready() > 0 && !std::exchange(is_working_, true)) tasks_.spawn(work());
+  if (queue_.has_gaps() && !std::exchange(is_listing_, true)) tasks_.spawn(close_gaps());
 }
 
 Task<void> Events::work() {
   co_await yield_to(connection_.executor());  // The caller of wake() must not be called back.
-  while (!connection_.has_ended() && (queue_.ready() > 0 || queue_.has_gaps())) {
+  while (!connection_.has_ended() && queue_.ready() > 0) {
     if (may_echo()) co_await echo_queued();
-    if (may_echo() && queue_.has_gaps()) co_await close_gaps();
     const bool is_behind = may_echo() && queue_.ready() >= series_records_max;
     co_await sleep_until(connection_.executor(),
                          kernel_.now() + (is_behind ? Duration() : series_pause));
@@ -126,13 +140,21 @@ Task<void> Events::work() {
 Task<void> Events::echo_queued() {
   EchoSeries series(cache_, gate_, counts_);
   const TimePoint end = kernel_.now() + series_time_max;
+  const auto is_free = [this] {
+    const lock::ChangeRecord* const record = queue_.front();
+    return record == nullptr || !would_wait_in_kernel(*record, *front_since_);
+  };
   bool awaits_scan = false;
   for (std::size_t left = std::min(queue_.ready(), series_records_max);
-       left > 0 && may_echo() && kernel_.now() < end; --left) {
+       left > 0 && kernel_.now() < end; --left) {
+    if (!front_since_) front_since_ = kernel_.now();
+    const bool may_begin = co_await connection_.poll(stuck_timeout, is_free);
+    if (!may_begin || !may_echo()) break;
+    front_since_.reset();
     const lock::ChangeRecord* const next = queue_.front();
     awaits_scan = next != nullptr && !queue_.is_front_scanned() && has_unknown_side(*next);
     if (next == nullptr || awaits_scan) break;
-    Task<void> echoing = echo(&series, queue_.take(), /*may_postpone=*/true);
+    Task<void> echoing = echo(&series, queue_.take());
     co_await echoing;
     queue_.done();
     if (queue_.postponed() > 0) request_scan();
@@ -144,17 +166,17 @@ Task<void> Events::echo_queued() {
 
 // The parts of the record that are not known to be watched are postponed one by one, before
 // anything waits. So an unwatched directory delays no event of a watched one.
-Task<void> Events::echo(EchoSeries* series, lock::ChangeRecord record, bool may_postpone) {
+Task<void> Events::echo(EchoSeries* series, lock::ChangeRecord record) {
   std::vector<fs::InodeNumber> inodes;
   const bool is_named = is_any_name_watched(record);
   for (const lock::FileId& file : std::array{record.file, record.replaced}) {
     if (is_watched(file, own_mask_of(record.kind))) {
       inodes.push_back(fs::InodeNumber{file.inode});
-    } else if (may_postpone && is_reachable(file)) {
+    } else if (is_reachable(file)) {
       queue_.postpone({.kind = record.kind, .file = file});
     }
   }
-  if (may_postpone && !is_named &&
+  if (!is_named &&
       (is_reachable(record.name.directory) || is_reachable(record.new_name.directory))) {
     queue_.postpone(record);
   }
@@ -206,6 +228,7 @@ Task<bool> Events::was_raised_by_move(lock::ChangeRecord record) {
 // ---- Gaps ----
 
 Task<void> Events::close_gaps() {
+  co_await yield_to(connection_.executor());  // The caller of wake() must not be called back.
   const mount::ChangeQueue::Gaps gaps = queue_.take_gaps();
   co_await wait_for_new_scan();
   std::vector<std::pair<fs::InodeNumber, WallTime>> to_list;
@@ -219,24 +242,27 @@ Task<void> Events::close_gaps() {
   }
   for (const auto& one : to_list) co_await list(one.first, one.second);
   // After a take-over the register has to keep the gap, so that the successor lists again.
-  if (!connection_.has_ended()) queue_.done();
+  if (connection_.has_ended()) co_return;
+  queue_.close_gaps();
+  is_listing_ = false;
+  wake();
 }
 
-// No thread is kept while the listing waits for a lock, because that would hold a take-over up.
+// What the listing finds joins the queue, a batch at a time. Other records go on meanwhile.
 Task<void> Events::list(fs::InodeNumber watched, WallTime since) {
   mount::ChangeListing listing(kernel_.operations, watched, since);
-  const auto is_free = [this] { return !kernel_.is_leaving; };
-  while (!listing.is_done() && !connection_.has_ended()) {
-    const std::vector<lock::ChangeRecord> records = co_await listing.next();
-    for (auto record = records.begin(); record != records.end() && !connection_.has_ended();) {
-      (void)co_await connection_.poll(for_ever, is_free);
-      EchoSeries series(cache_, gate_, counts_);
-      for (; record != records.end() && may_echo(); ++record) {
-        co_await echo(&series, *record, /*may_postpone=*/false);
-      }
-      co_await series.finish();
-    }
+  std::uint64_t last_added = 0;
+  const auto may_go_on = [&] { return !kernel_.is_leaving && queue_.has_passed(last_added); };
+  while (!listing.is_done()) {
     co_await yield_to(connection_.executor());
+    (void)co_await connection_.poll(for_ever, may_go_on);
+    if (connection_.has_ended()) break;
+    const std::uint64_t place = queue_.reserve_place();
+    std::vector<lock::ChangeRecord> records = co_await listing.next();
+    if (records.empty()) continue;
+    queue_.add_listed(place, std::move(records));
+    last_added = place;
+    wake();
   }
 }
 

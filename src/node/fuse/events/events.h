@@ -44,11 +44,12 @@ class Events {
   bool is_watched(const lock::FileId& file, std::uint32_t mask) const;
   bool is_any_name_watched(const lock::ChangeRecord& record) const;
   bool has_unknown_side(const lock::ChangeRecord& record) const;
+  bool would_wait_in_kernel(const lock::ChangeRecord& record, TimePoint time) const;
 
   void wake();
   Task<void> work();
   Task<void> echo_queued();
-  Task<void> echo(EchoSeries* series, lock::ChangeRecord record, bool may_postpone);
+  Task<void> echo(EchoSeries* series, lock::ChangeRecord record);
   Task<bool> was_raised_by_move(lock::ChangeRecord record);
   Task<void> close_gaps();
   Task<void> list(fs::InodeNumber watched, WallTime since);
@@ -65,7 +66,8 @@ class Events {
   EchoGate& gate_;
   mount::ChangeQueue queue_;
   EchoCounts counts_;
-  bool is_working_ = false;
+  bool is_working_ = false, is_listing_ = false;
+  std::optional<TimePoint> front_since_;  // when the next record has begun to wait for its turn
   TimePoint register_at_{};  // when the register next gets ChangeQueue::complete_until()
   // The new names of the directories whose moves have raised their events ahead of their records.
   std::map<fs::InodeNumber, Name> moved_;

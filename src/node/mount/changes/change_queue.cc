@@ -100,7 +100,7 @@ void ChangeQueue::make_room() {
 }
 
 void ChangeQueue::access_widened(std::uint64_t directory) {
-  if (ready_.empty() && postponed_.empty()) return widened_.clear();
+  if (is_idle()) return widened_.clear();
   if (!is_in_kernel({directory})) return;
   // The root stands for all directories.
   widened_[widened_.size() < records_max ? directory : raw(fs::root_inode)] = arrived_;
@@ -131,7 +131,7 @@ const lock::ChangeRecord* ChangeQueue::front() {
     }
     turn_into_gaps(entry);
   }
-  if (postponed_.empty()) widened_.clear();
+  if (is_idle()) widened_.clear();
   return nullptr;
 }
 
@@ -149,8 +149,16 @@ void ChangeQueue::postpone(lock::ChangeRecord record) {
 }
 
 ChangeQueue::Gaps ChangeQueue::take_gaps() {
-  taken_ = Entry{.since = complete_until()};
+  open_since_ = complete_until();
   return std::exchange(gaps_, {});
+}
+
+void ChangeQueue::add_listed(std::uint64_t place, std::vector<lock::ChangeRecord> records) {
+  if (ready_.size() + postponed_.size() + records.size() > records_max) make_room();
+  auto at = std::ranges::upper_bound(ready_, place, {}, &Entry::serial);
+  for (lock::ChangeRecord& record : records) {
+    at = std::next(ready_.insert(at, {std::move(record), place, *open_since_}));
+  }
 }
 
 void ChangeQueue::end_scan(std::uint64_t mark,
@@ -177,6 +185,7 @@ void ChangeQueue::end_scan(std::uint64_t mark,
 WallTime ChangeQueue::complete_until() const {
   WallTime until = received_until_.value_or(WallTime());
   if (taken_) until = std::min(until, taken_->since);
+  if (open_since_) until = std::min(until, *open_since_);
   for (const auto& [inode, since] : gaps_) until = std::min(until, since);
   for (const auto* entries : {&ready_, &postponed_}) {
     for (const Entry& entry : *entries) until = std::min(until, entry.since);

@@ -18,6 +18,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <vector>
 
 #include "file_system/fs/upcalls.h"
 #include "lock_service/clerk/changes/subscriber.h"
@@ -58,9 +59,20 @@ class ChangeQueue final : public clerk::Subscriber {
   // Keeps a record, or a part of one, until a scan has decided. Requires: it stems from the last
   // take(), and no scan has ended since.
   void postpone(lock::ChangeRecord record);
-  // Removes the gaps, which count as open until done().
-  Gaps take_gaps();
   void done() { taken_.reset(); }
+
+  // Removes the gaps, which count as open until close_gaps().
+  Gaps take_gaps();
+  void close_gaps() { open_since_.reset(); }
+  // Reserves the present end of the queue for what a listing is about to find. The records of
+  // earlier changes stay before that place, and those of later changes come behind it.
+  std::uint64_t reserve_place() { return ++arrived_; }
+  // Requires: gaps are open.
+  void add_listed(std::uint64_t place, std::vector<lock::ChangeRecord> records);
+  // Whether take() has removed all records up to this place.
+  bool has_passed(std::uint64_t place) const {
+    return ready_.empty() || ready_.front().serial > place;
+  }
 
   // begin_scan() returns the mark to be passed to end_scan().
   std::uint64_t begin_scan() const { return arrived_; }
@@ -83,6 +95,7 @@ class ChangeQueue final : public clerk::Subscriber {
   void add_gap(std::uint64_t inode, WallTime since);
   void turn_into_gaps(const Entry& entry);
   void make_room();
+  bool is_idle() const { return ready_.empty() && postponed_.empty() && !open_since_; }
   bool has_widened_since(std::uint64_t serial, const lock::ChangedName& name) const;
 
   const fs::Upcalls& kernel_;
@@ -95,6 +108,7 @@ class ChangeQueue final : public clerk::Subscriber {
   // The directories of access_widened(), each with the value that `arrived_` had then.
   absl::flat_hash_map<std::uint64_t, std::uint64_t> widened_;
   Gaps gaps_;
+  std::optional<WallTime> open_since_;  // the earliest of the gaps that are being listed
   std::uint64_t gaps_so_far_ = 0;
 };
 
