@@ -5,6 +5,7 @@ import concurrent.futures
 import contextlib
 import ctypes
 import errno
+import fcntl
 import itertools
 import os
 import pathlib
@@ -332,6 +333,52 @@ class NoEffect(Base):
             heard += watcher.read()
         self.assertIn("CLOSE_WRITE", {one.kind for one in heard})
 
+    def test_a_late_close_breaks_no_lease(self):
+        self.start()
+        append(self.a / "w/f")
+        watcher = self.watch(self.b.path, "w", "w/f")
+        self.drain(watcher)
+        leased = self.open(self.b / "w/f", os.O_RDONLY)
+        fcntl.fcntl(leased, fcntl.F_SETSIG, signal.SIGURG)  # which is ignored
+        fcntl.fcntl(leased, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+        append(self.a / "w/f")
+        self.drain(watcher)
+        self.assertEqual(fcntl.fcntl(leased, fcntl.F_GETLEASE), fcntl.F_RDLCK)
+        fcntl.fcntl(leased, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+        append(self.a / "w/f")
+        watcher.until_event("CLOSE_WRITE", "w/f")
+
+    def rename_beside(self, *calls):
+        """Mount a moves a directory to and fro. Each call is repeated on b with its descriptor, in
+        a process of its own, and must never fail. What is mounted inside has to stay."""
+        self.start()
+        os.makedirs(self.a / "v/d/inner")
+        run("mount", "-t", "tmpfs", "none", self.b / "v/d/inner")
+        inside = self.open(self.b / "v/d", os.O_RDONLY)
+        watcher = self.watch(self.b.path, "w", "v")
+        is_over = harness.fork.Event()
+
+        def work(number):
+            while number < len(calls) and not is_over.wait(random.random() * 0.003):
+                calls[number](inside)
+            if number == len(calls):
+                for old, new in [("v/d", "w/d"), ("w/d", "v/d")] * (1000 if harness.LONG else 200):
+                    os.rename(self.a / old, self.a / new)
+                    time.sleep(0.002)
+                is_over.set()
+
+        harness.together(work, count=len(calls) + 1)
+        self.assertTrue(os.path.ismount(self.b / "v/d/inner"))
+        run("umount", self.b / "v/d/inner")
+        watcher.until(lambda events: any(one.kind == "MOVED_TO" for one in events))
+
+    def test_calls_that_lock_a_moving_directory_succeed(self):
+        self.rename_beside(lambda fd: os.setxattr(fd, "user.x", b"x"))
+
+    def test_readers_of_its_parents_detach_nothing_from_a_moving_directory(self):
+        self.rename_beside(lambda _: [os.listdir(self.b / name) for name in "vw"],
+                           lambda _: [os.path.exists(self.b / name) for name in ("v/d", "w/d")])
+
     def test_take_overs_keep_the_option_and_carry_out_no_echo(self):
         self.start()
         watcher = self.watch(self.b.path, "w")
@@ -361,6 +408,8 @@ class Deaths(Base):
                 self.b.wait_for_successor(self.b.kill_daemon())
         names = {f"w/{name}" for name in os.listdir(self.a / "w")}
         watcher.until(lambda _: names <= watcher.heard)
+        self.assertNotRegex(self.b.messages(), "(?i)changes .*lost|lost .*changes")
+        os.fsync(self.open(self.b / "w", os.O_RDONLY))
 
     def test_a_successor_refuses_an_echo_that_the_dead_daemon_had_left_unanswered(self):
         """The echo of a write is a utimensat(2). Here it waits for the lock of a stopped writer,

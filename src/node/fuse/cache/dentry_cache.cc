@@ -122,7 +122,7 @@ bool DentryCache::holds_back(const Request& request, const fs::Attributes& attri
   moves_.passes(request);
   if (!moves_.is_misplaced(attributes)) return !is_repeated && barriers_.contains(request.inode);
   moves_.start(attributes.inode, {attributes.parent, {}});
-  return true;
+  return !moves_.lets_go(request);
 }
 
 Task<Status> DentryCache::wait_until_placed(Request request) {

@@ -79,6 +79,13 @@ bool DirectoryMoves::is_mover(std::uint32_t thread) const {
          });
 }
 
+bool DirectoryMoves::lets_go(const Request& request) const {
+  const auto move = moves_.find(request.inode);
+  return move != moves_.end() && move->second.is_renaming &&
+         !kernel_.connection.replies().is_killed(request.unique) &&
+         waits_in_call_without_path(request.thread);
+}
+
 bool DirectoryMoves::is_target_of_another(std::uint32_t thread, fs::Dentry dentry) const {
   return std::ranges::any_of(moves_, [&](const auto& entry) {
     const Move& move = entry.second;
@@ -145,6 +152,7 @@ Task<bool> DirectoryMoves::wait_unless_in_the_way(Request request, fs::InodeNumb
   Connection& connection = kernel_.connection;
   const TimePoint began = kernel_.now();
   for (TimePoint others_waited = began; is_following(directory) && !connection.has_ended();) {
+    if (request.inode == directory && lets_go(request)) break;
     Move& move = moves_.at(directory);
     const TimePoint now = kernel_.now();
     const bool is_suspect = move.suspects.contains(request.thread) && renamed_across_ < began &&
@@ -276,7 +284,9 @@ Task<int> DirectoryMoves::try_to_move(fs::InodeNumber directory, Move* move) {
   const bool was_uncertain = move->is_uncertain;
   bool is_renamed = false;
   if (move_by_rename_ && !was_uncertain) {
+    move->is_renaming = true;
     is_renamed = co_await move_by_rename_(directory, move->target, &move->call);
+    move->is_renaming = false;
   }
   if (!is_renamed) {
     move->call =

@@ -64,6 +64,11 @@ class DirectoryMoves {
   using MoveByRename = std::function<Task<bool>(fs::InodeNumber directory, Name target,
                                                 std::shared_ptr<BlockingCall>* call)>;
   void set_move_by_rename(MoveByRename move) { move_by_rename_ = std::move(move); }
+  bool moves_by_rename() const { return move_by_rename_ != nullptr; }
+  // Whether this GETATTR of a directory is answered at once, although such a rename(2) is moving
+  // that directory. Its caller may hold the lock that the rename(2) waits for. So it is let go if
+  // its system call has no path, and thus cannot use the directory's "..".
+  bool lets_go(const Request& request) const;
 
   // For how long locks in the kernel have been preventing the move of this directory.
   Duration blocked_for(fs::InodeNumber directory);
@@ -99,6 +104,7 @@ class DirectoryMoves {
     std::optional<TimePoint> refused_since;
     TimePoint last_refused{};   // the start of the last attempt that the kernel refused
     bool is_outdated = false;   // The directory may have been renamed again.
+    bool is_renaming = false;   // MoveByRename is running.
     bool is_uncertain = false;  // The kernel may have moved it since its last name was recorded.
     // The threads that may have locked the old parent, and the number of other calls that were
     // failed because they seemed to be in the way. Both only decide how long a caller waits.

@@ -1,26 +1,46 @@
 #include "node/fuse/connection/kernel_locks.h"
 
+#include <absl/strings/match.h>
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 #include <absl/strings/str_split.h>
 
+#include <algorithm>
 #include <fstream>
 #include <sstream>
 
 namespace plumeria::fuse {
+namespace {
 
-std::vector<KernelLock> kernel_locks_of(std::uint32_t connection, std::uint64_t inode) {
+std::string read_table() {
   std::ostringstream table;
   table << std::ifstream("/proc/locks").rdbuf();
-  return kernel_locks_in(table.str(), connection, inode);
+  return table.str();
+}
+
+std::string file_in_table(std::uint32_t connection, std::uint64_t inode) {
+  return absl::StrFormat("%02x:%02x:%d", connection >> 20, connection & 0xfffff, inode);
+}
+
+}  // namespace
+
+std::vector<KernelLock> kernel_locks_of(std::uint32_t connection, std::uint64_t inode) {
+  return kernel_locks_in(read_table(), connection, inode);
+}
+
+bool has_file_lease(std::uint32_t connection, std::uint64_t inode) {
+  const std::string file = absl::StrCat(" ", file_in_table(connection, inode), " ");
+  const std::vector<std::string> lines = absl::StrSplit(read_table(), '\n');
+  return std::ranges::any_of(lines, [&file](const std::string& line) {
+    return absl::StrContains(line, file) && !absl::StrContains(line, " ADVISORY ");
+  });
 }
 
 // A line is "1: POSIX  ADVISORY  WRITE 4711 00:2f:17 0 EOF". A waiter has "->" after the number.
 std::vector<KernelLock> kernel_locks_in(std::string_view table, std::uint32_t connection,
                                         std::uint64_t inode) {
-  const std::string file =
-      absl::StrFormat("%02x:%02x:%d", connection >> 20, connection & 0xfffff, inode);
+  const std::string file = file_in_table(connection, inode);
   const std::vector<std::string> lines = absl::StrSplit(std::string(table), '\n');
   std::vector<KernelLock> locks;
   for (const std::string& line : lines) {

@@ -23,5 +23,7 @@ std::vector<KernelLock> kernel_locks_of(std::uint32_t connection, std::uint64_t 
 // Like kernel_locks_of(), but parses `table`, which is the text of /proc/locks.
 std::vector<KernelLock> kernel_locks_in(std::string_view table, std::uint32_t connection,
                                         std::uint64_t inode);
+// Whether a process has a lease on the file (F_SETLEASE), or the NFS server a delegation.
+bool has_file_lease(std::uint32_t connection, std::uint64_t inode);
 
 }  // namespace plumeria::fuse

@@ -5,10 +5,13 @@
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <signal.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
+#include <cstdio>
 #include <cstdlib>
 #include <fstream>
 #include <iterator>
@@ -95,6 +98,18 @@ bool waits_in_lookup(std::uint32_t thread) {
     if (absl::StartsWith(function, known)) return true;
   }
   return false;
+}
+
+// The text has the number of the call, and then its arguments in hexadecimal.
+bool waits_in_call_without_path(std::uint32_t thread) {
+  constexpr long calls[] = {SYS_fchmod, SYS_fchown,     SYS_fremovexattr, SYS_fsetxattr,
+                            SYS_fstat,  SYS_getdents64, SYS_ioctl};
+  long number = -1;
+  unsigned long path = 0;
+  if (std::sscanf(read_proc(thread, "syscall").c_str(), "%ld %*x %lx", &number, &path) != 2) {
+    return false;
+  }
+  return number == SYS_utimensat ? path == 0 : std::ranges::count(calls, number) > 0;
 }
 
 bool is_being_killed(std::uint32_t thread) {

@@ -34,6 +34,11 @@ std::optional<ThreadState> state_of(std::uint32_t thread);
 // lookup of a name. False also if the kernel hides that, or has other names for those functions.
 bool waits_in_lookup(std::uint32_t thread);
 
+// Whether it sleeps in one of the system calls that lock or examine an open directory, and look no
+// path up. False if it runs, or cannot be seen. Requires: it is waiting for a reply. If it could
+// get into execve(2), this would wait for it.
+bool waits_in_call_without_path(std::uint32_t thread);
+
 // Whether SIGKILL is pending for it. The kernel turns every signal that ends a process without a
 // core dump into that one. False if the thread cannot be seen.
 bool is_being_killed(std::uint32_t thread);

@@ -11,6 +11,7 @@
 
 #include <cerrno>
 
+#include "node/fuse/connection/kernel_locks.h"
 #include "node/fuse/events/ghosts.h"
 
 namespace plumeria::fuse::events {
@@ -108,6 +109,12 @@ EchoThread::Job touch_of(const Device& device, Route inode, lock::ChangeKind kin
     if (!is_about_links) return touch(file, status.stx_mode, kind);
     return S_ISDIR(status.stx_mode) ? 0
                                     : touch(file, status.stx_mode, lock::ChangeKind::attributes);
+  };
+}
+
+EchoThread::Job unless_leased(const Device& device, std::uint64_t inode, EchoThread::Job job) {
+  return [&device, inode, job = std::move(job)](const FileDescriptor& root) mutable {
+    return has_file_lease(device.connection(), inode) ? EWOULDBLOCK : job(root);
   };
 }
 

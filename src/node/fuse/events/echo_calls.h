@@ -34,5 +34,8 @@ EchoThread::Job touch_of(const Device& device, Entry entry, std::uint64_t inode,
 // first gets the link count. It raises DELETE_SELF when it drops the dentry of an inode without
 // links.
 EchoThread::Job touch_of(const Device& device, Route inode, lock::ChangeKind kind);
+// Returns `job`, which fails with EWOULDBLOCK instead if the file has a lease (F_SETLEASE). Opening
+// the file for writing would break that. The look at /proc/locks takes milliseconds.
+EchoThread::Job unless_leased(const Device& device, std::uint64_t inode, EchoThread::Job job);
 
 }  // namespace plumeria::fuse::events

@@ -63,6 +63,7 @@ std::optional<Task<void>> EchoGate::intercept(Request& request, Arguments argume
   EchoMarks& marks = kernel_.connection.cache_register().echo_marks();
   if (marks.contains(request.thread)) {
     if (const std::shared_ptr<EchoCaller> caller = caller_of(request.thread)) {
+      if (must_give_way(request, *caller)) return refuse(EINTR);
       if (is_for_handler(request, arguments, *caller)) return std::nullopt;
       return answer(request, arguments, *caller);
     }
@@ -72,6 +73,20 @@ std::optional<Task<void>> EchoGate::intercept(Request& request, Arguments argume
   }
   if (is_ghost(raw(request.inode))) return refuse(ESTALE);
   return std::nullopt;
+}
+
+// A rename(2) between two parents ends by locking the moved directory. Another caller may have that
+// lock, and be waiting for the move. The echo then fails, and the new path is looked up instead.
+bool EchoGate::must_give_way(const Request& request, const EchoCaller& caller) const {
+  if (caller.pretences == nullptr || !only_reads(request.opcode)) return false;
+  const Pretence& source = caller.pretences->front();
+  if (source.as != Pretence::As::real_directory ||
+      source.name.parent == caller.pretences->back().name.parent) {
+    return false;
+  }
+  return std::ranges::any_of(replies_.unanswered(), [&](const auto& other) {
+    return other.second.inode == source.directory && other.second.thread != request.thread;
+  });
 }
 
 Pretence* EchoGate::pretence_for(const Request& request, const std::string& name,

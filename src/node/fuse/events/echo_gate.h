@@ -59,6 +59,7 @@ class EchoGate : private Handler {
 
  private:
   std::shared_ptr<EchoCaller> caller_of(std::uint32_t thread) const;
+  bool must_give_way(const Request& request, const EchoCaller& caller) const;
   bool is_for_handler(const Request& request, Arguments arguments, const EchoCaller& caller) const;
   Pretence* pretence_for(const Request& request, const std::string& name,
                          const EchoCaller& caller) const;

@@ -25,9 +25,11 @@ Pretence ghost(const ChangedName& name, bool is_directory) {
 
 }  // namespace
 
-EchoThread& EchoSeries::thread() {
-  if (!thread_) thread_.emplace(kernel_.connection, gate_);
-  return *thread_;
+Task<bool> EchoSeries::begin() {
+  thread_.emplace(kernel_.connection, gate_);
+  EchoThread::Job nothing = [](const os::FileDescriptor&) { return 0; };
+  const int error = co_await thread_->run(std::move(nothing));
+  co_return error == 0;
 }
 
 Task<void> EchoSeries::finish() { return thread_ ? thread_->finish() : Task<void>(); }
@@ -36,13 +38,20 @@ Entry EchoSeries::entry_of(const ChangedName& name) const {
   return {{name.directory.inode, name.directory.generation}, name.text};
 }
 
+// Only a file that is open here can have a lease.
+EchoThread::Job EchoSeries::sparing_leases(fs::InodeNumber inode, ChangeKind kind,
+                                           EchoThread::Job touch) const {
+  if (kind != ChangeKind::closed || !kernel_.handles.is_open(inode)) return touch;
+  return unless_leased(device_, raw(inode), std::move(touch));
+}
+
 // Repeats the call while the kernel's dentries are in the way of a pretence.
 Task<int> EchoSeries::insist(std::vector<Pretence> wanted, MakeJob make_job) {
   for (int tries = 1;; ++tries) {
     const auto pretences = std::make_shared<std::vector<Pretence>>(wanted);
-    Task<int> running = thread().run(make_job(), pretences);
+    Task<int> running = thread_->run(make_job(), pretences);
     const int error = co_await running;
-    if (error == 0 || error == ENXIO || tries == echo_tries_max || kernel_.is_leaving ||
+    if (error == 0 || tries == echo_tries_max || kernel_.is_leaving ||
         std::ranges::all_of(*pretences, &Pretence::is_given)) {
       co_return error;
     }
@@ -65,7 +74,7 @@ Task<void> EchoSeries::make_way_for(Pretence refused) {
     if (refused.obstacle != no_inode) device.prune({raw(refused.obstacle)});
     return device.invalidate_dentry(raw(refused.name.parent), refused.name.text, FUSE_EXPIRE_ONLY);
   };
-  const int error = co_await thread().run(std::move(drop));
+  const int error = co_await thread_->run(std::move(drop));
   if (error != ENOENT || refused.obstacle == no_inode) co_return;
   kernel_.old_files.removed(began, refused.name.dentry(), stamp);
   kernel_.names.remove(began, refused.obstacle, refused.name.dentry());
@@ -107,14 +116,14 @@ Task<std::optional<bool>> EchoSeries::touch_name(ChangeRecord record) {
   const bool opens = record.kind == ChangeKind::closed;
   if (opens && !gate_.begin_opening(inode)) co_return std::nullopt;
   const MakeJob make_job = [this, entry = entry_of(record.name), inode, kind = record.kind] {
-    return touch_of(device_, entry, raw(inode), kind);
+    return sparing_leases(inode, kind, touch_of(device_, entry, raw(inode), kind));
   };
   const std::vector wanted(1, ghost(record.name, record.is_directory));
   const auto is_held = [&] { return kernel_.names.inode_at(wanted[0].name.dentry()) == inode; };
   std::optional<bool> is_real;
   for (const bool tries_real : std::array{true, false, true}) {
     if (is_real || (tries_real && (inode == no_inode || !is_held()))) continue;
-    Task<int> touching = tries_real ? thread().run(make_job()) : insist(wanted, make_job);
+    Task<int> touching = tries_real ? thread_->run(make_job()) : insist(wanted, make_job);
     const int error = co_await touching;
     if (error == 0) is_real = tries_real;
   }
@@ -150,7 +159,7 @@ Task<void> EchoSeries::raise_for_inode(fs::InodeNumber inode, ChangeKind kind) {
   const bool opens = kind == ChangeKind::closed;
   if (opens && !gate_.begin_opening(inode)) co_return;
   const Route route{raw(inode), kernel_.inodes.generation(inode)};
-  Task<int> touching = thread().run(touch_of(device_, route, kind));
+  Task<int> touching = thread_->run(sparing_leases(inode, kind, touch_of(device_, route, kind)));
   const int error = co_await touching;
   if (opens) gate_.end_opening();
   ++(error == 0 ? counts_.raised : counts_.weakened);
@@ -178,8 +187,8 @@ Task<bool> EchoSeries::move_directory(fs::InodeNumber directory, Name target,
   const auto pretences = std::make_shared<std::vector<Pretence>>();
   pretences->push_back({former, Pretence::As::real_directory, directory});
   pretences->push_back({target, Pretence::As::absent});
-  *call = thread().call();
-  const int error = co_await thread().run(std::move(job), pretences);
+  *call = thread_->call();
+  const int error = co_await thread_->run(std::move(job), pretences);
   if (error == 0) ++counts_.raised;
   co_return error == 0;
 }

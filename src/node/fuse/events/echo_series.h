@@ -3,6 +3,7 @@
 //
 // Threads    The executor's.
 // Ownership  Borrows the arguments of its constructor. finish() must be awaited at the end.
+// Requires   begin() has returned true before anything is raised or moved.
 // Errors     An event that cannot be raised as it is, is *weakened* to ATTRIB and MODIFY of its
 //            name, and is counted. That may fail too.
 #pragma once
@@ -24,6 +25,9 @@ class EchoSeries {
   EchoSeries(CacheParts& cache, EchoGate& gate, EchoCounts& counts)
       : cache_(cache), gate_(gate), counts_(counts) {}
 
+  // Starts the thread. Returns false if that cannot make echoes.
+  Task<bool> begin();
+  bool has_begun() const { return thread_.has_value(); }
   // Raises the record's event in the directories of its names, which the kernel has. One name of a
   // move may be empty. Returns whether the watchers of `record.file` have heard of it too.
   Task<bool> raise_for_names(lock::ChangeRecord record);
@@ -37,8 +41,9 @@ class EchoSeries {
  private:
   using MakeJob = std::function<EchoThread::Job()>;
 
-  EchoThread& thread();
   Entry entry_of(const lock::ChangedName& name) const;
+  EchoThread::Job sparing_leases(fs::InodeNumber inode, lock::ChangeKind kind,
+                                 EchoThread::Job touch) const;
   Task<int> insist(std::vector<Pretence> wanted, MakeJob make_job);
   Task<void> make_way_for(Pretence refused);
   Task<int> raise_move(lock::ChangedName from, lock::ChangedName to, bool is_directory);
@@ -52,7 +57,7 @@ class EchoSeries {
   const Device& device_ = kernel_.connection.device();
   EchoGate& gate_;
   EchoCounts& counts_;
-  std::optional<EchoThread> thread_;  // from the first echo on
+  std::optional<EchoThread> thread_;  // from begin() on
 };
 
 }  // namespace plumeria::fuse::events

@@ -90,6 +90,12 @@ bool Events::is_any_name_watched(const lock::ChangeRecord& record) const {
          is_watched(record.new_name.directory, mask_of(record.kind));
 }
 
+bool Events::needs_echo(const lock::ChangeRecord& record) const {
+  const std::uint32_t mask = own_mask_of(record.kind);
+  return is_any_name_watched(record) || is_watched(record.file, mask) ||
+         is_watched(record.replaced, mask);
+}
+
 // Whether one side of a move is watched, and the other one could be.
 bool Events::has_unknown_side(const lock::ChangeRecord& record) const {
   const auto is_unknown = [this](const lock::ChangedName& name) {
@@ -100,14 +106,14 @@ bool Events::has_unknown_side(const lock::ChangeRecord& record) const {
 }
 
 // An echo that slept for the kernel's lock of a directory would make all later lookups there sleep
-// behind it. So it begins only after the requests that have arrived by `time` are answered.
+// behind it. So it begins only after the requests that have arrived by `time` are answered. Nor
+// does it take that lock from the move of a directory.
 bool Events::would_wait_in_kernel(const lock::ChangeRecord& record, TimePoint time) const {
-  if (!is_any_name_watched(record) && !is_watched(record.file, own_mask_of(record.kind))) {
-    return false;
-  }
+  if (!needs_echo(record)) return false;
   const auto may_be_locked = [&](const lock::FileId& directory) {
-    return is_reachable(directory) &&
-           connection_.replies().may_lock(fs::InodeNumber{directory.inode}, time);
+    const fs::InodeNumber inode{directory.inode};
+    return is_reachable(directory) && (connection_.replies().may_lock(inode, time) ||
+                                       cache_.dentries.moves().is_part_of_a_move(inode));
   };
   return may_be_locked(record.name.directory) || may_be_locked(record.new_name.directory) ||
          (record.is_directory && may_be_locked(record.file));
@@ -144,16 +150,22 @@ Task<void> Events::echo_queued() {
     const lock::ChangeRecord* const record = queue_.front();
     return record == nullptr || !would_wait_in_kernel(*record, *front_since_);
   };
-  bool awaits_scan = false;
+  bool awaits_scan = false, is_usable = true;
   for (std::size_t left = std::min(queue_.ready(), series_records_max);
        left > 0 && kernel_.now() < end; --left) {
     if (!front_since_) front_since_ = kernel_.now();
     const bool may_begin = co_await connection_.poll(stuck_timeout, is_free);
-    if (!may_begin || !may_echo()) break;
-    front_since_.reset();
     const lock::ChangeRecord* const next = queue_.front();
-    awaits_scan = next != nullptr && !queue_.is_front_scanned() && has_unknown_side(*next);
-    if (next == nullptr || awaits_scan) break;
+    if (!may_begin || !may_echo() || next == nullptr) break;
+    awaits_scan = !queue_.is_front_scanned() && has_unknown_side(*next);
+    if (awaits_scan) break;
+    if (!series.has_begun() && needs_echo(*next)) {
+      is_usable = co_await series.begin();
+      if (!is_usable) break;
+      ++left;
+      continue;  // Another record may be in front by now.
+    }
+    front_since_.reset();
     Task<void> echoing = echo(&series, queue_.take());
     co_await echoing;
     queue_.done();
@@ -162,6 +174,7 @@ Task<void> Events::echo_queued() {
   co_await series.finish();
   if (kernel_.now() - scanned_at_ > watches_age_max) request_scan();
   if (awaits_scan) co_await wait_for_new_scan();
+  if (!is_usable) co_await sleep_until(connection_.executor(), kernel_.now() + series_time_max);
 }
 
 // The parts of the record that are not known to be watched are postponed one by one, before
@@ -183,9 +196,7 @@ Task<void> Events::echo(EchoSeries* series, lock::ChangeRecord record) {
   for (lock::ChangedName* const name : std::array{&record.name, &record.new_name}) {
     if (!is_watched(name->directory, mask_of(record.kind))) *name = {};
   }
-  bool is_raised = !is_named;
-  if (is_named) is_raised = co_await was_raised_by_move(record);
-  if (!is_raised) {
+  if (is_named && !was_raised_by_move(record)) {
     const bool has_reached_inode = co_await series->raise_for_names(record);
     if (has_reached_inode) co_return;
   }
@@ -199,7 +210,8 @@ Task<bool> Events::move_directory(fs::InodeNumber directory, Name target,
   moved_.erase(directory);
   if (!may_echo()) co_return false;
   EchoSeries series(cache_, gate_, counts_);
-  const bool is_moved = co_await series.move_directory(directory, target, call);
+  bool is_moved = co_await series.begin();
+  if (is_moved) is_moved = co_await series.move_directory(directory, target, call);
   co_await series.finish();
   if (moved_.size() >= moved_directories_max) moved_.clear();  // Their events may be repeated.
   if (is_moved) moved_[directory] = std::move(target);
@@ -207,22 +219,18 @@ Task<bool> Events::move_directory(fs::InodeNumber directory, Name target,
 }
 
 // One move in the kernel may stand for several renames, so the entry stays until the last of them.
-Task<bool> Events::was_raised_by_move(lock::ChangeRecord record) {
-  if (record.kind != lock::ChangeKind::moved || !record.is_directory) co_return false;
+bool Events::was_raised_by_move(const lock::ChangeRecord& record) {
+  if (record.kind != lock::ChangeKind::moved || !record.is_directory) return false;
   const fs::InodeNumber directory{record.file.inode};
-  const auto is_still = [this, directory] {
-    return !cache_.dentries.is_following(directory) || kernel_.is_leaving;
-  };
-  (void)co_await connection_.poll(cache_timeout_max, is_still);
   const auto moved = moved_.find(directory);
-  if (moved == moved_.end()) co_return false;
+  if (moved == moved_.end()) return false;
   const Name place = kernel_.names.last_name(directory).value_or(Name());
   const bool is_valid = queue_.is_in_kernel(record.file) && moved->second.is(place.dentry());
   const lock::ChangedName& name = record.new_name;
   if (!is_valid || moved->second.is({fs::InodeNumber{name.directory.inode}, name.text})) {
     moved_.erase(moved);
   }
-  co_return is_valid;
+  return is_valid;
 }
 
 // ---- Gaps ----

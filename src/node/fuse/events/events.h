@@ -43,6 +43,7 @@ class Events {
   bool is_reachable(const lock::FileId& file) const;
   bool is_watched(const lock::FileId& file, std::uint32_t mask) const;
   bool is_any_name_watched(const lock::ChangeRecord& record) const;
+  bool needs_echo(const lock::ChangeRecord& record) const;
   bool has_unknown_side(const lock::ChangeRecord& record) const;
   bool would_wait_in_kernel(const lock::ChangeRecord& record, TimePoint time) const;
 
@@ -50,7 +51,7 @@ class Events {
   Task<void> work();
   Task<void> echo_queued();
   Task<void> echo(EchoSeries* series, lock::ChangeRecord record);
-  Task<bool> was_raised_by_move(lock::ChangeRecord record);
+  bool was_raised_by_move(const lock::ChangeRecord& record);
   Task<void> close_gaps();
   Task<void> list(fs::InodeNumber watched, WallTime since);
   Task<bool> move_directory(fs::InodeNumber directory, Name target,

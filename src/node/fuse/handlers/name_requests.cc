@@ -154,8 +154,12 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
                                kernel_.names.inode_at(dentry) == awaited;
     const bool has_links =
         file && !S_ISDIR(file->mode) && awaited == file->inode && file->links > 1;
+    // With -o events a move is also blocked by callers that only read, and by other echoes. That is
+    // no reason to take a displaced directory's name away.
+    const bool is_displaced = !file || awaited != file->inode;
+    const bool is_patient = is_known_link || (is_displaced && dentries.moves().moves_by_rename());
     bool is_settled =
-        co_await dentries.settle(awaited, is_known_link ? reply_timeout : holder_timeout);
+        co_await dentries.settle(awaited, is_patient ? reply_timeout : holder_timeout);
     // The work on the file's other names is blocked by one of the waiting callers, and only that
     // one has to get a placeholder. It is not known which, so they give up one after the other. The
     // LOOKUP of the youngest name goes first, because it most likely belongs to a rename or a

@@ -111,7 +111,13 @@ void CacheRegister::replied() {
 void CacheRegister::add_entry(const Asked& request, std::string_view name,
                               const fuse_entry_out& entry) {
   const std::uint64_t node = entry.nodeid, known = generation(node);
-  if (events::is_ghost(node)) return;
+  if (events::is_ghost(node)) {
+    // An echoed rename of the ghost must not move the inode that has had its name.
+    if (survival_ && survival_->names.find_current(request.node, name)) {
+      survival_->names.add({request.node, name, node});
+    }
+    return;
+  }
   if (known != 0 && entry.generation != 0 && known != entry.generation) {
     add_inode(node, 1, 0, 0);
     reuses_.push_back(entry);

@@ -56,9 +56,8 @@ void RegisterKeeper::replying(const Request& request, int error, ByteView body) 
 
 void RegisterKeeper::mark_change(const Request& request, fs::InodeNumber made,
                                  std::uint64_t generation) {
-  const bool is_reload = request.opcode == FUSE_SETATTR && request.thread != 0 &&
-                         connection_.threads().has_thread(request.thread);
-  if (is_reload) return;
+  // The daemon's own calls, which are reloads and echoes, change nothing.
+  if (request.thread != 0 && connection_.threads().has_thread(request.thread)) return;
   RiskRegister& risks = register_.risks();
   mark_loss(request.inode, /*of_changes=*/true);
   if (request.new_parent != no_inode) mark_loss(request.new_parent, /*of_changes=*/true);

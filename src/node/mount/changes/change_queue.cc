@@ -52,6 +52,7 @@ void ChangeQueue::changed(const lock::ChangeRecord& record) {
 }
 
 void ChangeQueue::gap() {
+  access_widened(raw(fs::root_inode));  // A record that says so may be among the lost ones.
   add_gap(every_inode, *received_until_);
   if (!std::exchange(counts_gaps_, true)) gaps_so_far_ = 0;
 }
