@@ -212,6 +212,16 @@ TEST(ChangeRecordsTest, NamesFromBeforeAChmodOfTheirDirectoryAreListedInstead) {
   }
 }
 
+TEST(ChangeRecordsTest, AMoveTellsNoNameInADirectoryThatCouldNotBeWatchedAtTheTime) {
+  Watcher watcher;
+  Cluster& cluster = watcher.cluster;
+  ASSERT_TRUE(watcher.write(1, "other/secret"));
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).rename("other/secret", "w/public", 0)));
+  cluster.simulation().run_for(50ms);
+  const Kernel::Used other = cluster.run(0, cluster.kernel(0).open_path("other")).value();
+  EXPECT_THAT(watcher.heard(), ElementsAre("moved  public"));
+}
+
 TEST(ChangeRecordsTest, APostponedRecordIsDroppedOnlyByAScanThatBeganAfterIt) {
   Watcher watcher;
   ChangeQueue& queue = *watcher.queue;
@@ -235,8 +245,8 @@ TEST(ChangeRecordsTest, WhatAListingFindsComesBetweenEarlierAndLaterChanges) {
   const auto created = [](const char* name) {
     return lock::ChangeRecord{.name = {{raw(fs::root_inode)}, name}};
   };
-  queue.changed(created("earlier"));
   queue.gap();
+  queue.changed(created("earlier"));
   (void)queue.take_gaps();
   const std::uint64_t place = queue.reserve_place();
   queue.changed(created("later"));

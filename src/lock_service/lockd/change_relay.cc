@@ -100,6 +100,7 @@ void ChangeRelay::forward(LeaseNumber from, const lock::ChangesMade& item) {
   if (item.serial != writer.serial + 1) report_gap(from);
   writer = {item.serial, item.sent, world_.clock.now() + writer_silence_max, item.is_last};
 
+  const std::vector<LeaseNumber> everybody = subscribers_with(root_inode_number);
   std::map<std::uint64_t, std::vector<LeaseNumber>> with_inode{{0, {}}};
   std::map<LeaseNumber, std::vector<lock::ChangeRecord>> of_subscriber;
   for (const lock::ChangeRecord& record : item.records) {
@@ -110,6 +111,8 @@ void ChangeRelay::forward(LeaseNumber from, const lock::ChangesMade& item) {
       if (is_new) known->second = subscribers_with(file.inode);
       receivers.insert(known->second.begin(), known->second.end());
     }
+    // It concerns all directories below, and the records that wait for them.
+    if (record.widens_access) receivers.insert(everybody.begin(), everybody.end());
     receivers.erase(from);
     for (const LeaseNumber lease : receivers) of_subscriber[lease].push_back(record);
   }

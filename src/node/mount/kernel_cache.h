@@ -73,6 +73,8 @@ class KernelCache : public fs::Upcalls {
   // that an inode has last had in directory_of(), or an empty one.
   virtual fs::InodeNumber inode_at(fs::Dentry) const { return {}; }
   virtual std::string name_of(fs::InodeNumber) const { return {}; }
+  // Whether another mount may have renamed the inode since the kernel got it under this name.
+  virtual bool is_doubtful(fs::InodeNumber, fs::Dentry) const { return false; }
   // The directory of the store that the mount shows; empty for the root.
   virtual std::string root_path() const { return {}; }
   // Turns a path of path_of() into one below `mount_point`, for messages.

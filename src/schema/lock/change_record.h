@@ -56,6 +56,8 @@ struct ChangeRecord {
   bool is_directory = false;
   // Further users may be able to watch this directory, or those below it, from now on.
   bool widens_access = false;
+  // Another mount may have renamed the file since the writer has found it under `name`.
+  bool is_name_doubtful = false;
   FileId file;  // It is empty for a new file, which nobody can be watching.
   // For a change of data or attributes, this is the name under which the writer has the file.
   ChangedName name;
@@ -64,7 +66,7 @@ struct ChangeRecord {
   FileId replaced;
 
   void fields(auto& wire) {
-    wire(kind, is_directory, widens_access, file, name);
+    wire(kind, is_directory, widens_access, is_name_doubtful, file, name);
     wire.require(!changes_name(kind) || !name.empty());
     if (kind != ChangeKind::moved) return;
     wire(new_name, replaced);
@@ -73,6 +75,6 @@ struct ChangeRecord {
   friend bool operator==(const ChangeRecord&, const ChangeRecord&) = default;
 };
 
-constexpr std::size_t change_record_size_max = 71 + 2 * changed_name_max;  // bytes, when encoded
+constexpr std::size_t change_record_size_max = 72 + 2 * changed_name_max;  // bytes, when encoded
 
 }  // namespace plumeria::lock

@@ -203,6 +203,29 @@ class Events(Base):
             append(self.a / "w/f")
             self.assertRegex(watcher.stdout.read(), "CLOSE_WRITE,CLOSE f")
 
+    def test_a_watcher_whose_first_thread_has_ended(self):
+        self.start()
+        is_ready, has_heard = harness.fork.Event(), harness.fork.Event()
+
+        def listen():
+            harness.wait_until(lambda: not os.listdir("/proc/self/fd"), 10, "the thread has ended")
+            watcher = Watcher(self.b.path, "w")
+            is_ready.set()
+            watcher.until_event("CREATE", "w/f")
+            has_heard.set()
+
+        def begin():
+            threading.Thread(target=listen).start()
+            libc.pthread_exit(None)
+
+        child = harness.fork.Process(target=begin)
+        child.start()
+        self.addCleanup(child.join)
+        self.addCleanup(child.kill)
+        self.assertTrue(is_ready.wait(20))
+        os.mknod(self.a / "w/f")
+        self.assertTrue(has_heard.wait(20))
+
     @unittest.skipIf(harness.KERNEL < (6, 12), "FUSE has idmapped mounts from Linux 6.12 on")
     def test_a_watcher_of_an_idmapped_mount(self):
         self.start("-o", "idmap")
@@ -376,8 +399,33 @@ class NoEffect(Base):
         self.rename_beside(lambda fd: os.setxattr(fd, "user.x", b"x"))
 
     def test_readers_of_its_parents_detach_nothing_from_a_moving_directory(self):
-        self.rename_beside(lambda _: [os.listdir(self.b / name) for name in "vw"],
-                           lambda _: [os.path.exists(self.b / name) for name in ("v/d", "w/d")])
+        self.rename_beside(lambda _: os.listdir(self.b / "v"), lambda _: os.listdir(self.b / "w"))
+
+    def test_late_events_of_its_former_names_detach_nothing_from_a_directory(self):
+        self.start()
+        os.makedirs(self.a / "w/d/inner")
+        run("mount", "-t", "tmpfs", "none", self.b / "w/d/inner")
+        watcher = self.watch(self.b.path, "w")
+        for _ in range(5000 if harness.LONG else 500):
+            os.rename(self.a / "w/d", self.a / "w/e")
+            os.rename(self.a / "w/e", self.a / "w/d")
+            watcher.read()
+        self.drain(watcher)
+        run("umount", self.b / "w/d/inner")
+
+    def test_a_write_tells_no_name_that_its_file_has_lost(self):
+        self.start()
+        renamed, kept = (self.open(self.a / "w" / name, os.O_WRONLY | os.O_CREAT)
+                         for name in ("secret", "kept"))
+        os.rename(self.b / "w/secret", self.b / "elsewhere")
+        append(self.b / "w/kept")
+        time.sleep(1.5)
+        watcher = self.watch(self.b.path, "w")
+        self.drain(watcher)
+        os.write(renamed, b"x")
+        os.write(kept, b"x")
+        watcher.until_event("MODIFY", "w/kept")
+        self.assertNotIn("w/secret", watcher.heard)
 
     def test_take_overs_keep_the_option_and_carry_out_no_echo(self):
         self.start()

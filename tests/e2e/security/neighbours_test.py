@@ -122,7 +122,7 @@ def watch_and_never_read():
         watcher.add(f"watched-{number}")
     with contextlib.suppress(OSError):
         for _ in range(100_000):
-            os.dup(0)
+            os.dup(watcher.fd)
     os.mknod("ready")
     signal.pause()
 
@@ -195,7 +195,8 @@ class Neighbours(harness.Case):
         flood = self.start_greedy(flood_with_changes)
         flood.join()
         self.assertEqual(flood.exitcode, 0)
-        os.mknod(self.a / "near/mark")
+        os.mknod(self.a / "far/mark")  # Its move has a side that only a scan can judge.
+        os.rename(self.a / "far/mark", self.a / "near/mark")
         os.unlink(self.a / "near/mark")
         watcher.until_event("DELETE", "near/mark")
         self.judge()

@@ -218,6 +218,10 @@ std::string KernelCache::name_of(fs::InodeNumber inode) const {
   return parts_ != nullptr ? parts_->kernel.names.last_name(inode).value_or(Name()).text : "";
 }
 
+bool KernelCache::is_doubtful(fs::InodeNumber inode, fs::Dentry dentry) const {
+  return parts_ != nullptr && parts_->kernel.names.is_doubtful(inode, dentry);
+}
+
 std::string KernelCache::root_path() const {
   return parts_ != nullptr ? parts_->kernel.connection.device().root_path() : "";
 }

@@ -101,6 +101,7 @@ class KernelCache final : public mount::KernelCache {
   std::string path_of(fs::InodeNumber inode) const override;
   fs::InodeNumber inode_at(fs::Dentry dentry) const override;
   std::string name_of(fs::InodeNumber inode) const override;
+  bool is_doubtful(fs::InodeNumber inode, fs::Dentry dentry) const override;
   std::string root_path() const override;
 
   std::uint64_t cached_generation(fs::InodeNumber inode) const override;

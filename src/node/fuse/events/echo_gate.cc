@@ -63,7 +63,9 @@ std::optional<Task<void>> EchoGate::intercept(Request& request, Arguments argume
   EchoMarks& marks = kernel_.connection.cache_register().echo_marks();
   if (marks.contains(request.thread)) {
     if (const std::shared_ptr<EchoCaller> caller = caller_of(request.thread)) {
-      if (must_give_way(request, *caller)) return refuse(EINTR);
+      if (must_give_way(request, *caller) || may_meet_directory(request, arguments, *caller)) {
+        return refuse(EINTR);
+      }
       if (is_for_handler(request, arguments, *caller)) return std::nullopt;
       return answer(request, arguments, *caller);
     }
@@ -89,6 +91,21 @@ bool EchoGate::must_give_way(const Request& request, const EchoCaller& caller) c
   });
 }
 
+// The kernel revalidates a dentry without locking its parent. A directory can thus be moved while
+// the LOOKUP of its former name is on its way, and the reply would drop it at its new place.
+bool EchoGate::may_meet_directory(const Request& request, Arguments arguments,
+                                  const EchoCaller& caller) const {
+  if (request.opcode != FUSE_LOOKUP) return false;
+  const DirectoryMoves& moves = cache_.dentries.moves();
+  const Pretence* const pretence = pretence_for(request, arguments.text(), caller);
+  if (pretence == nullptr || moves.is_mover(request.thread)) return false;
+  const fs::Dentry dentry = pretence->name.dentry();
+  if (kernel_.names.has_moved_from_since(dentry.parent, caller.began)) return true;
+  return pretence->as == Pretence::As::real_file &&
+         (kernel_.inodes.is_directory(kernel_.names.inode_at(dentry)) ||
+          moves.is_target_of_another(request.thread, dentry));
+}
+
 Pretence* EchoGate::pretence_for(const Request& request, const std::string& name,
                                  const EchoCaller& caller) const {
   if (caller.pretences == nullptr) return nullptr;
@@ -106,7 +123,8 @@ bool EchoGate::is_for_handler(const Request& request, Arguments arguments,
   if (is_ghost(raw(request.inode)) || !only_reads(request.opcode)) return false;
   if (request.opcode != FUSE_LOOKUP) return true;
   const std::string name = arguments.text();
-  return name != outside_name_ && pretence_for(request, name, caller) == nullptr;
+  const Pretence* const pretence = pretence_for(request, name, caller);
+  return pretence == nullptr ? name != outside_name_ : pretence->as == Pretence::As::real_file;
 }
 
 Task<void> EchoGate::answer(Request& request, Arguments arguments, const EchoCaller& caller) {

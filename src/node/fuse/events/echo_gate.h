@@ -20,7 +20,8 @@ namespace plumeria::fuse::events {
 
 // What the daemon pretends about one name to one system call of an echo.
 struct Pretence {
-  enum class As : std::uint8_t { absent, ghost_file, ghost_directory, real_directory };
+  // With `real_file` an ordinary handler answers, unless the kernel has a directory there.
+  enum class As : std::uint8_t { absent, ghost_file, ghost_directory, real_file, real_directory };
 
   Name name;  // Without a parent it lies in the ghost directory EchoGate::outside_name().
   As as = As::absent;
@@ -35,6 +36,7 @@ using Pretences = std::shared_ptr<std::vector<Pretence>>;
 struct EchoCaller {
   std::shared_ptr<BlockingCall> call;
   Pretences pretences;  // null: nothing
+  TimePoint began{};    // of that call
 };
 
 class EchoGate : private Handler {
@@ -60,6 +62,8 @@ class EchoGate : private Handler {
  private:
   std::shared_ptr<EchoCaller> caller_of(std::uint32_t thread) const;
   bool must_give_way(const Request& request, const EchoCaller& caller) const;
+  bool may_meet_directory(const Request& request, Arguments arguments,
+                          const EchoCaller& caller) const;
   bool is_for_handler(const Request& request, Arguments arguments, const EchoCaller& caller) const;
   Pretence* pretence_for(const Request& request, const std::string& name,
                          const EchoCaller& caller) const;

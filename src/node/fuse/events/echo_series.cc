@@ -109,6 +109,25 @@ Task<int> EchoSeries::raise_change_of_names(ChangeRecord record) {
   co_return co_await insist(wanted, make_job);
 }
 
+// A directory has only one dentry, which its file handle reaches without any LOOKUP.
+Task<int> EchoSeries::touch_real(const ChangeRecord& record, const MakeJob& by_name) {
+  const fs::InodeNumber inode{record.file.inode};
+  if (kernel_.inodes.is_directory(inode)) {
+    const Route route{raw(inode), kernel_.inodes.generation(inode)};
+    return thread_->run(touch_of(device_, route, record.kind));
+  }
+  const Pretence real{name_in_kernel(record.name), Pretence::As::real_file};
+  return thread_->run(by_name(), std::make_shared<std::vector<Pretence>>(1, real));
+}
+
+// The writer of an open file may not know that another mount has renamed it.
+Task<bool> EchoSeries::has_its_name(ChangeRecord record) {
+  const std::vector<std::string> names(1, record.name.text);
+  const fs::InodeNumber parent{record.name.directory.inode};
+  const auto found = co_await kernel_.operations.find_names(parent, names);
+  co_return found&& raw(found->value[0]) == record.file.inode;
+}
+
 // The real file is touched if the kernel has it under the name, and otherwise a ghost. A caller may
 // look the name up in between, so the real file is also the last resort.
 Task<std::optional<bool>> EchoSeries::touch_name(ChangeRecord record) {
@@ -123,7 +142,7 @@ Task<std::optional<bool>> EchoSeries::touch_name(ChangeRecord record) {
   std::optional<bool> is_real;
   for (const bool tries_real : std::array{true, false, true}) {
     if (is_real || (tries_real && (inode == no_inode || !is_held()))) continue;
-    Task<int> touching = tries_real ? thread_->run(make_job()) : insist(wanted, make_job);
+    Task<int> touching = tries_real ? touch_real(record, make_job) : insist(wanted, make_job);
     const int error = co_await touching;
     if (error == 0) is_real = tries_real;
   }
@@ -144,7 +163,10 @@ Task<void> EchoSeries::weaken(ChangedName name, bool is_directory) {
 
 Task<bool> EchoSeries::raise_for_names(ChangeRecord record) {
   if (!lock::changes_name(record.kind)) {
-    const std::optional<bool> is_real = co_await touch_name(record);
+    bool is_named = true;
+    if (record.is_name_doubtful) is_named = co_await has_its_name(record);
+    std::optional<bool> is_real;
+    if (is_named) is_real = co_await touch_name(record);
     ++(is_real ? counts_.raised : counts_.weakened);
     co_return is_real.value_or(false);
   }

@@ -48,6 +48,8 @@ class EchoSeries {
   Task<void> make_way_for(Pretence refused);
   Task<int> raise_move(lock::ChangedName from, lock::ChangedName to, bool is_directory);
   Task<int> raise_change_of_names(lock::ChangeRecord record);
+  Task<bool> has_its_name(lock::ChangeRecord record);
+  Task<int> touch_real(const lock::ChangeRecord& record, const MakeJob& by_name);
   // Returns nothing on failure, and otherwise whether it has touched the real file.
   Task<std::optional<bool>> touch_name(lock::ChangeRecord record);
   Task<void> weaken(lock::ChangedName name, bool is_directory);

@@ -55,6 +55,7 @@ Task<int> EchoThread::run(Job job, Pretences pretences) {
   const Promise<int> result(connection_.executor());
   auto future = result.future();
   caller_->pretences = std::move(pretences);
+  caller_->began = connection_.now();
   {
     const std::lock_guard lock(mailbox_->mutex);
     mailbox_->job = std::move(job);

@@ -20,6 +20,8 @@ constexpr Duration series_time_max = 250ms, series_pause = 10ms;
 constexpr int scan_pause_factor = 9;
 // While records arrive, a scan is made this often to notice the watches that have been removed.
 constexpr Duration watches_age_max = 2s;
+// For this long the moves with an unknown side may wait for one scan.
+constexpr Duration scan_wait_max = 1s;
 constexpr Duration register_interval = 500ms;
 constexpr std::size_t moved_directories_max = 4096;
 
@@ -142,7 +144,7 @@ Task<void> Events::work() {
 }
 
 // Both halves of a move must be raised by one call. So such a record waits for its scan, and the
-// records behind it wait too.
+// records behind it wait too. If the scan is slow, the halves are raised apart.
 Task<void> Events::echo_queued() {
   EchoSeries series(cache_, gate_, counts_);
   const TimePoint end = kernel_.now() + series_time_max;
@@ -157,7 +159,7 @@ Task<void> Events::echo_queued() {
     const bool may_begin = co_await connection_.poll(stuck_timeout, is_free);
     const lock::ChangeRecord* const next = queue_.front();
     if (!may_begin || !may_echo() || next == nullptr) break;
-    awaits_scan = !queue_.is_front_scanned() && has_unknown_side(*next);
+    awaits_scan = !is_scan_overdue_ && !queue_.is_front_scanned() && has_unknown_side(*next);
     if (awaits_scan) break;
     if (!series.has_begun() && needs_echo(*next)) {
       is_usable = co_await series.begin();
@@ -173,7 +175,10 @@ Task<void> Events::echo_queued() {
   }
   co_await series.finish();
   if (kernel_.now() - scanned_at_ > watches_age_max) request_scan();
-  if (awaits_scan) co_await wait_for_new_scan();
+  if (awaits_scan) {
+    const bool has_ended = co_await wait_for_new_scan(scan_wait_max);
+    is_scan_overdue_ = !has_ended;
+  }
   if (!is_usable) co_await sleep_until(connection_.executor(), kernel_.now() + series_time_max);
 }
 
@@ -193,8 +198,11 @@ Task<void> Events::echo(EchoSeries* series, lock::ChangeRecord record) {
       (is_reachable(record.name.directory) || is_reachable(record.new_name.directory))) {
     queue_.postpone(record);
   }
-  for (lock::ChangedName* const name : std::array{&record.name, &record.new_name}) {
-    if (!is_watched(name->directory, mask_of(record.kind))) *name = {};
+  for (const auto side : std::array{&lock::ChangeRecord::name, &lock::ChangeRecord::new_name}) {
+    if (is_watched((record.*side).directory, mask_of(record.kind))) continue;
+    lock::ChangeRecord half{.kind = record.kind, .is_directory = record.is_directory};
+    half.*side = std::exchange(record.*side, {});
+    if (is_named && is_reachable((half.*side).directory)) queue_.postpone(std::move(half));
   }
   if (is_named && !was_raised_by_move(record)) {
     const bool has_reached_inode = co_await series->raise_for_names(record);
@@ -238,7 +246,7 @@ bool Events::was_raised_by_move(const lock::ChangeRecord& record) {
 Task<void> Events::close_gaps() {
   co_await yield_to(connection_.executor());  // The caller of wake() must not be called back.
   const mount::ChangeQueue::Gaps gaps = queue_.take_gaps();
-  co_await wait_for_new_scan();
+  (void)co_await wait_for_new_scan(for_ever);
   std::vector<std::pair<fs::InodeNumber, WallTime>> to_list;
   for (const auto& [inode, mask] : watches_) {
     std::optional<WallTime> since;
@@ -281,10 +289,10 @@ void Events::request_scan() {
   if (!std::exchange(is_scanning_, true)) tasks_.spawn(scan());
 }
 
-Task<void> Events::wait_for_new_scan() {
-  const std::uint64_t begun = scans_begun_;
+Task<bool> Events::wait_for_new_scan(Duration timeout) {
+  const auto has_ended = [this, begun = scans_begun_] { return scans_ended_ > begun; };
   request_scan();
-  while (scans_ended_ <= begun && is_scanning_) co_await scan_ended_.next();
+  return connection_.poll(timeout, has_ended, &scan_ended_);
 }
 
 Task<void> Events::scan() {
@@ -312,11 +320,11 @@ Task<void> Events::scan() {
     may_scan_at_ = scanned_at_ + scan_pause_factor * scan_->cpu_time;
     queue_.end_scan(mark, is_wanted);
     ++scans_ended_;
+    is_scan_overdue_ = false;
     scan_ended_.notify_all();
     wake();
   }
   is_scanning_ = false;
-  scan_ended_.notify_all();
 }
 
 }  // namespace plumeria::fuse::events

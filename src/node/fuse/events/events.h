@@ -58,7 +58,7 @@ class Events {
                             std::shared_ptr<BlockingCall>* call);
 
   void request_scan();
-  Task<void> wait_for_new_scan();
+  Task<bool> wait_for_new_scan(Duration timeout);
   Task<void> scan();
 
   CacheParts& cache_;
@@ -75,7 +75,7 @@ class Events {
 
   Watches watches_;
   std::shared_ptr<Scan> scan_;  // the running one, or the last
-  bool is_scanning_ = false, wants_scan_ = false;
+  bool is_scanning_ = false, wants_scan_ = false, is_scan_overdue_ = false;
   std::uint64_t scans_begun_ = 0, scans_ended_ = 0;
   TimePoint scanned_at_{}, may_scan_at_{};
   Event scan_ended_{connection_.executor()};

@@ -4,14 +4,18 @@
 #include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
 #include <dirent.h>
+#include <linux/kcmp.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
 #include <array>
 #include <cinttypes>
 #include <cstdio>
+#include <cstdlib>
 #include <fstream>
 #include <string_view>
+#include <vector>
 
 namespace plumeria::fuse::events {
 namespace {
@@ -40,6 +44,44 @@ bool is_inotify(int directory, const char* name) {
   return length == std::ssize(wanted) && std::string_view(target.data(), wanted.size()) == wanted;
 }
 
+// The inotify instances that a scan has read. Any user can have a million descriptors of one
+// instance, by dup(2) and fork(2), and each would list all of its watches again.
+class Instances {
+ public:
+  // Returns false if the instance is known. If kcmp(2) cannot tell, it counts as new.
+  bool add(pid_t thread, int fd) {
+    std::size_t low = 0;
+    for (std::size_t high = sorted_.size(); low < high;) {
+      const std::size_t middle = (low + high) / 2;
+      const auto [other, its_fd] = sorted_[middle];
+      const long order = ::syscall(SYS_kcmp, thread, other, KCMP_FILE, long{fd}, long{its_fd});
+      if (order == 0) return false;
+      if (order == 1) {
+        high = middle;
+      } else {
+        low = middle + 1;
+      }
+    }
+    sorted_.emplace(sorted_.begin() + static_cast<std::ptrdiff_t>(low), thread, fd);
+    return true;
+  }
+
+ private:
+  std::vector<std::pair<pid_t, int>> sorted_;  // in the order of kcmp(2)
+};
+
+// Returns whether the thread has any descriptor. /proc does not list threads, but has them.
+bool scan_thread(const char* thread, std::uint32_t connection, Instances& read, Scan& scan) {
+  bool has_any = false;
+  for_each_number(absl::StrCat("/proc/", thread, "/fd"), scan, [&](int table, const char* fd) {
+    has_any = true;
+    if (!is_inotify(table, fd) || !read.add(std::atoi(thread), std::atoi(fd))) return;
+    std::ifstream info(absl::StrCat("/proc/", thread, "/fdinfo/", fd));
+    for (std::string line; std::getline(info, line);) add_watch(line, connection, scan.watches);
+  });
+  return has_any;
+}
+
 }  // namespace
 
 void add_watch(const std::string& line, std::uint32_t connection, Watches& watches) {
@@ -52,11 +94,13 @@ void add_watch(const std::string& line, std::uint32_t connection, Watches& watch
 
 void scan_watches(std::uint32_t connection, Scan& scan) {
   const Duration began = thread_cpu_time();
+  Instances read;
   for_each_number("/proc", scan, [&](int, const char* process) {
-    for_each_number(absl::StrCat("/proc/", process, "/fd"), scan, [&](int table, const char* fd) {
-      if (!is_inotify(table, fd)) return;
-      std::ifstream info(absl::StrCat("/proc/", process, "/fdinfo/", fd));
-      for (std::string line; std::getline(info, line);) add_watch(line, connection, scan.watches);
+    if (scan_thread(process, connection, read, scan)) return;
+    // The first thread of a process may have ended before the others.
+    bool is_read = false;
+    for_each_number(absl::StrCat("/proc/", process, "/task"), scan, [&](int, const char* thread) {
+      is_read = is_read || scan_thread(thread, connection, read, scan);
     });
   });
   scan.cpu_time = thread_cpu_time() - began;

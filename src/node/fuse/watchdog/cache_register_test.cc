@@ -14,6 +14,7 @@
 #include <random>
 #include <set>
 
+#include "node/fuse/events/ghosts.h"
 #include "node/fuse/protocol/encode.h"
 #include "node/fuse/protocol/wire.h"
 #include "node/fuse/timeouts.h"
@@ -129,6 +130,13 @@ TEST_F(CompleteRegisterTest, ARenameTakesTheTimeoutAlongAndLeavesAFormerName) {
   look_up(root, "b", entry(3));
   rename("a", root, "b");
   EXPECT_THAT(names(), testing::ElementsAre("1/a 2 long", "1/b 2 long", "1/b 3 former"));
+}
+
+TEST_F(CompleteRegisterTest, TheRenameOfAGhostMovesNoFile) {
+  look_up(root, "a", entry(2));
+  look_up(root, "a", entry(events::first_ghost));
+  rename("a", root, "b");
+  EXPECT_THAT(names(), testing::Not(testing::Contains(testing::StartsWith("1/b 2"))));
 }
 
 TEST_F(CompleteRegisterTest, OnlyTheNewestNameOfAFileIsItsLast) {

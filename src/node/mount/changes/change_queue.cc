@@ -49,6 +49,10 @@ void ChangeQueue::changed(const lock::ChangeRecord& record) {
   }
   if (ready_.size() + postponed_.size() >= records_max) make_room();
   ready_.push_back({record, ++arrived_, *received_until_});
+  // Nobody can be watching such a directory yet, and a later watch has no claim to this name.
+  for (lock::ChangedName* name : {&ready_.back().record.name, &ready_.back().record.new_name}) {
+    if (!is_in_kernel(name->directory)) *name = {};
+  }
 }
 
 void ChangeQueue::gap() {
@@ -102,7 +106,6 @@ void ChangeQueue::make_room() {
 
 void ChangeQueue::access_widened(std::uint64_t directory) {
   if (is_idle()) return widened_.clear();
-  if (!is_in_kernel({directory})) return;
   // The root stands for all directories.
   widened_[widened_.size() < records_max ? directory : raw(fs::root_inode)] = arrived_;
 }

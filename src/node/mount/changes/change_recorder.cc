@@ -88,11 +88,13 @@ ChangeRecorder::Records ChangeRecorder::of_file(lock::ChangeKind kind, fs::Inode
   if (!is_active()) return std::nullopt;
   const bool is_directory = inode == fs::root_inode || kernel_.is_directory(inode);
   const std::string name = kernel_.name_of(inode);
+  const fs::Dentry dentry{kernel_.directory_of(inode), name};
   return std::vector{ChangeRecord{.kind = kind,
                                   .is_directory = is_directory,
                                   .widens_access = is_directory && widens_access,
+                                  .is_name_doubtful = kernel_.is_doubtful(inode, dentry),
                                   .file = id_of(inode),
-                                  .name = changed_name({kernel_.directory_of(inode), name})}};
+                                  .name = changed_name(dentry)}};
 }
 
 void ChangeRecorder::made(Records records) {

@@ -34,6 +34,10 @@ void InodeNames::add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs
                      bool is_cached) {
   const std::uint64_t hash = hash_of(dentry);
   const bool is_young = std::exchange(by_name_[hash], inode) != inode;
+  if (is_young && is_directory) {
+    const auto former = directories_.find(last_parent(inode));
+    if (former != directories_.end()) former->second.moved_from = now;
+  }
   if (is_young) {
     // The inode has a new name, so this is the time to erase its records that are no longer active.
     // A file may have thousands of links, so the search stops at the first other name that still
@@ -52,6 +56,7 @@ void InodeNames::add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs
   Record& record = at->second;
   if (is_new) record.name = Name(dentry);
   if (is_young) record.serial = ++last_serial_;
+  record.is_doubtful = false;
   // One tick is added, because a barrier with the same time may have come before this reply.
   record.given = now + Duration(1);
   record.usable_until =
@@ -106,13 +111,18 @@ TimePoint InodeNames::barrier_of(fs::InodeNumber directory) const {
   return found == directories_.end() ? TimePoint::max() : found->second.barrier;
 }
 
-void InodeNames::revoked(fs::InodeNumber directory) {
-  const auto found = directories_.find(directory);
+void InodeNames::revoked(fs::InodeNumber inode) {
+  for (auto at = by_inode_.lower_bound({inode, 0});
+       at != by_inode_.end() && at->first.first == inode; ++at) {
+    at->second.is_doubtful = true;
+  }
+  const auto found = directories_.find(inode);
   if (found == directories_.end()) return;
   found->second.is_revoked = found->second.usable_until > found->second.barrier;
 }
 
 void InodeNames::revoke_all() {
+  for (auto& [key, record] : by_inode_) record.is_doubtful = true;
   for (auto& [inode, directory] : directories_) revoked(inode);
 }
 

@@ -77,8 +77,8 @@ class InodeNames {
   // Records a barrier: every call that had the directory locked at `when` has ended, or has sent
   // its last request.
   void passed_barrier(TimePoint when, fs::InodeNumber directory);
-  // Record that another mount may change this directory, or all directories, from now on.
-  void revoked(fs::InodeNumber directory);
+  // Record that another mount may change this inode, or all inodes, from now on.
+  void revoked(fs::InodeNumber inode);
   void revoke_all();
 
   // The inode that the kernel was last given under this name, or no_inode.
@@ -117,6 +117,16 @@ class InodeNames {
   fs::InodeNumber last_parent(fs::InodeNumber inode) const {
     return last_name(inode).value_or(Name()).parent;
   }
+  // Whether another mount may have renamed the inode since it was given under this name.
+  bool is_doubtful(fs::InodeNumber inode, fs::Dentry dentry) const {
+    const auto found = by_inode_.find({inode, hash_of(dentry)});
+    return found == by_inode_.end() || found->second.is_doubtful;
+  }
+  // Whether a subdirectory of `parent` has been given another name at `when` or later.
+  bool has_moved_from_since(fs::InodeNumber parent, TimePoint when) const {
+    const auto found = directories_.find(parent);
+    return found != directories_.end() && found->second.moved_from >= when;
+  }
   // The inode's path in the store, put together from last names, for messages. If an ancestor has
   // no known name, the path begins with "inode N". `recent`, unless null, supplies missing names.
   std::string path_of(fs::InodeNumber inode, const RecentNames* recent = nullptr) const;
@@ -130,12 +140,13 @@ class InodeNames {
   struct Record {
     Name name;
     TimePoint given{}, usable_until{};  // see given_at() and usable_until()
-    bool is_kept_active = false;
+    bool is_kept_active = false, is_doubtful = true;
     std::uint32_t serial = 0;  // Grows in the order in which names began to lead to their inodes.
   };
   struct Directory {
     // The time of the last barrier, and the latest `usable_until` of any name in the directory.
     TimePoint barrier{}, usable_until{};
+    TimePoint moved_from{};  // see has_moved_from_since()
     bool is_revoked = false;
   };
   using Key =
