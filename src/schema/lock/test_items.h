@@ -20,8 +20,8 @@ inline Delta some_delta() {
 inline InodeImage some_image() { return {8, to_bytes(as_bytes("inode")), true}; }
 
 inline std::vector<ChangeRecord> some_change_records() {
-  return {{ChangeKind::modified, false, false, {2, 3}, {{4, 5}, "a"}},
-          {ChangeKind::moved, true, true, {2, 3}, {{4, 5}, "a"}, {{6, 7}, "b"}, {8, 9}}};
+  return {{ChangeKind::modified, false, false, true, {2, 3}, {{4, 5}, "a"}},
+          {ChangeKind::moved, true, true, false, {2, 3}, {{4, 5}, "a"}, {{6, 7}, "b"}, {8, 9}}};
 }
 
 inline std::vector<Item> clerk_items() {
