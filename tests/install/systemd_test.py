@@ -36,7 +36,7 @@ WorkingDirectory={POINT}
 ExecStart=sh -ec 'until [ -s file ]; do sleep 0.1; done; exec 3<file; \
   while :; do grep -q kept /dev/fd/3; grep -q kept file; echo yes >/run/read; sleep 0.1; done'
 """
-# A hot folder: each file that appears in it is moved out.
+# Each file that appears in the inbox is moved out.
 INBOX = f"""[Unit]
 DefaultDependencies=no
 After={UNIT}
