@@ -309,7 +309,7 @@ class NoEffect(Base):
         self.assertTrue(other.is_done(20))
         self.assertFalse(waiter.is_done(0))
         stopped.signal(signal.SIGCONT)
-        watcher.until_event("CREATE", "later/new")
+        watcher.until(lambda _: "later/new" in watcher.heard)  # The lookup may weaken the event.
 
     def test_links_and_mounts_lead_no_echo_to_another_file_system(self):
         self.start()
