@@ -111,7 +111,7 @@ void ChangeRelay::forward(LeaseNumber from, const lock::ChangesMade& item) {
       if (is_new) known->second = subscribers_with(file.inode);
       receivers.insert(known->second.begin(), known->second.end());
     }
-    // It concerns all directories below, and the records that wait for them.
+    // Any subscriber may have records waiting for a directory below the one that has been opened.
     if (record.widens_access) receivers.insert(everybody.begin(), everybody.end());
     receivers.erase(from);
     for (const LeaseNumber lease : receivers) of_subscriber[lease].push_back(record);

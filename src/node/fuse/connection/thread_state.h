@@ -34,9 +34,9 @@ std::optional<ThreadState> state_of(std::uint32_t thread);
 // lookup of a name. False also if the kernel hides that, or has other names for those functions.
 bool waits_in_lookup(std::uint32_t thread);
 
-// Whether it sleeps in one of the system calls that lock or examine an open directory, and look no
-// path up. False if it runs, or cannot be seen. Requires: it is waiting for a reply. If it could
-// get into execve(2), this would wait for it.
+// Whether the thread sleeps in a system call that works on an open directory and takes no path.
+// False if the thread runs, or cannot be seen. Requires: the thread is waiting for a reply, because
+// reading its state in /proc would block if it entered execve(2) meanwhile.
 bool waits_in_call_without_path(std::uint32_t thread);
 
 // Whether SIGKILL is pending for it. The kernel turns every signal that ends a process without a

@@ -125,7 +125,8 @@ Task<bool> EchoSeries::has_its_name(ChangeRecord record) {
   const std::vector<std::string> names(1, record.name.text);
   const fs::InodeNumber parent{record.name.directory.inode};
   const auto found = co_await kernel_.operations.find_names(parent, names);
-  co_return found&& raw(found->value[0]) == record.file.inode;
+  if (!found) co_return false;
+  co_return raw(found->value[0]) == record.file.inode;
 }
 
 // The real file is touched if the kernel has it under the name, and otherwise a ghost. A caller may
