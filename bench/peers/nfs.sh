@@ -11,9 +11,10 @@ serve() {
   mkdir "$state/pipes" "$state/clients"
   mount -t rpc_pipefs sunrpc "$state/pipes"
   # From this daemon the server learns that it has had no clients, and needs no grace period.
-  nfsdcld -p "$state/pipes" -s "$state/clients"
+  spawn nfsdcld nfsdcld --foreground -p "$state/pipes" -s "$state/clients"
+  await nfsdcld test -s "$state/clients/main.sqlite"
   exportfs -i -o rw,sync,no_subtree_check,no_root_squash,fsid=0 "127.0.0.0/8:$state/disk"
-  rpc.mountd -N 3
+  spawn mountd rpc.mountd --foreground -N 3
   rpc.nfsd -N 3 --grace-time 10 8
 }
 
@@ -32,6 +33,8 @@ mount_client() {
 stop_servers() {
   rpc.nfsd 0
   exportfs -ua
+  end mountd
+  end nfsdcld # Without a server it spins, which would slow down every later peer.
   umount -l "$state/pipes"
 }
 
