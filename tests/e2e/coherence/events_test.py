@@ -395,12 +395,15 @@ class NoEffect(Base):
         run("umount", self.b / "v/d/inner")
         watcher.until(lambda events: any(one.kind == "MOVED_TO" for one in events))
 
+    @harness.slow
     def test_calls_that_lock_a_moving_directory_succeed(self):
         self.rename_beside(lambda fd: os.setxattr(fd, "user.x", b"x"))
 
+    @harness.slow
     def test_readers_of_its_parents_detach_nothing_from_a_moving_directory(self):
         self.rename_beside(lambda _: os.listdir(self.b / "v"), lambda _: os.listdir(self.b / "w"))
 
+    @harness.slow
     def test_late_events_of_its_former_names_detach_nothing_from_a_directory(self):
         self.start()
         os.makedirs(self.a / "w/d/inner")
@@ -459,6 +462,7 @@ class Deaths(Base):
         self.assertNotRegex(self.b.messages(), "(?i)changes .*lost|lost .*changes")
         os.fsync(self.open(self.b / "w", os.O_RDONLY))
 
+    @harness.slow
     def test_a_successor_refuses_an_echo_that_the_dead_daemon_had_left_unanswered(self):
         """The echo of a write is a utimensat(2). Here it waits for the lock of a stopped writer,
         and the kernel sends its request again."""
