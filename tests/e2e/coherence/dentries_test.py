@@ -187,7 +187,8 @@ class Dentries(harness.Case):
     @harness.stops_daemons
     def test_a_lookup_that_waits_for_a_stopped_mount_holds_no_other_up(self):
         """The invalidation cannot begin. So the name is revalidated, or else times out."""
-        stopped = self.world.mount(self.server, "c")
+        # A watcher on this mount would make it a holder of the directory's lock too.
+        stopped = self.world.mount(self.server, "c", "-o", "noevents")
         os.mknod(self.a / "f")
         os.mkdir(self.a / "later")  # Its lock is not kept while that of an older file is awaited.
         for watcher in filter(None, (self.a.watcher, self.b.watcher)):

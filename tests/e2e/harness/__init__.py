@@ -401,9 +401,9 @@ class Mount(Process):
         self.path = world.directory / name
         self.connection = None
         self.watchdogs, self.life_notes = [], []
-        # A confined daemon and a read-only mount refuse the option.
+        # A confined daemon and a read-only mount refuse the option, and a test may decline it.
         self.is_watched = WATCHED and len(self.command) == 1 and not any(
-            "ro" in str(one).split(",") for one in options)
+            {"ro", "noevents"} & set(str(one).split(",")) for one in options)
         self.watcher = None
         if self.is_watched:
             options = (*options, "-o", "events")
