@@ -120,16 +120,28 @@ def choose(rng):
         (rng.choice(calls), *rng.sample(NAMES, 2), 0o700 + i) for i in range(company)]
 
 
+def choose_renames_of_directories(_):
+    """The second call overtakes the two others, which keep their kernel from following it."""
+    return [None, "directory", "directory"], [
+        ("exchange", "y", "d/z", 0), ("rename", "y", "d/z", 0), ("rename", "d/z", "x", 0)]
+
+
 class Serial(harness.SharedCase):
     seconds = SECONDS + 60
 
     def test_calls_at_once_have_an_order(self):
+        self.check_rounds(choose)
+
+    def test_two_renames_that_one_move_has_overtaken_do_not_fail_each_other(self):
+        self.check_rounds(choose_renames_of_directories)
+
+    def check_rounds(self, choose_round):
         rng, hands = harness.seeded(), [self.hands() for _ in range(HANDS)]
         end, rounds = time.monotonic() + SECONDS, 0
         while time.monotonic() < end:
             rounds += 1
             directories = [side / str(rounds) for side in rng.sample(self.sides, 2)]
-            kinds, calls = choose(rng)
+            kinds, calls = choose_round(rng)
             prepare(rng.choice(directories), kinds)
             for directory in rng.sample(directories, rng.randint(0, 2)):
                 state_of(directory)  # So it is cached.

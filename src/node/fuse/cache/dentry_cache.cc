@@ -86,7 +86,7 @@ Task<Status> DentryCache::make_way_and_check(Request request) {
   const auto restart = restarts_.find(request.thread);
   const bool begins_anew = restart != restarts_.end() && kernel_.now() < restart->second.ends &&
                            !std::exchange(restart->second.has_begun, true);
-  co_await moves_.make_way(request, /*has_no_lock=*/begins_anew);
+  co_await moves_.make_way(request, begins_anew);
   co_return co_await checks_.wait(request.inode);
 }
 

@@ -203,13 +203,19 @@ void DirectoryMoves::locked(fs::InodeNumber directory, fs::InodeNumber other) {
 // delaying the second keeps the lock from it. So every GETATTR is first delayed for a short, random
 // time. If another caller is seen to hold the lock meanwhile, this one cannot be holding it, and is
 // delayed for longer. The queue for the lock thereby empties, and the mover gets its turn.
-Task<void> DirectoryMoves::make_way(Request request, bool has_no_lock) {
+Task<void> DirectoryMoves::make_way(Request request, bool begins_anew) {
   const fs::InodeNumber inode = request.inode;
   const TimePoint began = kernel_.now();
   const std::uint64_t random = absl::HashOf(request.unique) % 16;
+  // A caller that has just started over holds no lock, and has no third try. If it went on, it
+  // could get the lock before the mover, and would then be refused for good. All callers of another
+  // PID namespace have the thread id 0, so the restart may have been that of another one.
+  const bool is_second_try = begins_anew && request.thread != 0;
+  bool has_no_lock = begins_anew;
   Duration blocked{};
   const auto may_go_on = [&] {
     if (!concerns(inode)) return true;
+    if (is_second_try) return false;
     Duration blocked_now{};
     for (const auto& [directory, move] : moves_) {
       blocked_now = std::max(blocked_now, blocked_for(directory));

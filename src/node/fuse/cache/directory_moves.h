@@ -83,10 +83,10 @@ class DirectoryMoves {
   // Whether callers that pass through this directory may be in the way of a move. Its attributes
   // must then not be cached, and each GETATTR of it must call make_way().
   bool concerns(fs::InodeNumber directory) const;
-  // Delays such a GETATTR, so that the mover gets its turn at the kernel's locks. `has_no_lock`:
-  // the caller is known to hold none of them, and can safely wait longer. Requires: nothing is
-  // pinned.
-  Task<void> make_way(Request request, bool has_no_lock);
+  // Delays such a GETATTR, so that the mover gets its turn at the kernel's locks. `begins_anew`:
+  // it is the caller's first request after ESTALE, which waits until the move has ended, for
+  // cache_timeout_max at most. Requires: nothing is pinned.
+  Task<void> make_way(Request request, bool begins_anew);
   // To be called when a GETATTR of a directory is answered. Its caller may lock that directory
   // next.
   void passes(const Request& request);
