@@ -29,9 +29,8 @@ class Trees(harness.SharedCase):
         """One file at a time, each would take at least one message."""
         before = self.messages()
         output = harness.run(*command, cwd=self.b).stdout
-        # The echoes on the other mount take the locks of directories away, at a rate of their own.
-        if not harness.WATCHED:
-            self.assertLess(self.messages() - before, len(PATHS) // 2)
+        # With watchers, the echoes on the other mount keep taking the locks of directories away.
+        self.assertLess(self.messages() - before, len(PATHS) // (1 if harness.WATCHED else 2))
         return output
 
     def test_rm(self):

@@ -220,6 +220,7 @@ Task<void> DentryCache::keep_locks(std::uint32_t thread, fs::InodeNumber file,
   std::erase_if(restarts_, [now](const auto& entry) { return entry.second.ends <= now; });
   inodes.merge(restarts_[thread].inodes);
   restarts_[thread] = {file, std::move(inodes), now + reply_timeout};
+  moves_.restarts(thread);
 }
 
 void DentryCache::restart_ends(std::uint32_t thread) {

@@ -157,7 +157,8 @@ Task<bool> DirectoryMoves::wait_unless_in_the_way(Request request, fs::InodeNumb
     const TimePoint now = kernel_.now();
     const bool is_suspect = move.suspects.contains(request.thread) && renamed_across_ < began &&
                             !has_bystander(request.thread);
-    if (connection.replies().has_name_request_since(now - stuck_timeout)) others_waited = now;
+    if (connection.replies().has_name_request_since(now - stuck_timeout, held_))
+      others_waited = now;
     const Duration timeout =
         is_suspect ? 4 * holder_timeout : reply_timeout * (1 + 4 * move.failed_calls);
     // The mover may be waiting for a CPU too. So only the time counts up to its last refused
@@ -177,12 +178,14 @@ Task<bool> DirectoryMoves::wait_unless_in_the_way(Request request, fs::InodeNumb
   co_return true;
 }
 
-bool DirectoryMoves::is_part_of_a_move(fs::InodeNumber directory) const {
+bool DirectoryMoves::is_parent_in_a_move(fs::InodeNumber directory) const {
   return std::ranges::any_of(moves_, [directory](const auto& entry) {
-    const Move& move = entry.second;
-    return entry.first == directory || move.target.parent == directory ||
-           move.old_parent == directory;
+    return entry.second.target.parent == directory || entry.second.old_parent == directory;
   });
+}
+
+bool DirectoryMoves::is_part_of_a_move(fs::InodeNumber directory) const {
+  return is_following(directory) || is_parent_in_a_move(directory);
 }
 
 bool DirectoryMoves::concerns(fs::InodeNumber directory) const {
@@ -209,7 +212,7 @@ Task<void> DirectoryMoves::make_way(Request request, bool begins_anew) {
   const std::uint64_t random = absl::HashOf(request.unique) % 16;
   // A caller that has just started over holds no lock, and has no third try. If it went on, it
   // could get the lock before the mover, and would then be refused for good. All callers of another
-  // PID namespace have the thread id 0, so the restart may have been that of another one.
+  // PID namespace have the thread id 0, so hold_second_try() has to stop those.
   const bool is_second_try = begins_anew && request.thread != 0;
   bool has_no_lock = begins_anew;
   Duration blocked{};
@@ -229,6 +232,28 @@ Task<void> DirectoryMoves::make_way(Request request, bool begins_anew) {
     return waited >= std::min(blocked / 2, reader_timeout) * random / 16;
   };
   (void)co_await kernel_.connection.poll(cache_timeout_max, may_go_on, &ended_);
+}
+
+void DirectoryMoves::restarts(std::uint32_t thread) {
+  if (thread == 0) unseen_restart_ = kernel_.now();
+}
+
+// A second try looks every component of its paths up again (LOOKUP_REVAL in Linux's
+// Documentation/filesystems/path-lookup.rst), before it takes any lock. A caller that has one of
+// the two parents locked has already passed their names, and looks up only what is in them.
+bool DirectoryMoves::may_be_second_try(const Request& request, fs::Dentry dentry) const {
+  if (request.thread != 0 || moves_.empty() || !unseen_restart_) return false;
+  if (kernel_.now() - *unseen_restart_ >= cache_timeout_max) return false;
+  const fs::InodeNumber directory = kernel_.names.inode_at(dentry);
+  return directory != no_inode && is_parent_in_a_move(directory);
+}
+
+Task<void> DirectoryMoves::hold_second_try(Request request, fs::Dentry dentry) {
+  const fs::InodeNumber directory = kernel_.names.inode_at(dentry);
+  const auto has_ended = [this, directory] { return !is_parent_in_a_move(directory); };
+  held_.insert(request.unique);
+  (void)co_await kernel_.connection.poll(cache_timeout_max, has_ended, &ended_);
+  held_.erase(request.unique);
 }
 
 void DirectoryMoves::passes(const Request& request) {

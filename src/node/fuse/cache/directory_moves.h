@@ -87,6 +87,13 @@ class DirectoryMoves {
   // it is the caller's first request after ESTALE, which waits until the move has ended, for
   // cache_timeout_max at most. Requires: nothing is pinned.
   Task<void> make_way(Request request, bool begins_anew);
+  // To be called when a call of this thread is about to get ESTALE, and so to start over.
+  void restarts(std::uint32_t thread);
+  // Whether this LOOKUP may belong to the second try of a caller that the daemon cannot see, on its
+  // way to a directory that a move needs unlocked. It must then call hold_second_try() first, which
+  // waits until that move has ended, for cache_timeout_max at most. Requires: nothing is pinned.
+  bool may_be_second_try(const Request& request, fs::Dentry dentry) const;
+  Task<void> hold_second_try(Request request, fs::Dentry dentry);
   // To be called when a GETATTR of a directory is answered. Its caller may lock that directory
   // next.
   void passes(const Request& request);
@@ -120,6 +127,7 @@ class DirectoryMoves {
     std::optional<Duration> cpu_time;  // of the thread, when it was first looked at afterwards
   };
 
+  bool is_parent_in_a_move(fs::InodeNumber directory) const;
   bool has_bystander(std::uint32_t caller) const;
   bool is_a_renamer_starved();
   Task<void> follow(fs::InodeNumber directory);
@@ -143,6 +151,8 @@ class DirectoryMoves {
   std::map<fs::InodeNumber, TimePoint> locked_;
   TimePoint renamed_across_{};
   std::map<std::uint32_t, Renamer> renamers_;
+  std::optional<TimePoint> unseen_restart_;  // when a call of thread 0 was last told to start over
+  std::set<std::uint64_t> held_;             // the requests that wait in hold_second_try()
 };
 
 }  // namespace plumeria::fuse

@@ -140,10 +140,11 @@ void Replies::finish(std::uint64_t unique, int error, ByteView body) {
   unanswered_.erase(found);
 }
 
-bool Replies::has_name_request_since(TimePoint then) const {
-  return std::ranges::any_of(unanswered_, [then](const auto& entry) {
+bool Replies::has_name_request_since(TimePoint then, const std::set<std::uint64_t>& except) const {
+  return std::ranges::any_of(unanswered_, [&](const auto& entry) {
     const Unanswered& request = entry.second;
-    return !request.name.empty() && request.opcode != FUSE_LINK && request.since < then;
+    return !request.name.empty() && request.opcode != FUSE_LINK && request.since < then &&
+           !except.contains(entry.first);
   });
 }
 

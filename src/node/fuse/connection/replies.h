@@ -12,6 +12,7 @@
 #include <absl/container/flat_hash_set.h>
 
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -100,7 +101,8 @@ class Replies {
   // `time`. Its caller may have the directory locked in the kernel.
   bool may_lock(fs::InodeNumber directory, TimePoint time = TimePoint::max()) const;
   // Whether a request that changes a name or looks one up has been waiting since before then.
-  bool has_name_request_since(TimePoint then) const;
+  // Those whose `unique` is in `except` do not count.
+  bool has_name_request_since(TimePoint then, const std::set<std::uint64_t>& except) const;
 
   // Null if the request is answered, or must not be killed. Valid until the next call.
   const Unanswered* find_killable(std::uint64_t unique) const;

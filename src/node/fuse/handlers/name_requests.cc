@@ -125,6 +125,8 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   DentryCache& dentries = cache_.dentries;
   if (dentries.is_revalidation(request)) co_return co_await repeat_what_is_held(request, name);
   const fs::Dentry dentry{request.inode, name};
+  DirectoryMoves& moves = dentries.moves();
+  if (moves.may_be_second_try(request, dentry)) co_await moves.hold_second_try(request, dentry);
   const bool is_own = dentries.is_own(request);
   auto found = co_await operations_.lookup(request.inode, name);
   const TimePoint began = kernel_.now();
@@ -157,7 +159,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     // With -o events a move is also blocked by callers that only read, and by other echoes. That is
     // no reason to take a displaced directory's name away.
     const bool is_displaced = !file || awaited != file->inode;
-    const bool is_patient = is_known_link || (is_displaced && dentries.moves().moves_by_rename());
+    const bool is_patient = is_known_link || (is_displaced && moves.moves_by_rename());
     bool is_settled =
         co_await dentries.settle(awaited, is_patient ? reply_timeout : holder_timeout);
     // The work on the file's other names is blocked by one of the waiting callers, and only that
