@@ -18,6 +18,8 @@ endfunction()
 add_vm_test(6.1 short full 1800)
 add_vm_test(6.1 all long 14400)
 add_vm_test(6.12 all long 14400)
+add_vm_test(6.1 watched long 14400)
+add_vm_test(6.12 watched long 14400)
 
 # The program for arm64, which the test builds itself, with pages of 16 KiB.
 add_program_test(NAME vm.arm64 TIER long COST 300 TIMEOUT 21600 LABELS vm fuse BUILDS plumeria
