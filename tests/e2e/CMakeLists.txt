@@ -77,6 +77,12 @@ foreach(name claims data dentries ext4 former_names links model moved_trees orde
   add_mount_test(NAME e2e.watched.${name} SCRIPT coherence/${name}_test.py ALONE TIER long
     LABELS e2e ENVIRONMENT ${watched})
 endforeach()
+# Two mounts rename one directory for thousands of rounds. In some of them a watcher blocks the
+# directory's move while a rename makes its second try.
+add_program_test(NAME e2e.watched.second_tries TIER long ALONE LABELS e2e TIMEOUT 3600
+  BUILDS plumeria COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria>
+  PLUMERIA_WATCHED=1 PLUMERIA_LONG=1 ${CMAKE_CURRENT_SOURCE_DIR}/run
+  ${CMAKE_CURRENT_SOURCE_DIR}/coherence/claims_test.py -k to_and_fro)
 # The harsh conditions with every file cached as an old one.
 foreach(name claims data dentries former_names held model moved_trees names serial)
   add_mount_test(NAME e2e.old.${name} SCRIPT coherence/${name}_test.py PROGRAM plumeria-planted

@@ -86,8 +86,30 @@ Task<Status> DentryCache::make_way_and_check(Request request) {
   const auto restart = restarts_.find(request.thread);
   const bool begins_anew = restart != restarts_.end() && kernel_.now() < restart->second.ends &&
                            !std::exchange(restart->second.has_begun, true);
-  co_await moves_.make_way(request, begins_anew);
+  Task<void> delay = moves_.make_way(request, begins_anew);
+  if (begins_anew) delay = delay_restart(request.thread, std::move(delay));
+  co_await delay;
   co_return co_await checks_.wait(request.inode);
+}
+
+Task<void> DentryCache::hold_second_try(const Request& request, fs::Dentry dentry) {
+  return delay_restart(request.thread, moves_.hold_second_try(request, dentry));
+}
+
+// The time for which the daemon itself delays a second try does not count against that try. A
+// reader, such as a recursive watcher, can block a move for longer than reply_timeout.
+Task<void> DentryCache::delay_restart(std::uint32_t thread, Task<void> delay) {
+  prolong_restart(thread, cache_timeout_max + reply_timeout);
+  co_await delay;
+  prolong_restart(thread, reply_timeout);
+}
+
+void DentryCache::prolong_restart(std::uint32_t thread, Duration time) {
+  const auto found = restarts_.find(thread);
+  if (found == restarts_.end() || found->second.ends <= kernel_.now()) return;
+  found->second.ends = kernel_.now() + time;
+  for (const fs::InodeNumber inode : found->second.inodes)
+    kernel_.operations.postpone_revoke(inode, time);
 }
 
 // Has a thread lock the directory in the kernel, which makes the timed-out names in it inactive.
@@ -207,6 +229,11 @@ Task<void> DentryCache::prepare_restart(Request request, Name name, fs::InodeNum
 Task<void> DentryCache::keep_locks(std::uint32_t thread, fs::InodeNumber file,
                                    fs::InodeNumber parent, fs::InodeNumber former_parent) {
   std::set<fs::InodeNumber> inodes{file, parent, former_parent};
+  if (kernel_.inodes.is_directory(file)) {
+    // The directory may have been renamed again since the caller has learned its parent.
+    const auto found = co_await kernel_.operations.getattr(file);
+    if (found) inodes.insert(found->value.parent);
+  }
   inodes.erase(no_inode);
   inodes.erase(Reloader::private_directory);
   for (const fs::InodeNumber inode : inodes) {
@@ -234,6 +261,21 @@ void DentryCache::restart_ends(std::uint32_t thread) {
   }
 }
 
+// A second try that finds its name absent is going to fail with ENOENT. But its LOOKUP may only
+// have revalidated a dentry, such as the ghost that an echo has left. The kernel then asks again,
+// and has to get the same answer. So the locks are kept until the caller has taken the reply.
+Task<void> DentryCache::restart_ends_with_enoent(std::uint32_t thread, fs::InodeNumber directory) {
+  const auto is_taken = [this, directory] {
+    return !kernel_.in_flight.any(kernel_.now(), Effect::repeats_lookup, directory, Range(),
+                                  stuck_timeout);
+  };
+  co_await kernel_.connection.pause(kernel_.now());  // The reply is sent meanwhile.
+  (void)co_await kernel_.connection.poll(reply_timeout, is_taken);
+  kernel_.connection.drain_waiting();
+  const auto restart = restarts_.find(thread);
+  if (restart != restarts_.end() && restart->second.has_missed) restart_ends(thread);
+}
+
 void DentryCache::place(fs::InodeNumber inode, fs::Dentry dentry, bool is_cached) {
   const bool is_directory = kernel_.inodes.is_directory(inode);
   if (kernel_.inodes.contains(inode) && (is_directory || !kernel_.is_alone())) {
@@ -259,8 +301,9 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
     Restart& restart = found->second;
     if (file != nullptr) {
       restart.has_found |= inode == restart.file;
-    } else if (!restart.has_found) {
-      restart_ends(request.thread);  // The second try ends with ENOENT.
+    } else if (!restart.has_found && !std::exchange(restart.has_missed, true)) {
+      kernel_.in_flight.sent(now, request.thread, Effect::repeats_lookup, dentry.parent);
+      kernel_.tasks.spawn(restart_ends_with_enoent(request.thread, dentry.parent));
     }
   }
   const bool is_move = moves_.is_moved_by_reply(request.thread, inode);

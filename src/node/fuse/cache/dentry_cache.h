@@ -79,6 +79,8 @@ class DentryCache {
   // be given under `name`, and briefly postpones revokes of the file and its directories.
   Task<void> prepare_restart(Request request, Name name, fs::InodeNumber inode,
                              fs::InodeNumber former_parent);
+  // Awaits DirectoryMoves::hold_second_try(), and keeps those revokes postponed meanwhile.
+  Task<void> hold_second_try(const Request& request, fs::Dentry dentry);
   // To be called before a reply tells the kernel that a name leads to `file`, which is null if the
   // name does not exist. Records that, and returns the timeout for the dentry.
   // `is_covered`: the directory's lock is pinned.
@@ -137,7 +139,8 @@ class DentryCache {
     std::set<fs::InodeNumber> inodes;
     TimePoint ends{};
     bool has_begun = false;
-    bool has_found = false;  // A LOOKUP of the second try has found `file`.
+    bool has_found = false;   // A LOOKUP of the second try has found `file`.
+    bool has_missed = false;  // Before that, one of its LOOKUPs has found a name absent.
   };
 
   void place(fs::InodeNumber inode, fs::Dentry dentry, bool is_cached);
@@ -147,7 +150,10 @@ class DentryCache {
   Task<void> pass_barrier(fs::InodeNumber directory);
   Task<void> keep_locks(std::uint32_t thread, fs::InodeNumber file, fs::InodeNumber parent,
                         fs::InodeNumber former_parent);
+  Task<void> delay_restart(std::uint32_t thread, Task<void> delay);
+  void prolong_restart(std::uint32_t thread, Duration time);
   void restart_ends(std::uint32_t thread);
+  Task<void> restart_ends_with_enoent(std::uint32_t thread, fs::InodeNumber directory);
 
   KernelState& kernel_;
   Event settled_;

@@ -126,7 +126,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   if (dentries.is_revalidation(request)) co_return co_await repeat_what_is_held(request, name);
   const fs::Dentry dentry{request.inode, name};
   DirectoryMoves& moves = dentries.moves();
-  if (moves.may_be_second_try(request, dentry)) co_await moves.hold_second_try(request, dentry);
+  if (moves.may_be_second_try(request, dentry)) co_await dentries.hold_second_try(request, dentry);
   const bool is_own = dentries.is_own(request);
   auto found = co_await operations_.lookup(request.inode, name);
   const TimePoint began = kernel_.now();

@@ -31,6 +31,7 @@ enum class Effect : std::uint8_t {
   creates,            // It creates the inode with these attributes, despite any invalidation.
   renews_name,        // It gives an existing dentry of the inode a new timeout.
   caches_name,        // It may put a dentry with a timeout into the inode, which is a directory.
+  repeats_lookup,     // It may drop a dentry in the inode, and then looks that name up again.
   drops_link,         // It decrements its link count of the inode.
   sets_size,          // It sets or raises the size, and may cut cached pages off.
   raises_size,        // It raises the size again, if that has been made smaller in the meantime.
