@@ -56,7 +56,8 @@ CHANGES = (
 class Dentries(harness.Case):
     def setUp(self):
         super().setUp()
-        self.server = self.world.serve(self.world.mkfs())
+        # The lease of a stopped mount has to outlast its test, also on an emulated CPU.
+        self.server = self.world.serve(self.world.mkfs(), lease=30)
         self.a, self.b = (self.world.mount(self.server, name) for name in "ab")
         self.numbers = itertools.count()
 
