@@ -79,14 +79,16 @@ class Links(harness.Case):
 
     def test_a_link_keeps_its_mount_while_both_machines_move_other_links(self):
         _, a, b = self.world.served_pair()
-        *_, covered = self.linked_file(b, 3)
+        *others, covered = self.linked_file(b, 3)
+        for name in others:  # Thus only the links that move are younger than the covered one.
+            os.stat(a / name)
         (cover := self.world.directory / "cover").write_text("above")
         run("mount", "--bind", cover, a / covered)
-        os.stat(a / "0/file")
         jobs = [self.hands() for _ in range(2)]
         for job, here, there in zip(jobs, (a, b), (b, a)):
             job.begin(keep_moving, here.path, there.path)
-        for _ in range(SECONDS * 500):
+        end = time.monotonic() + 1.5 * SECONDS
+        while time.monotonic() < end:
             self.assertEqual((a / covered).read_text(), "above")
             time.sleep(0.001)
         self.assertFalse(any(job.is_done() for job in jobs))

@@ -69,6 +69,8 @@ class DentryCache {
   // work has been blocked by a lock in the kernel for `blocked_max`, because the waiting caller may
   // be the one that holds it. Requires: nothing is pinned.
   Task<bool> settle(fs::InodeNumber inode, Duration blocked_max);
+  // See FormerNames::link_gives_up().
+  void link_gives_up(fs::InodeNumber file) { former_names_.link_gives_up(file); }
   // For a LOOKUP that has `found` an inode (or no_inode) under this name. If the kernel has another
   // directory there, starts to move that directory to its new place, and returns it. Otherwise
   // returns no_inode. The reply should wait for the move, because contradicting the name makes the

@@ -103,8 +103,14 @@ Task<void> FormerNames::retire(fs::InodeNumber inode, std::vector<Name> names, b
 
 Duration FormerNames::blocked_for(fs::InodeNumber inode) {
   const auto job = jobs_.find(inode);
-  const bool is_calling = job != jobs_.end() && job->second.call != nullptr;
-  return is_calling ? job->second.call->blocked_for(kernel_.now()) : Duration();
+  if (job == jobs_.end() || job->second.call == nullptr) return {};
+  const TimePoint now = kernel_.now();
+  const Duration blocked = job->second.call->blocked_for(now);
+  return blocked < history_timeout ? std::min(blocked, now - job->second.given_up) : blocked;
+}
+
+void FormerNames::link_gives_up(fs::InodeNumber inode) {
+  if (const auto job = jobs_.find(inode); job != jobs_.end()) job->second.given_up = kernel_.now();
 }
 
 void FormerNames::doubt(fs::InodeNumber inode) {

@@ -36,6 +36,10 @@ class FormerNames {
   bool is_working(fs::InodeNumber inode) const { return jobs_.contains(inode); }
   // For how long the work on this file has been waiting for the kernel's lock of a directory.
   Duration blocked_for(fs::InodeNumber inode);
+  // Records that the LOOKUP of a link stops waiting for that work. Its caller may be the one that
+  // has the lock, and needs time to finish its call. So blocked_for() counts from now, unless the
+  // work has been blocked for history_timeout in all.
+  void link_gives_up(fs::InodeNumber inode);
 
   // Forget what is known about the names of this file, or of all files, because another mount may
   // have changed them or may do so from now on.
@@ -46,6 +50,7 @@ class FormerNames {
   struct Job {
     std::shared_ptr<BlockingCall> call;
     bool has_kept_lock = false;  // The file's lock has been held since the job began.
+    TimePoint given_up{};        // the last link_gives_up()
   };
 
   Task<std::vector<Name>> find_former_links(fs::InodeNumber inode, std::vector<Name> names);

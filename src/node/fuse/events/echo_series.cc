@@ -62,7 +62,9 @@ Task<int> EchoSeries::insist(std::vector<Pretence> wanted, MakeJob make_job) {
 }
 
 // Ends the timeout of the name's dentry, and drops a true one that nobody is using. The expiry
-// finds no dentry then, which proves that it is gone.
+// finds no dentry then, which proves that it is gone. A file with several names is not pruned,
+// because the kernel would drop its other dentries too. Their next LOOKUPs would lock directories
+// unexpectedly, which can give a placeholder to a link that something is mounted on.
 Task<void> EchoSeries::make_way_for(Pretence refused) {
   const auto is_still = [this, parent = refused.name.parent] {
     return !cache_.dentries.moves().is_part_of_a_move(parent);
@@ -70,8 +72,9 @@ Task<void> EchoSeries::make_way_for(Pretence refused) {
   (void)co_await kernel_.connection.poll(follow_timeout, is_still);
   const TimePoint began = kernel_.now();
   const OldFiles::Stamp stamp = kernel_.old_files.stamp();
-  EchoThread::Job drop = [&device = device_, refused](const os::FileDescriptor&) {
-    if (refused.obstacle != no_inode) device.prune({raw(refused.obstacle)});
+  const bool prunes = kernel_.names.names_of(refused.obstacle).size() == 1;
+  EchoThread::Job drop = [&device = device_, refused, prunes](const os::FileDescriptor&) {
+    if (prunes) device.prune({raw(refused.obstacle)});
     return device.invalidate_dentry(raw(refused.name.parent), refused.name.text, FUSE_EXPIRE_ONLY);
   };
   const int error = co_await thread_->run(std::move(drop));

@@ -169,6 +169,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     if (!is_settled && is_known_link) {
       const std::size_t turn = std::min(kernel_.names.count_younger(awaited, dentry), turns_max);
       is_settled = co_await dentries.settle(awaited, reply_timeout + turn * turn_length);
+      if (!is_settled) dentries.link_gives_up(awaited);
     }
     if (!is_settled || kernel_.now() - began > history_timeout) {
       waits_left = 0;
