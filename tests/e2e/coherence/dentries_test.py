@@ -195,8 +195,14 @@ class Dentries(harness.Case):
         for watcher in filter(None, (self.a.watcher, self.b.watcher)):
             time.sleep(0.3)  # It adds its watch. Its own lstat(2) of "g" would lock the directory.
             watcher.signal(signal.SIGSTOP)
+        # An echo of the chmod would take the file's lock back, and one of the link could meet the
+        # waiter at the directory's lock. So the first needs no echo, and the second has ended.
+        os.mkdir(self.b / "unwatched")
+        os.link(self.b / "f", self.b / "unwatched/f")
         os.link(self.b / "f", self.b / "later/g")
-        os.chmod(stopped / "f", 0o600)
+        if harness.WATCHED:
+            time.sleep(TIMEOUT)
+        os.chmod(stopped / "unwatched/f", 0o600)
         stopped.signal(signal.SIGSTOP)
         waiter = self.hands()
         waiter.begin(os.stat, self.a / "later/g")
