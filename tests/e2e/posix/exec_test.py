@@ -3,7 +3,6 @@
 execve(2) closes files; 7.3 closes them before it takes the lock in question."""
 import ctypes
 import os
-import pathlib
 import signal
 
 import harness
@@ -28,9 +27,10 @@ class Exec(harness.SharedCase):
         third.signal(signal.SIGSTOP)
         try:
             hands.begin(os.execv, "/bin/true", ["true"])
-            waits_in = pathlib.Path(f"/proc/{hands.process.pid}/wchan")
-            harness.wait_until(lambda: waits_in.read_bytes().startswith((b"request_", b"fuse_")),
-                               5, "the process closes its file")
+            # The process is not looked at, because on some kernels even its wchan blocks now.
+            requests = harness.control_directory(third.connection) / "waiting"
+            harness.wait_until(lambda: int(requests.read_text()) > 0, 5,
+                               "the process closes its file")
             other.begin(os.makedirs, self.b / "made" / "below")
             other.result(5)
         finally:
