@@ -98,11 +98,22 @@ void KernelSizes::heard_from(const Request& request) {
 void KernelSizes::is_settled(fs::InodeNumber inode) {
   overshot_.erase(inode);
   kernel_.in_flight.taken(Effect::raises_size, inode);
-  seems_settled(inode);
+  settle(inode);
 }
 
-void KernelSizes::seems_settled(fs::InodeNumber inode) {
+void KernelSizes::settle(fs::InodeNumber inode) {
   if (SizeBelief* belief = sizes_.find(inode)) belief->heard_from(belief->waits_for());
+}
+
+// A caller that is blocked has set the size if its request was a truncation. A writer may block
+// before it raises the size, because some kernels first invalidate the pages of a direct WRITE.
+void KernelSizes::seems_settled(fs::InodeNumber inode) {
+  const SizeBelief* belief = sizes_.find(inode);
+  if (belief == nullptr || belief->waits_for() == 0) return;
+  if (belief->waits_for_setter() ||
+      !kernel_.in_flight.any_even_if_blocked(kernel_.now(), Effect::sets_size, inode)) {
+    settle(inode);
+  }
 }
 
 const SizeBelief* KernelSizes::belief_about(fs::InodeNumber inode) const {
@@ -206,17 +217,37 @@ Task<void> KernelSizes::wait_for_reload(fs::InodeNumber inode) {
   (void)co_await kernel_.connection.poll(reply_timeout, is_over);
 }
 
+// Whether a revoke has to wait for a writer that has yet to raise the kernel's size, and that may
+// be asleep on a page which a READ has locked. If that READ were answered only under the next lock,
+// the raise would undo the correction of a size that another mount has truncated meanwhile.
+bool KernelSizes::awaits_writer(fs::InodeNumber inode) {
+  const PageGate* gate = gates_.find(inode);
+  if (gate == nullptr || !gate->dropping_for_revoke() || !gate->may_read()) return false;
+  if (!gate->may_have_pages()) return false;
+  // The readers are looked at first, because one that has unlocked its page has woken the writer.
+  const bool has_locked_pages =
+      !gate->reads().empty() || kernel_.is_in_flight(Effect::fills_pages, inode);
+  return has_locked_pages
+             ? kernel_.in_flight.any_even_if_blocked(kernel_.now(), Effect::raises_size, inode)
+             : kernel_.is_in_flight(Effect::raises_size, inode);
+}
+
+bool KernelSizes::is_still(fs::InodeNumber inode) {
+  return !reloader_.is_cutting(inode) && !kernel_.is_in_flight(Effect::sets_size, inode) &&
+         !awaits_writer(inode);
+}
+
 Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
   (void)co_await kernel_.wait_until_taken(Effect::sets_size, inode);
   seems_settled(inode);
-  const auto is_cut = [this, inode] {
-    if (!reloader_.is_cutting(inode)) return true;
+  const auto is_done = [this, inode] {
     kernel_.connection.drain_waiting();
+    if (!reloader_.is_cutting(inode) && !awaits_writer(inode)) return true;
     if (!gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked_reads());
     return false;
   };
-  const bool has_ended = co_await kernel_.connection.poll(reply_timeout, is_cut);
-  if (!has_ended) kernel_.report_expired_wait(inode, "pages beyond the end to be cut off");
+  const bool has_ended = co_await kernel_.connection.poll(reply_timeout, is_done);
+  if (!has_ended) kernel_.report_expired_wait(inode, "a cut of pages, or a writer, to finish");
 }
 
 // A reader that is blocked in the kernel does not count as in flight. So these waits are only for

@@ -83,9 +83,13 @@ class KernelSizes {
   // reply that changes the size, because a reload that ended later would bring the old size back.
   Task<void> wait_for_reload(fs::InodeNumber inode);
 
-  // For a drop: waits until no reply in flight is about to set the size, and no pages remain to be
-  // cut off. A cut that came after the revoke would hit pages that were read under the next lock.
+  // For a drop: whether no reply in flight is about to set the size, and no pages remain to be cut
+  // off. A cut that came after the revoke would hit pages that were read under the next lock.
+  bool is_still(fs::InodeNumber inode);
+  // Waits for that, and answers the kept READs that stand in its way. Each of its two waits ends
+  // after reply_timeout.
   Task<void> wait_until_still(fs::InodeNumber inode);
+
   // ---- Changes by other mounts ----
   //
   // Records that another mount may change the size from now on.
@@ -152,7 +156,9 @@ class KernelSizes {
 
   // Null if there is nothing to correct, for example because the inode is no regular file.
   const SizeBelief* belief_about(fs::InodeNumber inode) const;
+  void settle(fs::InodeNumber inode);
   void seems_settled(fs::InodeNumber inode);
+  bool awaits_writer(fs::InodeNumber inode);
   Task<void> look_for_overshoot(fs::InodeNumber inode);
   Task<void> wait_for_setter(fs::InodeNumber inode);
   Task<void> extend(fs::InodeNumber inode, std::uint64_t size);

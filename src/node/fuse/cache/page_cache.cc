@@ -70,9 +70,7 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   // have to be cut off. A READ that has locked such a page must be answered under this lock. Under
   // the next one, the READ would wait for the cut, and the cut for the READ.
   for (std::uint32_t times = 0; times < late_cuts_max; ++times) {
-    if (!sizes_.reloader().is_cutting(inode) && !kernel_.is_in_flight(Effect::sets_size, inode)) {
-      break;
-    }
+    if (sizes_.is_still(inode)) break;
     co_await sizes_.wait_until_still(inode);
     co_await gates_.wait_for_replies(inode);
     if (!is_revoke) co_await wait_for_revoke(inode);

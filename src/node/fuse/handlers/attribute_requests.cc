@@ -52,6 +52,7 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
   const bool is_read = turn.request().kind == DataKind::read;
   lock::Mode mode = lock::Mode::shared;
   std::optional<TimePoint> first_attempt;
+  bool is_behind_appender = false;
   for (std::uint32_t attempts = 0;;) {
     Found found = co_await get_behind_readers(turn, mode);
     if (!found) co_return found;
@@ -78,7 +79,14 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
       is_last = ++attempts >= attempts_min && kernel_.now() - *first_attempt >= stuck_timeout &&
                 !(sizes.may_be_more(inode, attributes.size) &&
                   sizes.may_be_raised(inode, attributes.size));
+      is_behind_appender = is_behind_appender || sizes.awaits_appender(inode);
       co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last, /*extends=*/!is_read);
+      // No attempt can succeed before the appender has raised the size, so those do not count.
+      if (is_behind_appender && !sizes.awaits_appender(inode)) {
+        is_behind_appender = is_last = false;
+        first_attempt = kernel_.now();
+        attempts = 0;
+      }
     }
     if (is_read && !sizes.may_be_more(inode, attributes.size)) co_return found;
     const bool is_exact = sizes.is_exact(inode, attributes.size);

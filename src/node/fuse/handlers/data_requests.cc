@@ -125,6 +125,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
   const auto call = [&](fs::Access access) {
     return operations_.read(inode, in.offset, in.size, access);
   };
+  bool gave_up_on_appender = false;
   for (std::uint32_t rereads_left = rereads_max;;) {
     // The size is raised first. The reader may conclude from the bytes that the file has grown, and
     // a page fault or sendfile(2) beyond the kernel's size would then fail without a request.
@@ -161,9 +162,10 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
     } else if (rereads_left > 0 && is_too_long) {
       const auto found = co_await attributes_.get_corrected(turn);
       rereads_left = found && !sizes.may_be_more(inode, found->value.size) ? rereads_left - 1 : 0;
-    } else if (is_too_long && sizes.awaits_appender(inode)) {
-      // An appender is waiting for this very page, and is about to raise the size too far. The
-      // zeros that pad the page would then appear as data.
+      gave_up_on_appender = sizes.awaits_appender(inode);
+    } else if (is_too_long && (gave_up_on_appender || sizes.awaits_appender(inode))) {
+      // An appender is waiting for this very page, and is about to raise the size too far, or has
+      // just done so. The zeros that pad the page would then appear as data.
       co_return replies_.failed(request, EINTR);
     } else {
       // A short reply makes the kernel take the size, unless the inode has changed meanwhile.

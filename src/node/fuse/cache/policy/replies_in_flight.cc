@@ -76,6 +76,16 @@ bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, R
   return is_found;
 }
 
+// any() has erased the threads that have taken such a reply, so those that remain are blocked.
+bool RepliesInFlight::any_even_if_blocked(TimePoint now, Effect effect, fs::InodeNumber inode) {
+  const auto is_meant = [&](const Reply& reply) {
+    return reply.inode == inode && reply.effect == effect && reply.pages.overlaps(Range());
+  };
+  return any(now, effect, inode) || std::ranges::any_of(callers_, [&](const auto& entry) {
+           return std::ranges::any_of(entry.second.replies, is_meant);
+         });
+}
+
 // Only the time of the last reply to thread 0 is known. If that is after `sent_by`, there may have
 // been an earlier one too, which is assumed to have been sent at `sent_by`.
 bool RepliesInFlight::any_sent_by(TimePoint now, TimePoint sent_by) {

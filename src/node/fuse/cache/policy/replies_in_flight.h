@@ -60,6 +60,8 @@ class RepliesInFlight {
   // `unseen_timeout` after its reply, which must be at most cache_timeout_max.
   bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range(),
            Duration unseen_timeout = unseen_caller_timeout, TimePoint sent_by = TimePoint::max());
+  // Like any(), but a thread that is blocked inside the kernel counts too.
+  bool any_even_if_blocked(TimePoint now, Effect effect, fs::InodeNumber inode);
   // Whether any reply at all that was sent by the time `sent_by` may still be in flight. A thread
   // that cannot be seen counts for reply_timeout.
   bool any_sent_by(TimePoint now, TimePoint sent_by);
