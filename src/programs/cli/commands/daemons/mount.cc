@@ -190,7 +190,7 @@ void add_mount(Command parent) {
       "  dirsync        make each change of a directory durable before its call returns\n"
       "  onloss=fail    after a loss of changes, fail all calls until the next mount\n"
       "  survive        keep the mount if its daemon dies, and start another daemon\n"
-      "  events         let inotify watchers hear of other mounts' changes (experimental)\n"
+      "  events         experimental: let inotify watchers hear of other mounts\n"
       "  nosnapdir      leave out DIR/.snapshots, the hidden directory of snapshots\n"
       "  nosyncfs       keep sync(2) from reaching the daemon and waiting for it\n"
       "  idmap          allow idmapped mounts of it\n"
