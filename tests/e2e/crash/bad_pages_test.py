@@ -13,6 +13,7 @@ from harness.loads import write_synced
 KIB, PAGE = 1 << 10, 4096
 REGIONS = "segments/regions"
 INODES, FIRST_LOG = f"{REGIONS}/{2:016x}", f"{REGIONS}/{1 << 32:016x}"
+SMALL_BLOCKS = f"{REGIONS}/{4:016x}"
 
 
 @harness.not_on_a_pool("the host's file system")
@@ -54,6 +55,13 @@ class BadPages(harness.Case):
                 return os.pread(file.fileno(), PAGE, offset)
         self.decay(read())
         self.assertErrno(errno.EIO, read)
+
+    def read_ahead_of(self, name):
+        """Reads one of the store's files in sequence up to its bad page. The host then caches it in
+        folios as large as it has, and one of them holds that page."""
+        with open(self.store / name, "rb", buffering=0) as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            self.assertErrno(errno.EIO, lambda: all(iter(lambda: file.read(PAGE), b"")))
 
     def assert_has_files(self, directory, *failing):
         for name, content in self.files.items():
@@ -130,6 +138,42 @@ class BadPages(harness.Case):
         with open(self.store / FIRST_LOG, "rb") as log:
             log.read()
         self.assert_has_files(self.mount.path)
+
+    def test_a_spent_page_near_the_end_of_a_log_costs_no_snapshot_and_no_lease(self):
+        for number in range(20):
+            self.write(f"old{number}")
+        self.mount.umount()
+        with open(self.store / FIRST_LOG, "rb") as log:
+            end = len(log.read().rstrip(b"\0")) // PAGE
+        self.decay_in(FIRST_LOG, (end - 3) * PAGE)
+        self.read_ahead_of(FIRST_LOG)
+        self.mount = self.world.mount(self.store, "m")
+        run(PLUMERIA, "snapshot", "create", self.mount.path, "night")
+        self.assert_has_files(self.mount / ".snapshots/night")
+        for number in range(150):  # The log comes round twice.
+            self.write(f"new{number}")
+        self.assert_has_files(self.mount.path)
+        self.mount.umount()
+        code, said, _ = self.send("night")
+        self.assertEqual(code, 0, said)
+
+    def test_the_neighbours_of_a_page_are_read_and_changed(self):
+        for number in range(100):
+            self.write(f"file{number}", 2 * PAGE)
+        self.mount.umount()
+        self.decay(self.files["file50"][:PAGE])
+        self.read_ahead_of(SMALL_BLOCKS)
+        self.mount = self.world.mount(self.store, "m")
+        self.assert_has_files(self.mount.path, "file50")
+        self.mount.umount()
+        self.read_ahead_of(SMALL_BLOCKS)
+        self.mount = self.world.mount(self.store, "m")
+        for name in ("file49", "file51"):
+            file = os.open(self.mount / name, os.O_WRONLY | os.O_SYNC)
+            os.pwrite(file, b"changed", 100)
+            os.close(file)
+            self.files[name] = self.files[name][:100] + b"changed" + self.files[name][107:]
+        self.assert_has_files(self.mount.path, "file50")
 
     def test_a_repair_gives_up_an_inode(self):
         for name in ("before", "victim", "after"):

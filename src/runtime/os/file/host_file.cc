@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <utility>
 
 namespace plumeria::os {
 
@@ -37,6 +38,32 @@ Errc code_of(int error_number) {
     default:
       return Errc::io;
   }
+}
+
+// Brings the bytes from `from` to `end` into the host's page cache one page at a time: the pages up
+// to the first unreadable one, and the last page, of which a write may change only a part. Errors
+// are ignored, because the caller repeats the call that has failed.
+//
+// Linux caches a file in folios, and Btrfs has large ones from Linux 6.17 on. A folio with one
+// unreadable page fails as a whole, so reads and partial writes of the sound pages in it fail too.
+void cache_singly(int fd, std::uint64_t from, std::uint64_t end) {
+  constexpr std::uint64_t folio_max = 2u << 20;
+  // A description of its own, so that the caller's keeps its read-ahead and its write errors.
+  const auto file = open_file(absl::StrCat("/proc/self/fd/", fd), O_RDONLY);
+  if (!file) return;
+  const auto start = static_cast<off_t>(from / folio_max * folio_max);
+  const auto length = static_cast<off_t>((end + folio_max - 1) / folio_max * folio_max) - start;
+  // Only a clean folio can be dropped.
+  (void)::sync_file_range(file->get(), start, length, SYNC_FILE_RANGE_WRITE_AND_WAIT);
+  (void)::posix_fadvise(file->get(), start, length, POSIX_FADV_DONTNEED);
+  (void)::posix_fadvise(file->get(), 0, 0, POSIX_FADV_RANDOM);
+  const auto is_readable = [&file](std::uint64_t page) {
+    char byte = 0;
+    return ::pread(file->get(), &byte, 1, static_cast<off_t>(page * host_block)) >= 0;
+  };
+  const std::uint64_t last = (end - 1) / host_block;
+  for (std::uint64_t page = from / host_block; page < last && is_readable(page);) ++page;
+  (void)is_readable(last);
 }
 
 }  // namespace
@@ -111,11 +138,17 @@ Result<Bytes> read_file(const std::string& path, std::size_t limit) {
 
 Status read_at(int fd, const std::string& path, std::uint64_t offset, MutableByteView into) {
   std::size_t done = 0;
+  bool is_split = false;
   while (done < into.size()) {
     const ssize_t got =
         ::pread(fd, into.data() + done, into.size() - done, static_cast<off_t>(offset + done));
-    if (got < 0 && errno == EINTR) continue;
-    if (got < 0) return fail(host_error(errno, absl::StrCat("read at ", offset + done), path));
+    const int error = got < 0 ? errno : 0;
+    if (error == EINTR) continue;
+    if (error == EIO && !std::exchange(is_split, true)) {
+      cache_singly(fd, offset + done, offset + into.size());
+      continue;
+    }
+    if (error != 0) return fail(host_error(error, absl::StrCat("read at ", offset + done), path));
     if (got == 0) break;
     done += static_cast<std::size_t>(got);
   }
@@ -125,12 +158,17 @@ Status read_at(int fd, const std::string& path, std::uint64_t offset, MutableByt
 
 Status write_at(int fd, const std::string& path, std::uint64_t offset, ByteView data) {
   std::size_t done = 0;
+  bool is_split = false;
   while (done < data.size()) {
     const ssize_t put =
         ::pwrite(fd, data.data() + done, data.size() - done, static_cast<off_t>(offset + done));
-    if (put < 0 && errno == EINTR) continue;
-    if (put < 0) return fail(host_error(errno, absl::StrCat("write at ", offset + done), path));
-    if (put == 0) return fail(host_error(ENOSPC, absl::StrCat("write at ", offset + done), path));
+    const int error = put < 0 ? errno : put == 0 ? ENOSPC : 0;
+    if (error == EINTR) continue;
+    if (error == EIO && !std::exchange(is_split, true)) {
+      cache_singly(fd, offset + done, offset + data.size());
+      continue;
+    }
+    if (error != 0) return fail(host_error(error, absl::StrCat("write at ", offset + done), path));
     done += static_cast<std::size_t>(put);
   }
   return {};
