@@ -111,6 +111,8 @@ struct Log::State : std::enable_shared_from_this<State> {
   void usage_grew();
   void post_pressure();
 
+  void check_invariants() const;
+
   // Rounds.
   Task<Status> join(LogPosition last, bool next_round);
   void want_round();
@@ -173,6 +175,16 @@ struct Log::State : std::enable_shared_from_this<State> {
   bool was_scarce = false;
   std::uint64_t syncs = 0, bytes_written = 0;
 };
+
+void Log::State::check_invariants() const {
+  CHECK(forgotten <= trimmed && trimmed <= durable);
+  CHECK(durable <= closed && closed <= end);
+  CHECK(header.start <= next_header.start && next_header.start <= durable_end);
+  CHECK(marked_durable <= durable_end && durable_end <= closed_end);
+  CHECK(pending.empty() == (closed == end));
+  // No chunk overwrites one that a replay from the durable header would read.
+  CHECK(used() + reserved <= ring);
+}
 
 // ---- Space ----
 
@@ -285,14 +297,18 @@ Task<void> Log::State::write_marker() {
 }
 
 Task<void> Log::State::round() {
+  CHECK(joined.empty() && closed == durable);  // The round before has ended.
   joined = std::exchange(joining_next, {});
   header_wanted = false;
+  const LogPosition due = end;
   const Status status = co_await write_and_flush();
   joinable = false;
   if (!status) {
     seal(status.error());
     co_return;
   }
+  CHECK(durable >= due);  // Each waiter's records had been appended when the round began.
+  check_invariants();
   ++syncs;
   for (const Promise<Status>& done : std::exchange(joined, {})) done.set(Status{});
   admit();
@@ -336,6 +352,8 @@ void Log::State::put_writes(std::vector<Write>& writes) {
     bytes_written += chunk.size();
   }
   pending.clear();
+  CHECK(pending_size == 0);
+  check_invariants();
 }
 
 Task<Status> Log::State::write_and_flush() {
@@ -371,6 +389,8 @@ Task<Status> Log::State::write_and_flush() {
 // Like write_durably(), but first tries to send `writes` and those of `along` as one request. Its
 // error is dropped: if it lasts, whoever makes the same write alone meets it again.
 Task<Status> Log::State::write_with(std::shared_ptr<ExtraWrites> along, std::vector<Write> writes) {
+  CHECK(along->undo.has_value() == !along->batch.data.empty());
+  CHECK(along->undo.has_value() == along->batch.blocks.empty());
   along->batch.log = disk::Segment{format::log_segment(slot)};
   along->batch.chunks = writes;
   if (disk::fits_in_batch(along->batch.writes())) {
@@ -517,6 +537,7 @@ void Log::State::trim(LogPosition last) {
     next_header.first = raw(next(chunk.last));
     chunks.pop_front();
   }
+  check_invariants();
   const bool scarce = is_scarce() || !waiters.empty() || !revoke_waiters.empty();
   if (scarce && next_header.start > header.start) {
     header_wanted = true;

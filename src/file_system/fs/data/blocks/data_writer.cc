@@ -76,6 +76,12 @@ std::vector<disk::Write> placed_writes(const FileView& map, const cache::DirtyDa
   return writes;
 }
 
+std::uint64_t bytes_of(const std::vector<disk::Write>& writes) {
+  std::uint64_t bytes = 0;
+  for (const disk::Write& one : writes) bytes += one.data.size();
+  return bytes;
+}
+
 // Whether the file's data must be durable before the record of its commit, unless they are in it.
 bool needs_data_first(const InodeView& view, const File& file) {
   const UncommittedChanges& changes = file.changes();
@@ -335,9 +341,22 @@ void DataWriter::went_out(File& file, const BlockRef& block, const cache::DirtyD
 
 // ---- With the record ----
 
-// Where the data of one commit go.
+// What an undo record has to restore.
+struct DataWriter::Undo {
+  Bytes inode;
+  std::vector<Orphan> orphans;
+  Amount growth;
+};
+
+// Where the data of one commit go, and how they get there.
 struct DataWriter::Plan {
   Waiter waiter{};
+  WriteMode mode{};
+  // Set if the data go in one request with the record (docs/design/log.md, "Ordered batches"). The
+  // disk server then makes the writes and flushes that `mode` asks for.
+  std::optional<Undo> undo;
+  std::optional<std::int64_t> ctime;  // that of the newest change which the plan covers
+
   // Data that have a place are written there before the record, or are deferred.
   std::vector<disk::Write> direct, deferred;
   // New small blocks for the other pages, chosen but not in use before the record.
@@ -347,25 +366,14 @@ struct DataWriter::Plan {
   std::vector<SharedBytes> bytes;  // a whole block each
   cache::DirtyData blocks;         // the same by their places
 
-  bool logs_all = false;               // The record holds all data, and need not wait for a flush.
-  bool defers_all = false;             // Even the new blocks are written after the record.
-  bool flushes = false;                // before the record
   std::optional<std::uint64_t> space;  // of the segment, once it is known
   // Expected data that the inode lacks, and may get once the file's data are durable.
   ExpectedData fresh;
-  ExpectedData flushed;   // The part of `fresh` whose data are durable already.
-  ExpectedData expected;  // All expected data that the inode has after this commit's record.
 
-  // Whether the data go in one request with the record. The other three members are then what an
-  // undo record has to restore.
-  bool goes_with_record = false;
-  Bytes old_inode;
-  std::vector<Orphan> old_orphans;
-  Amount old_growth;
-
+  bool is_in_record() const { return mode == WriteMode::logged || mode == WriteMode::deferred; }
   // What the data, and the record that retires them, may take in the log; 0 if none are logged.
   std::uint64_t log_bytes() const {
-    std::uint64_t sum = logs_all ? format::record_size_bound(pages.size()) : 0;
+    std::uint64_t sum = is_in_record() ? format::record_size_bound(pages.size()) : 0;
     for (const disk::Write& one : deferred) sum += format::data_range_size_bound(one.data.size());
     return sum == 0 ? 0 : sum + wal::record_overhead + LoggedData::retire_bytes;
   }
@@ -415,7 +423,7 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   const InodeView view(block.bytes());
   file.leave_inline(view);
   const FileView map(block.bytes(), file);
-  Plan plan{waiter};
+  Plan plan{.waiter = waiter, .ctime = file.changes().ctime};
   if (map.segment() == 0) {
     std::vector<std::size_t> unplaced = unplaced_pages(view, file);
     if (map.size() <= small_limit) {
@@ -426,31 +434,19 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   }
   plan.direct = placed_writes(map, file.data());
   plan.space = known_space(file, block, map.size());
-  if (waiter != Waiter::none) choose_logged(file, map, plan);
-  if (!plan.defers_all) CO_TRY_STATUS(co_await list_tail(block, unlogged_growth(view, file)));
   plan.fresh = expectations_.with_sent(file, block, file.data());
-  // If an fsync does not flush before its record, it leaves the new expected data to a later commit
-  // in the background. But a file that is synced all the time never gets such a commit. So each
-  // commit adds the ranges whose data have become durable since they were postponed. Postponed
-  // sentinels are not added here, because a later write may have overwritten them.
-  if (!unflushed_early_.has(file.inode(), log_.durable()) &&
-      !has_unflushed_overwrites(file.inode())) {
-    for (const auto range : file.changes().expected.ranges()) {
-      plan.flushed.add_range(range.begin, range.end);
-    }
+  plan.mode = choose_mode(file, block, plan);
+  if (plan.mode != WriteMode::deferred) {
+    CO_TRY_STATUS(co_await list_tail(block, unlogged_growth(view, file)));
   }
-  const bool flushes_to_expect =
-      waiter == Waiter::none && (!plan.fresh.empty() || ExpectedData::of(view).is_incomplete());
-  plan.flushes = (!plan.pages.empty() || needs_data_first(view, file) || flushes_to_expect) &&
-                 !plan.logs_all && !planted(Fault::release_before_flush);
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(operation_log_bytes + plan.log_bytes(), /*for_revoke=*/true));
   CO_TRY_STATUS(co_await plan_small(file, plan));
 
   std::uint64_t unmeasured = 0;  // bytes
   if (may_undo && may_send_with_record(file, plan)) {
-    prepare_undo(file, block, plan);  // Nothing waits from here to send_with_record().
-  } else if (!plan.defers_all) {
+    plan.undo = prepare_undo(file, block);  // Nothing waits from here to send_with_record().
+  } else if (plan.mode != WriteMode::deferred) {
     const Status sent = co_await send(file, block, plan);
     if (!sent) {
       // Writes that did go out must not be retried once another mount may own their blocks.
@@ -465,16 +461,19 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
     if (!is_space_overdue(view, file)) unmeasured += file.changes().early_bytes;
   }
 
-  ExpectedData postponed = co_await plan_expected(file, block, plan);
+  ExpectedData expected = ExpectedData::of(view);
+  ExpectedData postponed = co_await add_expected(file, block, plan, expected);
+  check_plan(file, block, plan);
   const LogPosition end = log_.end();
-  if (!plan.flushes && !plan.logs_all)
+  if (plan.mode == WriteMode::overwrite) {
     unflushed_overwrites_.note(file.inode(), end, log_.durable());
-  const Result<LogPosition> position = log_places(file, block, plan, reservation);
+  }
+  const Result<LogPosition> position = log_places(file, block, plan, expected, reservation);
   allocator_.unreserve_small(plan.numbers);
   CO_TRY_STATUS(position);
-  if (plan.goes_with_record) {
+  if (plan.undo) {
     CO_TRY_STATUS(co_await send_with_record(file, block, plan, reservation));
-  } else if (*position == end && !plan.flushes) {
+  } else if (*position == end && plan.mode != WriteMode::flushed_first) {
     // Data are normally flushed with the record that follows them, before the lock is released. But
     // there is no record if a change of attributes has logged the times already.
     CO_TRY_STATUS(co_await disk_.flush_retained());
@@ -485,24 +484,106 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   co_return Status();
 }
 
-// Sets `plan.expected` to the expected data that this commit's record may carry, which are those
-// whose data are durable no later than the record. Returns the rest, which is left to a later
-// commit in the background. If an application waits for this commit, the function makes no request
-// to the disk. Requires: the data have been sent, unless they are deferred.
-Task<ExpectedData> DataWriter::plan_expected(const File& file, BlockRef block, Plan& plan) {
+// Also moves the writes that are to be deferred from `plan.direct` to `plan.deferred`.
+//
+// A pool takes deferred data even when it is full. Another disk must have given them space, so
+// there only overwrites of logged blocks are deferred, which would else have to be retired first.
+WriteMode DataWriter::choose_mode(const File& file, const BlockRef& block, Plan& plan) {
+  const InodeView view(block.bytes());
+  const bool is_pool = disk_.traits().is_write_through;
+  if (plan.waiter == Waiter::fsync && may_defer(file, plan.direct)) {
+    for (disk::Write& one : std::exchange(plan.direct, {})) {
+      (is_pool || logged_data_.holds(one) ? plan.deferred : plan.direct).push_back(std::move(one));
+    }
+    if (is_pool) return WriteMode::deferred;
+  }
+  const bool may_log = plan.waiter != Waiter::none && !is_pool && plan.direct.empty() &&
+                       FileView(block.bytes(), file).segment() == 0 &&
+                       !has_unflushed_overwrites(file.inode());
+  if (may_log && (plan.pages.empty() ? !plan.deferred.empty() : logged_data_.is_worth_it())) {
+    return WriteMode::logged;
+  }
+  if (planted(Fault::release_before_flush)) return WriteMode::overwrite;
+  // Nobody waits for a commit in the background, so it affords a flush to add expected data.
+  const bool adds_expected = plan.waiter == Waiter::none &&
+                             (!plan.fresh.empty() || ExpectedData::of(view).is_incomplete());
+  const bool needs_flush = !plan.pages.empty() || needs_data_first(view, file) || adds_expected;
+  return needs_flush ? WriteMode::flushed_first : WriteMode::overwrite;
+}
+
+// The conditions under which the record of `plan` may be appended now. A commit waits several times
+// after it has chosen its mode, so they are checked at its end.
+void DataWriter::check_plan(const File& file, const BlockRef& block, const Plan& plan) const {
+  const FileView map(block.bytes(), file);
+  const bool is_pool = disk_.traits().is_write_through;
+  // The commit forgets all dirty data, so the plan must have a place for each byte of them.
+  CHECK(file.changes().ctime == plan.ctime);
+  CHECK(bytes_of(plan.direct) + bytes_of(plan.deferred) + plan.blocks.bytes() >=
+        file.data().bytes());
+  CHECK(plan.numbers.size() == plan.pages.size());
+  CHECK(plan.pages.empty() || (plan.alloc_group && map.segment() == 0));
+  CHECK(plan.space.has_value());
+  // A revoke may have retired the file's logged data already, and it commits without a waiter.
+  CHECK(plan.log_bytes() == 0 || plan.waiter != Waiter::none);
+  // Deferred data are never given up, so the disk must not be refusing them.
+  CHECK(plan.deferred.empty() || (plan.waiter == Waiter::fsync && !file.refusal()));
+  CHECK(bytes_of(plan.deferred) <= deferred_commit_bytes);
+  if (plan.undo) {
+    CHECK(plan.waiter == Waiter::fsync && !is_pool);
+    CHECK(!file.has_delta());  // No undo record could make a void delta valid again.
+    CHECK(log_.takes_data_along());
+  }
+  switch (plan.mode) {
+    case WriteMode::flushed_first:
+      break;
+    case WriteMode::overwrite:  // The record can survive without the data, so it exposes none.
+      if (planted(Fault::release_before_flush)) break;
+      CHECK(plan.pages.empty());
+      CHECK(!needs_data_first(InodeView(block.bytes()), file));
+      break;
+    case WriteMode::logged:  // The record has all data of the file that may not be durable.
+      CHECK(!is_pool && plan.direct.empty());
+      CHECK(map.segment() == 0);
+      CHECK(!has_unflushed_overwrites(file.inode()));
+      break;
+    case WriteMode::
+        deferred:  // What a pool has acknowledged is durable, and the record has the rest.
+      CHECK(is_pool && plan.direct.empty());
+      CHECK(plan.waiter == Waiter::fsync);
+      break;
+  }
+}
+
+// Adds to `expected` what this commit's record may carry: the expected data whose data are durable
+// no later than the record. Returns the rest, which is left to a later commit in the background. If
+// an application waits for this commit, the function makes no request to the disk. Requires: the
+// data have been sent, unless they are deferred or go with the record.
+Task<ExpectedData> DataWriter::add_expected(const File& file, BlockRef block, const Plan& plan,
+                                            ExpectedData& expected) {
   const FileView map(block.bytes(), file);
   const bool is_dense = map.segment() == 0 || DataWriter::is_dense(block, map.size(), *plan.space);
-  plan.expected = ExpectedData::of(InodeView(block.bytes()));
-  plan.expected.add(plan.flushed, map.size());
+  // A file that is synced all the time never gets a commit in the background. So each commit adds
+  // the ranges whose data have become durable since they were postponed. Postponed sentinels are
+  // not added here, because a later write may have overwritten them.
+  if (!unflushed_early_.has(file.inode(), log_.durable()) &&
+      !has_unflushed_overwrites(file.inode())) {
+    ExpectedData flushed;
+    for (const auto range : file.changes().expected.ranges()) {
+      flushed.add_range(range.begin, range.end);
+    }
+    expected.add(flushed, map.size());
+  }
   ExpectedData postponed = plan.fresh;
-  if (plan.flushes || plan.logs_all || disk_.traits().is_write_through) {
-    plan.expected.add(std::exchange(postponed, {}), map.size());
+  if (plan.mode != WriteMode::overwrite || disk_.traits().is_write_through) {
+    expected.add(std::exchange(postponed, {}), map.size());
   }
   if (plan.waiter == Waiter::none) {
-    if (plan.flushes) co_await expectations_.complete(plan.expected, block, map.size(), is_dense);
+    if (plan.mode == WriteMode::flushed_first) {
+      co_await expectations_.complete(expected, block, map.size(), is_dense);
+    }
     co_return ExpectedData();
   }
-  if (plan.expected.is_incomplete() && is_dense) postponed.set_incomplete(true);
+  if (expected.is_incomplete() && is_dense) postponed.set_incomplete(true);
   co_return postponed;
 }
 
@@ -513,23 +594,6 @@ bool DataWriter::may_defer(const File& file, const std::vector<disk::Write>& wri
          data.end() <= format::data_range_limit;
 }
 
-// A pool takes deferred data even when it is full. Another disk must have given them space, so
-// there only overwrites of logged blocks are deferred, which would else have to be retired first.
-void DataWriter::choose_logged(const File& file, const FileView& map, Plan& plan) {
-  const bool defers = plan.waiter == Waiter::fsync && may_defer(file, plan.direct);
-  if (disk_.traits().is_write_through) {
-    if (defers) plan.deferred = std::exchange(plan.direct, {});
-    plan.logs_all = plan.defers_all = defers;
-    return;
-  }
-  for (disk::Write& one : std::exchange(plan.direct, {})) {
-    (defers && logged_data_.holds(one) ? plan.deferred : plan.direct).push_back(std::move(one));
-  }
-  plan.logs_all = plan.direct.empty() && map.segment() == 0 &&
-                  !has_unflushed_overwrites(file.inode()) &&
-                  (plan.pages.empty() ? !plan.deferred.empty() : logged_data_.is_worth_it());
-}
-
 Task<Status> DataWriter::plan_small(const File& file, Plan& plan) {
   if (plan.pages.empty()) co_return Status();
   Needs needs;
@@ -537,7 +601,8 @@ Task<Status> DataWriter::plan_small(const File& file, Plan& plan) {
   while (plan.numbers.empty()) {
     plan.alloc_group.reset();
     CO_TRY(plan.alloc_group, co_await allocator_.pin(needs));
-    plan.numbers = allocator_.reserve_small(*plan.alloc_group, plan.pages.size(), plan.defers_all);
+    plan.numbers = allocator_.reserve_small(*plan.alloc_group, plan.pages.size(),
+                                            plan.mode == WriteMode::deferred);
     // Too many of the free blocks have old data in the log, which a recovery would write.
     if (plan.numbers.empty()) CO_TRY_STATUS(co_await logged_data_.retire(LoggedData::small_blocks));
   }
@@ -551,25 +616,26 @@ Task<Status> DataWriter::plan_small(const File& file, Plan& plan) {
 
 // Writes what must precede the record. If that also tells the space, it is entered into the plan.
 Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
+  const bool flushes = plan.mode == WriteMode::flushed_first;
   const bool saves_trips =
       plan.waiter != Waiter::none && disk_is_remote_ && !disk_.traits().is_write_through;
-  if (!saves_trips && plan.flushes && plan.direct.empty() && !plan.pages.empty()) {
+  if (!saves_trips && flushes && plan.direct.empty() && !plan.pages.empty()) {
     co_return co_await new_blocks_.write_and_flush(plan.blocks);
   }
   disk::Batch batch{NewBlocks::writes_of(plan.blocks)};
   batch.writes.insert(batch.writes.end(), plan.direct.begin(), plan.direct.end());
   if (!plan.space) batch.measured = disk::Segment{FileView(block.bytes(), file).segment()};
-  const bool has_steps = batch.measured || (plan.flushes && !batch.writes.empty());
+  const bool has_steps = batch.measured || (flushes && !batch.writes.empty());
   if (saves_trips && has_steps && disk::fits_in_batch(batch.writes)) {
     CO_TRY(const std::uint64_t space,
            co_await disk::write_batch(disk_, std::move(batch), lease_.number()));
     if (!plan.space) plan.space = space;
     co_return Status();
   }
-  const auto durability = plan.logs_all ? disk::Durability::in_log : disk::Durability::retain;
+  const auto durability = plan.is_in_record() ? disk::Durability::in_log : disk::Durability::retain;
   CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(batch.writes),
                                          lease_.number(), durability));
-  if (!plan.flushes) co_return Status();
+  if (!flushes) co_return Status();
   Task<Status> flushing =
       plan.waiter == Waiter::none ? shared_flush_.sync() : disk_.flush_retained();
   co_return co_await flushing;
@@ -590,18 +656,17 @@ bool DataWriter::may_send_with_record(File& file, const Plan& plan) {
   const auto is_logged = [this](const disk::Write& one) { return logged_data_.holds(one); };
   if (std::ranges::any_of(plan.direct, is_logged)) return false;
   // The lock stays pinned during the flush, for which readers need not wait otherwise.
-  return plan.flushes || !file.take_was_read();
+  return plan.mode == WriteMode::flushed_first || !file.take_was_read();
 }
 
-void DataWriter::prepare_undo(const File& file, const BlockRef& block, Plan& plan) const {
-  plan.goes_with_record = true;
-  plan.old_inode = to_bytes(block.bytes());
-  plan.old_growth = file.changes().growth.amount();
+DataWriter::Undo DataWriter::prepare_undo(const File& file, const BlockRef& block) const {
+  Undo undo{.inode = to_bytes(block.bytes()), .growth = file.changes().growth.amount()};
   const Orphan removed[] = {{OrphanKind::pending_segment, file.changes().segment},
                             {OrphanKind::tail, raw(file.inode())}};
   for (const Orphan orphan : removed) {
-    if (orphans_.has(orphan)) plan.old_orphans.push_back(orphan);
+    if (orphans_.has(orphan)) undo.orphans.push_back(orphan);
   }
+  return undo;
 }
 
 // Makes the data and the record that log_places() has just appended durable, or else that record
@@ -614,8 +679,8 @@ Task<Status> DataWriter::send_with_record(File& file, BlockRef block, const Plan
   std::vector<disk::Write> data = NewBlocks::writes_of(plan.blocks);
   data.insert(data.end(), plan.direct.begin(), plan.direct.end());
   disk::DataOrder order = disk::DataOrder::flushed_with;
-  if (plan.logs_all) order = disk::DataOrder::accepted;
-  if (plan.flushes) order = disk::DataOrder::flushed_first;
+  if (plan.mode == WriteMode::logged) order = disk::DataOrder::accepted;
+  if (plan.mode == WriteMode::flushed_first) order = disk::DataOrder::flushed_first;
   bool is_undone = false;
   const auto undo = [this, &file, &block, &plan, &reservation, &is_undone] {
     is_undone = true;
@@ -636,15 +701,15 @@ Status DataWriter::log_undo(File& file, const BlockRef& block, const Plan& plan,
   Transaction transaction(cache_);
   const MutableByteView bytes = transaction.edit(block);
   const std::uint64_t version = format::version_of(bytes);
-  std::ranges::copy(plan.old_inode, bytes.begin());
+  std::ranges::copy(plan.undo->inode, bytes.begin());
   format::set_version(bytes, version);  // The commit raises it.
   for (const std::uint64_t number : plan.numbers) {
     TRY_STATUS(allocator_.free(transaction, *plan.alloc_group, Unit::small_block, number, 0));
   }
-  for (const Orphan orphan : plan.old_orphans) orphans_.add(transaction, orphan);
+  for (const Orphan orphan : plan.undo->orphans) orphans_.add(transaction, orphan);
   TRY(const LogPosition position, transaction.commit(reservation));
   allocator_.small_blocks_freed(plan.numbers, position);
-  file.growth_uncharged(plan.old_growth);
+  file.growth_uncharged(plan.undo->growth);
   return {};
 }
 
@@ -679,6 +744,7 @@ Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& blo
   const std::uint64_t size = FileView(block.bytes(), file).size();
   MutableByteView area = editor.inline_area();
   if (view.is_regular()) {
+    CHECK(size <= area.size());
     const std::uint64_t old = std::min<std::uint64_t>(view.inline_length(), size);
     std::fill(area.begin() + old, area.end(), std::byte{0});
     file.data().overlay(0, area.first(size));
@@ -691,14 +757,15 @@ Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& blo
 }
 
 Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& block,
-                                           const Plan& plan, wal::Reservation& reservation) {
+                                           const Plan& plan, const ExpectedData& expected,
+                                           wal::Reservation& reservation) {
   Transaction transaction(cache_);
   MutableByteView bytes = transaction.edit(block);
   InodeEditor editor(bytes);
   for (std::size_t i = 0; i < plan.pages.size(); ++i) {
     allocator_.use(transaction, *plan.alloc_group, Unit::small_block, plan.numbers[i]);
     editor.small(plan.pages[i], plan.numbers[i]);
-    if (plan.logs_all) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
+    if (plan.is_in_record()) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
   }
   for (const disk::Write& one : plan.deferred) transaction.log_data(one.to, one.data.view());
   if (file.changes().segment != 0) {
@@ -711,17 +778,17 @@ Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& blo
     std::ranges::fill(editor.inline_area(), std::byte{0});
     editor.inline_length(0);
   }
-  plan.expected.store(bytes);
+  expected.store(bytes);
   show_changes(bytes, file);
   TRY(const LogPosition position, transaction.commit(reservation));
   if (plan.log_bytes() == 0) return position;
   std::vector<disk::Write> made, deferred = plan.deferred;
-  for (std::size_t i = 0; plan.logs_all && i < plan.pages.size(); ++i) {
+  for (std::size_t i = 0; plan.is_in_record() && i < plan.pages.size(); ++i) {
     const disk::Address to{disk::Segment{format::small_segment}, plan.numbers[i] * block_size};
-    (plan.defers_all ? deferred : made).push_back({to, plan.bytes[i]});
+    (plan.mode == WriteMode::deferred ? deferred : made).push_back({to, plan.bytes[i]});
   }
   logged_data_.logged(position, file.inode(), made, deferred,
-                      reservation.split(LoggedData::retire_bytes), plan.goes_with_record);
+                      reservation.split(LoggedData::retire_bytes), plan.undo.has_value());
   return position;
 }
 

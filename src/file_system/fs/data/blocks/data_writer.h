@@ -32,6 +32,15 @@ enum class Waiter : std::uint8_t {
   fsync,   // As for `rename`, and the write in place of logged data may be deferred.
 };
 
+// How the data of a commit become durable, in relation to its record (docs/design/log.md, "Write
+// modes"). DataWriter::check_plan() has the conditions of each mode.
+enum class WriteMode : std::uint8_t {
+  flushed_first,  // They are written in place and flushed, and then the record is appended.
+  overwrite,      // They are written in place, and share the flush of the record.
+  logged,         // The record has them. New small blocks are also written in place, unflushed.
+  deferred,       // The record has them, and they are written in place after it. Only on a pool.
+};
+
 // Copies the file's uncommitted mtime and ctime, if it has any, into the inode.
 void show_times(InodeEditor editor, const File& file);
 
@@ -115,6 +124,7 @@ class DataWriter : private DataWriterUses {
   bool lists_tails() const { return (superblock_.features & format::feature_charged_blocks) != 0; }
 
  private:
+  struct Undo;
   struct Plan;
   Task<Status> log_tail(InodeNumber inode);
 
@@ -122,22 +132,24 @@ class DataWriter : private DataWriterUses {
                                            std::uint64_t size) const;
   bool may_defer(const File& file, const std::vector<disk::Write>& writes) const;
   Task<Status> write_to_places(File& file, BlockRef block, Waiter waiter, bool may_undo);
-  void choose_logged(const File& file, const FileView& map, Plan& plan);
+  WriteMode choose_mode(const File& file, const BlockRef& block, Plan& plan);
+  void check_plan(const File& file, const BlockRef& block, const Plan& plan) const;
   Task<Status> plan_small(const File& file, Plan& plan);
   Task<Status> send(const File& file, BlockRef block, Plan& plan);
   bool may_send_with_record(File& file, const Plan& plan);
-  void prepare_undo(const File& file, const BlockRef& block, Plan& plan) const;
+  Undo prepare_undo(const File& file, const BlockRef& block) const;
   Task<Status> send_with_record(File& file, BlockRef block, const Plan& plan,
                                 wal::Reservation& reservation);
   Status log_undo(File& file, const BlockRef& block, const Plan& plan,
                   wal::Reservation& reservation);
   Task<std::uint64_t> least_space(const File& file, BlockRef block, const Plan& plan);
-  Task<ExpectedData> plan_expected(const File& file, BlockRef block, Plan& plan);
+  Task<ExpectedData> add_expected(const File& file, BlockRef block, const Plan& plan,
+                                  ExpectedData& expected);
   void went_out(File& file, const BlockRef& block, const cache::DirtyData& sent);
   Result<LogPosition> log_inline(const File& file, const BlockRef& block,
                                  wal::Reservation& reservation);
   Result<LogPosition> log_places(const File& file, const BlockRef& block, const Plan& plan,
-                                 wal::Reservation& reservation);
+                                 const ExpectedData& expected, wal::Reservation& reservation);
 
   UnflushedOverwrites unflushed_overwrites_;
   // The files that have sent data of any kind ahead of their commit, which may not be flushed yet.

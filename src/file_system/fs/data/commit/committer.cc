@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "runtime/base/check.h"
 #include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/rare.h"
 
@@ -11,38 +12,82 @@ namespace {
 // A sync of more dirty bytes writes them in place at once, since logging would write them twice.
 constexpr std::uint64_t logged_sync_bytes_max = 1u << 20;
 
-bool takes_lock(Reason reason) { return reason >= Reason::age; }
-// Otherwise the request for the whole lock has the ranges revoked, which commits them.
-bool keeps_ranges(Reason reason) {
-  return reason == Reason::age || reason == Reason::sync || reason == Reason::snapshot;
+// How a commit gets the exclusive lock of its inode.
+enum class Locking : std::uint8_t {
+  held,      // The caller has it.
+  tried,     // Errc::busy if it is in use.
+  awaited,   // The commit queues for it.
+  yielding,  // The commit queues for it, unless a revoke has begun, which commits the file itself.
+};
+
+// What the reason for a commit decides.
+struct CommitRules {
+  Locking locking{};
+  Waiter waiter = Waiter::none;
+  // A refusal of the disk is an error, because an application relies on the commit.
+  bool reports_refusal = false;
+  // Changes under ranges are written under those. Otherwise the request for the whole lock has the
+  // ranges revoked, which commits them.
+  bool keeps_ranges = false;
+  // All files are being committed, so the lock of one that has become clean is not fetched.
+  bool is_of_all = false;
+};
+
+constexpr CommitRules rules_of(Reason reason) {
+  switch (reason) {
+    case Reason::fsync:
+      return {.locking = Locking::held, .waiter = Waiter::fsync, .reports_refusal = true};
+    case Reason::replace:
+      return {.locking = Locking::held, .waiter = Waiter::rename, .reports_refusal = true};
+    case Reason::edit:
+    case Reason::release:
+      return {.locking = Locking::held};
+    case Reason::age:
+      return {.locking = Locking::tried, .keeps_ranges = true};
+    case Reason::overdue:
+      return {.locking = Locking::yielding};
+    case Reason::recall:
+      return {.locking = Locking::awaited};
+    case Reason::sync:
+      return {.locking = Locking::awaited,
+              .reports_refusal = true,
+              .keeps_ranges = true,
+              .is_of_all = true};
+    case Reason::snapshot:
+      return {.locking = Locking::yielding, .keeps_ranges = true, .is_of_all = true};
+  }
+  return {};
 }
-// Whether an application waits for this one file.
-bool is_urgent(Reason reason) { return reason == Reason::fsync || reason == Reason::replace; }
-bool reports_refusal(Reason reason) { return is_urgent(reason) || reason == Reason::sync; }
 
 }  // namespace
 
 Task<Status> Committer::commit(InodeNumber inode, Reason reason) {
   if (reason == Reason::replace && planted(Fault::rename_before_data)) co_return Status();
-  if (keeps_ranges(reason) && files_[inode].state() == File::State::ranged) {
+  const CommitRules rules = rules_of(reason);
+  if (rules.keeps_ranges && files_[inode].state() == File::State::ranged) {
     const Status done = co_await ranged_files_.write_out(inode);
-    if (!done && refusals_.is_refusal(done.error()) && !reports_refusal(reason)) co_return Status();
+    if (!done && refusals_.is_refusal(done.error()) && !rules.reports_refusal) co_return Status();
     if (!done || reason == Reason::age) co_return done;
   }
   std::optional<Pin> pin;
-  if (takes_lock(reason)) {
+  if (rules.locking != Locking::held) {
     CO_TRY(pin, co_await take_lock(inode, reason));
     if (!pin) co_return Status();
   }
-  const bool may_defer =
-      reason == Reason::fsync || (reason == Reason::sync && syncs_through_log(inode));
-  // A revoke may already have retired the logged data, so no more may be logged under it.
-  Waiter waiter = Waiter::none;
-  if ((may_defer || is_urgent(reason)) && !clerk_.releasing(inode_lock(inode))) {
-    waiter = may_defer ? Waiter::fsync : Waiter::rename;
+  // The lock is held whole, so no change under a range is left. A lost lease holds no locks, and
+  // the disk refuses its writes.
+  if (files_[inode].is_dirty() && clerk_.lasts()) {
+    CHECK(clerk_.held(inode_lock(inode)) == Mode::exclusive);
+    CHECK(files_[inode].state() != File::State::ranged);
   }
+  Waiter waiter = reason == Reason::sync && syncs_through_log(inode) ? Waiter::fsync : rules.waiter;
+  // A revoke may already have retired the logged data, so no more may be logged under it.
+  if (clerk_.releasing(inode_lock(inode))) waiter = Waiter::none;
   const Status written = co_await writer_.write_out(inode, waiter);
   if (!written) co_return co_await handle_failure(inode, reason, written.error());
+  // Only the exact space and expected data may be left to a later commit, and only by a waiter.
+  CHECK(!files_[inode].is_dirty() || files_[inode].changes().is_only_space);
+  CHECK(!files_[inode].is_dirty() || waiter != Waiter::none);
   if (reason == Reason::replace && writer_.has_unflushed_overwrites(inode) &&
       !planted(Fault::rename_before_overwrite)) {
     co_return co_await disk_.flush_retained();
@@ -61,19 +106,19 @@ bool Committer::syncs_through_log(InodeNumber inode) const {
 // Returns no pin if nothing is left to commit.
 Task<Result<std::optional<Pin>>> Committer::take_lock(InodeNumber inode, Reason reason) {
   const LockName name = inode_lock(inode);
-  if (reason == Reason::age) {
+  const CommitRules rules = rules_of(reason);
+  if (rules.locking == Locking::tried) {
     std::optional<Pin> pin = clerk_.try_local(name, Mode::exclusive);
     if (!pin) co_return fail(Errc::busy);
     co_return std::move(pin);
   }
-  const bool is_of_all = reason == Reason::sync || reason == Reason::snapshot;
-  const bool yields = reason == Reason::overdue || reason == Reason::snapshot;
-  while (!is_of_all || files_.needs_commit(inode)) {
+  const bool yields = rules.locking == Locking::yielding;
+  while (!rules.is_of_all || files_.needs_commit(inode)) {
     Task<Result<Pin>> taking = yields ? clerk_.acquire_unless_revoked(name, Mode::exclusive)
                                       : clerk_.acquire(name, Mode::exclusive);
     Result<Pin> pin = co_await taking;
     if (pin) co_return *std::move(pin);
-    if (reason != Reason::snapshot || pin.error().code != Errc::again) co_return fail(pin.error());
+    if (!rules.is_of_all || !yields || pin.error().code != Errc::again) co_return fail(pin.error());
     // The revoke commits the file, or sends a delta.
     if (clerk_.revoking(name)) co_await change_gate_.next_lock_change();
   }
@@ -86,7 +131,7 @@ Task<Status> Committer::handle_failure(InodeNumber inode, Reason reason, Error w
     refusals_.note(*file, why);
     if (!file->is_marked()) (void)co_await refusals_.mark(*file);  // The next attempt repeats it.
   }
-  if (!refusals_.is_refusal(why) || reports_refusal(reason)) co_return fail(why);
+  if (!refusals_.is_refusal(why) || rules_of(reason).reports_refusal) co_return fail(why);
   if (!file->refusal()) co_return Status();
   if (reason == Reason::edit) co_return co_await refusals_.mark(*file);
   if (refusals_.keeps(*file, /*is_lock_wanted=*/false)) co_return Status();

@@ -66,6 +66,14 @@ bool LoggedData::may_defer(const std::vector<disk::Write>& writes) const {
 void LoggedData::logged(LogPosition record, InodeNumber inode, const std::vector<disk::Write>& made,
                         const std::vector<disk::Write>& deferred, wal::Reservation reservation,
                         bool go_with_record) {
+  CHECK(record == log_.end() && record > last_.record);
+  CHECK(reservation.left() >= retire_bytes);
+  // flush_small_blocks() must cover all writes in place that need a flush.
+  const auto is_small = [](const disk::Write& one) {
+    return one.to.segment == small_blocks.segment;
+  };
+  CHECK(std::ranges::all_of(made, is_small));
+  CHECK(below().traits().is_write_through || std::ranges::all_of(deferred, is_small));
   last_ = {record, std::make_shared<wal::Reservation>(std::move(reservation))};
   if (go_with_record) last_with_writes_ = record;
   credit_ = std::min(credit_ + 1, credit_max);
@@ -78,6 +86,7 @@ void LoggedData::logged(LogPosition record, InodeNumber inode, const std::vector
           std::min(data.size() - done, format::expected_unit - at.offset % format::expected_unit);
       Batch& batch = objects_[object_of(at)].waiting;
       if (batch.data.empty()) batch.oldest = record;
+      batch.newest = record;
       batch.data.insert(at.offset, data.slice(done, length));
       batch.inodes.insert(inode);
       batch.bytes += length;
@@ -153,6 +162,7 @@ Task<void> LoggedData::put_in_place(Objects::iterator at) {
       Batch later = std::exchange(object.waiting, {});
       insert_all(later.data, object.writing.data);
       object.writing.inodes.merge(later.inodes);
+      object.writing.newest = std::max(object.writing.newest, later.newest);
       object.writing.bytes += later.bytes;
     }
     Status done;
@@ -166,6 +176,7 @@ Task<void> LoggedData::put_in_place(Objects::iterator at) {
         done = co_await write_and_flush(at, disk::Durability::logged);
       }
     }
+    CHECK(deferred_bytes_ >= object.writing.bytes);
     if (done) deferred_bytes_ -= std::exchange(object.writing, {}).bytes;
     object.failure = done;
     object_done_.notify_all();
@@ -177,6 +188,7 @@ Task<void> LoggedData::put_in_place(Objects::iterator at) {
 // Flushes even if a write has failed. Otherwise the disk client could keep that write, and later
 // send it again over the newer data of the next attempt.
 Task<Status> LoggedData::write_and_flush(Objects::iterator at, disk::Durability durability) {
+  CHECK(at->second.writing.newest <= log_.durable());
   std::vector<disk::Write> writes;
   for (const auto& [offset, run] : at->second.writing.data.joined(deferred_batch_bytes)) {
     writes.push_back({{at->first.segment, offset}, run});
@@ -241,7 +253,7 @@ Task<Status> LoggedData::secure(LogPosition last, bool logs_again) {
     bool is_any_busy = false, are_all_late = true;
     Status failure;
     for (const auto& [first, object] : objects_) {
-      if (std::max(object.oldest(), object.logged_again) > last) continue;
+      if (object.first_needed() > last) continue;
       CHECK(object.is_busy || !object.failure);
       is_any_busy |= object.is_busy;
       if (!object.is_busy) failure = object.failure;
@@ -264,7 +276,7 @@ bool LoggedData::log_again(LogPosition last) {
   std::vector<disk::Write> copies;
   std::uint64_t bytes = retire_bytes;
   for (auto& [first, object] : objects_) {
-    if (std::max(object.oldest(), object.logged_again) > last) continue;
+    if (object.first_needed() > last) continue;
     late.push_back(&object);
     cache::DirtyData data = object.writing.data;
     insert_all(object.waiting.data, data);
@@ -301,6 +313,9 @@ Task<Status> LoggedData::declare(Mark mark) {
   rarely<"fs: the log says that data are in place">();
   credit_ -= std::min<std::uint32_t>(credit_, 2);
   if (flushed_ < mark.record) CO_TRY_STATUS(co_await flush_small_blocks());
+  // No replay will write these data again, so they are durable in place or in later records.
+  CHECK(flushed_ >= mark.record);
+  for (const auto& [first, object] : objects_) CHECK(object.first_needed() > mark.record);
   format::RecordBuilder record;
   record.add_data_in_place(raw(mark.record));
   retired_ = retired();
@@ -347,6 +362,7 @@ Task<Status> LoggedData::retire_needed(Needs needs) {
   const LogPosition in_place = in_place_;
   if (log_.durable() < declaration_) CO_TRY_STATUS(co_await log_.sync(declaration_));
   retired_ = std::max(retired_, in_place);
+  CHECK(!counts(mark.record));
   co_return Status();
 }
 
@@ -426,6 +442,7 @@ Task<Result<Bytes>> LoggedData::read_stored_with_deferred(disk::Address from,
 Task<Status> LoggedData::write(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
                                disk::Durability durability) {
   if (holds(to, data.size())) CO_TRY_STATUS(co_await retire(range_of(to, data.size())));
+  CHECK(!holds(to, data.size()));
   const Status done = co_await below().write(to, std::move(data), lease, durability);
   is_full_ = !done && done.error().code == Errc::no_space;
   co_return done;
@@ -435,12 +452,14 @@ Task<Result<std::uint64_t>> LoggedData::write_batch(disk::Batch batch, disk::Lea
   for (const disk::Write& one : batch.writes) {
     if (holds(one)) CO_TRY_STATUS(co_await retire(range_of(one.to, one.data.size())));
   }
+  for (const disk::Write& one : batch.writes) CHECK(!holds(one));
   co_return co_await disk::write_batch(below(), std::move(batch), lease);
 }
 
 Task<Status> LoggedData::discard(disk::Address from, std::uint64_t length,
                                  disk::LeaseNumber lease) {
   if (holds(from, length)) CO_TRY_STATUS(co_await retire(range_of(from, length)));
+  CHECK(!holds(from, length));
   co_return co_await below().discard(from, length, lease);
 }
 

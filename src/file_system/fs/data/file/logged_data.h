@@ -36,6 +36,7 @@
 #include <absl/container/btree_map.h>
 #include <absl/container/btree_set.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -128,8 +129,8 @@ class LoggedData final : public disk::ForwardingDisk,
   struct Batch {
     cache::DirtyData data;
     absl::btree_set<InodeNumber> inodes;
-    // The oldest record whose data are in the batch, or none if the batch is empty.
-    LogPosition oldest{};
+    // The first and the last record whose data are in the batch, or none if the batch is empty.
+    LogPosition oldest{}, newest{};
     // The bytes that were added, counting also those that later ones have overwritten.
     std::uint64_t bytes = 0;
   };
@@ -146,6 +147,8 @@ class LoggedData final : public disk::ForwardingDisk,
     Status failure;        // of the last attempt
 
     LogPosition oldest() const { return writing.data.empty() ? waiting.oldest : writing.oldest; }
+    // The oldest record that a replay needs for the data that are not in place.
+    LogPosition first_needed() const { return std::max(oldest(), logged_again); }
   };
   // The key is the address of the object's first byte.
   using Objects = std::map<disk::Address, Object>;
