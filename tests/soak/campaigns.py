@@ -1,0 +1,126 @@
+"""The campaigns of ./test --soak. To add one, add a line to CAMPAIGNS.
+
+A campaign turns a seed into one command, which exits with 0 unless it has found something. The
+command must say all that the run depends on, because it is printed as the replay of a failure.
+A run should take well under a minute: the soak waits for those that are under way at its end.
+"""
+import dataclasses
+import os
+import random
+from typing import Callable
+
+
+@dataclasses.dataclass(frozen=True)
+class Campaign:
+    name: str
+    weight: float  # The time is shared out in proportion to the weights.
+    programs: tuple[str, ...]  # Their paths in the build directory. Each file's name is a target.
+    command: Callable[[str, int], list[str]]  # of the build directory and a seed
+    seeds: int = 1  # how many one run tries
+    timeout: float = 900  # seconds, after which a run counts as hung
+
+
+def simulated(name, weight, arguments, stores=("disk", "pool")):
+    """A campaign of plumeria-sim for each kind of store."""
+    program = "sim/plumeria-sim"
+
+    def on(store):
+        return Campaign(f"sim.{name}.{store}", weight, (program,), lambda build, seed: [
+            f"{build}/{program}", "--store", store, *arguments.split(), "--seed", str(seed)])
+    return [on(store) for store in stores]
+
+
+def sampled(name, weight, program, arguments, seeds):
+    """A campaign of a program that tries several seeds in one run, which follow from --seed."""
+    return [Campaign(name, weight, (program,), lambda build, seed: [
+        f"{build}/{program}", *arguments.split(), "--seed", str(seed)], seeds)]
+
+
+def ace(mount, weight):
+    """Samples of sequences of three and four operations. ./test --release has the shorter ones."""
+    return [campaign for length in (3, 4) for campaign in sampled(
+        f"ace.{length}.{mount}", weight, "sim/plumeria-ace",
+        f"--length {length} --mount {mount} --sample 20", 20)]
+
+
+# The programs of tests on real mounts, by the variables that name them.
+PROGRAMS = {"PLUMERIA": "plumeria", "PLUMERIA_FSX": "tests/fsx/plumeria-fsx",
+            "PLUMERIA_COHERENCE_STRESS": "tests/stress/plumeria-coherence-stress"}
+# Variants of the mounts, as in tests/e2e/harness.
+PLAIN = ""
+POOL = "PLUMERIA_POOL=memstore"
+CONTAINED = "PLUMERIA_CONTAINED=1"
+WATCHED = "PLUMERIA_WATCHED=1"
+
+
+def mounted(name, weight, script, tests, variants, settings="", needs=()):
+    """A campaign on real mounts. The seed also picks one of the tests, and one of the variants.
+    The machine is busy, so the tests run as in the first tier, where time limits only catch hangs.
+    """
+    variables = ("PLUMERIA", *needs)
+
+    def command(build, seed):
+        choices = random.Random(seed)
+        return ["env", *(f"{one}={os.path.abspath(build)}/{PROGRAMS[one]}" for one in variables),
+                "PLUMERIA_QUICK=1", *settings.split(), *choices.choice(variants).split(),
+                f"PLUMERIA_SEED={seed}", "tests/e2e/run", f"tests/{script}_test.py",
+                choices.choice(tests.split())]
+    return [Campaign(f"mounts.{name}", weight, tuple(PROGRAMS[one] for one in variables), command,
+                     timeout=1800)]
+
+
+CAMPAIGNS = [
+    # The weights add up to about 100.
+    *simulated("mixed", 18, "--workload mixed"),
+    *simulated("any", 5, ""),
+    *simulated("twice", 0.5, "--twice"),
+    *simulated("parts", 2, "--workload parts"),
+    *simulated("quotas", 1.5, "--workload quotas"),
+    *simulated("in_quota", 1.5, "--quota"),
+    *simulated("long_histories", 1, "--workload tree --calls 2000", ["disk"]),
+    *simulated("lost_write", 0.5, "--fault lost_write"),
+    *simulated("forged_block", 0.5, "--fault forged_block"),
+    *simulated("garbled_message", 0.5, "--fault garbled_message"),
+    *simulated("lost_write_in_quota", 0.25, "--quota --fault lost_write"),
+    *simulated("forged_block_in_quota", 0.25, "--quota --fault forged_block"),
+    *simulated("disk_errors_files", 1, "--fault disk --workload files", ["disk"]),
+    *simulated("disk_errors_names", 0.5, "--fault disk --workload names --mounts 2 --slowness 64",
+               ["disk"]),
+    *simulated("rollback", 0.5, "--fault rollback", ["disk"]),
+    *simulated("cleared_blocklist", 2, "--fault cleared_blocklist", ["pool"]),
+    *simulated("lasting", 2, "--fault lasting", ["pool"]),
+    *ace("embedded", 0.75),
+    *ace("served", 0.75),
+    *ace("pool", 0.75),
+    *sampled("locks", 4, "sim/locks/lock_service_test",
+             "--gtest_brief=1 --gtest_filter=*UnderFaults*:RandomTest.* --seeds 10", 10),
+    *mounted("stress", 3, "stress/real_mounts",
+             """RealMounts.test_nothing_is_stale_and_nothing_stalls
+             RealMounts.test_small_writes_without_a_pause_never_hang
+             RealMounts.test_writers_of_ranges_see_each_other""",
+             [PLAIN, CONTAINED, POOL], "PLUMERIA_STRESS_SECONDS=15", ["PLUMERIA_COHERENCE_STRESS"]),
+    *mounted("fsx", 3, "fsx/fsx",
+             """Fsx.test_embedded_mount Fsx.test_served_mount Fsx.test_two_mounts_that_take_turns
+             Fsx.test_two_mounts_with_ranges Fsx.test_three_mounts_with_ranges
+             Fsx.test_scrubs_beside_it_find_nothing""",
+             [PLAIN, CONTAINED, POOL], "PLUMERIA_FSX_SECONDS=15", ["PLUMERIA_FSX"]),
+    *mounted("ext4", 3, "e2e/coherence/ext4",
+             """RootsDaemons.test_quiet RootsDaemons.test_busy
+             RootsDaemons.test_a_subdirectory_as_the_root""",
+             [PLAIN, WATCHED, POOL], "PLUMERIA_CALLS=4000"),
+    *mounted("ext4_confined", 1, "e2e/coherence/ext4",
+             """DaemonsInContainers.test_quiet DaemonsInContainers.test_busy
+             DaemonsOfAUser.test_quiet DaemonsOfAUser.test_busy""", [PLAIN], "PLUMERIA_CALLS=4000"),
+    *mounted("model", 1, "e2e/coherence/model", "Model", [PLAIN, CONTAINED, WATCHED, POOL]),
+    *mounted("serial", 1, "e2e/coherence/serial",
+             """Serial.test_calls_at_once_have_an_order
+             Serial.test_two_renames_that_one_move_has_overtaken_do_not_fail_each_other""",
+             [PLAIN, CONTAINED, WATCHED]),
+    *mounted("crash", 1, "e2e/crash/crash",
+             """Crash.test_kill_a_mount_under_fsyncs Crash.test_kill_the_embedded_mount
+             Crash.test_kill_the_server Crash.test_kill_the_server_and_a_mount_together
+             Crash.test_kill_everything_together""", [PLAIN, POOL]),
+    *mounted("power_cut", 1, "e2e/crash/power_cut",
+             "PowerCut.test_of_an_embedded_mount PowerCut.test_of_a_server_and_its_mount", [PLAIN]),
+    *mounted("lease", 0.5, "e2e/crash/lease", "Lease.test_nothing_of_a_lost_lease_lands", [PLAIN]),
+]
