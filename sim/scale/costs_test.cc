@@ -23,6 +23,7 @@
 #include "runtime/base/testing/test_marks.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/scale/testbed.h"
+#include "sim/world/by_tier.h"
 #include "virtual_disk/disk/space.h"
 
 namespace plumeria::sim::scale::costs_test {
@@ -32,7 +33,7 @@ constexpr std::size_t few_mounts = 10;
 
 std::size_t many_mounts() {
   const char* const asked = std::getenv("PLUMERIA_MOUNTS");
-  return asked == nullptr ? 64 : std::strtoul(asked, nullptr, 10);
+  return asked == nullptr ? by_tier({.brief = 20, .usual = 64}) : std::strtoul(asked, nullptr, 10);
 }
 
 // A cost may grow by a tenth, and by 4 for each doubling of the mounts, as that of a search does.

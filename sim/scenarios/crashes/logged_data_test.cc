@@ -15,6 +15,7 @@
 #include "schema/format/superblock.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_count_success.h"
+#include "sim/world/by_tier.h"
 
 namespace plumeria::sim::logged_data_test {
 namespace {
@@ -24,12 +25,6 @@ using testing::IsEmpty;
 constexpr std::uint64_t file_size = 8192;           // two small blocks
 constexpr std::uint64_t too_much_to_log = 200'000;  // bytes of one fsync, which go in place
 constexpr Duration until_written_back = 3s;
-// Then a run takes ten times as long, and some of them have to do.
-#ifdef __SANITIZE_ADDRESS__
-constexpr bool is_slow = true;
-#else
-constexpr bool is_slow = false;
-#endif
 
 struct Write {
   std::string path;
@@ -180,7 +175,7 @@ TEST(LoggedDataTest, WhatWasWrittenOverSurvivesThePowerCutOfTheServer) {
 // fallocate(2) has the tail cleared by a commit that shows nothing; the next one shows it.
 TEST(LoggedDataTest, WhatWasCutOffDoesNotComeBackWithNewData) {
   constexpr std::uint64_t cut = 5000;
-  for (std::uint64_t seed = 1; seed <= (is_slow ? 10 : 60); ++seed) {
+  for (std::uint64_t seed = 1; seed <= by_tier({.brief = 10, .usual = 60}); ++seed) {
     Cluster cluster({.seed = seed, .mounts = 1, .embedded = true});
     cluster.start();
     Kernel& kernel = cluster.kernel(0);
@@ -308,7 +303,7 @@ TEST(LoggedDataTest, AFullLogDoesNotKeepLocksFromBeingGivenUp) {
   const auto free = [](Kernel* kernel) -> Task<void> {
     for (int i = 0;; ++i) (void)co_await kernel->truncate(absl::StrCat("x", i % files), 0);
   };
-  for (std::uint64_t seed = 1; seed <= (is_slow ? 1 : 2); ++seed) {
+  for (std::uint64_t seed = 1; seed <= by_tier({.brief = 1, .usual = 2}); ++seed) {
     Cluster cluster({.seed = seed, .mounts = 2, .log_size = 1u << 20});
     cluster.start();
     make_files(cluster, "x", files);
@@ -437,7 +432,7 @@ class LoggedDataCutTest : public testing::TestWithParam<Case> {};
 
 TEST_P(LoggedDataCutTest, WhatWasSyncedStaysAndWhatHasGoneStaysAway) {
   bool is_cut = true;
-  for (std::uint64_t cut = 0; is_cut; cut += is_slow ? 5 : 1) {
+  for (std::uint64_t cut = 0; is_cut; cut += by_tier({.brief = 5, .usual = 1})) {
     ASSERT_LT(cut, 1000u);
     ClusterOptions options;
     options.seed = cut + 1;

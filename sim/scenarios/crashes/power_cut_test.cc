@@ -12,6 +12,7 @@
 #include "schema/format/directory.h"
 #include "sim/cluster/cluster.h"
 #include "sim/workloads/tree_run.h"
+#include "sim/world/by_tier.h"
 
 namespace plumeria::sim::power_cut_test {
 namespace {
@@ -20,8 +21,8 @@ using testing::AnyOf;
 using testing::IsEmpty;
 
 constexpr Duration limit = 100s;
-constexpr Duration background = 4s;  // until all is written back
-constexpr std::uint64_t seeds = 3;   // for each place of the cut
+constexpr Duration background = 4s;                             // until all is written back
+const std::uint64_t seeds = by_tier({.brief = 1, .usual = 3});  // for each place of the cut
 
 Bytes filled(std::size_t size, int value) { return Bytes(size, static_cast<std::byte>(value)); }
 
@@ -306,10 +307,14 @@ TEST_P(PowerCutTest, LeavesOneOfTheTwoTreesWhenServerAndMountDieTogether) {
 
 TEST_P(PowerCutTest, AnErrorOfTheDiskAtAnyPointLeavesOneOfTheTwoTrees) {
   find_before_and_after();
+  // A brief run leaves rounds out, but only once the operation has failed often enough.
+  constexpr std::uint64_t failures_min = 4;
+  const std::uint64_t step = by_tier({.brief = 5, .usual = 1});
   for (const bool embedded : {true, false}) {
     std::uint64_t failures = 0;
     bool struck = true;
-    for (std::uint64_t round = 0; struck && !HasFailure(); ++round) {
+    for (std::uint64_t round = 0; struck && !HasFailure();
+         round += failures < failures_min ? 1 : step) {
       SCOPED_TRACE(absl::StrCat("embedded=", embedded, " round=", round));
       Cluster cluster(options(embedded, round + 1));
       prepare(cluster);
@@ -326,7 +331,7 @@ TEST_P(PowerCutTest, AnErrorOfTheDiskAtAnyPointLeavesOneOfTheTwoTrees) {
       EXPECT_THAT(tree(cluster, cluster.mounts() - 1), AnyOf(result ? after_ : before_, after_));
       expect_clean(cluster);
     }
-    EXPECT_GE(failures, 4u);
+    EXPECT_GE(failures, failures_min);
   }
 }
 

@@ -6,13 +6,13 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <cstdlib>
 #include <map>
 #include <set>
 
 #include "runtime/base/log/log.h"
 #include "schema/format/block.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
+#include "sim/world/by_tier.h"
 
 namespace plumeria::sim::damage_test {
 namespace {
@@ -23,14 +23,7 @@ using format::BlockId;
 using testing::IsEmpty;
 
 // How often each kind of block is damaged.
-std::uint64_t rounds() {
-  if (std::getenv("PLUMERIA_LONG") != nullptr) return 2000;
-#ifdef __SANITIZE_ADDRESS__
-  return 20;  // A round takes ten times as long.
-#else
-  return 60;
-#endif
-}
+std::uint64_t rounds() { return by_tier({.brief = 6, .usual = 60, .large = 2000}); }
 
 // One way to damage blocks: what was there, and what is there now.
 struct Damage {

@@ -10,7 +10,6 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
-#include <cstdlib>
 #include <map>
 #include <regex>
 #include <set>
@@ -18,6 +17,7 @@
 #include "file_system/fsck/scan/check.h"
 #include "runtime/base/log/log.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
+#include "sim/world/by_tier.h"
 
 namespace plumeria::sim::repair_test {
 namespace {
@@ -29,14 +29,7 @@ using format::BlockType;
 using testing::IsEmpty;
 
 // How often each kind of block is damaged.
-std::uint64_t rounds() {
-  if (std::getenv("PLUMERIA_LONG") != nullptr) return 600;
-#ifdef __SANITIZE_ADDRESS__
-  return 12;  // A round takes ten times as long.
-#else
-  return 60;
-#endif
-}
+std::uint64_t rounds() { return by_tier({.brief = 6, .usual = 60, .large = 600}); }
 
 disk::Address place(BlockId id) { return {disk::Segment{id.segment}, id.offset()}; }
 

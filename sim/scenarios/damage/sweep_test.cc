@@ -18,6 +18,7 @@
 #include "schema/lock/view.h"
 #include "sim/backup/lone_store.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
+#include "sim/world/by_tier.h"
 #include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::sim::sweep_test {
@@ -358,12 +359,17 @@ class Trial {
 
 class SweepTest : public testing::TestWithParam<std::tuple<StoreKind, Damage>> {
  protected:
-  // The first and the last block, and one between them; in a campaign, all.
+  // The first and the last block, and some between them.
   static std::vector<std::uint64_t> sample_of(const Place& place, Damage damage) {
     if (damage == Damage::removed) return {0};
     const std::vector<std::uint64_t>& all = place.blocks;
-    if (all.size() <= 3 || std::getenv("PLUMERIA_LONG") != nullptr) return all;
-    return {all.front(), all[all.size() / 2], all.back()};
+    const std::size_t gaps = by_tier({.brief = 2, .usual = 2, .large = 99});
+    if (all.size() <= gaps + 1) return all;
+    std::vector<std::uint64_t> some;
+    for (std::size_t i = 0; i <= gaps; ++i) {
+      some.push_back(all[(i * (all.size() - 1) + gaps / 2) / gaps]);
+    }
+    return some;
   }
 
   const MutedLog muted_;
@@ -374,16 +380,20 @@ TEST_P(SweepTest, DamageCostsOnlyWhatItHits) {
   SweptStore base(kind);
   base.make();
   ASSERT_TRUE(base.scrub().is_clean());
-  std::size_t runs = 0, hurt = 0;
+  // A brief sweep leaves cases out, but only once it has seen that the damage can hurt.
+  const std::uint64_t step = by_tier({.brief = 8, .usual = 1});
+  std::size_t cases = 0, runs = 0, hurt = 0;
   for (const Place& place : base.places()) {
     const bool is_data = place.first && format::holds_file_data(raw(place.first->segment));
     if (is_data && damage == Damage::wrong) continue;  // Data have no checksum.
     for (const std::uint64_t block : sample_of(place, damage)) {
+      if (++cases % step != 0 && hurt > 0) continue;
+      ++runs;
       SCOPED_TRACE(absl::StrCat(place.name, ", block ", block));
       std::optional<Paths> may_fail;
       const std::uint64_t last = damage == Damage::unreadable ? block : ~std::uint64_t{0};
       if (is_data) may_fail = files_in(base, place, block, last);
-      SweptStore store(base, /*seed=*/++runs);
+      SweptStore store(base, /*seed=*/cases);
       store.harm(place, damage, block);
       hurt += Trial(store, may_fail).judge();
     }

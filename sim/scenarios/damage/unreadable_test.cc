@@ -6,13 +6,12 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <cstdlib>
-
 #include "file_system/fsck/repair/repair.h"
 #include "runtime/base/log/muted_log.h"
 #include "schema/format/log_record.h"
 #include "sim/backup/lone_store.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
+#include "sim/world/by_tier.h"
 
 namespace plumeria::sim::unreadable_test {
 namespace {
@@ -140,7 +139,7 @@ class UnreadableTest : public testing::TestWithParam<std::tuple<bool, std::strin
         if (kind_of(raw(segment), block) == kind_) all.push_back({raw(segment), block});
       }
     }
-    const std::size_t count = std::getenv("PLUMERIA_LONG") != nullptr ? all.size() : 8;
+    const std::size_t count = by_tier({.brief = 3, .usual = 8, .large = all.size()});
     if (all.size() <= count) return all;
     for (std::size_t i = 0; i < count; ++i) some.push_back(all[i * (all.size() - 1) / (count - 1)]);
     return some;

@@ -8,13 +8,13 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
-#include <cstdlib>
 #include <limits>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "sim/scenarios/crashes/test_crash_script.h"
+#include "sim/world/by_tier.h"
 
 namespace plumeria::sim::scripts::order_test {
 namespace {
@@ -31,10 +31,7 @@ const Crashes crashes_of_two = {served_power_cut, pool_power_cut, served_mount_d
 
 // A search for what must exist ends when it has found it, mostly with one of the first seeds.
 constexpr std::uint64_t seeds_of_a_search = 100;
-std::uint64_t seeds_of_a_rule() {
-  if (std::getenv("PLUMERIA_LONG") != nullptr) return 30;
-  return std::getenv("PLUMERIA_QUICK") != nullptr ? 1 : 5;
-}
+std::uint64_t seeds_of_a_rule() { return by_tier({.brief = 1, .usual = 5, .large = 30}); }
 
 bool is_like(const std::string& tree, const std::string& pattern) {
   return testing::Value(tree, testing::MatchesRegex(pattern));
