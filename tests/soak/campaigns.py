@@ -51,6 +51,7 @@ PLAIN = ""
 POOL = "PLUMERIA_POOL=memstore"
 CONTAINED = "PLUMERIA_CONTAINED=1"
 WATCHED = "PLUMERIA_WATCHED=1"
+SURVIVE = "PLUMERIA_SURVIVE=1"
 
 
 def mounted(name, weight, script, tests, variants, settings="", needs=()):
@@ -70,8 +71,8 @@ def mounted(name, weight, script, tests, variants, settings="", needs=()):
 
 
 CAMPAIGNS = [
-    # The weights add up to about 100.
-    *simulated("mixed", 18, "--workload mixed"),
+    # Two hours on two cores give each kind of store more than 2,000 mixed seeds.
+    *simulated("mixed", 20, "--workload mixed"),
     *simulated("any", 5, ""),
     *simulated("twice", 0.5, "--twice"),
     *simulated("parts", 2, "--workload parts"),
@@ -98,24 +99,36 @@ CAMPAIGNS = [
              """RealMounts.test_nothing_is_stale_and_nothing_stalls
              RealMounts.test_small_writes_without_a_pause_never_hang
              RealMounts.test_writers_of_ranges_see_each_other""",
-             [PLAIN, CONTAINED, POOL], "PLUMERIA_STRESS_SECONDS=15", ["PLUMERIA_COHERENCE_STRESS"]),
+             [PLAIN, CONTAINED, SURVIVE, POOL], "PLUMERIA_STRESS_SECONDS=15",
+             ["PLUMERIA_COHERENCE_STRESS"]),
     *mounted("fsx", 3, "fsx/fsx",
              """Fsx.test_embedded_mount Fsx.test_served_mount Fsx.test_two_mounts_that_take_turns
              Fsx.test_two_mounts_with_ranges Fsx.test_three_mounts_with_ranges
              Fsx.test_scrubs_beside_it_find_nothing""",
-             [PLAIN, CONTAINED, POOL], "PLUMERIA_FSX_SECONDS=15", ["PLUMERIA_FSX"]),
+             [PLAIN, CONTAINED, SURVIVE, POOL], "PLUMERIA_FSX_SECONDS=15", ["PLUMERIA_FSX"]),
     *mounted("ext4", 3, "e2e/coherence/ext4",
              """RootsDaemons.test_quiet RootsDaemons.test_busy
              RootsDaemons.test_a_subdirectory_as_the_root""",
-             [PLAIN, WATCHED, POOL], "PLUMERIA_CALLS=4000"),
+             [PLAIN, WATCHED, SURVIVE, POOL], "PLUMERIA_CALLS=4000"),
     *mounted("ext4_confined", 1, "e2e/coherence/ext4",
              """DaemonsInContainers.test_quiet DaemonsInContainers.test_busy
              DaemonsOfAUser.test_quiet DaemonsOfAUser.test_busy""", [PLAIN], "PLUMERIA_CALLS=4000"),
-    *mounted("model", 1, "e2e/coherence/model", "Model", [PLAIN, CONTAINED, WATCHED, POOL]),
+    *mounted("model", 1, "e2e/coherence/model", "Model",
+             [PLAIN, CONTAINED, WATCHED, SURVIVE, POOL]),
     *mounted("serial", 1, "e2e/coherence/serial",
              """Serial.test_calls_at_once_have_an_order
              Serial.test_two_renames_that_one_move_has_overtaken_do_not_fail_each_other""",
-             [PLAIN, CONTAINED, WATCHED]),
+             [PLAIN, CONTAINED, WATCHED, SURVIVE]),
+    *mounted("order", 0.5, "e2e/coherence/order", "Order", [PLAIN, CONTAINED, WATCHED, SURVIVE]),
+    *mounted("moved_trees", 0.5, "e2e/coherence/moved_trees", "MovedTrees",
+             [PLAIN, CONTAINED, WATCHED, SURVIVE]),
+    *mounted("take_over", 0.5, "fsx/take_over", "TakeOvers", [PLAIN, POOL],
+             "PLUMERIA_TAKE_OVERS=20", ["PLUMERIA_FSX"]),
+    *mounted("survival", 1, "fsx/survival", "Kills.test_loads Kills.test_the_comparison_with_ext4",
+             [PLAIN], needs=["PLUMERIA_FSX"]),
+    *mounted("sound_files", 0.5, "e2e/crash/sound_files", "SoundFiles", [PLAIN, POOL]),
+    *mounted("damage", 0.5, "e2e/crash/damage", "Damage.test_damaged_blocks Damage.test_repair",
+             [PLAIN]),
     *mounted("crash", 1, "e2e/crash/crash",
              """Crash.test_kill_a_mount_under_fsyncs Crash.test_kill_the_embedded_mount
              Crash.test_kill_the_server Crash.test_kill_the_server_and_a_mount_together

@@ -26,6 +26,7 @@ def compare(world, mounts, local_options="noatime", **options):
     (disk.path / "top").mkdir()
     for directory in world.directory, world.directory.parent:
         directory.chmod(0o755)
+    options.setdefault("identifies", not any(mount.must_survive for mount in mounts))  # -o idmap
     comparison = Comparison([mount.path for mount in mounts], disk.path / "top",
                             harness.seeds()[0], **options)
     if comparison.is_busy:  # Each call is slower then, and no file grows old.

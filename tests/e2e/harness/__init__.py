@@ -22,6 +22,7 @@ Environment:
   PLUMERIA_ORIGINAL    The tests get copies of this store, and make none (harness/copies.py).
   PLUMERIA_CONTAINED=1 Each mount has a PID namespace of its own, and cannot see its callers.
   PLUMERIA_WATCHED=1   Each mount that can have -o events has it, and a recursive watcher.
+  PLUMERIA_SURVIVE=1   Each mount that can have -o survive,idmap has them, as on Kubernetes.
   PLUMERIA_BUSY        The number of processes that spin beside the tests.
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
 """
@@ -53,6 +54,7 @@ QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
 ALONE = os.environ.get("PLUMERIA_ALONE") == "1"
 CONTAINED = os.environ.get("PLUMERIA_CONTAINED") == "1"
 WATCHED = os.environ.get("PLUMERIA_WATCHED") == "1"
+SURVIVE = os.environ.get("PLUMERIA_SURVIVE") == "1"
 BUSY = int(os.environ.get("PLUMERIA_BUSY", 0))
 CLONE_NEWPID = 0x20000000
 POOL_BACKEND = os.environ.get("PLUMERIA_POOL")
@@ -407,6 +409,10 @@ class Mount(Process):
         self.watcher = None
         if self.is_watched:
             options = (*options, "-o", "events")
+        # They are for daemons of root, and `survive` has no effect on an embedded mount.
+        self.must_survive = SURVIVE and len(self.command) == 1 and not os.path.isdir(target)
+        if self.must_survive:
+            options = ("-o", "survive,idmap", *options)
         if str(self.path) not in mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
         if CONTAINED:
@@ -422,6 +428,10 @@ class Mount(Process):
         self.find_survivors(self.popen.pid)
         if self.is_watched:
             self.watcher = RecursiveWatcher(self.world, f"watcher-{self.path.name}", self.path)
+        if self.must_survive and KERNEL >= (6, 12):  # An older kernel ignores one or both options.
+            from harness.idmap import idmapped  # pylint: disable=import-outside-toplevel
+            assert self.status().get("survive"), "-o survive is not in effect"
+            os.close(idmapped(self.path))
 
     def find_survivors(self, pid):
         """Notes what outlives the daemon, but not its machine. `pid` may be a confining program."""
