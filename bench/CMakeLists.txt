@@ -7,8 +7,8 @@ if(PLUMERIA_HAS_RADOS)
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria>
       PLUMERIA_SCALE=$<TARGET_FILE:plumeria-scale>
       python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/run_test.py)
-  add_program_test(NAME bench.run TIER full ${run_test} Run)
+  add_program_test(NAME bench.run PART benchmarks ${run_test} Run)
   if(CMAKE_LIBRARY_ARCHITECTURE STREQUAL x86_64-linux-gnu)
-    add_program_test(NAME bench.peers TIER long ${run_test} Peers)
+    add_program_test(NAME bench.peers PART benchmarks ${run_test} Peers)
   endif()
 endif()

@@ -6,10 +6,20 @@ set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan 
 set(PLUMERIA_LAYERS_WITH_THREADS os http store bench disk diskd fuse access shell cli)
 set(PLUMERIA_MARKS_DIRECTORY ${CMAKE_BINARY_DIR}/marks)
 
-# Everything that the tests of this build directory run, and what those up to each tier do.
-add_custom_target(test_programs)
-add_custom_target(full_test_programs)
-add_custom_target(quick_test_programs)
+# The parts of ./test --release.
+set(parts_file ${CMAKE_SOURCE_DIR}/tests/release_parts)
+if(BUILD_TESTING)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${parts_file})
+  file(READ ${parts_file} parts_table)
+  string(REGEX MATCHALL "\n[a-z][^ ]*" PLUMERIA_PARTS "${parts_table}")
+  list(TRANSFORM PLUMERIA_PARTS STRIP)
+endif()
+
+# Each test has one of these labels. LABEL_programs builds what the tests with that label run.
+list(TRANSFORM PLUMERIA_PARTS PREPEND part_ OUTPUT_VARIABLE part_labels)
+foreach(label quick full ${part_labels})
+  add_custom_target(${label}_programs)
+endforeach()
 
 # add_layer(NAME [SOURCES file…] [LINKS library…]): the static library `NAME` of this directory.
 function(add_layer name)
@@ -38,15 +48,17 @@ function(runs_briefly)
   endforeach()
 endfunction()
 
-# add_program_test(NAME name COMMAND … [TIER quick|full|long] [VARIANTS variant…] [LABELS …]
+# add_program_test(NAME name COMMAND … [TIER quick|full | PART part] [VARIANTS variant…] [LABELS …]
 #                  [TIMEOUT s] [ALONE | WAITS] [COST n] [BUILDS target…]): a test that ctest runs in
 # the variants named (release: the product's own).
-#   TIER   the first tier of ./test that has it; default: quick. With a sanitizer it is never quick.
+#   TIER   quick, the default: ./test and ./test --full run it. full: only the latter does. With a
+#          sanitizer it is never quick.
+#   PART   only ./test --release runs it, in this part of tests/release_parts.
 #   ALONE  it measures time or needs a quiet machine, so nothing else runs beside it.
 #   WAITS  it waits more than it computes. ./test has two of ctest's slots for each CPU, and
 #          such a test takes one of them, any other both.
 function(add_program_test)
-  cmake_parse_arguments(ARG "ALONE;WAITS" "NAME;TIER;TIMEOUT;COST"
+  cmake_parse_arguments(ARG "ALONE;WAITS" "NAME;TIER;PART;TIMEOUT;COST"
     "COMMAND;VARIANTS;LABELS;BUILDS" ${ARGN})
   set(variant ${PLUMERIA_VARIANT})
   if(NOT variant)
@@ -65,17 +77,24 @@ function(add_program_test)
   if(PLUMERIA_VARIANT)
     set(name ${PLUMERIA_VARIANT}.${ARG_NAME})
   endif()
-  if(NOT ARG_TIER)
-    set(ARG_TIER quick)
-  endif()
-  if(PLUMERIA_VARIANT AND ARG_TIER STREQUAL quick)
-    set(ARG_TIER full)
-  endif()
-  if(ARG_ALONE AND ARG_TIER STREQUAL quick)
+  if(ARG_PART)
+    if(ARG_TIER OR PLUMERIA_VARIANT OR NOT ARG_PART IN_LIST PLUMERIA_PARTS)
+      message(FATAL_ERROR "${name}: PART takes a name from tests/release_parts, and goes neither "
+        "with TIER nor with a sanitizer")
+    endif()
+    set(label part_${ARG_PART})
+  elseif(NOT "${ARG_TIER}" MATCHES "^(quick|full|)$" OR "PART" IN_LIST ARG_KEYWORDS_MISSING_VALUES)
+    message(FATAL_ERROR "${name}: give it TIER quick, TIER full, or PART and a name from "
+      "tests/release_parts")
+  elseif(PLUMERIA_VARIANT OR "${ARG_TIER}" STREQUAL "full")
+    set(label full)
+  elseif(ARG_ALONE)
     message(FATAL_ERROR "${name} can fail on a busy machine: give it TIER full")
+  else()
+    set(label quick)
   endif()
   add_test(NAME ${name} COMMAND ${ARG_COMMAND})
-  set_tests_properties(${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${ARG_TIER};${ARG_LABELS}")
+  set_tests_properties(${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${label};${ARG_LABELS}")
   if(ARG_ALONE)
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON ENVIRONMENT PLUMERIA_ALONE=1)
   elseif(NOT ARG_WAITS)
@@ -83,8 +102,7 @@ function(add_program_test)
   endif()
   # For tests/marks. Paths that only a planted fault or the timing of real mounts leads to do not
   # count as reached.
-  if(variant STREQUAL release AND NOT ARG_TIER STREQUAL long
-      AND ARG_LABELS MATCHES "^(unit|sim|lock)$")
+  if(NOT PLUMERIA_VARIANT AND NOT ARG_PART AND ARG_LABELS MATCHES "^(unit|sim|lock)$")
     set_property(TEST ${name} APPEND PROPERTY
       ENVIRONMENT PLUMERIA_MARKS=${PLUMERIA_MARKS_DIRECTORY}/${name})
     set_property(GLOBAL APPEND PROPERTY PLUMERIA_RECORDED_TESTS ${name})
@@ -94,64 +112,77 @@ function(add_program_test)
     set_tests_properties(${name} PROPERTIES COST ${ARG_COST})
   endif()
   if(ARG_BUILDS)
-    add_dependencies(test_programs ${ARG_BUILDS})
-    if(NOT ARG_TIER STREQUAL long)
-      add_dependencies(full_test_programs ${ARG_BUILDS})
-    endif()
-    if(ARG_TIER STREQUAL quick)
-      add_dependencies(quick_test_programs ${ARG_BUILDS})
-    endif()
+    add_dependencies(${label}_programs ${ARG_BUILDS})
   endif()
 endfunction()
 
-# add_mount_test(NAME name SCRIPT file [ENVIRONMENT name=value…] [PROGRAM target] [TIER tier]
-#                [ALONE | SAMPLE [test…]] [BUILDS …] [LABELS …] [VARIANTS …]):
-# a Python program on tests/e2e/harness. Its tests that are marked `timed` or `alone` become a
-# second test, NAME.timed, which runs alone. Other arguments are as for add_program_test().
-#   SAMPLE  in any tier it runs as in the first one: the tests named, or else all that are not slow
+# add_mount_test(NAME name SCRIPT file [ENVIRONMENT name=value…] [PROGRAM target]
+#                [ALONE] [SAMPLE [test…]] argument…): one run of a Python program on
+# tests/e2e/harness. Other arguments are as for add_program_test().
+#   ALONE   it runs alone. Otherwise only the first tier has its tests that are marked `timed`.
+#   SAMPLE  it runs the tests named, or else all that are not slow. Unless it runs alone, it has the
+#           short loads and the wide time limits of the first tier.
 function(add_mount_test)
-  cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;PROGRAM;TIER"
+  cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;PROGRAM;TIER;PART;COST"
     "ENVIRONMENT;SAMPLE;BUILDS;LABELS;VARIANTS" ${ARGN})
   if(NOT ARG_PROGRAM)
     set(ARG_PROGRAM plumeria)
   endif()
   cmake_path(ABSOLUTE_PATH ARG_SCRIPT)
-  set(common BUILDS ${ARG_PROGRAM} ${ARG_BUILDS} TIMEOUT 14400
-    LABELS ${ARG_LABELS} VARIANTS ${ARG_VARIANTS}
-    COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:${ARG_PROGRAM}> PYTHONDONTWRITEBYTECODE=1
-    PYTHONPATH=${CMAKE_SOURCE_DIR}/tests/e2e ${ARG_ENVIRONMENT})
+  file(READ ${ARG_SCRIPT} text)
+  if(text MATCHES "libplumeria-lock|lock_library_test")
+    list(APPEND ARG_BUILDS plumeria-lock)  # The test looks for it beside the program.
+  endif()
   if(ARG_ALONE)
-    if(NOT ARG_TIER)
-      set(ARG_TIER full)
-    endif()
-    add_program_test(NAME ${ARG_NAME} TIER ${ARG_TIER} ALONE ${common} python3 ${ARG_SCRIPT})
-    return()
+    set(options ALONE)
+  elseif(ARG_SAMPLE OR "SAMPLE" IN_LIST ARG_KEYWORDS_MISSING_VALUES)
+    set(options WAITS)
+    list(APPEND ARG_ENVIRONMENT PLUMERIA_QUICK=1)
+  else()
+    set(options WAITS)
+    list(APPEND ARG_ENVIRONMENT PLUMERIA_TIMED=0)
   endif()
-  if(ARG_SAMPLE OR "SAMPLE" IN_LIST ARG_KEYWORDS_MISSING_VALUES)
-    add_program_test(NAME ${ARG_NAME} TIER "${ARG_TIER}" WAITS ${common} PLUMERIA_QUICK=1
-      PLUMERIA_LONG=0 python3 ${ARG_SCRIPT} ${ARG_SAMPLE})
-    return()
+  if(DEFINED ARG_PART OR "PART" IN_LIST ARG_KEYWORDS_MISSING_VALUES)
+    list(APPEND options PART ${ARG_PART})
   endif()
-  add_program_test(NAME ${ARG_NAME} TIER "${ARG_TIER}" WAITS ${common} PLUMERIA_TIMED=0
-    python3 ${ARG_SCRIPT})
-  # A mark that is added to the script takes effect at the next configuration, as by ./test.
-  file(STRINGS ${ARG_SCRIPT} marks REGEX "^ *@harness\\.(timed|alone)$")
-  if(marks)
-    add_program_test(NAME ${ARG_NAME}.timed TIER full ALONE ${common} PLUMERIA_TIMED=1
-      python3 ${ARG_SCRIPT})
+  add_program_test(NAME ${ARG_NAME} TIER ${ARG_TIER} ${options} COST ${ARG_COST} TIMEOUT 5400
+    BUILDS ${ARG_PROGRAM} ${ARG_BUILDS} LABELS ${ARG_LABELS} VARIANTS ${ARG_VARIANTS}
+    COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:${ARG_PROGRAM}> PYTHONDONTWRITEBYTECODE=1
+      PYTHONPATH=${CMAKE_SOURCE_DIR}/tests/e2e ${ARG_ENVIRONMENT}
+      python3 ${ARG_SCRIPT} ${ARG_SAMPLE})
+endfunction()
+
+# add_mount_program(NAME name SCRIPT file argument…): runs each test of a program once, in the tier
+# that its marks ask for. The arguments are those of add_mount_test().
+#   NAME          has the tests that belong to neither of the following
+#   NAME.timed    has those marked `timed` or `alone`, and runs alone in ./test --full
+#   NAME.release  has those marked `release_only`, and runs alone in the part `slowest`
+# A mark that is added to the script takes effect at the next configuration, as by ./test.
+function(add_mount_program)
+  add_mount_test(${ARGN})
+  cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;TIER;PART;COST" "ENVIRONMENT;BUILDS;LABELS"
+    ${ARGN})
+  set(common SCRIPT ${ARG_SCRIPT} ALONE BUILDS ${ARG_BUILDS} LABELS ${ARG_LABELS}
+    ENVIRONMENT ${ARG_ENVIRONMENT})
+  file(READ ${ARG_SCRIPT} text)
+  if(NOT ARG_ALONE AND text MATCHES "@harness\\.(timed|alone)\n")
+    add_mount_test(NAME ${ARG_NAME}.timed TIER full ${common} PLUMERIA_TIMED=1)
+  endif()
+  if(text MATCHES "harness\\.release_only")
+    add_mount_test(NAME ${ARG_NAME}.release PART slowest ${common} PLUMERIA_RELEASE_ONLY=1)
   endif()
 endfunction()
 
-# add_unit_tests(LAYER SOURCES file… [NAME name] [LINKS library…] [COST n] [SANITIZER_TIER tier]):
+# add_unit_tests(LAYER SOURCES file… [NAME name] [LINKS library…] [COST n] [TIER tier]):
 # one GoogleTest program `NAME_test`, run by ctest. There is none if BUILD_TESTING is off.
-#   NAME            default: LAYER
-#   COST            it takes long
-#   SANITIZER_TIER  the first tier that runs it with sanitizers; default: full
+#   NAME  default: LAYER
+#   COST  it takes long
+#   TIER  as for add_program_test()
 function(add_unit_tests layer)
   if(NOT BUILD_TESTING)
     return()
   endif()
-  cmake_parse_arguments(ARG "" "NAME;COST;SANITIZER_TIER" "SOURCES;LINKS" ${ARGN})
+  cmake_parse_arguments(ARG "" "NAME;COST;TIER" "SOURCES;LINKS" ${ARGN})
   if(NOT ARG_NAME)
     set(ARG_NAME ${layer})
   endif()
@@ -167,10 +198,6 @@ function(add_unit_tests layer)
   if(layer IN_LIST PLUMERIA_LAYERS_WITH_THREADS)
     list(APPEND variants tsan)
   endif()
-  set(tier quick)
-  if(PLUMERIA_VARIANT AND ARG_SANITIZER_TIER)
-    set(tier ${ARG_SANITIZER_TIER})
-  endif()
   add_program_test(NAME unit.${ARG_NAME} COMMAND ${ARG_NAME}_test VARIANTS ${variants} LABELS unit
-    TIER ${tier} TIMEOUT 3600 COST "${ARG_COST}" BUILDS ${ARG_NAME}_test)
+    TIER ${ARG_TIER} TIMEOUT 3600 COST ${ARG_COST} BUILDS ${ARG_NAME}_test)
 endfunction()

@@ -79,11 +79,11 @@ add_layer(sim_scale
     scale/throughput.cc
   LINKS sim_cluster)
 add_unit_tests(sim_scale SOURCES scale/costs_test.cc scale/workloads_test.cc world/tell_run.cc
-  SANITIZER_TIER long)
+  TIER full)
 add_program_test(NAME sim.scale_costs
   COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_MOUNTS=1000 $<TARGET_FILE:sim_scale_test>
     --gtest_filter=*CostsTest*OnAPool
-  TIER long ALONE LABELS sim TIMEOUT 3600 BUILDS sim_scale_test)
+  PART many-mounts ALONE LABELS sim TIMEOUT 3600 BUILDS sim_scale_test)
 
 add_executable(plumeria-scale scale_main.cc)
 target_link_libraries(plumeria-scale PRIVATE sim_scale)
@@ -94,7 +94,7 @@ add_program_test(NAME sim.scale
 foreach(workload andrew idle recovery failover)
   add_program_test(NAME sim.scale_${workload}
     COMMAND plumeria-scale --workload ${workload} --mounts 1000 --osds 100 --dead 1000
-    TIER long ALONE LABELS sim TIMEOUT 600 BUILDS plumeria-scale)
+    PART many-mounts ALONE LABELS sim TIMEOUT 600 BUILDS plumeria-scale)
 endforeach()
 
 add_unit_tests(sim_cluster
@@ -114,7 +114,7 @@ add_unit_tests(sim_cluster
     scenarios/space/reuse_test.cc scenarios/space/space_back_test.cc
     scenarios/stores/pool_costs_test.cc scenarios/stores/pool_test.cc
     scenarios/stores/snapshot_test.cc world/tell_run.cc
-  COST 900 SANITIZER_TIER long)
+  COST 900)
 # The scenarios of mounts that share files are a program of their own, which runs beside that one.
 add_unit_tests(sim_cluster NAME sim_sharing
   SOURCES scenarios/crashes/rebuild_test.cc scenarios/data/streaming_test.cc
@@ -124,66 +124,73 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/retained_data_test.cc
     scenarios/sharing/take_over_test.cc scenarios/sharing/transfer_test.cc
     scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
-  COST 100 SANITIZER_TIER full)
+  COST 100)
 add_unit_tests(sim_cluster NAME sim_events
-  SOURCES scenarios/sharing/events_test.cc world/tell_run.cc SANITIZER_TIER long)
+  SOURCES scenarios/sharing/events_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_fsync
   SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
-    world/tell_run.cc
-  SANITIZER_TIER full)
+    world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_unreadable
   SOURCES scenarios/damage/unreadable_test.cc world/tell_run.cc
-  LINKS backup SANITIZER_TIER long)
+  LINKS backup)
 add_unit_tests(sim_cluster NAME sim_sweep
   SOURCES scenarios/damage/sweep_test.cc world/tell_run.cc
-  LINKS backup SANITIZER_TIER long)
+  LINKS backup)
 add_unit_tests(sim_cluster NAME sim_ending
   SOURCES scenarios/crashes/ending_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_quotas
   SOURCES scenarios/quotas/limits_test.cc scenarios/quotas/recovery_test.cc
     scenarios/quotas/space_test.cc scenarios/quotas/walk_test.cc
     scenarios/sharing/stuck_mount_test.cc world/tell_run.cc
-  LINKS backup SANITIZER_TIER long)
+  LINKS backup)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)
-# Many seeds: what each runs, and which faults strike, follows from the seed. Each tier of ./test
-# says how many.
-add_program_test(NAME sim.seeds
-  COMMAND sh -c "exec $<TARGET_FILE:plumeria-sim> --quiet --seeds \${PLUMERIA_SEEDS:-1-100}"
-  VARIANTS release LABELS sim TIMEOUT 20000 COST 1000 BUILDS plumeria-sim)
+# The scenarios whose rounds depend on the tier (sim/world/by_tier.h), with the most of them.
+set(names damage repair worse_damage unreadable sweep order)
+set(programs sim_cluster sim_cluster sim_cluster sim_unreadable sim_sweep sim_sharing)
+set(filters */DamageTest.* */RepairTest.* WorseDamageTest.* */UnreadableTest.* */SweepTest.*
+  *Order*Test.*)
+foreach(name program filter IN ZIP_LISTS names programs filters)
+  add_program_test(NAME sim.rounds.${name} PART scenarios LABELS sim TIMEOUT 5400 COST 600
+    BUILDS ${program}_test COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_LONG=1
+      $<TARGET_FILE:${program}_test> --gtest_filter=${filter})
+  if(TEST sim.rounds.${name})
+    set_tests_properties(sim.rounds.${name} PROPERTIES FAIL_REGULAR_EXPRESSION "Running 0 tests")
+  endif()
+endforeach()
+
+# Seeds: what each runs, and which faults strike, follows from the seed. These are always the same
+# ones. ./test --soak runs new ones of each campaign below (tests/soak/campaigns.py).
+add_program_test(NAME sim.seeds COMMAND plumeria-sim --quiet --seeds 1-20
+  LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
+add_program_test(NAME sim.seeds_more COMMAND plumeria-sim --quiet --seeds 21-100
+  TIER full LABELS sim TIMEOUT 1800 COST 300 BUILDS plumeria-sim)
 add_program_test(NAME sim.seeds
   COMMAND plumeria-sim --quiet --seeds 1-8
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
-# On a pool, where coordinators are killed, paused and cut off. Each tier adds further seeds.
-add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-40
+# On a pool, where coordinators are killed, paused and cut off.
+add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-20
   LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
-add_program_test(NAME sim.pool_seeds_more COMMAND plumeria-sim --quiet --store pool --seeds 41-120
+add_program_test(NAME sim.pool_seeds_more COMMAND plumeria-sim --quiet --store pool --seeds 21-120
   TIER full LABELS sim TIMEOUT 1800 COST 300 BUILDS plumeria-sim)
-add_program_test(NAME sim.pool_seeds_long COMMAND plumeria-sim --quiet --store pool --seeds 121-2000
-  TIER long LABELS sim TIMEOUT 6000 COST 1000 BUILDS plumeria-sim)
 add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-10
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
 # Late writes of fenced mounts that the blocklist does not stop.
 set(cleared plumeria-sim --quiet --store pool --fault cleared_blocklist)
 add_program_test(NAME sim.cleared_blocklist COMMAND ${cleared} --seeds 1-6
   VARIANTS release LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
-add_program_test(NAME sim.cleared_blocklist_long COMMAND ${cleared} --seeds 7-400
-  TIER long LABELS sim TIMEOUT 6000 BUILDS plumeria-sim)
 # Links that stay broken, while the other machines must go on.
 set(lasting plumeria-sim --quiet --store pool --fault lasting)
-add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-30
+add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-10
   VARIANTS release LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
+add_program_test(NAME sim.lasting_more COMMAND ${lasting} --seeds 11-30
+  TIER full LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
 add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-5
   VARIANTS asan LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
-add_program_test(NAME sim.lasting_long COMMAND ${lasting} --seeds 31-2000
-  TIER long LABELS sim TIMEOUT 6000 COST 500 BUILDS plumeria-sim)
 # Thousands of calls for each seed, every answer compared with the reference.
 add_program_test(NAME sim.long_histories
   COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-40
   TIER full LABELS sim TIMEOUT 1800 COST 60 BUILDS plumeria-sim)
-add_program_test(NAME sim.long_histories_long
-  COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 41-200
-  TIER long LABELS sim TIMEOUT 1800 COST 300 BUILDS plumeria-sim)
 # Mounts that work on parts of one file, under byte ranges.
 foreach(store disk pool)
   set(parts plumeria-sim --quiet --store ${store} --workload parts)
@@ -191,31 +198,20 @@ foreach(store disk pool)
     LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
   add_program_test(NAME sim.parts_${store}_more COMMAND ${parts} --seeds 3-20
     TIER full LABELS sim TIMEOUT 1800 COST 30 BUILDS plumeria-sim)
-  add_program_test(NAME sim.parts_${store}_long COMMAND ${parts} --seeds 21-500
-    TIER long LABELS sim TIMEOUT 6000 COST 600 BUILDS plumeria-sim)
 endforeach()
-# Trees that are full, and the other workloads and the damage within a quota.
+# Trees that are full, and the other workloads within a quota.
 foreach(store disk pool)
   set(sim plumeria-sim --quiet --store ${store})
   add_program_test(NAME sim.quotas_${store} COMMAND ${sim} --workload quotas --seeds 1-2
     LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
-  add_program_test(NAME sim.quotas_${store}_long COMMAND ${sim} --workload quotas --seeds 3-500
-    TIER long LABELS sim TIMEOUT 6000 COST 200 BUILDS plumeria-sim)
-  add_program_test(NAME sim.in_quota_${store} COMMAND ${sim} --quota --seeds 1-300
-    TIER long LABELS sim TIMEOUT 6000 COST 300 BUILDS plumeria-sim)
-  foreach(fault lost_write forged_block)
-    add_program_test(NAME sim.in_quota_${fault}_${store}
-      COMMAND ${sim} --quota --fault ${fault} --seeds 1-300
-      TIER long LABELS sim TIMEOUT 3000 COST 30 BUILDS plumeria-sim)
-  endforeach()
+  add_program_test(NAME sim.in_quota_${store} COMMAND ${sim} --quota --seeds 1-4
+    TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
 endforeach()
 # Random subsets of the features, together.
 foreach(store disk pool)
   set(mixed plumeria-sim --quiet --store ${store} --workload mixed)
   add_program_test(NAME sim.mixed_${store} COMMAND ${mixed} --seeds 1-10
     LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
-  add_program_test(NAME sim.mixed_${store}_long COMMAND ${mixed} --seeds 11-1000
-    TIER long LABELS sim TIMEOUT 6000 COST 400 BUILDS plumeria-sim)
 endforeach()
 # A disk that fails for a while. At full speed the judge gives up on a third of the histories of
 # names, so most of those are short ones.
@@ -239,12 +235,10 @@ foreach(store disk pool)
       LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
     add_program_test(NAME sim.${fault}_${store}_more COMMAND ${damage} --seeds 16-60
       TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
-    add_program_test(NAME sim.${fault}_${store}_long COMMAND ${damage} --seeds 61-1000
-      TIER long LABELS sim TIMEOUT 3000 COST 100 BUILDS plumeria-sim)
   endforeach()
 endforeach()
 # Generated sequences of operations with power cuts: all of one operation; then some of each pair and
-# a sample of three; then all of two.
+# a sample of three; then all pairs.
 add_program_test(NAME sim.ace_of_one COMMAND plumeria-ace --length 1 --length 1 --mount served
     --length 1 --cuts one --mount pool
   LABELS sim TIMEOUT 600 COST 60 BUILDS plumeria-ace)
@@ -253,10 +247,11 @@ add_program_test(NAME sim.ace
     --length 3 --sample 500 --seed 3 --cuts one --mount served
     --length 3 --sample 500 --seed 4 --cuts one --mount pool
   TIER full LABELS sim TIMEOUT 600 COST 60 BUILDS plumeria-ace)
-add_program_test(NAME sim.ace_long
-  COMMAND plumeria-ace --length 2 --length 3 --sample 20000 --seed 2
-    --length 2 --cuts one --mount served --length 2 --sample 20000 --cuts one --mount pool
-  TIER long LABELS sim TIMEOUT 6000 COST 1500 BUILDS plumeria-ace)
+set(pairs PART scenarios LABELS sim TIMEOUT 5400 COST 1500 BUILDS plumeria-ace
+  COMMAND plumeria-ace --length 2)
+add_program_test(NAME sim.ace_pairs_embedded ${pairs})
+add_program_test(NAME sim.ace_pairs_served ${pairs} --cuts one --mount served)
+add_program_test(NAME sim.ace_pairs_pool ${pairs} --sample 20000 --cuts one --mount pool)
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --cuts one --length 2 --sample 100 --cuts one
   VARIANTS asan LABELS sim TIMEOUT 600 BUILDS plumeria-ace)
@@ -274,5 +269,5 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py
     $<TARGET_FILE:plumeria-sim> ${fault}
-  TIER full LABELS planted TIMEOUT 900 BUILDS plumeria-sim)
+  PART planted-faults LABELS planted TIMEOUT 900 BUILDS plumeria-sim)
 endforeach()

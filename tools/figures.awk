@@ -8,7 +8,7 @@ sub(/.*figure: /, "") && !seen[$0]++ { print test ": " $0 }
 test ~ /^sim\.(seeds|long_histories|ace)/ && /^[0-9]+ runs, |sequences/ { print test ": " $0 }
 test == "sim.seeds" && /never reached$/ { sub(/^ *0 +/, ""); print test ": " $0 }
 
-# The seeds of the lock service run in parts; lock.service only repeats the first of them.
+# lock.service only repeats the first of these seeds.
 test ~ /^lock\.seeds/ {
   if (/^[0-9]+ seeds, [0-9.]+ simulated hours$/) {
     seeds += $1

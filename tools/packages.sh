@@ -6,27 +6,23 @@ packages_build="g++ ccache cmake ninja-build pkgconf git ca-certificates libabsl
   libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libradospp-dev
   libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3 procps"
 packages_build+=" libavahi-client-dev libmicrohttpd-dev prometheus-cpp-dev"
-packages_test="clang-format-19 dpkg-dev e2fsprogs file fio gcc iproute2 libeatmydata1
-  libsqlite3-dev make man-db mount openssl psmisc python3 rsync spin sqlite3 strace stress-ng
-  systemd tar util-linux xz-utils"
-# For a test with a 32-bit program. Debian has no such package for arm64.
-[ "$(uname -m)" != x86_64 ] || packages_test+=" gcc-multilib"
-
-# The watchers of -o events.
-packages_test+=" inotify-tools"
-
-# The lints of shell and Python.
-packages_test+=" pyflakes3 shellcheck"
+# For every tier of ./test.
+packages_test="clang-format-19 dpkg-dev e2fsprogs file gcc inotify-tools iproute2 libeatmydata1
+  libsqlite3-dev make man-db mount openssl psmisc pyflakes3 python3 rsync shellcheck sqlite3 strace
+  tar util-linux xz-utils"
 
 # For plumeria-csi, and for the client of its tests.
 packages_csi="libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc"
-packages_test+=" python3-grpcio python3-protobuf"
+packages_csi_client="python3-grpcio python3-protobuf"
 # For the cluster of tests/ceph/start.
 packages_ceph="ceph-common ceph-mgr ceph-mon ceph-osd procps python3-rados"
-# For the slower tiers: the old kernels of tests/vm, and a database that fails over.
-packages_full="cpio postgresql qemu-system-x86"
-# The fuzzers, and the slower lint.
-packages_full+=" clang-19 clang-tidy-19 libclang-rt-19-dev"
+# What tools/fetch_conda downloads and unpacks with.
+packages_download="bzip2 curl zstd"
+# The switch of tests/partitions.
+packages_partitions="nftables"
+
+# For ./test --full: programs that load a mount, and a database that fails over.
+packages_full="fio postgresql stress-ng systemd $packages_partitions"
 # Stores that are found by name, and exported by NFS.
 packages_full+=" avahi-daemon dbus-daemon libnfs-dev nfs-ganesha nfs-ganesha-vfs"
 # What looks at the metrics and at the dashboard.
@@ -35,24 +31,23 @@ packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 packages_full+=" age btrfs-progs"
 # Further watchers of -o events.
 packages_full+=" nodejs python3-watchdog"
-# The switch of tests/partitions.
-packages_full+=" nftables"
-# What tools/fetch_conda downloads and unpacks with.
-packages_full+=" bzip2 curl zstd"
-# What makes and checks the Debian packages.
-packages_full+=" build-essential debhelper lintian"
-# For tools/image, which the slowest tier runs.
+# For a test with a 32-bit program. Debian has no such package for arm64.
+[ "$(uname -m)" != x86_64 ] || packages_full+=" gcc-multilib"
+
+# For the parts of ./test --release, as tests/release_parts names them.
+packages_arm64="cpio qemu-system-arm"
+packages_clang="clang-19 clang-tidy-19 libclang-rt-19-dev"
+packages_containers="systemd-container"
+packages_deb="build-essential debhelper lintian systemd"
 packages_image="buildah"
-packages_long=$packages_image
+packages_loads="fio stress-ng"
+packages_pods="containerd runc"
+packages_spin="spin"
+packages_vm="cpio qemu-system-x86"
+
 # For bench/run: its workloads and virtual machine, and the file systems that it compares with.
 packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql qemu-system-x86"
 packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
-# The container in which the units are tested.
-packages_long+=" systemd-container"
-# What runs the pods of tests/kubernetes.
-packages_long+=" containerd runc"
-# The emulated arm64 machine of tests/vm.
-packages_long+=" qemu-system-arm"
 # For the root of tools/cross_build, which also gets build_libraries for arm64.
 packages_cross_arm64="cmake g++-aarch64-linux-gnu git ninja-build pkgconf:arm64"
 

@@ -13,6 +13,6 @@ set(faults renewal_answered_from_memory live_logs_replayed neighbour_expired_at_
   replay_before_fence coordinator_never_challenged stalled_mount_renewed)
 foreach(rule fault IN ZIP_LISTS rules faults)
   set(run "$<TARGET_FILE:election_test> --plant ${fault} --gtest_filter='*.Rule${rule}_*'")
-  add_program_test(NAME planted.election.${fault} LABELS planted BUILDS election_test
-    COMMAND sh -c "${run} | grep FAILED")
+  add_program_test(NAME planted.election.${fault} PART planted-faults LABELS planted
+    BUILDS election_test COMMAND sh -c "${run} | grep FAILED")
 endforeach()

@@ -13,13 +13,8 @@ set_source_files_properties(../transcripts/lock/transcript_test.cc PROPERTIES
 add_program_test(NAME lock.service COMMAND lock_service_test --marks --gtest_filter=-*Death*
   VARIANTS release asan LABELS lock TIMEOUT 1200 COST 600
   BUILDS lock_service_test)
-# 600 seeds of the random runs; `./test --long` makes it 100,000, in parts that run side by side.
-set(run_seeds lock_service_test --marks --gtest_filter=*UnderFaults*)
-add_program_test(NAME lock.seeds COMMAND ${run_seeds} --seeds 600
+add_program_test(NAME lock.seeds
+  COMMAND lock_service_test --marks --gtest_filter=*UnderFaults* --seeds 600
   TIER full LABELS lock TIMEOUT 1800 COST 500 BUILDS lock_service_test)
-foreach(first RANGE 601 100000 7100)
-  add_program_test(NAME lock.seeds_from_${first} COMMAND ${run_seeds} --seed ${first} --seeds 7100
-    TIER long LABELS lock TIMEOUT 7200 COST 1000 BUILDS lock_service_test)
-endforeach()
 add_program_test(NAME planted.lock COMMAND lock_service_test --gtest_filter=*Death*
-  TIER full LABELS planted BUILDS lock_service_test)
+  PART planted-faults LABELS planted BUILDS lock_service_test)

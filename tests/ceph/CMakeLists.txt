@@ -8,21 +8,22 @@ target_link_libraries(ceph_test PRIVATE planted_faults object_disk rados_store $
   GTest::gmock GTest::gtest_main)
 runs_briefly(ceph_test)
 
-# add_ceph_test(NAME TIER FILTER option…): the tests that match, on a cluster with those options.
-function(add_ceph_test name tier filter)
-  add_program_test(NAME ceph.${name} TIER ${tier} WAITS LABELS ceph TIMEOUT 1800 BUILDS ceph_test
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/with ${ARGN} --
+# add_ceph_test(NAME FILTER "OPTION;…" argument…): the tests that match, on a cluster with those
+# options. The arguments are those of add_program_test().
+function(add_ceph_test name filter options)
+  add_program_test(NAME ceph.${name} ${ARGN} WAITS LABELS ceph TIMEOUT 1800 BUILDS ceph_test
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/with ${options} --
       $<TARGET_FILE:ceph_test> --gtest_filter=${filter})
 endfunction()
-add_ceph_test(memstore quick -Fence.*:Erasure* --memstore)
-add_ceph_test(bluestore long -Fence.*:Erasure* --bluestore)
-add_ceph_test(fence full Fence.* --osds 3 --no-manager)
-add_ceph_test(erasure long Erasure* --erasure)
+add_ceph_test(memstore -Fence.*:Erasure* --memstore)
+add_ceph_test(bluestore -Fence.*:Erasure* --bluestore PART bluestore)
+add_ceph_test(fence Fence.* "--osds;3;--no-manager" TIER full)
+add_ceph_test(erasure Erasure* --erasure PART erasure)
 
 # The table "Releases of Ceph" in docs/guide/pool.md. Each entry is CLUSTER.LIBRADOS.
 foreach(pair bookworm.host trixie.host sid.host trixie.trixie sid.trixie sid.sid)
   string(REPLACE . ";" suites ${pair})
-  add_program_test(NAME ceph.release.${pair} TIER long ALONE LABELS ceph TIMEOUT 3600
+  add_program_test(NAME ceph.release.${pair} PART ceph-releases ALONE LABELS ceph TIMEOUT 3600
     BUILDS plumeria ceph_test COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/release ${suites}
       $<TARGET_FILE:plumeria> $<TARGET_FILE:ceph_test>)
 endforeach()

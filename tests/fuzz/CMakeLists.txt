@@ -1,4 +1,4 @@
-# libFuzzer over every decoder of bytes from outside, for a few seconds each. Only clang has it, so
+# libFuzzer over every decoder of bytes from outside, for a minute each. Only clang has it, so
 # what they need is compiled by clang, whatever compiles the rest.
 if(PLUMERIA_VARIANT)
   return()
@@ -47,6 +47,11 @@ foreach(name blocks connections disk_messages lock_lists lock_messages log_recor
       -labsl_str_format_internal -labsl_strings -labsl_base -labsl_throw_delegate -labsl_int128 -lxxhash
     VERBATIM)
   add_custom_target(fuzz_${name} ALL DEPENDS ${program})
-  add_program_test(NAME fuzz.${name} TIER full LABELS fuzz TIMEOUT 900 BUILDS fuzz_${name}
+  add_program_test(NAME fuzz.${name} PART fuzzers LABELS fuzz TIMEOUT 900 BUILDS fuzz_${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.sh ${program})
 endforeach()
+
+# Random messages to a whole server, for a minute instead of the seconds that the other tiers have.
+add_program_test(NAME fuzz.hostile_peer PART fuzzers LABELS fuzz BUILDS shell_test
+  COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_LONG=1 $<TARGET_FILE:shell_test>
+    --gtest_filter=HostilePeerTest.*)

@@ -1,7 +1,7 @@
 #!/bin/sh
 # run.sh PROGRAM: fuzzes for a while, from nothing; what it finds is printed as base64.
 set -eu
-seconds=8 status=0
+seconds=60 status=0
 if [ "${PLUMERIA_LONG:-}" = 1 ]; then seconds=600; fi
 directory=$(mktemp -d)
 trap 'rm -r "$directory"' EXIT

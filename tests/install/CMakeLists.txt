@@ -5,22 +5,23 @@ add_program_test(NAME install.completion LABELS install BUILDS plumeria
 if(TARGET plumeria-csi)
   set(driver plumeria-csi)
 endif()
-add_program_test(NAME install.hardening LABELS install BUILDS plumeria plumeria-lock ${driver}
+add_program_test(NAME install.hardening TIER full LABELS install
+  BUILDS plumeria plumeria-lock ${driver}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/hardening_test.py ${CMAKE_BINARY_DIR})
 
 set(python python3 -B)
 set(packaged plumeria plumeria-lock ${driver})
 add_program_test(NAME install.debian LABELS install
   COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.py)
-add_program_test(NAME install.package TIER full LABELS install TIMEOUT 900 BUILDS ${packaged}
+add_program_test(NAME install.package PART packages LABELS install TIMEOUT 900 BUILDS ${packaged}
   COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py ${CMAKE_BINARY_DIR})
-add_program_test(NAME install.upgrade TIER long LABELS install TIMEOUT 1800 BUILDS ${packaged}
+add_program_test(NAME install.upgrade PART packages LABELS install TIMEOUT 1800 BUILDS ${packaged}
   COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/upgrade_test.py ${CMAKE_BINARY_DIR})
 # Each of these three compiles the product once more.
-add_program_test(NAME install.image TIER long LABELS install TIMEOUT 7200
+add_program_test(NAME install.image PART clean-builds LABELS install TIMEOUT 5400
   COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/image_test.py)
 foreach(suite bookworm trixie)
-  add_program_test(NAME install.clean_build.${suite} TIER long LABELS install TIMEOUT 7200
+  add_program_test(NAME install.clean_build.${suite} PART clean-builds LABELS install TIMEOUT 5400
     COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/clean_build_test.py ${suite})
 endforeach()
 
@@ -32,11 +33,11 @@ if(PLUMERIA_HAS_RADOS)
     list(APPEND suites bookworm)
   endif()
   foreach(suite ${suites})
-    add_program_test(NAME install.systemd.${suite} TIER long WAITS LABELS install e2e TIMEOUT 3600
+    add_program_test(NAME install.systemd.${suite} PART systemd WAITS LABELS install e2e TIMEOUT 3600
       BUILDS ${packaged}
       COMMAND env PLUMERIA=$<TARGET_FILE:plumeria> ${CMAKE_SOURCE_DIR}/tests/e2e/run
         ${CMAKE_CURRENT_SOURCE_DIR}/systemd_test.py ${suite})
-    add_program_test(NAME install.pair.${suite} TIER long ALONE LABELS install e2e TIMEOUT 5400
+    add_program_test(NAME install.pair.${suite} PART pair ALONE LABELS install e2e TIMEOUT 5400
       BUILDS ${packaged}
       COMMAND env PLUMERIA=$<TARGET_FILE:plumeria> ${CMAKE_SOURCE_DIR}/tests/e2e/run
         ${CMAKE_CURRENT_SOURCE_DIR}/pair_test.py ${suite})

@@ -146,7 +146,7 @@ class Packages(unittest.TestCase):
                     self.assertTrue(re.search(part, shown), part)
 
     def test_their_scripts_only_make_systemd_read_the_units(self):
-        """systemd_test.py shows the effect under a real systemd, but only in the slowest tier."""
+        """systemd_test.py shows the effect under a real systemd, but in a part of its own."""
         commands = []
         for name in packages.NAMES:
             run("dpkg-deb", "--control", packages.find(self.directory, name), self.work / name)

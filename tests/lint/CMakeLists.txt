@@ -2,19 +2,30 @@
 foreach(rule levels seams contracts names words citations width layout shell python versions)
   add_program_test(NAME lint.${rule} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lint.py ${rule} LABELS lint)
 endforeach()
-add_program_test(NAME lint.lint LABELS lint COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
-  python3 ${CMAKE_CURRENT_SOURCE_DIR}/lint_test.py)
-add_program_test(NAME lint.symbols LABELS lint BUILDS sim_cluster plumeria plumeria-lock
+add_program_test(NAME lint.lint TIER full LABELS lint
+  COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
+    python3 ${CMAKE_CURRENT_SOURCE_DIR}/lint_test.py)
+add_program_test(NAME lint.symbols TIER full LABELS lint BUILDS sim_cluster plumeria plumeria-lock
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/symbols.py ${CMAKE_BINARY_DIR})
+# The targets that generate sources, which two of the following read.
+set(generated sim_commit)
+if(TARGET csi_generated)
+  list(APPEND generated csi_generated)
+endif()
 # The flags of the product, as far as they decide whether a header compiles.
-add_program_test(NAME lint.headers TIER long LABELS lint TIMEOUT 1800 COST 400
+add_program_test(NAME lint.headers PART sources LABELS lint TIMEOUT 3600 COST 400 BUILDS ${generated}
   COMMAND ${CMAKE_COMMAND} -E chdir ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/headers.py
     ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++20 -fcoroutines -DASIO_STANDALONE -Isrc -I.)
-add_program_test(NAME lint.tidy TIER full LABELS lint TIMEOUT 3600 COST 800
+add_program_test(NAME lint.tidy PART tidy LABELS lint TIMEOUT 3600 COST 800 BUILDS ${generated}
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tidy.py ${CMAKE_BINARY_DIR})
+# Only the preset debug compiles each source by itself, and so shows a missing include.
+add_program_test(NAME lint.debug_build PART sources ALONE LABELS lint TIMEOUT 5400
+  COMMAND sh -c [["$0" -S "$1" -B "$2" --preset debug -DPLUMERIA_WERROR=ON &&
+    "$0" --build "$2" --target quick_programs full_programs]]
+    ${CMAKE_COMMAND} ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR}/debug)
 # Whether this machine has a ccache or not: the rules that name the compiler themselves do without.
-add_program_test(NAME lint.without_ccache TIER full LABELS lint
+add_program_test(NAME lint.without_ccache PART sources LABELS lint
   COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR}/bare
     --build-generator Ninja --build-target tests/fuzz/src.runtime.base.check.cc.o
     --build-options -DCCACHE=OFF)

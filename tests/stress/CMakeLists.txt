@@ -12,11 +12,13 @@ add_program_test(NAME stress.history COMMAND stress_history_test LABELS stress
 
 # The stress over real mounts of a served store.
 set(stress_program PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>)
-add_mount_test(NAME stress.real_mounts SCRIPT real_mounts_test.py ENVIRONMENT ${stress_program}
+add_mount_program(NAME stress.real_mounts SCRIPT real_mounts_test.py ENVIRONMENT ${stress_program}
   LABELS stress fuse BUILDS plumeria-coherence-stress)
-add_mount_test(NAME stress.harsh SCRIPT real_mounts_test.py ALONE LABELS stress fuse
+add_mount_test(NAME stress.harsh SCRIPT real_mounts_test.py PART harsh ALONE LABELS stress fuse
   ENVIRONMENT ${stress_program} PLUMERIA_CONTAINED=1 PLUMERIA_BUSY=16 PLUMERIA_QUICK=1
   BUILDS plumeria-coherence-stress)
+add_mount_test(NAME stress.survive SCRIPT real_mounts_test.py PART survive SAMPLE LABELS stress fuse
+  ENVIRONMENT ${stress_program} PLUMERIA_SURVIVE=1 BUILDS plumeria-coherence-stress)
 
 # Each rule of the protocol left out on purpose must be noticed, and nothing be found without that.
 add_executable(plumeria-planted ${CMAKE_SOURCE_DIR}/src/programs/cli/main.cc plant_from_environment.cc)
@@ -26,6 +28,6 @@ foreach(fault fuse_pages_under_shared_with_writer fuse_parked_request_blocks_rev
     fuse_append_not_invalidated fuse_write_range_not_invalidated kernel_invalidation_left_out
     fuse_size_told_once busy_daemon)
   add_mount_test(NAME planted.stress.${fault} SCRIPT planted_mounts_test.py PROGRAM plumeria-planted
-    ALONE ENVIRONMENT ${stress_program} PLUMERIA_STRESS_FAULT=${fault}
+    PART planted-faults ALONE ENVIRONMENT ${stress_program} PLUMERIA_STRESS_FAULT=${fault}
     LABELS planted BUILDS plumeria-coherence-stress)
 endforeach()

@@ -4,10 +4,12 @@ if(NOT CMAKE_LIBRARY_ARCHITECTURE STREQUAL x86_64-linux-gnu)
   return()
 endif()
 
-function(add_vm_test kernel suite tier seconds)
+# Each virtual machine keeps one CPU busy.
+function(add_vm_test kernel suite seconds)
   math(EXPR with_download "${seconds} + 600")
-  add_program_test(NAME vm.${kernel}.${suite} TIER ${tier} COST 300 TIMEOUT ${with_download}
-    LABELS vm fuse BUILDS plumeria plumeria-fsx plumeria-coherence-stress
+  add_program_test(NAME vm.${kernel}.${suite} PART linux-${kernel} COST ${seconds}
+    TIMEOUT ${with_download} LABELS vm fuse
+    BUILDS plumeria plumeria-fsx plumeria-coherence-stress
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_VM_SECONDS=${seconds} PLUMERIA=$<TARGET_FILE:plumeria>
       PLUMERIA_FSX=$<TARGET_FILE:plumeria-fsx>
       PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>
@@ -15,13 +17,13 @@ function(add_vm_test kernel suite tier seconds)
 endfunction()
 
 # On 6.1 handles that read and write stay cached, which runs code that no newer kernel does.
-add_vm_test(6.1 short full 1800)
-add_vm_test(6.1 all long 14400)
-add_vm_test(6.12 all long 14400)
-add_vm_test(6.1 watched long 14400)
-add_vm_test(6.12 watched long 14400)
+add_vm_test(6.1 short 1800)
+foreach(kernel 6.1 6.12)
+  add_vm_test(${kernel} all 14400)
+  add_vm_test(${kernel} watched 7200)
+endforeach()
 
 # The program for arm64, which the test builds itself, with pages of 16 KiB.
-add_program_test(NAME vm.arm64 TIER long COST 300 TIMEOUT 21600 LABELS vm fuse BUILDS plumeria
+add_program_test(NAME vm.arm64 PART arm64 COST 14400 TIMEOUT 21600 LABELS vm fuse BUILDS plumeria
   COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria>
     ${CMAKE_SOURCE_DIR}/tests/e2e/run ${CMAKE_CURRENT_SOURCE_DIR}/arm64_test.py)

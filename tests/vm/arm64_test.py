@@ -19,6 +19,9 @@ KERNEL, SUITE = "6.12-arm64", "bookworm"  # The suite is that of tests/vm/fetch.
 BUILD = TREE / f"build/arm64-{SUITE}"
 INSIDE = [TREE / "tests/e2e/run", TREE / "tests/vm/arm64_inside.py"]
 SECONDS = 4 * 3600
+# The programs of tests/e2e/coherence in which the size of a page matters, and two about names.
+COHERENCE = ("data", "handle_kinds", "logs", "model", "names", "old_files", "races", "share",
+             "sizes", "transfer")
 
 
 class Arm64(harness.Case):
@@ -33,7 +36,7 @@ class Arm64(harness.Case):
         variables.update(
             PLUMERIA=BUILD / "plumeria", PLUMERIA_FSX=BUILD / "tests/fsx/plumeria-fsx",
             PLUMERIA_COHERENCE_STRESS=BUILD / "tests/stress/plumeria-coherence-stress",
-            PLUMERIA_QUICK=1, PLUMERIA_LONG=0, PLUMERIA_VM_SECONDS=SECONDS)
+            PLUMERIA_QUICK=1, PLUMERIA_VM_SECONDS=SECONDS)
         variables.setdefault("PLUMERIA_ISOLATED", 0)
         machine = subprocess.Popen(
             [TREE / "tests/vm/boot", KERNEL, *command], stdin=subprocess.DEVNULL,
@@ -96,12 +99,11 @@ class Arm64(harness.Case):
         disk = HostDisk(self.world, "16G")
         store = self.used_store(disk.path / "store")
 
-        self.run_with_disk(disk, TREE / "tests/vm/suite", "arm64",
+        self.run_with_disk(disk, TREE / "tests/vm/suite", "arm64", *COHERENCE,
                            PLUMERIA_ORIGINAL="/disk/store")
 
         copies = list(copies_of(store).iterdir())
-        programs = list(TREE.glob("tests/e2e/coherence/*_test.py"))
-        self.assertGreater(len(copies), len(programs), "stores that the tests have used")
+        self.assertGreater(len(copies), len(COHERENCE), "stores that the tests have used")
         for copy in copies:
             with self.subTest(copy=copy.name):
                 self.world.fsck(copy)

@@ -47,4 +47,4 @@ add_executable(library_test library_test.cc)
 target_link_libraries(library_test PRIVATE plumeria-lock os serve store GTest::gmock GTest::gtest_main)
 runs_briefly(library_test)
 add_program_test(NAME unit.library COMMAND library_test VARIANTS release asan tsan LABELS unit
-  BUILDS library_test)
+  TIER full BUILDS library_test)

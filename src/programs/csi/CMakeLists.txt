@@ -30,7 +30,7 @@ add_layer(csi
   SOURCES arguments.cc call.cc directory.cc health.cc server.cc target.cc trash.cc volumes.cc
   LINKS access admin base csi_generated format fuse json os absl::cleanup absl::function_ref
     absl::strings)
-add_unit_tests(csi SOURCES arguments_test.cc call_test.cc health_test.cc)
+add_unit_tests(csi SOURCES arguments_test.cc call_test.cc health_test.cc TIER full)
 
 add_executable(plumeria-csi main.cc)
 target_link_libraries(plumeria-csi PRIVATE csi)

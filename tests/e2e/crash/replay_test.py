@@ -78,7 +78,7 @@ class Replay(harness.Case):
             replayer.stop()
         self.world.fsck(store)
 
-    @harness.long_only
+    @harness.release_only
     def test_replay_of_a_log_full_of_names(self):
         self.replay_after(os.mknod, b"", 0.46)  # a regular file, with one request
 

@@ -325,7 +325,7 @@ class LivesOn(Base):
         mount.crash()
         self.assertEqual(mount.status()["certificate"]["directory"], str(own))
 
-    @harness.long_only
+    @harness.release_only
     def test_many_inodes(self):
         self.start()
         for number in range(50_000):
@@ -568,7 +568,7 @@ class Losses(Base):
         for number in range(len(calls)):
             self.assertEqual(os.listdir(self.a / f"{number}"), ["file"])
 
-    @harness.long_only
+    @harness.release_only
     def test_an_inode_whose_forget_was_lost_is_freed(self):
         """The test reads the FORGET itself, as a daemon does that dies before recording it."""
         self.start()
@@ -678,7 +678,7 @@ class StoreIsAway(Base):
                 process.wait(harness.limit(2))
         self.assertEqual(patient.communicate(timeout=60)[0], b"kept")
 
-    @harness.long_only
+    @harness.release_only
     def test_for_longer_than_a_successor_waits(self):
         self.start()
         with self.store_away():
@@ -831,7 +831,7 @@ class Ends(Base):
         files.change()  # The lease of a minute has been abandoned.
         self.assertEqual(files.stale(), [])
 
-    @harness.long_only
+    @harness.release_only
     def test_successors_that_cannot_reach_the_watchdog_are_given_up(self):
         self.start()
         with self.store_away():

@@ -7,13 +7,16 @@ kernel fails the test and does not block the machine. If the test program itself
 process, the janitor, cleans up.
 
 Test programs run in parallel, each in its own mount and network namespace. A test declares further
-needs with the decorators slow(), timed() and alone(), and with not_on_a_pool().
+needs with the decorators slow(), timed(), alone(), release_only() and not_on_a_pool().
 
 Environment:
   PLUMERIA             The program to test. The default is that of the release build.
   PLUMERIA_QUICK=1     The first tier of ./test: no slow tests, shorter loads, and time limits that
                        only catch hangs.
   PLUMERIA_TIMED       1: only the tests that need an idle machine. 0: only the others.
+  PLUMERIA_RELEASE_ONLY=1
+                       Only the tests that are marked release_only(). Otherwise those run only if
+                       they are named.
   PLUMERIA_ALONE=1     Nothing else runs on the machine, so time limits are tight (see limit()).
   PLUMERIA_LONG=1      Longer loads, and different seeds each time.
   PLUMERIA_SEED        Repeats the run with this seed.
@@ -84,10 +87,11 @@ def slow(test):
     return test
 
 
-def long_only(test):
-    """Marks a test that only ./test --long runs, because it takes long and a shorter one is much
-    like it."""
-    return unittest.skipUnless(LONG, "it is for --long")(test)
+def release_only(test):
+    """Marks a test, or a class of tests, that only ./test --release runs, because it takes long and
+    a shorter one is much like it. It runs alone there."""
+    test.is_release_only = True
+    return test
 
 
 def timed(test):
@@ -829,12 +833,14 @@ class Case(AnyCase):
 
 
 class Loader(unittest.TestLoader):
-    """Selects the tests of a class by PLUMERIA_QUICK and PLUMERIA_TIMED."""
+    """Selects the tests of a class by PLUMERIA_RELEASE_ONLY, PLUMERIA_QUICK and PLUMERIA_TIMED."""
 
     def getTestCaseNames(self, testCaseClass):
         def is_wanted(name):
             def has(mark):
                 return hasattr(testCaseClass, mark) or hasattr(getattr(testCaseClass, name), mark)
+            if has("is_release_only") != (os.environ.get("PLUMERIA_RELEASE_ONLY") == "1"):
+                return False
             if QUICK:
                 return not has("is_slow")
             return os.environ.get("PLUMERIA_TIMED") in (None, "1" if has("is_timed") else "0")

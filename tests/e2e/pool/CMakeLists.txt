@@ -4,14 +4,14 @@ file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *_test
 list(TRANSFORM programs REPLACE "_test.py$" "")
 list(REMOVE_ITEM programs erasure many_mounts)
 foreach(name IN LISTS programs)
-  set(tier quick)
-  if(name MATCHES "^(backup|observe|outages|provisional|space_back|tutorial|versions)$")
-    set(tier full)
+  set(tier full)
+  if(name STREQUAL "faults")
+    set(tier quick)
   endif()
-  add_mount_test(NAME e2e.pool.${name} SCRIPT ${name}_test.py TIER ${tier} LABELS e2e)
+  add_mount_program(NAME e2e.pool.${name} SCRIPT ${name}_test.py TIER ${tier} LABELS e2e)
 endforeach()
-add_mount_test(NAME e2e.pool.many_mounts SCRIPT many_mounts_test.py TIER long ALONE LABELS e2e
-  BUILDS plumeria-scale ENVIRONMENT PLUMERIA_SCALE=$<TARGET_FILE:plumeria-scale>)
+add_mount_program(NAME e2e.pool.many_mounts SCRIPT many_mounts_test.py PART many-mounts ALONE
+  LABELS e2e BUILDS plumeria-scale ENVIRONMENT PLUMERIA_SCALE=$<TARGET_FILE:plumeria-scale>)
 
 # add_on_a_pool(BACKEND PROGRAM argument…): runs a program of another directory with its stores on
 # a pool. The arguments are those of add_mount_test().
@@ -28,48 +28,41 @@ add_mount_test(NAME e2e.memstore.posix.sample SCRIPT ../posix/posix_test.py LABE
   Posix.test_files_without_names Posix.test_links Posix.test_locks Posix.test_opening)
 add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_mount_has_synced)
 
-foreach(program coherence/ext4 coherence/model coherence/order crash/crash crash/lease
-    monitoring/metrics posix/basic posix/space)
+foreach(program coherence/ext4 coherence/model coherence/order commands/observe
+    commands/snapshot_directory crash/crash crash/lease crash/survival monitoring/metrics
+    posix/basic posix/space)
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()
-# These depend little on the kind of store.
-foreach(program coherence/events coherence/names monitoring/dashboard posix/posix posix/xattrs)
-  add_on_a_pool(memstore ${program} TIER long SAMPLE)
-endforeach()
-add_on_a_pool(memstore commands/snapshot_directory TIER full SAMPLE)
 add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE
   DeadDaemon.test_the_coordinator_dies_with_it)
-add_on_a_pool(memstore crash/survival TIER full SAMPLE)
-add_on_a_pool(bluestore crash/survival TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
-add_on_a_pool(memstore commands/observe TIER full SAMPLE)
 add_on_a_pool(memstore commands/quota TIER full SAMPLE
   Shared.test_eight_mounts_fill_a_tree_to_its_last_page)
-
-# All but those that are about the host's disk or about `serve` from beginning to end: in crash/,
-# broken_disk, damage, failing_calls, lockd, network, power_cut, replay, rollback, slow_disk and
-# standby; in posix/, failed_writes and scale. They run as many rounds as in the full tier, because
-# each hand-over waits for the OSDs.
-foreach(program coherence/claims coherence/data coherence/locks coherence/model
-    coherence/moved_trees coherence/dentries coherence/names coherence/order coherence/races
-    coherence/serial coherence/share coherence/sizes crash/crash crash/durability crash/lease
-    crash/syncfs posix/basic posix/exec posix/handles posix/new_files posix/posix posix/space
-    posix/xattrs)
-  add_on_a_pool(bluestore ${program} TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
-endforeach()
 add_on_a_pool(memstore crash/lost_files TIER full)
-add_on_a_pool(memstore security/neighbours ALONE)
-add_on_a_pool(bluestore security/neighbours TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
-foreach(backend bluestore erasure)
-  add_on_a_pool(${backend} crash/lost_files TIER long ALONE)
-  add_on_a_pool(${backend} crash/sound_files TIER long ALONE)
+
+# These depend little on the kind of store. Programs that are only about the kernel's caches, about
+# the host's disk or about `serve` do not run on a pool.
+foreach(program coherence/claims coherence/events coherence/names coherence/serial coherence/share
+    crash/syncfs monitoring/dashboard posix/posix posix/xattrs)
+  add_on_a_pool(memstore ${program} PART pool SAMPLE)
 endforeach()
-add_on_a_pool(memstore commands/take_over TIER long)
-add_on_a_pool(bluestore coherence/ext4 TIER long ENVIRONMENT PLUMERIA_CALLS=20000)
-add_on_a_pool(memstore commands/upgrading TIER long)
-foreach(program commands/earlier_version commands/previous_release commands/quota commands/scrub
-    pool/faults pool/outages pool/snapshot)
-  add_on_a_pool(bluestore ${program} TIER long ALONE)
+add_on_a_pool(memstore commands/take_over PART pool)
+add_on_a_pool(memstore commands/upgrading PART pool)
+add_on_a_pool(memstore security/neighbours PART pool ALONE)
+foreach(program commands/earlier_version commands/previous_release)
+  add_on_a_pool(bluestore ${program} PART last-release ALONE)
 endforeach()
-foreach(program coherence/data crash/crash crash/durability pool/erasure pool/faults posix/basic)
-  add_on_a_pool(erasure ${program} TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
+
+# Unlike memstore, BlueStore keeps holes inside an object, takes time to commit, and outlives its
+# OSD. These programs depend on that, or have slow tests that no sample above runs on a pool.
+foreach(program coherence/data commands/quota commands/scrub crash/crash crash/durability
+    crash/lease crash/lost_files crash/sound_files crash/survival pool/faults pool/outages
+    pool/snapshot posix/space)
+  add_on_a_pool(bluestore ${program} PART bluestore ALONE)
+endforeach()
+add_on_a_pool(bluestore security/neighbours PART bluestore ALONE SAMPLE Neighbours.test_holes)
+add_on_a_pool(bluestore coherence/ext4 PART bluestore SAMPLE)
+
+foreach(program coherence/data crash/crash crash/durability crash/lost_files crash/sound_files
+    pool/erasure pool/faults posix/basic)
+  add_on_a_pool(erasure ${program} PART erasure ALONE)
 endforeach()

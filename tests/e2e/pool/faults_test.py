@@ -170,8 +170,7 @@ class Together(BusyCase):
     def test_kill_the_coordinator_and_a_mount(self):
         self.kill_with_the_coordinator("the coordinator and a mount are killed", "ab")
 
-    @harness.alone
-    @harness.long_only
+    @harness.release_only
     def test_kill_the_coordinator_and_two_mounts(self):
         self.kill_with_the_coordinator("the coordinator and two mounts are killed", "abc")
 
@@ -190,8 +189,7 @@ class Together(BusyCase):
     def test_stop_the_coordinator_and_a_mount(self):
         self.stop_with_the_coordinator("the coordinator and a mount are stopped", "ab")
 
-    @harness.alone
-    @harness.long_only
+    @harness.release_only
     def test_stop_the_coordinator_and_two_mounts(self):
         self.stop_with_the_coordinator("the coordinator and two mounts are stopped", "abc")
 
@@ -274,7 +272,7 @@ class Replayers(BusyCase):
         self.assertEqual({os.stat(many / name).st_mode & 0o777 for name in changed}, {0o751})
         self.finish()
 
-    @harness.long_only
+    @harness.release_only
     def test_kill_whoever_replays_a_log(self):
         self.interrupt_a_replay(is_killed=True)
 

@@ -44,14 +44,14 @@ class Daemons(OutageCase):
         self.outlast("an OSD is killed")
         self.finish()
 
-    @harness.long_only
+    @harness.release_only
     def test_stop_an_osd_for_40_seconds(self):
         with self.cluster.stopped(self.control_osds()[0]):
             time.sleep(40)
         self.outlast("an OSD is stopped for 40 s")
         self.finish()
 
-    @harness.long_only
+    @harness.release_only
     def test_stop_both_copies_for_longer_than_the_revoke_deadline(self):
         """The view keeps one copy, so the coordinator goes on while mounts cannot write back."""
         spared = self.control_osds()[0]

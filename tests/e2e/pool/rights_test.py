@@ -67,7 +67,7 @@ class KeyCase(PoolCase):
 
 
 class LostRights(KeyCase):
-    @harness.long_only
+    @harness.release_only
     def test_a_lockd_that_may_not_fence_any_more_does_not_stand_for_election(self):
         Lockd(self.world, self.store).wait_elected()
         lockd = Lockd(self.world, self.store, options=self.user("demoted", True))

@@ -98,7 +98,7 @@ class Scale(harness.Case):
             self.assertLess(cost, WORSE_MAX * few[what] + 20e-6, what)
         self.world.fsck(store)
 
-    @harness.long_only
+    @harness.release_only
     def test_files_that_come_and_go_leave_nothing(self):
         store = self.world.mkfs()
         self.come_and_go(store, self.world.mount(store, "m"))

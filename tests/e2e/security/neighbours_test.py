@@ -347,7 +347,7 @@ def add_tests(name):
 
     setattr(Neighbours, f"test_{name}", plain)
     setattr(Neighbours, f"test_{name}_during_a_snapshot_a_take_over_and_an_outage",
-            disturbed if name in ("threads", "waiters") else harness.long_only(disturbed))
+            disturbed if name in ("threads", "waiters") else harness.release_only(disturbed))
 
 
 for dimension_name in greed.DIMENSIONS:
