@@ -1,4 +1,5 @@
-# Runs ./test on Debian 12 and 13. CONTRIBUTING.md, "Hosted CI", says how far this has been tried.
+# Runs ./test on Debian 12 and 13, and a soak every night. CONTRIBUTING.md, "Hosted CI", says how far
+# this has been tried.
 name: test
 
 on:
@@ -6,13 +7,15 @@ on:
     branches: [main]
     tags: ['v*']
   pull_request:
+  schedule:
+    - cron: '17 1 * * *'
   workflow_dispatch:
     inputs:
-      # There is no choice of --long, which can outlast the six hours that a hosted job gets.
-      full:
-        description: Run ./test --full
-        type: boolean
-        default: false
+      # There is no choice of --release, which can outlast the six hours that a hosted job gets.
+      tier:
+        description: The arguments of ./test
+        type: choice
+        options: [--full, --soak 240]
 
 permissions:
   contents: read
@@ -28,14 +31,14 @@ jobs:
     # must be a virtual machine that is thrown away after the job, never a self-hosted runner.
     runs-on: ubuntu-24.04
     # Enough for two cores and an empty compiler cache.
-    timeout-minutes: ${{ inputs.full && 350 || 120 }}
+    timeout-minutes: ${{ (inputs.tier || github.event_name == 'schedule') && 350 || 120 }}
     strategy:
       fail-fast: false
       matrix:
         debian: [12, 13]
     env:
       DEBIAN: ${{ matrix.debian }}
-      TIER: ${{ inputs.full && '--full' || '' }}
+      TIER: ${{ inputs.tier || (github.event_name == 'schedule' && '--soak 240') || '' }}
 
     # The job has no `container:`, because the checkout needs git, which Debian's image lacks, and
     # because the kernel is prepared from outside.
@@ -69,13 +72,22 @@ jobs:
       # /tmp          The tests' stores belong on a disk's file system, not on the image's overlay.
       - name: Test
         run: |
+          read -ra arguments <<<"$TIER"
           docker run --rm --privileged --init --network host \
             --volume /dev:/dev \
             --volume "$RUNNER_TEMP/tmp:/tmp" \
             --volume "$RUNNER_TEMP/ccache:/ccache" \
             --volume "$RUNNER_TEMP/plumeria:/plumeria" --workdir /plumeria \
             --env CCACHE_DIR=/ccache --env CCACHE_MAXSIZE=1G --env LANG=C.UTF-8 \
-            "debian:$DEBIAN" ./test ${TIER:+"$TIER"}
+            "debian:$DEBIAN" ./test "${arguments[@]}"
+
+      # The job's log has the replay of each run that a soak has found to fail, but only the end of
+      # its output.
+      - if: ${{ failure() && startsWith(env.TIER, '--soak') }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: soak-debian-${{ matrix.debian }}
+          path: ${{ runner.temp }}/plumeria/build/soak
 
       # Also after a failure, so that the run with the fix is quick.
       - if: ${{ !cancelled() && steps.ccache.outcome == 'success' }}
