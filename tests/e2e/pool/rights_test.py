@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
 """What a Ceph key may do at the coordinator (docs/design/security.md, "Rights on a pool")."""
 import hmac
+import os
+import select
+import signal
 import socket
 import ssl
 import struct
@@ -76,12 +79,12 @@ class LostRights(KeyCase):
             run("ceph", "auth", "caps", "client.demoted", "mon", caps,
                 "osd", f"allow rw pool={POOL}")
             # A session with a monitor keeps its capabilities, so it has to break.
-            option = ("daemon", "mon.a", "config", "set", "ms_inject_socket_failures")
-            self.cluster.ceph(*option, "10")
-            try:
-                self.eventually(lambda: said in lockd.messages(), TIMEOUT, said)
-            finally:
-                self.cluster.ceph(*option, "0")
+            monitor = os.pidfd_open(self.cluster.pid("mon"))
+            self.cluster.signal("mon", signal.SIGKILL)
+            select.select([monitor], [], [])
+            os.close(monitor)
+            self.cluster.script("start")
+            self.eventually(lambda: said in lockd.messages(), TIMEOUT, said)
 
 
 class Table(KeyCase):
