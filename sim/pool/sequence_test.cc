@@ -1,13 +1,8 @@
 // A fence raises the snapshot sequence, which stops late changes where the blocklist does not.
 #include "sim/pool/test_pool.h"
-#include "virtual_disk/disk/object/lease_records.h"
-#include "virtual_disk/disk/object/snapshot_records.h"
 
 namespace plumeria::sim::sequence_test {
 namespace {
-
-using disk::object::ControlObject;
-using disk::object::SnapshotRecords;
 
 constexpr Address place{file, 0};
 
@@ -135,46 +130,6 @@ TEST_P(FenceSequence, StopsTheStrayWriteOfAReplacedInstance) {
   ASSERT_EQ(outcomes.size(), 1u);
   EXPECT_EQ(error_of(outcomes.front()), Errc::stale);
   EXPECT_EQ(victim.read(place), 3u);
-}
-
-// The survivor's record is made to look like one of version 1.1, and nobody tells it of the fence.
-class LegacyWriter : public testing::Test, public Scene {
- protected:
-  LegacyWriter() : Scene(/*has_data_pool=*/false) { make_legacy(survivor); }
-  void make_legacy(const Process& process) {
-    const disk::object::LeaseRecords leases(control);
-    disk::object::ControlUpdate update;
-    update.desired[fencer.run(leases.writers_of(process.lease))->at(0)] = Bytes();
-    CHECK(fencer.run(control.update(std::move(update))).value());
-  }
-  disk::object::SnapshotState state() {
-    const SnapshotRecords records(fencer.node.world().clock, control);
-    return fencer.run(records.read_state()).value();
-  }
-
-  const ControlObject control = fencer.run(ControlObject::open(fencer.disk->store(), "S")).value();
-};
-
-TEST_F(LegacyWriter, IsPausedAndGoesOnWithTheNewSequence) {
-  make_legacy(victim);
-  hold_up(victim.writing(place, 2));
-  fence();
-  ASSERT_TRUE(survivor.write(place, 3));
-  store.pool.clear_blocklist();
-  store.pool.heal();
-  store.simulation.run_for(1s);
-  EXPECT_EQ(survivor.read(place), 3u);
-}
-
-TEST_F(LegacyWriter, ThatIsSilentLeavesTheFenceToTheBlocklist) {
-  const disk::PoolSnapshot before = state().list.sequence;
-  survivor.node.pause();
-  testing::internal::CaptureStderr();
-  fence();
-  EXPECT_THAT(testing::internal::GetCapturedStderr(), testing::HasSubstr("version 1.1 or older"));
-  EXPECT_EQ(state().list.sequence, before);
-  EXPECT_FALSE(state().freeze);
-  EXPECT_EQ(error_of(victim.write(place, 2)), Errc::fenced);
 }
 
 }  // namespace

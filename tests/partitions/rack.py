@@ -22,7 +22,6 @@ class Host:
     def __init__(self, machine, name):
         self.machine, self.name = machine, name
         self.address = machine.address
-        self.program = harness.PLUMERIA
         self.environment = {name: value for name, value in os.environ.items()
                             if not name.startswith("CEPH_")}
 
@@ -50,7 +49,7 @@ class Host:
         return printed
 
     def plumeria(self, *arguments, **options):
-        return self.run(self.program, *arguments, **options)
+        return self.run(harness.PLUMERIA, *arguments, **options)
 
     def processes(self, verb=None):
         """The IDs of all processes of the host, or of those that run `plumeria VERB`."""

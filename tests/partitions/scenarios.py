@@ -13,7 +13,6 @@ import subprocess
 import time
 
 import harness
-from harness import earlier
 from trial import Mount
 
 Scenario = collections.namedtuple("Scenario", "run ceph is_outage is_random")
@@ -23,7 +22,6 @@ SMALL_CEPH = "--no-manager"
 TWO_OSDS = f"{SMALL_CEPH} --osds 2"
 DURABLE_CEPH = f"{SMALL_CEPH} --bluestore"
 TICKET_SECONDS = 20
-VERSION_1_1 = "1.1.0"
 
 STORE_UNREACHABLE = "store-unreachable"
 STORE_DOWN = "store-down"
@@ -755,13 +753,6 @@ def late_write(t):
     t.result.lost_leases.add("a")
     t.a.plumeria("umount", victim.path, check=False)  # It may report the loss.
     t.b.run("cmp", t.directory / "newer", t.mounts["b"].path / "contested")
-
-
-@scenario(SMALL_CEPH)
-def late_write_beside_1_1(t):
-    """such a late write and the newer data both come from mounts of version 1.1"""
-    t.a.program = t.c.program = earlier.program(VERSION_1_1)
-    late_write(t)
 
 
 @scenario("--osds 2 --set target_max_misplaced_ratio=1")

@@ -33,16 +33,12 @@ std::uint64_t number_in(const std::string& key) {
   return number;
 }
 
-// The value of a writer's key has the feature bits of its program. It is empty before version 1.2.
+// The value of a writer's key has the feature bits of its program. A fence of version 1.2 pauses
+// each writer that shows none.
 Bytes writer_record() {
   Writer writer;
   writer.put(own_features);
   return writer.take();
-}
-
-bool is_of_legacy_writer(ByteView record) {
-  return record.size() < sizeof(FeatureBits) ||
-         !has_all(load<FeatureBits>(record.data()), feature_fence_sequence);
 }
 
 std::string lease_key(LeaseNumber lease) { return absl::StrCat("lease/", sortable(raw(lease))); }
@@ -240,23 +236,6 @@ Task<Result<std::vector<std::string>>> LeaseRecords::writers() const {
 
 Task<Result<std::vector<std::string>>> LeaseRecords::writers_of(LeaseNumber lease) const {
   return control_.list(writer_key(lease, ""));
-}
-
-Task<Result<std::vector<std::string>>> LeaseRecords::legacy_writers() const {
-  const auto key_of_its_lease = [](const std::string& key) {
-    return lease_key(LeaseNumber{number_in(key)});
-  };
-  CO_TRY(std::vector<std::string> keys, co_await writers());
-  std::vector<std::string> wanted = keys;
-  for (const std::string& key : keys) wanted.push_back(key_of_its_lease(key));
-  CO_TRY(const ObjectKeys values, co_await control_.read(std::move(wanted)));
-  std::erase_if(keys, [&](const std::string& key) {
-    // Keep only the legacy writers of admitted leases. A writer whose record has vanished since the
-    // listing is kept too, because it may have moved to a new address, and its version is unknown.
-    return !values.contains(key_of_its_lease(key)) ||
-           !is_of_legacy_writer(value_in(values, key).value_or(Bytes()));
-  });
-  co_return keys;
 }
 
 }  // namespace plumeria::disk::object

@@ -65,10 +65,6 @@ class LeaseRecords {
   Task<Status> remove_writer(std::string key) const;
   Task<Result<std::vector<std::string>>> writers() const;  // their keys
   Task<Result<std::vector<std::string>>> writers_of(LeaseNumber lease) const;
-  // Returns the keys of the legacy writers: the writers of admitted leases whose program is older
-  // than version 1.2. If an OSD refuses a change for its old snapshot sequence, such a writer fails
-  // instead of repeating it. So it must be paused while the sequence is raised.
-  Task<Result<std::vector<std::string>>> legacy_writers() const;
 
  private:
   // The update that turns the records of writers into records of their blocklist entries.

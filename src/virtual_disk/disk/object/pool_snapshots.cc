@@ -77,7 +77,7 @@ Task<Result<bool>> PoolSnapshots::try_create(Snapshot snapshot, SnapshotIds ids,
   if (!goes_on || !*goes_on) co_return goes_on;
 
   if (!planted(Fault::snapshot_without_freeze)) {
-    goes_on = co_await pause_writers(world_, control_, AwaitedWriters::all, freeze_attempt);
+    goes_on = co_await pause_writers(world_, control_, freeze_attempt);
   }
   if (goes_on && *goes_on) {
     SnapshotList after = before;
@@ -115,8 +115,7 @@ Task<Status> PoolSnapshots::finish_deletions() {
   const std::vector<PoolSnapshot> ids = list.deleted;
   if (ids.empty()) co_return Status();
   // A write that names a snapshot after the pool has removed it makes a clone that nobody frees.
-  CO_TRY(const bool have_all_paused,
-         co_await pause_writers(world_, control_, AwaitedWriters::all, writer_timeout));
+  CO_TRY(const bool have_all_paused, co_await pause_writers(world_, control_, writer_timeout));
   if (!have_all_paused) {
     log_warning(absl::StrCat("a mount of ", control_.store_name(),
                              " does not answer, so the space of deleted snapshots is freed only "

@@ -5,9 +5,7 @@
 #include <utility>
 
 #include "runtime/base/log/log.h"
-#include "runtime/base/number.h"
 #include "runtime/base/testing/fault.h"
-#include "virtual_disk/disk/object/writer_pause.h"
 
 namespace plumeria::disk::object {
 
@@ -35,7 +33,7 @@ Task<Status> SequenceRaiser::raise() {
   const Status raised = co_await raise_or_fail();
   if (raised) co_return raised;
   const Errc code = raised.error().code;
-  if (code != Errc::access && code != Errc::corrupt && code != Errc::in_use) co_return raised;
+  if (code != Errc::access && code != Errc::corrupt) co_return raised;
   log_warning(absl::StrCat(control_.store_name(),
                            ": only Ceph's blocklist stops the writer that has just been fenced, so "
                            "do not remove its entry. The snapshot sequence was not raised: ",
@@ -54,40 +52,17 @@ Task<Status> SequenceRaiser::raise_or_fail() {
       CO_TRY_STATUS(co_await allocation_.sync());
       ids = std::exchange(unused_ids_, std::nullopt).value_or(SnapshotIds());
     }
-    CO_TRY(const bool is_raised, co_await try_raise(state, ids));
+    SnapshotList after = state.list;
+    after.raise_sequence(ids);
+    // A snapshot's freeze is ended, and not awaited: its owner may be the writer that has just been
+    // fenced, or may be waiting for this fence. An owner that lives tries again.
+    ControlUpdate update = state.freeze ? SnapshotRecords::thawing(state.list, after, *state.freeze)
+                                        : SnapshotRecords::replacement(state.list, after);
+    CO_TRY(const bool is_raised, co_await control_.update(std::move(update)));
     if (is_raised) break;
     CO_TRY(state, co_await records_.read_state());
   }
   co_return Status();
-}
-
-// Begins a freeze, pauses the legacy writers, and records `ids` as the sequence while it ends the
-// freeze. Returns false if `control` has changed since `state` was read.
-//
-// The freeze is needed even if no legacy writer is listed, because one could begin to write between
-// the listing and the update. If a freeze exists already, this call uses it and ends it. It must
-// not wait for that freeze, whose owner may be waiting for this fence.
-Task<Result<bool>> SequenceRaiser::try_raise(SnapshotState state, SnapshotIds ids) {
-  if (!state.freeze) {
-    state.freeze = to_bytes(as_bytes(absl::StrCat("fence ", raw(ids.main), " ", ++freezes_)));
-    ControlUpdate begin = SnapshotRecords::freezing(state.list, *state.freeze);
-    CO_TRY(const bool is_frozen, co_await control_.update(std::move(begin)));
-    if (!is_frozen) co_return false;
-  }
-  Result<bool> goes_on =
-      co_await pause_writers(world_, control_, AwaitedWriters::legacy, freeze_attempt);
-  if (goes_on && !*goes_on) {
-    goes_on = fail_because(Errc::in_use, "a mount of version 1.1 or older does not answer");
-  }
-  if (goes_on) {
-    SnapshotList after = state.list;
-    after.raise_sequence(ids);
-    ControlUpdate commit = SnapshotRecords::thawing(state.list, after, *state.freeze);
-    goes_on = co_await control_.update(std::move(commit));
-  }
-  // An error is ignored here, because the writers end a freeze that lasts too long by themselves.
-  if (!goes_on || !*goes_on) (void)co_await records_.end_freeze(*state.freeze);
-  co_return goes_on;
 }
 
 }  // namespace plumeria::disk::object

@@ -15,7 +15,6 @@
 // Errors     Those of the control object and of the monitors.
 #pragma once
 
-#include <cstdint>
 #include <optional>
 
 #include "runtime/base/coro/shared_sync.h"
@@ -35,23 +34,20 @@ class SequenceRaiser {
 
   // Makes the sequence of each pool higher than any that was read before this call.
   //
-  // In three cases the call only logs a warning, and succeeds without raising the sequence: the
-  // Ceph key may not create snapshots, the list of snapshots is damaged, or a legacy writer
-  // (LeaseRecords::legacy_writers()) does not pause. Each of these can last for ever, and a fence
-  // that failed for it would keep a dead mount's files locked. The blocklist is then the only
-  // protection.
+  // In two cases the call only logs a warning, and succeeds without raising the sequence: the Ceph
+  // key may not create snapshots, or the list of snapshots is damaged. Either can last for ever,
+  // and a fence that failed for it would keep a dead mount's files locked. The blocklist is then
+  // the only protection.
   Task<Status> raise();
 
  private:
   Task<Status> allocate_ids();
   Task<Status> raise_or_fail();
-  Task<Result<bool>> try_raise(SnapshotState state, SnapshotIds ids);
 
   World world_;
   const ControlObject& control_;
   const SnapshotRecords records_;
   std::optional<SnapshotIds> unused_ids_;
-  std::uint64_t freezes_ = 0;
   SharedSync allocation_;
 };
 

@@ -1,8 +1,8 @@
 // What the object `control` says about snapshots: their list, and whether the writers are frozen
 // (docs/design/pool.md, "Snapshots on a pool").
 //
-// A *freeze* is a value of `control` that keeps all writers paused while the list or its sequence
-// is changed (writer_pause.h). Its bytes differ for each attempt, and identify it.
+// A *freeze* is a value of `control` that keeps all writers paused while a snapshot is added to the
+// list (writer_pause.h). Its bytes differ for each attempt, and identify it.
 //
 // Ownership  Borrows the control object and the clock.
 #pragma once

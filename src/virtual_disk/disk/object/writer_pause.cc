@@ -10,15 +10,13 @@
 
 namespace plumeria::disk::object {
 
-Task<Result<bool>> pause_writers(World world, const ControlObject& control, AwaitedWriters awaited,
-                                 Duration timeout) {
+Task<Result<bool>> pause_writers(World world, const ControlObject& control, Duration timeout) {
   constexpr Duration pause_between_notifications = 10ms;
   const LeaseRecords leases(control);
   const TimePoint deadline = world.clock.now() + timeout;
   std::set<std::string> paused;
   for (bool is_first = true;; is_first = false) {
-    auto listing = awaited == AwaitedWriters::all ? leases.writers() : leases.legacy_writers();
-    CO_TRY(const std::vector<std::string> writers, co_await listing);
+    CO_TRY(const std::vector<std::string> writers, co_await leases.writers());
     if (std::ranges::includes(paused, writers)) co_return true;
     if (world.clock.now() >= deadline) co_return false;
     if (!is_first) co_await sleep_for(world, pause_between_notifications);

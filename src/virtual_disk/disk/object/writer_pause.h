@@ -24,14 +24,10 @@ constexpr Duration notify_timeout = 1s;
 constexpr Duration freeze_attempt = 3s;
 static_assert(freeze_attempt + notify_timeout < SnapshotRecords::freeze_timeout);
 
-enum class AwaitedWriters { all, legacy };  // See LeaseRecords::legacy_writers().
-
-// Notifies the writers until each awaited one has answered, or is no longer recorded as a writer,
-// and then returns true. Each writer that has answered had no change in flight then, and reads
-// `control` before its next change. Returns false after `timeout`; some writers may then still be
-// writing.
-Task<Result<bool>> pause_writers(World world, const ControlObject& control, AwaitedWriters awaited,
-                                 Duration timeout);
+// Notifies the writers until each has answered, or is no longer recorded as a writer, and then
+// returns true. Each writer that has answered had no change in flight then, and reads `control`
+// before its next change. Returns false after `timeout`; some writers may then still be writing.
+Task<Result<bool>> pause_writers(World world, const ControlObject& control, Duration timeout);
 
 // Sends one notification, and returns the keys of the writers that have answered it.
 Task<Result<std::vector<Bytes>>> notify_writers(const ControlObject& control);
