@@ -52,7 +52,6 @@ TEST_P(SendAndReceive, TheCopyEqualsEachSnapshotAndNeedsNoRecovery) {
   EXPECT_THAT(copy.findings(), IsEmpty());
   EXPECT_EQ(copy.tree("monday"), original.monday);
   EXPECT_EQ(copy.tree("tuesday"), original.tuesday);
-  EXPECT_NE(copy.superblock().features & format::feature_data_ranges, 0u);
 }
 
 TEST_P(SendAndReceive, ACopyThatHasTakenOverSendsItsChangesBack) {

@@ -30,13 +30,9 @@ KernelOptions kernel_options(const ClusterOptions& options) {
   return kernel;
 }
 
-Task<Status> format_disk(disk::VirtualDisk* disk, mount::FormatOptions options, bool upgrades) {
+Task<Status> format_disk(disk::VirtualDisk* disk, mount::FormatOptions options) {
   CO_TRY_STATUS(co_await disk->admit(maker));
   CO_TRY_STATUS(co_await mount::format_store(*disk, std::move(options)));
-  if (upgrades) {
-    const Bytes view = lock::encode_view({.features = store_features});
-    CO_TRY_STATUS(co_await disk->write_register(lock::view_register, 0, view, maker));
-  }
   CO_TRY_STATUS(co_await disk->flush());
   CO_TRY_STATUS(co_await disk->unbind(maker));
   co_return co_await disk->fence(maker);
@@ -149,8 +145,7 @@ void Cluster::format() {
   format.lease = maker;
   format.now = inspector_.world().clock.wall();
   format.hash_seed = random_.next();
-  const Status made =
-      simulation_.run(inspector_, format_disk(&inspection(), format, options_.is_upgraded));
+  const Status made = simulation_.run(inspector_, format_disk(&inspection(), format));
   if (!made) simulation_.fail(absl::StrCat("cannot format: ", made.error().message()));
 }
 

@@ -40,7 +40,7 @@ struct ClusterOptions {
   bool syncs_names = false;           // -o dirsync
   bool fails_after_loss = false;      // -o onloss=fail
   mount::Callers* callers = nullptr;  // of the first mount; outlives the cluster
-  bool is_upgraded = false;           // The store has all store features from the start.
+  bool has_quotas = false;            // Workloads may meet files that count for a quota.
   std::uint64_t event_budget = 50'000'000;
   SimulationOptions simulation;  // its seed and event budget are those above
   NetworkOptions network;

@@ -7,6 +7,7 @@
 
 #include "file_system/fs/operations.h"
 #include "file_system/wal/log.h"
+#include "lock_service/lockd/election/term.h"
 #include "node/mount/mount.h"
 #include "node/serve/server.h"
 #include "programs/admin/message.h"
@@ -288,14 +289,20 @@ TEST_P(ServedDaemons, AnUpgradeNamesWhoIsTooOldAndThenKeepsThemOut) {
     EXPECT_EQ(report.has_changed, names.empty());
     return names;
   };
+  // The store is as version 1.2 makes it, and its features stand for those of a later upgrade.
   const FeatureBits later = own_features + 1;
   network.set_features("a", own_features | later);
-  for (const char* old : {"server", "member"}) network.set_features(old, feature_base);
+  network.set_features("member", own_features & ~feature_quotas);
+  server_node.crash();
+  const auto direct = disk.open(desk, Attachment::outside);
+  lockd::Sighting seen = simulation.run(desk, lockd::read_view(*direct)).value();
+  seen.view.features = 0;
+  ASSERT_TRUE(simulation.run(
+      desk, direct->write_register(lock::view_register, seen.version, lock::encode_view(seen.view),
+                                   lock::LeaseNumber{~0ull})));
   restart_server();
   member.emplace(network, add_node("member"));
   until([this] { return member->is_ready; });
-  EXPECT_EQ(ask("server", admin::AskUpgrade{store_features}).error().code, Errc::version);
-  network.set_features("server", own_features);
   EXPECT_EQ(too_old_for(later), "coordinator ;lock server member;mount b:/mnt;");
   EXPECT_EQ(too_old_for(store_features), "lock server member;");
   network.cut_both("member", "server");

@@ -131,7 +131,7 @@ INSTANTIATE_TEST_SUITE_P(Seeds, RandomFeatures, testing::Range<std::uint64_t>(1,
 
 TEST_P(RandomFeatures, NoOldMountSlipsIntoAnUpgradedStore) {
   sim::RandomStream random = cluster.simulation.stream("steps");
-  cluster.network.draw_features();
+  cluster.network.draw_features(feature_quotas);  // It stands for any new store feature.
   cluster.add_coordinator("lockd");
   for (int step = 0; step < 4; ++step) {
     Mount& mount = cluster.start_mount(absl::StrCat("mount", step));

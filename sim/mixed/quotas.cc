@@ -9,7 +9,7 @@ namespace plumeria::sim::mixed {
 namespace {
 
 class Quotas final : public Feature {
-  void configure(ClusterOptions& options, Profile&) override { options.is_upgraded = true; }
+  void configure(ClusterOptions& options, Profile&) override { options.has_quotas = true; }
 
   void begin(Run& run) override {
     fillers_.push_back(make_quota_workload(run.cluster, RandomStream(run.random.next())));

@@ -105,7 +105,8 @@ TEST_F(DataPool, AnInterruptedCreationCanBeRemoved) {
   EXPECT_GT(requests, 8u);
 }
 
-// Version 1.0 would remove a store of format 1, and leave the data pool's objects behind.
+// With format 1 the store would seem to have no data pool, and a removal would leave
+// the data pool's objects behind.
 TEST_F(DataPool, TheLabelKeepsItsFormatDuringTheRemoval) {
   ASSERT_TRUE(process.run(process.disk->begin_removal(process.lease)));
   EXPECT_EQ(load<std::uint32_t>(pool.peek("control")->keys.at("plumeria").data()), 2u);

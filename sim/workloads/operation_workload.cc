@@ -215,7 +215,7 @@ class OperationWorkload final : public Workload {
     const std::uint64_t length = random_.between(1, size_max);
     const Status done = co_await kernel->fallocate(descriptor, offset, length, mode);
     // A tree with a quota reserves nothing beyond the end of a file.
-    const bool may_be_refused = mode == FALLOC_FL_KEEP_SIZE && cluster_.options().is_upgraded;
+    const bool may_be_refused = mode == FALLOC_FL_KEEP_SIZE && cluster_.options().has_quotas;
     co_return !done && may_be_refused && done.error().code == Errc::not_supported ? Status() : done;
   }
 

@@ -8,7 +8,6 @@
 #include "runtime/base/number.h"
 #include "schema/lock/messages.h"
 #include "sim/world/hardware.h"
-#include "virtual_disk/disk/wire.h"
 
 namespace plumeria::sim {
 namespace {
@@ -21,18 +20,9 @@ void check_understood(ByteView lock_message, FeatureBits of_receiver) {
   for (const auto direction : {lock::Direction::from_clerk, lock::Direction::from_server}) {
     const auto message = lock::decode_message(lock_message, direction);
     if (!message) continue;
-    CHECK(message->header.recoveries() == 0 || has_all(of_receiver, feature_fence_sequence));
     for (const lock::Item& item : message->items)
       CHECK(has_all(of_receiver, type_of(item).feature));
   }
-}
-
-void check_operation_known(ByteView disk_message, FeatureBits of_receiver) {
-  if (has_all(of_receiver, feature_ordered_batch)) return;
-  if (disk::wire::type_of(disk_message) != disk::wire::MessageType::request) return;
-  ByteView payload;
-  const auto request = disk::wire::decode_request(disk_message, &payload);
-  CHECK(!request || request->operation != disk::wire::Operation::write_in_order);
 }
 
 }  // namespace
@@ -356,7 +346,8 @@ SimTransport::SimTransport(SimNetwork& network, Node& node)
   network_.transports_[node.name()] = this;
   network_.features_.try_emplace(node.name(), own_features);
   if (auto& random = network_.feature_random_) {
-    network_.set_features(node.name(), feature_base | feature_1_0 | random->next());
+    network_.set_features(node.name(),
+                          own_features & ~(network_.optional_features_ & random->next()));
   }
   if (!network_.sides_of_.try_emplace(node.index()).second) return;
   node.on_crash([&network, &node] {
@@ -389,7 +380,6 @@ void SimTransport::send(net::PeerId to, net::Channel channel, Bytes head, Shared
   const Peer& peer = peers_.at(to);
   head.insert(head.end(), payload.view().begin(), payload.view().end());
   if (channel == net::Channel::lock) check_understood(head, peer.features);
-  if (channel == net::Channel::disk) check_operation_known(head, peer.features);
   network_.transmit(peer.connection, SimNetwork::other(peer.own_end),
                     SimNetwork::Message{channel, SharedBytes(std::move(head))});
 }

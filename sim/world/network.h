@@ -83,10 +83,13 @@ class SimNetwork {
   }
 
   // The bits that the node shows on its later connections; by default those of this program. A run
-  // fails if a node is sent a lock item or an ordered batch whose bit it lacks.
+  // fails if a node is sent a lock item whose bit it lacks.
   void set_features(const std::string& node, FeatureBits bits) { features_[node] = bits; }
-  // From now on each new process shows random bits, as an earlier or a later version would.
-  void draw_features() { feature_random_ = simulation_.stream("features of processes"); }
+  // From now on each new process lacks a random part of these bits, as an earlier version would.
+  void draw_features(FeatureBits optional) {
+    optional_features_ = optional;
+    feature_random_ = simulation_.stream("features of processes");
+  }
   FeatureBits features_of(const std::string& node) const { return features_.at(node); }
   // Nodes connect only if they have the same protocol version, which is 0 by default.
   int& protocol_of(const std::string& node) { return protocols_[node]; }
@@ -144,6 +147,7 @@ class SimNetwork {
   std::uint64_t last_cut_ = 0;
   std::map<std::string, Identity> identities_;
   std::map<std::string, FeatureBits> features_;
+  FeatureBits optional_features_ = 0;
   std::optional<RandomStream> feature_random_;
   std::map<std::string, int> protocols_;
   std::map<std::uint64_t, Connection> connections_;

@@ -323,7 +323,7 @@ class Confinement(DriverCase):
         (trash / "2").write_text("a file")
         (trash / "3").symlink_to(self.outside)
         (trash / "thesis/draft").mkdir(parents=True)
-        # Each lacks one trait of a volume of version 1.1.
+        # Each lacks one trait of a volume that is older than the mark.
         for shape in ((0o755, True, ["data"]), (0o700, False, ["data"]), (0o700, True, ["photos"]),
                       (0o700, True, ["data", "photos"])):
             foreign = self.make_by_hand(volumes / "foreign", *shape)

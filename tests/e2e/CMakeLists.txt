@@ -49,8 +49,7 @@ foreach(name IN LISTS quick full alone)
 endforeach()
 
 # They build the program of the last release.
-set(last_release commands/earlier_quotas commands/earlier_version commands/previous_release
-  commands/rolling_upgrade)
+set(last_release commands/previous_release commands/rolling_upgrade)
 foreach(name IN LISTS last_release)
   string(REPLACE / . test e2e/${name})
   add_mount_program(NAME ${test} SCRIPT ${name}_test.py PART last-release ALONE LABELS e2e)

@@ -36,6 +36,7 @@ Bytes with_checksums(ByteView bytes) {
   if (reader.get<std::uint8_t>() % 2 == 0) {
     backup::StreamHeader header;
     header.snapshot.name = "name";
+    header.superblock.features = format::basic_features;
     header.superblock.log_size = 1u << 20;
     header.superblock.lease_milliseconds = 1000;
     encoder.begin(header);

@@ -15,8 +15,6 @@ add_program_test(NAME install.debian LABELS install
   COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.py)
 add_program_test(NAME install.package PART packages LABELS install TIMEOUT 900 BUILDS ${packaged}
   COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py ${CMAKE_BINARY_DIR})
-add_program_test(NAME install.upgrade PART packages LABELS install TIMEOUT 1800 BUILDS ${packaged}
-  COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/upgrade_test.py ${CMAKE_BINARY_DIR})
 # Each of these three compiles the product once more.
 add_program_test(NAME install.image PART clean-builds LABELS install TIMEOUT 5400
   COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/image_test.py)

@@ -351,22 +351,17 @@ class Restarts(ClusterCase):
 
 
 class OldName(ClusterCase):
-    """It begins with the CSIDriver of version 1.1."""
+    """An installation whose PersistentVolumes have the driver's former name."""
     kustomization = PLAIN + "components: [old-name]\n"
 
     @classmethod
     def apply(cls):
         cls.plumeria.driver = f"{DRIVER}.example"
-        cls.plumeria.apply(cls.kustomization, TWO_LOCKDS_ON_ONE_NODE,
-                           patch("CSIDriver", "csi.*", ("/spec/attachRequired", False)))
+        cls.plumeria.apply(cls.kustomization, TWO_LOCKDS_ON_ONE_NODE)
 
-    def test_pods_go_on_and_start_after_the_csidriver_is_replaced(self):
+    def test_pods_start_and_write(self):
         log = self.claim("old") / "log"
         self.start_pod("writer", "old", WRITER)
-        self.assertEqual(self.plumeria.attach(), [])
-        self.node.kubectl("delete", "csidriver", self.plumeria.driver)
-        self.plumeria.apply(self.kustomization, TWO_LOCKDS_ON_ONE_NODE)
-        self.start_pod("new", "old")
         self.assertEqual(len(self.plumeria.attach()), 1)
         self.check_goes_on(log)
 

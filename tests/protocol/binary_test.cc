@@ -68,8 +68,8 @@ class StoredBytes : public testing::Test {
 
 TEST_F(StoredBytes, Connections) {
   const os::HandshakeFields ours{.protocol_version = net::protocol_version,
-                                 .features = feature_base | feature_1_0,
-                                 .features_needed = feature_base,
+                                 .features = 3,
+                                 .features_needed = 1,
                                  .identity = 7,
                                  .version = ProgramVersion{0x01020003}};
   const os::Handshake handshake = os::encode_handshake(ours);
@@ -181,7 +181,7 @@ TEST_F(StoredBytes, View) {
   view.coordinator.misses_disk = true;
   view.revoked = {CertificateId{10}};
   expect_view("with a revoked certificate");
-  view.features = feature_1_0;
+  view.features = 2;
   expect_view("upgraded");
 }
 

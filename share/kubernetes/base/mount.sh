@@ -107,8 +107,8 @@ else
   rm -f $death_note
 fi
 # When this script ends, kubelet starts the container again, and that takes the mount back. That is
-# right only if no other pod wants it any more, as when an update is undone. A pod of version 1.1
-# takes no lock, so the script waits for a while in any case.
+# right only if no other pod wants it any more, as when an update is undone. A container that is
+# starting has no lock yet, so the script waits for a while in any case.
 while [ -z "$deadline" ] && { ((idle_seconds-- > 0)) || is_wanted_by_another; }; do
   sleep 1
 done

@@ -1,5 +1,5 @@
-# Keeps the driver's name of version 1.1, which the PersistentVolumes of that version have for good.
-# See "From version 1.1" in docs/guide/kubernetes.md.
+# Keeps the driver's former name, which older PersistentVolumes have for good.
+# See "Upgrading and restarting" in docs/guide/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

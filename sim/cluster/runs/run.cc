@@ -30,10 +30,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.seed = options.seed;
   cluster.store = options.store;
   cluster.embedded = options.embedded;
-  cluster.is_upgraded = options.has_quota || options.workload == "quotas";
-  // Without the upgrade, some processes would simulate older versions, which are not told of
-  // fences.
-  if (options.trouble == Trouble::cleared_blocklist) cluster.is_upgraded = true;
+  cluster.has_quotas = options.has_quota || options.workload == "quotas";
   cluster.mounts = options.mounts != 0 ? options.mounts : random.between(2, 4);
   if (options.embedded) cluster.mounts = 1;
   if (!options.embedded) cluster.lock_servers = options.lock_servers;
@@ -283,7 +280,10 @@ namespace {
 
 RunReport run_at_pace(const RunOptions& options, int slowness) {
   Cluster cluster(cluster_options(options));
-  if (!cluster.options().is_upgraded) cluster.network().draw_features();
+  // In one seed of ten, processes lack bits that an older program may lack on this store.
+  if (options.seed % 10 == 0) {
+    cluster.network().draw_features(own_features & ~oldest_features & ~store_features);
+  }
   Simulation& simulation = cluster.simulation();
   if (options.trace) simulation.trace_to(options.trace);
   RunReport report;

@@ -599,8 +599,6 @@ TEST_P(LostExtensionTest, DoesNotShowWhenTheFileGrowsAgain) {
     ClusterOptions options = two_mounts();
     options.seed = changes;
     Cluster cluster(options);
-    // A server would complete an ordered batch after its sender has died.
-    cluster.network().set_features("server", own_features & ~feature_ordered_batch);
     cluster.start();
     ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "file", 0, filled(old_size, 'a'))));
     std::optional<Status> result;
@@ -612,6 +610,8 @@ TEST_P(LostExtensionTest, DoesNotShowWhenTheFileGrowsAgain) {
         [&] { return result.has_value() || cluster.disk().changes() >= crash_at; }, limit);
     crashed = !result.has_value();
     cluster.crash_mount(0);
+    cluster.crash_server();  // It would complete an ordered batch after its sender has died.
+    cluster.start();
 
     Kernel& kernel = cluster.kernel(1);
     const auto seen = cluster.run(1, kernel.stat("file"));

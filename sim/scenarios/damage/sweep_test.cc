@@ -158,9 +158,7 @@ class SweptStore : public LoneStore {
   void make() {
     const LeaseNumber maker{~0ull};
     const mount::FormatOptions options{.log_size = wal::log_size_min, .lease = maker};
-    const Bytes view = lock::encode_view({.features = store_features});
     CHECK(run(disk_->admit(maker)) && run(mount::format_store(*disk_, options)));
-    CHECK(run(disk_->write_register(lock::view_register, 0, view, maker)) && run(disk_->flush()));
     CHECK(run(disk_->unbind(maker)) && run(disk_->fence(maker)));
     EXPECT_EQ(error_of(use(fill)), "");
     const auto crash = [this](EmbeddedMount& one) { return write_last(node.world(), one); };

@@ -1,5 +1,5 @@
 // The greatest size of a file and number of links (docs/reference/format.md, "Limits"), which no
-// test with a real disk can reach; and the features that a store must have.
+// test with a real disk can reach.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -8,7 +8,6 @@
 #include "runtime/base/number.h"
 #include "schema/format/inode.h"
 #include "schema/format/layout.h"
-#include "schema/format/superblock.h"
 #include "sim/cluster/cluster.h"
 
 namespace plumeria::sim::limits_test {
@@ -76,22 +75,6 @@ TEST_F(LimitsTest, TheLastLinkIsMadeAndOneMoreRefused) {
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().code, Errc::too_many_links);
   EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).stat("last")).value().links, links);
-}
-
-TEST(BasicFeaturesTest, AStoreThatLacksOneIsRefusedWithAdvice) {
-  for (const std::uint64_t lacking : {format::feature_long_links, format::feature_logged_data,
-                                      format::feature_xattr_chains, format::feature_data_ranges}) {
-    Cluster cluster({.mounts = 1});
-    const disk::Address place{disk::Segment{format::superblock_segment}, 0};
-    cluster.start();
-    ASSERT_TRUE(cluster.stop_mount(0));
-    auto superblock = format::decode_superblock(cluster.disk().peek(place, format::block_size));
-    superblock.value().features &= ~lacking;
-    cluster.disk().poke(place, format::encode_superblock(*superblock));
-    cluster.start_mount(0);
-    cluster.simulation().run_for(10s);
-    EXPECT_THAT(cluster.start_error(0).value().message(), testing::HasSubstr("plumeria upgrade"));
-  }
 }
 
 }  // namespace

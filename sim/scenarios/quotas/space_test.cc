@@ -1,7 +1,6 @@
 // A quota bounds what its tree keeps in the store (docs/design/quotas.md, "What is counted").
 #include <fcntl.h>
 
-#include "schema/format/superblock.h"
 #include "sim/scenarios/quotas/test_quotas.h"
 
 namespace plumeria::sim::quotas_test {
@@ -128,44 +127,19 @@ TEST_P(QuotaTest, ACrashAtAnyWriteLeavesNoMoreBehindAFileThanItsSize) {
   EXPECT_GT(changes, 10);
 }
 
-// Clears feature_charged_blocks in both superblocks, and then sets `features` there. Requires:
-// nothing is mounted.
-void set_features(Cluster& cluster, std::uint64_t features) {
-  const disk::Address first{Segment{format::superblock_id.segment}, format::superblock_id.offset()};
-  const auto block =
-      cluster.simulation().run(cluster.inspector(), cluster.inspection().read(first, page));
-  format::Superblock superblock = format::decode_superblock(block.value()).value();
-  superblock.features = superblock.features & ~format::feature_charged_blocks;
-  superblock.features |= features;
-  for (const format::BlockId id : {format::superblock_id, format::spare_superblock_id}) {
-    cluster.disk().poke({Segment{id.segment}, id.offset()}, format::encode_superblock(superblock));
-  }
-}
-
-TEST(QuotaSpace, AnUpgradeChargesTheBlocksOfTreesThatVersionOnePointOneHasCounted) {
-  Cluster cluster({.mounts = 1, .embedded = true});
-  const auto restart_with = [&cluster](std::uint64_t features) {
-    ASSERT_TRUE(cluster.stop_mount(0));
-    set_features(cluster, features);
-    cluster.start();
+TEST_P(QuotaTest, StatfsWaitsForNoLockUntilTheStoreHasAQuota) {
+  QuotaCluster cluster({.store = GetParam(), .lease = 10s});
+  const auto quota_at = [&cluster](fs::InodeNumber inode) {
+    return cluster.must(1, cluster.mount(1).operations().quota_of(inode));
   };
-  const auto used = [&cluster] {
-    return cluster.run(0, find_quota(cluster, 0, "tree")).value().used.narrow_bytes() / page;
-  };
-  cluster.start();
-  restart_with(format::feature_accounts);
-  for (const char* path : {"tree", "tree/d"})
-    ASSERT_TRUE(cluster.run(0, cluster.kernel(0).mkdir(path, 0755)));
-  ASSERT_TRUE(cluster.run(0, set_quota(cluster, 0, "tree", {.bytes = 5 * page})));
-  ASSERT_TRUE(cluster.run(0, write_at(cluster.kernel(0), "tree/d/f", 0, 1)));
-  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).setxattr("tree/d/f", "user.x", Bytes(40'000), 0)));
-  EXPECT_EQ(used(), 3u);
-  restart_with(format::feature_accounts | format::feature_charged_blocks);
-  ASSERT_TRUE(cluster.run(0, cluster.mount(0).upgrade_files()));
-  EXPECT_EQ(used(), 13u);
-  EXPECT_EQ(error_of(cluster.run(0, cluster.kernel(0).mkdir("tree/e", 0755))), Errc::quota);
-  ASSERT_TRUE(cluster.stop_mount(0));
-  EXPECT_THAT(cluster.check(), IsEmpty());
+  const fs::InodeNumber file = cluster.kernel(0).inode_of(cluster.open(0, "tree/file"));
+  cluster.pause_mount(0);
+  const Duration began = cluster.simulation().now();
+  EXPECT_FALSE(quota_at(file));
+  EXPECT_LT(cluster.simulation().now() - began, 1s);
+  cluster.resume_mount(0);
+  cluster.set({.bytes = 10 * page});
+  EXPECT_TRUE(quota_at(file));
 }
 
 TEST_P(QuotaTest, AMountThatOnlyAskedForTheUsageKeepsNobodyWaiting) {

@@ -1,4 +1,4 @@
-// What the tests of quotas share: an upgraded cluster, and calls that run to their end.
+// What the tests of quotas share: a running cluster, and calls that run to their end.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -35,7 +35,7 @@ inline Task<Status> write_at(Kernel& kernel, std::string path, std::uint64_t off
 // checks that fsck would find nothing wrong after a power cut.
 class QuotaCluster : public Cluster {
  public:
-  explicit QuotaCluster(ClusterOptions chosen) : Cluster(upgraded(chosen)) {
+  explicit QuotaCluster(ClusterOptions chosen) : Cluster(chosen) {
     start();
     mkdir("tree");
   }
@@ -74,12 +74,6 @@ class QuotaCluster : public Cluster {
   void expect_room(std::size_t by, std::uint64_t pages) {
     EXPECT_EQ(grow(by, "tree/rest", pages), success);
     EXPECT_EQ(grow(by, "tree/rest", pages + 1), Errc::quota);
-  }
-
- private:
-  static ClusterOptions upgraded(ClusterOptions chosen) {
-    chosen.is_upgraded = true;
-    return chosen;
   }
 };
 

@@ -93,7 +93,7 @@ class WalkModel {
 std::string first_wrong_walk(StoreKind store, Fault fault) {
   std::string wrong;
   plant(fault);
-  const std::uint64_t seeds = fault == Fault::none ? 30 : 200;
+  const std::uint64_t seeds = fault == Fault::none ? 30 : 1000;
   for (std::uint64_t seed = 1; seed <= seeds && wrong.empty(); ++seed) {
     wrong = WalkModel(store, seed).run();
     if (!wrong.empty()) absl::StrAppend(&wrong, ", with seed ", seed);

@@ -9,7 +9,6 @@
 
 #include "node/mount/changes/change_listing.h"
 #include "node/mount/changes/change_queue.h"
-#include "runtime/base/features.h"
 #include "runtime/base/number.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_write_file.h"
@@ -87,7 +86,8 @@ class Watcher {
 
 TEST(ChangeRecordsTest, TheRecordsOfTwoWritersComeInTheOrderOfTheirChanges) {
   for (const StoreKind store : {StoreKind::disk, StoreKind::pool}) {
-    Watcher watcher({.store = store});
+    // A coordinator that mount 1 had started would leave with it, and that does cause a gap.
+    Watcher watcher({.store = store, .lock_servers = store == StoreKind::pool ? 1u : 0u});
     Cluster& cluster = watcher.cluster;
     const std::uint64_t gaps = watcher.queue->gaps_so_far();
     ASSERT_TRUE(watcher.write(1, "w/a"));
@@ -255,25 +255,6 @@ TEST(ChangeRecordsTest, WhatAListingFindsComesBetweenEarlierAndLaterChanges) {
   EXPECT_THAT(watcher.heard(), ElementsAre("created earlier", "created listed 1",
                                            "created listed 2", "created later"));
   EXPECT_TRUE(queue.has_passed(place));
-}
-
-TEST(ChangeRecordsTest, MountsAndCoordinatorsThatAreTooOldAreNamed) {
-  Watcher watcher;
-  Cluster& cluster = watcher.cluster;
-  EXPECT_THAT(cluster.mount(0).too_old_for_records(), IsEmpty());
-  ASSERT_TRUE(cluster.stop_mount(2));
-  cluster.network().set_features(cluster.node(2).name(), own_features & ~feature_change_records);
-  cluster.start();
-  cluster.simulation().run_for(3s);
-  EXPECT_THAT(cluster.mount(0).too_old_for_records(), ElementsAre(cluster.mount(2).status().label));
-
-  cluster.crash_server();
-  cluster.network().set_features("server", own_features & ~feature_change_records);
-  cluster.start();
-  ASSERT_TRUE(watcher.write(1, "w/a"));
-  cluster.simulation().run_for(3s);
-  EXPECT_THAT(cluster.mount(0).too_old_for_records(), ElementsAre("the coordinator"));
-  EXPECT_FALSE(cluster.mount(0).check_subscription());
 }
 
 }  // namespace

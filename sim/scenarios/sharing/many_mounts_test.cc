@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "file_system/fs/locks.h"
-#include "runtime/base/features.h"
 #include "runtime/base/number.h"
 #include "schema/format/block.h"
 #include "schema/format/layout.h"
@@ -134,16 +133,6 @@ TEST(ManyMountsTest, TheCoordinatorOfAPoolCountsInodesToo) {
   const Duration before = cluster.simulation().now();
   EXPECT_EQ(inodes_in_use(cluster), inodes);
   EXPECT_LT(cluster.simulation().now() - before, 1s) << "the mount has waited for it in vain";
-}
-
-TEST(ManyMountsTest, AMountCountsInodesItselfIfTheCoordinatorIsTooOld) {
-  Cluster cluster({.mounts = 2});
-  cluster.network().set_features(cluster.server_node().name(), own_features & ~feature_inode_count);
-  cluster.start();
-  const std::uint64_t inodes = make_file_on_each(cluster);
-  const Duration before = cluster.simulation().now();
-  EXPECT_EQ(inodes_in_use(cluster), inodes);
-  EXPECT_LT(cluster.simulation().now() - before, 100ms);
 }
 
 TEST(ManyMountsTest, AMountCountsInodesItselfIfTheCoordinatorIsSilent) {

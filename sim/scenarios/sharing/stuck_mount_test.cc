@@ -38,7 +38,7 @@ class StuckMountTest : public testing::TestWithParam<StoreKind> {
     }
   }
 
-  Cluster cluster_{{.store = GetParam(), .mounts = 3, .lease = 10s, .is_upgraded = true}};
+  Cluster cluster_{{.store = GetParam(), .mounts = 3, .lease = 10s}};
   std::map<fs::InodeNumber, fs::Covered<fs::Attributes>> pins_;
   Duration longest_wait_{};
   bool is_over_ = false;

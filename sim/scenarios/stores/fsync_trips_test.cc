@@ -162,15 +162,6 @@ TEST_P(ServedFsyncTripsTest, OnlyARecordThatExposesDataCostsASecondFlush) {
   EXPECT_EQ(flushes(large, 8192, 8192), 1u);
 }
 
-TEST_P(ServedFsyncTripsTest, AnOlderServerGetsTheDataAndThenTheRecord) {
-  ASSERT_TRUE(cluster_.stop_mount(0));
-  cluster_.network().set_features("server", own_features & ~feature_ordered_batch);
-  cluster_.start();
-  const Descriptor file = open("log");
-  trips(file, {0}, 100'000);
-  EXPECT_EQ(trips(file, {100'000}, 5000), 2);
-}
-
 INSTANTIATE_TEST_SUITE_P(Syncs, ServedFsyncTripsTest,
                          testing::Combine(testing::Values(StoreKind::disk),
                                           testing::Values(Sync::fsync, Sync::fdatasync,

@@ -42,6 +42,8 @@ Image::Image(disk::VirtualDisk& disk, disk::SnapshotId id)
 
 Task<Status> Image::recover(World world) {
   CO_TRY(superblock_, co_await fsck::read_superblock(stored_));
+  // An upgrade is recorded in the view, which a copy does not get. So its superblock must tell.
+  superblock_.features |= format::basic_features;
   CO_TRY(const std::vector<Segment> unindexed, co_await disk::find_unindexed(disk_, id_));
   if (!unindexed.empty()) {
     co_return fail_because(Errc::corrupt,
@@ -51,7 +53,6 @@ Task<Status> Image::recover(World world) {
                                         "and use a snapshot made after that"));
   }
   CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(stored_));
-  superblock_.features |= format::features_implied_by(seen.view.features);
   std::vector<std::uint32_t> slots;
   for (const lock::LeaseRecord& lease : seen.view.leases) {
     if (lease.slot != lock::no_slot) slots.push_back(lease.slot);

@@ -111,21 +111,15 @@ Task<Result<Ranges>> still_lost(World world, Image& image, format::Geometry geom
   co_return joined(std::move(found));
 }
 
-bool expects_data(const format::Superblock& superblock) {
-  return (superblock.features & format::feature_expected_data) != 0;
-}
-
 }  // namespace
 
 Task<Result<Ranges>> find_missing_data(World world, Image* base, Image& image) {
-  if (!expects_data(image.superblock())) co_return Ranges();
   const format::Geometry geometry = image.superblock().geometry;
   CO_TRY(const Ranges inodes, co_await inodes_to_examine(world, base, image, geometry));
   co_return co_await missing_in(world, image, geometry, inodes, /*with_small_blocks=*/true);
 }
 
 Task<Result<Ranges>> find_short_files(World world, disk::VirtualDisk& disk, Image& snapshot) {
-  if (!expects_data(snapshot.superblock())) co_return Ranges();
   const format::Geometry geometry = snapshot.superblock().geometry;
   Image present(disk, disk::SnapshotId::none);
   present.tolerate(Image::Tolerance::segments);
@@ -138,7 +132,6 @@ Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDi
                                                     Image* origin) {
   std::vector<Change> ends;
   CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(disk));
-  if (!expects_data(superblock)) co_return ends;
   const format::Geometry geometry = superblock.geometry;
   Image present(disk, disk::SnapshotId::none);
   present.tolerate(Image::Tolerance::segments);

@@ -166,7 +166,6 @@ class Receiver {
     format::Superblock superblock = header_.superblock;
     for (std::uint64_t& half : superblock.uuid) half = world_.random.next();
     superblock.has_spare = true;
-    superblock.features |= format::basic_features;
     return superblock;
   }
 

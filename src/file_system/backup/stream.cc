@@ -36,6 +36,11 @@ Result<StreamHeader> decode_stream_header(ByteView payload) {
     return fail(Errc::corrupt);
   }
   TRY(header.superblock, format::decode_superblock(superblock));
+  if (header.superblock.is_before_1_2()) {
+    return fail_because(Errc::version,
+                        "the stream has the format of version 1.0 or 1.1; receive it with version "
+                        "1.2, and then run `plumeria upgrade` of version 1.2 on the copy");
+  }
   return header;
 }
 
@@ -54,7 +59,7 @@ void StreamEncoder::begin(const StreamHeader& header) {
   put_name(writer, header.snapshot);
   put_name(writer, header.base.value_or(SnapshotName()));
   writer.put_raw(format::encode_superblock(header.superblock));
-  // The amount takes the place of an address, which earlier versions ignore in this record.
+  // The amount takes the place of an address, which this record does not need.
   const disk::Address amount{disk::Segment{header.data.bytes}, header.data.region_bytes};
   const RecordHeader record{RecordKind::begin, amount, writer.size()};
   add_record(record, SharedBytes(writer.take()));

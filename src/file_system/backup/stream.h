@@ -35,7 +35,7 @@ struct StreamHeader {
   SnapshotName snapshot;
   std::optional<SnapshotName> base;  // of an incremental stream
   format::Superblock superblock;     // of the sender
-  Amount data = {};                  // at most this much follows; 0 from an earlier version
+  Amount data = {};                  // at most this much follows
 };
 
 enum class RecordKind : std::uint64_t { begin = 1, data = 2, hole = 3, end = 4 };

@@ -19,6 +19,7 @@ StreamHeader some_header() {
   StreamHeader header{.snapshot = {"tuesday", WallTime{2}}};
   header.base = SnapshotName{"monday", WallTime{1}};
   header.superblock = {.log_size = 1u << 20, .lease_milliseconds = 1000, .hash_seed = 9};
+  header.superblock.features = format::basic_features;
   return header;
 }
 
@@ -129,12 +130,14 @@ TEST(Stream, AnIntactRecordThatNoSenderWritesIsRefused) {
   }
 }
 
-TEST(Stream, AHeaderWithABadNameOrAnUnknownFeatureIsRefused) {
-  StreamHeader bad_name = some_header(), newer = some_header();
+TEST(Stream, AHeaderWithABadNameOrOfAnotherVersionIsRefused) {
+  StreamHeader bad_name = some_header(), newer = some_header(), older = some_header();
   bad_name.snapshot.name = "../\033[2J";
   newer.superblock.features = std::uint64_t{1} << 60;
+  older.superblock.features = 1 | 2 | 8 | 16 | 32;
   for (const auto& [header, code] :
-       {std::pair(bad_name, Errc::corrupt), std::pair(newer, Errc::version)}) {
+       {std::pair(bad_name, Errc::corrupt), std::pair(newer, Errc::version),
+        std::pair(older, Errc::version)}) {
     StreamEncoder encoder;
     encoder.begin(header);
     encoder.end();

@@ -14,7 +14,7 @@ add_layer(fs
     directory/inode_loader.cc directory/look_ahead.cc directory/offsets.cc directory/sweeps.cc
     directory/walk.cc namespace/creation.cc namespace/directory_renames.cc namespace/links.cc
     namespace/lookup.cc namespace/quota_trees.cc namespace/quota_walk.cc namespace/rename.cc
-    namespace/upgrade_walk.cc orphans/held_inodes.cc orphans/orphans.cc quota/accounts.cc
+    orphans/held_inodes.cc orphans/orphans.cc quota/accounts.cc
     quota/ledger.cc
     quota/stored_accounts.cc space/free_space.cc space/shares.cc space/space_search.cc xattr/acl.cc
     xattr/owner_checks.cc

@@ -7,7 +7,6 @@
 #include "file_system/fs/data/sharing/hand_over.h"
 #include "file_system/fs/namespace/quota_trees.h"
 #include "file_system/fs/namespace/rename.h"
-#include "file_system/fs/namespace/upgrade_walk.h"
 #include "runtime/base/testing/rare.h"
 
 namespace plumeria::fs {
@@ -34,7 +33,7 @@ struct FileSystem::Parts {
   LoggedData logged_data{store, {world, log, cache, lease, tasks}};
   disk::VirtualDisk& disk = logged_data;
   Ledger ledger{cache, lease.slot()};
-  Accounts accounts{{world, disk, log, cache, clerk, superblock, lease, tasks, ledger}};
+  Accounts accounts{{world, disk, log, cache, clerk, lease, tasks, ledger}};
   DirtyBudget budget{world, options.dirty_data_max};
   FileTable files{{world, log, clerk, lease, budget}};
   Inodes inodes{cache};
@@ -62,8 +61,8 @@ struct FileSystem::Parts {
   NewBlocks new_blocks{{world, disk, lease}};
   Refusals refusals{{world, disk, log, cache, upcalls, lease, files, inodes, lost_data, data_cache,
       orphans, options.on_loss}};
-  Expectations expectations{{disk, log, cache, superblock, files}};
-  DataWriter writer{{world, disk, log, cache, superblock, lease, files, inodes, data_cache,
+  Expectations expectations{{disk, log, cache, files}};
+  DataWriter writer{{world, disk, log, cache, lease, files, inodes, data_cache,
       logged_data, adoption, allocator, orphans, new_blocks, expectations, options.disk_is_remote}};
   WriteBehind write_behind{{world, disk, lease, budget, writer}};
   Extents extents{{disk, log, cache, lease, files, inodes, data_cache, allocator, orphans,
@@ -114,8 +113,6 @@ struct FileSystem::Parts {
       creation, links, shares, quota_walk}};
   QuotaTrees quotas{{disk, log, cache, clerk, lease, accounts, inodes, directories, shares,
       quota_walk}};
-  UpgradeWalk upgrade_walk{{world, clerk, inodes, directories, expectations, change_gate,
-      committer}};
   // clang-format on
 
   // The background tasks of all parts. Last, so that they are destroyed before anything they use.
@@ -523,15 +520,7 @@ Task<Result<std::optional<Quota>>> FileSystem::find_quota(InodeNumber inode) {
 
 Task<Result<std::vector<Quota>>> FileSystem::list_quotas() { return parts_->quotas.list(); }
 
-Task<Status> FileSystem::upgrade_files() {
-  CO_TRY_STATUS(co_await parts_->upgrade_walk.run());
-  co_return co_await parts_->quotas.upgrade();
-}
-
-void FileSystem::stop_walks() {
-  parts_->quota_walk.stop();
-  parts_->upgrade_walk.stop();
-}
+void FileSystem::stop_walks() { parts_->quota_walk.stop(); }
 
 Task<Result<Covered<std::optional<Bytes>>>> FileSystem::getxattr(InodeNumber inode,
                                                                  std::string name) {

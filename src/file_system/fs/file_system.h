@@ -63,7 +63,7 @@ struct FileSystemOptions {
 
 class FileSystem : public Operations {
  public:
-  // Borrows the superblock, whose features may grow at any time.
+  // Borrows the superblock.
   FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log, cache::BlockCache& cache,
              clerk::Clerk& clerk, const format::Superblock& superblock, Upcalls& upcalls,
              FileSystemOptions options);
@@ -151,9 +151,8 @@ class FileSystem : public Operations {
   Task<Status> remove_quota(InodeNumber directory);
   Task<Result<std::optional<Quota>>> find_quota(InodeNumber inode);
   Task<Result<std::vector<Quota>>> list_quotas();
-  Task<Status> upgrade_files();
-  // Makes running walks of trees, for a quota or an upgrade, fail soon. They could otherwise keep
-  // the mount from ending for minutes.
+  // Makes running walks of trees, for a quota, fail soon. They could otherwise keep the mount from
+  // ending for minutes.
   void stop_walks();
 
   // The file system's step of a revoke (clerk/clerk.h), after the kernel's cache is invalidated.

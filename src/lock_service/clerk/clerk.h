@@ -346,8 +346,7 @@ class Clerk final : public PinOwner {
   // call is outstanding.
   bool settle_file_locks();
   // Takes copies of these locks, in their order, although the lease `holder` still has them.
-  // Errc::again: the holder lacks one. Errc::version: the coordinator is too old. After an error,
-  // the first ones may have been taken.
+  // Errc::again: the holder lacks one. After an error, the first ones may have been taken.
   Task<Status> copy_file_locks(LeaseNumber holder, std::vector<FileLock> locks);
   Task<Status> drop_all_file_locks();
 
@@ -369,9 +368,9 @@ class Clerk final : public PinOwner {
   // Sends lock::Figures to the coordinator, once. Does nothing without a lease.
   void send_figures(Bytes encoded);
   // Asks the coordinator how many inodes are in use outside the allocation groups `left_out`.
-  // Errc::unavailable at once if the clerk is not usable, or the coordinator is not connected or
-  // too old, and after 1.5 s if it does not answer. Requires: no other call of it is running, and
-  // `left_out` has at most lock::left_out_max entries.
+  // Errc::unavailable at once if the clerk is not usable, or the coordinator is not connected, and
+  // after 1.5 s if it does not answer. Requires: no other call of it is running, and `left_out`
+  // has at most lock::left_out_max entries.
   Task<Result<std::uint64_t>> count_inodes(std::vector<std::uint64_t> left_out);
 
  private:

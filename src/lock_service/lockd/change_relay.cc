@@ -4,8 +4,6 @@
 #include <map>
 #include <set>
 
-#include "runtime/base/features.h"
-
 namespace plumeria::lockd {
 namespace {
 
@@ -32,9 +30,7 @@ void ChangeRelay::heard(LeaseNumber lease) {
 
 void ChangeRelay::ask(LeaseNumber lease, Writer& writer) {
   const net::PeerId peer = groups_.peer_of(lease);
-  const auto features = peer == net::PeerId::none ? std::nullopt : transport_.features(peer);
-  if (!features) return;
-  writer.is_too_old = !has_all(*features, feature_change_records);
+  if (peer == net::PeerId::none || !transport_.features(peer)) return;
   writer.ask_again_at = world_.clock.now() + writer_silence_max;
   send(lease, lock::ChangesWanted{true});
 }
@@ -58,18 +54,13 @@ void ChangeRelay::follow_leases() {
     return true;
   });
   complete_until_ = term_.store_clock().now();
-  too_old_.clear();
   for (const lock::LeaseRecord& record : term_.view().leases) {
     heard(record.lease);
     const auto found = writers_.find(record.lease);
     if (found == writers_.end() || found->second.has_left) continue;
     Writer& writer = found->second;
     if (now >= writer.ask_again_at) ask(record.lease, writer);
-    if (!writer.is_too_old) {
-      complete_until_ = std::min(complete_until_, writer.complete_until);
-    } else if (too_old_.size() < lock::too_old_max) {
-      too_old_.push_back(record.label);
-    }
+    complete_until_ = std::min(complete_until_, writer.complete_until);
   }
 }
 
@@ -128,19 +119,17 @@ void ChangeRelay::report_gap(LeaseNumber of_writer) {
 }
 
 void ChangeRelay::send_records(LeaseNumber subscriber, std::vector<lock::ChangeRecord> records) {
-  lock::ChangesForwarded item{++subscribers_.at(subscriber), complete_until_, std::move(records)};
-  if (item.records.empty()) item.too_old = too_old_;
+  const lock::ChangesForwarded item{++subscribers_.at(subscriber), complete_until_,
+                                    std::move(records)};
   const net::PeerId peer = groups_.peer_of(subscriber);
   if (peer != net::PeerId::none && transport_.queued(peer) <= subscriber_backlog_max) {
     send(subscriber, item);
   }
 }
 
-// The item is not batched, because the lease's next connection may be that of an older program.
 void ChangeRelay::send(LeaseNumber to, const lock::Item& item) {
   const net::PeerId peer = groups_.peer_of(to);
-  if (peer == net::PeerId::none || !transport_.has_feature(peer, feature_change_records)) return;
-  groups_.send_to_peer(peer, to, item);
+  if (peer != net::PeerId::none) groups_.send_to_peer(peer, to, item);
 }
 
 }  // namespace plumeria::lockd

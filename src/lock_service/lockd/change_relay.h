@@ -14,7 +14,6 @@
 
 #include <cstdint>
 #include <optional>
-#include <string>
 #include <vector>
 
 #include "lock_service/lockd/election/term.h"
@@ -42,7 +41,7 @@ class ChangeRelay {
     std::uint64_t serial = 0;   // of its last item
     WallTime complete_until{};  // when that was sent; before the first, when it became a writer
     TimePoint ask_again_at{};
-    bool has_left = false, is_too_old = false;
+    bool has_left = false;
   };
 
   bool is_writer(LeaseNumber lease) const;
@@ -60,9 +59,8 @@ class ChangeRelay {
   Groups& groups_;
   absl::btree_map<LeaseNumber, Writer> writers_;
   absl::btree_map<LeaseNumber, std::uint64_t> subscribers_;  // with their last serial numbers
-  // These two are as in lock::ChangesForwarded, and date from the last follow_leases().
+  // As in lock::ChangesForwarded. It dates from the last follow_leases().
   WallTime complete_until_{};
-  std::vector<std::string> too_old_;
   TimePoint follow_at_{};
 };
 

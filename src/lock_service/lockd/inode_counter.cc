@@ -44,7 +44,6 @@ Task<void> InodeCounter::count() {
 void InodeCounter::answer(LeaseNumber lease, const lock::CountInodes& question) {
   const net::PeerId peer = groups_.peer_of(lease);
   if (!counts_ || peer == net::PeerId::none) return;
-  if (!transport_.has_feature(peer, feature_inode_count)) return;
   std::uint64_t used = total_;
   for (const std::uint64_t number : question.left_out) {
     const auto found = counts_->find(number);

@@ -14,21 +14,15 @@
 #include "lock_service/lockd/election/term.h"
 #include "lock_service/lockd/members/groups.h"
 #include "lock_service/lockd/server.h"
-#include "runtime/net/transport.h"
 #include "schema/lock/messages.h"
 
 namespace plumeria::lockd {
 
 class InodeCounter {
  public:
-  InodeCounter(World world, const LockServerOptions& options, const net::Transport& transport,
-               disk::VirtualDisk& disk, Term& term, Groups& groups)
-      : world_(world),
-        options_(options),
-        transport_(transport),
-        disk_(disk),
-        term_(term),
-        groups_(groups) {}
+  InodeCounter(World world, const LockServerOptions& options, disk::VirtualDisk& disk, Term& term,
+               Groups& groups)
+      : world_(world), options_(options), disk_(disk), term_(term), groups_(groups) {}
 
   // Answers at once if the last count is still valid, and else after the next one.
   void ask(LeaseNumber lease, const lock::CountInodes& question);
@@ -39,7 +33,6 @@ class InodeCounter {
 
   World world_;
   const LockServerOptions& options_;
-  const net::Transport& transport_;
   disk::VirtualDisk& disk_;
   Term& term_;
   Groups& groups_;

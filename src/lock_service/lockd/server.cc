@@ -44,7 +44,7 @@ struct LockServer::State {
         revocations(t, term),
         members(w, options, term, groups, revocations, [this] { rearm(); }),
         leases(w, options, t, disk, recoverer, term, groups, members, [this] { rearm(); }),
-        inode_counter(w, options, t, disk, term, groups) {}
+        inode_counter(w, options, disk, term, groups) {}
 
   bool serving() const { return begun && !term.is_over(); }
   void serve();

@@ -4,6 +4,7 @@
 #include "schema/format/alloc_group.h"
 #include "schema/format/inode.h"
 #include "schema/format/superblock.h"
+#include "schema/lock/view.h"
 
 namespace plumeria::mount {
 namespace {
@@ -61,12 +62,12 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
       co_await write_block(disk, format::alloc_group_block(0), std::move(alloc_group), options));
   CO_TRY_STATUS(co_await write_block(disk, format::inode_block(raw(fs::root_inode)),
                                      root_directory(options), options));
+  Bytes view = lock::encode_view({.features = store_features});
+  CO_TRY_STATUS(
+      co_await disk.write_register(lock::view_register, 0, std::move(view), options.lease));
   CO_TRY_STATUS(co_await disk.flush());
   format::Superblock superblock;
-  // The feature for accounts is left out. It comes with the store feature for quotas, which is
-  // turned on when the first quota is set.
-  superblock.features = format::known_features & ~format::feature_accounts;
-  superblock.upgrades_on_demand = true;
+  superblock.features = format::known_features;
   if (inode_size == format::block_size) superblock.features &= ~format::feature_small_inodes;
   superblock.geometry = options.geometry;
   superblock.log_size = options.log_size;

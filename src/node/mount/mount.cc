@@ -67,21 +67,6 @@ constexpr Duration join_on_broken_disk = 1s;
 constexpr Duration join_pause_max = 16s;     // between two attempts
 constexpr Duration abandon_interval = 50ms;  // until a lease is gone
 
-// A store from before version 1.0 lacks features that every writer uses. An upgrade adds them in
-// the view, and leaves the superblock as it is.
-Task<Status> check_basic_features(disk::VirtualDisk& disk, std::uint64_t features) {
-  if (has_all(features, format::basic_features)) co_return Status();
-  CO_TRY(const disk::Register stored, co_await disk.read_register(lock::view_register));
-  if (stored.version != 0) {
-    CO_TRY(const lock::View view, lock::decode_view(stored.value));
-    if (has_all(format::features_implied_by(view.features), format::basic_features)) {
-      co_return Status();
-    }
-  }
-  co_return fail_because(Errc::version,
-                         "the store was made before version 1.0; run `plumeria upgrade` on it");
-}
-
 }  // namespace
 
 struct Mount::State : clerk::RevokeHandler {
@@ -116,6 +101,7 @@ struct Mount::State : clerk::RevokeHandler {
   MountOptions options;
   LostPaths lost_paths;
   format::Superblock superblock;
+  FeatureBits heard_features = 0;  // the store features that a coordinator has told of
   std::unique_ptr<LeaseScope> scope;
   // Declared after `scope`, because its writes of mapped pages use the file system until they are
   // destroyed.
@@ -199,9 +185,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   clerk_options.monitor = options.monitor;
   clerk_options.on_evicted = [this](const std::string& why) { evicted(why); };
   clerk_options.on_fence = [this] { disk.note_fence(); };
-  clerk_options.on_store_features = [this](FeatureBits features) {
-    superblock.features |= format::features_implied_by(features);
-  };
+  clerk_options.on_store_features = [this](FeatureBits features) { heard_features |= features; };
   fresh->clerk =
       std::make_unique<clerk::Clerk>(world, transport, lock_server, std::move(clerk_options));
   fresh->clerk->set_handler(this);
@@ -599,9 +583,6 @@ Task<Status> Mount::start() {
   CHECK(!state_->serving);
   CO_TRY(state_->restore_version, co_await disk::check_not_half_restored(state_->disk));
   CO_TRY(state_->superblock, co_await fsck::read_superblock(state_->disk));
-  if (!state_->options.is_read_only) {
-    CO_TRY_STATUS(co_await check_basic_features(state_->disk, state_->superblock.features));
-  }
   CO_TRY(state_->scope, co_await state_->new_scope(state_->options.join_timeout));
   co_await pin_open_locks(state_->scope.get(), std::move(state_->options.inherited_files));
   state_->options.on_protected();
@@ -712,11 +693,6 @@ bool Mount::has_changes_at_risk() const {
   if (!state_->serving || !state_->knows_file_system()) return false;
   return std::ranges::any_of(state_->scope->file_system->losses(), &fs::Loss::of_changes) ||
          state_->scope->log->durable() < state_->scope->log->end();
-}
-
-Task<Status> Mount::upgrade_files() {
-  CO_TRY_STATUS(co_await state_->proxy.upgrade_files());
-  co_return co_await make_durable();
 }
 
 Task<Status> Mount::make_durable() { return state_->proxy.commit_everything(); }
@@ -887,19 +863,6 @@ void Mount::subscribe(ChangeQueue& queue) {
   if (state.serving) state.scope->clerk->changes().subscribe(queue);
 }
 
-Status Mount::check_subscription() const {
-  if (state_->scope == nullptr || !state_->scope->clerk->changes().is_coordinator_too_old()) {
-    return {};
-  }
-  return fail_because(Errc::version,
-                      "-o events needs a coordinator of version 1.2 or later; upgrade that first");
-}
-
-std::vector<std::string> Mount::too_old_for_records() const {
-  if (state_->scope == nullptr) return {};
-  return state_->scope->clerk->changes().too_old();
-}
-
 // ---- Queries ----
 
 std::vector<std::string> Mount::lost_open_paths() const {
@@ -954,8 +917,8 @@ MountStatus Mount::status() const {
   status.store_label = state_->superblock.label;
   status.cache_size = state_->options.cache_size;
   status.is_read_only = state_->options.is_read_only;
-  status.has_quotas = (state_->superblock.features & format::feature_accounts) != 0;
-  status.upgrades_on_demand = state_->superblock.upgrades_on_demand;
+  status.has_quotas = (state_->superblock.features & format::feature_accounts) != 0 ||
+                      has_all(state_->heard_features, feature_quotas);
   status.rejoins = state_->rejoins;
   status.losses_of_changes = state_->earlier_losses_of_changes;
   status.lost_paths = state_->lost_paths.last();

@@ -95,9 +95,8 @@ struct MountStatus {
   bool rolled_back = false;  // the store has gone back in time, and nothing is served any more
   bool failed_after_loss = false;  // see MountOptions::fails_after_loss
   bool is_read_only = false;
-  bool has_quotas = false;          // The mount has heard that the store may have them.
-  bool upgrades_on_demand = false;  // as in format::Superblock
-  Duration store_silence{};         // for which the store, or a part of it, has not been answering
+  bool has_quotas = false;   // The mount has heard that the store may have them.
+  Duration store_silence{};  // for which the store, or a part of it, has not been answering
   // On a pool: the time since it last answered a request. An outage that has not been noticed yet
   // can have lasted that long.
   std::optional<Duration> pool_answer_age;
@@ -143,10 +142,6 @@ class Mount {
   // the shares, so the usage is exact unless this mount is read-only.
   Task<Result<std::optional<fs::Quota>>> find_quota(fs::InodeNumber inode);
   Task<Result<std::vector<fs::Quota>>> list_quotas();
-  // For `plumeria upgrade`. Walks all files, and durably records the expected data of each
-  // (format/expected_data.h), so that a later loss of those data is noticed. It also counts the
-  // trees with quotas again. stop() interrupts it. Requires: the store has all store_features.
-  Task<Status> upgrade_files();
 
   // Makes every change of this mount durable. Waits if the server is unreachable.
   Task<Status> make_durable();
@@ -191,10 +186,6 @@ class Mount {
   // Has the change records of other mounts put into `queue`, under this lease and all later ones
   // (docs/design/events.md). The queue outlives the mount. Requires: start() has succeeded.
   void subscribe(ChangeQueue& queue);
-  // Errc::version if the coordinator is too old to forward them.
-  Status check_subscription() const;
-  // For a subscriber, as in clerk::ChangeFeed.
-  std::vector<std::string> too_old_for_records() const;
 
   fs::Operations& operations();
   MountStatus status() const;
@@ -237,8 +228,9 @@ struct FormatOptions {
   std::uint64_t hash_seed = 0;     // random
   std::uint32_t uid = 0, gid = 0;  // of the root directory
 };
-// Writes an empty file system (allocation group 0, root directory, superblock). Errc::exist: the
-// disk already holds one. Errc::invalid: an option is out of range.
+// Writes an empty file system with all features that this program knows: allocation group 0, the
+// root directory, the view and the superblock. Errc::exist: the disk already holds one.
+// Errc::invalid: an option is out of range.
 Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options);
 
 }  // namespace plumeria::mount

@@ -408,9 +408,6 @@ Task<Result<fs::Quota>> ReconnectingProxy::set_quota(InodeNumber directory,
                                                      fs::QuotaLimits limits) {
   return run([=](FileSystem& f) { return f.set_quota(directory, limits); });
 }
-Task<Status> ReconnectingProxy::upgrade_files() {
-  return run([](FileSystem& f) { return f.upgrade_files(); });
-}
 Task<Status> ReconnectingProxy::remove_quota(InodeNumber directory) {
   return run([=](FileSystem& f) { return f.remove_quota(directory); });
 }

@@ -80,7 +80,6 @@ class ReconnectingProxy : public fs::Operations {
   Task<Status> remove_quota(fs::InodeNumber directory);
   Task<Result<std::optional<fs::Quota>>> find_quota(fs::InodeNumber inode);
   Task<Result<std::vector<fs::Quota>>> list_quotas();
-  Task<Status> upgrade_files();
   Task<Result<std::optional<fs::FoundName>>> find_entry(fs::InodeNumber directory,
                                                         std::string name);
 

@@ -64,7 +64,10 @@ Status Asker::await_end(const std::string& address) {
 Error Asker::no_answer(const std::string& address, net::PeerId peer) {
   const os::AsioTransport::Failure failure = transport_.last_failure(peer);
   has_met_other_version_ = failure.cause == os::AsioTransport::Failure::Cause::version;
-  return unreachable_at(address, failure);
+  Error error = unreachable_at(address, failure);
+  // A local daemon of another version must not be reported as silent or dead.
+  if (has_met_other_version_ && is_socket_address(address)) error.code = Errc::version;
+  return error;
 }
 
 std::unique_ptr<admin::Inquiry> make_inquiry(std::string store,

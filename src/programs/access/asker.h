@@ -41,8 +41,6 @@ class Asker {
   Status await_end(const std::string& address);
   // Whether the last daemon that has given no answer speaks another version of the protocol.
   bool has_met_other_version() const { return has_met_other_version_; }
-  // See admin::Client::is_too_old().
-  bool is_too_old(const std::string& address) const { return client_.is_too_old(address); }
 
  private:
   Error no_answer(const std::string& address, net::PeerId peer);

@@ -62,7 +62,7 @@ class MachineIdentity {
 // For a transport that connects to lock servers. A restarted one waits one lease for its clerks, so
 // the pause between attempts must be shorter than the shortest lease.
 inline os::AsioTransport::Options client_options(Tls tls) {
-  return {.features_needed = feature_base | feature_1_0, .retry_max = 400ms, .tls = std::move(tls)};
+  return {.retry_max = 400ms, .tls = std::move(tls)};
 }
 
 }  // namespace plumeria::access

@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include "file_system/fsck/scan/superblocks.h"
+#include "lock_service/lockd/election/term.h"
 #include "virtual_disk/disk/restore_mark.h"
 
 namespace plumeria::access {
@@ -38,11 +39,13 @@ Checks checks_for(Purpose purpose) {
 
 }  // namespace
 
-Status OpenStore::open() {
+Status OpenStore::open(bool checks_version) {
   TRY_STATUS(attach());
   const Checks checks = checks_for(purpose_);
   if (checks.superblock) {
     TRY(superblock_, read_superblock());
+  } else if (checks_version && purpose_ != Purpose::create) {
+    TRY_STATUS(check_version());
   }
   if (checks.rights) TRY_STATUS(check_rights());
   if (checks.restore_mark) TRY_STATUS(check_not_half_restored());
@@ -56,9 +59,27 @@ Error OpenStore::named(Error error) const {
 }
 
 Result<format::Superblock> OpenStore::read_superblock() {
-  Result<format::Superblock> found = runtime_.run(fsck::read_superblock(disk()));
+  Result<format::Superblock> found = runtime_.run(read_accepted_superblock());
   if (!found) return fail(named(found.error()));
   return found;
+}
+
+Status OpenStore::check_version() {
+  const Result<format::Superblock> found = read_superblock();
+  if (found) return {};
+  const Errc code = found.error().code;
+  return code == Errc::version || code == Errc::unavailable ? fail(found.error()) : Status();
+}
+
+// An upgrade leaves the superblock as it is, so only the view tells of it.
+Task<Result<format::Superblock>> OpenStore::read_accepted_superblock() {
+  CO_TRY(format::Superblock superblock, co_await fsck::read_superblock(disk()));
+  if (!superblock.is_before_1_2()) co_return superblock;
+  CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(disk()));
+  if (has_all(seen.view.features, oldest_store_features)) co_return superblock;
+  co_return fail_because(Errc::version,
+                         "the store has the format of version 1.0 or 1.1; run `plumeria upgrade` "
+                         "of version 1.2 on it first");
 }
 
 Status OpenStore::check_not_half_restored() {

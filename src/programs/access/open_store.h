@@ -39,6 +39,8 @@ struct OpenOptions {
   // Both are as in stores::DirectoryStore::Options.
   stores::Salvage salvage;
   bool had_broken = false;
+  // False only for a monitor, which must open a store whose superblock does not answer.
+  bool checks_version = true;
 };
 
 class OpenStore {
@@ -48,7 +50,7 @@ class OpenStore {
   virtual ~OpenStore() = default;
 
   // The other calls require that it has succeeded.
-  Status open();
+  Status open(bool checks_version = true);
   // With `has_failed` a store is not marked as clean unless it was found so.
   virtual Task<Status> close(bool /*has_failed*/) { return Task<Status>::ready(); }
 
@@ -80,8 +82,14 @@ class OpenStore {
   // The steps of open(). After the first, disk() can be used.
   virtual Status attach() = 0;
   virtual Result<format::Superblock> read_superblock();
+  // For a purpose that does without a superblock. It fails only if the store is of a version that
+  // this program cannot use, or does not answer.
+  virtual Status check_version();
   virtual Status check_rights() { return {}; }  // to fence leases
   virtual Status check_not_half_restored();
+
+  // Like fsck::read_superblock(), but Errc::version for a store that is older than version 1.2.
+  Task<Result<format::Superblock>> read_accepted_superblock();
 
   Runtime& runtime_;
   const std::string name_;

@@ -4,7 +4,6 @@
 
 #include <cstdlib>
 
-#include "file_system/fsck/scan/superblocks.h"
 #include "lock_service/clerk/clerk.h"
 #include "node/mount/mount.h"
 #include "node/serve/snapshot_server.h"
@@ -83,14 +82,6 @@ Status act_under_lease(Store& store, const Act& act) {
   return !done ? done : !left ? left : stopped;
 }
 
-Result<format::Superblock> superblock_of(Store& store) {
-  Runtime runtime;
-  TRY(const std::unique_ptr<OpenStore> open, store.open(runtime, Purpose::read_snapshots));
-  auto superblock = runtime.run(fsck::read_superblock(open->disk()));
-  (void)runtime.run(open->close(!superblock));
-  return superblock;
-}
-
 tl::unexpected<Error> not_on_a_pool(const std::string& name) {
   return fail(Errc::invalid, name + " is not on a pool, so its server is its coordinator");
 }
@@ -153,7 +144,7 @@ Status check_coordinator_address(const std::string& address) {
 Result<std::unique_ptr<OpenStore>> Store::open(Runtime& runtime, Purpose purpose,
                                                const OpenOptions& options) {
   std::unique_ptr<OpenStore> store = prepare(runtime, purpose, options);
-  TRY_STATUS(store->open());
+  TRY_STATUS(store->open(options.checks_version));
   return store;
 }
 
@@ -230,32 +221,6 @@ Status Store::record_scrub(const admin::ScrubResult& result) {
 
 Result<os::Authority> Store::authority() {
   return fail(Errc::invalid, name() + " is no authority; `plumeria cert init` makes one");
-}
-
-Status Store::upgrade_files() {
-  TRY(const format::Superblock superblock, superblock_of(*this));
-  if (has_all(superblock.features, format::features_of_files)) return {};
-  Runtime runtime;
-  TRY(const std::unique_ptr<Link> link, join(runtime, {}));
-  mount::NothingToInvalidate kernel;
-  mount::MountOptions options;
-  options.label = os::process_label("upgrade");
-  options.seen_position = link->seen_position();
-  mount::Mount walker(runtime.world(), link->disk(), link->transport(), link->lock_server(), kernel,
-                      std::move(options));
-  Status done = runtime.run(walker.start());
-  if (done) done = runtime.run(walker.upgrade_files());
-  link->ending();
-  const Status left = runtime.run(walker.stop());
-  if (done) done = left;
-  const Status stopped = runtime.run(link->stop());
-  return done ? stopped : done;
-}
-
-Result<Upgrade> Store::upgrade_from(Result<lockd::UpgradeReport> answer, std::string coordinator) {
-  if (answer) return answer;
-  if (answer.error().code != Errc::version) return fail(answer.error());
-  return Upgrade{.too_old = {{"coordinator", std::move(coordinator)}}};
 }
 
 Task<Status> Store::write_file_system(World world, disk::VirtualDisk& disk,

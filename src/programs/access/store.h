@@ -104,9 +104,6 @@ class Store {
   virtual Status destroy(const Confirm& confirm);
   // Turns on all store features of this program, or reports who is in the way.
   virtual Result<Upgrade> upgrade() = 0;
-  // To be called after upgrade(). If the store was made by an older version, this mounts it for a
-  // while and brings its files up to date (mount::Mount::upgrade_files()).
-  virtual Status upgrade_files();
   // Returns the successor when it has taken over. `to` is as in serve::Candidate::hand_over().
   virtual Result<admin::CoordinatorReport> move_coordinator(const std::string& to);
 
@@ -126,8 +123,6 @@ class Store {
                                              const OpenOptions& options) = 0;
   static Task<Status> write_file_system(World world, disk::VirtualDisk& disk,
                                         mount::FormatOptions options);
-  // Takes the answer to admin::AskUpgrade of a coordinator that may be too old to be asked.
-  static Result<Upgrade> upgrade_from(Result<lockd::UpgradeReport> answer, std::string coordinator);
   Duration upgrade_timeout() const { return context_.server_timeout + lockd::upgrade_wait_max; }
 
   const Location location_;

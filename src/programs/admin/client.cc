@@ -52,7 +52,6 @@ Task<Result<std::string>> Client::exchange(std::string address, Request request,
   std::optional<Received> answer;
   const bool is_too_old =
       !has_all(transport_.features(line.peer).value_or(own_features), request.feature);
-  line.is_too_old = is_too_old;
   if (line.is_up && !line.has_closed && !is_too_old) {
     send_message(transport_, line.peer, envelope, request.body);
     answer = co_await take_answer(line, id, until);
@@ -70,11 +69,6 @@ Task<Result<std::string>> Client::next_answer(std::string address, Duration time
   if (answer) co_return outcome_of(address, /*may_fail=*/true, *std::move(answer));
   if (!line.has_closed) co_return fail_because(Errc::again, address + " has not finished");
   co_return fail(Errc::unavailable, address + " closed the connection before it had answered");
-}
-
-bool Client::is_too_old(const std::string& address) const {
-  const auto line = lines_.find(address);
-  return line != lines_.end() && line->second.is_too_old;
 }
 
 Task<std::optional<Client::Received>> Client::take_answer(Line& line, std::uint64_t id,
@@ -122,7 +116,6 @@ void Client::receive(net::PeerId from, ByteView fragment) {
   Line* const line = line_of(from);
   if (line == nullptr || !append_fragment(line->begun, fragment)) return;
   Received answer{json::decode<Envelope>(line->begun), std::exchange(line->begun, {})};
-  // A mount of an earlier version passes the coordinator's id on to the command.
   const bool has_id = options_.is_daemon && answer.envelope;
   const auto awaited = line->answers.find(has_id ? answer.envelope->id.value_or(0) : 0);
   if (awaited == line->answers.end()) return;

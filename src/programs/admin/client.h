@@ -43,9 +43,6 @@ class Client {
   Task<Result<std::string>> exchange(std::string address, Request request, Duration timeout);
   // Waits for a further answer to a command's last question. Errc::again after `timeout`.
   Task<Result<std::string>> next_answer(std::string address, Duration timeout);
-  // Whether the last question for this address was not sent, because the daemon there is too old to
-  // know it. The error does not tell, since a daemon can also answer with Errc::version.
-  bool is_too_old(const std::string& address) const;
 
  private:
   struct Received {
@@ -56,7 +53,6 @@ class Client {
     net::PeerId peer{};
     TimePoint used_at{};
     bool is_up = false;
-    bool is_too_old = false;  // for the last question
     bool has_closed = false;  // only for a command
     std::string begun;        // the fragments received so far of the next answer
     std::map<std::uint64_t, std::deque<Received>> answers;  // by awaited id; a command's is 0

@@ -126,8 +126,7 @@ struct AskRevoke {
 
 // A mount that holds its store answers this too; see lockd::LockServer::upgrade().
 struct AskUpgrade {
-  static constexpr QuestionKind kind{"upgrade", Right::administer, AnswerForm::numbered,
-                                     feature_1_0};
+  static constexpr QuestionKind kind{"upgrade", Right::administer, AnswerForm::numbered};
   using Answer = lockd::UpgradeReport;
   FeatureBits features = 0;  // those of the asker, which may be newer than the daemon
   std::string arguments() const { return absl::StrCat("features=", absl::Hex(features)); }
@@ -225,7 +224,7 @@ struct QuotaLimits {
 
 // Answered when the tree is counted, and the limits are durable.
 struct AskSetQuota {
-  static constexpr QuestionKind kind{"quota set", Right::write, AnswerForm::coded, feature_quotas};
+  static constexpr QuestionKind kind{"quota set", Right::write, AnswerForm::coded};
   struct Answer {
     stats::Quota quota;
     bool has_upgraded = false;  // the store, for its first quota
@@ -246,8 +245,7 @@ struct AskSetQuota {
 };
 
 struct AskRemoveQuota {
-  static constexpr QuestionKind kind{"quota remove", Right::write, AnswerForm::coded,
-                                     feature_quotas};
+  static constexpr QuestionKind kind{"quota remove", Right::write, AnswerForm::coded};
   using Answer = Nothing;
   std::uint64_t inode = 0;
   std::string arguments() const { return json::encode(*this); }
@@ -256,7 +254,7 @@ struct AskRemoveQuota {
 
 // The quota of the tree that has the inode, or Errc::no_data.
 struct AskQuota {
-  static constexpr QuestionKind kind{"quota show", Right::read, AnswerForm::coded, feature_quotas};
+  static constexpr QuestionKind kind{"quota show", Right::read, AnswerForm::coded};
   static constexpr const char* none = "no quota applies to it; `plumeria quota set` makes one";
   using Answer = stats::Quota;
   std::uint64_t inode = 0;
@@ -264,7 +262,7 @@ struct AskQuota {
 };
 
 struct AskQuotas : Nothing {
-  static constexpr QuestionKind kind{"quota list", Right::read, AnswerForm::coded, feature_quotas};
+  static constexpr QuestionKind kind{"quota list", Right::read, AnswerForm::coded};
   struct Answer {
     std::vector<stats::Quota> quotas;
     void json_fields(json::Coder coder) { coder.field("quotas", quotas); }
@@ -310,8 +308,7 @@ struct AskDeleteSnapshot : AboutSnapshot {
 
 // `plumeria serve` answers this too. The answer comes when the result is durable.
 struct AskRecordScrub : ScrubResult {
-  static constexpr QuestionKind kind{"scrub result", Right::administer, AnswerForm::coded,
-                                     feature_1_0};
+  static constexpr QuestionKind kind{"scrub result", Right::administer, AnswerForm::coded};
   using Answer = Nothing;
   std::string arguments() const { return verdict(); }
 };

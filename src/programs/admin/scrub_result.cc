@@ -15,7 +15,6 @@ std::string ScrubResult::verdict() const {
   };
   add(unreadable, "unreadable");
   add(damaged, "damaged");
-  add(doubtful, "doubtful");
   return text.empty() ? "clean" : text;
 }
 

@@ -20,9 +20,9 @@ struct ScrubResult {
   std::uint64_t files = 0;
   std::optional<std::uint64_t> bytes;  // of file data; nothing if it has read only metadata
   std::uint64_t unreadable = 0, damaged = 0;
-  std::uint64_t doubtful = 0;  // files that seemed to lack data to a scrub of version 1.1
+  std::uint64_t doubtful = 0;  // Ignored; no key is ever taken out of the JSON.
 
-  // "clean", or "2 unreadable, 1 doubtful".
+  // "clean", or "2 unreadable, 1 damaged".
   std::string verdict() const;
   void json_fields(json::Coder coder);
 };

@@ -225,6 +225,7 @@ void StatusReport::Events::json_fields(json::Coder coder) {
   coder.field("raised", raised);
   coder.field("weakened", weakened);
   coder.field("gaps", gaps);
+  std::vector<std::string> too_old;  // No key is ever taken out of the JSON.
   coder.field("too_old", too_old);
 }
 

@@ -78,7 +78,6 @@ struct StatusReport {
   };
   struct Events {
     std::uint64_t raised = 0, weakened = 0, gaps = 0;
-    std::vector<std::string> too_old;  // as in clerk::ChangeFeed
     void json_fields(json::Coder coder);
   };
   struct Snapshot {

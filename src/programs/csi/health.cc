@@ -17,7 +17,7 @@ std::string problem_of_lost_files(const admin::StatusReport& status, const std::
   const std::string inner_root = absl::StrCat("/", fuse::inner_root_name);
   const std::size_t skipped = shown.starts_with(inner_root + "/") ? inner_root.size() : 0;
   const std::string in_store = absl::StrCat(status.subdirectory, shown.substr(skipped), "/");
-  // The list is bounded, and a daemon of version 1.1 sends none.
+  // The list is bounded.
   bool is_unsure = status.mount->lost_files > status.mount->lost_open_paths.size();
   for (const std::string& path : status.mount->lost_open_paths) {
     if ((path + "/").starts_with(in_store)) {

@@ -45,7 +45,8 @@ Status set_capacity(const Directory& volume, std::int64_t bytes) {
 
 // Whether the driver has made this directory. Normally the extended attribute `volume_mark` shows
 // that. Two kinds of the driver's directories lack it: an empty one whose creation was killed, and
-// a volume of version 1.1. Those are recognized by their mode, owner, entries and quota.
+// a volume that is older than the mark, and that version 1.2 has left as it was. Those are
+// recognized by their mode, owner, entries and quota.
 Result<bool> is_made_by_driver(const Directory& volume) {
   if (::fgetxattr(volume.fd(), volume_mark, nullptr, 0) >= 0) return true;
   if (errno != ENODATA) return fail(os::host_error(errno, "read its mark", volume.path()));

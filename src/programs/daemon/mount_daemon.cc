@@ -2,7 +2,6 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "file_system/fsck/scan/superblocks.h"
 #include "runtime/base/log/log.h"
 #include "schema/lock/lease_clock.h"
 #include "schema/stats/mount_figures.h"
@@ -100,7 +99,8 @@ void MountDaemon::answer_questions() {
       [this](auto asked) { return as_answer(host_.sync(asked.is_root)); });
   quota_answers_.emplace(world_, *mount_, link_, observer_.lock_service(), admin_);
   if (!link_.traits().holds_store) return;
-  admin_.answer_later<admin::AskUpgrade>([this](auto asked) { return upgrade(asked.features); });
+  admin_.answer_later<admin::AskUpgrade>(
+      [this](auto asked) { return link_.upgrade(asked.features); });
   // The process that holds the store also creates, deletes and serves its snapshots.
   admin_.answer_later<admin::AskCreateSnapshot>(
       [this](const auto& asked) { return create_snapshot(asked.name); });
@@ -117,18 +117,6 @@ Task<admin::AnswerTo<admin::AskSync>> MountDaemon::answer_sync() {
   const admin::AskSync::Answer answer{.is_ending = !host_.is_connected()};
   if (!answer.is_ending) CO_TRY_STATUS(synced);
   co_return answer;
-}
-
-// Upgrades a store that this process holds. The command cannot mount such a store to upgrade its
-// files, so this mount does that too.
-Task<Result<lockd::UpgradeReport>> MountDaemon::upgrade(FeatureBits wanted) {
-  CO_TRY(const lockd::UpgradeReport report, co_await link_.upgrade(wanted));
-  CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(link_.disk()));
-  if (!report.is_refused() && has_all(wanted, store_features) &&
-      !has_all(superblock.features, format::features_of_files)) {
-    CO_TRY_STATUS(co_await mount_->upgrade_files());
-  }
-  co_return report;
 }
 
 Task<Result<admin::NewSnapshot>> MountDaemon::create_snapshot(std::string name) {

@@ -99,7 +99,6 @@ class MountDaemon {
   void has_no_kernel();
   void answer_questions();
   Task<admin::AnswerTo<admin::AskSync>> answer_sync();
-  Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits wanted);
   Task<Result<admin::NewSnapshot>> create_snapshot(std::string name);
   observe::DaemonSample metrics_sample();
   std::string what() const;

@@ -54,13 +54,8 @@ Task<admin::AnswerTo<admin::AskRemoveQuota>> QuotaAnswers::remove(admin::AskRemo
 }
 
 Task<Result<bool>> QuotaAnswers::turn_quotas_on() {
-  const mount::MountStatus status = mount_.status();
-  if (status.has_quotas) co_return false;
-  if (!status.upgrades_on_demand) {
-    co_return needs_upgrade(Errc::version,
-                            "shuts version 1.0 out; run it when every machine has this version");
-  }
-  constexpr FeatureBits wanted = feature_1_0 | feature_quotas;  // Version 1.1 may stay.
+  if (mount_.status().has_quotas) co_return false;
+  constexpr FeatureBits wanted = oldest_store_features;  // Version 1.2 may stay.
   Task<Result<lockd::UpgradeReport>> upgrading =
       lock_service_.is_remote() ? lock_service_.upgrade(wanted) : link_.upgrade(wanted);
   const Result<lockd::UpgradeReport> report = co_await upgrading;
@@ -73,7 +68,8 @@ Task<Result<bool>> QuotaAnswers::turn_quotas_on() {
     co_return needs_upgrade(Errc::in_use, "is not possible yet, because " + why);
   }
   const TimePoint until = world_.clock.now() + upgrade_news_timeout;
-  while (!mount_.status().has_quotas && world_.clock.now() < until) {
+  while (!mount_.status().has_quotas) {
+    if (world_.clock.now() >= until) co_return needs_upgrade(Errc::again, "is not confirmed yet");
     co_await sleep_for(world_, upgrade_news_look_again);
   }
   co_return report->has_changed;

@@ -1,9 +1,8 @@
 // A mount's answers to `plumeria quota`.
 //
-// The first quota needs a store feature (docs/design/versions.md). If the store was made by a
-// version that knows quotas (format::Superblock::upgrades_on_demand), the daemon asks for that
-// upgrade itself, so that the asker needs no key or certificate. Any other store needs `plumeria
-// upgrade` first.
+// A store that version 1.2 has made lacks a store feature until its first quota
+// (docs/design/versions.md). The daemon asks for that upgrade itself, so that the asker needs no
+// key or certificate.
 //
 // Ownership  Borrows its constructor's arguments. It is destroyed when the executor runs no more.
 // Threads    The executor's.

@@ -50,7 +50,7 @@ Task<void> SpaceWatch::list_snapshots() {
   if (!all) co_return;
   last_snapshot_.reset();
   for (const disk::Snapshot& one : *all) {
-    if (!disk::is_series_of_scrubs(disk::series_of(one.name))) last_snapshot_ = one.created;
+    if (disk::series_of(one.name) != disk::scrub_series) last_snapshot_ = one.created;
   }
 }
 

@@ -1,5 +1,8 @@
 // The feature bits by which programs of different versions work together (docs/design/versions.md).
 // Each connection's handshake tells the peer's bits. A bit never changes its meaning.
+//
+// A new bit is a constant here, which is added to `own_features`. If all mounts must understand it,
+// it is added to `store_features` too.
 #pragma once
 
 #include <cstdint>
@@ -8,36 +11,17 @@ namespace plumeria {
 
 using FeatureBits = std::uint64_t;
 
-// Delegations, images, retained data and batches of writes. Clients require it of their servers.
-constexpr FeatureBits feature_base = 1;
-// Store features, and the take-over of mounts. Clients require it of their servers too.
-constexpr FeatureBits feature_1_0 = 2;
-// Quotas: ids in inodes, accounts, ledgers, and their locks.
+// The ten bits of version 1.2, the oldest one with which this program works. The handshake refuses
+// a program that lacks one, so no other code asks for them.
+constexpr FeatureBits oldest_features = 0x3ff;
+// Those of them that `plumeria upgrade` of version 1.2 records in the view.
+constexpr FeatureBits oldest_store_features = 0x36;
+// The one of those that a store which version 1.2 has made gets with its first quota.
 constexpr FeatureBits feature_quotas = 4;
-// A fence on a pool raises the snapshot sequence, and lock messages count the recoveries.
-constexpr FeatureBits feature_fence_sequence = 8;
 
-// Missing data are noticed: inodes have expected data, and the disk has read_stored().
-constexpr FeatureBits feature_missing_data = 16;
-// Quotas charge the blocks of directories and extended attributes, their sums may exceed 64 bits,
-// and orphan lists name the tails of files.
-constexpr FeatureBits feature_full_charges = 32;
-// The coordinator understands the item lock::Waiting.
-constexpr FeatureBits feature_waiting = 64;
-// The disk server has the operation write_in_order.
-constexpr FeatureBits feature_ordered_batch = 128;
-// The coordinator counts the inodes for statfs(2): the items lock::CountInodes and InodesCounted.
-constexpr FeatureBits feature_inode_count = 256;
-// Mounts send change records, and the coordinator forwards them (lock/change_record.h).
-constexpr FeatureBits feature_change_records = 512;
-
-constexpr FeatureBits own_features =
-    feature_base | feature_1_0 | feature_quotas | feature_fence_sequence | feature_missing_data |
-    feature_full_charges | feature_waiting | feature_ordered_batch | feature_inode_count |
-    feature_change_records;
-// The bits that `plumeria upgrade` makes a store require of its mounts and lock servers.
-constexpr FeatureBits store_features =
-    feature_1_0 | feature_quotas | feature_missing_data | feature_full_charges;
+constexpr FeatureBits own_features = oldest_features;
+// The bits that `mkfs` and `plumeria upgrade` make a store require of its mounts and lock servers.
+constexpr FeatureBits store_features = oldest_store_features;
 
 constexpr bool has_all(FeatureBits bits, FeatureBits wanted) { return (bits & wanted) == wanted; }
 static_assert(has_all(own_features, store_features));

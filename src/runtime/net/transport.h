@@ -43,8 +43,8 @@ constexpr std::size_t message_size_max = (4u << 20) + 4096;
 // writes to the disk need more. The server closes the connection of a peer that exceeds it.
 constexpr std::size_t message_without_data_max = (64u << 10) + 4096;
 
-// The protocol of version 1.0. It is frozen: a change is a feature bit (base/features.h). Peers of
-// another version are refused in the handshake, with a message that names both versions.
+// The protocol is frozen: a change is a feature bit (base/features.h). Peers with another protocol
+// version are refused in the handshake, with a message that names both versions.
 constexpr std::uint32_t protocol_version = 12;
 
 class Transport {
@@ -91,8 +91,10 @@ class Transport {
   // The feature bits that the peer has announced on the present connection; nothing while there is
   // no connection. The next connection may lead to an older program.
   virtual std::optional<FeatureBits> features(PeerId /*peer*/) const { return own_features; }
+  // False while there is no connection.
   bool has_feature(PeerId peer, FeatureBits wanted) const {
-    return has_all(features(peer).value_or(0), wanted);
+    const std::optional<FeatureBits> shown = features(peer);
+    return shown && has_all(*shown, wanted);
   }
   // Client side: whether the last handshake has failed for the server's version or features.
   virtual bool is_incompatible(PeerId /*server*/) const { return false; }

@@ -57,7 +57,8 @@ enum class QuotaId : std::uint64_t { none = 0 };
 struct QuotaTag {
   QuotaId id{};
   // Whether the inode's blocks of directory entries and of extended attributes count too. False
-  // outside trees, and in trees that version 1.1 has counted.
+  // outside trees, and in a tree that is older than its store's upgrade to version 1.2 and that the
+  // upgrade has not counted again, as in a snapshot from before it.
   bool charges_blocks = false;
   friend bool operator==(const QuotaTag&, const QuotaTag&) = default;
 };

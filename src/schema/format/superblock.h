@@ -11,7 +11,7 @@
 //  80  u8[16] uuid
 //  96  u8 label length, then up to 63 bytes of label
 // 160  u8 has_spare              1: these very bytes are also at spare_superblock_id
-// 161  u8 upgrades_on_demand     1: its first quota may upgrade the store
+// 161  u8 upgrades_on_demand     only for version 1.2, and otherwise kept as it is
 #pragma once
 
 #include <array>
@@ -19,7 +19,6 @@
 #include <string>
 
 #include "runtime/base/bytes.h"
-#include "runtime/base/features.h"
 #include "runtime/base/result.h"
 #include "schema/format/block.h"
 #include "schema/format/geometry.h"
@@ -45,21 +44,11 @@ constexpr std::uint64_t feature_expected_data = 64;
 // Inodes may be charged for their blocks of metadata, the sums of quotas may exceed 64 bits, and
 // orphan lists may name tails.
 constexpr std::uint64_t feature_charged_blocks = 128;
-// Every store that version 1.0 or a later one has made has these, and a mount requires them.
+// What this program may write into any store that it accepts, whatever the superblock says.
 constexpr std::uint64_t basic_features =
-    feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges;
-constexpr std::uint64_t known_features = basic_features | feature_small_inodes | feature_accounts |
-                                         feature_expected_data | feature_charged_blocks;
-// The features for which each existing file has to be brought up to date. If a store's superblock
-// lacks one of them, `plumeria upgrade` walks all files of the store.
-constexpr std::uint64_t features_of_files = feature_expected_data | feature_charged_blocks;
-// What a store with these lock::View::features may contain, whatever its superblock says.
-constexpr std::uint64_t features_implied_by(FeatureBits of_view) {
-  if (!has_all(of_view, feature_1_0)) return 0;
-  return basic_features | (has_all(of_view, feature_quotas) ? feature_accounts : 0) |
-         (has_all(of_view, feature_missing_data) ? feature_expected_data : 0) |
-         (has_all(of_view, feature_full_charges) ? feature_charged_blocks : 0);
-}
+    feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges |
+    feature_accounts | feature_expected_data | feature_charged_blocks;
+constexpr std::uint64_t known_features = basic_features | feature_small_inodes;
 constexpr std::size_t label_max = 63;
 
 struct Superblock {
@@ -73,6 +62,9 @@ struct Superblock {
   Geometry geometry;
   bool has_spare = false;
   bool upgrades_on_demand = false;
+
+  // Whether version 1.0 or 1.1 could have written it. An upgrade does not change that.
+  bool is_before_1_2() const { return (features & feature_expected_data) == 0; }
 };
 
 constexpr BlockId superblock_id{superblock_segment, 0};

@@ -46,7 +46,6 @@ constexpr std::size_t lock_message_max = 64u << 10;  // bytes
 constexpr std::size_t figures_size_max = 60'000;     // bytes
 constexpr std::size_t left_out_max = 1024;           // allocation groups in one CountInodes
 constexpr std::size_t change_records_max = 100;      // in one item
-constexpr std::size_t too_old_max = 16;              // labels in one ChangesForwarded
 
 // The number of a request. It comes from the clerk's own counter and grows with every request.
 enum class Sequence : std::uint64_t { none = 0 };
@@ -98,7 +97,7 @@ struct Working {
 // itself waiting for a lock of another client. The coordinator then postpones its eviction
 // (docs/design/leases.md, "Eviction").
 struct Waiting {
-  static constexpr ItemType type{30, "waiting", feature_waiting};
+  static constexpr ItemType type{30, "waiting"};
   friend bool operator==(const Waiting&, const Waiting&) = default;
 };
 // Precedes a renewal while the store, or a part of it, does not answer the mount.
@@ -132,7 +131,7 @@ struct Figures {
 // Asks the coordinator how many inodes are in use (docs/design/space.md, "Counting inodes"). The
 // answer is InodesCounted. A coordinator that cannot count does not answer.
 struct CountInodes {
-  static constexpr ItemType type{31, "count inodes", feature_inode_count};
+  static constexpr ItemType type{31, "count inodes"};
   std::uint64_t serial = 0;             // from the clerk's own counter
   std::vector<std::uint64_t> left_out;  // allocation groups that the sender counts itself
   void fields(auto& wire) {
@@ -144,7 +143,7 @@ struct CountInodes {
 // A mount's next change records, for the coordinator (docs/design/events.md, "Records"). It is sent
 // only after ChangesWanted, then at least once a second, and is not acknowledged.
 struct ChangesMade {
-  static constexpr ItemType type{32, "changes made", feature_change_records};
+  static constexpr ItemType type{32, "changes made"};
   // Counts these items from 1 within a lease. A number is skipped for changes that have no record.
   std::uint64_t serial = 0;
   WallTime sent{};       // the store's time
@@ -159,7 +158,7 @@ struct ChangesMade {
 // Asks the coordinator for the change records of other mounts, until the lease ends. It is repeated
 // once a second, and each one is answered with a ChangesForwarded.
 struct Subscribe {
-  static constexpr ItemType type{33, "subscribe", feature_change_records};
+  static constexpr ItemType type{33, "subscribe"};
   friend bool operator==(const Subscribe&, const Subscribe&) = default;
 };
 // Ends the lease of a client that has written everything back. The answer is Left or Lost.
@@ -355,7 +354,7 @@ struct DelegationReturn {
 // Asks for copies of another lease's file locks (docs/design/application-locks.md, "Copies"). It is
 // numbered and answered like a FileLockCall: ok, or again if that lease lacks any of them.
 struct FileLockCopy {
-  static constexpr ItemType type{29, "file lock copy", feature_1_0};
+  static constexpr ItemType type{29, "file lock copy"};
   CallNumber call{}, done_below{};
   LeaseNumber holder{};
   std::vector<FileLock> locks;
@@ -433,7 +432,7 @@ struct Renewed {
 };
 // View::features, if there are any. It is sent when they grow, and before Joined and Renewed.
 struct StoreFeatures {
-  static constexpr ItemType type{99, "store features", feature_1_0};
+  static constexpr ItemType type{99, "store features"};
   FeatureBits features = 0;
   void fields(auto& wire) { wire(features); }
   friend bool operator==(const StoreFeatures&, const StoreFeatures&) = default;
@@ -587,7 +586,7 @@ struct FiguresWanted {
 };
 // The answer to the CountInodes with this serial number.
 struct InodesCounted {
-  static constexpr ItemType type{100, "inodes counted", feature_inode_count};
+  static constexpr ItemType type{100, "inodes counted"};
   std::uint64_t serial = 0;
   std::uint64_t used = 0;  // inodes, in all allocation groups but those that were left out
   void fields(auto& wire) { wire(serial, used); }
@@ -595,24 +594,23 @@ struct InodesCounted {
 };
 // Tells a mount whether another one subscribes, and so whether it is to send ChangesMade.
 struct ChangesWanted {
-  static constexpr ItemType type{101, "changes wanted", feature_change_records};
+  static constexpr ItemType type{101, "changes wanted"};
   bool are_wanted = false;
   void fields(auto& wire) { wire(are_wanted); }
   friend bool operator==(const ChangesWanted&, const ChangesWanted&) = default;
 };
 // Change records of other mounts, for a subscriber.
 struct ChangesForwarded {
-  static constexpr ItemType type{102, "changes forwarded", feature_change_records};
+  static constexpr ItemType type{102, "changes forwarded"};
   // Counts the items to this subscriber. A number is skipped for records that are lost.
   std::uint64_t serial = 0;
   // The store's time up to which all changes have been forwarded, or reported by a skipped number.
   WallTime complete_until{};
   std::vector<ChangeRecord> records;
-  // Only without records: the labels of the first mounts that are too old to send any.
-  std::vector<std::string> too_old;
+  std::vector<std::string> unused;  // Always empty, and ignored.
   void fields(auto& wire) {
-    wire(serial, complete_until, records, too_old);
-    wire.require(records.size() <= change_records_max && too_old.size() <= too_old_max);
+    wire(serial, complete_until, records, unused);
+    wire.require(records.size() <= change_records_max && unused.size() <= 16);
   }
   friend bool operator==(const ChangesForwarded&, const ChangesForwarded&) = default;
 };
@@ -672,8 +670,8 @@ struct Header {
 
   // The number of leases that the coordinator has recovered, from which a mount on a pool learns of
   // fences (docs/design/pool.md, "If the blocklist is cleared"). It never falls within an epoch. It
-  // travels in the field `position`, which a pool does not use otherwise, and is sent only to peers
-  // with feature_fence_sequence. It is 0 if the header has a real position.
+  // travels in the field `position`, which a pool does not use otherwise. It is 0 if the header has
+  // a real position.
   std::uint64_t recoveries() const { return position.id == 0 ? position.count : 0; }
   void set_recoveries(std::uint64_t count) { position = {.count = count}; }
 

@@ -349,7 +349,7 @@ Task<Result<std::uint64_t>> RemoteDisk::write_batch(Batch batch, LeaseNumber lea
 }
 
 bool RemoteDisk::orders_writes() const {
-  return state_->transport.has_feature(state_->server, feature_ordered_batch);
+  return state_->transport.features(state_->server).has_value();
 }
 
 Task<Status> RemoteDisk::write_in_order(OrderedBatch batch, LeaseNumber lease) {

@@ -78,8 +78,6 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
   lock::SeenPosition& seen_position();
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override;
-  // Requires: the store has the feature for expected data. Only that guarantees that the server
-  // knows this request, because an older server does not open such a store.
   Task<Result<Bytes>> read_stored(SnapshotId id, Address from, std::uint64_t length) override;
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
                      Durability durability) override;
@@ -88,8 +86,8 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
   Task<Status> flush_segments(std::vector<Segment> segments) override;
   Task<Result<std::uint64_t>> write_batch(Batch batch, LeaseNumber lease) override;
   bool orders_writes() const override;
-  // Errc::not_supported: the server lacks the feature, or has refused a resent change. Either can
-  // come about while the call waits, so an earlier server may have executed the batch all the same.
+  // Errc::not_supported: the server has refused a resent change. That can come about while the call
+  // waits, so an earlier server may have executed the batch all the same.
   Task<Status> write_in_order(OrderedBatch batch, LeaseNumber lease) override;
   Task<Status> preallocate(Address from, std::uint64_t length, LeaseNumber lease) override;
   Task<Result<std::uint64_t>> allocated(Segment segment) override;

@@ -234,12 +234,10 @@ void RemoteDisk::State::answered(Reply reply, Bytes payload) {
 }
 
 // Sends a call for the first time in this session, or fails and erases an ordered batch that must
-// not be sent. A restarted server may be an older program. It may also have refused a resent
-// change, and the chunks of the batch could then make lost data part of a file.
+// not be sent. A restarted server may have refused a resent change, and the chunks of the batch
+// could then make lost data part of a file.
 void RemoteDisk::State::send_or_withhold(Call& call) {
-  const bool is_withheld =
-      call.request.operation == Operation::write_in_order &&
-      (!losses.empty() || !transport.has_feature(server, feature_ordered_batch));
+  const bool is_withheld = call.request.operation == Operation::write_in_order && !losses.empty();
   if (!is_withheld) return send_first_time(call);
   rarely<"remote disk: an ordered batch is withheld">();
   const std::uint64_t order = call.order;

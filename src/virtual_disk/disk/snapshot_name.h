@@ -12,13 +12,6 @@ constexpr std::string_view series_suffix_shape = "-0000-00-00-000000";
 // name alone the snapshots that a killed scrub has left behind. So no other command may make or
 // send a snapshot of this series.
 constexpr const char* scrub_series = "scrub-temporary@plumeria";
-// The series that the scrubs of versions 1.0 and 1.1 use. Those versions also let users give this
-// name to their own snapshots, so the scrubs of later versions do not delete them.
-constexpr const char* former_scrub_series = "scrub";
-
-inline bool is_series_of_scrubs(std::string_view series) {
-  return series == scrub_series || series == former_scrub_series;
-}
 
 // The prefix of the series that a snapshot of this name belongs to; empty if it belongs to none.
 std::string_view series_of(std::string_view name);

@@ -61,8 +61,8 @@ enum class Operation : std::uint8_t {
   read_snapshot_register = 21,
   list_changes = 22,
   write_batch = 23,
-  read_stored = 24,     // only to a server with feature_missing_data
-  write_in_order = 25,  // only to a server with feature_ordered_batch
+  read_stored = 24,
+  write_in_order = 25,
 };
 
 // Whether the reply's payload is up to Request::length bytes of a segment.

@@ -356,15 +356,6 @@ TEST_P(OrderedBatchTest, ItIsRepeatedAfterAPowerCutAndCoversWhatWasResent) {
   EXPECT_EQ(client->counters().retained_bytes, 0u);
 }
 
-TEST_P(OrderedBatchTest, AServerThatComesBackAsAnOlderProgramDoesNotGetIt) {
-  network.set_features("server", own_features & ~feature_ordered_batch);
-  restart_server_soon();
-  EXPECT_EQ(error_of_batch(), Errc::not_supported);
-  EXPECT_EQ(progress(), "---");
-  EXPECT_FALSE(client->orders_writes());
-  EXPECT_TRUE(wait(client->flush()));
-}
-
 TEST_P(OrderedBatchTest, NoChunkFollowsAChangeThatARestartedServerHasRefused) {
   ASSERT_TRUE(write(*client, {data.segment, 512}, bytes(2)));
   restart_server_soon();

@@ -366,7 +366,7 @@ class Errors(harness.Case):
                 (b"SSH-2.0-OpenSSH_9.2\r\n", "does not speak|at this port", True),
                 (newer, f"version {VERSION + 1}|version {VERSION}", True),
                 (b"", "sent no handshake|at this port", False),
-                (greeting(features=0), "earlier version|upgrade it", True),
+                (greeting(features=7), "earlier version|upgrade it to version 1.2", True),
                 (greeting() + b"\xff" * 1000, "not a message", False)):
             with socket.socket() as ear:
                 ear.bind(("127.0.0.1", 0))

@@ -1,15 +1,53 @@
 #!/usr/bin/env python3
-"""The real program of version 1.0 works beside this one until the store is upgraded."""
-import fcntl
+"""This program and the last release use each other's stores, logs and streams."""
+import hashlib
 import os
+import shutil
+import stat
 
 import harness
 from harness import PLUMERIA, earlier, run
-from harness.file_locks import holder_of
-from harness.loads import FsyncLoad, go_on, start_loads
-from harness.quotas import PAGE, counted, fill, quota, usage
+from harness.loads import write_synced
+from harness.quotas import counted, usage
 
-PAUSE = 0.02  # seconds between the steps of a load
+
+def fill(top):
+    """One of everything that has a form of its own on the disk."""
+    (top / "many").mkdir(parents=True)
+    for number in range(150):
+        (top / f"many/a rather long name {number}").touch()
+    for name, size in (("inline", 100), ("small", 30_000), ("large", 5_000_000)):
+        write_synced(top / name, os.urandom(size))
+    with open(top / "sparse", "wb") as file:
+        file.seek(20_000_000)
+        file.write(b"end")
+    os.link(top / "small", top / "many/link")
+    os.symlink("many/link", top / "symlink")
+    os.symlink("x" * 4095, top / "long symlink")
+    os.mkfifo(top / "fifo")
+    os.chown(top / "inline", 12, 34)
+    os.setxattr(top / "large", "user.long", os.urandom(3000))
+    os.setxattr(top / "small", "user.chain", os.urandom(20_000))
+
+
+def change(top):
+    write_synced(top / "large", os.urandom(5000), 0)
+    write_synced(top / "small", os.urandom(5000), os.O_APPEND)
+    os.truncate(top / "sparse", 100_000)
+    os.rename(top / "inline", top / "many/moved")
+    os.unlink(top / "fifo")
+
+
+def tree(top):
+    def describe(path):
+        found, content = path.lstat(), None
+        if stat.S_ISREG(found.st_mode):
+            content = (hashlib.md5(path.read_bytes()).hexdigest(),
+                       {name: os.getxattr(path, name) for name in os.listxattr(path)})
+        elif stat.S_ISLNK(found.st_mode):
+            content = os.readlink(path)
+        return found.st_mode, found.st_nlink, found.st_uid, found.st_gid, found.st_mtime_ns, content
+    return {str(path.relative_to(top)): describe(path) for path in top.rglob("*")}
 
 
 class PreviousRelease(harness.Case):
@@ -17,128 +55,98 @@ class PreviousRelease(harness.Case):
 
     @classmethod
     def setUpClass(cls):
-        cls.previous = earlier.program("1.0.0")
+        cls.previous = earlier.program()
 
-    def old_store(self):
-        with earlier.running(self.previous):
-            return self.world.mkfs("store", "--log-size", "8M", "--lease", 10)
-
-    def start(self):
-        """Version 1.0 makes and serves a store. Both versions work in "tree"."""
-        self.store = self.old_store()
-        with earlier.running(self.previous):
+    def start(self, program):
+        """`program` makes, serves, mounts and fills a store."""
+        self.maker = program
+        with earlier.running(program):
+            self.store = self.world.mkfs("store", "--log-size", "8M")
             self.server = self.world.serve(self.store)
-            self.old = self.world.mount(self.server, "old")
-        self.new = self.world.mount(self.server, "new")
-        self.assertEqual(self.old.status()["version"], "1.0.0")
-        self.tree, self.loads = self.new / "tree", []
-        os.mkdir(self.tree)
-        for mount in (self.old, self.new):
-            self.loads += start_loads(mount / "tree", mount.path.name, PAUSE)
-            self.loads.append(FsyncLoad(mount / "tree/shared", prefix=mount.path.name, pause=PAUSE))
-        for load in self.loads:
-            self.addCleanup(load.stop)
-        go_on(*self.loads)
+            self.first = self.world.mount(self.server, "first")
+        fill(self.first / "d")
 
-    def assertRefused(self, code, reason, *words):
-        done = run(PLUMERIA, *words, check=False)
-        self.assertEqual(done.returncode, code, done.stderr)
-        self.assertRegex(done.stderr, reason)
-        go_on(*self.loads)
-
-    def assertNoQuota(self, code, reason):
-        self.assertRefused(code, reason, "quota", "set", self.tree, "--bytes", "1G")
-        self.assertEqual(quota("list", self.tree), [])
-
-    def assertShutOut(self, *words):
-        done = run(self.previous, *words, check=False)
-        self.assertNotEqual(done.returncode, 0)
-        self.assertIn("upgrade", done.stderr)
-
-    def replace_server(self):
+    def make_snapshots_and_stop(self):
+        """Returns the tree of each. The second is also that of the store."""
+        trees = {}
+        for name in ("monday", "tuesday"):
+            if trees:
+                change(self.first / "d")
+            run(self.maker, "snapshot", "create", self.first.path, name)
+            trees[name] = tree(self.first.path)
+        with earlier.running(self.maker):
+            self.first.umount()
         self.server.stop()
-        self.server = self.world.serve(self.store, port=self.server.port)
-        go_on(*self.loads)
+        return trees
 
-    def check_quotas_work_and_shut_it_out(self):
-        quota("set", self.tree, "--bytes", "1G")
-        go_on(*self.loads)
-        for load in self.loads:
-            load.stop()
-        for load in self.loads:
-            load.check(self.tree / load.directory.name)
-        self.eventually(lambda: usage(self.tree) == counted(self.tree), 10, "all is counted")
-        quota("set", self.tree, "--bytes", usage(self.tree)[0] + 3 * PAGE)
-        self.assertEqual(fill(self.old / "tree/last"), 3)
-        for mount in (self.old, self.new):
-            self.assertEqual(mount.status()["mount"]["rejoins"], 0)
-            mount.umount()
-        self.assertShutOut("mount", self.server.address, self.old.path, "--foreground")
+    def check_and_use(self, store, present, snapshots=None):
+        server = self.world.serve(store)
+        mount = self.world.mount(server, "second")
+        self.assertEqual(tree(mount.path), present)
+        run(harness.PLUMERIA, "scrub", mount.path, "--data")
+        fill(mount / "e")
+        run(harness.PLUMERIA, "quota", "set", mount / "e", "--bytes", "1G")
+        shutil.rmtree(mount / "d")
+        for name, expected in (snapshots or {}).items():
+            self.assertEqual(tree(mount / ".snapshots" / name), expected, name)
+        mount.umount()
+        server.stop()
+        self.world.fsck(store)
+
+    def check_unreplayed_log(self, writer, reader):
+        self.start(writer)
+        change(self.first / "d")
+        run(writer, "sync", self.first.path)
+        expected = tree(self.first.path)
+        self.first.kill()
+        self.server.kill()
+        with earlier.running(reader):
+            self.assertRegex(self.world.fsck(self.store).stdout, r"which change [1-9]\d* blocks")
+            self.check_and_use(self.store, expected)
+
+    def check_streams(self, sender, receiver):
+        self.start(self.previous)
+        trees, copy = self.make_snapshots_and_stop(), f"{self.store}-copy"
+        for which in ("monday", "tuesday --since monday"):
+            run("bash", "-o", "pipefail", "-c",
+                f'"$0" snapshot send "$1" {which} | "$2" snapshot receive "$3"',
+                sender, self.store, receiver, copy)
+        self.check_and_use(copy, trees["tuesday"], trees)
+
+    def test_its_store_with_an_unreplayed_log(self):
+        self.check_unreplayed_log(self.previous, PLUMERIA)
+
+    def test_it_uses_a_new_store_that_has_no_feature_which_it_lacks(self):
+        self.check_unreplayed_log(PLUMERIA, self.previous)
+
+    def test_its_store_with_snapshots_before_and_after_an_upgrade(self):
+        self.start(self.previous)
+        trees = self.make_snapshots_and_stop()
+        self.check_and_use(self.store, trees["tuesday"], trees)
+        run(PLUMERIA, "upgrade", self.store)
+        run(PLUMERIA, "snapshot", "rollback", self.store, "monday")
+        self.check_and_use(self.store, trees["monday"], trees)
+
+    def test_its_store_with_a_quota(self):
+        self.start(self.previous)
+        run(self.previous, "quota", "set", self.first / "d", "--bytes", "1G")
+        before = usage(self.first / "d")
+        self.first.umount()
         self.server.stop()
-        self.assertShutOut("fsck", self.store, "--repair")
+        mount = self.world.mount(self.store, "second")
+        self.assertEqual(usage(mount / "d"), before)
+        change(mount / "d")
+        for name in ("large", "small", "many/link"):  # counted() knows no extended attributes.
+            os.unlink(mount / "d" / name)
+        self.assertEqual(usage(mount / "d"), counted(mount / "d"))
+        mount.umount()
         self.world.fsck(self.store)
 
-    def test_its_store_is_upgraded_only_on_request(self):
-        self.start()
-        self.assertRefused(4, "--take-over", "quota", "show", self.old.path)
-        self.assertRefused(3, "too old: the coordinator", "upgrade", self.new.path)
-        self.replace_server()
-        self.assertRefused(3, "too old: the mount .*/old", "upgrade", self.new.path)
-        self.old.take_over()
-        self.assertNoQuota(4, "plumeria upgrade")
-        run(PLUMERIA, "upgrade", self.new.path)
-        self.check_quotas_work_and_shut_it_out()
+    def test_its_streams(self):
+        self.check_streams(self.previous, PLUMERIA)
 
-    def test_it_refuses_a_new_store(self):
-        """It would make holes in data that the inodes expect."""
-        done = run(self.previous, "fsck", self.world.mkfs(), "--repair", check=False)
-        self.assertEqual(done.returncode, 4, done.stderr)
-        self.assertIn("features", done.stderr)
-
-    def test_its_coordinator_brings_no_foreign_process_id(self):
-        with earlier.running(self.previous):
-            server = self.world.serve(self.world.mkfs())
-        a, b = (self.world.mount(server, name) for name in "ab")
-        holder = self.hands()
-        holder.do(fcntl.lockf, holder.do(os.open, a / "f", os.O_RDWR | os.O_CREAT), fcntl.LOCK_EX)
-        self.assertEqual([holder_of(self.open(mount / "f")) for mount in (b, a)],
-                         [0, holder.process.pid])
-
-    def test_a_scrub_keeps_a_snapshot_that_it_has_let_a_user_make(self):
-        store, name = self.old_store(), "scrub-2001-02-03-040506"
-        run(self.previous, "snapshot", "create", store, name)
-        run(PLUMERIA, "scrub", store)
-        self.assertIn(name, run(PLUMERIA, "snapshot", "list", store).stdout)
-
-    def test_it_and_this_version_take_a_mounted_snapshot_over_from_each_other(self):
-        """In between the kernel stops sending OPEN, so its second daemon reads without handles."""
-        with earlier.running(self.previous):
-            server = self.world.serve(self.old_store())
-            live = self.world.mount(server, "live")
-            for name in ("kept", "first", "second"):
-                (live / name).mkdir()
-                (live / name / "file").write_text(name)
-            run(self.previous, "snapshot", "create", live.path, "then")
-            past = self.world.mount(server, "past", "-o", "snapshot=then")
-        kept = self.open(past / "kept/file", os.O_RDONLY)
-        for name, program in (("first", PLUMERIA), ("second", self.previous)):
-            with earlier.running(program):
-                past.take_over()
-            os.posix_fadvise(kept, 0, 0, os.POSIX_FADV_DONTNEED)
-            self.assertEqual(os.pread(kept, 99, 0), b"kept")
-            self.assertEqual(os.listdir(past / name), ["file"])
-            self.assertEqual((past / name / "file").read_text(), name)
-
-    def test_it_replays_the_log_of_this_version(self):
-        self.start()
-        self.new.kill()
-        for load in self.loads:
-            load.stop()
-        for load in self.loads:
-            load.check(self.old / "tree" / load.directory.name)
-        self.old.umount()
-        self.server.stop()
-        run(self.previous, "fsck", self.store)
+    def test_a_copy_that_it_has_received(self):
+        self.check_streams(PLUMERIA, self.previous)
 
 
 if __name__ == "__main__":

@@ -107,7 +107,7 @@ class Embedded(harness.Case):
             self.assertFails(code, reason, "set", path, "--bytes", "1M")
         self.assertFails(1, "no quota", "show", self.tree)
         self.assertFails(2, "name a mount", "list", "127.0.0.1:7411")
-        self.assertIn("is upgraded", run(PLUMERIA, "quota", "set", self.tree, "--inodes", 9).stderr)
+        self.assertEqual(run(PLUMERIA, "quota", "set", self.tree, "--inodes", 9).stderr, "")
         self.assertFails(1, "quota", "remove", self.tree / "inner")
         run(PLUMERIA, "mount", self.store, self.mount.path, "-o", "remount,ro")
         self.assertFails(1, "read-only", "remove", self.tree)

@@ -85,8 +85,8 @@ class Scrub(ScrubCase):
         [name] = self.snapshots(mount.path)
         scrub.kill()
         series, date = name[:-18], "-2001-02-03-040506"
-        for verb, *words in (("send", name), ("create", series + date), ("create", "scrub" + date),
-                             ("create", series, "--keep", 1), ("create", "scrub", "--keep", 1)):
+        for verb, *words in (("send", name), ("create", series + date),
+                             ("create", series, "--keep", 1)):
             done = run(PLUMERIA, "snapshot", verb, mount.path, *words, check=False)
             self.assertEqual((done.returncode, "plumeria scrub" in done.stderr), (2, True), done)
 

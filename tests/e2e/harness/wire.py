@@ -9,7 +9,7 @@ import struct
 LOCK, DISK, ADMIN = 1, 2, 3
 PROTOCOL_VERSION, LOCK_VERSION = 12, 9
 LIST_CHANGES, WRITE_BATCH, WRITE_IN_ORDER, NOT_PERMITTED = 22, 23, 25, 11  # of the disk
-FEATURES = 3  # that the program requires of servers; this client claims none
+FEATURES = 0x3ff  # that the program requires of others; this client claims none
 DENIED = 85  # of the lock service
 XXHASH = ctypes.CDLL("libxxhash.so.0")
 XXHASH.XXH3_64bits_withSeed.restype = ctypes.c_uint64

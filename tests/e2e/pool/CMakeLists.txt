@@ -48,9 +48,7 @@ endforeach()
 add_on_a_pool(memstore commands/take_over PART pool)
 add_on_a_pool(memstore commands/upgrading PART pool)
 add_on_a_pool(memstore security/neighbours PART pool ALONE)
-foreach(program commands/earlier_version commands/previous_release)
-  add_on_a_pool(bluestore ${program} PART last-release ALONE)
-endforeach()
+add_on_a_pool(bluestore commands/previous_release PART last-release ALONE)
 
 # Unlike memstore, BlueStore keeps holes inside an object, takes time to commit, and outlives its
 # OSD. These programs depend on that, or have slow tests that no sample above runs on a pool.

@@ -165,12 +165,11 @@ class Keys(KeyCase):
         self.assertEqual(mount.status()["mount"]["rejoins"], 0)
 
     def test_a_store_without_a_secret_is_refused_with_advice(self):
-        """Builds before version 1.0 kept one authority's key in its place."""
         self.control("rmomapkey", "setting/secret")
         self.path("m").mkdir()
         done = run(PLUMERIA, "mount", self.store, self.path("m"), "--foreground", check=False)
         self.assertNotEqual(done.returncode, 0)
-        self.assertIn("`plumeria upgrade` of version 1.1", done.stderr)
+        self.assertIn("`plumeria destroy` removes it", done.stderr)
 
 
 if __name__ == "__main__":

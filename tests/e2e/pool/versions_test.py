@@ -59,20 +59,35 @@ class Versions(PoolCase):
         lockd.kill()
         self.eventually(lambda: "back in time" in mount.messages(), TIMEOUT, "the mount notices")
 
-    def test_an_upgrade_in_use_and_a_later_one(self):
-        mount = self.world.mount(self.store, "m")
-        stream = rights_table.make_stream(self, self.store)
-        self.assertIn("is upgraded", run(PLUMERIA, "upgrade", mount.path).stdout)
-        mount.umount()
+    def change_view(self, change):
         self.world.fsck(self.store)  # It waits for the end of the coordinator.
         rados = ("rados", "-p", POOL, "-N", namespace_of(self.store))
         value, key = self.world.directory / "value", "register/view"
         run(*rados, "getomapval", "control", key, value)
-        view = versions.with_later_feature(value.read_bytes()[:-8])
+        view = change(value.read_bytes()[:-8])
         checksum = wire.checksum(view, wire.checksum(key.encode()))
         value.write_bytes(view + struct.pack("<Q", checksum))
         run("sh", "-c", '"$@" <"$0"', value, *rados, "setomapval", "control", key)
+
+    def test_an_upgrade_in_use_and_a_later_one(self):
+        self.change_view(versions.without_features)
+        mount = self.world.mount(self.store, "m")
+        stream = rights_table.make_stream(self, self.store)
+        self.assertIn("is upgraded", run(PLUMERIA, "upgrade", mount.path).stdout)
+        mount.umount()
+        self.change_view(versions.with_later_feature)
         versions.check_all_refuse(self, self.store, stream, "lockd")
+
+    def test_a_store_of_1_1_is_refused(self):
+        stream = rights_table.make_stream(self, self.store)
+        self.change_view(versions.without_features)
+        rados = ("rados", "-p", POOL, "-N", namespace_of(self.store))
+        block, name = self.world.directory / "block", f"{0:016x}.{0:016x}"
+        run(*rados, "get", name, block)
+        block.write_bytes(versions.with_features(block.read_bytes(), versions.FEATURES_OF_1_1))
+        run(*rados, "put", name, block)
+        more = (f"snapshot list {self.store}", f"snapshot delete {self.store} s")
+        versions.check_all_refuse(self, self.store, stream, "lockd", versions.EARLIER, more)
 
 
 if __name__ == "__main__":

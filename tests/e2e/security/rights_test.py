@@ -254,8 +254,8 @@ class Table(Certified):
 
     def test_commands_of_mounts(self):
         mounts = {role: self.mount(name) for role, name in self.certificates.items()}
-        first = run(PLUMERIA, "quota", "set", mounts["w"].path, "--bytes", "1G", check=False)
-        self.assertRefused(first, "`plumeria upgrade`, which takes an administrator's")
+        (mounts["w"] / "first").mkdir()  # The store's first quota needs no administrator.
+        run(PLUMERIA, "quota", "set", mounts["w"] / "first", "--bytes", "1G")
         rights_table.check_mount_commands(self, self.server.address, mounts)
 
     @harness.slow

@@ -342,7 +342,7 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
   }
   if (length == 0) co_return fail(Errc::invalid);
   const bool preallocates = (mode & punch) == 0;
-  bool may_be_in_tree = shares_.are_enabled();
+  bool may_be_in_tree = true;
   if (const BlockRef cached = preallocates ? inodes_.find(inode) : BlockRef()) {
     may_be_in_tree = InodeView(cached.bytes()).quota_id() != QuotaId::none;
     // Check the quota before the disk. A request that the quota refuses anyway should not make all

@@ -25,9 +25,6 @@ Task<Result<Quota>> QuotaTrees::set(InodeNumber directory, QuotaLimits limits) {
   CO_TRY_STATUS(clerk_.check_mode(Mode::exclusive));
   CO_TRY(const Bytes seen, co_await copy_of(directory));
   CO_TRY_STATUS(check_parent(seen));
-  if (!accounts_.are_enabled()) {
-    co_return fail_because(Errc::version, "the store has no quotas before `plumeria upgrade`");
-  }
   if (!limits.detaches && !InodeView(seen).is_quota_root()) {
     CO_TRY(const QuotaId outer, co_await tree_around(directory));
     CO_TRY_STATUS(co_await check_may_detach(outer));
@@ -107,7 +104,7 @@ Task<Result<QuotaId>> QuotaTrees::make_root(InodeNumber directory, QuotaLimits l
   account.root = account.walked = raw(directory);
   account.limit = with_limits(format::unlimited, limits);
   Transaction transaction(cache_);
-  assign_quota(transaction.edit(step.child), accounts_.tag_for(account.id));
+  assign_quota(transaction.edit(step.child), {account.id, /*charges_blocks=*/true});
   InodeEditor(transaction.edit(step.child)).is_quota_root(true);
   // The account grants exactly the directory's own charge, which the same record uses up.
   CO_TRY_STATUS(accounts_.save(transaction, account, format::charge_of(view)));
@@ -126,41 +123,6 @@ Task<Status> QuotaTrees::remove(InodeNumber directory) {
     CO_TRY_STATUS(co_await shares_.recall(std::move(ids)));
   }
   co_return co_await log_.sync_all();
-}
-
-Task<Status> QuotaTrees::upgrade() {
-  CO_TRY(const StoredAccounts stored, co_await read_stored_accounts(disk_));
-  for (const auto& one : stored) {
-    const QuotaId id = one.first;
-    const InodeNumber root{one.second.root};
-    if (!is_inode_number(root)) continue;
-    const auto attempt = [&](QuotaDemand& demand) { return recount(root, id, demand); };
-    CO_TRY_STATUS(co_await shares_.with_demand(/*request=*/0, attempt, Shares::Limit::ignored));
-    CO_TRY_STATUS(co_await finish_walk(root, id));
-    // The tree may be above its limit now. The recall keeps other mounts from going on with the
-    // shares that they have.
-    std::vector<QuotaId> ids(1, id);
-    CO_TRY_STATUS(co_await shares_.recall(std::move(ids)));
-  }
-  co_return Status();
-}
-
-// Changes the tag of a root so that its blocks are charged. A walk then carries that tag down. Does
-// nothing if the root has that tag already, or is no longer the root of the tree `id`.
-Task<Status> QuotaTrees::recount(InodeNumber root, QuotaId id, QuotaDemand& demand) {
-  CO_TRY(const QuotaWalk::Step step, co_await walk_.begin_step(root, root));
-  const InodeView view(step.child.bytes());
-  const format::QuotaTag before{id, false}, after{id, true};
-  if (!view.is_quota_root() || view.quota_tag() != before) co_return Status();
-  const Amount more = format::charge_of(view, after).beyond(format::charge_of(view));
-  if (!demand.cover(id, more)) co_return fail(Errc::needs_share);
-  CO_TRY(PinnedAccount account, co_await accounts_.pin(id));
-  account.walked = raw(root);
-  Transaction transaction(cache_);
-  assign_quota(transaction.edit(step.child), after);
-  CO_TRY_STATUS(accounts_.save(transaction, account));
-  demand.charged();
-  co_return Status();
 }
 
 // Makes a root an ordinary directory with the tag of its parent, and returns the parent's id. Sets
@@ -203,12 +165,14 @@ Task<Result<QuotaId>> QuotaTrees::end_root(InodeNumber directory, QuotaId& ended
 // ---- Questions ----
 
 // In a store without quotas, statfs(2) must not wait for a lock. So an inode that is not cached is
-// read only if the store may have quotas.
+// read only if the store has had a quota.
 Task<Result<std::optional<Quota>>> QuotaTrees::estimate(InodeNumber inode) {
   QuotaId id{};
   if (const BlockRef cached = inodes_.cached(inode)) {
     id = InodeView(cached.bytes()).quota_id();
-  } else if (accounts_.are_enabled()) {
+  } else {
+    const bool has_quotas = co_await accounts_.exist();
+    if (!has_quotas) co_return std::nullopt;
     CO_TRY(const Bytes copy, co_await copy_of(inode));
     id = InodeView(copy).quota_id();
   }

@@ -42,18 +42,13 @@ class QuotaTrees : private QuotaTreesUses {
   explicit QuotaTrees(QuotaTreesUses uses) : QuotaTreesUses(uses) {}
 
   // Gives the directory a quota, or changes the limits of the one that it has. Returns the quota
-  // when the whole tree is counted and the change is durable. Errc::version: the store must be
-  // upgraded first. Errc::not_permitted: a new quota would take the directory out of the limit of
-  // an enclosing tree, and `limits.detaches` is false.
+  // when the whole tree is counted and the change is durable. Errc::not_permitted: a new quota
+  // would take the directory out of the limit of an enclosing tree, and `limits.detaches` is false.
   Task<Result<Quota>> set(InodeNumber directory, QuotaLimits limits);
   // Ends the directory's quota, durably. Its files then count for the enclosing tree if there is
   // one, even beyond that tree's limit. Errc::no_data: the directory is not a root, and no
   // interrupted removal is left to finish.
   Task<Status> remove(InodeNumber directory);
-  // Counts again each tree that version 1.1 has counted, so that its blocks of directory entries
-  // and extended attributes are charged too. Requires: the store has
-  // format::feature_charged_blocks.
-  Task<Status> upgrade();
   // The quota of the tree that the inode is in, or nothing. It recalls the shares of other mounts
   // (fs/space/shares.h), so the usage is exact unless this mount is read-only.
   Task<Result<std::optional<Quota>>> find(InodeNumber inode);
@@ -72,7 +67,6 @@ class QuotaTrees : private QuotaTreesUses {
   Task<Result<QuotaId>> make_root(InodeNumber directory, QuotaLimits limits);
   Task<Result<QuotaId>> tree_around(InodeNumber directory);
   Task<Status> check_may_detach(QuotaId outer);
-  Task<Status> recount(InodeNumber root, QuotaId id, QuotaDemand& demand);
   Task<Result<QuotaId>> end_root(InodeNumber directory, QuotaId& ended);
   Task<Status> finish_walk(InodeNumber directory, QuotaId id);
   Task<Result<std::vector<Quota>>> describe(std::vector<QuotaId> ids);

@@ -57,12 +57,6 @@ Task<Status> QuotaWalk::finish(InodeNumber top) {
     const auto attempt = [&](QuotaDemand& demand) { return visit(level.directory, entry, demand); };
     const Result<bool> descends =
         co_await shares_.with_demand(/*request=*/0, attempt, Shares::Limit::ignored);
-    // The walk ignores limits, so this error means that the tree exceeds Accounts::grantable().
-    if (!descends && descends.error().code == Errc::quota) {
-      co_return fail_because(Errc::version,
-                             "the sizes of its files add up to more than 12 EiB, which needs "
-                             "`plumeria upgrade`");
-    }
     if (!descends) {
       const bool is_passed_over = co_await is_unreadable(entry.found.inode);
       if (is_passed_over) continue;

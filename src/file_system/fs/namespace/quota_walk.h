@@ -60,8 +60,7 @@ class QuotaWalk : private QuotaWalkUses {
   explicit QuotaWalk(QuotaWalkUses uses) : QuotaWalkUses(uses) {}
 
   // Walks the tree below `top`. Returns when `top` is no longer unfinished, or no longer exists.
-  // Errc::version: the files are too large in sum for a store that has not been upgraded. Requires:
-  // no lock is pinned.
+  // Errc::quota: the tree exceeds Accounts::grantable(). Requires: no lock is pinned.
   Task<Status> finish(InodeNumber top);
   // Runs finish() in the background, and ignores its result. The caller may have locks pinned.
   void finish_later(InodeNumber top) { tasks_.spawn(finish_quietly(top)); }

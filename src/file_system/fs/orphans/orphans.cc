@@ -695,7 +695,7 @@ Task<Status> Orphans::adopt_ownerless(std::vector<std::uint32_t> slots) {
 Task<Status> Orphans::adopt(std::uint32_t slot) {
   CO_TRY(Pin pin, co_await clerk_.try_acquire(slot_lock(slot), Mode::exclusive));
   due_at_.erase(slot);  // After an error the next round tries again.
-  if (accounts_.are_enabled() && !planted(Fault::quota_ledger_not_adopted)) {
+  if (accounts_.are_known_to_exist() && !planted(Fault::quota_ledger_not_adopted)) {
     Ledger ledger(cache_, slot);
     CO_TRY_STATUS(co_await accounts_.adopt(ledger));
   }

@@ -43,12 +43,14 @@ Task<Result<PinnedAccount>> Accounts::load_existing(QuotaId id, Mode mode) {
   co_return fail(Errc::corrupt, to_string(format::account_block(id)) + " (missing)");
 }
 
-// Mounts of version 1.1 add bytes in 64 bits. While they may use the store, the bound is therefore
-// 12 EiB, three quarters of 2^64. Afterwards it is 2^95, because a balance is stored in 96 bits.
-// Only billions of files of the largest size could reach that.
-Amount Accounts::grantable() const {
-  constexpr format::WideBytes one = 1;
-  return {charges_blocks() ? one << 95 : 3 * (one << 62), format::no_limit};
+// A balance is stored in 96 bits. Only billions of files of the largest size could reach this.
+Amount Accounts::grantable() { return {format::WideBytes{1} << 95, format::no_limit}; }
+
+Task<bool> Accounts::exist() {
+  if (are_known_to_exist_) co_return true;
+  const auto first = co_await disk_.next_extent(disk::Segment{format::account_segment}, 0);
+  if (first && first->has_value()) are_known_to_exist_ = true;
+  co_return are_known_to_exist_ || !first;
 }
 
 Task<Result<Quota>> Accounts::read(QuotaId id) {
@@ -145,8 +147,9 @@ Task<Status> Accounts::adopt(Ledger& ledger) {
 }
 
 Task<Result<Pin>> Accounts::begin_adoption() {
-  if (!are_enabled()) return Task<Result<Pin>>::ready(Pin());
-  return clerk_.acquire(ledgers_lock, Mode::exclusive);
+  const bool is_needed = co_await exist();
+  if (!is_needed) co_return Pin();
+  co_return co_await clerk_.acquire(ledgers_lock, Mode::exclusive);
 }
 
 void Accounts::end_adoption(Pin held) {

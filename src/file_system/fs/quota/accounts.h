@@ -19,7 +19,6 @@
 #include <set>
 
 #include "file_system/fs/quota/ledger.h"
-#include "schema/format/superblock.h"
 
 namespace plumeria::fs {
 
@@ -38,7 +37,6 @@ struct AccountsUses {
   wal::Log& log_;
   cache::BlockCache& cache_;
   clerk::Clerk& clerk_;
-  const format::Superblock& superblock_;
   Lease& lease_;
   TaskScope& tasks_;
   Ledger& ledger_;  // of this mount's slot
@@ -53,16 +51,14 @@ class Accounts : private AccountsUses {
   Accounts(const Accounts&) = delete;
   Accounts& operator=(const Accounts&) = delete;
 
-  // Whether the store has the feature of quotas, as far as this mount has heard.
-  bool are_enabled() const { return (superblock_.features & format::feature_accounts) != 0; }
+  // Whether the store has ever had a quota. It takes no lock, but asks the disk until the answer is
+  // yes: the first account is written in place before its tree is walked. An error counts as yes.
+  Task<bool> exist();
+  bool are_known_to_exist() const { return are_known_to_exist_; }  // from an earlier exist()
 
-  // The tag to give the root of a new tree. It has blocks of metadata charged only if the store has
-  // been upgraded for that. Until then mounts of version 1.1 may use the store, and they would not
-  // keep such charges up to date.
-  format::QuotaTag tag_for(QuotaId id) const { return {id, charges_blocks()}; }
   // The most that an account can grant before its sums could overflow. This is the real bound of a
   // tree that has no limit, and of a walk, which ignores limits.
-  Amount grantable() const;
+  static Amount grantable();
 
   // Returns the quota as its account has it, without recalling anything. The usage is what the
   // account has granted minus this mount's spare balance, so the balances of other mounts count as
@@ -113,14 +109,12 @@ class Accounts : private AccountsUses {
   void tend();
 
  private:
-  bool charges_blocks() const {
-    return (superblock_.features & format::feature_charged_blocks) != 0;
-  }
   Task<void> release(QuotaId id);
   Task<Result<PinnedAccount>> load(QuotaId id, Mode mode);
   Task<Result<PinnedAccount>> load_existing(QuotaId id, Mode mode);
   Task<void> publish(std::vector<format::BlockId> blocks);
 
+  bool are_known_to_exist_ = false;
   std::map<QuotaId, TimePoint> used_at_;  // the last use of each account whose lock may be held
   std::set<format::BlockId> damaged_;     // blocks of ledgers whose damage has been logged
   bool is_publishing_ = false;

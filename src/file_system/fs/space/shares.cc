@@ -79,8 +79,8 @@ Task<Result<bool>> Shares::take(QuotaDemand& demand, Mode mode, Limit limit) {
   // `used` consists of all charges, this mount's reservations, and the balances of other mounts.
   const Amount spare = ledger_.spare(id), used = account.granted.beyond(spare);
   Amount ceiling = account.limit;
-  if (ceiling.bytes == format::no_limit) ceiling.bytes = accounts_.grantable().bytes;
-  const Amount most = limit == Limit::obeyed ? ceiling : accounts_.grantable();
+  if (ceiling.bytes == format::no_limit) ceiling.bytes = Accounts::grantable().bytes;
+  const Amount most = limit == Limit::obeyed ? ceiling : Accounts::grantable();
   if (!need.fits_in(most.beyond(used))) co_return false;
 
   const Amount free = ceiling.beyond(used + need);

@@ -59,8 +59,6 @@ class Shares : private SharesUses {
 
   explicit Shares(SharesUses uses) : SharesUses(uses) {}
 
-  // Whether the store has the feature of quotas, as far as this mount has heard.
-  bool are_enabled() const { return accounts_.are_enabled(); }
   // Whether at least one of the two ids belongs to a quota that has not been removed. If neither
   // does, a link or a rename between them crosses no border of a tree.
   Task<Result<bool>> is_either_a_tree(QuotaId one, QuotaId other);

@@ -66,7 +66,6 @@ Task<Result<XattrBlocks>> XattrStore::load_chain(BlockRef inode_block, const std
     all.blocks.push_back(std::move(block));
   }
   all.xattrs = std::move(chain.xattrs());
-  // The feature is not required here: another mount may have heard of an upgrade before this one.
   if (all.blocks.size() > 1 && format::blocks_for(all.xattrs) > format::xattr_blocks_max) {
     co_return fail(Errc::corrupt,
                    absl::StrCat(to_string(all.blocks.front()->id()),

@@ -65,9 +65,6 @@ class Checker {
     for (auto& [inode, file] : report_.unreadable) file.path = inode_scan_.path_of(inode);
     CO_TRY_STATUS(co_await list_data_segments());
     inode_scan_.conclude();
-    const std::uint64_t features =
-        superblock_.features | format::features_implied_by(view_ ? view_->features : 0);
-    report_.notices_missing_data = (features & format::feature_expected_data) != 0;
     co_return std::move(report_);
   }
 

@@ -69,8 +69,6 @@ struct Report {
   // store has lost, which no repair can bring back. A scrub also lists the files that have
   // unreadable data or damaged metadata.
   std::map<std::uint64_t, UnreadableFile> unreadable;
-  // Whether the store has expected data. If not, lost data go unnoticed until `plumeria upgrade`.
-  bool notices_missing_data = false;
 
   std::uint64_t inodes = 0, directories = 0, files = 0, symlinks = 0, others = 0;  // in use
   std::uint64_t entries = 0, directory_blocks = 0, small_blocks = 0, data_segments = 0;

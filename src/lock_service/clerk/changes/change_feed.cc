@@ -63,7 +63,7 @@ void ChangeFeed::send_records(bool is_last) {
 bool ChangeFeed::send(const lock::Item& item) {
   if (lease_client_.is_over()) return false;
   if (servers_.queued_for_coordinator() <= feed_backlog_max) {
-    servers_.send_if_known(item, feature_change_records);
+    servers_.send_if_known(item);
   }
   return true;
 }
@@ -78,10 +78,6 @@ void ChangeFeed::receive(const lock::ChangesWanted& item) {
   next_records_.cancel();
 }
 
-bool ChangeFeed::is_coordinator_too_old() const {
-  return servers_.coordinator_lacks(feature_change_records);
-}
-
 void ChangeFeed::subscribe(Subscriber& subscriber) {
   subscriber_ = &subscriber;
   send_subscription();
@@ -91,17 +87,12 @@ void ChangeFeed::send_subscription() {
   if (send(lock::Subscribe())) next_subscription_.set(world_.clock.now() + feed_heartbeat);
 }
 
-std::vector<std::string> ChangeFeed::too_old() const {
-  return is_coordinator_too_old() ? std::vector<std::string>{"the coordinator"} : too_old_;
-}
-
 // Each coordinator counts anew, and has another epoch than its predecessor.
 void ChangeFeed::receive(const lock::ChangesForwarded& item) {
   const std::pair next(servers_.epoch(), item.serial);
   if (subscriber_ == nullptr || is_finished_ || next <= received_) return;
   if (next != std::pair(received_.first, received_.second + 1)) subscriber_->gap();
   received_ = next;
-  if (item.records.empty()) too_old_ = item.too_old;
   for (const lock::ChangeRecord& record : item.records) subscriber_->changed(record);
   subscriber_->forwarded_until(item.complete_until);
 }

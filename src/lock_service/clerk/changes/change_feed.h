@@ -10,7 +10,6 @@
 #include <absl/container/flat_hash_set.h>
 
 #include <cstdint>
-#include <string>
 #include <utility>
 #include <vector>
 
@@ -40,13 +39,8 @@ class ChangeFeed {
   // To be called when the mount makes no more changes, before it leaves.
   void finish();
 
-  // Whether the coordinator is connected, and too old to forward records.
-  bool is_coordinator_too_old() const;
   // Subscribes until the lease ends. Requires: the clerk has joined.
   void subscribe(Subscriber& subscriber);
-  // For a subscriber: the labels of mounts that are too old to send records, or else "the
-  // coordinator" if that is too old to forward them.
-  std::vector<std::string> too_old() const;
 
   // The coordinator's items, which are of the clerk's present epoch.
   void receive(const lock::ChangesWanted& item);
@@ -70,7 +64,6 @@ class ChangeFeed {
 
   Subscriber* subscriber_ = nullptr;
   std::pair<lock::Epoch, std::uint64_t> received_{};  // of the last item: its epoch and serial
-  std::vector<std::string> too_old_;
   Alarm next_subscription_{world_.executor, [this] { send_subscription(); }};
 };
 

@@ -218,7 +218,7 @@ void LeaseClient::send_renewal() {
   }
   servers_.send(lock::Renew{now()});
   if (join_result_.slot != lock::no_slot && locks_.is_late_only_by_waiting()) {
-    servers_.send_if_known(lock::Waiting{}, feature_waiting);
+    servers_.send(lock::Waiting{});
   }
   if (!options_.progress) return;
   const std::uint64_t progress = options_.progress();

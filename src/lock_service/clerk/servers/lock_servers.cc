@@ -99,9 +99,9 @@ LockServers::~LockServers() {
 void LockServers::send(LockName about, const lock::Item& item) { send_to(place_of(about), item); }
 
 // The item is not batched, because the next connection may lead to an older program.
-bool LockServers::send_if_known(const lock::Item& item, FeatureBits feature) {
+bool LockServers::send_if_known(const lock::Item& item) {
   flush();
-  const bool is_known = transport_.has_feature(servers_[coordinator].peer, feature);
+  const bool is_known = transport_.has_feature(servers_[coordinator].peer, type_of(item).feature);
   if (is_known) send(item);
   flush();
   return is_known;

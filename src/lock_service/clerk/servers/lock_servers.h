@@ -46,9 +46,9 @@ class LockServers {
 
   // Sends to the coordinator.
   void send(const lock::Item& item) { send_to(coordinator, item); }
-  // Sends to the coordinator at once if it is known to have `feature`, and else drops the item.
-  // Returns whether it has sent it.
-  bool send_if_known(const lock::Item& item, FeatureBits feature);
+  // Sends to the coordinator at once if it is connected and has the item's feature bit, and else
+  // drops the item. Returns whether it has sent it.
+  bool send_if_known(const lock::Item& item);
   // Sends to the server that has this lock. request() also sends the name of a program's lock.
   void send(lock::LockName about, const lock::Item& item);
   void request(const lock::Request& request);
@@ -91,10 +91,6 @@ class LockServers {
   std::string coordinator_error() const;
   bool is_coordinator_incompatible() const {
     return transport_.is_incompatible(servers_[coordinator].peer);
-  }
-  // Whether the coordinator is connected, and has not announced this feature.
-  bool coordinator_lacks(FeatureBits feature) const {
-    return !has_all(transport_.features(servers_[coordinator].peer).value_or(feature), feature);
   }
   std::size_t queued_for_coordinator() const {  // bytes
     return transport_.queued(servers_[coordinator].peer);

@@ -125,9 +125,12 @@ Task<void> Leases::shorten_recorded_duration(Duration wait) {
 void Leases::join(PeerId from, const lock::Join& join) {
   const Identity& who = transport_.identity(from);
   if (!who.may(Right::write) && joining_.size() >= joining_max) return;
-  // A program that only takes locks need not understand the store.
+  // A program that only takes locks need not understand the store. A tool, which shows no bits,
+  // counts as the oldest version.
   const bool may_be_mount = join.has_log || who.role == PeerRole::read_only;
-  const FeatureBits features = may_be_mount ? transport_.features(from).value_or(0) : own_features;
+  const std::optional<FeatureBits> shown = transport_.features(from);
+  FeatureBits features = shown == 0u ? oldest_features : shown.value_or(0);
+  if (!may_be_mount) features = own_features;
   term_.spawn(take_in(from, join, who, features));
 }
 
@@ -150,7 +153,7 @@ Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who, FeatureBi
   }
   const LeaseRecord& record = *term_.view().find_instance(join.instance);
   groups_.reached_at(record.lease, from);
-  tell_features(record.lease);
+  if (tell_features(record.lease)) groups_.flush();  // They must arrive before Joined.
   lock::Joined joined;
   joined.instance = join.instance;
   joined.sent = join.sent;
@@ -251,12 +254,11 @@ void Leases::answer_renewal(LeaseNumber lease, TimePoint sent) {
   groups_.send(lease, renewed);
 }
 
-void Leases::tell_features(LeaseNumber lease) {
-  const lock::StoreFeatures item{term_.view().features};
-  const PeerId peer = groups_.peer_of(lease);
-  if (item.features != 0 && transport_.has_feature(peer, lock::StoreFeatures::type.feature)) {
-    groups_.send_to_peer(peer, lease, item);
-  }
+bool Leases::tell_features(LeaseNumber lease) {
+  const FeatureBits features = term_.view().features;
+  if (features == 0 || !transport_.has_feature(groups_.peer_of(lease), features)) return false;
+  groups_.send(lease, lock::StoreFeatures{features});
+  return true;
 }
 
 void Leases::beat_resumed() {

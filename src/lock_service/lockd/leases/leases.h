@@ -68,8 +68,8 @@ class Leases {
   void evict_by_order(LeaseNumber lease, std::string why);
   // Answers a clerk whose lease is not live with what became of that lease.
   void tell_ending(net::PeerId to, LeaseNumber lease);
-  // Sends lock::StoreFeatures, if there are any and the clerk knows that item.
-  void tell_features(LeaseNumber lease);
+  // Queues lock::StoreFeatures if there are any and the clerk has them, and returns whether it has.
+  bool tell_features(LeaseNumber lease);
 
   // Ends the leases that have run out.
   void tick();

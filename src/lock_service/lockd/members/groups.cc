@@ -338,11 +338,11 @@ void Groups::send_to_all(const lock::Item& item) {
   for (const auto& [lease, link] : links_) send(lease, item);
 }
 
-lock::Header Groups::header_for(PeerId to, LeaseNumber lease) const {
+lock::Header Groups::header_for(LeaseNumber lease) const {
   lock::Header header{lock::Direction::from_server, epoch_, lease, instance_};
   if (history_ != nullptr) {
     header.position = history_->position();
-  } else if (recoveries_ > 0 && transport_.has_feature(to, feature_fence_sequence)) {
+  } else if (recoveries_ > 0) {
     header.set_recoveries(recoveries_);
   }
   return header;
@@ -351,7 +351,7 @@ lock::Header Groups::header_for(PeerId to, LeaseNumber lease) const {
 void Groups::send_to_peer(PeerId to, LeaseNumber lease, const lock::Item& item) {
   lock::Outbox outbox;
   outbox.add(item);
-  for (Bytes& bytes : outbox.take(header_for(to, lease))) {
+  for (Bytes& bytes : outbox.take(header_for(lease))) {
     transport_.send(to, net::Channel::lock, std::move(bytes));
   }
 }
@@ -363,7 +363,7 @@ void Groups::flush() {
     const auto found = links_.find(lease);
     if (found == links_.end()) continue;
     ClerkLink& link = found->second;
-    for (Bytes& bytes : link.outbox.take(header_for(link.peer, lease))) {
+    for (Bytes& bytes : link.outbox.take(header_for(lease))) {
       if (link.peer != PeerId::none && !silent_) {
         transport_.send(link.peer, net::Channel::lock, std::move(bytes));
       }

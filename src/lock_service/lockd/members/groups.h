@@ -122,7 +122,7 @@ class Groups {
   void send_images(const Decision& grant);
   void prove_open_lock(LockName name, Decisions& out);
   void finish_rebuild();
-  lock::Header header_for(net::PeerId to, LeaseNumber lease) const;
+  lock::Header header_for(LeaseNumber lease) const;
   std::string describe(LockName name) const;
   bool is_about_ours(Epoch epoch, LockName name) const;
   bool is_within_bounds(LeaseNumber from, const lock::Item& item);

@@ -32,12 +32,9 @@ void CacheRegister::inherit(const SavedSession& saved, const SavedDevice& device
   }
   if (!survival_) return;
 
-  // Daemons before version 1.2 send no permissions, but they send a size for each regular file.
-  const auto set_type = [&](fs::InodeNumber number, std::uint32_t mode) {
-    if (Inode* const inode = inodes_.find(node_of(number))) inode->describe(0, mode);
-  };
-  for (const SavedSize& one : saved.sizes) set_type(one.inode, S_IFREG);
-  for (const SavedPermissions& one : saved.permissions) set_type(one.inode, one.mode);
+  for (const SavedPermissions& one : saved.permissions) {
+    if (Inode* const inode = inodes_.find(node_of(one.inode))) inode->describe(0, one.mode);
+  }
   for (const SavedPlaceholder& one : saved.placeholders) {
     add_inode(raw(one.node), 1, one.generation, one.mode);
     survival_->placeholders.find_or_add(raw(one.node)).inode = raw(one.link.inode);

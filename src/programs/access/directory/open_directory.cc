@@ -21,7 +21,7 @@ constexpr Duration store_look_again = 10ms;
 Status OpenDirectory::attach() {
   if (purpose_ == Purpose::create) return create();
   if (purpose_ == Purpose::rewrite || purpose_ == Purpose::receive) return attach_for_restore();
-  TRY_STATUS(open_when_free(name_));
+  TRY_STATUS(open_disk(name_));
   if (purpose_ == Purpose::read_snapshots) return {};
   Status has_view = check_view();
   if (!has_view && purpose_ == Purpose::repair) return fail(beyond_repair(has_view.error(), name_));
@@ -48,7 +48,7 @@ Status OpenDirectory::attach_for_restore() {
     if (made || made.error().code != Errc::exist) return made;
   }
   TRY(const std::string path, directory_path(name_));
-  Status opened = open_when_free(path);
+  Status opened = open_disk(path);
   if (opened) return check_view();
   if (opened.error().code != Errc::in_use) return opened;
   return fail_because(Errc::in_use, opened.error().message() + "; unmount or stop that first");
@@ -61,12 +61,30 @@ Status OpenDirectory::create() {
   return {};
 }
 
-Status OpenDirectory::open_when_free(const std::string& path) {
-  const stores::DirectoryStore::Options options{
-      .read_only = is_read_only(),
-      .salvage = options_.salvage,
-      .had_broken = options_.had_broken,
-      .snapshots_only = purpose_ == Purpose::read_snapshots};
+// Opening a store for writing changes its control files, and opening it for its snapshots hides the
+// view. In both cases a store of another version is therefore refused by a read-only look first.
+Status OpenDirectory::open_disk(const std::string& path) {
+  const bool snapshots_only = purpose_ == Purpose::read_snapshots;
+  if (!is_read_only() || snapshots_only) {
+    const Status looked = open_when_free(path, {.read_only = true});
+    if (!looked && looked.error().code == Errc::in_use) return looked;
+    if (looked) TRY_STATUS(OpenStore::check_version());
+    is_version_checked_ = looked || snapshots_only;
+    disk_.reset();
+  }
+  return open_when_free(path, {.read_only = is_read_only(),
+                               .salvage = options_.salvage,
+                               .had_broken = options_.had_broken,
+                               .snapshots_only = snapshots_only});
+}
+
+// The look has failed if the control files were damaged. A repair has mended them by now.
+Status OpenDirectory::check_version() {
+  return is_version_checked_ ? Status() : OpenStore::check_version();
+}
+
+Status OpenDirectory::open_when_free(const std::string& path,
+                                     const stores::DirectoryStore::Options& options) {
   const TimePoint begun = runtime_.executor.now();
   // The short timeout applies only after a look at the holder.
   for (Duration timeout = exit_timeout;;) {

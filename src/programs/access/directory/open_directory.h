@@ -35,15 +35,17 @@ class OpenDirectory final : public OpenStore {
 
  private:
   Status attach() override;
+  Status check_version() override;
   Status attach_for_restore();
   Status create();
-  Status open_when_free(const std::string& path);
+  Status open_disk(const std::string& path);
+  Status open_when_free(const std::string& path, const stores::DirectoryStore::Options& options);
   Status check_view();
   bool is_read_only() const { return purpose_ <= Purpose::read; }
 
   const OpenOptions options_;
   std::unique_ptr<stores::DirectoryStore> disk_;
-  bool is_new_ = false;
+  bool is_new_ = false, is_version_checked_ = false;
 };
 
 }  // namespace plumeria::access

@@ -129,7 +129,6 @@ class StoreInDirectory final : public Store {
     TRY(const auto store, open(runtime, Purpose::amend));
     // The rollback that brings a lost superblock back may need the room of a snapshot.
     const auto superblock = runtime.run(fsck::read_superblock(store->disk()));
-    if (!superblock && superblock.error().code == Errc::version) return fail(superblock.error());
     lockd::LockServerOptions options;
     if (superblock) options.lease_duration = serve::options_for(*superblock).lease_duration;
     net::Loopback loopback(runtime.executor);

@@ -41,9 +41,6 @@ admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::st
   const Errc code = answer.error().code;
   std::string why = answer.error().message();
   if (code == Errc::unavailable) why = "its daemon has ended, or does not answer; try again";
-  if (asker.is_too_old(address)) {
-    why = "its daemon is too old for quotas; replace it by `plumeria mount --take-over`";
-  }
   return fail_because(code, absl::StrCat(name, ": ", why));
 }
 
@@ -79,7 +76,7 @@ Result<stats::Quota> set_quota(int directory, const std::string& name, admin::Qu
   bool is_repeated = false;
   TRY(const auto answer, ask_until_walked(directory, found, name, question, timeout, is_repeated));
   if (answer.has_upgraded) {
-    context.tell("the store is upgraded for quotas; version 1.0 can no longer use it");
+    context.tell("the store is upgraded for quotas");
   }
   return answer.quota;
 }

@@ -23,8 +23,7 @@ namespace plumeria::access {
 constexpr Duration quota_timeout = 365 * 24h;
 
 // Returns when the tree is counted, and its limits are durable and hold on all mounts.
-// Errc::version: the store or the daemon must be upgraded. Errc::in_use: the store cannot be
-// upgraded for quotas yet, because processes of an older version use it.
+// The first quota of a store that version 1.2 has made may need `plumeria upgrade`.
 Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
                                const Context& context, Duration timeout = quota_timeout);
 // Errc::no_data: the directory has no quota of its own.

@@ -4,7 +4,6 @@
 
 #include <chrono>
 
-#include "file_system/fsck/scan/superblocks.h"
 #include "runtime/base/log/log.h"
 #include "schema/lock/lease.h"
 #include "virtual_disk/disk/restore_mark.h"
@@ -124,7 +123,7 @@ Status OpenPool::create() {
 }
 
 Result<format::Superblock> OpenPool::read_superblock() {
-  Result<format::Superblock> found = run_in_time(fsck::read_superblock(*disk_));
+  Result<format::Superblock> found = run_in_time(read_accepted_superblock());
   worth_telling_.cancel();
   if (found) {
     const Result<lock::View> view = read_view();  // It has the features of later upgrades.
@@ -204,12 +203,10 @@ Task<Result<OpenPool::Secrets>> OpenPool::read_secrets(Connection connection) {
   (void)co_await encrypted->close();  // It has written nothing.
   CO_TRY_STATUS(secret);
   if (secret->empty()) {
-    co_return fail_because(
-        Errc::corrupt,
-        name_ +
-            " lacks the secret of its certificates. If a build before version 1.0 has made "
-            "it, run `plumeria upgrade` of version 1.1 on it. If its creation was interrupted, "
-            "`plumeria destroy` removes it");
+    co_return fail_because(Errc::corrupt, name_ +
+                                              " lacks the secret of its certificates. "
+                                              "If its creation was interrupted, "
+                                              "`plumeria destroy` removes it");
   }
   found.of_store = as_text(*secret);
   co_return found;

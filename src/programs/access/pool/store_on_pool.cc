@@ -113,7 +113,7 @@ class StoreOnPool final : public Store {
     const auto answer = runtime.run(client.exchange(coordinator, request, upgrade_timeout()));
     (void)runtime.run(visit.end());  // The lease runs out otherwise.
     (void)runtime.run(link->stop());
-    return upgrade_from(admin::decode_answer<admin::AskUpgrade>(answer), coordinator);
+    return admin::decode_answer<admin::AskUpgrade>(answer);
   }
 
   Result<admin::CoordinatorReport> move_coordinator(const std::string& to) override {

@@ -10,7 +10,7 @@
 namespace plumeria::access {
 namespace {
 
-constexpr Duration revoke_timeout = 60s, walk_timeout = 24h;
+constexpr Duration revoke_timeout = 60s;
 
 // The daemon checks the store, and the rights of this process.
 class OpenRemote final : public OpenStore {
@@ -18,6 +18,7 @@ class OpenRemote final : public OpenStore {
   OpenRemote(Runtime& runtime, const Location& location, const Context& context, Purpose purpose)
       : OpenStore(runtime, location.name, purpose),
         context_(context),
+        is_in_mount_(location.kind == Location::Kind::mounted),
         transport_(runtime.executor, runtime.random, client_options(context.identity.tls())),
         disk_(runtime.world(), transport_, location.address, {}) {
     disk_.seen_position().update(context.known_position);
@@ -41,9 +42,12 @@ class OpenRemote final : public OpenStore {
     const Duration left = std::max<Duration>(last - runtime_.executor.now(), 1ms);
     return runtime_.run(disk_.wait_until_connected(left));
   }
+  // An embedded mount shows only its snapshots.
+  Status check_version() override { return is_in_mount_ ? Status() : OpenStore::check_version(); }
 
  private:
   const Context context_;
+  const bool is_in_mount_;
   os::AsioTransport transport_;
   disk::RemoteDisk disk_;
 };
@@ -108,6 +112,7 @@ class StoreAtServer : public Store {
     if (has_disk) {
       store = std::make_unique<OpenRemote>(runtime, location_, context_, Purpose::join);
       TRY_STATUS(store->attach());
+      if (options.as != JoinOptions::As::watchdog) TRY_STATUS(store->check_version());
     }
     auto link = std::make_unique<ServedLink>(runtime, location_.address, context_.identity.tls(),
                                              std::move(store));
@@ -135,7 +140,10 @@ class StoreAtServer : public Store {
   }
 
   Result<Upgrade> upgrade() override {
-    return upgrade_from(ask_holder(admin::AskUpgrade{store_features}, upgrade_timeout()), "");
+    // A server of version 1.2 would mark a store of 1.1 as upgraded, though its files are not.
+    Runtime runtime;
+    TRY_STATUS(open(runtime, Purpose::read_snapshots));
+    return ask_holder(admin::AskUpgrade{store_features}, upgrade_timeout());
   }
 
   Result<Revoked> revoke(const std::string& whom) override {
@@ -177,12 +185,6 @@ class StoreInMount final : public StoreAtServer {
     TRY_STATUS(ask_holder(admin::AskDeleteSnapshot{{snapshot}}, context_.server_timeout));
     return {};
   }
-  // The mount that holds the store also upgrades its files, and answers only after that. So the
-  // timeout is long, and upgrade_files() has nothing left to do.
-  Result<Upgrade> upgrade() override {
-    return upgrade_from(ask_holder(admin::AskUpgrade{store_features}, walk_timeout), "");
-  }
-  Status upgrade_files() override { return {}; }
   Result<Revoked> revoke(const std::string&) override { return in_use(); }
 
  private:

@@ -77,9 +77,6 @@ std::string unreadable_text(const fsck::Report& report) {
     absl::StrAppend(&text, "unreadable: inode ", inode, " (", absl::Utf8SafeCEscape(file.path),
                     "): ", ranges.empty() ? "" : "bytes " + ranges + ": ", file.reason, "\n");
   }
-  if (!report.notices_missing_data) {
-    text += "note: until `plumeria upgrade`, data that this store loses read as zeros, unnoticed\n";
-  }
   return text;
 }
 

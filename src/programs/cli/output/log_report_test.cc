@@ -127,7 +127,8 @@ TEST_F(LogDumpTest, EveryRecordAndChangeIsPrinted) {
   const std::string text = dump();
   EXPECT_EQ(report.logs, 1u);
   EXPECT_EQ(report.damaged, 0u);
-  EXPECT_THAT(text, HasSubstr("log of slot 3: in use\n  valid header: generation "));
+  EXPECT_THAT(text, HasSubstr("log of slot 3: in use, but no lease has this slot: nothing in it "
+                              "counts\n  valid header: generation "));
   EXPECT_THAT(text, HasSubstr("lease 7, from position 0 and record 1 on"));
   EXPECT_THAT(text, HasSubstr(R"(
   chunk at position 0: 512 bytes, records 1 to 1; before it durable to 0

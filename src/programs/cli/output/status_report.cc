@@ -131,9 +131,6 @@ class StatusText {
     if (const auto& events = report.events) {
       line("events", events->raised, " raised, ", events->weakened, " weakened, ", events->gaps,
            " gaps");
-      for (const std::string& one : events->too_old) {
-        line("WARNING", one, " is too old for -o events, so watchers miss changes; upgrade it");
-      }
     }
     if (report.open_snapshots > 0u) {
       line("snapshots", *report.open_snapshots, " open in .snapshots");

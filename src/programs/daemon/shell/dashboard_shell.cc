@@ -23,7 +23,7 @@ class DashboardShell {
 
   // `on_other_store` is called when the store has been restored from a copy, replaced or removed.
   Status start(const std::string& address, std::function<void(const Error&)> on_other_store) {
-    TRY(reader_, store_.open(runtime_, access::Purpose::read_snapshots));
+    TRY(reader_, store_.open(runtime_, access::Purpose::read_snapshots, {.checks_version = false}));
     poller_.emplace(runtime_.world(), reader_->disk(),
                     [this] { return runtime_.pool.run([this] { return watcher_.fetch(); }); });
     poller_->on_store_gone(on_other_store);

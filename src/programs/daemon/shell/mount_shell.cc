@@ -168,8 +168,7 @@ class MountShell final : public MountHost {
     if (usable && (settings_.mount.is_read_only || fuse::is_read_only(settings_.point.flags))) {
       usable = fail_because(Errc::read_only, "-o events needs a mount that is not read-only");
     }
-    if (!offer_ || !offer_->raises_events)
-      return usable ? daemon_->mount().check_subscription() : usable;
+    if (!offer_ || !offer_->raises_events) return usable;
     if (!usable) launch_.still_waits("warning: " + usable.error().message());
     raises_events_ = usable.has_value();
     return {};
@@ -381,8 +380,7 @@ class MountShell final : public MountHost {
     report.kernel =
         admin::StatusReport::Kernel{all.cache.failed_invalidations, all.cache.expired_waits};
     if (!all.events) return;
-    report.events = {all.events->raised, all.events->weakened, all.events->gaps,
-                     daemon_->mount().too_old_for_records()};
+    report.events = {all.events->raised, all.events->weakened, all.events->gaps};
   }
 
   Launch& launch_;

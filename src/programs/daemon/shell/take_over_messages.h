@@ -51,10 +51,8 @@ struct Offer {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
     section(4, allows_others, wants_idmap, has_snapshot_directory, syncs_names, transfers);
     section(5, cache_size, coordinator_listen, log, pid_file, metrics, nice);
-    // This section is written only if the option is set. A successor that is too old to know it
-    // then refuses the take-over, but can still take over any other mount.
+    // These sections are written only if they have something to say.
     if (fails_after_loss || codec::is_decoding(section)) section(50, fails_after_loss);
-    // A successor before version 1.2 skips the first of these two, and refuses the second.
     if (survives || deaths > 0 || codec::is_decoding(section)) {
       section(53, survives, deaths, failures);
     }

@@ -51,7 +51,7 @@ State sample_state() {
   return state;
 }
 
-// Daemons of version 1.0 send these bytes. Only new sections may be appended to them.
+// Daemons of version 1.2 send these bytes. Only new sections may be appended to them.
 TEST(TakeOverMessages, KeepTheirBytes) {
   const Offer offer{1,    {2, 3, 4, 5, 6, true, 7, 8, "a", "b"},
                     "c",  "d",

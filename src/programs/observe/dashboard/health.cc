@@ -57,12 +57,9 @@ void check_losses(const stats::ClientView& mount, Findings& findings) {
       {Level::warning, absl::StrCat("Mount ", mount.label, " has lost unsynced changes")});
 }
 
-// A doubt may be about a sound file, so it is only a warning.
 void check_scrub(const admin::ScrubResult& scrub, Findings& findings) {
-  const bool is_damaged = scrub.unreadable + scrub.damaged > 0;
-  if (!is_damaged && scrub.doubtful == 0) return;
-  findings.push_back({is_damaged ? Level::critical : Level::warning,
-                      "The last scrub has found: " + scrub.verdict()});
+  if (scrub.unreadable + scrub.damaged == 0) return;
+  findings.push_back({Level::critical, "The last scrub has found: " + scrub.verdict()});
 }
 
 // Causes come before their effects, so that the first of the worst findings explains the most.

@@ -39,11 +39,10 @@ TEST_F(HealthTest, ItFollowsAMountFromSilenceToAFailedRecovery) {
 }
 
 TEST_F(HealthTest, ItIsNotHealthyUntilAScrubIsCleanAgain) {
-  const Health damaged = assess(view_, space_, admin::ScrubResult{.unreadable = 2, .doubtful = 1});
+  const Health damaged = assess(view_, space_, admin::ScrubResult{.unreadable = 2, .damaged = 1});
   EXPECT_EQ(damaged.level, Level::critical);
-  EXPECT_EQ(damaged.text, "The last scrub has found: 2 unreadable, 1 doubtful");
+  EXPECT_EQ(damaged.text, "The last scrub has found: 2 unreadable, 1 damaged");
   EXPECT_EQ(assess(view_, space_, admin::ScrubResult{.damaged = 1}).level, Level::critical);
-  EXPECT_EQ(assess(view_, space_, admin::ScrubResult{.doubtful = 1}).level, Level::warning);
   EXPECT_EQ(assess(view_, space_, admin::ScrubResult()).level, Level::ok);
 }
 

@@ -201,10 +201,9 @@ void add_scrub(MetricFamilies& to, const admin::ScrubResult& last) {
   to.gauge("last_scrub_timestamp_seconds", "When the store's last scrub ended; 0 if it had none.",
            Duration(raw(last.finished)));
   to.gauge("last_scrub_duration_seconds", "Time that the last scrub took.", last.duration);
-  const char* const help = "What the last scrub has found unreadable, damaged or doubtful.";
+  const char* const help = "What the last scrub has found unreadable or damaged.";
   to.gauge("last_scrub_findings", help, last.unreadable, {{"kind", "unreadable"}});
   to.gauge("last_scrub_findings", help, last.damaged, {{"kind", "damaged"}});
-  to.gauge("last_scrub_findings", help, last.doubtful, {{"kind", "doubtful"}});
 }
 
 void add_quota(MetricFamilies& to, const stats::Quota& quota) {

@@ -26,15 +26,9 @@ Task<Result<lockd::UpgradeReport>> LockServiceClient::upgrade(FeatureBits wanted
   constexpr Duration timeout = 2 * lockd::upgrade_wait_max;
   const std::string address = link_.coordinator_address();
   if (address.empty()) co_return fail(Errc::unavailable, "the store has no coordinator");
-  admin::Request request = admin::Request::of(admin::AskUpgrade{wanted});
-  request.feature = wanted;
+  const admin::Request request = admin::Request::of(admin::AskUpgrade{wanted});
   const Result<std::string> answer = co_await client_->exchange(address, request, timeout);
-  if (answer || answer.error().code != Errc::version) {
-    co_return admin::decode_answer<admin::AskUpgrade>(answer);
-  }
-  lockd::UpgradeReport report;
-  report.too_old.push_back({"coordinator", address});
-  co_return report;
+  co_return admin::decode_answer<admin::AskUpgrade>(answer);
 }
 
 }  // namespace plumeria::observe

@@ -29,7 +29,7 @@ class LockServiceClient {
     co_return admin::decode_answer<Question>(text);
   }
   // As lockd::LockServer::upgrade(). Unlike ask() it may take long, and keeps the code of an error.
-  // Requires: is_remote(), and `wanted` has feature_quotas, since 1.0 does not number its answer.
+  // Requires: is_remote().
   Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits wanted);
 
  private:

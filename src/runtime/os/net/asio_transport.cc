@@ -112,6 +112,7 @@ struct AsioTransport::State final : public ConnectionOwner,
       : executor(e), random(r), options(o), io(e.io_context()), resolver(io) {
     own_fields.protocol_version = o.protocol_version;
     own_fields.features = o.features;
+    own_fields.features_needed = o.features_needed;
     own_fields.identity = o.identity;
     own_fields.version = program_version();
   }
@@ -328,9 +329,7 @@ std::shared_ptr<Connection> AsioTransport::State::new_connection(PeerId peer, So
   if (options.tls && !is_unix(socket)) {
     tls = std::make_unique<TlsSession>(*options.tls, server, revoked);
   }
-  HandshakeFields fields = own_fields;
-  if (!server.empty()) fields.features_needed = options.features_needed;
-  return std::make_shared<Connection>(executor, *this, peer, std::move(socket), fields,
+  return std::make_shared<Connection>(executor, *this, peer, std::move(socket), own_fields,
                                       std::move(tls), server);
 }
 

@@ -32,7 +32,7 @@ class AsioTransport final : public net::Transport {
  public:
   struct Options {
     FeatureBits features = own_features;
-    FeatureBits features_needed = 0;  // a server that lacks one of these is refused
+    FeatureBits features_needed = oldest_features;  // a peer that lacks one of these is refused
     // The identity of the store that is served; 0: none. A client remembers the first identity that
     // it meets at an address, and treats a server of another store there as if it were down.
     std::uint64_t identity = 0;

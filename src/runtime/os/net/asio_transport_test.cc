@@ -255,17 +255,19 @@ TEST_P(AsioTransportTest, AServerOfAnotherStoreIsWaitedOut) {
   EXPECT_EQ(client.seen.back(), "+");
 }
 
-TEST_P(AsioTransportTest, FeaturesAreNeededOfServersOnly) {
-  Node server(executor, {.features = 3, .features_needed = 3});
-  Node later(executor, {.features = 7, .features_needed = 7, .retry_min = 1ms, .retry_max = 5ms});
-  Node earlier(executor, {.features = 1, .features_needed = 1, .retry_min = 1ms, .retry_max = 5ms});
-  const std::string address = *server.transport->listen(wanted_address());
-  const PeerId peer = later.transport->connect(address);
-  earlier.transport->connect(address);
-  until([&] { return earlier.seen.size() == 1 && !later.transport->last_error(peer).empty(); });
-  EXPECT_TRUE(later.seen.empty());
-  EXPECT_EQ(earlier.transport->features(earlier.last_from), 3u);
-  EXPECT_EQ(later.transport->features(peer), std::nullopt);
+TEST_P(AsioTransportTest, AProgramOfVersionOnePointOneIsRefusedOnEitherSide) {
+  const AsioTransport::Options of_1_1{.features = 7, .features_needed = 1};
+  for (const bool is_server_old : {false, true}) {
+    Node server(executor, is_server_old ? of_1_1 : AsioTransport::Options());
+    Node client(executor, is_server_old ? AsioTransport::Options() : of_1_1);
+    std::string why;
+    server.transport->on_incompatible([&why](const std::string& reason) { why = reason; });
+    const PeerId peer = client.transport->connect(*server.transport->listen(wanted_address()));
+    until([&] { return client.transport->is_incompatible(peer) && !why.empty(); });
+    if (is_server_old) why = client.transport->last_error(peer);
+    EXPECT_THAT(why, HasSubstr("upgrade it to version 1.2 first"));
+    EXPECT_TRUE(client.seen.empty() && server.seen.empty());
+  }
 }
 
 TEST_P(AsioTransportTest, APeerMayBeGoneBeforeTheHandshake) {

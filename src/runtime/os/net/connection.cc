@@ -223,7 +223,8 @@ bool Connection::take_handshake() {
     return false;
   }
   if (come.size() < handshake_size) return false;
-  const Result<HandshakeFields> theirs = decode_handshake(come, own_fields_);
+  const Result<HandshakeFields> theirs =
+      decode_handshake(come, own_fields_, /*is_of_client=*/!is_client_);
   if (!theirs) {
     end(theirs.error());
     return false;

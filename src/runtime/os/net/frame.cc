@@ -52,7 +52,8 @@ Status check_handshake_start(ByteView bytes, const HandshakeFields& ours) {
   return {};
 }
 
-Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours) {
+Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours,
+                                         bool is_of_client) {
   TRY_STATUS(check_handshake_start(bytes, ours));
   std::uint64_t magic = 0, its_checksum = 0;
   HandshakeFields theirs;
@@ -60,9 +61,11 @@ Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& 
   if (its_checksum != checksum(bytes.first(handshake_checksum_at))) {
     return fail(Errc::corrupt, "sent a damaged handshake");
   }
-  if (const std::uint64_t lacking = ours.features_needed & ~theirs.features; lacking != 0) {
-    return fail(Errc::version, absl::StrCat("is an earlier version, without protocol features ",
-                                            absl::Hex(lacking), "; upgrade it"));
+  const bool is_tool = is_of_client && theirs.features == 0;
+  if (!is_tool && (ours.features_needed & ~theirs.features) != 0) {
+    return fail(Errc::version,
+                absl::StrCat("is an earlier version (", to_string(theirs.version),
+                             ") than this program works with; upgrade it to version 1.2 first"));
   }
   if (const std::uint64_t lacking = theirs.features_needed & ~ours.features; lacking != 0) {
     return fail(Errc::version, absl::StrCat("is a later version, which needs protocol features ",

@@ -48,9 +48,11 @@ bool begins_handshake(ByteView bytes);
 bool begins_tls(ByteView bytes);
 // check_handshake_start() accepts a prefix of any length. decode_handshake() requires bytes.size()
 // >= handshake_size. Errc::version names both versions. Errc::corrupt: the bytes are not a
-// handshake.
+// handshake. A client that shows no feature bit at all is not refused. It is no release of this
+// program, but a tool that was written after docs/reference/wire.md.
 Status check_handshake_start(ByteView bytes, const HandshakeFields& ours);
-Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours);
+Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours,
+                                         bool is_of_client = false);
 
 // A decoded frame header. `body` and `head` are lengths in bytes, and the body includes the head.
 struct Frame {

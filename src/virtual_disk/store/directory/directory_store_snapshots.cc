@@ -290,7 +290,7 @@ Task<Status> DirectoryStore::delete_snapshot(disk::SnapshotId id, LeaseNumber le
   // when the scrub deletes its snapshot. Doing so at the snapshot's creation would keep writers
   // waiting.
   const StoredSnapshotPointer named = state.snapshots.find(id);
-  if (named && disk::is_series_of_scrubs(disk::series_of(named->name))) {
+  if (named && disk::series_of(named->name) == disk::scrub_series) {
     const Status mended = co_await state.rewrite_damaged_control_files(lease);
     if (!mended)
       log_error("the store's control files were not checked: " + mended.error().message());

@@ -221,7 +221,7 @@ Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
 Task<Status> DataWriter::list_tail(BlockRef block, std::uint64_t bytes) {
   const InodeView view(block.bytes());
   const bool matters = view.quota_id() != QuotaId::none && view.data_segment() != 0 &&
-                       bytes > std::max(view.size(), block_size) && lists_tails();
+                       bytes > std::max(view.size(), block_size);
   return matters ? log_tail(number_of(block.bytes())) : Task<Status>::ready();
 }
 

@@ -20,7 +20,6 @@
 #include "file_system/fs/data/file/deltas.h"
 #include "file_system/fs/orphans/orphans.h"
 #include "runtime/base/coro/shared_sync.h"
-#include "schema/format/superblock.h"
 
 namespace plumeria::fs {
 
@@ -49,7 +48,6 @@ struct DataWriterUses {
   disk::VirtualDisk& disk_;
   wal::Log& log_;
   cache::BlockCache& cache_;
-  const format::Superblock& superblock_;
   Lease& lease_;
   FileTable& files_;
   Inodes& inodes_;
@@ -120,8 +118,6 @@ class DataWriter : private DataWriterUses {
   // Only files in a tree with a quota need this, because a quota counts sizes and would never see
   // that space. A tail that is no larger than the file itself, or than one block, is tolerated.
   Task<Status> list_tail(BlockRef block, std::uint64_t bytes);
-  // Whether the store's format allows tails in orphan lists.
-  bool lists_tails() const { return (superblock_.features & format::feature_charged_blocks) != 0; }
 
  private:
   struct Undo;

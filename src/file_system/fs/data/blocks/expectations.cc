@@ -12,7 +12,6 @@ namespace plumeria::fs {
 namespace {
 
 using format::block_size;
-using format::small_count;
 using format::small_limit;
 
 // The most entries of `known_ends_`. They take 2 MiB of memory, and cover 256 GiB of a pool.
@@ -29,7 +28,6 @@ constexpr disk::SnapshotId live = disk::SnapshotId::none;
 ExpectedData Expectations::with_sent(const File& file, const BlockRef& block,
                                      const cache::DirtyData& data) const {
   ExpectedData fresh = file.changes().expected;
-  if ((superblock_.features & format::feature_expected_data) == 0) return fresh;
   const FileView map(block.bytes(), file);
   const ExpectedData logged = ExpectedData::of(InodeView(block.bytes()));
   const bool adds_sentinels = file.state() != File::State::ranged;
@@ -57,35 +55,11 @@ Task<bool> Expectations::complete(ExpectedData& expected, BlockRef block, std::u
   if (file.state() != File::State::ranged) found = co_await find_sentinels(expected, block, size);
   if (found && raw(segment) != 0 && is_dense) {
     rarely<"fs: the expected data of a dense file are completed">();
-    found = co_await find_ranges(expected, segment, size, /*stops_at_gap=*/true);
+    found = co_await find_ranges(expected, segment, size);
   }
   const bool has_found = expected != before;
   expected.set_incomplete(!found || (raw(segment) != 0 && !expected.covers(0, size)));
   co_return has_found;
-}
-
-bool Expectations::lacks_any(const InodeView& inode) {
-  const ExpectedData expected = ExpectedData::of(inode);
-  for (std::size_t page = 0; page < small_count; ++page) {
-    if (inode.small(page) != 0 && !expected.sentinel(page)) return true;
-  }
-  return inode.data_segment() != 0 && !expected.covers(0, inode.size());
-}
-
-Task<Status> Expectations::record_existing(BlockRef block) {
-  const InodeView view(block.bytes());
-  if (!files_[number_of(block.bytes())].data().empty()) {
-    co_return fail(Errc::no_space, absl::StrCat("inode ", view.number()));
-  }
-  ExpectedData expected = ExpectedData::of(view);
-  CO_TRY_STATUS(co_await find_sentinels(expected, block, view.size()));
-  const disk::Segment segment{view.data_segment()};
-  if (raw(segment) != 0) {
-    CO_TRY_STATUS(co_await find_ranges(expected, segment, view.size(), /*stops_at_gap=*/false));
-  }
-  if (expected == ExpectedData::of(view)) co_return Status();
-  CO_TRY_STATUS(co_await disk_.flush_retained());
-  co_return co_await log(block, std::move(expected));
 }
 
 Task<Status> Expectations::find_sentinels(ExpectedData& expected, BlockRef block,
@@ -108,11 +82,11 @@ Task<Status> Expectations::find_sentinels(ExpectedData& expected, BlockRef block
   co_return Status();
 }
 
-// Adds the extents that the disk has of `segment` as ranges. With `stops_at_gap`, it ends at the
-// first hole that would begin a further range. A disk may round an extent up to whole blocks, so
-// the last block of each extent is read to learn where the stored bytes really end.
+// Adds the extents that the disk has of `segment` as ranges, up to the first hole that would begin
+// a further range. A disk may round an extent up to whole blocks, so the last block of each extent
+// is read to learn where the stored bytes really end.
 Task<Status> Expectations::find_ranges(ExpectedData& expected, disk::Segment segment,
-                                       std::uint64_t size, bool stops_at_gap) {
+                                       std::uint64_t size) {
   for (std::uint64_t at = 0; at < size;) {
     std::uint64_t length = size - at;
     if (expected.find(at, length)) {
@@ -121,7 +95,7 @@ Task<Status> Expectations::find_ranges(ExpectedData& expected, disk::Segment seg
     }
     CO_TRY(const std::optional<disk::Extent> extent, co_await disk_.next_extent(segment, at));
     if (!extent || extent->offset >= size) break;
-    if (stops_at_gap && format::unit_start(extent->offset) > at) break;
+    if (format::unit_start(extent->offset) > at) break;
     at = std::min(extent->offset + extent->length, size);
     const disk::Address last{segment, std::max(extent->offset, page_down(at - 1))};
     CO_TRY(const Bytes bytes, co_await disk_.read_stored(live, last, at - last.offset));

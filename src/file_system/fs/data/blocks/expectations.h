@@ -14,10 +14,6 @@
 //      the rest of the block is gone. So the first such change reads one byte to verify the
 //      evidence, and fails if the data are missing.
 //
-// A store without format::feature_expected_data gets no new evidence. Withdrawing and checking do
-// not depend on that feature, because another mount may hear of an upgrade first, and add evidence
-// that this mount must respect.
-//
 // Locks      The caller has the inode's lock exclusively, or exclusive byte ranges of the file for
 //            the methods that do not change the inode (fs/data/blocks/data_writer.h).
 // Threads    The executor's.
@@ -31,7 +27,6 @@
 #include "file_system/fs/data/file/file_table.h"
 #include "file_system/fs/data/file/inodes.h"
 #include "schema/format/expected_data.h"
-#include "schema/format/superblock.h"
 
 namespace plumeria::fs {
 
@@ -41,7 +36,6 @@ struct ExpectationsUses {
   disk::VirtualDisk& disk_;
   wal::Log& log_;
   cache::BlockCache& cache_;
-  const format::Superblock& superblock_;
   FileTable& files_;
 };
 
@@ -60,14 +54,6 @@ class Expectations : private ExpectationsUses {
   // Returns whether evidence was added. The data that were found may not be durable yet, so the
   // caller must then flush the disk before it logs `expected`.
   Task<bool> complete(ExpectedData& expected, BlockRef block, std::uint64_t size, bool is_dense);
-  // Reads which data the disk has of the file, and logs them as its expected data. `plumeria
-  // upgrade` uses this for files that were written before the store had expected data. The caller
-  // commits the file first. If the file still has dirty data, the commit could not write them, and
-  // this call fails with Errc::no_space.
-  Task<Status> record_existing(BlockRef block);
-  // Whether the file has a small block without a sentinel, or bytes of its segment outside the
-  // ranges. Otherwise record_existing() has nothing to add.
-  static bool lacks_any(const InodeView& inode);
 
   // is_contradicted() tells whether writing `data` at `offset` would set a sentinel to zero. The
   // writer must then first call withdraw_for_write(), which durably withdraws those sentinels. That
@@ -110,8 +96,7 @@ class Expectations : private ExpectationsUses {
   std::uint64_t known_end(const InodeView& inode, std::uint64_t place) const;
   void raise_known_end(const InodeView& inode, std::uint64_t place, std::uint64_t end);
   Task<Status> find_sentinels(ExpectedData& expected, BlockRef block, std::uint64_t size);
-  Task<Status> find_ranges(ExpectedData& expected, disk::Segment segment, std::uint64_t size,
-                           bool stops_at_gap);
+  Task<Status> find_ranges(ExpectedData& expected, disk::Segment segment, std::uint64_t size);
   Task<Status> log(BlockRef block, ExpectedData expected);
 
   // For each place, the offset up to which it needs no check, because a check has found it intact

@@ -116,7 +116,7 @@ Task<Status> Extents::shrink(File& file, BlockRef block, std::uint64_t size) {
     editor.data_segment(0);
     editor.segment_bytes(0);
     clear_refusals(bytes, file);
-  } else if (view.data_segment() != 0 && writer_.lists_tails()) {
+  } else if (view.data_segment() != 0) {
     orphans_.add(transaction, Orphan{OrphanKind::tail, raw(file.inode())});
   }
   const auto keep = static_cast<std::uint32_t>(std::min<std::uint64_t>(view.inline_length(), size));

@@ -147,9 +147,7 @@ Task<Result<EditableInode>> Committer::make_movable(const BlockRef& block, forma
   const FileView map = files_.view(block.bytes());
   const format::QuotaTag from = InodeView(block.bytes()).quota_tag();
   const bool enters = to.id != QuotaId::none && to != from && map.segment() != 0;
-  // If the id stays the same, an upgrade is counting the file again. Its tail is then freed in any
-  // case, because a crash of version 1.1 could leave a tail that the inode does not show.
-  const bool has_preallocated = enters && (to.id == from.id || map.space() > page_up(map.size()));
+  const bool has_preallocated = enters && map.space() > page_up(map.size());
   return has_preallocated ? give_up_preallocation(block) : make_editable(block);
 }
 

@@ -54,8 +54,8 @@ class Committer : private CommitterUses {
   // the inode is held exclusively, and no allocation group is pinned.
   Task<Result<EditableInode>> make_editable(const BlockRef& block);
   // Like make_editable(), for an inode that is about to get the quota tag `to`. If the file enters
-  // a tree with a quota, or an upgrade counts it again, this also frees the space that the file has
-  // preallocated beyond its end. A quota counts sizes, and would miss that space.
+  // a tree with a quota, this also frees the space that the file has preallocated beyond its end.
+  // A quota counts sizes, and would miss that space.
   Task<Result<EditableInode>> make_movable(const BlockRef& block, format::QuotaTag to);
 
  private:

@@ -5,15 +5,8 @@
 #include <algorithm>
 #include <array>
 
-#include "runtime/base/checksum.h"
-
 namespace plumeria::fuse {
 namespace {
-
-std::uint16_t checksum_of(fs::Permissions permissions) {
-  const std::array all{permissions.mode, permissions.uid, permissions.gid};
-  return static_cast<std::uint16_t>(checksum(std::as_bytes(std::span(all))));
-}
 
 // Whether the permissions differ in the owner, the group, the sticky bit or the set-id bits. Calls
 // such as chmod(2), link(2) and unlink(2) check those without refreshing the inode first.
@@ -184,10 +177,12 @@ void KnownInodes::save(std::vector<SavedInode>& inodes,
   };
   inodes_.for_each([&](fs::InodeNumber inode, const Known& known) {
     const Record& record = known.record;
-    const std::uint16_t sum =
-        checksum_of(record.is_certain ? record.permissions() : fs::Permissions());
-    inodes.push_back({inode, known.count, known.generation, record.uid, sum, S_ISDIR(record.mode),
-                      record.is_reused});
+    inodes.push_back({.inode = inode,
+                      .lookups = known.count,
+                      .generation = known.generation,
+                      .owner = record.uid,
+                      .is_directory = S_ISDIR(record.mode),
+                      .is_reused = record.is_reused});
     if (inode != fs::root_inode) save_record(inode, record);
   });
   save_record(fs::root_inode, root_);

@@ -81,8 +81,7 @@ class KnownInodes {
   // Moves idle entries into the compact form of PackedMap. To be called now and then.
   void pack() { inodes_.pack(); }
 
-  // For a take-over. Each SavedInode must be restored before its SavedPermissions. Daemons before
-  // version 1.2 send no SavedPermissions, and the records then stay uncertain.
+  // For a take-over. Each SavedInode must be restored before its SavedPermissions.
   void save(std::vector<SavedInode>& inodes, std::vector<SavedPermissions>& permissions) const;
   void restore(const SavedInode& saved);
   void restore(const SavedPermissions& saved);

@@ -31,34 +31,30 @@ TEST(KnownInodesTest, AnInodeIsKnownUntilAllItsLookupsAreForgotten) {
   EXPECT_FALSE(known.remove(inode, 1));
 }
 
-std::unique_ptr<KnownInodes> after_take_over(const KnownInodes& known, bool has_permissions) {
+std::unique_ptr<KnownInodes> after_take_over(const KnownInodes& known) {
   std::vector<SavedInode> inodes;
   std::vector<SavedPermissions> permissions;
   known.save(inodes, permissions);
   auto successor = std::make_unique<KnownInodes>();
   for (const SavedInode& saved : inodes) successor->restore(saved);
-  if (!has_permissions) permissions.clear();  // as from a daemon of version 1.1
   for (const SavedPermissions& saved : permissions) successor->restore(saved);
   return successor;
 }
 
 TEST(KnownInodesTest, ATakeOverKeepsWhatIsInDoubt) {
-  for (const bool has_permissions : {false, true}) {
-    KnownInodes reused;
-    reused.add(attributes_of(S_IFREG, 1));
-    reused.add(attributes_of(S_IFREG, 2));
-    EXPECT_TRUE(after_take_over(reused, has_permissions)->is_reused(inode));
+  KnownInodes reused;
+  reused.add(attributes_of(S_IFREG, 1));
+  reused.add(attributes_of(S_IFREG, 2));
+  EXPECT_TRUE(after_take_over(reused)->is_reused(inode));
 
-    KnownInodes known;
-    fs::Attributes file = attributes_of(S_IFREG);
-    known.add(file);
-    EXPECT_FALSE(after_take_over(known, has_permissions)->is_reused(inode));
-    EXPECT_EQ(after_take_over(known, has_permissions)->checked_owner(inode).has_value(),
-              has_permissions);
-    file.uid = 7;
-    known.replied(file);
-    EXPECT_EQ(after_take_over(known, has_permissions)->checked_owner(inode), std::nullopt);
-  }
+  KnownInodes known;
+  fs::Attributes file = attributes_of(S_IFREG);
+  known.add(file);
+  EXPECT_FALSE(after_take_over(known)->is_reused(inode));
+  EXPECT_TRUE(after_take_over(known)->checked_owner(inode).has_value());
+  file.uid = 7;
+  known.replied(file);
+  EXPECT_EQ(after_take_over(known)->checked_owner(inode), std::nullopt);
 }
 
 // FORGET names no generation, so the lookups of both files are counted together.

@@ -16,11 +16,10 @@ struct SavedInode {
   fs::InodeNumber inode{};
   std::uint64_t lookups = 0, generation = 0;
   std::uint32_t owner = 0;
-  // A checksum of the mode, owner and group. Only successors before version 1.2 use it.
-  std::uint16_t permissions = 0;
+  std::uint16_t unused = 0;
   bool is_directory = false, is_reused = false;
   void fields(auto& wire) {
-    wire(inode, lookups, generation, owner, permissions, is_directory, is_reused);
+    wire(inode, lookups, generation, owner, unused, is_directory, is_reused);
   }
 };
 

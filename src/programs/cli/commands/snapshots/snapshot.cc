@@ -47,7 +47,7 @@ Result<Exit> create_and_prune(const SnapshotArguments& arguments, Invocation& in
 
 Result<Exit> run_create(SnapshotArguments& arguments, Invocation& invocation) {
   const std::string_view name = arguments.name;
-  if (disk::is_series_of_scrubs(arguments.keep > 0 ? name : disk::series_of(name))) {
+  if ((arguments.keep > 0 ? name : disk::series_of(name)) == disk::scrub_series) {
     return fail(Errc::invalid, arguments.name +
                                    " is reserved for the temporary snapshots of "
                                    "`plumeria scrub`; choose another name");

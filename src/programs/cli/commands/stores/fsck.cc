@@ -44,7 +44,7 @@ void put_check(json::Coder to, const fsck::Report& report) {
   to.put("damaged", report.problem_count);
   to.put("unreadable", report.unreadable.size());
   to.put("unused", report.leak_count);
-  to.put("notices_missing_data", report.notices_missing_data);
+  to.put("notices_missing_data", true);  // No key is ever taken out of the JSON.
   to.put("files", report.files);
   to.put("directories", report.directories);
   to.put("symlinks", report.symlinks);

@@ -310,7 +310,6 @@ function showScrub({scrub, now}) {
     ["Data read", "number", (one) => (one.bytes === null ? "none" : size(one.bytes))],
     ["Unreadable", "number", (one) => found(one.unreadable, "critical")],
     ["Damaged", "number", (one) => found(one.damaged, "critical")],
-    ["Doubtful", "number", (one) => found(one.doubtful, "warning")],
   ], scrub ? [scrub] : [], scrub ? "" : "No scrub is known.");
 }
 
