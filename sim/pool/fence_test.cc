@@ -1,7 +1,7 @@
 // The fence of a disk on a pool is a barrier, and costs nothing where nobody has crashed.
 #include "runtime/base/coro/run_all.h"
 #include "sim/pool/test_pool.h"
-#include "virtual_disk/disk/object/lease_records.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
 
 namespace plumeria::sim {
 namespace {

@@ -1,7 +1,7 @@
 // How a store finds its cluster, and what it says to bad input. The cluster has one OSD.
 #include "tests/ceph/test_cluster.h"
+#include "virtual_disk/disk/object/control/snapshot_records.h"
 #include "virtual_disk/disk/object/object_id.h"
-#include "virtual_disk/disk/object/snapshot_records.h"
 
 namespace plumeria::stores {
 namespace {

@@ -5,17 +5,17 @@
 #include <utility>
 
 #include "virtual_disk/disk/keeps_index.h"
-#include "virtual_disk/disk/object/bindings.h"
-#include "virtual_disk/disk/object/change_finder.h"
-#include "virtual_disk/disk/object/control_object.h"
-#include "virtual_disk/disk/object/fencer.h"
-#include "virtual_disk/disk/object/lease_records.h"
-#include "virtual_disk/disk/object/pool_snapshots.h"
-#include "virtual_disk/disk/object/read_joiner.h"
-#include "virtual_disk/disk/object/registers.h"
-#include "virtual_disk/disk/object/segment_reader.h"
+#include "virtual_disk/disk/object/control/control_object.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
+#include "virtual_disk/disk/object/control/registers.h"
+#include "virtual_disk/disk/object/fence/fencer.h"
+#include "virtual_disk/disk/object/read/read_joiner.h"
+#include "virtual_disk/disk/object/read/segment_reader.h"
+#include "virtual_disk/disk/object/snapshots/change_finder.h"
+#include "virtual_disk/disk/object/snapshots/pool_snapshots.h"
 #include "virtual_disk/disk/object/store_lifetime.h"
 #include "virtual_disk/disk/object/usage_cache.h"
+#include "virtual_disk/disk/object/write/bindings.h"
 
 namespace plumeria::disk {
 namespace object {

@@ -7,9 +7,9 @@
 
 #include "runtime/base/coro/run_all.h"
 #include "runtime/base/log/log.h"
-#include "virtual_disk/disk/object/lease_records.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
+#include "virtual_disk/disk/object/control/snapshot_records.h"
 #include "virtual_disk/disk/object/object_id.h"
-#include "virtual_disk/disk/object/snapshot_records.h"
 
 namespace plumeria::disk::object {
 namespace {

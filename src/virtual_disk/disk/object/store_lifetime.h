@@ -11,7 +11,7 @@
 #include <string>
 
 #include "runtime/base/world.h"
-#include "virtual_disk/disk/object/control_object.h"
+#include "virtual_disk/disk/object/control/control_object.h"
 
 namespace plumeria::disk::object {
 

@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/bindings.h"
+#include "virtual_disk/disk/object/write/bindings.h"
 
 #include <utility>
 

@@ -17,7 +17,7 @@
 #include "runtime/base/coro/async.h"
 #include "virtual_disk/disk/object/object_id.h"
 #include "virtual_disk/disk/object/object_store.h"
-#include "virtual_disk/disk/object/segment_reader.h"
+#include "virtual_disk/disk/object/read/segment_reader.h"
 
 namespace plumeria::disk::object {
 

@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/change_finder.h"
+#include "virtual_disk/disk/object/snapshots/change_finder.h"
 
 #include <algorithm>
 #include <iterator>

@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/segment_reader.h"
+#include "virtual_disk/disk/object/read/segment_reader.h"
 
 #include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>

@@ -1,10 +1,10 @@
-#include "virtual_disk/disk/object/snapshot_records.h"
+#include "virtual_disk/disk/object/control/snapshot_records.h"
 
 #include <algorithm>
 #include <utility>
 
 #include "runtime/base/coro/async.h"
-#include "virtual_disk/disk/object/lease_records.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
 
 namespace plumeria::disk::object {
 namespace {

@@ -18,7 +18,7 @@
 #include <optional>
 
 #include "runtime/base/coro/shared_sync.h"
-#include "virtual_disk/disk/object/snapshot_records.h"
+#include "virtual_disk/disk/object/control/snapshot_records.h"
 
 namespace plumeria::disk::object {
 

@@ -15,7 +15,7 @@
 #include <map>
 #include <vector>
 
-#include "virtual_disk/disk/object/segment_reader.h"
+#include "virtual_disk/disk/object/read/segment_reader.h"
 
 namespace plumeria::disk::object {
 

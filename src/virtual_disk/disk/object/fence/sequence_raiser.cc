@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/sequence_raiser.h"
+#include "virtual_disk/disk/object/fence/sequence_raiser.h"
 
 #include <absl/strings/str_cat.h>
 

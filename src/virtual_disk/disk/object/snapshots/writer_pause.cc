@@ -1,11 +1,11 @@
-#include "virtual_disk/disk/object/writer_pause.h"
+#include "virtual_disk/disk/object/snapshots/writer_pause.h"
 
 #include <algorithm>
 #include <set>
 #include <string>
 
 #include "runtime/base/coro/async.h"
-#include "virtual_disk/disk/object/lease_records.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
 #include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::disk::object {

@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/lease_records.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
 
 #include <absl/strings/str_cat.h>
 

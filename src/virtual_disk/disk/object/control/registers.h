@@ -5,7 +5,7 @@
 
 #include <string>
 
-#include "virtual_disk/disk/object/control_object.h"
+#include "virtual_disk/disk/object/control/control_object.h"
 
 namespace plumeria::disk::object {
 

@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/write_joiner.h"
+#include "virtual_disk/disk/object/write/write_joiner.h"
 
 #include <utility>
 

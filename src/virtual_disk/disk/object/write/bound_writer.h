@@ -25,10 +25,10 @@
 #include "runtime/base/coro/alarm.h"
 #include "runtime/base/coro/async.h"
 #include "runtime/base/coro/shared_sync.h"
-#include "virtual_disk/disk/object/control_object.h"
-#include "virtual_disk/disk/object/lease_records.h"
-#include "virtual_disk/disk/object/sequence_raiser.h"
-#include "virtual_disk/disk/object/snapshot_records.h"
+#include "virtual_disk/disk/object/control/control_object.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
+#include "virtual_disk/disk/object/control/snapshot_records.h"
+#include "virtual_disk/disk/object/fence/sequence_raiser.h"
 
 namespace plumeria::disk::object {
 

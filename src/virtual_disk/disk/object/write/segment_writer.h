@@ -16,9 +16,9 @@
 #include <map>
 
 #include "runtime/base/coro/async.h"
-#include "virtual_disk/disk/object/bound_writer.h"
-#include "virtual_disk/disk/object/segment_reader.h"
-#include "virtual_disk/disk/object/write_joiner.h"
+#include "virtual_disk/disk/object/read/segment_reader.h"
+#include "virtual_disk/disk/object/write/bound_writer.h"
+#include "virtual_disk/disk/object/write/write_joiner.h"
 
 namespace plumeria::disk::object {
 

@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "runtime/base/coro/shared_sync.h"
-#include "virtual_disk/disk/object/lease_records.h"
-#include "virtual_disk/disk/object/snapshot_records.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
+#include "virtual_disk/disk/object/control/snapshot_records.h"
 
 namespace plumeria::disk::object {
 

@@ -1,10 +1,10 @@
-#include "virtual_disk/disk/object/registers.h"
+#include "virtual_disk/disk/object/control/registers.h"
 
 #include <absl/strings/str_cat.h>
 
 #include <utility>
 
-#include "virtual_disk/disk/object/lease_records.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
 
 namespace plumeria::disk::object {
 namespace {

@@ -13,8 +13,8 @@
 #include <memory>
 
 #include "runtime/base/coro/async.h"
-#include "virtual_disk/disk/object/bound_writer.h"
-#include "virtual_disk/disk/object/segment_writer.h"
+#include "virtual_disk/disk/object/write/bound_writer.h"
+#include "virtual_disk/disk/object/write/segment_writer.h"
 
 namespace plumeria::disk::object {
 

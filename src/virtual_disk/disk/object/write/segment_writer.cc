@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/segment_writer.h"
+#include "virtual_disk/disk/object/write/segment_writer.h"
 
 #include <algorithm>
 #include <utility>
@@ -7,7 +7,7 @@
 #include "runtime/base/number.h"
 #include "runtime/base/testing/rare.h"
 #include "schema/format/layout.h"
-#include "virtual_disk/disk/object/fragments.h"
+#include "virtual_disk/disk/object/write/fragments.h"
 
 namespace plumeria::disk::object {
 namespace {

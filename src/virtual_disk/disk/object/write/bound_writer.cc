@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/bound_writer.h"
+#include "virtual_disk/disk/object/write/bound_writer.h"
 
 #include <absl/strings/str_cat.h>
 

@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/fragments.h"
+#include "virtual_disk/disk/object/write/fragments.h"
 
 #include <algorithm>
 #include <map>

@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/pool_snapshots.h"
+#include "virtual_disk/disk/object/snapshots/pool_snapshots.h"
 
 #include <absl/strings/str_cat.h>
 
@@ -8,7 +8,7 @@
 #include "runtime/base/log/log.h"
 #include "runtime/base/number.h"
 #include "runtime/base/testing/fault.h"
-#include "virtual_disk/disk/object/writer_pause.h"
+#include "virtual_disk/disk/object/snapshots/writer_pause.h"
 
 namespace plumeria::disk::object {
 namespace {

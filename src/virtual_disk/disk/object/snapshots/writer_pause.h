@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "runtime/base/world.h"
-#include "virtual_disk/disk/object/control_object.h"
-#include "virtual_disk/disk/object/snapshot_records.h"
+#include "virtual_disk/disk/object/control/control_object.h"
+#include "virtual_disk/disk/object/control/snapshot_records.h"
 
 namespace plumeria::disk::object {
 

@@ -24,8 +24,8 @@
 #include "runtime/base/coro/run_all.h"
 #include "runtime/base/coro/shared_sync.h"
 #include "runtime/base/testing/fault.h"
-#include "virtual_disk/disk/object/lease_records.h"
-#include "virtual_disk/disk/object/sequence_raiser.h"
+#include "virtual_disk/disk/object/control/lease_records.h"
+#include "virtual_disk/disk/object/fence/sequence_raiser.h"
 
 namespace plumeria::disk::object {
 

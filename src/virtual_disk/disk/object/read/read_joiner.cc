@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/read_joiner.h"
+#include "virtual_disk/disk/object/read/read_joiner.h"
 
 #include <algorithm>
 #include <vector>

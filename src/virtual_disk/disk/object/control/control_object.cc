@@ -1,4 +1,4 @@
-#include "virtual_disk/disk/object/control_object.h"
+#include "virtual_disk/disk/object/control/control_object.h"
 
 #include <absl/strings/str_cat.h>
 
