@@ -1,5 +1,5 @@
 // A store of either kind in a simulation of its own, on which one process at a time runs a command:
-// a receive, a rollback, or an embedded mount.
+// a receive, a rollback, a repair, or an embedded mount.
 #pragma once
 
 #include <algorithm>
@@ -11,6 +11,7 @@
 #include "file_system/backup/receive.h"
 #include "file_system/backup/rollback.h"
 #include "file_system/backup/send.h"
+#include "file_system/fsck/repair/repair.h"
 #include "file_system/fsck/scan/check.h"
 #include "file_system/fsck/scan/superblocks.h"
 #include "runtime/net/loopback.h"
@@ -125,9 +126,10 @@ class LoneStore {
     if (pool) pool->on_change(count);
   }
 
-  // These two fail with Errc::shut_down if they were cut.
+  // These three fail with Errc::shut_down if they were cut.
   Status receive(const Bytes& stream) { return command(receiving(stream)); }
   Status roll_back(std::string name) { return command(rolling_back(std::move(name))); }
+  Status repair() { return command(repairing()); }
   Bytes send(std::string name, std::string since = "") {
     return stream_from(node, *disk_, name, since).value();
   }
@@ -135,6 +137,11 @@ class LoneStore {
   // Mounts the store, and runs `work`. Unless `unmounts`, the process is killed then.
   Status use(const std::function<Task<Status>(EmbeddedMount&)>& work, bool unmounts = true) {
     return mounted(*disk_, work, unmounts);
+  }
+  // Mounts the store, reads all its files, and leaves the mount to itself for `rest`.
+  Status read_all(Duration rest, bool unmounts = true) {
+    const auto read = [this, rest](EmbeddedMount& one) { return reading(&one.kernel(), rest); };
+    return use(read, unmounts);
   }
   // Fails with the advice if the store is half restored.
   Result<std::uint64_t> check_whole() { return run(disk::check_not_half_restored(*disk_)); }
@@ -193,6 +200,16 @@ class LoneStore {
   }
   Task<Status> rolling_back(std::string name) {
     CO_TRY_STATUS(co_await backup::roll_back(node.world(), *disk_, name, options()));
+    co_return Status();
+  }
+  Task<Status> repairing() {
+    fsck::RepairOptions options{.is_shared = pool.has_value()};
+    CO_TRY_STATUS(co_await fsck::repair(node.world(), *disk_, std::move(options)));
+    co_return Status();
+  }
+  Task<Status> reading(Kernel* kernel, Duration rest) {
+    (void)co_await describe_tree(kernel, "");
+    co_await sleep_for(node.world(), rest);
     co_return Status();
   }
   Status command(Task<Status> task) {

@@ -28,12 +28,6 @@ Task<Status> write_and_snapshot(EmbeddedMount& one) {
   co_return Status();
 }
 
-Task<Status> read_and_rest(EmbeddedMount& one, World world) {
-  (void)co_await describe_tree(&one.kernel(), "");
-  co_await sleep_for(world, 20s);
-  co_return Status();
-}
-
 class SendAndReceive : public testing::TestWithParam<std::tuple<StoreKind, StoreKind>> {};
 
 TEST_P(SendAndReceive, TheCopyEqualsEachSnapshotAndNeedsNoRecovery) {
@@ -149,8 +143,7 @@ TEST_P(Receive, ASnapshotThatWasMadeAgainUnderItsNameIsNoBase) {
 }
 
 TEST_P(Receive, AStoreThatWasOnlyReadAdvances) {
-  const auto read = [this](EmbeddedMount& one) { return read_and_rest(one, copy.node.world()); };
-  ASSERT_EQ(complaint(copy.use(read)), "");
+  ASSERT_EQ(complaint(copy.read_all(20s)), "");
   expect_advances(copy);
 }
 

@@ -130,6 +130,9 @@ std::vector<disk::SegmentRange> DiskImage::list_changes(const DiskImage& other, 
                                                         std::size_t limit) const {
   std::set<Address> starts;
   const auto add_unshared = [&starts](const DiskImage& one, const DiskImage& another) {
+    for (const auto& [segment, length] : one.lengths_) {
+      if (!another.lengths_.contains(segment)) starts.insert({segment, 0});
+    }
     for (const auto& [segment, all] : one.segments_) {
       const Blocks& theirs = another.blocks_of(segment);
       for (const auto& [number, block] : all) {

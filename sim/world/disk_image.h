@@ -46,6 +46,7 @@ class DiskImage {
   std::vector<Segment> list_segments(Segment first, std::size_t limit) const;
 
   // The blocks from `from` on that the two images do not share, as disk::VirtualDisk lists changes.
+  // They include the first block of each segment that only one image has.
   std::vector<disk::SegmentRange> list_changes(const DiskImage& other, Address from,
                                                std::size_t limit) const;
 

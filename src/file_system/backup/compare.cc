@@ -99,7 +99,7 @@ class Comparison {
     const disk::Segment segment = ranges.front().segment;
     if (from_ != nullptr) {
       CO_TRY(const bool remains, co_await to_.has_extents(segment));
-      if (!remains) co_return co_await removal_of(segment);
+      if (!remains) co_return co_await removal_of(ranges.front().start());
     }
     Stretches stretches;
     for (const SegmentRange& range : ranges) {
@@ -119,14 +119,15 @@ class Comparison {
   }
 
   // A segment is discarded as a whole, or else a store would go on listing it. On the live disk it
-  // may have preallocated space, which no extent shows.
-  Task<Result<Stretches>> removal_of(disk::Segment segment) {
+  // may have preallocated space, which no extent shows. If it has only a hole in a snapshot, a copy
+  // of that snapshot may still have it, for the end of a file (backup/missing_data.h).
+  Task<Result<Stretches>> removal_of(disk::Address changed) {
     bool exists = from_->is_live();
     if (!exists) {
-      CO_TRY(exists, co_await from_->has_extents(segment));
+      CO_TRY(exists, co_await from_->may_have_segment(changed));
     }
     Stretches stretches;
-    if (exists) stretches.push_back({{segment, 0, disk::segment_limit}, true, false});
+    if (exists) stretches.push_back({{changed.segment, 0, disk::segment_limit}, true, false});
     co_return stretches;
   }
 

@@ -127,6 +127,14 @@ Task<Result<bool>> Image::has_extents(Segment segment) {
   co_return extent.has_value();
 }
 
+Task<Result<bool>> Image::may_have_segment(disk::Address changed) {
+  if (disk_.traits().is_write_through) co_return true;
+  CO_TRY(const bool has_data, co_await has_extents(changed.segment));
+  if (has_data) co_return true;
+  CO_TRY(const Bytes first, co_await stored_.read_stored(disk::SnapshotId::none, changed, 1));
+  co_return !first.empty();
+}
+
 Task<Result<std::vector<SegmentRange>>> Image::whole_segments() {
   std::vector<SegmentRange> ranges = replayed_;
   for (Segment first{0};;) {

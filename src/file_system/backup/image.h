@@ -61,6 +61,10 @@ class Image {
   // Returns the parts of `range` that may hold data, joined. The rest reads as zeros.
   Task<Result<std::vector<disk::SegmentRange>>> extents(disk::SegmentRange range);
   Task<Result<bool>> has_extents(disk::Segment segment);
+  // Whether the segment exists, if only as a host file with nothing but a hole. `changed` is the
+  // first place in it that the disk has listed as changed. A pool lists only objects that exist in
+  // one of the two images, so there the answer is always yes.
+  Task<Result<bool>> may_have_segment(disk::Address changed);
   // Returns a range for each segment that may hold data, in no order.
   Task<Result<std::vector<disk::SegmentRange>>> whole_segments();
 

@@ -66,12 +66,12 @@ Task<Result<Ranges>> inodes_to_examine(World world, Image* older, Image& newer,
     if (unexplained.empty()) break;
     CO_TRY_STATUS(co_await visit_inodes(world, *image, geometry, inodes, explain));
   }
-  if (!unexplained.empty() && newer.disk().traits().is_write_through) co_return all;
   // A directory store also lists segments as changed that have never existed. So only a segment
-  // that has data in the older image counts.
+  // of the older image counts.
   for (const disk::Segment segment : unexplained) {
-    CO_TRY(const bool has_extents, co_await older->has_extents(segment));
-    if (has_extents) co_return all;
+    const disk::Address first = clipped(changes, {segment, 0, disk::segment_limit}).front().start();
+    CO_TRY(const bool has_existed, co_await older->may_have_segment(first));
+    if (has_existed) co_return all;
   }
   co_return inodes;
 }

@@ -14,35 +14,45 @@
 namespace plumeria::backup {
 namespace {
 
+// The inode without its header, and without its count of blocks, which a mount corrects when it
+// discards a tail.
+Bytes changeable_by_users(ByteView inode) {
+  Bytes bytes = to_bytes(inode);
+  format::InodeEditor(bytes).segment_bytes(0);
+  std::fill_n(bytes.begin(), format::block_header_size, std::byte{0});
+  return bytes;
+}
+
 // Whether a file that has a name in either run of inodes differs between them.
 bool linked_inodes_differ(ByteView before, ByteView after, std::uint64_t inode_size) {
   for (std::uint64_t at = 0; at + inode_size <= before.size(); at += inode_size) {
     const ByteView one = before.subspan(at, inode_size), other = after.subspan(at, inode_size);
     if (format::InodeView(one).links() == 0 && format::InodeView(other).links() == 0) continue;
-    if (!std::ranges::equal(one.subspan(format::block_header_size),
-                            other.subspan(format::block_header_size))) {
-      return true;
-    }
+    if (changeable_by_users(one) != changeable_by_users(other)) return true;
   }
   return false;
 }
 
-// Whether the limits of a quota differ between two runs of accounts.
+// Whether the limits of a quota differ between two runs of accounts. A quota that has ended does
+// not count: if a user has removed it, the inode of its root differs, and otherwise a mount has
+// freed that root.
 bool limits_differ(ByteView before, ByteView after) {
-  const auto limit_at = [](ByteView run, std::uint64_t at) {
+  const auto account_at = [](ByteView run, std::uint64_t at) {
     const ByteView block = run.subspan(at, format::block_size);
     const format::BlockId id{format::account_segment, format::owner_of(block)};
-    return format::check_account(block, id) ? format::account_of(block).limit : format::unlimited;
+    return format::check_account(block, id) ? format::account_of(block) : format::Account();
   };
   for (std::uint64_t at = 0; at + format::block_size <= before.size(); at += format::block_size) {
-    if (limit_at(before, at) != limit_at(after, at)) return true;
+    const format::Account account = account_at(after, at);
+    if (account.root != 0 && account.limit != account_at(before, at).limit) return true;
   }
   return false;
 }
 
 // Even a mount that only reads changes the disk: it frees the files that were deleted but still
-// open in the snapshot, and gives free blocks and shares back. Whatever a user does changes file
-// data, an inode that has a name, or the limits of a quota, and such a mount changes none of them.
+// open in the snapshot, discards tails, and gives free blocks and shares back. Whatever a user does
+// changes file data, an inode that has a name, or the limits of a quota, and such a mount changes
+// none of them.
 Task<Result<bool>> is_change_of_files(Image& base, Image& present, Change change) {
   const std::uint64_t segment = raw(change.range.segment);
   if (segment == format::small_segment || format::is_data_segment(segment)) {

@@ -659,6 +659,19 @@ TEST_P(DiskContract, TheListOfChangesCoversWhatWasWrittenOrDiscardedBetweenTwoSn
   EXPECT_EQ(code(wait(disk().list_changes(older, between, {}, 1))), Errc::stale);
 }
 
+TEST_P(DiskContract, TheListOfChangesHasARemovedSegmentThatStoredOnlyAHole) {
+  const Address start{data_segment, 0}, data{data_segment, 8192};
+  ASSERT_TRUE(write(data, pattern(4096, 1)));
+  ASSERT_TRUE(wait(disk().discard({data_segment, 5000}, ~std::uint64_t{0} - 5000, me)));
+  const SnapshotId older = make_snapshot("older");
+  ASSERT_TRUE(wait(disk().discard(start, ~std::uint64_t{0}, me)));
+  const SnapshotId newer = make_snapshot("newer");
+
+  EXPECT_EQ(wait(disk().read_stored(older, start, 1))->size(), 1u);
+  EXPECT_TRUE(covers(changes(older, newer), start));
+  EXPECT_TRUE(covers(changes(older, SnapshotId::none), start));
+}
+
 TEST_P(DiskContract, WhatIsWrittenToAViewOfASnapshotStaysThere) {
   ASSERT_TRUE(write({region, 0}, pattern(4 * 4096, 1)));
   ASSERT_TRUE(wait(disk().write_register("r", 0, pattern(10, 2), me)));

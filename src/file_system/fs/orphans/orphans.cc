@@ -149,7 +149,8 @@ void Orphans::remove(Transaction& transaction, Orphan orphan) {
   trees_of_.erase(orphan);
 }
 
-void Orphans::let_go(Transaction& transaction, std::uint64_t segment) {
+void Orphans::let_go(Transaction& transaction, InodeNumber file, std::uint64_t segment) {
+  remove(transaction, Orphan{OrphanKind::tail, raw(file)});
   remove(transaction, Orphan{OrphanKind::pending_segment, segment});
   add(transaction, Orphan{OrphanKind::segment, segment});
 }
@@ -396,8 +397,10 @@ Task<Status> Orphans::discard_tail(Orphan tail) {
   rarely<"fs: a tail that no commit has freed is discarded">();
   // Make the size durable first. Otherwise a crash could bring back a larger size without its data.
   CO_TRY_STATUS(co_await log_.sync_all());
-  const disk::Address behind{segment, view.size()};
-  CO_TRY_STATUS(co_await disk_.discard(behind, ~std::uint64_t{0} - view.size(), lease_.number()));
+  // The file's last page stays as it is. To clear its rest would free nothing, and a copy of the
+  // store would take that for a write (docs/design/snapshots.md).
+  const disk::Address behind{segment, std::min(page_up(view.size()), disk::segment_limit)};
+  CO_TRY_STATUS(co_await disk_.discard(behind, ~std::uint64_t{0} - behind.offset, lease_.number()));
   CO_TRY_STATUS(co_await disk_.flush_retained());
   note_discard();
   CO_TRY(const std::uint64_t space, co_await disk_.allocated(segment));
@@ -616,7 +619,7 @@ Status Orphans::log_free(const BlockRef& block, const BlockRef& xattrs,
   InodeEditor(bytes).generation(generation);
   TRY_STATUS(allocator_.free(transaction, alloc_groups, Unit::inode, raw(inode), version));
   for (const std::uint64_t segment : segments) {
-    if (segment != 0) let_go(transaction, segment);
+    if (segment != 0) let_go(transaction, inode, segment);
   }
   remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   TRY(const LogPosition position, log_reclaiming(transaction, reservation));

@@ -79,8 +79,9 @@ class Orphans : private OrphansUses {
   void remove(Transaction& transaction, Orphan orphan);
 
   bool has(Orphan orphan) const { return places_.contains(orphan); }
-  // To be called in the transaction that takes the segment from its file.
-  void let_go(Transaction& transaction, std::uint64_t segment);
+  // To be called in the transaction that takes the segment from the file. The segment's entry
+  // replaces those that name it as pending, or name its tail.
+  void let_go(Transaction& transaction, InodeNumber file, std::uint64_t segment);
 
   // To be called after the commit that put the inode into the list.
   void reclaim_when_unused(InodeNumber inode);

@@ -111,7 +111,7 @@ Task<Status> Extents::shrink(File& file, BlockRef block, std::uint64_t size) {
   CO_TRY_STATUS(free_pages(transaction, editor, freed, alloc_groups));
   if (size == 0) {
     for (const std::uint64_t segment : segments) {
-      if (segment != 0) orphans_.let_go(transaction, segment);
+      if (segment != 0) orphans_.let_go(transaction, file.inode(), segment);
     }
     editor.data_segment(0);
     editor.segment_bytes(0);
