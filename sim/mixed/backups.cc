@@ -68,6 +68,7 @@ class Snapshots final : public Feature {
 };
 
 // Each snapshot goes to a copy of either kind, which is often killed meanwhile and then full.
+// Between two streams the copy is used in ways that must not make it refuse the next one.
 class SendAndReceive final : public Feature {
   void healed(Run& run) override {
     if (!copy_) {
@@ -76,18 +77,36 @@ class SendAndReceive final : public Feature {
     }
     if (sent_ == run.snapshots.size()) make_snapshot_now(run);
     for (; sent_ < run.snapshots.size(); ++sent_) {
-      const auto& [name, look] = run.snapshots[sent_];
+      const std::string& name = run.snapshots[sent_].name;
       const std::string since = sent_ == 0 ? "" : run.snapshots[sent_ - 1].name;
       const Result<Bytes> stream =
           stream_from(run.cluster.inspector(), run.cluster.inspection(), name, since);
       if (!run.expect(stream, "sending " + name)) return;
+      if (sent_ > 0) use_copy(run);
       if (!run.expect(receive(run, name, *stream), "receiving " + name)) return;
-      run.expect(copy_->tree() == look.tree, "the copy differs from " + name);
-      std::vector<std::string> findings = copy_->findings();
-      for (const std::string& leak : look.leaks) std::erase(findings, leak);
-      run.expect(findings.empty(),
-                 absl::StrCat("the copy of ", name, ": ", absl::StrJoin(findings, "\n")));
+      check_copy(run, run.snapshots[sent_]);
     }
+  }
+  void check_copy(Run& run, const KnownSnapshot& snapshot) {
+    run.expect(copy_->tree() == snapshot.look.tree, "the copy differs from " + snapshot.name);
+    std::vector<std::string> findings = copy_->findings();
+    for (const std::string& leak : snapshot.look.leaks) std::erase(findings, leak);
+    run.expect(findings.empty(),
+               absl::StrCat("the copy of ", snapshot.name, ": ", absl::StrJoin(findings, "\n")));
+  }
+  void use_copy(Run& run) {
+    if (run.random.with_probability(1, 4)) {
+      for (const std::size_t index : {std::size_t{run.random.below(sent_)}, sent_ - 1}) {
+        const KnownSnapshot& goal = run.snapshots[index];
+        if (!run.expect(copy_->roll_back(goal.name), "rolling the copy back")) return;
+        check_copy(run, goal);
+      }
+    }
+    if (run.random.with_probability(2, 3)) {
+      const Duration rest = run.random.between(Duration{0}, Duration(3s));
+      run.expect(copy_->read_all(rest, run.random.with_probability(2, 3)), "reading the copy");
+    }
+    if (run.random.with_probability(1, 6)) run.expect(copy_->repair(), "repairing the copy");
   }
   Status receive(Run& run, const std::string& name, const Bytes& stream) {
     if (run.random.with_probability(1, 2)) copy_->cut_after(run.random.below(80));

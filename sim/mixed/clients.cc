@@ -1,6 +1,7 @@
 #include "sim/mixed/clients.h"
 
 #include <absl/strings/str_cat.h>
+#include <linux/falloc.h>
 
 #include <algorithm>
 
@@ -50,6 +51,23 @@ Task<Status> write_anew(Kernel* kernel, std::string path, std::uint64_t number) 
   CO_TRY(const Descriptor file, co_await kernel->open(path, flags, 0644));
   Task<Status> writing = write_all(kernel, file, 0, filled_with(number, size_for(number)));
   co_return co_await then_close(kernel, file, std::move(writing));
+}
+
+// Changes a range of the file in a way that can leave its segment without any data.
+Task<Status> make_sparse(Kernel* kernel, std::string path, RandomStream random) {
+  constexpr std::uint32_t modes[] = {0, FALLOC_FL_KEEP_SIZE,
+                                     FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE};
+  const OpenFlags flags{.writable = true, .create = true};
+  CO_TRY(const Descriptor file, co_await kernel->open(path, flags, 0644));
+  const std::uint64_t offset = random.below(150'000), length = size_for(random.next());
+  const std::uint64_t kind = random.below(std::size(modes) + 2);
+  Task<Status> work = kind < std::size(modes)
+                          ? kernel->fallocate(file, offset, length, modes[kind])
+                          : write_all(kernel, file, offset, filled_with(kind % 2, length));
+  const Status done = co_await then_close(kernel, file, std::move(work));
+  // A tree with a quota reserves nothing beyond the end of a file.
+  const bool is_refused = !done && done.error().code == Errc::not_supported && kind == 1;
+  co_return is_refused ? Status() : done;
 }
 
 }  // namespace
@@ -345,10 +363,11 @@ Task<Status> Clients::use_scratch(Client* client) {
     co_return Status();
   }
   if (!profile_.uses_scratch) co_return Status();
-  const std::uint64_t kind = random_.below(5), number = ++last_number_;
-  Task<Status> work = kind < 2    ? kernel->unlink(path)
-                      : kind == 2 ? kernel->truncate(path, size_for(number))
-                                  : write_anew(kernel, path, number);
+  const std::uint64_t kind = random_.below(9), number = ++last_number_;
+  Task<Status> work = kind < 2   ? kernel->unlink(path)
+                      : kind < 4 ? kernel->truncate(path, size_for(number))
+                      : kind < 6 ? write_anew(kernel, path, number)
+                                 : make_sparse(kernel, path, RandomStream(random_.next()));
   const Status done = co_await work;
   if (done || done.error().code == Errc::no_entry) co_return Status();
   if (kind < 2 && done.error().code == Errc::no_space) violate("a removal needs space");

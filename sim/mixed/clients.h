@@ -4,7 +4,7 @@
 //   large           a sparse file; with Profile::works_in_parts each mount keeps to its own cells
 //   journal         all append to it; each record is a cell that holds its number, or 0 if absent
 //   page0, page1    are replaced by rename, and must always be whole
-//   scratch/        files that are made, resized and removed, so that space comes and goes
+//   scratch/        files that are made, resized, made sparse and removed, so space comes and goes
 //
 // Ownership  Borrows the cluster and the profile.
 #pragma once
