@@ -93,6 +93,27 @@ TEST_P(Leftovers, TheCopyKeepsASegmentThatHasOnlyAHoleLeft) {
   }
 }
 
+TEST_P(Leftovers, AFirstReceiveThatHasArrivedWritesTheEndsOfFilesOnAFullDisk) {
+  make_hollow_file("file");
+  ASSERT_TRUE(cluster.run(0, cluster.mount(0).create_snapshot("first")));
+  const Bytes stream = stream_from(cluster.inspector(), cluster.inspection(), "first", "").value();
+  const std::string tree = cluster.run(0, describe_tree(&kernel(), ""));
+  std::uint64_t repairs = 0;
+  for (std::uint64_t changes = 0;; ++changes) {
+    TestStore store(copy, changes + 1);
+    store.cut_after(changes);
+    if (store.receive(stream)) break;
+    const std::string advised = advised_snapshot(complaint(store.check_whole()));
+    if (advised.empty()) continue;
+    ++repairs;
+    store.leave_room(0);
+    ASSERT_EQ(complaint(store.roll_back(advised)), "") << changes;
+    store.leave_room(1u << 30);
+    ASSERT_EQ(store.tree(), tree);
+  }
+  EXPECT_GT(repairs, 0u);
+}
+
 TEST_P(Leftovers, ATailLeavesTheOrphanListWithItsSegment) {
   for (const char* path : {"emptied", "removed"}) {
     must(write_file(&kernel(), path, filled(300'000, 1)));

@@ -86,7 +86,10 @@ Task<Status> Restore::begin(disk::RestoreMark mark) {
     CO_TRY_STATUS(co_await disk::write_restore_mark(disk_, std::nullopt, claim_.lease()));
   }
   reserve_.emplace(disk_, claim_.lease());
-  CO_TRY_STATUS(co_await fill_reserve());
+  // A first receive fills its reserve only under the mark. Otherwise a crash would leave a disk
+  // that is neither empty nor half restored.
+  Task<Status> filling = goal_.snapshot != nullptr ? fill_reserve() : reserve_->fill(0, 0);
+  CO_TRY_STATUS(co_await filling);
   if (!is_repair_ && disk_.traits().reserves_space) {  // Others may have taken space meanwhile.
     CO_TRY(const disk::Usage usage, co_await disk_.usage());
     plan_.available = reserve_->size() + usage.available;
@@ -97,10 +100,8 @@ Task<Status> Restore::begin(disk::RestoreMark mark) {
   co_return co_await end_other_leases();
 }
 
-// A first receive has nothing to go back to.
 Task<Status> Restore::fill_reserve() {
-  const std::uint64_t wanted = plan_.cost + plan_.margin + plan_.kept_back;
-  return reserve_->fill(goal_.snapshot != nullptr ? wanted : 0, plan_.incoming);
+  return reserve_->fill(plan_.cost + plan_.margin + plan_.kept_back, plan_.incoming);
 }
 
 Task<Status> Restore::end_other_leases() {
@@ -115,7 +116,9 @@ Task<Status> Restore::carry_out() {
   mark_.arrival.reset();
   CO_TRY_STATUS(co_await give_up_short_files());
   CO_TRY_STATUS(co_await make_holes(std::move(plan_.holes)));
-  CO_TRY_STATUS(co_await fill_reserve());
+  const bool undoes_first_receive = is_repair_ && goal_.snapshot == nullptr;  // Nothing follows.
+  Task<Status> sizing = undoes_first_receive ? reserve_->advance(reserve_->size()) : fill_reserve();
+  CO_TRY_STATUS(co_await sizing);
   Status status = co_await put_superblock();
   for (auto one = plan_.writes.begin(); status && one != plan_.writes.end(); ++one) {
     status = co_await push(copy(*one));
