@@ -53,8 +53,8 @@ void cache_singly(int fd, std::uint64_t from, std::uint64_t end) {
   if (!file) return;
   const auto start = static_cast<off_t>(from / folio_max * folio_max);
   const auto length = static_cast<off_t>((end + folio_max - 1) / folio_max * folio_max) - start;
-  // Only a clean folio can be dropped.
-  (void)::sync_file_range(file->get(), start, length, SYNC_FILE_RANGE_WRITE_AND_WAIT);
+  // Only a clean folio can be dropped. After a failed write it is clean too, but is the only copy.
+  if (::sync_file_range(file->get(), start, length, SYNC_FILE_RANGE_WRITE_AND_WAIT) != 0) return;
   (void)::posix_fadvise(file->get(), start, length, POSIX_FADV_DONTNEED);
   (void)::posix_fadvise(file->get(), 0, 0, POSIX_FADV_RANDOM);
   const auto is_readable = [&file](std::uint64_t page) {
