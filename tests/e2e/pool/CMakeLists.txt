@@ -57,6 +57,10 @@ foreach(program coherence/data commands/quota commands/scrub crash/crash crash/d
     pool/snapshot posix/space)
   add_on_a_pool(bluestore ${program} PART bluestore ALONE)
 endforeach()
+foreach(name faults outages)
+  add_mount_test(NAME e2e.bluestore.pool.${name}.release SCRIPT ${name}_test.py PART bluestore ALONE
+    LABELS e2e ENVIRONMENT PLUMERIA_POOL=bluestore PLUMERIA_RELEASE_ONLY=1)
+endforeach()
 add_on_a_pool(bluestore security/neighbours PART bluestore ALONE SAMPLE Neighbours.test_holes)
 add_on_a_pool(bluestore coherence/ext4 PART bluestore SAMPLE)
 

@@ -546,8 +546,7 @@ void DataWriter::check_plan(const File& file, const BlockRef& block, const Plan&
       CHECK(map.segment() == 0);
       CHECK(!has_unflushed_overwrites(file.inode()));
       break;
-    case WriteMode::
-        deferred:  // What a pool has acknowledged is durable, and the record has the rest.
+    case WriteMode::deferred:  // A pool's writes are durable, and the record has the rest.
       CHECK(is_pool && plan.direct.empty());
       CHECK(plan.waiter == Waiter::fsync);
       break;
