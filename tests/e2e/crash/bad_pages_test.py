@@ -175,6 +175,18 @@ class BadPages(harness.Case):
             self.files[name] = self.files[name][:100] + b"changed" + self.files[name][107:]
         self.assert_has_files(self.mount.path, "file50")
 
+    def test_a_file_is_cut_just_before_a_page(self):
+        self.write("large", 700 * PAGE)
+        self.mount.umount()
+        self.decay(self.files["large"][300 * PAGE:301 * PAGE])
+        self.read_ahead_of(f"segments/00/{1 << 63:016x}")
+        self.mount = self.world.mount(self.store, "m")
+        file = self.open(self.mount / "large", os.O_WRONLY)
+        os.ftruncate(file, 298 * PAGE + 5)
+        os.fsync(file)
+        self.files["large"] = self.files["large"][:298 * PAGE + 5]
+        self.assert_has_files(self.mount.path)
+
     def test_a_repair_gives_up_an_inode(self):
         for name in ("before", "victim", "after"):
             self.write(name)

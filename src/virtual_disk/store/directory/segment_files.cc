@@ -18,9 +18,19 @@ std::string place_in(const SegmentFile& file, std::uint64_t offset) {
 }
 
 Status punch(const SegmentFile& file, std::uint64_t from, std::uint64_t end) {
-  if (::fallocate(file.file.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                  static_cast<off_t>(from), static_cast<off_t>(end - from)) == 0) {
-    return {};
+  const auto is_punched = [&] {
+    return ::fallocate(file.file.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                       static_cast<off_t>(from), static_cast<off_t>(end - from)) == 0;
+  };
+  if (is_punched()) return {};
+  if (errno == EIO) {
+    // The host reads the pages at both ends, to zero a part of them. os::read_at() parts them from
+    // an unreadable neighbour in their folio.
+    std::byte byte{};
+    for (const std::uint64_t at : {from, end - 1}) {
+      (void)os::read_at(file.file.get(), file.path, at, MutableByteView(&byte, 1));
+    }
+    if (is_punched()) return {};
   }
   if (errno != EOPNOTSUPP) return fail(os::host_error(errno, "discard", place_in(file, from)));
   // The host cannot punch holes, so overwrite the range with zeros.
