@@ -83,6 +83,30 @@ Task<Result<Bytes>> read_all(Kernel* kernel, std::string path) {
   co_return co_await kernel->pread(file, 0, 1u << 20);
 }
 
+// The disk refuses to change a part of a block that it cannot read.
+TEST(LoggedDataTest, AnUnreadableBlockDoesNotKeepDataInTheLog) {
+  for (const bool crashes : {false, true}) {
+    Cluster cluster({.mounts = 1, .embedded = true});
+    cluster.start();
+    ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
+    const disk::Segment small{format::small_segment};
+    for (const std::uint64_t block : cluster.disk().blocks(small)) {
+      cluster.disk().decay({small, block * format::block_size});
+    }
+    ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b', 4090, 12})));
+    if (crashes) {
+      cluster.crash_mount(0);
+    } else {
+      EXPECT_TRUE(cluster.stop_mount(0));
+    }
+    cluster.start_mount(0);
+    ASSERT_TRUE(cluster.simulation().run_until([&] { return cluster.is_up(0); }, 60s));
+    Bytes expected(file_size, std::byte{'a'});
+    std::fill_n(expected.begin() + 4090, 12, std::byte{'b'});
+    EXPECT_EQ(cluster.run(0, read_all(&cluster.kernel(0), "file")).value_or(Bytes()), expected);
+  }
+}
+
 // What a block held for another file does not show in a gap that was written before neither.
 TEST(LoggedDataTest, AGapInABlockThatIsUsedAgainStaysEmpty) {
   for (std::uint64_t seed = 1; seed <= 30; ++seed) {

@@ -492,10 +492,17 @@ WriteMode DataWriter::choose_mode(const File& file, const BlockRef& block, Plan&
   const InodeView view(block.bytes());
   const bool is_pool = disk_.traits().is_write_through;
   if (plan.waiter == Waiter::fsync && may_defer(file, plan.direct)) {
-    for (disk::Write& one : std::exchange(plan.direct, {})) {
-      (is_pool || logged_data_.holds(one) ? plan.deferred : plan.direct).push_back(std::move(one));
+    if (is_pool) {
+      plan.deferred = std::exchange(plan.direct, {});
+      return WriteMode::deferred;
     }
-    if (is_pool) return WriteMode::deferred;
+    std::vector<disk::Write> held, others;
+    for (const disk::Write& one : plan.direct)
+      (logged_data_.holds(one) ? held : others).push_back(one);
+    if (auto whole = logged_data_.whole_blocks(held)) {
+      plan.deferred = *std::move(whole);
+      plan.direct = std::move(others);
+    }
   }
   const bool may_log = plan.waiter != Waiter::none && !is_pool && plan.direct.empty() &&
                        FileView(block.bytes(), file).segment() == 0 &&
@@ -766,7 +773,13 @@ Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& blo
     editor.small(plan.pages[i], plan.numbers[i]);
     if (plan.is_in_record()) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
   }
-  for (const disk::Write& one : plan.deferred) transaction.log_data(one.to, one.data.view());
+  for (const auto& [to, data] : plan.deferred) {
+    if (disk_.traits().is_write_through) {
+      transaction.log_data(to, data.view());
+    } else {
+      transaction.log_data(to.offset / block_size, data.view());  // A replay need not read it.
+    }
+  }
   if (file.changes().segment != 0) {
     editor.data_segment(file.changes().segment);
     orphans_.remove(transaction, Orphan{OrphanKind::pending_segment, file.changes().segment});

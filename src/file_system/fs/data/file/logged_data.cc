@@ -21,6 +21,7 @@ constexpr std::uint64_t deferred_batch_bytes = 1u << 20, deferred_bytes_max = 16
 // callers only stop waiting for it if they do not need that object.
 constexpr Duration stuck_after = 500ms;
 constexpr std::uint64_t copy_record_bytes = 128u << 10;
+constexpr std::uint64_t kept_blocks_bytes = 1u << 20;  // of one generation
 
 disk::Address object_of(disk::Address at) { return {at.segment, format::unit_start(at.offset)}; }
 
@@ -63,17 +64,45 @@ bool LoggedData::may_defer(const std::vector<disk::Write>& writes) const {
          std::ranges::none_of(writes, goes_to_stuck);
 }
 
+std::optional<std::vector<disk::Write>> LoggedData::whole_blocks(
+    const std::vector<disk::Write>& writes) const {
+  constexpr std::uint64_t size = format::block_size;
+  cache::DirtyData changed;
+  absl::btree_set<std::uint64_t> offsets;
+  for (const auto& [to, data] : writes) {
+    changed.insert(to.offset, data);
+    for (std::uint64_t at = to.offset / size * size; at < to.offset + data.size(); at += size) {
+      offsets.insert(at);
+    }
+  }
+  std::vector<disk::Write> whole;
+  for (const std::uint64_t at : offsets) {
+    const cache::DirtyData& kept = blocks_.covers(at, at + size) ? blocks_ : older_blocks_;
+    if (!changed.covers(at, at + size)) {
+      if (!holds(at / size) || !kept.covers(at, at + size)) return std::nullopt;
+      changed.insert_below(at, kept.over_zeros(at, size));
+    }
+    whole.push_back({{small_blocks.segment, at}, changed.over_zeros(at, size)});
+  }
+  return whole;
+}
+
 void LoggedData::logged(LogPosition record, InodeNumber inode, const std::vector<disk::Write>& made,
                         const std::vector<disk::Write>& deferred, wal::Reservation reservation,
                         bool go_with_record) {
   CHECK(record == log_.end() && record > last_.record);
   CHECK(reservation.left() >= retire_bytes);
-  // flush_small_blocks() must cover all writes in place that need a flush.
-  const auto is_small = [](const disk::Write& one) {
-    return one.to.segment == small_blocks.segment;
-  };
-  CHECK(std::ranges::all_of(made, is_small));
-  CHECK(below().traits().is_write_through || std::ranges::all_of(deferred, is_small));
+  if (!traits().is_write_through) {
+    for (const auto* writes : {&made, &deferred}) {
+      for (const auto& [to, data] : *writes) {
+        CHECK(to.segment == small_blocks.segment);  // flush_small_blocks() flushes no other.
+        CHECK(to.offset % format::block_size == 0 && data.size() == format::block_size);
+        // A copy, because `data` may be a slice that would keep a far larger buffer alive.
+        blocks_.insert(to.offset, SharedBytes::copy_of(data.view()));
+      }
+    }
+    if (blocks_.bytes() > kept_blocks_bytes) older_blocks_ = std::exchange(blocks_, {});
+  }
   last_ = {record, std::make_shared<wal::Reservation>(std::move(reservation))};
   if (go_with_record) last_with_writes_ = record;
   credit_ = std::min(credit_ + 1, credit_max);

@@ -41,6 +41,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <vector>
 
 #include "file_system/cache/dirty_data.h"
@@ -80,6 +81,11 @@ class LoggedData final : public disk::ForwardingDisk,
   // Whether these writes may be deferred. They may not if too many deferred bytes are waiting, if
   // the disk is full, or if one of the writes goes to a stuck object.
   bool may_defer(const std::vector<disk::Write>& writes) const;
+  // Returns the small blocks that `writes` change, whole and one in each write, or nothing if the
+  // rest of one is not known. A directory store defers only whole blocks. Its host would refuse for
+  // good to change a part of an unreadable page, and deferred data are never given up.
+  std::optional<std::vector<disk::Write>> whole_blocks(
+      const std::vector<disk::Write>& writes) const;
 
   // To be called when `record` has been appended with data of the inode. The caller has already
   // `made` some of the writes in place, and leaves the `deferred` ones to this class. `reservation`
@@ -193,6 +199,10 @@ class LoggedData final : public disk::ForwardingDisk,
   absl::btree_map<format::BlockId, LogPosition> records_;
   // When `records_` grows beyond this size, the entries of retired and trimmed records are erased.
   std::size_t forget_above_ = 4096;
+
+  // On a directory store, the small blocks that were logged last, by their offsets, in two
+  // generations. The newest entry of a block is up to date while the log holds that block.
+  cache::DirtyData blocks_, older_blocks_;
 
   Objects objects_;
   Event object_done_{world_.executor};
