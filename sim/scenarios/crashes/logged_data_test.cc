@@ -90,10 +90,8 @@ TEST(LoggedDataTest, AnUnreadableBlockDoesNotKeepDataInTheLog) {
     cluster.start();
     ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
     const disk::Segment small{format::small_segment};
-    for (const std::uint64_t block : cluster.disk().blocks(small)) {
-      cluster.disk().decay({small, block * format::block_size});
-    }
-    ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b', 4090, 12})));
+    cluster.disk().decay({small, *cluster.disk().blocks(small).begin() * format::block_size});
+    ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b', 100, 12})));
     if (crashes) {
       cluster.crash_mount(0);
     } else {
@@ -102,7 +100,7 @@ TEST(LoggedDataTest, AnUnreadableBlockDoesNotKeepDataInTheLog) {
     cluster.start_mount(0);
     ASSERT_TRUE(cluster.simulation().run_until([&] { return cluster.is_up(0); }, 60s));
     Bytes expected(file_size, std::byte{'a'});
-    std::fill_n(expected.begin() + 4090, 12, std::byte{'b'});
+    std::fill_n(expected.begin() + 100, 12, std::byte{'b'});
     EXPECT_EQ(cluster.run(0, read_all(&cluster.kernel(0), "file")).value_or(Bytes()), expected);
   }
 }

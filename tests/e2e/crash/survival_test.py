@@ -811,7 +811,8 @@ class TakeOvers(Base):
             dead = self.a.kill_daemon()
             self.eventually(lambda: len(self.a.processes()) >= 4, 30, "a successor has started")
             for pid in set(self.a.processes()) - {watchdog}:
-                os.kill(pid, signal.SIGKILL)
+                with contextlib.suppress(ProcessLookupError):  # A child ends with its parent.
+                    os.kill(pid, signal.SIGKILL)
         self.a.wait_for_successor(dead)
         self.assertEqual(self.a.status()["daemon_deaths"], 1)
 
