@@ -59,8 +59,8 @@ class Commands(Backups, PoolCase):
         write_synced(mount / "victim", os.urandom(10 * MIB))
         mount.umount()
         self.cluster.rados("-N", namespace_of(store), "rm", self.names(store)[1], pool=DATA_POOL)
-        for command in "fsck", "scrub":
-            self.refused(8, "/victim", command, store)
+        self.refused(8, "/victim", "fsck", store)
+        self.refused(4, "/victim", "scrub", store)
 
     def test_the_command_in_the_refusal_allows_overwrites(self):
         self.new_pool("appending", "erasure", DATA_POOL)
