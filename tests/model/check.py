@@ -23,7 +23,6 @@ import subprocess
 import sys
 import tempfile
 
-MEMORY_MB = 2100
 COMPILER = ["ccache", "gcc"] if shutil.which("ccache") else ["gcc"]
 
 
@@ -35,6 +34,7 @@ class Search:
     progress: bool = False    # under weak fairness, instead of safety
     long: bool = False        # only with PLUMERIA_LONG
     optimize: str = ""        # of the compiler, where its default does not pay
+    megabytes: int = 2100     # a search that needs more memory fails
 
 
 def faults(base, table, optimize=""):
@@ -180,7 +180,8 @@ MODELS = {
     ],
     "view": [
         Search("2 clerks, 2 servers, 2 epochs, 1 crash", ""),
-        Search("2 clerks, 2 servers, 3 epochs, 1 crash", "-DEPOCHS=3 -DVIEW_TERM=1", long=True),
+        Search("2 clerks, 2 servers, 3 epochs, 1 crash", "-DEPOCHS=3 -DVIEW_TERM=1", long=True,
+               optimize="-O2", megabytes=7000),
         *faults("-DCRASHES_MAX=0", [
             ("old_view_accepted", "holds|changed"),
             ("server_without_lease", "holds"),
@@ -250,7 +251,7 @@ def search(model, one, directory, trail):
     # What is found soon is not worth optimizing for.
     optimize = one.optimize or ("-O0" if one.found else "-O1")
     kind = ["-DNFAIR=5", "-DCOLLAPSE"] if one.progress else ["-DSAFETY", "-DNOCLAIM", "-DNOREDUCE"]
-    compiled = run([*COMPILER, "-w", optimize, f"-DMEMLIM={MEMORY_MB}", *kind, "-c", "pan.c"],
+    compiled = run([*COMPILER, "-w", optimize, f"-DMEMLIM={one.megabytes}", *kind, "-c", "pan.c"],
                    directory)
     linked = run(["gcc", "-o", "pan", "pan.o"], directory)
     if made.returncode or compiled.returncode or linked.returncode:
