@@ -276,6 +276,7 @@ TEST_P(RepairTest, BringsBackWhatIsNotToldToBeLost) {
       EXPECT_EQ(after.inodes, before.inodes - store.count_told("lost: inode ") -
                                   store.count_told("stood in no orphan list") +
                                   store.count_told("is new, directory") +
+                                  store.count_told("is the content of a new inode") +
                                   store.count_told("root directory"));
     }
     const View seen = store.use();
