@@ -234,7 +234,7 @@ class Restarts(ClusterCase):
         for command in ("delete pod -l app=plumeria-plugin", "delete pod -l app=plumeria-mount",
                         "rollout restart daemonset,deployment"):
             self.plumeria.kubectl(*command.split())
-            self.plumeria.kubectl("rollout", "status", "daemonset,deployment")
+            self.plumeria.wait_for_rollout("daemonset,deployment")
             daemons.add(self.plumeria.daemon_pid())
             self.check_goes_on(outside / "log")
         self.assertEqual(len(daemons), 3)
@@ -267,7 +267,7 @@ class Restarts(ClusterCase):
         restarts = self.plumeria.restarts("mount")
         set_min_ready(90)
         self.addCleanup(set_min_ready, 5)
-        self.plumeria.kubectl("rollout", "status", "daemonset/plumeria-mount")
+        self.plumeria.wait_for_rollout("daemonset/plumeria-mount")
         self.plumeria.kubectl("rollout", "restart", "daemonset/plumeria-mount")
         wait_until(lambda: not has_daemon(), "the new pod takes over")
         time.sleep(35)  # Without the new pod's lock, the old container would have ended by now.
@@ -286,7 +286,7 @@ class Restarts(ClusterCase):
         self.plumeria.kubectl("delete", "pod", "-l", "app=plumeria-mount", "--wait=false")
         time.sleep(45)  # Without volumes, the daemon would have ended by now.
         self.plumeria.kubectl("rollout", "undo", "daemonset/plumeria-mount")
-        self.plumeria.kubectl("rollout", "status", "daemonset/plumeria-mount")
+        self.plumeria.wait_for_rollout("daemonset/plumeria-mount")
         self.assertNotEqual(self.plumeria.daemon_pid(), daemon)
         self.check_goes_on(log)
 
@@ -325,7 +325,7 @@ class Restarts(ClusterCase):
 
         wait_until(is_ready, "the daemon's pod is ready again")
         self.plumeria.kubectl("rollout", "restart", "daemonset/plumeria-mount")
-        self.plumeria.kubectl("rollout", "status", "daemonset/plumeria-mount")
+        self.plumeria.wait_for_rollout("daemonset/plumeria-mount")
         self.assertNotEqual(self.plumeria.pod("mount")["metadata"]["name"], pod)
         check_reads("after the update")
 

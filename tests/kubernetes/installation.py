@@ -4,9 +4,10 @@ import json
 import re
 import shutil
 import textwrap
+import time
 
-from harness import TREE, csi
-from node import wait_until
+from harness import TREE, csi, run
+from node import TIMEOUT, wait_until
 
 STORE = "rados://plumeria/kubernetes"
 MOUNT_POINT = "/var/lib/plumeria/mnt"
@@ -66,10 +67,21 @@ class Installation:
     def create_store(self):
         for change in f"CREATE_STORE={STORE}", "CREATE_STORE-":
             self.kubectl("set", "env", "deployment/plumeria-lockd", change)
-            self.kubectl("rollout", "status", "daemonset,deployment")
+            self.wait_for_rollout("daemonset,deployment")
 
     def kubectl(self, *words, **options):
         return self.node.kubectl("--namespace", self.namespace, *words, **options)
+
+    def wait_for_rollout(self, what):
+        """Kubernetes keeps one timer for a DaemonSet, so it can miss the end of minReadySeconds if
+        two pods become ready soon after each other. Any change makes it look again."""
+        def is_done():
+            self.kubectl("annotate", "--overwrite", "daemonset/plumeria-mount",
+                         f"reminder={time.time()}")
+            return run("kubectl", "--namespace", self.namespace, "rollout", "status", what,
+                       "--timeout=15s", env=self.node.environment, timeout=TIMEOUT,
+                       check=False).returncode == 0
+        wait_until(is_done, f"the update of {what} ends")
 
     def pods(self, part):
         return self.node.get("pods", "-n", self.namespace, "-l", f"app=plumeria-{part}")["items"]
