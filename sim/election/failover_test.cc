@@ -120,7 +120,7 @@ TEST_P(Failover, TwoMountsThatStartAtOnceEndWithOneCoordinator) {
 TEST_P(Failover, APermanentCandidateTakesOverFromAProvisionalOne) {
   add_mounts();
   Lockd& permanent = cluster.start_lockd("permanent");
-  ASSERT_TRUE(cluster.run_until([&] { return permanent.coordinates(); }, 1s));
+  ASSERT_TRUE(cluster.run_until([&] { return permanent.coordinates(); }, lease_time / 3));
   expect_lock_within(1s);
   EXPECT_TRUE(cluster.lockds.front().ended.value().has_value());
 }

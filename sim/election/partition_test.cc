@@ -85,6 +85,18 @@ TEST_F(Machines, Rule11_ReadersHaveNoVote) {
   expect_calm_on("a");
 }
 
+// Otherwise `c` would win the next ballot for a provisional coordinator, and so on for ever.
+TEST_F(Machines, Rule11_ALockdThatFewerMachinesReachLeavesAProvisionalCoordinatorAlone) {
+  Mount& c = add("c");  // It goes on voting without a lease, as a mount that tries to join does.
+  ASSERT_TRUE(cluster.simulation.run(c.node, c.clerk->leave()).has_value());
+  cluster.network.cut_both("lockd", "c");
+  Lockd& lockd = cluster.start_lockd("lockd");
+  ASSERT_TRUE(cluster.run_until([&] { return lockd.has_groups(); }, lease_time));
+  expect_calm_on("a");
+  c.node.crash();
+  EXPECT_TRUE(moves_to("lockd", lease_time));
+}
+
 TEST_F(Machines, TheLastUnmountOfAMachineHandsOverBeforeItReturns) {
   Mount& neighbour = add("a-second");
   unmount(a);

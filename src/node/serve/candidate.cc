@@ -173,11 +173,7 @@ Task<Result<bool>> Candidate::State::stand() {
 Task<Election::Verdict> Candidate::State::judge(Election& election, const lockd::Sighting& seen) {
   const lock::Coordinator& coordinator = seen.view.coordinator;
   useful_at = now();
-  const bool may_replace =
-      coordinator.is_provisional && membership && membership->has_groups() && !has_stepped_aside;
-  if (may_replace) prober.start(options.lease_duration / 4);
-  const bool can_fence = prober.reached_at() >= now() - options.lease_duration / 2;
-  const Election::Verdict verdict = election.saw(now(), seen, may_replace && can_fence);
+  const Election::Verdict verdict = election.saw(now(), seen);
   if (!is_eligible) co_return Election::Verdict::wait;
   // A mount that lives starts a coordinator of its own version well within its lease.
   if (!mismatch.empty() && seen.view.has_live_clerk() &&
@@ -192,7 +188,10 @@ Task<Election::Verdict> Candidate::State::judge(Election& election, const lockd:
   }
   const bool has_cause =
       !membership || membership->is_cut_off() || (coordinator.misses_disk && !has_stepped_aside);
-  const bool has_won = co_await challenger->step(seen.view, has_cause);
+  // A member that some clerk cannot reach gets no groups, and has no precedence.
+  const bool has_precedence =
+      coordinator.is_provisional && membership && membership->has_groups() && !has_stepped_aside;
+  const bool has_won = co_await challenger->step(seen.view, has_cause, has_precedence);
   co_return has_won ? Election::Verdict::claim : verdict;
 }
 

@@ -17,7 +17,7 @@ void BeatWatch::saw(TimePoint now, const Sighting& sighting) {
   term_ = sighting.view.coordinator.lease;
 }
 
-Election::Verdict Election::saw(TimePoint now, const Sighting& sighting, bool is_reachable) {
+Election::Verdict Election::saw(TimePoint now, const Sighting& sighting) {
   watch_.saw(now, sighting);
   const lock::View& view = sighting.view;
   const bool is_vacant = !sighting.has_coordinator() ||
@@ -31,9 +31,7 @@ Election::Verdict Election::saw(TimePoint now, const Sighting& sighting, bool is
                          watch_.term_age() < view.lease_duration;
     return goes_on ? Verdict::wait : Verdict::withdraw;
   }
-  if (options_.is_provisional) return watch_.has_moved() ? Verdict::withdraw : Verdict::wait;
-  // A candidate that some clerk cannot reach must not replace a coordinator that works.
-  return view.coordinator.is_provisional && is_reachable ? Verdict::claim : Verdict::wait;
+  return options_.is_provisional && watch_.has_moved() ? Verdict::withdraw : Verdict::wait;
 }
 
 }  // namespace plumeria::lockd

@@ -85,10 +85,9 @@ class Election {
 
   explicit Election(Options options) : options_(options) {}
 
-  // Takes a reading of the view, and says what the candidate is to do. `is_reachable` says that
-  // every clerk has reached this candidate, as a member under the coordinator in `sighting`. Only
-  // then does it replace a provisional coordinator that still beats.
-  Verdict saw(TimePoint now, const Sighting& sighting, bool is_reachable);
+  // Takes a reading of the view, and says what the candidate is to do. A coordinator that still
+  // beats is replaced only by the ballot (node/serve/ballot/challenger.h).
+  Verdict saw(TimePoint now, const Sighting& sighting);
   Duration stillness() const { return watch_.stillness(); }
 
  private:

@@ -11,7 +11,7 @@
 
 namespace plumeria::serve {
 
-Task<bool> Challenger::step(const lock::View& view, bool has_cause) {
+Task<bool> Challenger::step(const lock::View& view, bool has_cause, bool has_precedence) {
   const Duration lease = view.lease_duration;
   const Result<disk::Register> stored = co_await disk_.read_register(lock::ballot_register);
   if (!stored || planted(Fault::coordinator_never_challenged)) co_return false;
@@ -19,7 +19,8 @@ Task<bool> Challenger::step(const lock::View& view, bool has_cause) {
   const std::string name =
       options_.is_provisional ? lock::invitee_name(options_.machine) : options_.address;
   const bool is_invited = std::ranges::count(ballot.invited, name) > 0;
-  if (!has_cause && !is_invited) co_return false;
+  const bool wins_tie = is_invited || has_precedence;
+  if (!has_cause && !wins_tie) co_return false;
 
   const TimePoint now = world_.clock.now();
   if (now - std::exchange(stepped_at_, now) > lease / 2) misses_disk_since_ = better_since_ = never;
@@ -35,7 +36,7 @@ Task<bool> Challenger::step(const lock::View& view, bool has_cause) {
                                         term_);
     co_return false;
   }
-  const bool leads = ballot.reach && is_better(view, *ballot.reach + (is_invited ? 0 : 1));
+  const bool leads = ballot.reach && is_better(view, *ballot.reach + (wins_tie ? 0 : 1));
   better_since_ = leads ? std::min(better_since_, now) : never;
   // The coordinator's count may be a little old.
   if (!leads || (!is_invited && now - better_since_ < lease / 20)) co_return false;
@@ -49,8 +50,8 @@ Task<bool> Challenger::step(const lock::View& view, bool has_cause) {
   co_return true;
 }
 
-// Being able to fence counts first, and then the number of machines. Each change of the coordinator
-// is a step up in that order, so the changes come to an end.
+// Being able to fence counts first, then the number of machines, and then being permanent. Each
+// change of the coordinator is a step up in that order, so the changes come to an end.
 bool Challenger::is_better(const lock::View& view, std::uint32_t machines_to_win) const {
   const Duration lease = view.lease_duration;
   const TimePoint now = world_.clock.now();

@@ -3,7 +3,7 @@
 //
 // The *ballot* replaces a coordinator that still updates the view, if a *challenger* can fence
 // while it cannot, or is reached by the clerks of more machines. A challenger that the coordinator
-// has *invited* also wins a tie.
+// has *invited* also wins a tie, and so does a permanent one against a provisional coordinator.
 //
 // Ownership  Borrows all constructor arguments.
 // Threads    The executor's.
@@ -31,9 +31,9 @@ class Challenger {
   // The lease of the coordinator that is challenged.
   lock::LeaseNumber term() const { return term_; }
   // To be called after each reading of the view. The candidate takes part in the ballot if it is
-  // invited, or if it `has_cause`, as when it is cut off from the coordinator. Returns whether it
-  // has won, and so is to claim the store.
-  Task<bool> step(const lock::View& view, bool has_cause);
+  // invited, if it `has_cause`, as when it is cut off from the coordinator, or if it
+  // `has_precedence`, and so wins a tie. Returns whether it has won, and so is to claim the store.
+  Task<bool> step(const lock::View& view, bool has_cause, bool has_precedence);
 
  private:
   static constexpr TimePoint never = TimePoint::max();

@@ -111,7 +111,10 @@ void Incumbent::revise(lock::Ballot& ballot) {
   });
   const std::size_t known = challengers_.size();
   std::erase_if(ballot.challengers, [this](const std::string& address) {
-    return now() - challengers_.try_emplace(address, now()).first->second > lease_;
+    TimePoint& entered_at = challengers_.try_emplace(address, now()).first->second;
+    if (now() - entered_at <= lease_) return false;
+    entered_at = now();  // It may be back before the next reading.
+    return true;
   });
   if (challengers_.size() > known) {
     server_.delay_expiries();
