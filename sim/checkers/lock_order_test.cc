@@ -4,6 +4,9 @@
 #include <gtest/gtest.h>
 
 #include "schema/lock/name.h"
+#include "sim/cluster/cluster.h"
+#include "sim/scenarios/test_write_file.h"
+#include "sim/workloads/posix.h"
 
 namespace plumeria::sim::lock_order_test {
 namespace {
@@ -69,6 +72,18 @@ TEST_F(LockOrderTest, ASharedLockAllowsNoChange) {
   order.changed(first);
   order.changed(second);
   EXPECT_THAT(complaints, ElementsAre(HasSubstr("inode:1"), HasSubstr("inode:2")));
+}
+
+// The rename commits the file, and only then finds that its mount has no lock of a free inode.
+TEST(LockOrderOfMounts, ARenameDropsAllPinsBeforeItFetchesAnInodeForItsWhiteout) {
+  Cluster cluster({.mounts = 2});
+  cluster.start();
+  for (const char* path : {"new", "old"}) {
+    ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), path, Bytes(10))));
+  }
+  ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "new", Bytes(20))));
+  EXPECT_TRUE(cluster.run(1, cluster.kernel(1).rename("new", "old", rename_whiteout)));
+  EXPECT_EQ(cluster.simulation().violation(), "");
 }
 
 }  // namespace

@@ -111,6 +111,7 @@ Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber ne
 Task<Result<std::vector<InodeNumber>>> Rename::change_names(const RenameRequest& request) {
   Demands demands{shares_.demand(), shares_.demand(), shares_.demand()};
   for (;;) {
+    if (std::exchange(demands.lacks_inode, false)) co_await allocator_.refill(/*stays=*/false);
     CO_TRY_STATUS(co_await shares_.obtain(demands.of_new_name));
     CO_TRY_STATUS(co_await shares_.obtain(demands.of_old_name));
     CO_TRY_STATUS(co_await shares_.obtain(demands.of_directory));
@@ -218,12 +219,8 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   CO_TRY_STATUS(co_await pin_shares(move));
   CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
   if (leaves_whiteout) move.whiteout = allocator_.pick_inode(*move.alloc_group);
-  if (leaves_whiteout && !move.whiteout) {
-    move.alloc_group.reset();
-    move.pins.clear();
-    co_await allocator_.refill(/*stays=*/false);
-    co_return false;
-  }
+  demands.lacks_inode = leaves_whiteout && !move.whiteout;
+  if (demands.lacks_inode) co_return false;
   if (!upcalls_.may_take_effect(request.caller.request)) co_return fail(Errc::interrupted);
   const std::int64_t now = lease_.store_time();
   Transaction transaction(cache_);

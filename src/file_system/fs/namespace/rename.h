@@ -63,6 +63,7 @@ class Rename : private RenameUses {
   struct Demands {
     QuotaDemand of_new_name, of_old_name;
     QuotaDemand of_directory;  // for the blocks that the new name takes
+    bool lacks_inode = false;  // for the whiteout; see Allocator::pick_inode()
   };
   Task<Result<std::vector<InodeNumber>>> change_names(const RenameRequest& request);
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);
