@@ -9,8 +9,10 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 
+#include "lock_service/lockd/server.h"
 #include "runtime/net/transport.h"
 #include "schema/lock/store_history.h"
 #include "sim/world/disk.h"
@@ -59,6 +61,8 @@ class Backend {
   // Called when all mounts have stopped. Returns an error if something is left that should not be.
   virtual Status finish() { return {}; }
 
+  // Nothing if no process coordinates now.
+  virtual std::optional<lockd::LockServerStatus> coordinator_status() const = 0;
   // Whether the lease is known to be gone, so that none of its changes can still take effect.
   virtual bool has_recovered(LeaseNumber lease) = 0;
 

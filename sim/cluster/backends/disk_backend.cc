@@ -141,6 +141,11 @@ void DiskBackend::restart_what_is_down() {
   if (!server_process_ || !server_node_->alive()) start_server();
 }
 
+std::optional<lockd::LockServerStatus> DiskBackend::coordinator_status() const {
+  if (!server_is_up()) return std::nullopt;
+  return running_->status().locks;
+}
+
 bool DiskBackend::has_recovered(LeaseNumber lease) {
   if (!server_is_up()) return false;
   const std::vector<lockd::LeaseStatus> known = server().status().locks.leases;

@@ -29,6 +29,7 @@ class DiskBackend final : public Backend {
   void start() override;
   bool is_up() const override;
   void restart_what_is_down() override;
+  std::optional<lockd::LockServerStatus> coordinator_status() const override;
   bool has_recovered(LeaseNumber lease) override;
   disk::VirtualDisk& inspection() override { return *inspection_; }
   std::unique_ptr<StoreCopy> copy_after_power_cut(Node& elsewhere) const override;

@@ -50,7 +50,7 @@ class PoolBackend final : public Backend {
   // The living candidate that coordinates the newest epoch; null if there is none. It may have been
   // replaced without knowing it yet.
   Node* coordinator() const;
-  std::optional<lockd::LockServerStatus> coordinator_status() const;
+  std::optional<lockd::LockServerStatus> coordinator_status() const override;
   // How many provisional candidates the mounts have started so far.
   std::uint64_t provisional_starts() const { return provisional_starts_; }
   // Calls `callback` once, when a coordinator is about to write what it replays. The callback runs

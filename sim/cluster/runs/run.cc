@@ -170,6 +170,17 @@ class Snapshots {
   std::set<std::string> to_delete_;
 };
 
+// A mount that was evicted under the last faults seems well until its lease has run out.
+bool is_an_eviction_pending(Cluster& cluster) {
+  const auto status = cluster.backend().coordinator_status();
+  for (std::size_t i = 0; status && i < cluster.mounts(); ++i) {
+    const auto own =
+        std::ranges::find(status->leases, cluster.lease_of(i), &lockd::LeaseStatus::lease);
+    if (own == status->leases.end() || own->is_evicted || own->state != "live") return true;
+  }
+  return false;
+}
+
 // Runs the clients through the faults; what is left is a healed, quiet cluster.
 std::string run_clients(Cluster& cluster, Workload& workload, Nemesis& nemesis,
                         const RunOptions& options) {
@@ -214,8 +225,9 @@ std::string run_clients(Cluster& cluster, Workload& workload, Nemesis& nemesis,
   nemesis.heal();
   workload.stop();
   cluster.wait_until_all_up(up_limit);
-  const bool quiet =
-      simulation.run_until([&] { return workload.is_quiet() && cluster.all_up(); }, quiet_limit);
+  const bool quiet = simulation.run_until(
+      [&] { return workload.is_quiet() && cluster.all_up() && !is_an_eviction_pending(cluster); },
+      quiet_limit);
   nemesis.watch();
   if (!simulation.violation().empty()) return simulation.violation();
   if (!workload.violation().empty()) return workload.violation();
