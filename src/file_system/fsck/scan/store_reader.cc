@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "runtime/base/coro/async.h"
+#include "runtime/base/number.h"
 #include "schema/format/expected_data.h"
 
 namespace plumeria::fsck {

@@ -1,6 +1,7 @@
 #include <gtest/gtest.h>
 
 #include "lock_service/lockd/table/lock_table.h"
+#include "runtime/base/check.h"
 
 namespace plumeria::lockd::retainers_test {
 namespace {

@@ -1,5 +1,7 @@
 #include "node/fuse/cache/kernel_cache.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
 
 #include "node/fuse/connection/thread_state.h"

@@ -1,6 +1,7 @@
 #include "node/fuse/cache/kernel_permissions.h"
 
 #include <linux/fuse.h>
+#include <sys/stat.h>
 
 #include "node/fuse/timeouts.h"
 

@@ -2,6 +2,7 @@
 
 #include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
+#include <sys/stat.h>
 
 #include <cerrno>
 #include <cstring>

@@ -20,6 +20,7 @@
 #include <tuple>
 
 #include "runtime/base/check.h"
+#include "runtime/base/number.h"
 #include "runtime/os/file/host_file.h"
 #include "runtime/os/net/pem.h"
 
