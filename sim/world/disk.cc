@@ -144,7 +144,8 @@ Status SimDisk::admission(std::uint64_t operation, LeaseNumber lease, Address at
   ++count.tried;
   if (!admitted_.contains(lease)) {
     ++count.refused;
-    simulation_.trace(name_, absl::StrCat("refuses lease ", raw(lease)));
+    simulation_.trace(name_,
+                      absl::StrCat("refuses lease ", raw(lease), " at ", disk::to_string(at)));
     return fail(Errc::fenced, absl::StrCat(name_, " ", disk::to_string(at), ": lease ", raw(lease),
                                            " is not admitted"));
   }

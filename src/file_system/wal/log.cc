@@ -707,6 +707,8 @@ Task<Status> Log::finish() {
   CO_TRY_STATUS(co_await state.join(state.end, /*next_round=*/true));
   (void)co_await state.record_version(log_version(state.header));
   state.seal(Error{Errc::shut_down, absl::StrCat("log of slot ", state.slot)});
+  // A marker or another round may have begun meanwhile, and the lease is about to end.
+  co_await drain_writes();
   co_return Status{};
 }
 

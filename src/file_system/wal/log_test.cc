@@ -530,6 +530,31 @@ TEST_F(LogTest, AFinishedLogIsEmptyAndStartsAgain) {
   EXPECT_THAT(records_after_cut(), ElementsAre("two"));
 }
 
+// The lease ends next, and a write that the disk refuses would be taken for its loss.
+TEST_F(LogTest, AFinishedLogHasNoWriteInFlight) {
+  struct SlowDisk : disk::ForwardingDisk {
+    SlowDisk(World w, disk::VirtualDisk& d) : ForwardingDisk(d), world(w) {}
+    Task<Status> write(disk::Address to, SharedBytes data, LeaseNumber by,
+                       disk::Durability durability) override {
+      ++in_flight;
+      co_await sleep_for(world, 1s);
+      const Status written = co_await below().write(to, std::move(data), by, durability);
+      --in_flight;
+      co_return written;
+    }
+    World world;
+    int in_flight = 0;
+  } slow(world, disk);
+  log.emplace(world, slow, slot, log_size_min, lease);
+  start_log();
+  append("one");
+  sync();
+  ASSERT_TRUE(wait_for(log->trim(log->end())));
+  ASSERT_TRUE(wait_for(log->finish()));
+  EXPECT_EQ(slow.in_flight, 0);
+  log.reset();
+}
+
 // Appends, syncs, trims and finishes at random; cuts the power at a random moment. What is read
 // back is a part of what was appended without a gap, holds everything that was durable and not
 // trimmed, and is never called damaged. Then the next owner goes on with what the cut has left.
