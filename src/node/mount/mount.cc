@@ -500,6 +500,8 @@ Task<void> Mount::State::rejoin() {
   CHECK(!serving);
   CHECK(knows_file_system());
   (void)co_await kernel.invalidate_all(world.clock.now() + invalidation_timeout);
+  // The clerk that reports the loss may still be on the stack, and this function destroys it.
+  co_await yield_to(world.executor);
   co_await proxy.drained();
   co_await until_no_scope_calls();
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
