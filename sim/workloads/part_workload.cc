@@ -282,6 +282,9 @@ class PartWorkload final : public Workload {
     for (std::uint64_t i = 0; i < pages.count; ++i) {
       const ByteView sector = ByteView(bytes).subspan(i * page_bytes, sector_bytes);
       const auto number = load<std::uint64_t>(sector.data());
+      // A crash can keep a write's bytes up to the end that an append has made, and lose the rest.
+      const bool may_be_cut = pages.first + i >= fixed_pages_ && !losers_.empty();
+      if (may_be_cut && number != 0 && all_zero(sector.last(sizeof number))) continue;
       if (number > last_number_ || !std::ranges::equal(sector, bytes_of(number, sector_bytes))) {
         violate(absl::StrCat(key_of(pages.first + i), " holds what nobody wrote"));
         break;

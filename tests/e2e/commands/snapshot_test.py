@@ -50,6 +50,7 @@ static void change(void) {
   if (told == NULL) return;
   if (fscanf(told, "%d", &when) != 1) when = 0;
   fclose(told);
+  if (when == 0) return;  // The test has made the file, and has not filled it yet.
   if (atomic_fetch_add(&changes, 1) + 1 != when) return;
   const unsigned how = WITHOUT_FLUSH;
   ioctl(open(getenv("POWER_OF"), O_RDONLY), SHUTDOWN, &how);
