@@ -65,6 +65,9 @@ Task<Status> DirectoryStore::State::keep(Segment segment, Range range) {
     if (!is_retry) wanted = std::exchange(to_keep, {});
     const Status kept = co_await keep_round(std::move(wanted), /*looks_ahead=*/!is_retry);
     keeping = false;
+    // A range that this round has covered would otherwise be copied for the next snapshot.
+    std::erase_if(to_keep,
+                  [this](const auto& one) { return !snapshots.needs(one.first, one.second); });
     keep_ended.notify_all();
     if (!kept && (broken || std::exchange(is_retry, true))) co_return kept;
   }

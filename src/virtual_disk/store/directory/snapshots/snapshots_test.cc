@@ -556,6 +556,22 @@ TEST_F(SnapshotsTest, OnlyWhatWasChangedBetweenTwoSnapshotsIsListed) {
   EXPECT_THAT(*wait(store->list_changes(older, newer, {}, 10)), testing::ElementsAre(expected));
 }
 
+// The second write waits for the round of the first one, which leaves nothing to copy for it.
+TEST_F(SnapshotsTest, AWriteThatNeededNoCopyIsNotCopiedForTheNextSnapshot) {
+  write({region, 0}, filled(4096, 1));
+  make("before");
+  std::vector<Task<Status>> writes;
+  for (const std::uint64_t offset : {0u, 4096u}) {
+    writes.push_back(
+        store->write({file, offset}, SharedBytes(filled(4096, 2)), me, disk::Durability::retain));
+  }
+  for (const Status& written : wait(gather(executor, std::move(writes)))) ASSERT_TRUE(written);
+  const SnapshotId older = make("older");
+  write({region, 0}, filled(4096, 3));
+  const auto changes = wait(store->list_changes(older, make("newer"), {}, 10));
+  EXPECT_THAT(*changes, testing::Each(testing::Field(&disk::SegmentRange::segment, region)));
+}
+
 TEST_F(SnapshotsTest, WhatIsBeyondTheLongestFileOfTheHostIsKeptLikeAllElse) {
   constexpr Segment segment{0x8000'0000'0000'0077};
   const disk::Address across{segment, (std::uint64_t{1} << 44) - 8192};
