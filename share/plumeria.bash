@@ -60,7 +60,7 @@ _plumeria_value() {
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
         -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot= dirsync
-          nosnapdir idmap asyncdio allow_other onloss= subdir= ceph_conf= ceph_user=
+          syncclose nosnapdir idmap asyncdio allow_other onloss= subdir= ceph_conf= ceph_user=
           ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
           coordinator-listen= no-transfer survive nosurvive events noevents" -- "${current##*,}")
       ;;

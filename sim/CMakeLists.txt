@@ -31,7 +31,8 @@ endif()
 
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
-  SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/quota_usage.cc
+  SOURCES checkers/call_prefix.cc checkers/lock_order.cc checkers/pool_writers.cc
+    checkers/quota_usage.cc
     checkers/reference.cc cluster/backends/disk_backend.cc cluster/backends/pool_backend.cc
     cluster/cluster.cc cluster/faults/blocklist_gaps.cc
     cluster/faults/disk_nemesis.cc cluster/faults/lasting_faults.cc
@@ -40,6 +41,7 @@ add_layer(sim_cluster
     cluster/kernel/model.cc cluster/kernel/names.cc cluster/kernel/revokes.cc
     cluster/runs/damage_run.cc cluster/runs/rollback_run.cc cluster/runs/run.cc
     cluster/snapshot_look.cc workloads/ace_run.cc workloads/ace_sequence.cc
+    workloads/death_run.cc
     workloads/file_workload.cc workloads/name_workload.cc workloads/operation_workload.cc
     workloads/part_workload.cc workloads/quota_workload.cc workloads/tree_run.cc
     workloads/workload.cc
@@ -98,7 +100,8 @@ foreach(workload andrew idle recovery failover)
 endforeach()
 
 add_unit_tests(sim_cluster
-  SOURCES checkers/lock_order_test.cc cluster/runs/run_test.cc scenarios/crashes/ace_test.cc
+  SOURCES checkers/call_prefix_test.cc
+    checkers/lock_order_test.cc cluster/runs/run_test.cc scenarios/crashes/ace_test.cc
     scenarios/crashes/alone_test.cc scenarios/crashes/authors_test.cc
     scenarios/crashes/logged_data_test.cc
     scenarios/crashes/loss_test.cc scenarios/crashes/power_cut_test.cc
@@ -129,7 +132,7 @@ add_unit_tests(sim_cluster NAME sim_events
   SOURCES scenarios/sharing/events_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_fsync
   SOURCES scenarios/crashes/deferred_data_test.cc scenarios/stores/fsync_trips_test.cc
-    world/tell_run.cc)
+    scenarios/stores/order_costs_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_unreadable
   SOURCES scenarios/damage/unreadable_test.cc world/tell_run.cc
   LINKS backup)
@@ -224,6 +227,15 @@ add_program_test(NAME sim.disk_errors_names_busy
 add_program_test(NAME sim.disk_errors_files
   COMMAND plumeria-sim --quiet --fault disk --workload files --seeds 1-4
   TIER full LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
+# What a death leaves of a mount's names and finished files is a prefix of its calls.
+set(deaths plumeria-sim --quiet --workload deaths)
+add_program_test(NAME sim.deaths_disk COMMAND ${deaths} --seeds 1-3 LABELS sim BUILDS plumeria-sim)
+add_program_test(NAME sim.deaths_pool COMMAND ${deaths} --store pool --seeds 1-20
+  LABELS sim BUILDS plumeria-sim)
+add_program_test(NAME sim.deaths_more COMMAND ${deaths} --seeds 4-20
+  TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+add_program_test(NAME sim.deaths_in_quota COMMAND ${deaths} --store pool --quota --seeds 21-80
+  TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
 # An older copy of the store is served while mounts and lock servers wait.
 add_program_test(NAME sim.rollback COMMAND plumeria-sim --quiet --fault rollback --seeds 1-40
   LABELS sim TIMEOUT 900 COST 30 BUILDS plumeria-sim)
@@ -264,7 +276,9 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
     fuse_old_names_survive_revoke
     fuse_dentries_not_checked discard_before_trim range_size_not_reloaded range_clean_data_survive
     quota_balance_in_own_record quota_growth_travels quota_reservations_returned
-    quota_ledger_not_adopted
+    quota_ledger_not_adopted order_without_data order_without_overwrites order_not_sealed
+    order_pages_before_writes order_pages_not_published order_delegation_returned_first
+    overwrite_before_log ordered_data_not_awaited ordered_data_not_flushed
     range_times_not_logged transfer_base_not_checked transfer_not_adopted_at_read)
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py

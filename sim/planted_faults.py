@@ -20,6 +20,7 @@ import sys
 POOL = ["--store", "pool", "--workload", "operations"]
 PARTS = ["--workload", "parts", "--fault", "none"]
 QUOTAS = ["--workload", "quotas", "--mounts", "3"]
+DEATHS = ["--workload", "deaths"]
 # fault: (what is run, how many seeds must find it)
 PLANTED = {
     "lost_write_ignored": (["--fault", "lost_write"], 3),
@@ -62,6 +63,15 @@ PLANTED = {
     "quota_growth_travels": ([*QUOTAS, "--fault", "none"], 1),
     "quota_reservations_returned": ([*QUOTAS, "--fault", "none"], 1),
     "quota_ledger_not_adopted": ([*QUOTAS, "--fault", "crash"], 1),
+    "order_without_data": (DEATHS, 3),
+    "order_without_overwrites": (DEATHS, 1),
+    "order_not_sealed": (DEATHS, 3),
+    "order_pages_before_writes": (DEATHS, 3),
+    "order_pages_not_published": (DEATHS, 3),
+    "order_delegation_returned_first": ([*DEATHS, "--store", "pool"], 1),
+    "overwrite_before_log": (DEATHS, 2),
+    "ordered_data_not_awaited": ([*DEATHS, "--store", "pool"], 2),
+    "ordered_data_not_flushed": (DEATHS, 2),
     # The other faults of a pool need a given order of events: see
     # sim/scenarios/stores/pool_test.cc.
     "live_logs_replayed": ([*POOL, "--fault", "coordinator_crash"], 3),

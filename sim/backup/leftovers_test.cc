@@ -129,7 +129,8 @@ TEST_P(Leftovers, ATailLeavesTheOrphanListWithItsSegment) {
 TEST_P(Leftovers, ACopyWhoseMountHasDiscardedATailTakesTheNextStream) {
   must(write_file(&kernel(1), "file", filled(300'000, 1)), 1);
   must(kernel(1).sync(), 1);
-  must(kernel(1).truncate("file", 250'000), 1);
+  const Descriptor file = cluster.run(1, kernel(1).open("file", {.writable = true}, 0)).value();
+  must(kernel(1).ftruncate(file, 250'000), 1);
   must(kernel(1).mkdir("directory", 0755), 1);
   must(kernel(1).fsync_directory(""), 1);
   const std::uint32_t slot = slot_of(1);

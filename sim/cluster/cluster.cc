@@ -209,6 +209,7 @@ Task<Status> Cluster::bring_up(std::size_t mount, MountProcess* process) {
   options.trim_log_above = options_.trim_log_above;
   options.discards_eagerly = options_.discards_eagerly;
   options.syncs_names = options_.syncs_names;
+  options.syncs_close = options_.syncs_close;
   options.fails_after_loss = options_.fails_after_loss;
   if (mount == 0) options.callers = options_.callers;
   options.transfers = mount >= options_.mounts_without_transfer;

@@ -38,6 +38,7 @@ struct ClusterOptions {
   // Whether to check the locks of all mounts at each grant, which is slow with many mounts.
   bool checks_locks = true;
   bool syncs_names = false;           // -o dirsync
+  bool syncs_close = false;           // -o syncclose
   bool fails_after_loss = false;      // -o onloss=fail
   mount::Callers* callers = nullptr;  // of the first mount; outlives the cluster
   bool has_quotas = false;            // Workloads may meet files that count for a quota.

@@ -139,7 +139,7 @@ Duration SimDisk::modelled_latency(const InFlight& operation) {
 }
 
 Status SimDisk::admission(std::uint64_t operation, LeaseNumber lease, Address at,
-                          std::uint64_t length, bool takes_space) {
+                          std::uint64_t length, std::optional<disk::Durability> durability) {
   LeaseCount& count = counts_[lease];
   ++count.tried;
   if (!admitted_.contains(lease)) {
@@ -150,10 +150,14 @@ Status SimDisk::admission(std::uint64_t operation, LeaseNumber lease, Address at
                                            " is not admitted"));
   }
   InFlight& state = in_flight_.at(operation);
-  if (takes_space) {
-    if (data_refusal_ && place_of(at) == Place::file_data) return fail(*data_refusal_, name_);
+  if (durability) {
+    const bool is_data = place_of(at) == Place::file_data;
+    const bool has_ballast = is_data && durability == disk::Durability::logged;
+    if (is_data && data_refusal_ && !(has_ballast && data_refusal_ == Errc::no_space)) {
+      return fail(*data_refusal_, name_);
+    }
     const std::uint64_t missing = blocks_missing(at, length);
-    const std::uint64_t blocks = options_.capacity / block_size;
+    const std::uint64_t blocks = (options_.capacity + (has_ballast ? 16u << 20 : 0)) / block_size;
     if (missing > 0 && used_blocks_ + reserved_blocks_ + missing > blocks) {
       return fail(Errc::no_space, absl::StrCat(name_, " is full"));
     }

@@ -105,7 +105,8 @@ class SimDisk {
   bool call_failure_off() { return std::exchange(planned_failure_, {}).has_value(); }
   // Sets the rates of random errors, per million operations. Zero them to let a run heal.
   void set_error_rates(std::uint32_t reads, std::uint32_t writes, std::uint32_t flushes);
-  // Fails every write of file data with `code`, while logs and metadata are still written.
+  // Fails every write of file data with `code`, while logs and metadata are still written. Data
+  // that a log has made durable still find space, as in the ballast of a directory store.
   void refuse_file_data(std::optional<Errc> code) { data_refusal_ = code; }
   void delay_next_flush(Duration by) { flush_delay_ = by; }
   void set_capacity(std::uint64_t bytes) { options_.capacity = bytes; }
@@ -184,9 +185,10 @@ class SimDisk {
   Duration latency(DiskOperation kind);
   Duration modelled_latency(const InFlight& operation);
 
-  // Steps of changes: the first returns why the change is refused, if it is.
+  // Steps of changes: the first returns why the change is refused, if it is. Only a change that
+  // takes space has a `durability`.
   Status admission(std::uint64_t operation, LeaseNumber lease, Address at, std::uint64_t length,
-                   bool takes_space);
+                   std::optional<disk::Durability> durability);
   Status by_plan_or_at_random(DiskOperation kind);
   Result<Bytes> read_from(const DiskImage& image, Address from, std::uint64_t length) const;
   Status check_partial_blocks(Address to, std::uint64_t length) const;

@@ -48,7 +48,8 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     return run(DiskOperation::read, std::move(operation), length);
   }
 
-  Task<Status> write(Address to, SharedBytes data, LeaseNumber lease, disk::Durability) override {
+  Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
+                     disk::Durability durability) override {
     CHECK(!data.empty() && data.size() <= disk::transfer_max);
     Operation<Status> operation(*this);
     const std::uint64_t length = data.size();
@@ -56,7 +57,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
       operation.answer([possible](SimDisk&) { return possible; });
       return run(DiskOperation::write, std::move(operation), length);
     }
-    operation.if_admitted(lease, to, length, /*takes_space=*/true);
+    operation.if_admitted(lease, to, length, durability);
     // What is longer than a block becomes visible in two steps.
     std::uint64_t half = length;
     if (length > block_size) half = disk_.random_.between(1, length / block_size) * block_size;
@@ -80,7 +81,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     Operation<Status> operation(*this);
     operation.may_end([lease, from, length](SimDisk& disk, std::uint64_t number) -> Status {
       TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::discard));
-      return disk.admission(number, lease, from, length, /*takes_space=*/false);
+      return disk.admission(number, lease, from, length, std::nullopt);
     });
     operation.then([lease, from, length](SimDisk& disk) {
       disk.apply_change(lease, from, [&] { disk.apply_pending(Pending{from, length, {}}); });
@@ -99,7 +100,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     if (length == 0) return Task<Status>::ready();
     if (length > 1ull << 36) return Task<Status>::ready(fail(Errc::no_space, "too long"));
     Operation<Status> operation(*this);
-    operation.if_admitted(lease, from, length, /*takes_space=*/true);
+    operation.if_admitted(lease, from, length, disk::Durability::retain);
     operation.answer([from, length](SimDisk& disk) {
       const std::uint64_t last_block = (end_of_range(from.offset, length) - 1) / block_size;
       for (std::uint64_t block = from.offset / block_size; block <= last_block; ++block) {
@@ -309,9 +310,9 @@ class SimDisk::Handle final : public disk::VirtualDisk {
       may_end([step](SimDisk& on, std::uint64_t) { return step(on); });
     }
     void if_admitted(LeaseNumber lease, Address at = {}, std::uint64_t length = 0,
-                     bool takes_space = false) {
+                     std::optional<disk::Durability> durability = {}) {
       may_end([=](SimDisk& on, std::uint64_t number) {
-        return on.admission(number, lease, at, length, takes_space);
+        return on.admission(number, lease, at, length, durability);
       });
     }
     template <class Do>

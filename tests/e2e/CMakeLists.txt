@@ -10,7 +10,7 @@ set(quick
   commands/backup commands/manuals commands/quota commands/scrub commands/snapshot
   commands/take_over commands/versions
   crash/crash crash/dead_daemon crash/durability crash/lease crash/lost_changes crash/power_cut
-  crash/survival crash/syncfs crash/watchdog
+  crash/programs crash/survival crash/syncfs crash/watchdog
   posix/basic posix/data_cache posix/posix posix/root posix/space posix/xattrs
   security/local_users security/unprivileged)
 # All others that can run side by side.

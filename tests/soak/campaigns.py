@@ -75,6 +75,8 @@ CAMPAIGNS = [
     *simulated("mixed", 20, "--workload mixed"),
     *simulated("any", 5, ""),
     *simulated("twice", 0.5, "--twice"),
+    *simulated("deaths", 2, "--workload deaths"),
+    *simulated("deaths_in_quota", 0.5, "--workload deaths --quota"),
     *simulated("parts", 2, "--workload parts"),
     *simulated("quotas", 1.5, "--workload quotas"),
     *simulated("in_quota", 1.5, "--quota"),
@@ -135,5 +137,9 @@ CAMPAIGNS = [
              Crash.test_kill_everything_together""", [PLAIN, POOL]),
     *mounted("power_cut", 1, "e2e/crash/power_cut",
              "PowerCut.test_of_an_embedded_mount PowerCut.test_of_a_server_and_its_mount", [PLAIN]),
+    *mounted("programs", 3, "e2e/crash/programs",
+             """Programs.test_deaths_of_every_kind
+             Programs.test_with_syncclose_no_acknowledged_work_is_lost""", [PLAIN, PLAIN, POOL],
+             "PLUMERIA_DEATHS=3"),
     *mounted("lease", 0.5, "e2e/crash/lease", "Lease.test_nothing_of_a_lost_lease_lands", [PLAIN]),
 ]

@@ -45,6 +45,10 @@ bool Kernel::may_have_pages(InodeNumber number) const {
   return found != inodes_.end() && !found->second->pages.empty() && !retained_.is_stale(number);
 }
 
+bool Kernel::may_have_dirty_pages(InodeNumber number) const {
+  return handles_.may_be_mapped(number) && inodes_.at(number)->gate.policy().may_have_cached();
+}
+
 std::string Kernel::what_is_cached(InodeNumber number) const {
   for (const fuse::Name& name : is_alone() ? std::vector<fuse::Name>() : names_.names_of(number)) {
     const Inode& parent = *inodes_.at(name.parent);
@@ -162,6 +166,9 @@ Task<Status> Kernel::close(Descriptor descriptor) {
   const bool locked = files_.at(descriptor).has_file_lock;
   files_.erase(descriptor);
   co_await request_time();
+  Status finished;
+  if (file->flags.writable || locked) finished = co_await operations_->flush(file->handle);
+  if (written) written = finished;
   handles_.closed(file->inode, file->handle);
   if (locked) {
     (void)co_await operations_->drop_file_locks(file->inode, true, raw(descriptor));

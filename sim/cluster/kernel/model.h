@@ -188,6 +188,7 @@ class Kernel final : public mount::KernelCache {
   void granted(InodeNumber inode, bool is_intact) override;
   bool keeps_write(InodeNumber inode) const override;
   Task<bool> invalidate_all(TimePoint deadline) override;
+  Task<void> write_pages_back(InodeNumber inode) override { (void)co_await write_back(inode); }
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }
   InodeNumber inode_at(fs::Dentry dentry) const override { return names_.inode_at(dentry); }
@@ -210,6 +211,7 @@ class Kernel final : public mount::KernelCache {
   Task<void> follow_directory(InodeNumber directory) override;
   bool caches_writes(InodeNumber inode) const override { return handles_.has_cached_writer(inode); }
   bool may_have_pages(InodeNumber inode) const override;
+  bool may_have_dirty_pages(InodeNumber inode) const override;
   // The model's callers have every capability, and none is killed.
   fs::Credentials credentials_of(const fs::Caller&, const fs::Permissions&) const override {
     return fs::Credentials::of_root();

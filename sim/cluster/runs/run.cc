@@ -13,6 +13,7 @@
 #include "sim/cluster/runs/damage_run.h"
 #include "sim/cluster/runs/rollback_run.h"
 #include "sim/cluster/snapshot_look.h"
+#include "sim/workloads/death_run.h"
 #include "sim/workloads/tree_run.h"
 #include "sim/workloads/workload.h"
 
@@ -58,6 +59,10 @@ ClusterOptions cluster_options(const RunOptions& options) {
   // It checks the order of time stamps, which holds only between coordinators with similar clocks.
   if (options.workload == "parts" && cluster.store == StoreKind::pool) {
     cluster.simulation.wall_offset_max = lock::clock_difference_max / 3;
+  }
+  if (options.workload == "deaths") {
+    cluster.syncs_close = random.with_probability(1, 6);
+    cluster.log_size <<= random.below(2) * 4;  // The size of the log bounds ordered data.
   }
   // A permanent coordinator would keep the repair out.
   if (is_damage(options.trouble) && options.store == StoreKind::pool) cluster.lock_servers = 0;
@@ -283,12 +288,21 @@ void collect_marks(Cluster& cluster, RunReport& report) {
 }  // namespace
 
 const std::vector<std::string>& workload_names() {
-  static const std::vector<std::string> names = {"files",      "names", "tree",
-                                                 "operations", "parts", "quotas"};
+  static const std::vector<std::string> names = {"files", "names",  "tree",  "operations",
+                                                 "parts", "quotas", "deaths"};
   return names;
 }
 
 namespace {
+
+RunReport conclude(Cluster& cluster, RunReport report) {
+  collect_marks(cluster, report);
+  if (report.failure.empty()) report.failure = stop_and_check(cluster);
+  report.trace_hash = cluster.simulation().trace_hash();
+  report.events = cluster.simulation().events();
+  report.virtual_time = cluster.simulation().now();
+  return report;
+}
 
 RunReport run_at_pace(const RunOptions& options, int slowness) {
   Cluster cluster(cluster_options(options));
@@ -301,6 +315,10 @@ RunReport run_at_pace(const RunOptions& options, int slowness) {
   RunReport report;
   cluster.start();
   if (options.has_quota) CHECK(cluster.run(0, set_quota(cluster, 0, "", {})));
+  if (options.workload == "deaths") {
+    report.failure = run_deaths(cluster, simulation.stream("deaths"), &report.calls);
+    return conclude(cluster, report);
+  }
   if (is_damage(options.trouble)) {
     report.failure = run_damage(cluster, options.trouble);
     report.trace_hash = simulation.trace_hash();
@@ -323,12 +341,7 @@ RunReport run_at_pace(const RunOptions& options, int slowness) {
     tree.calls = options.calls.value_or(tree.calls);
     report.failure = run_tree(cluster, *nemesis, simulation.stream("tree"), tree, &report.calls);
   }
-  collect_marks(cluster, report);
-  if (report.failure.empty()) report.failure = stop_and_check(cluster);
-  report.trace_hash = simulation.trace_hash();
-  report.events = simulation.events();
-  report.virtual_time = simulation.now();
-  return report;
+  return conclude(cluster, report);
 }
 
 }  // namespace

@@ -6,6 +6,7 @@
 //             quotas         clients on all mounts in trees that are mostly full
 //             tree           one call after the other, alternating between mounts, compared with
 //                            sim/checkers/reference.h call by call and as a whole tree at the end
+//             deaths         brings its own faults: sim/workloads/death_run.h
 //             mixed          has a run of its own: sim/mixed/mixed_run.h
 //
 // A run passes if:

@@ -1,8 +1,10 @@
 // File locks that a clerk decides by itself (docs/design/application-locks.md, "Delegations").
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <deque>
 #include <optional>
+#include <vector>
 
 #include "lock_service/lockd/file_locks/delegations.h"
 #include "runtime/base/testing/fault.h"
@@ -135,6 +137,28 @@ TEST_F(DelegationTest, AWaiterThatStaysInTheClerkHidesTheCycle) {
   plant(Fault::delegation_hides_deadlock);
   EXPECT_FALSE(close_cycle());
   plant(Fault::none);
+}
+
+TEST_F(DelegationTest, TheSearchForACycleWaitsUntilAKeptDelegationIsReturned) {
+  std::vector<std::uint64_t> wanted;
+  clerk(0).on_delegation_wanted([&wanted](std::uint64_t inode) { wanted.push_back(inode); });
+  use(0);
+  ASSERT_TRUE(clerk(0).keep_delegation(file));
+  const auto& closing = close_cycle();
+  EXPECT_EQ(wanted, std::vector{file});
+  EXPECT_TRUE(is_delegated());
+  EXPECT_FALSE(closing);
+  clerk(0).on_delegation_wanted({});
+  sim::Node& node = world_->client(0).node();
+  node.deliver(node.life(), [this] { clerk(0).return_delegation(file); });
+  pass(20ms);
+  EXPECT_FALSE(is_delegated());
+  EXPECT_EQ(std::ranges::count_if(results_,
+                                  [](const std::optional<Status>& result) {
+                                    return result && !*result &&
+                                           result->error().code == Errc::deadlock;
+                                  }),
+            1);
 }
 
 TEST_F(DelegationTest, ADeadMountDelaysOnlyTheFilesThatItHasJustUsedRepeatedly) {

@@ -49,7 +49,7 @@ TEST(DeferredDataTest, AFileGrowsFromItsInodeThroughSmallBlocksIntoASegment) {
 TEST(DeferredDataTest, TheyDoNotComeBackOverAWriteInPlace) {
   expect_right({{first.touch("f"), "f="},
                 {first.write_and_fsync("f", 'a', 70'000), "f=a70000"},
-                {first.write("f", 'b', 100), "f=a70000"},
+                {first.write("f", 'b', 100, 0, Ending::none), "f=a70000"},
                 {first.sync(), "f=b100,a69900"}},
                Fault::logged_data_overwritten);
 }
@@ -57,9 +57,9 @@ TEST(DeferredDataTest, TheyDoNotComeBackOverAWriteInPlace) {
 // The planted fault shows only if the first sync has logged the data.
 TEST(DeferredDataTest, ASmallSyncDefersTheDataOfANewFileToo) {
   expect_right({{first.touch("f"), "f="},
-                {first.write("f", 'a', 70'000), "f="},
+                {first.write("f", 'a', 70'000, 0, Ending::none), "f="},
                 {first.sync(), "f=a70000"},
-                {first.write("f", 'b', 100), "f=a70000"},
+                {first.write("f", 'b', 100, 0, Ending::none), "f=a70000"},
                 {first.sync(), "f=b100,a69900"}},
                Fault::logged_data_overwritten);
 }

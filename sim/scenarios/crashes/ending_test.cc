@@ -27,7 +27,7 @@ TEST(EndingTest, AMountIsDestroyedWhileARevokeWaitsForAPinOfItsWriteBack) {
   Simulation& simulation = cluster.simulation();
   ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "f", {})));
   const Descriptor file = *cluster.run(1, cluster.kernel(1).open("f", {.writable = true}, 0));
-  ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "f", filled('a', 200'000))));
+  ASSERT_TRUE(cluster.run(0, write_and_keep_open(&cluster.kernel(0), "f", filled('a', 200'000))));
 
   bool is_written = false;
   cluster.disk().on_change([&](Place place) { is_written |= place == Place::file_data; });

@@ -89,6 +89,8 @@ TEST(LoggedDataTest, AnUnreadableBlockDoesNotKeepDataInTheLog) {
     Cluster cluster({.mounts = 1, .embedded = true});
     cluster.start();
     ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
+    // The mount needs the rest of the page, and keeps it in memory from this write on.
+    ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a', 100, 12})));
     const disk::Segment small{format::small_segment};
     cluster.disk().decay({small, *cluster.disk().blocks(small).begin() * format::block_size});
     ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'b', 100, 12})));

@@ -48,8 +48,11 @@ Descriptor have_data_refused(Cluster& cluster, bool stays_open, Duration wait = 
   CHECK(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'a'))));
   const Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
   CHECK(cluster.run(0, kernel.pwrite(file, 0, filled(100, 'b'))));
-  if (!stays_open) CHECK(cluster.run(0, kernel.close(file)));
   cluster.disk().refuse_file_data(Errc::io);
+  if (!stays_open) {
+    cluster.simulation().run_for(2s);
+    CHECK(!cluster.run(0, kernel.close(file)));
+  }
   cluster.simulation().run_for(wait);
   if (cluster.mount(0).status().losses_of_changes > 0) cluster.disk().refuse_file_data({});
   CHECK(cluster.mount(0).status().rejoins == 0);
@@ -104,7 +107,8 @@ TEST_F(RefusedDataTest, TheyAreNotShownWhereTheyWereWritten) {
   Kernel& kernel = cluster.kernel(0);
   const Descriptor file = have_data_refused(cluster, true, 0s);
   ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 100'000, filled(1, 'b'))));
-  ASSERT_TRUE(cluster.run(0, kernel.close(file)));
+  cluster.simulation().run_for(2s);
+  ASSERT_FALSE(cluster.run(0, kernel.close(file)));
   ASSERT_EQ(cluster.run(0, kernel.stat("file")).value().size, 100'001u);
   cluster.simulation().run_for(40s);
   EXPECT_EQ(cluster.run(0, kernel.stat("file")).value().size, 100'000u);

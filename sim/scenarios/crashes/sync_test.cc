@@ -17,11 +17,14 @@ Task<void> sync_into(Kernel* kernel, std::optional<Status>* result) {
 struct SyncTest : testing::Test {
   SyncTest() { cluster.start(); }
 
-  void write_unsynced(std::string path) {
+  Descriptor write_and_keep_open(std::string path) {
     Kernel& kernel = cluster.kernel(0);
     const Descriptor file = cluster.run(0, kernel.open(path, to_write(true), 0644)).value();
     CHECK(cluster.run(0, kernel.pwrite(file, 0, filled(20'000, 'a'))));
-    CHECK(cluster.run(0, kernel.close(file)));
+    return file;
+  }
+  void write_unsynced(std::string path) {
+    CHECK(cluster.run(0, cluster.kernel(0).close(write_and_keep_open(std::move(path)))));
   }
   // Nothing if the sync still waits after this time.
   std::optional<Status> sync_within(Duration time) {
@@ -118,8 +121,10 @@ TEST_F(SyncTest, ALossIsReportedBeforeTheNextLeaseAndOnceUnderIt) {
 TEST_F(SyncTest, AFileStillReportsItsLossAfterASyncHasDoneSo) {
   Kernel& kernel = cluster.kernel(0);
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'b'))));
-  write_unsynced("file");
+  const Descriptor written = write_and_keep_open("file");
   cluster.disk().refuse_file_data(Errc::io);
+  cluster.simulation().run_for(2s);
+  ASSERT_FALSE(cluster.run(0, kernel.close(written)));
   cluster.simulation().run_for(40s);
   cluster.disk().refuse_file_data({});
   ASSERT_FALSE(cluster.run(0, kernel.sync()));
@@ -131,7 +136,7 @@ TEST_F(SyncTest, AFileThatTheDiskRefusesDoesNotKeepNamesFromBecomingDurable) {
   Kernel& kernel = cluster.kernel(0);
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'b'))));
   cluster.simulation().run_for(3s);
-  write_unsynced("file");
+  write_and_keep_open("file");
   ASSERT_TRUE(cluster.run(0, kernel.mkdir("directory", 0755)));
   cluster.disk().refuse_file_data(Errc::no_space);
   ASSERT_FALSE(cluster.run(0, kernel.sync()));

@@ -46,16 +46,42 @@ Task<Status> status_of(Task<Result<T>> call) {
   co_return Status();
 }
 
+// What a step does last with its file. Unless it is closed, the file stays open for good.
+enum class Ending { none, close, unlock };
+
+inline Task<Status> end(Kernel* kernel, Descriptor file, Ending ending) {
+  if (ending == Ending::unlock) return kernel->flock(file, lock::Mode::none, /*wait=*/false);
+  return ending == Ending::close ? kernel->close(file) : Task<Status>::ready();
+}
+
 inline Task<Status> put(Kernel* kernel, std::string path, Bytes data, std::uint64_t offset,
-                        bool empties) {
+                        bool empties, Ending ending = Ending::close) {
   OpenFlags flags = losing::to_write(/*create=*/true);
   flags.truncate = empties;
   CO_TRY(const Descriptor opened, co_await kernel->open(path, flags, 0644));
+  if (ending == Ending::unlock) {
+    CO_TRY_STATUS(co_await kernel->flock(opened, lock::Mode::exclusive, /*wait=*/true));
+  }
   if (!data.empty()) {
     Task<Status> writing = status_of(kernel->pwrite(opened, offset, std::move(data)));
     CO_TRY_STATUS(co_await writing);
   }
-  co_return co_await kernel->close(opened);
+  co_return co_await end(kernel, opened, ending);
+}
+
+// Under an exclusive flock: appends `length` bytes to `log` unless that is 0, and then stores the
+// letter into the first byte of a mapping of `path`. The log stays open.
+inline Task<Status> store(Kernel* kernel, std::string path, char letter, std::string log,
+                          std::size_t length, Ending ending) {
+  CO_TRY(const Descriptor mapped, co_await kernel->open(path, losing::to_write(), 0));
+  CO_TRY_STATUS(co_await kernel->flock(mapped, lock::Mode::exclusive, /*wait=*/true));
+  if (length > 0) {
+    CO_TRY(const Attributes before, co_await kernel->stat(log));
+    const Bytes data = losing::filled(length, letter);
+    CO_TRY_STATUS(co_await put(kernel, log, data, before.size, /*empties=*/false, Ending::none));
+  }
+  CO_TRY_STATUS(co_await kernel->store(mapped, 0, losing::filled(1, letter)));
+  co_return co_await end(kernel, mapped, ending);
 }
 
 // Makes the steps of one mount. None of them syncs, unless its name says so.
@@ -64,10 +90,17 @@ class Actor {
   explicit constexpr Actor(std::size_t mount) : mount_(mount) {}
 
   // Makes the file if there is none.
-  Step write(std::string path, char letter, std::size_t length, std::uint64_t offset = 0) const {
+  Step write(std::string path, char letter, std::size_t length, std::uint64_t offset = 0,
+             Ending ending = Ending::close) const {
     return step([=](Kernel* kernel) {
-      return put(kernel, path, losing::filled(length, letter), offset, /*empties=*/false);
+      return put(kernel, path, losing::filled(length, letter), offset, /*empties=*/false, ending);
     });
+  }
+  // See scripts::store().
+  Step store(std::string path, char letter, Ending ending, std::string log = "",
+             std::size_t length = 0) const {
+    return step(
+        [=](Kernel* kernel) { return scripts::store(kernel, path, letter, log, length, ending); });
   }
   Step write_and_fsync(std::string path, char letter, std::size_t length,
                        std::uint64_t offset = 0) const {
@@ -128,6 +161,7 @@ struct Script {
   // interval, which is half a second in the simulator.
   Duration write_back_time = 1s;
   bool syncs_names = false;  // -o dirsync
+  bool syncs_close = false;  // -o syncclose
   std::size_t mounts_without_transfer = 0;
   bool refuses_data = false;  // The disk refuses file data during the steps. Not on a pool.
 };
@@ -194,7 +228,8 @@ class CrashRun {
                                 .mounts = crash.embedded ? 1u : 2u,
                                 .mounts_without_transfer = script.mounts_without_transfer,
                                 .embedded = crash.embedded,
-                                .syncs_names = script.syncs_names}) {}
+                                .syncs_names = script.syncs_names,
+                                .syncs_close = script.syncs_close}) {}
 
   // `fault` is planted for the steps only, not for the setup or the recovery.
   Aftermath run(Fault fault) {

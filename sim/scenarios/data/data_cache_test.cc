@@ -206,10 +206,10 @@ TEST_F(DataCacheTest, DataThatWereLostAreNotReadFromTheCache) {
   File file(cluster_, 0, O_RDWR);
   file.truncate(2 * mebibyte);
   ASSERT_TRUE(file.sync());
-  file.write(0, filled(mebibyte, 'a'));
+  file.write(0, filled(mebibyte + page, 'a'));
   wait(100ms);
   ASSERT_GE(cached(), mebibyte);
-  file.write(mebibyte, filled(page, 'a'));
+  file.write(mebibyte + page, filled(page, 'a'));
   ASSERT_TRUE(cluster_.run(0, cluster_.kernel(0).fsync_directory("")));  // The log is not to fail.
   wait(100ms);
   cluster_.disk().refuse_file_data(Errc::io);

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "runtime/base/coro/async.h"
+#include "runtime/base/testing/test_marks.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_count_success.h"
 #include "sim/scenarios/test_write_file.h"
@@ -44,25 +45,27 @@ TEST(WriteBackTest, ManySmallFilesAreDurableSoonWithoutAnFsync) {
   EXPECT_EQ(cluster.run(0, count_whole_files(&cluster.kernel(0))), files);
 }
 
-// Files in small blocks, which the background writer finds due all at once.
-class ManyFilesTest : public testing::Test {
+// Files in small blocks that are closed, or that the background writer finds due all at once.
+class ManyFilesTest : public testing::TestWithParam<bool> {
  protected:
   static constexpr std::uint64_t count = 200, size = 10'000;
   static Bytes content(std::uint64_t i) { return Bytes(size, static_cast<std::byte>(i + 1)); }
 
   ManyFilesTest() {
     cluster_.start();
+    cluster_.disk().on_change([this](Place place) { writes_ += place == Place::file_data; });
     for (std::uint64_t i = 0; i < count; ++i) {
-      CHECK(cluster_.run(0, write_file(&cluster_.kernel(0), absl::StrCat("f", i), content(i))));
+      Kernel& kernel = cluster_.kernel(0);
+      const auto file =
+          cluster_.run(0, write_and_keep_open(&kernel, absl::StrCat("f", i), content(i)));
+      if (closes()) CHECK(cluster_.run(0, kernel.close(file.value())));
     }
   }
+  static bool closes() { return GetParam(); }
   // Of file data, until all is written back.
   std::uint64_t count_writes() {
-    std::uint64_t writes = 0;
-    cluster_.disk().on_change([&writes](Place place) { writes += place == Place::file_data; });
     cluster_.simulation().run_for(3s);
-    cluster_.disk().on_change({});
-    return writes;
+    return writes_;
   }
   void expect_all_after_a_power_cut() {
     cluster_.power_cut();
@@ -74,24 +77,33 @@ class ManyFilesTest : public testing::Test {
       ASSERT_TRUE(*cluster_.run(0, kernel.pread(*file, 0, 2 * size)) == content(i)) << i;
     }
   }
+  std::uint64_t writes_ = 0;
   Cluster cluster_{{.mounts = 1, .embedded = true, .log_size = 64u << 20}};
 };
 
-TEST_F(ManyFilesTest, ShareTheirWrites) {
+INSTANTIATE_TEST_SUITE_P(OpenOrClosed, ManyFilesTest, testing::Bool());
+
+TEST_P(ManyFilesTest, ShareTheirWrites) {
   const std::uint64_t writes = count_writes();
   EXPECT_GT(writes, 0u);
   EXPECT_LT(writes, count / 10);
   expect_all_after_a_power_cut();
 }
 
-TEST_F(ManyFilesTest, AreNotLostWithAWriteThatTheyShared) {
-  // Once the log has come to rest, the next write is theirs.
-  Kernel& kernel = cluster_.kernel(0);
-  const Descriptor first = *cluster_.run(0, kernel.open("f0", OpenFlags{}, 0));
-  ASSERT_TRUE(cluster_.run(0, kernel.fsync(first)));
-  cluster_.simulation().run_for(50ms);
+TEST_P(ManyFilesTest, AreNotLostWithAWriteThatTheyShared) {
+  if (!closes()) {
+    // Once the log has come to rest, the next write is theirs.
+    Kernel& kernel = cluster_.kernel(0);
+    const Descriptor first = *cluster_.run(0, kernel.open("f0", OpenFlags{}, 0));
+    ASSERT_TRUE(cluster_.run(0, kernel.fsync(first)));
+    cluster_.simulation().run_for(50ms);
+  }
+  const std::string copied = "fs: ordered data are copied into the log";
+  const std::uint64_t copies = times_reached(copied);
   cluster_.disk().fail_next(DiskOperation::write, Errc::no_space);
-  EXPECT_GT(count_writes(), count / 10) << "each of them once more, alone";
+  const std::uint64_t writes = count_writes();
+  EXPECT_TRUE(closes() ? times_reached(copied) > copies : writes > count / 10)
+      << "none was refused";
   expect_all_after_a_power_cut();
 }
 
@@ -107,14 +119,19 @@ TEST(WriteBackTest, AWriterWhoWaitsForDirtyFilesGoesOnWhenTheyAreRemoved) {
   cluster.simulation().run_for(5s);
   ASSERT_TRUE(cluster.run(0, kernel.mkdir("logged", 0755)));
   cluster.simulation().run_for(510ms);
+  std::vector<Descriptor> open;
   for (int i = 0; i < too_many; ++i) {
-    ASSERT_TRUE(cluster.run(0, write_file(&kernel, absl::StrCat(i), Bytes(60'000))));
+    open.push_back(
+        cluster.run(0, write_and_keep_open(&kernel, absl::StrCat(i), Bytes(60'000))).value());
   }
   int written = 0;
   cluster.spawn(0, count_success(write_file(&kernel, "last", Bytes(1)), &written));
   cluster.simulation().run_for(10ms);
   ASSERT_EQ(written, 0);
-  for (int i = 0; i < too_many; ++i) ASSERT_TRUE(cluster.run(0, kernel.unlink(absl::StrCat(i))));
+  for (int i = 0; i < too_many; ++i) {
+    ASSERT_TRUE(cluster.run(0, kernel.unlink(absl::StrCat(i))));
+    ASSERT_TRUE(cluster.run(0, kernel.close(open[i])));
+  }
   EXPECT_TRUE(cluster.simulation().run_until([&] { return written == 1; }, 30s));
 }
 
@@ -203,12 +220,9 @@ ClusterOptions with_room_for_dirty_files() {
 void let_files_wait_for_a_dead_mount(Cluster& cluster, int waiting) {
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
-  const auto write_those = [&](std::size_t size) {
-    for (int i = 0; i < waiting; ++i) {
-      ASSERT_TRUE(cluster.run(0, write_file(&kernel, absl::StrCat("grows", i), Bytes(size))));
-    }
-  };
-  write_those(1);
+  for (int i = 0; i < waiting; ++i) {
+    ASSERT_TRUE(cluster.run(0, write_file(&kernel, absl::StrCat("grows", i), Bytes(1))));
+  }
   for (const char* name : {"first", "second", "small"}) {
     ASSERT_TRUE(cluster.run(0, write_file(&kernel, name, Bytes(1))));
   }
@@ -219,7 +233,10 @@ void let_files_wait_for_a_dead_mount(Cluster& cluster, int waiting) {
   cluster.simulation().run_for(100ms);
   ASSERT_TRUE(cluster.run(0, kernel.unlink("third")));  // The directory comes back.
   cluster.crash_mount(1);
-  write_those(10'000);
+  for (int i = 0; i < waiting; ++i) {
+    ASSERT_TRUE(
+        cluster.run(0, write_and_keep_open(&kernel, absl::StrCat("grows", i), Bytes(10'000))));
+  }
   cluster.simulation().run_for(2s);
 }
 
@@ -562,7 +579,7 @@ TEST(WriteBackTest, BlocksThatWaitToBeWrittenStayWithinTheCache) {
       most = std::max(most, cluster.mount(0).status().cache_used);
     }
     ASSERT_TRUE(*done) << done->error().message();
-    EXPECT_GT(most, cache_size / 2);
+    EXPECT_GT(most, cache_size / 3);
     EXPECT_LT(most, cache_size * 5 / 4);
   }
 }

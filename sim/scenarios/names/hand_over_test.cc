@@ -178,11 +178,13 @@ TEST_P(HandOverTest, CreatesInTurn) {
 }
 
 TEST_P(HandOverTest, AFileThatIsOpenOrHasDataToWriteStaysWithItsCreator) {
-  play({a.write("d/tiny", 'x', 8), b.stat("d"), a.write("d/large", 'x', 8192), b.stat("d")});
-  ASSERT_TRUE(cluster_.run(0, cluster_.kernel(0).open("d/open", losing::to_write(true), 0644)));
-  play({b.stat("d")});
+  // An append leaves its data to write, while the close of a new file commits it.
+  play({a.write("d/tiny", 'x', 8), b.stat("d"), a.write("d/large", 'x', 8),
+        a.write("d/large", 'x', 8192, 8), b.stat("d")});
   EXPECT_EQ(held_by_a("d/tiny"), lock::Mode::shared);
   EXPECT_EQ(held_by_a("d/large"), lock::Mode::exclusive);
+  ASSERT_TRUE(cluster_.run(0, cluster_.kernel(0).open("d/open", losing::to_write(true), 0644)));
+  play({b.stat("d")});
   EXPECT_EQ(held_by_a("d/open"), lock::Mode::exclusive);
 }
 

@@ -108,9 +108,9 @@ TEST(OrderTest, WithDirsyncEachNameIsDurableWhenItsCallReturns) {
 TEST(OrderTest, AFileThatIsAppendedToEndsAfterOneOfTheWrites) {
   Rule rule;
   rule.script.setup = {a.write("f", 'a', tiny)};
-  rule.script.steps = {a.write("f", 'b', small - tiny, tiny), idle(800ms),
-                       a.write("f", 'c', large - small, small), idle(800ms),
-                       a.write("f", 'd', 5000, large)};
+  rule.script.steps = {a.write("f", 'b', small - tiny, tiny, Ending::none), idle(800ms),
+                       a.write("f", 'c', large - small, small, Ending::none), idle(800ms),
+                       a.write("f", 'd', 5000, large, Ending::none)};
   rule.trees = {
       {"f=a100"}, {"f=a100,b9900"}, {"f=a100,b9900,c90000"}, {"f=a100,b9900,c90000,d5000"}};
   expect_kept(rule, power_cuts);
@@ -120,7 +120,8 @@ TEST(OrderTest, AFileThatIsAppendedToEndsAfterOneOfTheWrites) {
 TEST(OrderTest, ALargerSizeSurvivesOnlyWithTheOverwritesBeforeIt) {
   Rule rule;
   rule.script.setup = {a.write("f", 'a', 8192)};
-  rule.script.steps = {a.write("f", 'b', 4096), a.write("f", 'c', 4096, 8192)};
+  rule.script.steps = {a.write("f", 'b', 4096, 0, Ending::none),
+                       a.write("f", 'c', 4096, 8192, Ending::none)};
   rule.trees = {{"f=([ab][0-9]+,)*a[0-9]+"}, {"f=b4096,a4096,c4096"}};
   expect_kept(rule, power_cuts);
   expect_broken(rule, served_power_cut, Fault::release_before_flush);
@@ -185,31 +186,31 @@ TEST(OrderTest, AFileThatIsRenamedOverAnotherIsWhole) {
     SCOPED_TRACE(size);
     Rule rule;
     rule.script.setup = {a.write("f", 'a', size)};
-    rule.script.steps = {a.write("new", 'b', size), a.rename("new", "f")};
+    rule.script.steps = {a.write("new", 'b', size, 0, Ending::none), a.rename("new", "f")};
     rule.trees = {{absl::StrCat("f=a", size, "( new=(b", size, ")?)?")},
                   {absl::StrCat("f=b", size)}};
     expect_kept(rule, power_cuts);
-    expect_broken(rule, pool_power_cut, Fault::rename_before_data);
+    expect_broken(rule, pool_power_cut, Fault::order_without_data);
   }
 }
 
 TEST(OrderTest, AFileThatIsRenamedOverAnotherHasItsOverwrites) {
   Rule rule;
   rule.script.setup = {a.write("f", 'a', tiny), a.write("new", 'x', small)};
-  rule.script.steps = {a.write("new", 'b', small), a.rename("new", "f")};
+  rule.script.steps = {a.write("new", 'b', small, 0, Ending::none), a.rename("new", "f")};
   rule.trees = {{"f=a100 new=[xb0-9,]+"}, {"f=b10000"}};
   expect_kept(rule, power_cuts);
-  expect_broken(rule, served_power_cut, Fault::rename_before_overwrite);
 }
 
 TEST(OrderTest, BothFilesOfAnExchangeAreWhole) {
   Rule rule;
   rule.script.setup = {a.write("f", 'a', tiny)};
-  rule.script.steps = {a.write("f", 'c', tiny, tiny), a.write("new", 'b', small),
+  rule.script.steps = {a.write("f", 'c', tiny, tiny, Ending::none),
+                       a.write("new", 'b', small, 0, Ending::none),
                        a.rename("new", "f", rename_exchange)};
   rule.trees = {{"f=a100(,c100)?( new=(b10000)?)?"}, {"f=b10000 new=a100,c100"}};
   expect_kept(rule, power_cuts);
-  expect_broken(rule, pool_power_cut, Fault::rename_before_data);
+  expect_broken(rule, pool_power_cut, Fault::order_without_data);
 }
 
 TEST(OrderTest, OnAQuietMountARewrittenFileIsNotLeftEmpty) {
@@ -218,43 +219,128 @@ TEST(OrderTest, OnAQuietMountARewrittenFileIsNotLeftEmpty) {
   rule.script.steps = {a.rewrite("f", 'b', 5000)};
   rule.trees = {{"f=a10000"}, {"f=b5000"}};
   expect_kept(rule, power_cuts);
+  rule.script.steps = {a.truncate("f", 0), a.write("f", 'b', 5000, 0, Ending::none)};
+  expect_kept(rule, power_cuts);
   expect_broken(rule, pool_power_cut, Fault::emptied_file_not_due);
 }
 
-TEST(OrderGapTest, ANewNameCanSurviveWithoutTheContents) {
-  Script script;
-  script.steps = {a.write("temporary", 'a', small), a.rename("temporary", "final"),
-                  a.touch("done")};
-  expect_possible(script, power_cuts, "done= final=");
+// The largest is beyond what a commit leaves to the round of its record.
+constexpr std::size_t sizes[] = {tiny, small, large, 500'000, 1'200'000};
+
+TEST(OrderTest, ANewFileThatIsClosedOrUnlockedSurvivesWithALaterName) {
+  for (const Ending ending : {Ending::close, Ending::unlock}) {
+    for (const std::size_t size : sizes) {
+      SCOPED_TRACE(size);
+      Rule rule;
+      rule.script.steps = {a.write("f", 'a', size, 0, ending), a.mkdir("done")};
+      rule.trees = {{absl::StrCat("(f=(a", size, ")?)?")}, {absl::StrCat("done/ f=a", size)}};
+      expect_kept(rule, power_cuts);
+      expect_broken(rule, pool_mount_dies, Fault::order_without_data);
+    }
+  }
 }
 
-TEST(OrderGapTest, ALaterNameCanSurviveWithoutATruncationThatExtends) {
-  Script script;
-  script.setup = {a.write("f", 'a', tiny)};
-  script.steps = {a.truncate("f", small), a.touch("done")};
-  expect_possible(script, power_cuts, "done= f=a100");
+TEST(OrderTest, ARoundOfTheLogWaitsForTheDataThatItExposes) {
+  Rule rule;
+  rule.script.steps = {a.write("f", 'a', 200'000), a.mkdir("done"), a.fsync_directory("")};
+  rule.trees = {{"(f=(a200000)?)?", 3}, {"done/ f=a200000"}};
+  expect_kept(rule, crashes_of_two);
+  expect_broken(rule, pool_mount_dies, Fault::ordered_data_not_awaited);
+  expect_broken(rule, served_power_cut, Fault::ordered_data_not_flushed);
 }
 
-TEST(OrderGapTest, ARewrittenFileCanBeLeftEmpty) {
+TEST(OrderTest, AClosedFileThatTheDiskRefusesGoesIntoTheLog) {
+  Rule rule;
+  rule.script.refuses_data = true;
+  rule.script.steps = {a.write("f", 'a', small), a.mkdir("done"), a.fsync_directory("")};
+  rule.trees = {{"(f=(a10000)?)?", 3}, {"done/ f=a10000"}};
+  expect_kept(rule, {embedded_power_cut, served_power_cut, served_mount_dies});
+  expect_broken(rule, served_mount_dies, Fault::ordered_undo_after_record);
+}
+
+TEST(OrderTest, AnOlderFileThatIsChangedAndClosedSurvivesWithALaterName) {
+  for (const std::size_t size : sizes) {
+    SCOPED_TRACE(size);
+    Rule overwrite, append;
+    overwrite.script.setup = append.script.setup = {a.write("f", 'a', size)};
+    overwrite.script.steps = {a.write("f", 'b', size), a.mkdir("done")};
+    overwrite.trees = {{"f=[ab0-9,]+"}, {absl::StrCat("done/ f=b", size)}};
+    append.script.steps = {a.write("f", 'b', size, size), a.mkdir("done")};
+    append.trees = {{absl::StrCat("f=a", size, "(,b", size, ")?")},
+                    {absl::StrCat("done/ f=a", size, ",b", size)}};
+    expect_kept(overwrite, power_cuts);
+    expect_kept(append, power_cuts);
+    if (size <= large) expect_broken(append, pool_power_cut, Fault::order_not_sealed);
+  }
+}
+
+TEST(OrderTest, ALaterNameSurvivesOnlyWithATruncationThatExtends) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', tiny)};
+  rule.script.steps = {a.truncate("f", small), a.touch("done")};
+  rule.trees = {{"f=a100(,_9900)?"}, {"done= f=a100,_9900"}};
+  expect_kept(rule, power_cuts);
+}
+
+TEST(OrderTest, AnOverwriteSurvivesOnlyWithTheChangesBeforeIt) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', 1'200'000)};
+  rule.script.steps = {a.chmod("f", 0600), a.write("f", 'b', 1'200'000, 0, Ending::none)};
+  rule.trees = {{"f=a1200000"}, {"f:600=[ab0-9,]+"}, {"f:600=b1200000"}};
+  expect_kept(rule, power_cuts);
+  expect_broken(rule, pool_power_cut, Fault::overwrite_before_log);
+}
+
+TEST(OrderTest, WithSynccloseAFileIsDurableWhenItIsClosedOrUnlocked) {
+  Rule rule;
+  rule.script.setup = {a.write("g", 'a', tiny), a.write("m", 'a', 1)};
+  rule.script.steps = {a.write("f", 'a', large), a.write("g", 'b', tiny, 0, Ending::unlock),
+                       a.chmod("f", 0600), a.store("m", 'b', Ending::unlock)};
+  rule.trees = {{"(f=(a100000)? )?g=a100 m=a1", 1}, {"f=a100000 g=[ab]100 m=a1", 1},
+                {"f=a100000 g=a100 m=a1", 2},       {"f=a100000 g=b100 m=a1", 3},
+                {"f:600=a100000 g=b100 m=a1", 4},   {"f:600=a100000 g=b100 m=b1"}};
+  expect_broken(rule, served_power_cut, Fault::none);
+  rule.script.syncs_close = true;
+  expect_kept(rule, power_cuts);
+}
+
+TEST(OrderTest, WithSynccloseATruncationByNameIsDurable) {
+  for (const std::size_t size : {tiny, large}) {
+    Rule rule;
+    rule.script.syncs_close = true;
+    rule.script.setup = {a.write("f", 'a', small)};
+    rule.script.steps = {a.truncate("f", size)};
+    rule.trees = {{"f=a10000", 1}, {size == tiny ? "f=a100" : "f=a10000,_90000"}};
+    expect_kept(rule, power_cuts);
+  }
+}
+
+TEST(OrderTest, AStoreUnderALockSurvivesWithALaterNameAndWithTheWritesBeforeIt) {
+  for (const Ending ending : {Ending::close, Ending::unlock}) {
+    Rule rule;
+    rule.script.setup = {a.write("index", 'a', 1), a.write("log", 'a', small)};
+    rule.script.steps = {a.store("index", 'b', ending, "log", small), a.mkdir("done")};
+    rule.trees = {{"index=a1 log=a10000"},
+                  {"index=[ab]1 log=a10000,b10000"},
+                  {"done/ index=b1 log=a10000,b10000"}};
+    expect_kept(rule, power_cuts);
+    expect_broken(rule, pool_mount_dies, Fault::order_pages_before_writes);
+    if (ending == Ending::close) continue;
+    expect_broken(rule, pool_mount_dies, Fault::order_pages_not_published);
+  }
+}
+
+TEST(OrderGapTest, AFileThatStaysOpenAndUnlockedCanBeOvertaken) {
   Script script;
-  script.setup = {a.write("f", 'a', small)};
-  script.steps = {a.rewrite("f", 'b', 5000), a.fsync_directory("")};
-  expect_possible(script, power_cuts, "f=");
+  script.steps = {a.write("f", 'a', small, 0, Ending::none), a.mkdir("done")};
+  expect_possible(script, power_cuts, "done/ f=");
 }
 
 TEST(OrderGapTest, AnOverwriteCanBeTornOnADirectoryStore) {
   Script script;
   script.setup = {a.write("f", 'a', small)};
-  script.steps = {a.write("f", 'b', 4096)};
+  script.steps = {a.write("f", 'b', 4096, 0, Ending::none)};
   expect_possible(script, {served_power_cut}, "f=a[0-9]+,b.*");
-}
-
-// So much goes to the disk at once.
-TEST(OrderGapTest, AnOverwriteCanSurviveWithoutTheChangeOfModeBeforeIt) {
-  Script script;
-  script.setup = {a.write("f", 'a', 1u << 20)};
-  script.steps = {a.chmod("f", 0600), a.write("f", 'b', 1u << 20)};
-  expect_possible(script, {served_power_cut, pool_power_cut}, "f=b.*");
 }
 
 // --- Two mounts ----------------------------------------------------------------------------------
@@ -336,10 +422,75 @@ TEST(SeenOrderGapTest, APowerCutCanTakeASmallWriteAndLeaveWhatItsReaderDidNext) 
   expect_possible(script, {served_power_cut, pool_power_cut}, "p/ q/ q/done/ q/f=a100");
 }
 
-TEST(SeenOrderGapTest, AWriteThatWasReadDoesNotBringTheWritesToOtherFiles) {
-  Script script = with_a_shared_file();
-  script.steps = {a.write("p/data", 'd', small), a.write("q/f", 'b', tiny, tiny), b.read("q/f")};
-  expect_possible(script, deaths_of_a, "p/ p/data= q/ q/f=a100,b100");
+TEST(SeenOrderTest, AWriteThatWasReadBringsTheFilesThatWereClosedBeforeIt) {
+  Rule rule{with_a_shared_file()};
+  rule.script.steps = {a.write("p/data", 'd', small), a.write("q/f", 'b', tiny, tiny),
+                       b.read("q/f")};
+  rule.trees = {{"p/ (p/data=(d10000)? )?q/ q/f=a100", 3}, {"p/ p/data=d10000 q/ q/f=a100,b100"}};
+  expect_kept(rule, deaths_of_a);
+  expect_broken(rule, pool_mount_dies, Fault::order_without_data);
+}
+
+TEST(SeenOrderTest, AClosedFileThatHasTravelledSurvivesWithALaterName) {
+  Rule rule{with_a_shared_file()};
+  rule.script.steps = {a.write("q/f", 'b', tiny, tiny), b.write("q/f", 'c', tiny, 2 * tiny),
+                       a.mkdir("p/done")};
+  rule.trees = {{"p/ q/ q/f=a100(,b100(,c100)?)?"}, {"p/ p/done/ q/ q/f=a100,b100,c100"}};
+  expect_kept(rule, {served_power_cut, pool_power_cut});
+  expect_broken(rule, pool_power_cut, Fault::order_not_sealed);
+}
+
+Task<Status> open_into(Kernel* kernel, std::string path, Descriptor* file) {
+  CO_TRY(*file, co_await kernel->open(path, OpenFlags{}, 0));
+  co_return Status();
+}
+
+Task<Status> store_and_close(Kernel* kernel, std::string path) {
+  CO_TRY(const Descriptor mapped, co_await kernel->open(path, losing::to_write(), 0));
+  CO_TRY_STATUS(co_await kernel->store(mapped, 0, losing::filled(1, 'b')));
+  co_return co_await kernel->close(mapped);
+}
+
+// As in `flock FILE COMMAND`, the lock is on another descriptor, and outlasts the mapping.
+TEST(SeenOrderTest, AStoreIsDurableThoughItsMappingEndsBeforeTheLock) {
+  Rule rule{with_a_shared_file()};
+  const auto of_a = std::make_shared<Descriptor>(), of_b = std::make_shared<Descriptor>();
+  const auto open = [](std::size_t mount, std::shared_ptr<Descriptor> file) {
+    return Step{mount, [file](Kernel* kernel) { return open_into(kernel, "q/m", file.get()); }};
+  };
+  const auto flock = [](std::size_t mount, std::shared_ptr<Descriptor> file, lock::Mode mode) {
+    return Step{mount, [file, mode](Kernel* kernel) { return kernel->flock(*file, mode, true); }};
+  };
+  const Step store{0, [](Kernel* kernel) { return store_and_close(kernel, "q/m"); }};
+  rule.script.setup.insert(rule.script.setup.end(),
+                           {a.write("q/m", 'a', 1), open(0, of_a), open(1, of_b)});
+  rule.script.steps = {flock(0, of_a, lock::Mode::exclusive), store,
+                       flock(0, of_a, lock::Mode::none), flock(1, of_b, lock::Mode::shared)};
+  rule.trees = {{"p/ q/ q/f=a100 q/m=a1", 4}, {"p/ q/ q/f=a100 q/m=b1"}};
+  expect_kept(rule, deaths_of_a);
+}
+
+// A gets the delegation with its first unlock, unless B locks the file too.
+TEST(SeenOrderTest, AStoreIsDurableWhenAnotherMountGetsItsLock) {
+  for (const bool is_delegated : {true, false}) {
+    Rule rule{with_a_shared_file()};
+    rule.script.setup.push_back(a.write("q/m", 'a', 1));
+    // B's file is open beforehand, so that B takes nothing but the file lock from A.
+    const auto file = std::make_shared<Descriptor>();
+    const Step lock{
+        1, [file](Kernel* kernel) { return kernel->flock(*file, lock::Mode::shared, true); }};
+    const Step unlock{1, [file](Kernel* kernel) { return end(kernel, *file, Ending::unlock); }};
+    rule.script.setup.push_back(
+        {1, [file](Kernel* kernel) { return open_into(kernel, "q/m", file.get()); }});
+    rule.script.setup.push_back(a.store("q/m", 'a', Ending::unlock));
+    if (!is_delegated) rule.script.setup.insert(rule.script.setup.end(), {lock, unlock});
+    rule.script.steps = {a.store("q/m", 'b', Ending::unlock), lock};
+    rule.trees = {{"p/ q/ q/f=a100 q/m=a1", 2}, {"p/ q/ q/f=a100 q/m=b1"}};
+    expect_kept(rule, crashes_of_two);
+    expect_broken(
+        rule, served_mount_dies,
+        is_delegated ? Fault::order_delegation_returned_first : Fault::order_pages_not_published);
+  }
 }
 
 }  // namespace

@@ -252,6 +252,8 @@ TEST_P(RangesTest, AnFsyncOnAnyMountAndTheWriteBackMakeDataAndSizeDurable) {
 // Rule 7 of docs/guide/durability.md. The other mount knows nothing of the directory d.
 TEST_P(RangesTest, AWriteThatWasReadOutlivesItsMountWithAllNamesBeforeIt) {
   expect_only_without(Fault::block_before_log, [](Halves& halves) {
+    // Either of two rules ensures it.
+    if (planted(Fault::block_before_log)) plant_named("block_before_log,overwrite_before_log");
     Cluster& cluster = halves.cluster;
     const auto make = [&](const char* path) {
       CHECK(cluster.run(lower, halves.kernel(lower).mkdir(path, 0755)));

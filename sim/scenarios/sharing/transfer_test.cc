@@ -438,7 +438,7 @@ TEST(TransferTest, ACopyIsVoidOnceAnotherMountHasCommitted) {
 TEST(TransferTest, AnOlderDeltaDoesNotReturnOverWhatFdatasyncHasWritten) {
   const Scenario scenario = [](Stage& stage) {
     stage.hand_over();
-    stage.write(second, 'c');
+    stage.play(Actor(second).write("file", 'c', 100, 0, Ending::none));
     stage.play(fsync_by(second, /*data_only=*/true));
     stage.cluster.crash_mount(second);
     return stage.read(third);

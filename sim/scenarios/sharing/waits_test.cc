@@ -52,6 +52,7 @@ class BusyReadersTest : public WaitsTest {
 
   BusyReadersTest() {
     make_files(1, size);
+    mount_again();
     inode_ = run(kernel().stat("0")).value().inode;
     CHECK(run(operations().open(inode_, O_RDWR)));
     for (int i = 0; i < readers; ++i) cluster_.spawn(0, read_on());
@@ -92,7 +93,7 @@ TEST_F(BusyReadersTest, DoNotKeepWhatIsWrittenFromBecomingDurable) {
 TEST_F(BusyReadersTest, WhatTheDiskRefusesBetweenThemStaysDirtyAndIsWrittenLater) {
   const Bytes written(10, std::byte{7});
   cluster_.simulation().run_for(100ms);  // The log has had its last write.
-  ASSERT_TRUE(run(write_file(&kernel(), "0", written)));
+  ASSERT_TRUE(run(write_and_keep_open(&kernel(), "0", written)));
   cluster_.disk().fail_next(DiskOperation::write, Errc::io);
   const std::uint64_t before = cluster_.disk().changes();
   ASSERT_TRUE(

@@ -115,18 +115,19 @@ TEST(FullDiskTest, WhatWentOutOfANewFileThatLosesItsDataIsGivenBack) {
   cluster.start();
   Kernel &kernel = cluster.kernel(0), &other = cluster.kernel(1);
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", {std::byte{7}})));
+  const Descriptor written = cluster.run(0, kernel.open("file", {.writable = true}, 0)).value();
   const Descriptor file = cluster.run(1, other.open("file", {}, 0)).value();
   const std::uint64_t before = cluster.disk().used_bytes();
   for (std::uint64_t offset = 0; offset < 4u << 20; offset += record_size) {
-    ASSERT_TRUE(
-        cluster.run(0, write_file(&kernel, "file", Bytes(record_size, std::byte{7}), offset)));
+    ASSERT_TRUE(cluster.run(0, kernel.pwrite(written, offset, Bytes(record_size, std::byte{7}))));
   }
-  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", Bytes(100, std::byte{7}), 4u << 20)));
+  ASSERT_TRUE(cluster.run(0, kernel.pwrite(written, 4u << 20, Bytes(100, std::byte{7}))));
   ASSERT_GT(cluster.disk().used_bytes(), before + (3u << 20));
   cluster.simulation().run_for(50ms);  // Nothing else is under way.
   cluster.disk().refuse_file_data(Errc::no_space);
   EXPECT_EQ(cluster.run(1, other.fstat(file)).value().size, 1u);
   ASSERT_TRUE(cluster.run(1, other.close(file)));
+  (void)cluster.run(0, kernel.close(written));
   cluster.simulation().run_for(5s);
   EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
   EXPECT_GT(cluster.mount(0).status().losses_of_changes, 0u);

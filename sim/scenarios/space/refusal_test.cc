@@ -18,7 +18,8 @@ enum class Kind { plain, travelling, from_inline, ranged };
 // The first mount takes no deltas, so its calls end every kind of waiting.
 constexpr std::size_t outsider = 0, writer = 1, partner = 2;
 
-// The writer has appended to "new" and closed it, and the disk has refused that for some seconds.
+// The writer has appended to "new", and the disk has refused that for some seconds. Then the writer
+// has closed the file.
 class RefusalTest : public testing::TestWithParam<std::tuple<StoreKind, Kind>> {
  protected:
   void SetUp() override {
@@ -37,9 +38,10 @@ class RefusalTest : public testing::TestWithParam<std::tuple<StoreKind, Kind>> {
     ASSERT_EQ(status(writer).clerk.range_grants > 0, kind_ == Kind::ranged);
     ASSERT_EQ(status(writer).dirty_data == 0, travels());
     set_full(true);
-    ASSERT_TRUE(cluster_.run(writer, cluster_.kernel(writer).close(own)));
-    ASSERT_TRUE(cluster_.run(partner, cluster_.kernel(partner).close(other)));
     wait(3s);
+    const Status closed = cluster_.run(writer, cluster_.kernel(writer).close(own));
+    ASSERT_TRUE(travels() || error_of(closed) == Errc::no_space);
+    (void)cluster_.run(partner, cluster_.kernel(partner).close(other));
   }
   void TearDown() override {
     set_full(false);

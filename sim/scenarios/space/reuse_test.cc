@@ -95,12 +95,14 @@ class LargeFilesTest : public testing::Test {
       CHECK(cluster_.run(0, write_file(&kernel(), absl::StrCat(i), Bytes(70'000, std::byte{1}))));
     }
     cluster_.simulation().run_for(3s);
-    others_ = segments() - count;
+    CHECK(segments() == count);
   }
   Kernel& kernel() { return cluster_.kernel(0); }
   std::size_t segments() {
     auto listing = cluster_.inspection().list_segments(Segment{0}, 10 * count);
-    return cluster_.simulation().run(cluster_.inspector(), std::move(listing)).value().size();
+    const auto all = cluster_.simulation().run(cluster_.inspector(), std::move(listing)).value();
+    return std::ranges::count_if(all,
+                                 [](Segment one) { return format::is_data_segment(raw(one)); });
   }
   void remove_all(Duration pause = 1s) {
     for (std::size_t i = 0; i < count; ++i)
@@ -110,22 +112,21 @@ class LargeFilesTest : public testing::Test {
 
   Cluster cluster_{
       {.mounts = 1, .embedded = true, .disk = {.flush_time_min = 10ms, .flush_time_max = 10ms}}};
-  std::size_t others_ = 0;  // segments
 };
 
 TEST_F(LargeFilesTest, ShareTheFlushesThatFreeThem) {
   const std::uint64_t before = cluster_.disk().flushes();
   remove_all();
-  EXPECT_EQ(segments(), others_);
+  EXPECT_EQ(segments(), 0u);
   EXPECT_LT(cluster_.disk().flushes() - before, count / 4);
 }
 
 TEST_F(LargeFilesTest, OneThatTheDiskRefusesToFreeHoldsUpNoOtherAndGoesLater) {
   cluster_.disk().fail_next(DiskOperation::discard, Errc::io, 3);
   remove_all();
-  EXPECT_LE(segments(), others_ + 3);
+  EXPECT_LE(segments(), 3u);
   cluster_.simulation().run_for(6s);
-  EXPECT_EQ(segments(), others_);
+  EXPECT_EQ(segments(), 0u);
   ASSERT_TRUE(cluster_.stop_mount(0));
   EXPECT_THAT(cluster_.check(), IsEmpty());
 }
@@ -133,7 +134,7 @@ TEST_F(LargeFilesTest, OneThatTheDiskRefusesToFreeHoldsUpNoOtherAndGoesLater) {
 TEST_F(LargeFilesTest, AreFreedBeforeTheirMountEnds) {
   remove_all(0s);
   ASSERT_TRUE(cluster_.stop_mount(0));
-  EXPECT_EQ(segments(), others_);
+  EXPECT_EQ(segments(), 0u);
 }
 
 std::size_t data_segments(Cluster& cluster) {

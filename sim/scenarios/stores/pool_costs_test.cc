@@ -75,7 +75,8 @@ TEST_F(PoolCostsTest, TheSyncOfAFewNewFilesWritesOnlyTheLog) {
   ASSERT_TRUE(cluster_.run(1, b().sync()));
   for (int i = 0; i <= 10; ++i) {
     const std::uint64_t size = i < 10 ? 8192 : 100'000;
-    ASSERT_TRUE(cluster_.run(1, write_file(&b(), absl::StrCat("d/", i), filled(size, 'a'))));
+    ASSERT_TRUE(
+        cluster_.run(1, write_and_keep_open(&b(), absl::StrCat("d/", i), filled(size, 'a'))));
   }
   const PoolCounts before = pool().counts();
   ASSERT_TRUE(cluster_.run(1, b().sync()));
@@ -166,7 +167,7 @@ TEST_F(PoolCostsTest, AWriterGoesOnWhileManyMebibytesAreOnTheirWay) {
 }
 
 TEST_F(PoolCostsTest, DataThatAFullPoolRefusesInTheBackgroundFailTheFsyncWithNoSpace) {
-  write("file", 100'000);
+  ASSERT_TRUE(cluster_.run(0, write_and_keep_open(&a(), "file", filled(100'000, 'a'))));
   pool().set_quota(pool().used_bytes());
   cluster_.simulation().run_for(3s);
   ASSERT_EQ(cluster_.mount(0).status().losses_of_changes, 0u);

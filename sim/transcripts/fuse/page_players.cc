@@ -142,8 +142,7 @@ class OpenHandlesPlayer final : public Player {
     handles_.opened(c.inode(1), fs::HandleId{c.number(2)}, flags);
     const std::uint32_t reply = handles_.reply_flags(flags);
     return absl::StrCat((reply & FOPEN_DIRECT_IO) != 0 ? "direct" : "cached",
-                        (reply & FOPEN_KEEP_CACHE) != 0 ? "" : ", drops pages",
-                        (reply & FOPEN_NOFLUSH) != 0 ? ", no FLUSH" : "");
+                        (reply & FOPEN_KEEP_CACHE) != 0 ? "" : ", drops pages");
   }
 
   std::string describe(fs::InodeNumber inode) const {

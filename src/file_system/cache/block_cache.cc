@@ -541,7 +541,7 @@ Task<Status> BlockCache::write_blocks(std::vector<BlockRef> blocks) {
 bool BlockCache::commits_itself(const Block& block) const {
   if (planted(Fault::block_before_log)) return true;
   return disk_.traits().is_write_through && block.id_ == newest_id_ &&
-         newest_other_record_ <= std::max(log_.durable(), committed_in_place_);
+         newest_other_record_ <= committed();
 }
 
 std::vector<disk::Write> BlockCache::writes_of(std::vector<std::pair<BlockId, Bytes>> copies) {
@@ -664,7 +664,7 @@ Result<LogPosition> Transaction::commit(wal::Reservation& reservation) {
     if (edits_[i].block->id().segment != format::inode_segment) continue;
     cache_.inode_callback_(*this, std::as_const(edits_[i].before), edits_[i].block.bytes());
   }
-  const bool has_data = !record_.empty();
+  const bool has_data = follows_data_ || !record_.empty();
   std::vector<Block*> changed;
   changed.reserve(edits_.size());
   for (Edit& edit : edits_) {

@@ -234,6 +234,9 @@ class BlockCache {
   // is freed would cost a sync of the log for each block.
   void freed(const BlockRef& block, LockName alloc_group);
 
+  // No crash can undo a record up to this one: it is durable, or its only block is in place.
+  LogPosition committed() const { return std::max(log_.durable(), committed_in_place_); }
+
   // Writes everything dirty back, flushes, and trims the log as far as that allows.
   Task<Status> checkpoint();
   // Each checkpoint runs the callback, which must put the file data of all records so far in place.
@@ -361,6 +364,8 @@ class Transaction {
   void log_data(disk::Address at, ByteView data) {
     record_.add_data_range(raw(at.segment), at.offset, data);
   }
+  // Says that the record exposes file data which the disk may not have yet.
+  void follow_data() { follows_data_ = true; }
 
   // Logs all differences as one record, in the log space of `reservation`, and returns its
   // position. The record is durable only after a sync of the log. If there are no differences, logs
@@ -378,6 +383,7 @@ class Transaction {
   BlockCache& cache_;
   std::vector<Edit> edits_;
   format::RecordBuilder record_;
+  bool follows_data_ = false;
 };
 
 }  // namespace plumeria::cache

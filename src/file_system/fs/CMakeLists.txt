@@ -5,9 +5,11 @@ add_layer(fs
     data/blocks/expectations.cc data/blocks/extents.cc data/blocks/new_blocks.cc
     data/blocks/refusals.cc
     data/blocks/write_behind.cc data/commit/change_gate.cc data/commit/committer.cc
-    data/commit/flusher.cc data/commit/write_back.cc data/file/authors.cc data/file/data_cache.cc
+    data/commit/flusher.cc data/commit/write_back.cc data/commit/write_order.cc
+    data/file/authors.cc data/file/data_cache.cc
     data/file/data_cache_prefetch.cc data/file/data_holds.cc data/file/deltas.cc data/file/file.cc
     data/file/file_table.cc data/file/file_view.cc data/file/logged_data.cc data/file/lost_data.cc
+    data/file/ordered_writes.cc
     data/ranges/range_choice.cc data/ranges/ranged_file.cc data/ranges/ranged_files.cc
     data/sharing/block_images.cc data/sharing/hand_over.cc data/sharing/related_locks.cc
     data/sharing/transfers.cc directory/ascending_runs.cc directory/directory.cc

@@ -4,6 +4,7 @@
 #include "file_system/fs/calls/file_locks.h"
 #include "file_system/fs/calls/xattrs.h"
 #include "file_system/fs/data/commit/flusher.h"
+#include "file_system/fs/data/commit/write_order.h"
 #include "file_system/fs/data/sharing/hand_over.h"
 #include "file_system/fs/namespace/quota_trees.h"
 #include "file_system/fs/namespace/rename.h"
@@ -14,6 +15,13 @@ namespace {
 
 // A mount that ends frees removed files for this long. It leaves the rest to other mounts.
 constexpr Duration reclaim_at_end_max = 10s;
+
+// Makes a call once `order` has succeeded, which is one of WriteOrder's waits for earlier changes.
+template <class Call>
+std::invoke_result_t<Call> after(Task<Status> order, Call call) {
+  CO_TRY_STATUS(co_await order);
+  co_return co_await call();
+}
 
 }  // namespace
 
@@ -62,7 +70,7 @@ struct FileSystem::Parts {
   Refusals refusals{{world, disk, log, cache, upcalls, lease, files, inodes, lost_data, data_cache,
       orphans, options.on_loss}};
   Expectations expectations{{disk, log, cache, files}};
-  DataWriter writer{{world, disk, log, cache, lease, files, inodes, data_cache,
+  DataWriter writer{{world, disk, log, cache, lease, budget, files, inodes, data_cache,
       logged_data, adoption, allocator, orphans, new_blocks, expectations, options.disk_is_remote}};
   WriteBehind write_behind{{world, disk, lease, budget, writer}};
   Extents extents{{disk, log, cache, lease, files, inodes, data_cache, allocator, orphans,
@@ -71,24 +79,27 @@ struct FileSystem::Parts {
       data_cache, loader, {world, disk, log, cache, clerk, lease, files, inodes, xattr_store,
       refusals, expectations, writer, write_behind}}};
   ChangeGate change_gate{{world, log, cache, clerk, lease, tasks, budget, files,
-      options.syncs_names}};
-  Committer committer{{disk, clerk, budget, files, refusals, writer, ranged_files, change_gate}};
+      options.syncs_names, options.syncs_close}};
+  Committer committer{{disk, log, clerk, budget, files, refusals, writer, ranged_files,
+      change_gate}};
+  WriteOrder order{{world, disk, log, clerk, upcalls, lease, tasks, files, inodes, lost_data, holds,
+      data_cache, writer, ranged_files, committer, options.write_pages_back, options.syncs_close}};
   WriteBack write_back{{world, log, clerk, lease, tasks, files, lost_data, orphans, refusals,
       committer}};
   Flusher flusher{{world, log, cache, upcalls, lease, tasks, budget, files, allocator, inode_count,
       discarder, writer, change_gate, write_back, options.write_back_interval}};
   SpaceSearch space_search{{world, disk, clerk, lease, tasks, discarder, orphans, write_back}};
-  FreeSpace free_space{{world, disk, cache, superblock, lease, tasks, budget, inode_count,
-      write_back, space_search}};
+  FreeSpace free_space{{world, disk, cache, superblock, lease, tasks, budget, logged_data,
+      inode_count, write_back, space_search}};
   Transfers transfers{{world, log, cache, clerk, lease, tasks, files, inodes, adoption, refusals,
-      committer, free_space, options.write_back_interval}, options.transfers};
+      committer, order, free_space, options.write_back_interval}, options.transfers};
   RelatedLocks related_locks{{world, cache, clerk, lease, tasks, files, inodes, free_space}};
   BlockImages images{{cache, clerk, inodes, related_locks}};
   HandOver hand_over{{world, log, cache, clerk, upcalls, lease, tasks, budget, files, inodes, holds,
       data_cache, logged_data, allocator, held, ranged_files, change_gate, write_back, transfers,
       related_locks, images}};
 
-  FileLocks file_locks{{clerk, lease, lost_data}};
+  FileLocks file_locks{{world, clerk, lease, lost_data, order}};
   OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
   InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
       holds, xattr_store, loader, extents, change_gate, committer, shares, related_locks}};
@@ -99,7 +110,7 @@ struct FileSystem::Parts {
       ranged_files, change_gate, committer, free_space, open_files, attributes, shares, orphans}};
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, upcalls, files, inodes, lost_data, directories, look_ahead, loader,
-      related_locks, attributes}};
+      related_locks, committer, attributes}};
   Creation creation{{cache, clerk, upcalls, lease, files, lost_data, allocator,
       xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
       attributes, lookup, shares}};
@@ -177,6 +188,7 @@ Task<Status> FileSystem::stop() {
   parts_->budget.wake_throttled();
   parts_->budget.wake_flusher();
   parts_->change_gate.wake_trimmer();
+  parts_->order.locks_changed();
   while (parts_->tasks.running() > 0) {
     // One of the tasks may be waiting for space in the log.
     if (parts_->log.is_scarce()) (void)co_await parts_->cache.checkpoint();
@@ -210,7 +222,7 @@ void FileSystem::lose() {
   parts_->budget.wake_flusher();
   parts_->change_gate.wake_trimmer();
   parts_->flusher.wake_log_syncer();
-  parts_->change_gate.locks_changed();
+  locks_changed();
 }
 
 Task<void> FileSystem::prepare_release(LockName name, Mode keep) {
@@ -254,7 +266,10 @@ void FileSystem::granted(InodeNumber inode, bool is_intact) {
 
 Task<Status> FileSystem::commit_everything() { return parts_->write_back.make_durable(); }
 
-void FileSystem::locks_changed() { parts_->change_gate.locks_changed(); }
+void FileSystem::locks_changed() {
+  parts_->change_gate.locks_changed();
+  parts_->order.locks_changed();
+}
 
 bool FileSystem::may_be_mapped(InodeNumber inode) const {
   return parts_->open_files.may_be_mapped(inode);
@@ -268,7 +283,10 @@ std::optional<Attributes> FileSystem::anticipate_size(InodeNumber inode, std::ui
 Task<Result<Covered<Attributes>>> FileSystem::truncate(InodeNumber inode, Changes changes,
                                                        Caller caller, Access access,
                                                        Growth& growth) {
-  return parts_->attributes.setattr(inode, changes, std::move(caller), access, &growth);
+  CO_TRY_STATUS(co_await parts_->order.before_resize(inode, changes.size == 0, access));
+  auto done = co_await parts_->attributes.setattr(inode, changes, caller, access, &growth);
+  parts_->order.resized(inode);
+  co_return done;
 }
 
 void FileSystem::end_anticipated_size(InodeNumber inode) {
@@ -321,6 +339,7 @@ Status FileSystem::check_lost(InodeNumber inode) { return parts_->lost_data.chec
 void FileSystem::note_author(const Author& author, ChangeKind kind, InodeNumber inode) {
   if (kind == ChangeKind::durable_write) return;
   if (kind == ChangeKind::names && parts_->options.syncs_names) return;
+  if (kind == ChangeKind::attributes && parts_->options.syncs_close) return;
   FileTable& files = parts_->files;
   const bool is_of_data = kind != ChangeKind::names && kind != ChangeKind::attributes;
   // The call may have logged a record besides its uncommitted change. Noting the author for the
@@ -350,7 +369,7 @@ std::uint64_t FileSystem::losses_noted() const { return parts_->lost_data.losses
 
 void FileSystem::check_invariants() { parts_->files.check_invariants(); }
 
-// The operations forward to the parts. They are no coroutines, so they add no frames.
+// The operations forward to the parts. A change first waits for the files that it has to follow.
 
 Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std::string name) {
   return parts_->lookup.lookup(parent, std::move(name));
@@ -391,9 +410,14 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber
 Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes changes,
                                                       Caller caller, Access access) {
   if (!changes.size) parts_->look_ahead.will_change(inode);
+  WriteOrder& order = parts_->order;
+  Task<Status> earlier =
+      changes.size ? order.before_resize(inode, *changes.size == 0, access) : order.before_change();
+  CO_TRY_STATUS(co_await earlier);
   bool has_new_owners = false;
   auto done = co_await parts_->attributes.setattr(inode, changes, std::move(caller), access,
                                                   /*growth=*/nullptr, &has_new_owners);
+  if (changes.size) order.resized(inode);
   DirectoryRenames& others = parts_->directory_renames;
   if (!done || !has_new_owners || !others.may_be_known_elsewhere(inode)) co_return done;
   done->pins.clear();
@@ -408,84 +432,114 @@ Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
 Task<Result<Covered<Attributes>>> FileSystem::mknod(InodeNumber parent, std::string name,
                                                     std::uint32_t mode, std::uint32_t rdev,
                                                     Caller caller) {
-  return parts_->creation.mknod(parent, std::move(name), mode, rdev, std::move(caller));
+  return after(parts_->order.before_change(),
+               [=, this] { return parts_->creation.mknod(parent, name, mode, rdev, caller); });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::mkdir(InodeNumber parent, std::string name,
                                                     std::uint32_t mode, Caller caller) {
-  return parts_->creation.mkdir(parent, std::move(name), mode, std::move(caller));
+  return after(parts_->order.before_change(),
+               [=, this] { return parts_->creation.mkdir(parent, name, mode, caller); });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::symlink(InodeNumber parent, std::string name,
                                                       std::string target, Caller caller) {
-  return parts_->creation.symlink(parent, std::move(name), std::move(target), std::move(caller));
+  return after(parts_->order.before_change(),
+               [=, this] { return parts_->creation.symlink(parent, name, target, caller); });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumber parent,
                                                    std::string name, Caller caller) {
-  return parts_->links.link(inode, parent, std::move(name), caller);
+  return after(parts_->order.before_change(),
+               [=, this] { return parts_->links.link(inode, parent, name, caller); });
 }
 
 Task<Status> FileSystem::unlink(InodeNumber parent, std::string name, Caller caller) {
-  return parts_->links.unlink(parent, std::move(name), std::move(caller));
+  return after(parts_->order.before_change(),
+               [=, this] { return parts_->links.unlink(parent, name, caller); });
 }
 
 Task<Status> FileSystem::rmdir(InodeNumber parent, std::string name, Caller caller) {
-  return parts_->links.rmdir(parent, std::move(name), std::move(caller));
+  return after(parts_->order.before_change(),
+               [=, this] { return parts_->links.rmdir(parent, name, caller); });
 }
 
 Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                                 std::string new_name, std::uint32_t flags, Caller caller) {
-  return parts_->rename.rename(parent, std::move(name), new_parent, std::move(new_name), flags,
-                               std::move(caller));
+  return after(parts_->order.before_change(), [=, this] {
+    return parts_->rename.rename(parent, name, new_parent, new_name, flags, caller);
+  });
 }
 
 Task<Result<Operations::CreateReply>> FileSystem::create(InodeNumber parent, std::string name,
                                                          std::uint32_t mode, std::uint32_t flags,
                                                          Caller caller) {
-  return parts_->creation.create(parent, std::move(name), mode, flags, std::move(caller));
+  return after(parts_->order.before_change(),
+               [=, this] { return parts_->creation.create(parent, name, mode, flags, caller); });
 }
 
 Task<Result<HandleId>> FileSystem::open(InodeNumber inode, std::uint32_t flags) {
   return parts_->open_files.open(inode, flags);
 }
 
-Task<Status> FileSystem::release(HandleId handle) { return parts_->open_files.release(handle); }
+Task<Status> FileSystem::flush(HandleId id) {
+  const Handle* const handle = find_handle(id);
+  if (handle == nullptr) return Task<Status>::ready();
+  return parts_->order.finish(handle->inode);
+}
+
+Task<Status> FileSystem::release(HandleId id) {
+  const Handle* const handle = find_handle(id);
+  const InodeNumber inode = handle != nullptr ? handle->inode : InodeNumber{};
+  CO_TRY_STATUS(co_await parts_->open_files.release(id));
+  parts_->order.released(inode);
+  co_return Status();
+}
 
 Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                      Access access) {
   if (offset == 0 && access == Access::normal) parts_->look_ahead.will_read_start(inode);
-  return parts_->file_io.read(inode, offset, size, access);
+  return after(parts_->order.before_read(inode, offset, size),
+               [=, this] { return parts_->file_io.read(inode, offset, size, access); });
 }
 
 Task<Result<Bytes>> FileSystem::read_direct(InodeNumber inode, std::uint64_t offset,
                                             std::uint32_t size) {
-  return parts_->file_io.read_direct(inode, offset, size);
+  return after(parts_->order.before_read(inode, offset, size),
+               [=, this] { return parts_->file_io.read_direct(inode, offset, size); });
 }
 
 Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offset,
                                            SharedBytes data, bool append, const Unprivileged* by,
                                            bool durable, Access access, std::uint64_t request) {
   const Write::Kind kind = append ? Write::Kind::append : Write::Kind::at_offset;
-  return parts_->file_io.write(
-      {kind, inode, offset, std::move(data), access, by, durable, request});
+  const auto at = append ? std::nullopt : std::optional(offset);
+  CO_TRY_STATUS(co_await parts_->order.before_write(inode, at, data.size(), access));
+  Write call{kind, inode, offset, std::move(data), access, by, durable, request};
+  co_return co_await parts_->file_io.write(std::move(call));
 }
 
 Task<Result<WriteReply>> FileSystem::write_mapped(InodeNumber inode, std::uint64_t offset,
                                                   SharedBytes data, Access access) {
-  return parts_->file_io.write_mapped(
-      {Write::Kind::mapped, inode, offset, std::move(data), access});
+  CO_TRY_STATUS(co_await parts_->order.before_pages(inode, offset, data.size(), access));
+  Write call{Write::Kind::mapped, inode, offset, std::move(data), access};
+  CO_TRY(const WriteReply written, co_await parts_->file_io.write_mapped(std::move(call)));
+  parts_->order.pages_written(inode);
+  co_return written;
 }
 
 Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                                    std::uint32_t mode, const Unprivileged* by, Access access,
                                    std::uint64_t request) {
-  return parts_->file_io.fallocate(inode, offset, length, mode, by, access, request);
+  return after(parts_->order.before_resize(inode, /*empties=*/false, access), [=, this] {
+    return parts_->file_io.fallocate(inode, offset, length, mode, by, access, request);
+  });
 }
 
 Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                              Access access) {
-  return parts_->file_io.seek(inode, offset, hole, access);
+  return after(parts_->order.before_seek(inode),
+               [=, this] { return parts_->file_io.seek(inode, offset, hole, access); });
 }
 
 Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
@@ -540,12 +594,14 @@ Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) 
 Task<Status> FileSystem::setxattr(InodeNumber inode, std::string name, Bytes value,
                                   std::uint32_t flags, bool kill_sgid, Caller caller) {
   parts_->look_ahead.will_change(inode);
-  return parts_->xattrs.setxattr(inode, std::move(name), std::move(value), flags, kill_sgid,
-                                 std::move(caller));
+  return after(parts_->order.before_change(), [=, this] {
+    return parts_->xattrs.setxattr(inode, name, value, flags, kill_sgid, caller);
+  });
 }
 
 Task<Status> FileSystem::removexattr(InodeNumber inode, std::string name, Caller caller) {
-  return parts_->xattrs.removexattr(inode, std::move(name), std::move(caller));
+  return after(parts_->order.before_change(),
+               [=, this] { return parts_->xattrs.removexattr(inode, name, caller); });
 }
 
 Task<Status> FileSystem::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {

@@ -8,7 +8,7 @@
 //   calls/         the calls on one inode: open, read, write, fsync, attributes, file locks
 //   data/sharing/  the hand-over of locks and ranges; changes that travel with their lock
 //   space/         reservations of space, and the search for it before ENOSPC; shares of quotas
-//   data/commit/   why and when files are committed; throttling
+//   data/commit/   why and when files are committed, and in which order; throttling
 //   data/ranges/   reads and writes under byte ranges
 //   data/blocks/   how data get to the disk, and what happens if it refuses them
 //   orphans/       the freeing of inodes that no mount holds
@@ -56,9 +56,11 @@ struct FileSystemOptions {
   bool disk_is_remote = false;    // every call of the disk costs a round trip
   bool discards_eagerly = false;  // discard free blocks even if the disk has much space
   bool syncs_names = false;       // a change of a directory is durable when its call returns
+  bool syncs_close = false;       // so is one of attributes, and a file that is closed or unlocked
   bool transfers = true;          // small changes of files travel with their locks
   OnLoss on_loss;                 // may be empty
   OnAuthorsLoss on_authors_loss;  // may be empty
+  WritePagesBack write_pages_back;  // Required if Upcalls::may_have_dirty_pages() can be true.
 };
 
 class FileSystem : public Operations {
@@ -103,6 +105,7 @@ class FileSystem : public Operations {
   Task<Result<CreateReply>> create(InodeNumber parent, std::string name, std::uint32_t mode,
                                    std::uint32_t flags, Caller caller) override;
   Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags) override;
+  Task<Status> flush(HandleId handle) override;
   Task<Status> release(HandleId handle) override;
   Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            Access access) override;
@@ -168,7 +171,7 @@ class FileSystem : public Operations {
   void granted(InodeNumber inode, bool is_intact);
   // Like sync_everything(), but always syncs the log, and does not report earlier losses.
   Task<Status> commit_everything();
-  // To be called when a revoke has begun or ended.
+  // To be called when a revoke has begun or ended, and when the lease is suspended.
   void locks_changed();
   // Whether the file has a handle here for both reading and writing, as a writable mapping needs.
   bool may_be_mapped(InodeNumber inode) const;

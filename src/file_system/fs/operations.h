@@ -272,6 +272,10 @@ class Operations {
   virtual Task<Result<CreateReply>> create(InodeNumber parent, std::string name, std::uint32_t mode,
                                            std::uint32_t flags, Caller caller) = 0;
   virtual Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags) = 0;
+  // For each close(2) of a handle that is writable or has a flock, before its file locks are
+  // dropped. The file then survives a crash whenever a later change of this mount does
+  // (docs/guide/durability.md). Fails if the disk is known to refuse the file's data.
+  virtual Task<Status> flush(HandleId) { return Task<Status>::ready(); }
   virtual Task<Status> release(HandleId handle) = 0;
 
   // Reads for the kernel's pages. It takes the lock exclusively while the file is open for reading

@@ -67,6 +67,8 @@ class Upcalls {
   virtual bool caches_writes(InodeNumber) const { return false; }
   // Whether the kernel may have valid pages of the file.
   virtual bool may_have_pages(InodeNumber) const { return false; }
+  // Whether a mapping may have stored into such a page.
+  virtual bool may_have_dirty_pages(InodeNumber) const { return false; }
 
   // Returns the caller's groups, and its privileges over `file`, so that the file system can repeat
   // a permission check of the kernel (fs/xattr/owner_checks.h). The call may be slow, so it is made

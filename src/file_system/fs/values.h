@@ -48,6 +48,10 @@ using OnLoss = std::function<void(InodeNumber inode, const Error& why)>;
 // as far as they are known, and may be empty.
 using OnAuthorsLoss = std::function<void(const std::vector<Author>& authors)>;
 
+// Has the kernel write back the pages that mappings of the file have made dirty, and calls `done`
+// when the file system has got them all. The call may come after the file system has ended.
+using WritePagesBack = std::function<void(InodeNumber inode, std::function<void()> done)>;
+
 // What a directory entry leads to.
 struct FoundName {
   InodeNumber inode{};

@@ -395,7 +395,8 @@ class Replayer {
     const std::uint64_t end = at.offset + options_.geometry.stride(block.id.segment);
     const Status readable = disk::check_readable(failures, {at.segment, at.offset, end});
     const auto is_page = [](const LoggedChange& one) {
-      return one.change.kind == ChangeKind::data;
+      if (one.change.kind != ChangeKind::data_range) return one.change.kind == ChangeKind::data;
+      return format::delta_ranges(one.change).front().bytes.size() == format::block_size;
     };
     if (readable || std::ranges::any_of(block.changes, is_page)) return {};
     const bool is_given_up = options_.salvage && format::holds_file_data(block.id.segment);

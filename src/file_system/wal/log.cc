@@ -123,7 +123,12 @@ struct Log::State : std::enable_shared_from_this<State> {
   SharedBytes close_chunk(ChunkBuilder builder);
   void put_writes(std::vector<Write>& writes);
   Task<Status> write_and_flush();
-  Task<Status> write_with(std::shared_ptr<ExtraWrites> along, std::vector<Write> writes);
+  Task<Result<bool>> wait_for_data();
+  bool needs_flush_first() const { return flush_before > durable; }
+  bool takes_writes_along() const { return remote != nullptr && remote->orders_writes(); }
+  Task<Status> write_with(std::shared_ptr<ExtraWrites> along, std::vector<Write> writes,
+                          bool lacks_data);
+  Task<Status> write_first_chunk_last(std::vector<Write> writes);
   Task<Status> write_durably(std::vector<Write> writes);
   void seal(Error error);
 
@@ -168,6 +173,8 @@ struct Log::State : std::enable_shared_from_this<State> {
   bool joinable = false;                 // the round has not begun to flush
   std::vector<Promise<Status>> joined, joining_next;
   std::shared_ptr<ExtraWrites> extra;  // for the next round, or null
+  LogPosition flush_before{};          // the last record that was passed to Log::flush_before()
+  AwaitData await_data;
   TaskScope scope;
 
   Callback pressure_callback;
@@ -360,6 +367,8 @@ Task<Status> Log::State::write_and_flush() {
   std::shared_ptr<ExtraWrites> along = std::exchange(extra, nullptr);
   std::vector<Write> writes;
   put_writes(writes);
+  CO_TRY(const bool lacks_data, co_await wait_for_data());
+  const bool flushes_first = !writes.empty() && needs_flush_first();
   LogHeader written = header;
   std::optional<Mutex::Guard> guard;
   if (finishing || next_header.start > header.start || forgotten < to_forget) {
@@ -375,8 +384,9 @@ Task<Status> Log::State::write_and_flush() {
     bytes_written += block.size();
     writes.push_back({to, std::move(block)});
   }
-  Task<Status> writing =
-      along ? write_with(std::move(along), std::move(writes)) : write_durably(std::move(writes));
+  if (!along && (lacks_data || flushes_first)) along = std::make_shared<ExtraWrites>();
+  Task<Status> writing = along ? write_with(std::move(along), std::move(writes), lacks_data)
+                               : write_durably(std::move(writes));
   CO_TRY_STATUS(co_await writing);
   durable = closed;  // Only a round closes chunks.
   durable_end = closed_end;
@@ -386,33 +396,51 @@ Task<Status> Log::State::write_and_flush() {
   co_return Status{};
 }
 
-// Like write_durably(), but first tries to send `writes` and those of `along` as one request. Its
-// error is dropped: if it lasts, whoever makes the same write alone meets it again.
-Task<Status> Log::State::write_with(std::shared_ptr<ExtraWrites> along, std::vector<Write> writes) {
+// Returns whether the closed chunks lack data that only pending records have.
+Task<Result<bool>> Log::State::wait_for_data() {
+  return await_data ? await_data(closed) : Task<Result<bool>>::ready(false);
+}
+
+// Like write_durably(), but first tries to send `writes`, the flush that has to precede them, and
+// the writes of `along` as one request. Its error is dropped: if it lasts, whoever makes the same
+// write alone meets it again.
+Task<Status> Log::State::write_with(std::shared_ptr<ExtraWrites> along, std::vector<Write> writes,
+                                    bool lacks_data) {
   CHECK(along->undo.has_value() == !along->batch.data.empty());
-  CHECK(along->undo.has_value() == along->batch.blocks.empty());
+  CHECK(!along->undo || along->batch.blocks.empty());
   along->batch.log = disk::Segment{format::log_segment(slot)};
   along->batch.chunks = writes;
-  if (disk::fits_in_batch(along->batch.writes())) {
+  if (needs_flush_first()) along->batch.order = disk::DataOrder::flushed_first;
+  if (!lacks_data && takes_writes_along() && disk::fits_in_batch(along->batch.writes())) {
     Task<Status> attempt = remote->write_in_order(std::move(along->batch), lease);
     const Status done = co_await attempt;
     along->are_written = done.has_value();
+    if (!done) rarely<"log: a round is repeated without the writes of others">();
   }
   if (along->undo) along->undo->is_needed.set(!along->are_written && !sealed);
   if (along->are_written) co_return Status{};
   if (sealed) co_return fail(*sealed);
-  rarely<"log: a round is repeated without the writes of others">();
-  if (along->undo) {
-    // The chunks in `writes` expose data that the disk may lack. A reader of the log stops at the
-    // first chunk that is missing, so the later chunks with the undo record are made durable first.
-    // They do not look like damage meanwhile, because they were closed with the old `durable_end`.
-    CO_TRY_STATUS(co_await along->undo->appended.future());
-    std::vector<Write> later;
-    put_writes(later);
-    if (planted(Fault::ordered_undo_after_record)) std::swap(writes, later);
-    CO_TRY_STATUS(co_await write_durably(std::move(later)));
-  }
+  if (along->undo) CO_TRY_STATUS(co_await along->undo->appended.future());
+  if (along->undo || lacks_data) co_return co_await write_first_chunk_last(std::move(writes));
+  if (needs_flush_first()) CO_TRY_STATUS(co_await disk.flush_retained());
   co_return co_await write_durably(std::move(writes));
+}
+
+// For a round whose chunks expose data that the disk may lack, while pending records have those
+// data or undo the change. A reader of the log stops at the first chunk that is missing, so all
+// else is made durable before the first of `writes`. The later chunks do not look like damage
+// meanwhile, because they are closed with the old `durable_end`.
+Task<Status> Log::State::write_first_chunk_last(std::vector<Write> writes) {
+  CHECK(!writes.empty());
+  std::vector<Write> first(1, writes.front());
+  writes.erase(writes.begin());
+  for (bool lacks_data = true; lacks_data;) {
+    put_writes(writes);
+    CO_TRY(lacks_data, co_await wait_for_data());
+  }
+  if (planted(Fault::ordered_undo_after_record)) std::swap(first, writes);
+  CO_TRY_STATUS(co_await write_durably(std::move(writes)));  // Its flush covers the data too.
+  co_return co_await write_durably(std::move(first));
 }
 
 Task<Status> Log::State::write_durably(std::vector<Write> writes) {
@@ -560,6 +588,11 @@ Reservation Reservation::split(std::uint64_t bytes) {
   return part;
 }
 
+void Reservation::absorb(Reservation other) {
+  if (log_ == nullptr) log_ = other.log_;
+  bytes_ += std::exchange(other.bytes_, 0);
+}
+
 Log::Log(World world, disk::VirtualDisk& disk, std::uint32_t slot, std::uint64_t size,
          lock::LeaseNumber lease, double trim_above) {
   CHECK(size >= log_size_min && size % format::block_size == 0);
@@ -639,9 +672,15 @@ Task<Status> Log::make_durable(LogPosition last) {
   co_return co_await done.future();
 }
 
-bool Log::takes_writes_along() const {
-  return state_->remote != nullptr && state_->remote->orders_writes();
+void Log::flush_before(LogPosition record) {
+  CHECK(record > state_->closed);
+  if (state_->disk.traits().is_write_through || planted(Fault::ordered_data_not_flushed)) return;
+  state_->flush_before = std::max(state_->flush_before, record);
 }
+
+void Log::on_round(AwaitData callback) { state_->await_data = std::move(callback); }
+
+bool Log::takes_writes_along() const { return state_->takes_writes_along(); }
 
 Task<Result<bool>> Log::sync_before(LogPosition last, std::vector<disk::Write> blocks) {
   State& state = *state_;

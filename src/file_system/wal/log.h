@@ -10,6 +10,7 @@
 //            header; flushes; and wakes its waiters. At most one round is in progress. A caller
 //            that arrives too late for a round waits for the next. On a disk server a round can
 //            take other writes along in its request (docs/design/log.md, "Ordered batches").
+//            Before it writes, it waits for the file data that its records expose ("Ordered data").
 // Damage     Every chunk records how far the log was durable before it. When no chunk follows for a
 //            while, a header does (the durable-LSN marker). So a reader notices missing records.
 // Space      An operation calls reserve() before it takes its first lock, so append() never waits.
@@ -72,6 +73,7 @@ class Reservation {
   std::uint64_t left() const { return bytes_ > record_overhead ? bytes_ - record_overhead : 0; }
   // Splits off a reservation for one record of up to `bytes`. Requires: this one has that much.
   Reservation split(std::uint64_t bytes);
+  void absorb(Reservation other);  // the opposite of split()
 
  private:
   friend class Log;
@@ -129,6 +131,15 @@ class Log {
   // Like sync(), but promises no flush that begins after the call. So it returns at once if the
   // records are durable, and with the round in progress if that has them.
   Task<Status> make_durable(LogPosition last);
+
+  // Makes `record` durable only after a flush of all that the disk has acknowledged when its round
+  // writes it. It may be the record that will be appended next.
+  void flush_before(LogPosition record);
+  // Each round awaits the callback before it writes the records up to `last`. The callback returns
+  // false when the disk has acknowledged the data that those expose. Otherwise it appends records
+  // that contain these data, and returns true. A crash then keeps all of the round or nothing.
+  using AwaitData = absl::AnyInvocable<Task<Result<bool>>(LogPosition last)>;
+  void on_round(AwaitData callback);
 
   // Whether a round can take other writes along. The answer may change with the connection.
   bool takes_writes_along() const;

@@ -407,6 +407,22 @@ Task<Status> Clerk::drop_file_locks(std::uint64_t inode, bool is_flock, std::uin
   co_return co_await state_->file_locks.drop(inode, is_flock, owner);
 }
 
+std::vector<FileLock> Clerk::file_locks(std::uint64_t inode) const {
+  return state_->file_locks.held(inode);
+}
+
+Mode Clerk::own_file_lock(const FileLock& lock) const { return state_->file_locks.own_mode(lock); }
+
+bool Clerk::keep_delegation(std::uint64_t inode) {
+  return state_->file_locks.keep_delegation(inode);
+}
+
+void Clerk::on_delegation_wanted(std::function<void(std::uint64_t)> callback) {
+  state_->file_locks.on_delegation_wanted(std::move(callback));
+}
+
+void Clerk::return_delegation(std::uint64_t inode) { state_->file_locks.return_delegation(inode); }
+
 std::vector<FileLock> Clerk::file_locks() const { return state_->file_locks.held(); }
 
 bool Clerk::settle_file_locks() {

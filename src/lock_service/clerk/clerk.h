@@ -338,6 +338,19 @@ class Clerk final : public PinOwner {
   Task<Status> drop_file_locks(std::uint64_t inode, bool is_flock, std::uint64_t owner);
   // Whether any owner has, or waits for, a lock on this file.
   bool has_file_locks(std::uint64_t inode) const;
+  // The locks that the owners of this client hold on the file.
+  std::vector<FileLock> file_locks(std::uint64_t inode) const;
+  // The strongest mode in which the owner of `lock` holds a byte of its range.
+  Mode own_file_lock(const FileLock& lock) const;
+
+  // keep_delegation() makes a recall of the file's delegation wait, for a client that has work to
+  // do before others may lock the file. It returns false if this clerk has no such delegation, or
+  // it is wanted already. When it is recalled or idle, the callback gets the file, and
+  // return_delegation() must follow. A suspension or a new coordinator ends it at once, and the
+  // callback is only told. The callback must not call the clerk.
+  bool keep_delegation(std::uint64_t inode);
+  void on_delegation_wanted(std::function<void(std::uint64_t inode)> callback);
+  void return_delegation(std::uint64_t inode);
 
   // The next four functions pass file locks to another clerk (docs/design/application-locks.md,
   // "Copies"). file_locks() returns all that this client holds.

@@ -76,7 +76,7 @@ Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor,
                                                SessionOptions options) {
   TRY(std::unique_ptr<Device> device, options.inherited
                                           ? Device::inherit(options.mount_point, *options.inherited)
-                                          : Device::open(options.mount_point, options.is_alone));
+                                          : Device::open(options.mount_point, options.is_snapshot));
   return std::unique_ptr<Session>(
       new Session(executor, std::move(device), cache_register, std::move(options)));
 }

@@ -47,11 +47,10 @@ bool kernel_resends_requests();
 
 struct SessionOptions {
   MountPoint mount_point;
-  // No other mount can change the files. The kernel then caches without timeouts, and keeps the
-  // file locks itself.
+  // No other mount can change the files. The kernel then caches without timeouts.
   bool is_alone = false;
-  // No file or directory ever changes, so the kernel need not report opens. Requires: `is_alone`,
-  // and no `snapshots`, whose listing changes.
+  // No file or directory ever changes, so the kernel need not report opens, and keeps the file
+  // locks itself. Requires: `is_alone`, and no `snapshots`, whose listing changes.
   bool is_snapshot = false;
   // The executor checks the device for requests before it goes to sleep. At most one session of an
   // executor may set this.

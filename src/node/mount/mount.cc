@@ -79,7 +79,7 @@ struct Mount::State : clerk::RevokeHandler {
         kernel(k),
         options(std::move(o)),
         lost_paths(k, options.label),
-        proxy(w.executor, k, lost_paths, options.callers,
+        proxy(w.executor, k, lost_paths, options.callers, options.syncs_close,
               std::bind_front(&State::changes_lost, this)) {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
     disk.on_failure([this](const Error& error) { cannot_write(error); });
@@ -123,10 +123,11 @@ struct Mount::State : clerk::RevokeHandler {
   std::uint64_t resumptions = 0;
   ChangeQueue* change_queue = nullptr;  // from subscribe() on
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
-  TaskScope tasks;
+  TaskScope tasks, page_writers;
 
   Task<Result<std::unique_ptr<LeaseScope>>> new_scope(Duration timeout);
   void begin_to_serve();
+  Task<void> write_pages_back(fs::InodeNumber inode, std::function<void()> done);
   void fenced(lock::LeaseNumber lease);
   void cannot_write(const Error& error);
   Task<Status> check_not_restored(lock::LeaseNumber lease);
@@ -217,13 +218,17 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   fs_options.dirty_data_max = std::max<std::uint64_t>(options.cache_size / 4, 4u << 20);
   fs_options.write_back_interval = options.write_back_interval;
   fs_options.discards_eagerly = options.discards_eagerly;
-  fs_options.syncs_names = options.syncs_names;
+  fs_options.syncs_names = options.syncs_names || options.syncs_close;
+  fs_options.syncs_close = options.syncs_close;
   fs_options.transfers = options.transfers;
   fs_options.disk_is_remote = disk.is_remote();
   fs_options.on_loss = [this](fs::InodeNumber inode, const Error& why) {
     lost_paths.report(inode, "its data could not be written and are lost: " + why.message());
   };
   fs_options.on_authors_loss = std::bind_front(&State::changes_lost, this);
+  fs_options.write_pages_back = [this](fs::InodeNumber inode, std::function<void()> done) {
+    page_writers.spawn(write_pages_back(inode, std::move(done)));
+  };
   fresh->file_system = std::make_unique<fs::FileSystem>(
       world, disk, *fresh->log, *fresh->cache, *fresh->clerk, superblock, kernel, fs_options);
   co_return fresh;
@@ -234,6 +239,12 @@ void Mount::State::begin_to_serve() {
   proxy.recorder().set_feed(&scope->clerk->changes());
   proxy.serve_from(scope->file_system.get());
   if (change_queue != nullptr) scope->clerk->changes().subscribe(*change_queue);
+}
+
+Task<void> Mount::State::write_pages_back(fs::InodeNumber inode, std::function<void()> done) {
+  co_await kernel.write_pages_back(inode);
+  co_await proxy.mapped_writes().wait_for_late(inode);
+  done();
 }
 
 // Whether a lock that looks idle should be kept. The kernel uses the inodes that it caches without
@@ -331,6 +342,7 @@ bool Mount::State::may_take(LockName name) {
 Task<void> Mount::State::suspended(TimePoint deadline) {
   log_warning(absl::StrCat(options.label, ": the lease cannot be renewed; calls wait"));
   proxy.mapped_writes().set_nonblocking(true);
+  if (knows_file_system()) scope->file_system->locks_changed();
   (void)co_await kernel.invalidate_all(deadline);
 }
 

@@ -61,6 +61,7 @@ struct MountOptions {
   double trim_log_above = wal::trim_above_default;
   bool discards_eagerly = false;                 // see fs::FileSystemOptions
   bool syncs_names = false;                      // likewise
+  bool syncs_close = false;                      // likewise; implies `syncs_names`
   bool transfers = true;                         // see fs::FileSystemOptions
   bool is_read_only = false;                     // all that a read-only certificate allows
   bool fails_after_loss = false;                 // -o onloss=fail

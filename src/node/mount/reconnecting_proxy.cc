@@ -35,10 +35,11 @@ bool has_lost_changes(const FileSystem& file_system) {
 }  // namespace
 
 ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
-                                     Callers* callers, fs::OnAuthorsLoss on_loss)
+                                     Callers* callers, bool syncs_close, fs::OnAuthorsLoss on_loss)
     : kernel_(kernel),
       lost_paths_(lost_paths),
       callers_(callers),
+      syncs_close_(syncs_close),
       on_loss_(std::move(on_loss)),
       changed_(executor),
       file_lock_gate_(executor),
@@ -252,6 +253,17 @@ Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
 }
 Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint32_t flags) {
   return run([=](FileSystem& f) { return f.open(inode, flags); });
+}
+// Only a close that makes its file durable waits for a lease, or for the end of a pause.
+Task<Status> ReconnectingProxy::flush(fs::HandleId handle) {
+  if (syncs_close_) {
+    co_return co_await after_late_writes({}, run([=](FileSystem& f) { return f.flush(handle); }));
+  }
+  if (ended_ || file_system_ == nullptr) co_return Status();
+  ++running_;
+  const Status finished = co_await file_system_->flush(handle);
+  if (--running_ == 0) changed_.notify_all();
+  co_return finished;
 }
 // A file can be closed without a lease, so that nobody has to wait for one to unmount.
 Task<Status> ReconnectingProxy::release(fs::HandleId handle) {

@@ -33,8 +33,9 @@ class ReconnectingProxy : public fs::Operations {
  public:
   // `kernel`, `lost_paths` and `callers` outlive the proxy, and `callers` may be null. `on_loss` is
   // called when a page that the kernel writes back from a shared mapping cannot be accepted.
+  // `syncs_close` is that of fs::FileSystemOptions.
   ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
-                    Callers* callers, fs::OnAuthorsLoss on_loss);
+                    Callers* callers, bool syncs_close, fs::OnAuthorsLoss on_loss);
   ~ReconnectingProxy() override;
 
   // Sets the file system that serves from now on. Null withdraws the present one, and calls wait.
@@ -112,6 +113,7 @@ class ReconnectingProxy : public fs::Operations {
   Task<Result<CreateReply>> create(fs::InodeNumber parent, std::string name, std::uint32_t mode,
                                    std::uint32_t flags, fs::Caller caller) override;
   Task<Result<fs::HandleId>> open(fs::InodeNumber inode, std::uint32_t flags) override;
+  Task<Status> flush(fs::HandleId handle) override;
   Task<Status> release(fs::HandleId handle) override;
   Task<Result<Bytes>> read(fs::InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            fs::Access access) override;
@@ -196,6 +198,7 @@ class ReconnectingProxy : public fs::Operations {
   ChangeRecorder recorder_{kernel_};
   LostPaths& lost_paths_;
   Callers* const callers_;
+  const bool syncs_close_;
   const fs::OnAuthorsLoss on_loss_;
   fs::FileSystem* file_system_ = nullptr;
   // While nothing serves: the file system that served last, until drained(). From then on only the

@@ -50,6 +50,9 @@ class Router final : public fs::Operations {
     if (is_in_snapshots(inode)) return directory_.open(inode, flags);
     return live_.open(inode, flags);
   }
+  Task<Status> flush(fs::HandleId handle) override {
+    return Directory::is_its_handle(handle) ? Task<Status>::ready() : live_.flush(handle);
+  }
   Task<Status> release(fs::HandleId handle) override {
     return Directory::is_its_handle(handle) ? Task<Status>::ready() : live_.release(handle);
   }

@@ -35,12 +35,16 @@ const FileLock* FileLockArbiter::conflicting(LeaseNumber from, const FileLock& l
 }
 
 const FileLock* FileLockArbiter::own(LeaseNumber from, const FileLock& lock) const {
-  const auto file = files_.find(file_of(lock));
-  if (file == files_.end()) return nullptr;
-  const auto owner = file->second.find(Owner{from, lock.owner});
-  if (owner == file->second.end()) return nullptr;
-  const auto held = overlapping(owner->second, lock);
+  const std::span<const FileLock> held = all_own(from, lock);
   return held.empty() ? nullptr : &held.front();
+}
+
+std::span<const FileLock> FileLockArbiter::all_own(LeaseNumber from, const FileLock& lock) const {
+  const auto file = files_.find(file_of(lock));
+  if (file == files_.end()) return {};
+  const auto owner = file->second.find(Owner{from, lock.owner});
+  if (owner == file->second.end()) return {};
+  return overlapping(owner->second, lock);
 }
 
 std::vector<FileLockArbiter::Owner> FileLockArbiter::blockers(LeaseNumber from,

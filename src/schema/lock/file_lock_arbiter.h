@@ -14,6 +14,7 @@
 
 #include <cstdint>
 #include <map>
+#include <span>
 #include <vector>
 
 #include "schema/lock/file_locks.h"
@@ -58,6 +59,8 @@ class FileLockArbiter {
 
   // The first lock that the owner of `lock` has in its range, or null. Valid until the next change.
   const FileLock* own(LeaseNumber from, const FileLock& lock) const;
+  // All those locks, likewise.
+  std::span<const FileLock> all_own(LeaseNumber from, const FileLock& lock) const;
   // The other owners whose locks conflict with `lock`.
   std::vector<Owner> blockers(LeaseNumber from, const FileLock& lock) const;
   // Whether `owner` is one of blockers(from, lock).

@@ -7,7 +7,6 @@ import mmap
 import os
 import pathlib
 import random
-import re
 import signal
 import struct
 import threading
@@ -230,10 +229,9 @@ class Locks(harness.SharedCase):
         one.do(fcntl.lockf, mine, EXCLUSIVE, 8, 0)
         self.assertTrue(other.do(wait_for_alarm, fcntl.lockf, theirs))
         other.do(fcntl.lockf, theirs, EXCLUSIVE, 8, 8)
-        waits = f"-> .* {one.do(os.getpid)} "
+        channel = pathlib.Path(f"/proc/{one.do(os.getpid)}/wchan")
         one.begin(fcntl.lockf, mine, EXCLUSIVE, 8, 8)
-        self.eventually(lambda: re.search(waits, pathlib.Path("/proc/locks").read_text()), 10,
-                        "one waits")
+        self.eventually(lambda: channel.read_text() == "request_wait_answer", 10, "one waits")
         self.assertErrno(errno.EDEADLK, other.do, fcntl.lockf, theirs, EXCLUSIVE, 8, 0)
         other.kill()
         one.result(5)

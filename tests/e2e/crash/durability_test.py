@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """What a call promises to make durable survives if the mount dies as soon as the call returns,
 whichever call it was and whichever process made it."""
+import fcntl
 import mmap
 import os
 
@@ -96,6 +97,22 @@ class Durability(harness.Case):
         mount.kill()
         mount.detach()
         self.assertEqual(os.listdir(self.world.mount(store_directory, "m").path), ["new"])
+
+    def test_a_flock_that_ends_by_close_orders_its_file(self):
+        """A second descriptor keeps the lock here, as a RELEASE that comes late would."""
+        store_directory = self.world.mkfs()
+        mount = self.world.mount(store_directory, "m")
+        root, writer = os.open(mount.path, os.O_RDONLY), os.open(mount / "file", CREATE)
+        locked = os.open(mount / "file", os.O_RDONLY)
+        os.dup(locked)
+        fcntl.flock(locked, fcntl.LOCK_EX)
+        os.write(writer, DATA)
+        os.close(locked)
+        os.mkdir(mount / "done")
+        os.fsync(root)
+        mount.kill()
+        mount.detach()
+        self.assertEqual((self.world.mount(store_directory, "m") / "file").read_bytes(), DATA)
 
     def test_what_another_mount_has_synced(self):
         server, a, b = self.world.served_pair(lease=LEASE)

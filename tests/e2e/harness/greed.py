@@ -245,6 +245,18 @@ def threads(_there):
     os.fsync(os.open(".", os.O_RDONLY))
 
 
+@dimension("FLUSH")
+def copies(_there):
+    """Files of all sizes are written and closed, so that later changes have to follow them."""
+    sizes = (100, 5000, 100_000, MIB, 3 * MIB)
+
+    def work(number):
+        for copy in range(8 * SCALE * len(sizes)):
+            with open(f"{number}-{copy}", "wb") as file:
+                file.write(bytes(sizes[(number + copy) % len(sizes)]))
+    start_threads(8, work)()
+
+
 @dimension("")
 def queued_io(_there):
     """One thread submits writes and reads of one buffer with io_submit(2), which x86-64 and the

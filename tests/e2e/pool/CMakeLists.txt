@@ -38,6 +38,8 @@ add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE
 add_on_a_pool(memstore commands/quota TIER full SAMPLE
   Shared.test_eight_mounts_fill_a_tree_to_its_last_page)
 add_on_a_pool(memstore crash/lost_files TIER full)
+add_on_a_pool(memstore crash/programs TIER full SAMPLE
+  Programs.test_a_mount_dies_under_all_programs)
 
 # These depend little on the kind of store. Programs that are only about the kernel's caches, about
 # the host's disk or about `serve` do not run on a pool.
@@ -53,8 +55,8 @@ add_on_a_pool(bluestore commands/previous_release PART last-release ALONE)
 # Unlike memstore, BlueStore keeps holes inside an object, takes time to commit, and outlives its
 # OSD. These programs depend on that, or have slow tests that no sample above runs on a pool.
 foreach(program coherence/data commands/quota commands/scrub crash/crash crash/durability
-    crash/lease crash/lost_files crash/sound_files crash/survival pool/faults pool/outages
-    pool/snapshot posix/space)
+    crash/lease crash/lost_files crash/programs crash/sound_files crash/survival pool/faults
+    pool/outages pool/snapshot posix/space)
   add_on_a_pool(bluestore ${program} PART bluestore ALONE)
 endforeach()
 foreach(name faults outages)

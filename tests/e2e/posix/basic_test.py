@@ -4,7 +4,6 @@ import errno
 import fcntl
 import mmap
 import os
-import pathlib
 import signal
 import stat
 import threading
@@ -219,17 +218,7 @@ class Embedded(harness.Case):
         self.assertNotIn(str(point), harness.mount_table())
 
     @harness.not_on_a_pool("needs an embedded mount")
-    def test_locks_are_the_kernels(self):
-        mount = self.world.mount(self.world.mkfs(), "m")
-        with open(mount / "file", "w", encoding="utf-8") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)
-            inode = os.fstat(file.fileno()).st_ino
-            listed = pathlib.Path("/proc/locks").read_text(encoding="utf-8")
-            self.assertRegex(listed, rf"FLOCK +ADVISORY +WRITE {os.getpid()} \S+:{inode} ")
-
-    @harness.stops_daemons
-    @harness.not_on_a_pool("needs an embedded mount")
-    def test_a_writer_closes_and_drops_its_locks_without_the_daemon(self):
+    def test_a_writer_drops_its_locks_by_any_close(self):
         mount = self.world.mount(self.world.mkfs(), "m")
         writer, other = self.hands(), self.hands()
         fd = writer.do(os.open, mount / "file", os.O_CREAT | os.O_WRONLY)
@@ -237,13 +226,8 @@ class Embedded(harness.Case):
         writer.do(fcntl.lockf, fd, fcntl.LOCK_EX)
         wanted = other.do(os.open, mount / "file", os.O_RDONLY), fcntl.LOCK_SH | fcntl.LOCK_NB
         self.assertErrno(errno.EAGAIN, other.do, fcntl.lockf, *wanted)
-        copy = writer.do(os.dup, fd)
-        mount.signal(signal.SIGSTOP)
-        try:
-            writer.do(os.close, copy)
-            other.do(fcntl.lockf, *wanted)
-        finally:
-            mount.signal(signal.SIGCONT)
+        writer.do(os.close, writer.do(os.dup, fd))
+        other.do(fcntl.lockf, *wanted)
         self.assertEqual((mount / "file").read_bytes(), b"written")
 
     def test_a_pipe_without_a_name_goes_on(self):

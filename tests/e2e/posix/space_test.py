@@ -279,6 +279,22 @@ class OtherHost(harness.Case):
         mount = self.world.mount(disk / "store", "m")
         self.assertEqual(os.stat(mount / "f").st_blocks * 512, 2 * PAGE)
 
+    def test_a_host_that_runs_out_of_inodes_refuses_writes_and_loses_nothing(self):
+        disk = self.world.directory / "disk"
+        disk.mkdir()
+        harness.run("mount", "-t", "tmpfs", "-o", "nr_inodes=700", "tmpfs", disk)
+        mount = self.world.mount(self.world.mkfs("disk/store"), "m")
+        data, closed = os.urandom(70_000), 0
+        with self.assertRaises(OSError) as caught:
+            while closed < 1000:
+                (mount / str(closed)).write_bytes(data)
+                closed += 1
+        self.assertEqual(caught.exception.errno, errno.ENOSPC)
+        self.assertGreater(closed, 100)
+        mount.umount()
+        mount = self.world.mount(disk / "store", "m")
+        self.assertEqual({(mount / str(number)).read_bytes() for number in range(closed)}, {data})
+
 
 @harness.not_on_a_pool("needs a store in a directory")
 class InodeSize(harness.Case):

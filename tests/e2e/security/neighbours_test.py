@@ -15,6 +15,7 @@ import re
 import resource
 import signal
 import socket
+import statistics
 import struct
 import time
 
@@ -219,6 +220,31 @@ class Neighbours(harness.Case):
         self.start("-o", "asyncdio")
         self.run_dimension("queued_io")
         self.judge(GROWTH_MAX + 1000 * greed.SCALE)  # All of the writes may be in memory.
+
+    def test_an_fsync_and_a_hand_over_beside_copies(self):
+        """Both need a round of the log, which waits for the data of the files that were closed."""
+        self.start()
+        here, there = self.a / "near/shared", self.b / "near/shared"
+        copying = self.start_greedy(greed.copies, None)
+        waits = {"an fsync": [], "a hand-over": []}
+        while copying.is_alive():
+            text = str(len(waits["an fsync"])).encode() * 5000
+            began = time.monotonic()
+            with open(self.a / "near/synced", "ab") as file:
+                file.write(text)
+                file.flush()
+                os.fsync(file.fileno())
+            synced = time.monotonic()
+            here.write_bytes(text)
+            self.assertEqual(there.read_bytes(), text)
+            waits["an fsync"].append(synced - began)
+            waits["a hand-over"].append(time.monotonic() - synced)
+        self.assertEqual(copying.exitcode, 0)
+        for name, seconds in waits.items():
+            print(f"figure: beside copies, {name} takes {statistics.median(seconds):.3f} s at the "
+                  f"median of {len(seconds)}, and {max(seconds):.2f} s at most")
+            self.assertLess(max(seconds), HANG)
+        self.judge()
 
     def test_a_sync_leaves_the_mappings_of_others_in_memory(self):
         self.start()

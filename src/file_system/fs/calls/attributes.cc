@@ -88,6 +88,8 @@ Task<void> InodeAttributes::make_sure_of_space(InodeNumber inode) {
   };
   if (!is_guessed()) co_return;
   const auto pin = co_await clerk_.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
+  // The measurement writes in place, which a sealed file must not be.
+  if (pin && files_.is_sealed(inode)) (void)co_await committer_.commit(inode, Reason::order);
   if (pin && is_guessed()) co_await extents_.measure_space(inode);
 }
 
@@ -155,6 +157,10 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   if (growth != nullptr && std::exchange(*growth, Growth::covered) == Growth::refused) {
     co_return fail(Errc::io);
   }
+  // Programs such as make and rsync judge a file by that time, so it must not outlive the data.
+  if ((changes.mtime || changes.mtime_now) && !changes.size) {
+    CO_TRY_STATUS(co_await committer_.commit(inode, Reason::order));
+  }
   if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   if (changes.size) {
     CO_TRY_STATUS(files_.check_handles(block));
@@ -171,6 +177,12 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   CO_TRY_STATUS(co_await set_attributes(inode, changes, change));
   // A truncation is left out, or a crash would leave a file that is rewritten empty more often.
   if (!changes.size) related_locks_.changed(inode);
+  // While the file is open for writing, the close makes a truncation durable.
+  if (change_gate_.syncs_attributes() && (!changes.size || files_[inode].handles().writers == 0)) {
+    static_cast<wal::Reservation&>(change) = {};
+    if (changes.size) CO_TRY_STATUS(co_await committer_.commit(inode, Reason::order));
+    CO_TRY_STATUS(co_await change_gate_.end_change_of_attributes());
+  }
   reply.value = files_.view(block.bytes()).attributes();
   if (hold.pin) reply.pins.push_back(std::move(hold.pin));
   co_return reply;

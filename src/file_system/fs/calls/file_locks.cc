@@ -3,17 +3,26 @@
 namespace plumeria::fs {
 
 Task<Status> FileLocks::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
-  const Mode mode = lock.mode;
-  // An unlock takes effect even if the file has lost data, because others wait for it.
-  const Status is_whole = lost_data_.check_lost(InodeNumber{lock.inode});
-  if (mode != Mode::none) CO_TRY_STATUS(is_whole);
-  Status status = co_await clerk_.set_file_lock(lock, wait, request);
-  if (status && mode != Mode::none) {
-    locked_files_.insert(InodeNumber{lock.inode});
-  } else {
-    file_locks_dropped(InodeNumber{lock.inode});  // A refused conversion drops the lock too.
+  const InodeNumber inode{lock.inode};
+  if (dropping_.contains(inode)) {
+    const bool& is_cancelled = held_back_[request];
+    while (dropping_.contains(inode) && !is_cancelled) co_await drop_passed_.next();
+    if (held_back_.extract(request).mapped()) co_return fail(Errc::interrupted);
   }
-  co_return status ? is_whole : status;
+  // An unlock takes effect even if the file has lost data, because others wait for it.
+  const bool is_unlock = lock.mode == Mode::none;
+  Status is_whole = lost_data_.check_lost(inode);
+  if (!is_unlock) CO_TRY_STATUS(is_whole);
+  if (is_whole) is_whole = co_await order_.before_unlock(lock);
+  const Status status = co_await clerk_.set_file_lock(lock, wait, request);
+  if (status && !is_unlock) {
+    locked_files_.insert(inode);
+  } else {
+    file_locks_dropped(inode);  // A refused conversion drops the lock too.
+  }
+  CO_TRY_STATUS(status);
+  CO_TRY_STATUS(co_await order_.after_lock_change(lock));
+  co_return is_unlock ? is_whole : Status();
 }
 
 // Forgets a file that has no locks left. Otherwise a lost lease would fail everybody who has a file
@@ -28,18 +37,30 @@ void FileLocks::adopt_copies() {
     locked_files_.emplace(InodeNumber{lock.inode});
 }
 
-void FileLocks::cancel_file_lock(std::uint64_t request) { clerk_.cancel_file_lock(request); }
+void FileLocks::cancel_file_lock(std::uint64_t request) {
+  const auto found = held_back_.find(request);
+  if (found == held_back_.end()) return clerk_.cancel_file_lock(request);
+  found->second = true;
+  drop_passed_.notify_all();
+}
 
 Task<Result<clerk::FileLock>> FileLocks::test_file_lock(clerk::FileLock lock) {
-  return clerk_.test_file_lock(lock);
+  while (dropping_.contains(InodeNumber{lock.inode})) co_await drop_passed_.next();
+  co_return co_await clerk_.test_file_lock(lock);
 }
 
 Task<Status> FileLocks::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
   // Most closes concern files that nobody ever locked.
   if (!locked_files_.contains(inode)) co_return Status();
+  const clerk::FileLock all{raw(inode), is_flock, owner};
+  const auto dropping = dropping_.insert(inode);
+  const Status finished = co_await order_.before_unlock(all);
+  dropping_.erase(dropping);
+  drop_passed_.notify_all();  // Those calls go on after the clerk has got this one.
   CO_TRY_STATUS(co_await clerk_.drop_file_locks(raw(inode), is_flock, owner));
   file_locks_dropped(inode);
-  co_return Status();
+  CO_TRY_STATUS(co_await order_.after_lock_change(all));
+  co_return finished;
 }
 
 }  // namespace plumeria::fs

@@ -1,20 +1,26 @@
 // flock(2) and fcntl(2) locks. The clerk holds the locks; this class tracks which files have any,
-// because those files must fail after a lost lease.
+// because those files must fail after a lost lease. An unlock first finishes the file
+// (fs/data/commit/write_order.h).
 //
+// Invariant  While a drop waits for that, later calls for its file wait too. The kernel does not
+//            wait for every drop, and may give the number of its owner to the next one.
 // Threads    The executor's.
 // Errors     As the methods of the same names in fs/operations.h.
 #pragma once
 
+#include <map>
 #include <set>
 
-#include "file_system/fs/data/file/lost_data.h"
+#include "file_system/fs/data/commit/write_order.h"
 
 namespace plumeria::fs {
 
 struct FileLocksUses {
+  World world_;
   clerk::Clerk& clerk_;
   Lease& lease_;
   LostData& lost_data_;
+  WriteOrder& order_;
 };
 
 class FileLocks : private FileLocksUses {
@@ -35,6 +41,9 @@ class FileLocks : private FileLocksUses {
   void file_locks_dropped(InodeNumber inode);
 
   std::set<InodeNumber> locked_files_;
+  std::multiset<InodeNumber> dropping_;      // by drops that have not reached the clerk
+  std::map<std::uint64_t, bool> held_back_;  // the requests behind those: whether it is cancelled
+  Event drop_passed_{world_.executor};
 };
 
 }  // namespace plumeria::fs

@@ -139,6 +139,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   if (const FileRef file = files_.find(inode)) file->logged(position);
   demand.charged();
   static_cast<wal::Reservation&>(reservation) = {};
+  CO_TRY_STATUS(co_await change_gate_.end_change_of_attributes());
   // The change is made. Spare blocks that remain do no harm, and the next change frees them.
   const std::size_t blocks_before = all.blocks.size();
   (void)co_await xattr_store_.free_spare_xattr_blocks(block, &all);

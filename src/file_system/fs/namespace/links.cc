@@ -26,10 +26,8 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   if (inode == parent) co_return fail(Errc::not_permitted);
   Covered<Attributes> reply;
   related_locks_.request_ahead(std::max(inode, parent));
-  for (InodeNumber number : {std::min(inode, parent), std::max(inode, parent)}) {
-    CO_TRY(Pin pin, co_await clerk_.acquire(inode_lock(number), Mode::exclusive));
-    reply.pins.push_back(std::move(pin));
-  }
+  std::vector<InodeNumber> both{inode, parent};
+  CO_TRY(reply.pins, co_await committer_.pin_all(std::move(both)));
   CO_TRY(const BlockRef directory, co_await loader_.load_parent(parent));
   CO_TRY_STATUS(check_parent(directory.bytes()));
   CO_TRY(const BlockRef target, co_await loader_.load_named(inode));
@@ -50,6 +48,7 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
     if (crosses) co_return fail(Errc::cross_device);
   }
   if (files_.check_handles(target)) CO_TRY_STATUS(lost_data_.report_loss(inode));
+  CO_TRY_STATUS(co_await committer_.commit(inode, Reason::order));
   CO_TRY(const EditableInode editable, co_await committer_.make_movable(target, tree));
   const Amount charge = editable.charge_of_move(tree) + charge_of_name(place.path, name);
   if (!demand.cover(tree.id, charge)) co_return fail(Errc::needs_share);

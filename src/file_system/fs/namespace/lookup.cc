@@ -126,7 +126,18 @@ Task<Result<NameLookup::PinnedChild>> NameLookup::pin_child(InodeNumber parent,
     if (expected) {
       CO_TRY(result.child_pin, co_await clerk_.acquire(inode_lock(*expected), mode));
     }
-    CO_TRY(result.directory_pin, co_await clerk_.acquire(inode_lock(parent), mode));
+    if (auto at_once = clerk_.try_local(inode_lock(parent), mode)) {
+      result.directory_pin = *std::move(at_once);
+    } else if (expected && files_[*expected].has_own_changes()) {
+      // The child has to be committed before the wait, which takes its exclusive pin.
+      result.child_pin.drop();
+      std::vector<InodeNumber> both{*expected, parent};
+      CO_TRY(std::vector<Pin> pins, co_await committer_.pin_all(std::move(both)));
+      result.child_pin = std::move(pins.front());
+      result.directory_pin = std::move(pins.back());
+    } else {
+      CO_TRY(result.directory_pin, co_await clerk_.acquire(inode_lock(parent), mode));
+    }
     CO_TRY(result.directory, co_await loader_.load_parent(parent));
     CO_TRY_STATUS(check_parent(result.directory.bytes()));
     CO_TRY(result.name, co_await directories_.find_name(result.directory, name));

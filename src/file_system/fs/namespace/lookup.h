@@ -25,6 +25,7 @@ struct NameLookupUses {
   LookAhead& look_ahead_;
   InodeLoader& loader_;
   RelatedLocks& related_locks_;
+  Committer& committer_;
   InodeAttributes& attributes_;
 };
 

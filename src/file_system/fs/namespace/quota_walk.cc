@@ -35,6 +35,7 @@ Task<Result<QuotaWalk::Step>> QuotaWalk::begin_step(InodeNumber parent, InodeNum
   for (const InodeNumber inode : in_order) {
     const Mode mode = inode == child ? Mode::exclusive : Mode::shared;
     CO_TRY(step.pins.emplace_back(), co_await clerk_.acquire(inode_lock(inode), mode));
+    if (inode == child && child < parent) co_await committer_.commit_before_waiting(child);
   }
   CO_TRY(step.parent, co_await inodes_.read(parent));
   CO_TRY(step.child, co_await inodes_.read(child));

@@ -252,9 +252,7 @@ Task<Result<bool>> Rename::pin_names(const RenameRequest& request, const RenameP
   std::sort(inodes.begin(), inodes.end());
   inodes.erase(std::unique(inodes.begin(), inodes.end()), inodes.end());
   for (std::size_t i = 1; i < inodes.size(); ++i) related_locks_.request_ahead(inodes[i]);
-  for (const InodeNumber inode : inodes) {
-    CO_TRY(move.pins.emplace_back(), co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
-  }
+  CO_TRY(move.pins, co_await committer_.pin_all(std::move(inodes)));
   CO_TRY(move.from, co_await loader_.load_parent(request.parent));
   CO_TRY(move.to, co_await loader_.load_parent(request.new_parent));
   if (InodeView(move.to.bytes()).links() == 0) co_return fail(Errc::no_entry);
@@ -296,6 +294,7 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   CO_TRY_STATUS(report_loss(source));
   if (!move.new_place.found) {
     CO_TRY(move.source_tag, co_await tag_after_move(source, move.from, move.to));
+    CO_TRY_STATUS(co_await committer_.commit(move.old_place.found->inode, Reason::order));
     CO_TRY(move.source, co_await committer_.make_movable(source, move.source_tag));
     co_return Status();
   }
@@ -309,9 +308,9 @@ Task<Status> Rename::prepare_inodes(const RenameRequest& request, Move& move) {
   // A program that replaces a file must find either the old or the new data after a crash.
   CO_TRY_STATUS(lost_data_.check_whole(source));
   if (exchange) CO_TRY_STATUS(lost_data_.check_whole(target));
-  CO_TRY_STATUS(co_await committer_.commit(move.old_place.found->inode, Reason::replace));
+  CO_TRY_STATUS(co_await committer_.commit(move.old_place.found->inode, Reason::order));
   if (exchange) {
-    CO_TRY_STATUS(co_await committer_.commit(move.new_place.found->inode, Reason::replace));
+    CO_TRY_STATUS(co_await committer_.commit(move.new_place.found->inode, Reason::order));
   }
   CO_TRY(move.source, co_await committer_.make_movable(source, move.source_tag));
   CO_TRY(move.target, co_await committer_.make_movable(target, move.target_tag));

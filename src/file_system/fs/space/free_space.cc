@@ -58,11 +58,13 @@ Task<Result<FreeSpace::Fit>> FreeSpace::ask(std::uint64_t bytes, Reserve reserve
   segment_max_ = usage.segment_max;
   capacity_ = usage.total;
   // This is the most that write-back may take beyond the dirty bytes themselves: a new block for
-  // each dirty block of metadata, and a new page at both ends of each run of dirty bytes. Only the
-  // disk knows which of those it has already.
-  const std::uint64_t in_doubt = (cache_.status().dirty + 2 * budget_.runs()) * format::block_size;
+  // each dirty block of metadata, a new page at both ends of each run of dirty bytes, and the
+  // committed data that are not in place. Only the disk knows which of those it has already.
+  const std::uint64_t in_doubt = (cache_.status().dirty + 2 * budget_.runs()) * format::block_size +
+                                 logged_data_.unplaced_bytes();
   const std::uint64_t left = beyond(usage.available, budget_.bytes() + space_under_way_);
   space_ = beyond(beyond(left, disk::metadata_reserve + in_doubt), bytes) / space_divisor;
+  budget_.set_disk_nearly_full(beyond(left, in_doubt) < 2 * disk::metadata_reserve);
   const std::uint64_t free =
       beyond(left, reserve == Reserve::kept ? disk::metadata_reserve : disk::metadata_reserve / 2);
   if (bytes > free) co_return Fit::not_at_all;

@@ -33,6 +33,7 @@ struct FreeSpaceUses {
   Lease& lease_;
   TaskScope& tasks_;
   DirtyBudget& budget_;
+  const LoggedData& logged_data_;
   InodeCount& inode_count_;
   WriteBack& write_back_;
   SpaceSearch& space_search_;

@@ -29,6 +29,9 @@ void FileLockCalls::carry_out(const FileLockClient::Step& step) {
     CHECK(!waiting.empty());
     waiting.mapped().set(answer);
   }
+  for (const std::uint64_t inode : step.wanted) {
+    if (on_wanted_) on_wanted_(inode);
+  }
 }
 
 // Carries out the step in which this call has begun.
@@ -127,6 +130,13 @@ void FileLockCalls::return_delegations() {
   FileLockClient::Step step = begin_step();
   client_.return_delegations(step);
   carry_out(step);
+}
+
+void FileLockCalls::return_delegation(std::uint64_t inode) {
+  FileLockClient::Step step = begin_step();
+  client_.return_delegation(inode, step);
+  carry_out(step);
+  rearm_();
 }
 
 void FileLockCalls::ask_again() {

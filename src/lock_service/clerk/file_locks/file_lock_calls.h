@@ -40,10 +40,18 @@ class FileLockCalls {
   void recalled(std::uint64_t inode);
   // Sends the locks and waiting calls of all delegated files to the coordinator.
   void return_delegations();
+  // These three are as in clerk/clerk.h.
+  bool keep_delegation(std::uint64_t inode) { return client_.keep_delegation(inode); }
+  void on_delegation_wanted(std::function<void(std::uint64_t)> callback) {
+    on_wanted_ = std::move(callback);
+  }
+  void return_delegation(std::uint64_t inode);
   // Resends every unanswered call.
   void ask_again();
   // All file locks of this client, for the report to a new coordinator.
   std::vector<FileLock> held() const { return client_.held(); }
+  std::vector<FileLock> held(std::uint64_t inode) const { return client_.held(inode); }
+  lock::Mode own_mode(const FileLock& lock) const { return client_.own_mode(lock); }
   bool is_settled() const { return client_.is_settled(); }
   // Whether a lock on this file is held or requested.
   bool concerns(std::uint64_t inode) const { return client_.concerns(inode); }
@@ -64,6 +72,7 @@ class FileLockCalls {
   LockServers& servers_;
   std::function<bool()> may_decide_;
   Callback rearm_;
+  std::function<void(std::uint64_t)> on_wanted_;
   FileLockClient client_;
   std::map<CallNumber, Promise<Answer>> waiting_;
   Status lease_;  // the error that was given to lose()

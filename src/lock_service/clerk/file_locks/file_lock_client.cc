@@ -72,7 +72,7 @@ void FileLockClient::dispatch(Step& step) {
       decide(call.message, step);
       if (calls_.contains(number) && call.is_cancelled) interrupt(number, step);
     }
-    if (const auto inode = file_that_may_hide_deadlock()) give_back(*inode, step);
+    if (const auto inode = file_that_may_hide_deadlock()) give_back_unless_kept(*inode, step);
   } while (!to_place_.empty());
   for (const CallNumber number : to_send) {
     Call& call = calls_.at(number);
@@ -200,6 +200,7 @@ std::optional<std::uint64_t> FileLockClient::file_that_may_hide_deadlock() const
 void FileLockClient::give_back(std::uint64_t inode, Step& step) {
   const auto delegation = delegations_.extract(inode);
   if (delegation.empty()) return;
+  if (delegation.mapped().keep == Delegation::Keep::yes) step.wanted.push_back(inode);
   lock::DelegationReturn page{.inode = inode, .delegation = delegation.mapped().number};
   arbiter_.for_each_owner(inode, [&page](auto, const auto& held) { page.total += held.size(); });
   arbiter_.for_each_owner(inode, [&](auto, const auto& held) {
@@ -216,9 +217,31 @@ void FileLockClient::give_back(std::uint64_t inode, Step& step) {
   for (const auto& waiting : arbiter_.take_waiting(is_for_file)) to_place_.insert(waiting.call);
 }
 
+void FileLockClient::give_back_unless_kept(std::uint64_t inode, Step& step) {
+  using enum Delegation::Keep;
+  const auto found = delegations_.find(inode);
+  if (found == delegations_.end() || found->second.keep == no) return give_back(inode, step);
+  if (std::exchange(found->second.keep, wanted) == yes) step.wanted.push_back(inode);
+}
+
+bool FileLockClient::keep_delegation(std::uint64_t inode) {
+  const auto found = delegations_.find(inode);
+  if (found == delegations_.end() || found->second.keep == Delegation::Keep::wanted) return false;
+  found->second.keep = Delegation::Keep::yes;
+  return true;
+}
+
+// The file may have a later delegation by now, which nobody wants.
+void FileLockClient::return_delegation(std::uint64_t inode, Step& step) {
+  const auto found = delegations_.find(inode);
+  if (found == delegations_.end() || found->second.keep != Delegation::Keep::wanted) return;
+  give_back(inode, step);
+  dispatch(step);
+}
+
 // A recall that has overtaken its delegation is ignored, and the server repeats it.
 void FileLockClient::recalled(std::uint64_t inode, Step& step) {
-  give_back(inode, step);
+  give_back_unless_kept(inode, step);
   dispatch(step);
 }
 
@@ -234,7 +257,7 @@ void FileLockClient::give_back_idle(Step& step) {
     const auto [inode, delegation] = *next++;
     const Duration idle_max =
         waited_for.contains(inode) ? delegation_idle_with_waiter_max : delegation_idle_max;
-    if (step.now - delegation.used_at >= idle_max) give_back(inode, step);
+    if (step.now - delegation.used_at >= idle_max) give_back_unless_kept(inode, step);
   }
   dispatch(step);
   sweep_at_ = delegations_.empty() ? TimePoint::max() : step.now + delegation_sweep_interval;
@@ -253,6 +276,20 @@ bool FileLockClient::nothing_to_drop(const FileLock& lock) const {
     return key_of(call.second.message.lock) == key_of(lock);
   };
   return arbiter_.own(this_client, all_bytes) == nullptr && std::ranges::none_of(calls_, is_its);
+}
+
+std::vector<FileLock> FileLockClient::held(std::uint64_t inode) const {
+  std::vector<FileLock> all;
+  arbiter_.for_each_owner(inode, [&all](auto, const std::vector<FileLock>& held) {
+    all.insert(all.end(), held.begin(), held.end());
+  });
+  return all;
+}
+
+lock::Mode FileLockClient::own_mode(const FileLock& lock) const {
+  lock::Mode mode = lock::Mode::none;
+  for (const FileLock& own : arbiter_.all_own(this_client, lock)) mode = std::max(mode, own.mode);
+  return mode;
 }
 
 bool FileLockClient::concerns(std::uint64_t inode) const {

@@ -31,6 +31,7 @@ class FileLockClient {
     bool may_decide = false;  // The lease is usable, and may have delegations.
     FileLockSession::Messages messages;
     std::vector<lock::FileLockAnswer> ended;  // with the numbers that begin() has returned
+    std::vector<std::uint64_t> wanted;        // files: see Clerk::keep_delegation()
   };
 
   // Begins a call, which ends in this step or a later one. `request` names it for cancel(), or is
@@ -46,6 +47,9 @@ class FileLockClient {
   void recalled(std::uint64_t inode, Step& step);
   // Returns all delegations to the coordinator.
   void return_delegations(Step& step);
+  // These two are as in clerk/clerk.h.
+  bool keep_delegation(std::uint64_t inode);
+  void return_delegation(std::uint64_t inode, Step& step);
 
   // Whether this owner neither holds nor requests a lock on this file.
   bool nothing_to_drop(const FileLock& lock) const;
@@ -53,6 +57,9 @@ class FileLockClient {
   bool concerns(std::uint64_t inode) const;
   // What was granted, here or by the server.
   std::vector<FileLock> held() const { return arbiter_.locks(); }
+  std::vector<FileLock> held(std::uint64_t inode) const;
+  // The strongest mode in which the owner of `lock` holds a byte of its range.
+  lock::Mode own_mode(const FileLock& lock) const;
   // Whether the server knows all of held(), and no call is outstanding.
   bool is_settled() const { return delegations_.empty() && session_.is_idle(); }
 
@@ -73,6 +80,7 @@ class FileLockClient {
   struct Delegation {
     CallNumber number{};
     TimePoint used_at{};
+    enum class Keep : std::uint8_t { no, yes, wanted } keep = Keep::no;
   };
   struct Key {
     std::uint64_t inode = 0;
@@ -90,6 +98,7 @@ class FileLockClient {
   void end(const lock::FileLockAnswer& answer, Step& step);
   std::optional<std::uint64_t> file_that_may_hide_deadlock() const;
   void give_back(std::uint64_t inode, Step& step);
+  void give_back_unless_kept(std::uint64_t inode, Step& step);
   void give_back_idle(Step& step);
 
   FileLockSession session_;

@@ -204,6 +204,23 @@ Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
   co_return is_in_time;
 }
 
+// The invalidation need not wait for a page that the kernel has begun to write by itself.
+Task<void> KernelCache::write_pages_back(fs::InodeNumber inode) {
+  co_await until_thawed();
+  if (!is_serving()) co_return;
+  Connection& connection = parts_->kernel.connection;
+  co_await parts_->pages.flush(inode, Range());
+  connection.drain_waiting();
+  const auto are_answered = [&connection, inode, sent_by = parts_->kernel.now()] {
+    return std::ranges::none_of(connection.replies().unanswered(), [=](const auto& entry) {
+      const Replies::Unanswered& request = entry.second;
+      return request.opcode == FUSE_WRITE && request.inode == inode && request.thread == 0 &&
+             request.since <= sent_by;
+    });
+  };
+  (void)co_await connection.poll(for_ever, are_answered);
+}
+
 void KernelCache::attributes_changed(fs::InodeNumber inode) {
   if (is_serving()) parts_->kernel.invalidate_attributes(inode);
 }
@@ -248,6 +265,10 @@ bool KernelCache::caches_writes(fs::InodeNumber inode) const {
 bool KernelCache::may_have_pages(fs::InodeNumber inode) const {
   const PageGate* gate = is_serving() ? parts_->gates.find(inode) : nullptr;
   return gate != nullptr && gate->may_have_cached() && !parts_->kernel.retained.is_stale(inode);
+}
+
+bool KernelCache::may_have_dirty_pages(fs::InodeNumber inode) const {
+  return is_serving() && parts_->pages.may_have_dirty_pages(inode);
 }
 
 bool KernelCache::may_hold(fs::InodeNumber inode) const {

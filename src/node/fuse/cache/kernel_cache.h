@@ -96,6 +96,7 @@ class KernelCache final : public mount::KernelCache {
   void granted(fs::InodeNumber inode, bool is_intact) override;
   bool keeps_write(fs::InodeNumber inode) const override;
   Task<bool> invalidate_all(TimePoint deadline) override;
+  Task<void> write_pages_back(fs::InodeNumber inode) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;
   std::string path_of(fs::InodeNumber inode) const override;
@@ -114,6 +115,7 @@ class KernelCache final : public mount::KernelCache {
   Task<void> follow_directory(fs::InodeNumber directory) override;
   bool caches_writes(fs::InodeNumber inode) const override;
   bool may_have_pages(fs::InodeNumber inode) const override;
+  bool may_have_dirty_pages(fs::InodeNumber inode) const override;
   fs::Credentials credentials_of(const fs::Caller& caller,
                                  const fs::Permissions& file) const override;
   bool has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode, std::uint32_t uid) const override;

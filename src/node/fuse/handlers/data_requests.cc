@@ -63,9 +63,16 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
 // A discard of pages whose bytes never reached the file must end before the process loses its file
 // locks. Otherwise the next holder of those locks on this machine could read those bytes.
 Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
+  const fs::HandleId handle{in.fh};
   co_await cache_.pages.wait_until_discarded(request.inode);
-  if (!locks_.had_any(request.inode, in.lock_owner)) co_return replies_.done(request);
-  co_await locks_.flush(request, in);
+  Status finished;
+  // A flock ends with RELEASE, which the process's next change may overtake.
+  const bool has_flock =
+      replies_.meters().file_locks.all().contains({raw(request.inode), true, in.fh});
+  if (has_flock || kernel_.handles.is_writable(handle))
+    finished = co_await operations_.flush(handle);
+  const Status unlocked = co_await locks_.flush(request.inode, in.lock_owner);
+  replies_.status(request, finished ? unlocked : finished);
 }
 
 Task<void> DataRequests::release(Request request, fuse_release_in in) {

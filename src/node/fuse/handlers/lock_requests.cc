@@ -149,16 +149,12 @@ void LockRequests::stop() {
   resume();
 }
 
-bool LockRequests::had_any(fs::InodeNumber inode, std::uint64_t owner) {
+Task<Status> LockRequests::flush(fs::InodeNumber inode, std::uint64_t owner) {
   const auto entry = owners_.extract(std::pair(inode, owner));
-  if (entry) owners_by_handle_.erase({inode, entry.mapped(), owner});
-  return !entry.empty();
-}
-
-Task<void> LockRequests::flush(Request request, fuse_flush_in in) {
-  replies_.meters().file_locks.dropped({raw(request.inode), false, in.lock_owner});
-  auto done = co_await operations_.drop_file_locks(request.inode, false, in.lock_owner);
-  replies_.status(request, done);
+  if (!entry) return Task<Status>::ready();
+  owners_by_handle_.erase({inode, entry.mapped(), owner});
+  replies_.meters().file_locks.dropped({raw(inode), false, owner});
+  return operations_.drop_file_locks(inode, false, owner);
 }
 
 Task<void> LockRequests::released(fs::InodeNumber inode, fuse_release_in in) {

@@ -47,10 +47,7 @@ class LockRequests {
   void stop();
 
   // For the closing of a descriptor, at which its process loses its fcntl locks on the file.
-  // had_any() returns whether this lock owner has had any, and forgets the owner. flush() releases
-  // those locks, and answers the FLUSH.
-  bool had_any(fs::InodeNumber inode, std::uint64_t owner);
-  Task<void> flush(Request request, fuse_flush_in in);
+  Task<Status> flush(fs::InodeNumber inode, std::uint64_t owner);
   // A handle is released, and loses its flock and its own fcntl locks.
   Task<void> released(fs::InodeNumber inode, fuse_release_in in);
 

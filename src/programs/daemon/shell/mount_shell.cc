@@ -263,7 +263,8 @@ class MountShell final : public MountHost {
             .survives = survives(),
             .deaths = offer_ ? offer_->deaths : 0,
             .failures = offer_ ? offer_->failures : std::vector<TimePoint>(),
-            .raises_events = raises_events_};
+            .raises_events = raises_events_,
+            .syncs_close = settings_.mount.syncs_close};
   }
 
   Task<Status> take_device(Duration lease_margin) override {

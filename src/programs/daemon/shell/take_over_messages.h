@@ -45,7 +45,7 @@ struct Offer {
   // When its daemons have died or have failed to start, as far as that is recent.
   std::vector<TimePoint> failures;
   std::optional<Death> death;  // Only a watchdog sets it.
-  bool raises_events = false;
+  bool raises_events = false, syncs_close = false;
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -58,6 +58,7 @@ struct Offer {
     }
     if (death || codec::is_decoding(section)) section(54, death);
     if (raises_events || codec::is_decoding(section)) section(55, raises_events);
+    if (syncs_close || codec::is_decoding(section)) section(58, syncs_close);
   }
 };
 

@@ -111,6 +111,14 @@ TEST(TakeOverMessages, AnOfferHasTheSectionOfOnlossOnlyIfTheMountHasThatOption) 
   EXPECT_TRUE(codec::decode_sections<Offer>(bytes).value().fails_after_loss);
 }
 
+// Its number is even, because a successor that does not know the option would drop its promise.
+TEST(TakeOverMessages, AnOfferHasTheSectionOfSynccloseOnlyIfTheMountHasThatOption) {
+  const Bytes bytes = codec::encode_sections(Offer{.syncs_close = true});
+  const ByteView section = ByteView(bytes).subspan(codec::encode_sections(Offer()).size());
+  EXPECT_EQ(absl::BytesToHexString(std::string(as_text(section))), "3a00010000000000000001");
+  EXPECT_TRUE(codec::decode_sections<Offer>(bytes).value().syncs_close);
+}
+
 TEST(TakeOverMessages, TheSectionsOfSurvivalAreSentOnlyIfTheyAreNeeded) {
   const auto added = []<class Message>(const Message& message) {
     const Bytes bytes = codec::encode_sections(message);

@@ -100,15 +100,22 @@ enum class Fault {
   // What holds without fsync (docs/guide/durability.md), shown by
   // sim/scenarios/names/order_test.cc.
   //
-  rename_before_data,       // a rename replaces a file by one that is not committed
-  rename_before_overwrite,  // a rename replaces a file by one whose overwrites are not flushed
-  emptied_file_not_due,     // a rewritten file is committed later than its truncation is durable
-  delta_before_log,         // a delta is sent although earlier records are not durable
-  block_before_log,         // a lone block goes in place although earlier records are not durable
+  order_without_data,         // a file is closed, unlocked or renamed without a commit
+  order_without_overwrites,   // later records do not wait for the flush of a file's overwrites
+  order_not_sealed,           // later changes do not commit a small file that was closed
+  order_pages_before_writes,  // pages of a locked file are taken before its holder's writes
+  order_pages_not_published,  // a write lock is released while the kernel has its stores
+  order_delegation_returned_first,  // a delegation is returned while the kernel has stores
+  overwrite_before_log,      // bytes are overwritten in place before earlier records are durable
+  ordered_data_not_awaited,  // a round of the log does not wait for the data that it exposes
+  ordered_data_not_flushed,  // a round of the log does not flush the data that it exposes
+  emptied_file_not_due,      // a rewritten file is committed later than its truncation is durable
+  delta_before_log,          // a delta is sent although earlier records are not durable
+  block_before_log,          // a lone block goes in place although earlier records are not durable
   // Rules of ordered batches (docs/design/log.md, "Ordered batches").
   ordered_record_before_data,   // the server writes a record before it has flushed the data
   ordered_blocks_before_flush,  // the server writes blocks before it has flushed their records
-  ordered_undo_after_record,    // a record without its data is written before its undo record
+  ordered_undo_after_record,    // a record without its data is written before what makes up for it
   ordered_data_declared_early,  // data count as flushed while they are on their way with a record
   // Rules of the kernel's cache (docs/design/kernel.md), shown by the stress test of two real
   // mounts.

@@ -1,7 +1,7 @@
-// Space of the host that is held back for metadata. If something else fills the host's disk, a new
-// inode or directory block could not be written. Its lock could then not be released, and other
-// mounts could not even remove files. So the store keeps 4 MiB allocated, the *ballast*, and frees
-// them block by block for such writes.
+// Space of the host that is held back for what the logs have promised. If something else fills the
+// host's disk, a new inode or directory block could not be written, nor the data of a file that are
+// in a log. Their lock could then not be released, and other mounts could not even remove files. So
+// the store keeps 16 MiB allocated, the *ballast*, and frees them block by block for such writes.
 //
 // The space is in a file without a name, so it is no part of the store and ends with the process.
 //
@@ -41,7 +41,7 @@ class Ballast {
   }
 
  private:
-  static constexpr std::uint64_t size_max = 4u << 20, step = os::host_block;  // bytes
+  static constexpr std::uint64_t size_max = 16u << 20, step = os::host_block;  // bytes
 
   os::FileDescriptor file_;
   std::uint64_t size_ = 0;

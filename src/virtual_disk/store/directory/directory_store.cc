@@ -319,7 +319,8 @@ Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lea
   while (state.snapshots.needs(to.segment, {to.offset, end})) {
     if (!guard) guard.emplace(state, lease);
     const Status kept = co_await state.keep(to.segment, {to.offset, end});
-    if (!is_region || !state.ballast.makes_room_for(kept)) CO_TRY_STATUS(kept);
+    const bool is_promised = is_region || durability == disk::Durability::logged;
+    if (!is_promised || !state.ballast.makes_room_for(kept)) CO_TRY_STATUS(kept);
   }
   CO_TRY(const SegmentFilePointer file, state.find_or_make(to.segment));
   // Update the length even after an error, because part of the data may have been written.
@@ -584,6 +585,12 @@ Result<disk::Usage> DirectoryStore::State::usage() const {
   disk::Usage space;
   space.total = static_cast<std::uint64_t>(status.f_blocks) * status.f_frsize;
   space.available = static_cast<std::uint64_t>(status.f_bavail) * status.f_frsize;
+  // Each file beyond 64 KiB takes an inode of the host. When few are left, each stands for so
+  // little space that mounts refuse writes before a write-back finds none.
+  constexpr std::uint64_t few_inodes = 16'384, bytes_per_inode = 256u << 10;
+  if (status.f_files != 0 && status.f_favail < few_inodes) {
+    space.available = std::min<std::uint64_t>(space.available, status.f_favail * bytes_per_inode);
+  }
   if (snapshots.any()) space.available -= std::min(space.available, snapshot_reserve());
   return space;
 }

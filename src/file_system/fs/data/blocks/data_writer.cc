@@ -20,6 +20,10 @@ using format::small_limit;
 // cleared tail along.
 constexpr std::uint64_t deferred_commit_bytes = (128u << 10) + 2 * block_size;
 constexpr std::size_t deferred_commit_runs = 256;
+// The most dirty data that one commit leaves to the round of its record.
+constexpr std::uint64_t ordered_commit_bytes = (1u << 20) + 2 * block_size;
+// Beyond this pressure of the log, commits wait for their data, and so leave the log to others.
+constexpr double log_pressure_max = 0.9;
 // The most writes to existing places that go in one request with their record.
 constexpr std::size_t writes_with_record_max = 128;
 // One reservation pays for a record and its undo record. Each has at most the inode, the allocation
@@ -44,6 +48,28 @@ std::vector<std::size_t> unplaced_pages(const InodeView& view, const File& file)
   std::vector<std::size_t> pages = dirty_small_pages(file);
   std::erase_if(pages, [&view](std::size_t page) { return view.small(page) != 0; });
   return pages;
+}
+
+// The bytes of all pages that `data` touch.
+std::uint64_t bytes_in_pages(const cache::DirtyData& data) {
+  std::uint64_t bytes = 0, end = 0;
+  for (const auto& [start, run] : data.runs()) {
+    const std::uint64_t begin = std::max(end, page_down(start));
+    end = page_up(start + run.size());
+    bytes += end - begin;
+  }
+  return bytes;
+}
+
+// Whether writing `data` in place changes bytes that the inode shows already.
+bool overwrites(const InodeView& view, const cache::DirtyData& data) {
+  if (data.empty() || data.runs().begin()->first >= view.size()) return false;
+  if (view.data_segment() != 0) return true;
+  for (std::size_t page = 0; page < small_count && page * block_size < view.size(); ++page) {
+    const std::uint64_t begin = page * block_size, end = std::min(begin + block_size, view.size());
+    if (view.small(page) != 0 && !data.overlapping(begin, end).empty()) return true;
+  }
+  return false;
 }
 
 // Whether all that is dirty lies in places that the file has, before the end that its inode tells,
@@ -80,6 +106,17 @@ std::uint64_t bytes_of(const std::vector<disk::Write>& writes) {
   std::uint64_t bytes = 0;
   for (const disk::Write& one : writes) bytes += one.data.size();
   return bytes;
+}
+
+// Whether a record can name the place of this write.
+bool is_in_reach(const disk::Write& one) {
+  return one.to.offset + one.data.size() <= format::data_range_limit;
+}
+
+// Whether one record can hold these writes, and so many new small blocks.
+bool is_small(const std::vector<disk::Write>& writes, std::size_t new_blocks) {
+  return bytes_of(writes) + new_blocks * block_size <= deferred_commit_bytes &&
+         writes.size() <= deferred_commit_runs && std::ranges::all_of(writes, is_in_reach);
 }
 
 // Whether the file's data must be durable before the record of its commit, unless they are in it.
@@ -148,6 +185,19 @@ Task<Status> DataWriter::write(File& file, BlockRef block, std::uint64_t offset,
   co_return Status();
 }
 
+bool DataWriter::must_wait_to_write(const BlockRef& block, std::uint64_t offset,
+                                    std::uint64_t length) const {
+  const bool grows = offset + length > files_.view(block.bytes()).size();
+  return expectations_.needs_check(block, offset, offset + length) ||
+         (grows && !files_.has_clean_tail(number_of(block.bytes())));
+}
+
+bool DataWriter::may_be_stuck(InodeNumber inode) const {
+  if (!disk_.traits().is_write_through || !files_[inode].has_own_changes()) return false;
+  const BlockRef block = inodes_.find(inode);
+  return !block || InodeView(block.bytes()).data_segment() != 0;
+}
+
 // ---- The segment and the tail ----
 
 Task<Status> DataWriter::take_segment(File& file, Waiter waiter) {
@@ -165,10 +215,14 @@ Task<Status> DataWriter::take_segment(File& file, Waiter waiter) {
   // more, and must be empty.
   const disk::Address whole{disk::Segment{segment}, 0};
   bool is_empty = false;
-  if (waiter != Waiter::none && disk_is_remote_)
+  if (waiter != Waiter::none && disk_is_remote_) {
     is_empty = co_await allocator_.is_empty_segment(segment);
+  }
   Status emptied;
-  if (!is_empty) emptied = co_await disk_.discard(whole, ~std::uint64_t{0}, lease_.number());
+  if (!is_empty) {
+    file.begin_unflushed_write();
+    emptied = co_await disk_.discard(whole, ~std::uint64_t{0}, lease_.number());
+  }
   if (emptied) {
     file.segment_taken(segment);
   } else {
@@ -240,7 +294,7 @@ Task<Status> DataWriter::log_tail(InodeNumber inode) {
   co_return co_await log_.sync_all();
 }
 
-// Returns nothing if only the disk knows, or if asking it costs no round trip.
+// Returns nothing if only the disk knows.
 std::optional<std::uint64_t> DataWriter::known_space(const File& file, const BlockRef& block,
                                                      std::uint64_t size) const {
   const InodeView view(block.bytes());
@@ -249,7 +303,7 @@ std::optional<std::uint64_t> DataWriter::known_space(const File& file, const Blo
   if (map.segment() == 0) return logged;
   // With no hole in it, the space cannot have grown.
   if (!file.changes().space_changed && file.changes().segment == 0 && logged >= size) return logged;
-  if (!disk_is_remote_ || map.may_have_holes()) return std::nullopt;
+  if (map.may_have_holes()) return std::nullopt;
   const bool may_be_preallocated =
       disk_.traits().reserves_space && logged > space_without_holes(view, view.size());
   if (!may_be_preallocated) return space_without_holes(view, size);
@@ -270,6 +324,23 @@ Task<std::uint64_t> DataWriter::space_of_segment(const File& file, BlockRef bloc
 }
 
 // ---- Ahead of the record ----
+
+Task<Status> DataWriter::wait_for_earlier_records(const File& file) {
+  const LogPosition earlier = file.changes().written_after;
+  if (earlier <= cache_.committed() || planted(Fault::overwrite_before_log)) {
+    return Task<Status>::ready();
+  }
+  rarely<"fs: an overwrite waits for earlier records">();
+  return log_.make_durable(earlier);
+}
+
+// Whether the file has overwrites that had better go into their record. In place they would have to
+// wait for earlier records, or a crash could keep only some of them.
+bool DataWriter::needs_record_for(const File& file, const InodeView& view) const {
+  const bool overtakes = cache_.committed() < file.changes().written_after;
+  const bool is_atomic = file.changes().is_atomic || files_.is_sealed(file.inode());
+  return (overtakes || is_atomic) && overwrites(view, file.data());
+}
 
 Task<Status> DataWriter::write_early(InodeNumber inode) {
   CO_TRY(const BlockRef block, co_await prepare_early_write(inode));
@@ -300,11 +371,15 @@ Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode) {
   const bool is_write_through = disk_.traits().is_write_through;
   const bool syncs_log = log_.durable() < log_.end();
   // On a pool, a write into a hole may have to create its object.
-  const auto is_logged = [this](const disk::Write& one) { return logged_data_.holds(one); };
+  const auto is_logged = [this](const disk::Write& one) { return logged_data_.is_in_way_of(one); };
   const bool takes_more_trips = std::ranges::any_of(batch.writes, is_logged) ||
+                                needs_record_for(*file, InodeView(block.bytes())) ||
                                 (is_write_through && (syncs_log || map.may_have_holes())) ||
                                 (syncs_log && log_.takes_data_along() && !map.may_have_holes());
-  if (takes_more_trips && may_defer(*file, batch.writes)) co_return false;
+  if (files_.is_sealed(inode) || (takes_more_trips && may_defer(*file, batch.writes))) {
+    co_return false;
+  }
+  if (!sent.empty()) CO_TRY_STATUS(co_await wait_for_earlier_records(*file));
   rarely<"fs: data are written over without a record">();
   file->begin_unflushed_write();
   // The lock stays pinned during the flush. So the write does not include it if readers would wait,
@@ -323,6 +398,9 @@ Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode) {
 }
 
 Task<Status> DataWriter::write_runs(File& file, BlockRef block, cache::DirtyData sent) {
+  if (overwrites(InodeView(block.bytes()), sent)) {
+    CO_TRY_STATUS(co_await wait_for_earlier_records(file));
+  }
   std::vector<disk::Write> writes = placed_writes(FileView(block.bytes(), file), sent);
   CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(writes), lease_.number(),
                                          disk::Durability::retain));
@@ -357,8 +435,11 @@ struct DataWriter::Plan {
   std::optional<Undo> undo;
   std::optional<std::int64_t> ctime;  // that of the newest change which the plan covers
 
-  // Data that have a place are written there before the record, or are deferred.
-  std::vector<disk::Write> direct, deferred;
+  // The writes of the data that have a place.
+  std::vector<disk::Write> placed;
+  // The pages that `placed` has whole, although only a part of them is dirty (fill_pages()).
+  cache::DirtyData filled;
+  wal::Reservation for_copies;  // of WriteMode::ordered
   // New small blocks for the other pages, chosen but not in use before the record.
   std::optional<PinnedAllocGroup> alloc_group;
   std::vector<std::size_t> pages;
@@ -371,10 +452,13 @@ struct DataWriter::Plan {
   ExpectedData fresh;
 
   bool is_in_record() const { return mode == WriteMode::logged || mode == WriteMode::deferred; }
+  // Whether the data are still in memory when the record is appended.
+  bool is_unsent() const { return mode == WriteMode::deferred || mode == WriteMode::ordered; }
   // What the data, and the record that retires them, may take in the log; 0 if none are logged.
   std::uint64_t log_bytes() const {
-    std::uint64_t sum = is_in_record() ? format::record_size_bound(pages.size()) : 0;
-    for (const disk::Write& one : deferred) sum += format::data_range_size_bound(one.data.size());
+    if (!is_in_record()) return 0;
+    std::uint64_t sum = format::record_size_bound(pages.size());
+    for (const disk::Write& one : placed) sum += format::data_range_size_bound(one.data.size());
     return sum == 0 ? 0 : sum + wal::record_overhead + LoggedData::retire_bytes;
   }
 };
@@ -403,7 +487,8 @@ Task<Status> DataWriter::write_out(InodeNumber inode, Waiter waiter) {
     co_return written;
   // Then free blocks can be used that have space on the disk.
   CO_TRY_STATUS(co_await logged_data_.retire(LoggedData::small_blocks));
-  co_return co_await write_to_places(*file, block, Waiter::none, /*may_undo=*/false);
+  const Waiter again = waiter == Waiter::order ? waiter : Waiter::none;
+  co_return co_await write_to_places(*file, block, again, /*may_undo=*/false);
 }
 
 bool DataWriter::needs_alloc_group(InodeNumber inode) const {
@@ -432,11 +517,12 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
       CO_TRY_STATUS(co_await take_segment(file, waiter));
     }
   }
-  plan.direct = placed_writes(map, file.data());
+  plan.placed = placed_writes(map, file.data());
   plan.space = known_space(file, block, map.size());
   plan.fresh = expectations_.with_sent(file, block, file.data());
-  plan.mode = choose_mode(file, block, plan);
+  plan.mode = co_await choose_mode(file, block, plan);
   if (plan.mode != WriteMode::deferred) {
+    if (overwrites(view, file.data())) CO_TRY_STATUS(co_await wait_for_earlier_records(file));
     CO_TRY_STATUS(co_await list_tail(block, unlogged_growth(view, file)));
   }
   CO_TRY(wal::Reservation reservation,
@@ -446,7 +532,7 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   std::uint64_t unmeasured = 0;  // bytes
   if (may_undo && may_send_with_record(file, plan)) {
     plan.undo = prepare_undo(file, block);  // Nothing waits from here to send_with_record().
-  } else if (plan.mode != WriteMode::deferred) {
+  } else if (!plan.is_unsent()) {
     const Status sent = co_await send(file, block, plan);
     if (!sent) {
       // Writes that did go out must not be retried once another mount may own their blocks.
@@ -467,6 +553,7 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   const LogPosition end = log_.end();
   if (plan.mode == WriteMode::overwrite) {
     unflushed_overwrites_.note(file.inode(), end, log_.durable());
+    if (files_.is_sealed(file.inode())) log_.flush_before(wal::next(end));
   }
   const Result<LogPosition> position = log_places(file, block, plan, expected, reservation);
   allocator_.unreserve_small(plan.numbers);
@@ -474,48 +561,99 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
   if (plan.undo) {
     CO_TRY_STATUS(co_await send_with_record(file, block, plan, reservation));
   } else if (*position == end && plan.mode != WriteMode::flushed_first) {
+    CHECK(plan.mode != WriteMode::ordered);
     // Data are normally flushed with the record that follows them, before the lock is released. But
     // there is no record if a change of attributes has logged the times already.
     CO_TRY_STATUS(co_await disk_.flush_retained());
   }
   data_cache_.written_back(file, file.committed(*position));
+  data_cache_.keep(file.inode(), plan.filled);  // The next append then need not read its page.
   if (unmeasured > 0 && map.is_logged_sparse()) file.space_estimated(view, unmeasured);
   if (!postponed.empty()) file.expect_later(view, std::move(postponed));
   co_return Status();
 }
 
-// Also moves the writes that are to be deferred from `plan.direct` to `plan.deferred`.
-//
-// A pool takes deferred data even when it is full. Another disk must have given them space, so
-// there only overwrites of logged blocks are deferred, which would else have to be retired first.
-WriteMode DataWriter::choose_mode(const File& file, const BlockRef& block, Plan& plan) {
+// A pool takes deferred data even when it is full, and an fsync defers all that it can there. On a
+// directory store it does so only where a write in place would have to wait for the log.
+Task<WriteMode> DataWriter::choose_mode(const File& file, BlockRef block, Plan& plan) {
+  if (plan.waiter == Waiter::order) co_return co_await choose_for_order(file, block, plan);
   const InodeView view(block.bytes());
   const bool is_pool = disk_.traits().is_write_through;
-  if (plan.waiter == Waiter::fsync && may_defer(file, plan.direct)) {
-    if (is_pool) {
-      plan.deferred = std::exchange(plan.direct, {});
-      return WriteMode::deferred;
+  if (plan.waiter == Waiter::fsync) {
+    const auto is_logged = [this](const disk::Write& one) {
+      return logged_data_.is_in_way_of(one);
+    };
+    const bool saves_trips =
+        is_pool || needs_record_for(file, view) || std::ranges::any_of(plan.placed, is_logged);
+    if (saves_trips && (may_defer(file, plan.placed) || files_.is_sealed(file.inode()))) {
+      const bool are_whole = co_await fill_pages(file, block, plan);
+      if (are_whole && is_small(plan.placed, plan.pages.size())) co_return WriteMode::deferred;
     }
-    std::vector<disk::Write> held, others;
-    for (const disk::Write& one : plan.direct)
-      (logged_data_.holds(one) ? held : others).push_back(one);
-    if (auto whole = logged_data_.whole_blocks(held)) {
-      plan.deferred = *std::move(whole);
-      plan.direct = std::move(others);
-    }
+    const bool may_log = !is_pool && plan.placed.empty() && !plan.pages.empty() &&
+                         !has_unflushed_overwrites(file.inode());
+    if (may_log && logged_data_.is_worth_it()) co_return WriteMode::logged;
   }
-  const bool may_log = plan.waiter != Waiter::none && !is_pool && plan.direct.empty() &&
-                       FileView(block.bytes(), file).segment() == 0 &&
-                       !has_unflushed_overwrites(file.inode());
-  if (may_log && (plan.pages.empty() ? !plan.deferred.empty() : logged_data_.is_worth_it())) {
-    return WriteMode::logged;
-  }
-  if (planted(Fault::release_before_flush)) return WriteMode::overwrite;
+  if (planted(Fault::release_before_flush)) co_return WriteMode::overwrite;
   // Nobody waits for a commit in the background, so it affords a flush to add expected data.
   const bool adds_expected = plan.waiter == Waiter::none &&
                              (!plan.fresh.empty() || ExpectedData::of(view).is_incomplete());
   const bool needs_flush = !plan.pages.empty() || needs_data_first(view, file) || adds_expected;
-  return needs_flush ? WriteMode::flushed_first : WriteMode::overwrite;
+  co_return needs_flush ? WriteMode::flushed_first : WriteMode::overwrite;
+}
+
+// The file was sealed when there was room for it. Its data go into the log even if that room is
+// gone by now, because every change of the mount may be waiting for this commit.
+Task<WriteMode> DataWriter::choose_for_order(const File& file, BlockRef block, Plan& plan) {
+  const InodeView view(block.bytes());
+  const std::uint64_t bytes = bytes_in_pages(file.data());
+  const bool has_room = bytes <= ordered_commit_bytes && !file.refusal() && has_room_for(bytes);
+  if (!has_room) logged_data_.write_behind();
+  if (file.data().empty() || (!has_room && !files_.is_sealed(file.inode()))) {
+    co_return WriteMode::sent_first;
+  }
+  const bool are_whole = co_await fill_pages(file, block, plan);
+  if (!are_whole) co_return WriteMode::sent_first;
+  const bool exposes = !plan.pages.empty() || file.changes().segment != 0 ||
+                       FileView(block.bytes(), file).size() > view.size();
+  if (has_room && exposes && !overwrites(view, file.data()) &&
+      std::ranges::all_of(plan.placed, is_in_reach)) {
+    if (auto space = logged_data_.try_to_order(plan.placed, plan.pages.size())) {
+      plan.for_copies = *std::move(space);
+      co_return WriteMode::ordered;
+    }
+  }
+  co_return is_small(plan.placed, plan.pages.size()) ? WriteMode::deferred : WriteMode::sent_first;
+}
+
+// On a directory store, extends `plan.placed` to whole pages, as data in the log must be there
+// (LoggedData::logged()). Returns false if the rest of a page cannot be read.
+Task<bool> DataWriter::fill_pages(const File& file, BlockRef block, Plan& plan) {
+  if (disk_.traits().is_write_through) co_return true;
+  const FileView map(block.bytes(), file);
+  const InodeView view(block.bytes());
+  // No bytes of the file are on the disk from here on.
+  std::uint64_t stored_end = view.inline_length() > 0 ? 0 : view.size();
+  if (file.changes().early_bytes > 0 || file.changes().data_written) stored_end = map.size();
+  cache::DirtyData whole = file.data();
+  for (const auto& [start, run] : file.data().runs()) {
+    for (const std::uint64_t page : {page_down(start), page_down(start + run.size() - 1)}) {
+      if (whole.covers(page, page + block_size)) continue;
+      if (page >= format::data_range_limit) co_return false;
+      Bytes bytes(block_size);
+      if (page < stored_end && !whole.covers(page, std::min(page + block_size, stored_end))) {
+        const Result<Bytes> read = co_await data_cache_.read(file.inode(), page, block_size,
+                                                             Destination::application, block);
+        if (!read) co_return false;
+        std::ranges::copy(*read, bytes.begin());
+      }
+      whole.overlay(page, bytes);
+      const SharedBytes all(std::move(bytes));
+      whole.insert(page, all);
+      plan.filled.insert(page, all.slice(0, std::min(block_size, map.size() - page)));
+    }
+  }
+  plan.placed = placed_writes(map, whole);
+  co_return true;
 }
 
 // The conditions under which the record of `plan` may be appended now. A commit waits several times
@@ -525,16 +663,15 @@ void DataWriter::check_plan(const File& file, const BlockRef& block, const Plan&
   const bool is_pool = disk_.traits().is_write_through;
   // The commit forgets all dirty data, so the plan must have a place for each byte of them.
   CHECK(file.changes().ctime == plan.ctime);
-  CHECK(bytes_of(plan.direct) + bytes_of(plan.deferred) + plan.blocks.bytes() >=
-        file.data().bytes());
+  CHECK(bytes_of(plan.placed) + plan.blocks.bytes() >= file.data().bytes());
   CHECK(plan.numbers.size() == plan.pages.size());
   CHECK(plan.pages.empty() || (plan.alloc_group && map.segment() == 0));
   CHECK(plan.space.has_value());
-  // A revoke may have retired the file's logged data already, and it commits without a waiter.
-  CHECK(plan.log_bytes() == 0 || plan.waiter != Waiter::none);
-  // Deferred data are never given up, so the disk must not be refusing them.
-  CHECK(plan.deferred.empty() || (plan.waiter == Waiter::fsync && !file.refusal()));
-  CHECK(bytes_of(plan.deferred) <= deferred_commit_bytes);
+  // No overwrite has overtaken an earlier record.
+  if (plan.mode != WriteMode::deferred && !planted(Fault::overwrite_before_log)) {
+    CHECK(file.changes().written_after <= cache_.committed() ||
+          !overwrites(InodeView(block.bytes()), file.data()));
+  }
   if (plan.undo) {
     CHECK(plan.waiter == Waiter::fsync && !is_pool);
     CHECK(!file.has_delta());  // No undo record could make a void delta valid again.
@@ -549,13 +686,20 @@ void DataWriter::check_plan(const File& file, const BlockRef& block, const Plan&
       CHECK(!needs_data_first(InodeView(block.bytes()), file));
       break;
     case WriteMode::logged:  // The record has all data of the file that may not be durable.
-      CHECK(!is_pool && plan.direct.empty());
+      CHECK(plan.waiter == Waiter::fsync && !is_pool && plan.placed.empty());
       CHECK(map.segment() == 0);
       CHECK(!has_unflushed_overwrites(file.inode()));
       break;
-    case WriteMode::deferred:  // A pool's writes are durable, and the record has the rest.
-      CHECK(is_pool && plan.direct.empty());
-      CHECK(plan.waiter == Waiter::fsync);
+    case WriteMode::deferred:  // These data are never given up, so the disk must not refuse them.
+      CHECK(plan.waiter != Waiter::none && !file.refusal());
+      CHECK(is_small(plan.placed, plan.pages.size()));
+      break;
+    case WriteMode::ordered:  // The data can survive without their record, so they do not show.
+      CHECK(plan.waiter == Waiter::order && !file.refusal());
+      CHECK(!overwrites(InodeView(block.bytes()), file.data()));
+      break;
+    case WriteMode::sent_first:
+      CHECK(plan.waiter == Waiter::order);
       break;
   }
 }
@@ -593,11 +737,23 @@ Task<ExpectedData> DataWriter::add_expected(const File& file, BlockRef block, co
   co_return postponed;
 }
 
+bool DataWriter::has_room_for(std::uint64_t bytes) const {
+  return logged_data_.has_room_for(bytes) && !budget_.is_disk_nearly_full() &&
+         log_.pressure() < log_pressure_max;
+}
+
+bool DataWriter::fits_in_record(const File& file, std::uint64_t further) const {
+  if (file.refusal() || file.data().runs().size() >= deferred_commit_runs) return false;
+  const std::uint64_t bytes =
+      bytes_in_pages(file.data()) + (further > 0 ? page_up(further) + block_size : 0);
+  return bytes <= deferred_commit_bytes && has_room_for(bytes);
+}
+
+// Whether an fsync may defer these writes of the file.
 bool DataWriter::may_defer(const File& file, const std::vector<disk::Write>& writes) const {
-  const cache::DirtyData& data = file.data();
+  if (!disk_.traits().is_write_through) return fits_in_record(file);
   return logged_data_.may_defer(writes) && !file.refusal() &&
-         data.bytes() <= deferred_commit_bytes && data.runs().size() <= deferred_commit_runs &&
-         data.end() <= format::data_range_limit;
+         file.data().bytes() <= deferred_commit_bytes;
 }
 
 Task<Status> DataWriter::plan_small(const File& file, Plan& plan) {
@@ -625,11 +781,11 @@ Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
   const bool flushes = plan.mode == WriteMode::flushed_first;
   const bool saves_trips =
       plan.waiter != Waiter::none && disk_is_remote_ && !disk_.traits().is_write_through;
-  if (!saves_trips && flushes && plan.direct.empty() && !plan.pages.empty()) {
+  if (!saves_trips && flushes && plan.placed.empty() && !plan.pages.empty()) {
     co_return co_await new_blocks_.write_and_flush(plan.blocks);
   }
   disk::Batch batch{NewBlocks::writes_of(plan.blocks)};
-  batch.writes.insert(batch.writes.end(), plan.direct.begin(), plan.direct.end());
+  batch.writes.insert(batch.writes.end(), plan.placed.begin(), plan.placed.end());
   if (!plan.space) batch.measured = disk::Segment{FileView(block.bytes(), file).segment()};
   const bool has_steps = batch.measured || (flushes && !batch.writes.empty());
   if (saves_trips && has_steps && disk::fits_in_batch(batch.writes)) {
@@ -650,17 +806,17 @@ Task<Status> DataWriter::send(const File& file, BlockRef block, Plan& plan) {
 // Whether the data may go in one request with their record. While a round of the log is in
 // progress, the record has to wait anyway, and the data are better sent meanwhile.
 bool DataWriter::may_send_with_record(File& file, const Plan& plan) {
-  if (plan.waiter != Waiter::fsync || !log_.takes_data_along()) return false;
-  if (plan.direct.empty() && plan.pages.empty()) return false;
-  if (file.data().bytes() > deferred_commit_bytes || plan.direct.size() > writes_with_record_max) {
+  if (plan.waiter != Waiter::fsync || plan.is_unsent() || !log_.takes_data_along()) return false;
+  if (plan.placed.empty() && plan.pages.empty()) return false;
+  if (file.data().bytes() > deferred_commit_bytes || plan.placed.size() > writes_with_record_max) {
     return false;
   }
   // The record needs the space, which the disk could tell only after the data. It would also make a
   // delta void, which no undo record could take back. Data that were refused will be so again.
   if (!plan.space || file.has_delta() || file.refusal()) return false;
   // The writes pass by LoggedData, which would first have to retire what they overwrite.
-  const auto is_logged = [this](const disk::Write& one) { return logged_data_.holds(one); };
-  if (std::ranges::any_of(plan.direct, is_logged)) return false;
+  const auto is_logged = [this](const disk::Write& one) { return logged_data_.is_in_way_of(one); };
+  if (std::ranges::any_of(plan.placed, is_logged)) return false;
   // The lock stays pinned during the flush, for which readers need not wait otherwise.
   return plan.mode == WriteMode::flushed_first || !file.take_was_read();
 }
@@ -683,7 +839,7 @@ Task<Status> DataWriter::send_with_record(File& file, BlockRef block, const Plan
                                           wal::Reservation& reservation) {
   file.growth_charged(InodeView(block.bytes()).size());
   std::vector<disk::Write> data = NewBlocks::writes_of(plan.blocks);
-  data.insert(data.end(), plan.direct.begin(), plan.direct.end());
+  data.insert(data.end(), plan.placed.begin(), plan.placed.end());
   disk::DataOrder order = disk::DataOrder::flushed_with;
   if (plan.mode == WriteMode::logged) order = disk::DataOrder::accepted;
   if (plan.mode == WriteMode::flushed_first) order = disk::DataOrder::flushed_first;
@@ -719,7 +875,7 @@ Status DataWriter::log_undo(File& file, const BlockRef& block, const Plan& plan,
   return {};
 }
 
-// Returns a lower bound for the space that a sparse file's segment takes once the deferred data of
+// Returns a lower bound for the space that a sparse file's segment takes once the unsent data of
 // `plan` are in place, in bytes.
 Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, const Plan& plan) {
   const UncommittedChanges& changes = file.changes();
@@ -730,15 +886,15 @@ Task<std::uint64_t> DataWriter::least_space(const File& file, BlockRef block, co
     before = co_await space_of_segment(file, block, size);
   }
   const std::uint64_t old_end = page_up(InodeView(block.bytes()).size());
-  std::uint64_t deferred = 0, appended = 0;
-  for (const auto& [to, data] : plan.deferred) {
+  std::uint64_t unsent = 0, appended = 0;
+  for (const auto& [to, data] : plan.placed) {
     if (!format::is_data_segment(raw(to.segment))) continue;
-    deferred += data.size();
+    unsent += data.size();
     appended +=
         std::max(page_up(to.offset + data.size()), old_end) - std::max(page_up(to.offset), old_end);
   }
   if (changes.space_changed || changes.data_written) appended = 0;  // `before` may include them.
-  co_return std::max(before + appended, page_up(deferred));
+  co_return std::max(before + appended, page_up(unsent));
 }
 
 Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& block,
@@ -762,8 +918,8 @@ Result<LogPosition> DataWriter::log_inline(const File& file, const BlockRef& blo
   return transaction.commit(reservation);
 }
 
-Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& block,
-                                           const Plan& plan, const ExpectedData& expected,
+Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& block, Plan& plan,
+                                           const ExpectedData& expected,
                                            wal::Reservation& reservation) {
   Transaction transaction(cache_);
   MutableByteView bytes = transaction.edit(block);
@@ -773,13 +929,10 @@ Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& blo
     editor.small(plan.pages[i], plan.numbers[i]);
     if (plan.is_in_record()) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
   }
-  for (const auto& [to, data] : plan.deferred) {
-    if (disk_.traits().is_write_through) {
-      transaction.log_data(to, data.view());
-    } else {
-      transaction.log_data(to.offset / block_size, data.view());  // A replay need not read it.
-    }
+  if (plan.mode == WriteMode::deferred) {
+    for (const auto& [to, data] : plan.placed) transaction.log_data(to, data.view());
   }
+  if (plan.mode == WriteMode::ordered) transaction.follow_data();
   if (file.changes().segment != 0) {
     editor.data_segment(file.changes().segment);
     orphans_.remove(transaction, Orphan{OrphanKind::pending_segment, file.changes().segment});
@@ -792,16 +945,32 @@ Result<LogPosition> DataWriter::log_places(const File& file, const BlockRef& blo
   }
   expected.store(bytes);
   show_changes(bytes, file);
+  const LogPosition before = log_.end();
   TRY(const LogPosition position, transaction.commit(reservation));
-  if (plan.log_bytes() == 0) return position;
-  std::vector<disk::Write> made, deferred = plan.deferred;
-  for (std::size_t i = 0; plan.is_in_record() && i < plan.pages.size(); ++i) {
-    const disk::Address to{disk::Segment{format::small_segment}, plan.numbers[i] * block_size};
-    (plan.mode == WriteMode::deferred ? deferred : made).push_back({to, plan.bytes[i]});
-  }
-  logged_data_.logged(position, file.inode(), made, deferred,
-                      reservation.split(LoggedData::retire_bytes), plan.undo.has_value());
+  if (position > before) hand_data_on(file, plan, position, reservation);
   return position;
+}
+
+// Tells the log and LoggedData what `record`, which has just been appended, depends on.
+void DataWriter::hand_data_on(const File& file, Plan& plan, LogPosition record,
+                              wal::Reservation& reservation) {
+  const UncommittedChanges& changes = file.changes();
+  const bool has_unflushed = changes.has_unflushed || changes.data_written ||
+                             changes.space_changed || has_unflushed_overwrites(file.inode());
+  if (plan.mode == WriteMode::ordered || plan.mode == WriteMode::sent_first ||
+      (plan.mode == WriteMode::deferred && has_unflushed)) {
+    log_.flush_before(record);
+  }
+  if (plan.mode != WriteMode::ordered && plan.log_bytes() == 0) return;
+  std::vector<disk::Write> writes = NewBlocks::writes_of(plan.blocks);
+  writes.insert(writes.end(), plan.placed.begin(), plan.placed.end());
+  if (plan.mode == WriteMode::ordered) {
+    return logged_data_.ordered(record, file.inode(), writes, std::move(plan.for_copies));
+  }
+  const std::vector<disk::Write> none;
+  const bool are_made = plan.mode == WriteMode::logged;
+  logged_data_.logged(record, file.inode(), are_made ? writes : none, are_made ? none : writes,
+                      reservation.split(LoggedData::retire_bytes), plan.undo.has_value());
 }
 
 }  // namespace plumeria::fs

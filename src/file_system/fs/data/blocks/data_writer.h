@@ -26,9 +26,9 @@ namespace plumeria::fs {
 // Who waits for a commit. That decides how its data become durable (docs/design/log.md, "The round
 // trips of an fsync").
 enum class Waiter : std::uint8_t {
-  none,    // The data are flushed before their record, by a flush that many files share.
-  rename,  // Flushes are as few as possible, so new small blocks go into the record too.
-  fsync,   // As for `rename`, and the write in place of logged data may be deferred.
+  none,   // The data are flushed before their record, by a flush that many files share.
+  order,  // Only the record's place in the log matters, so the disk is not waited for if possible.
+  fsync,  // The record is synced next, so flushes are as few as possible.
 };
 
 // How the data of a commit become durable, in relation to its record (docs/design/log.md, "Write
@@ -36,8 +36,10 @@ enum class Waiter : std::uint8_t {
 enum class WriteMode : std::uint8_t {
   flushed_first,  // They are written in place and flushed, and then the record is appended.
   overwrite,      // They are written in place, and share the flush of the record.
-  logged,         // The record has them. New small blocks are also written in place, unflushed.
-  deferred,       // The record has them, and they are written in place after it. Only on a pool.
+  logged,         // The record has them, and they also go to new small blocks, unflushed.
+  deferred,       // The record has them, and they are written in place after it.
+  ordered,        // They go in place in the background, and the record's round waits for them.
+  sent_first,     // They are written in place, and the record's round flushes them.
 };
 
 // Copies the file's uncommitted mtime and ctime, if it has any, into the inode.
@@ -49,6 +51,7 @@ struct DataWriterUses {
   wal::Log& log_;
   cache::BlockCache& cache_;
   Lease& lease_;
+  const DirtyBudget& budget_;
   FileTable& files_;
   Inodes& inodes_;
   DataCache& data_cache_;
@@ -88,10 +91,21 @@ class DataWriter : private DataWriterUses {
   Task<Status> write_out(InodeNumber inode, Waiter waiter);
   // Whether write_out() will pin an allocation group, as far as the cache tells. Needs no pin.
   bool needs_alloc_group(InodeNumber inode) const;
+  // Whether one record could hold the file's dirty data with `further` more bytes, and the mount
+  // has room for that now. If the file is sealed then, its commit need not wait for the disk.
+  bool fits_in_record(const File& file, std::uint64_t further = 0) const;
+  // Whether write() would wait for the disk.
+  bool must_wait_to_write(const BlockRef& block, std::uint64_t offset, std::uint64_t length) const;
   // Whether the file's overwrites need a flush to be durable before the next record.
   bool has_unflushed_overwrites(InodeNumber inode) const {
     return unflushed_overwrites_.has(inode, log_.durable());
   }
+  bool has_unflushed_overwrites() const { return unflushed_overwrites_.has_any(log_.durable()); }
+  // Whether the file has changes here, and data in an object of a pool that may stop answering.
+  bool may_be_stuck(InodeNumber inode) const;
+  // To be called before bytes that the file shows are changed in place. Such a change survives a
+  // crash by itself, so the records before it must be durable first.
+  Task<Status> wait_for_earlier_records(const File& file);
   // Returns how many bytes the inode is to record as the space of the file's segment, if the file
   // is `size` bytes long. To be called once its data have been sent.
   Task<std::uint64_t> space_of_segment(const File& file, BlockRef block, std::uint64_t size);
@@ -126,9 +140,13 @@ class DataWriter : private DataWriterUses {
 
   std::optional<std::uint64_t> known_space(const File& file, const BlockRef& block,
                                            std::uint64_t size) const;
+  bool has_room_for(std::uint64_t bytes) const;
   bool may_defer(const File& file, const std::vector<disk::Write>& writes) const;
+  bool needs_record_for(const File& file, const InodeView& view) const;
   Task<Status> write_to_places(File& file, BlockRef block, Waiter waiter, bool may_undo);
-  WriteMode choose_mode(const File& file, const BlockRef& block, Plan& plan);
+  Task<WriteMode> choose_mode(const File& file, BlockRef block, Plan& plan);
+  Task<WriteMode> choose_for_order(const File& file, BlockRef block, Plan& plan);
+  Task<bool> fill_pages(const File& file, BlockRef block, Plan& plan);
   void check_plan(const File& file, const BlockRef& block, const Plan& plan) const;
   Task<Status> plan_small(const File& file, Plan& plan);
   Task<Status> send(const File& file, BlockRef block, Plan& plan);
@@ -144,8 +162,10 @@ class DataWriter : private DataWriterUses {
   void went_out(File& file, const BlockRef& block, const cache::DirtyData& sent);
   Result<LogPosition> log_inline(const File& file, const BlockRef& block,
                                  wal::Reservation& reservation);
-  Result<LogPosition> log_places(const File& file, const BlockRef& block, const Plan& plan,
+  Result<LogPosition> log_places(const File& file, const BlockRef& block, Plan& plan,
                                  const ExpectedData& expected, wal::Reservation& reservation);
+  void hand_data_on(const File& file, Plan& plan, LogPosition record,
+                    wal::Reservation& reservation);
 
   UnflushedOverwrites unflushed_overwrites_;
   // The files that have sent data of any kind ahead of their commit, which may not be flushed yet.

@@ -179,6 +179,7 @@ Task<Status> Extents::free_range(File& file, BlockRef block, std::uint64_t first
   // Behind the end nothing is zeroed that a crash could bring back.
   if (last > FileView(block.bytes(), file).size())
     CO_TRY_STATUS(co_await writer_.make_end_durable(block));
+  CO_TRY_STATUS(co_await writer_.wait_for_earlier_records(file));
   CO_TRY_STATUS(co_await disk_.discard(where, last - first, lease_.number()));
   co_await ask_for_space(file, segment);
   co_return Status();

@@ -4,7 +4,7 @@
 // lost. It is therefore not flushed before its record. The next sync of the log covers both with
 // one flush, and a power cut during that flush may keep the log and drop the data.
 // A record that must not survive without the data therefore asks here whether to flush first
-// (docs/guide/durability.md, "Why the rules hold").
+// (docs/design/write-order.md, "Overwrites").
 //
 // Invariant  The sync that makes a record durable covers every write that was acknowledged before
 //            the record was appended. So an entry counts until a later record is durable.
@@ -15,6 +15,7 @@
 
 #include <algorithm>
 #include <cstddef>
+#include <optional>
 
 #include "file_system/fs/operations.h"
 #include "file_system/wal/log.h"
@@ -26,6 +27,7 @@ class UnflushedOverwrites {
   // To be called when the disk has acknowledged the writes, with the log's end() and durable().
   void note(InodeNumber inode, wal::LogPosition end, wal::LogPosition durable) {
     log_ends_[inode] = end;
+    newest_ = end;
     if (log_ends_.size() <= forget_above_) return;
     absl::erase_if(log_ends_, [durable](const auto& entry) { return entry.second < durable; });
     forget_above_ = std::max(forget_above_min, 2 * log_ends_.size());
@@ -35,6 +37,7 @@ class UnflushedOverwrites {
     const auto entry = log_ends_.find(inode);
     return entry != log_ends_.end() && entry->second >= durable;
   }
+  bool has_any(wal::LogPosition durable) const { return newest_ && *newest_ >= durable; }
   std::size_t size() const { return log_ends_.size(); }  // with entries that no longer count
 
  private:
@@ -42,6 +45,7 @@ class UnflushedOverwrites {
 
   // The end of the log at each file's last overwrite. Iterated only to erase entries.
   absl::flat_hash_map<InodeNumber, wal::LogPosition> log_ends_;
+  std::optional<wal::LogPosition> newest_;
   std::size_t forget_above_ = forget_above_min;  // above this size, obsolete entries are erased
 };
 

@@ -18,9 +18,11 @@ constexpr std::uint64_t write_window_min = 2 * early_write_bytes, write_window_m
 }  // namespace
 
 bool wants_early_write(const BlockRef& block, const File& file) {
+  // A file of exactly this size is left to its close, which then need not wait.
   const bool is_much =
-      file.data().bytes() >= early_write_bytes || file.data().runs().size() >= early_write_runs;
-  return is_much && FileView(block.bytes(), file).size() > format::small_limit;
+      file.data().bytes() >= early_write_bytes && file.data().end() > early_write_bytes;
+  return (is_much || file.data().runs().size() >= early_write_runs) &&
+         FileView(block.bytes(), file).size() > format::small_limit;
 }
 
 struct WriteBehind::Stream {

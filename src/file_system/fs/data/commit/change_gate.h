@@ -20,7 +20,7 @@ struct ChangeGateUses {
   TaskScope& tasks_;
   DirtyBudget& budget_;
   const FileTable& files_;
-  bool syncs_names_;
+  bool syncs_names_, syncs_attributes_;
 };
 
 class ChangeGate : private ChangeGateUses {
@@ -37,6 +37,11 @@ class ChangeGate : private ChangeGateUses {
   // The last step of every operation that has changed a directory. With `syncs_names_` it makes the
   // change durable. The caller keeps its pins meanwhile, so that no revoke overtakes its reply.
   Task<Status> end_change_of_names() { return syncs_names_ ? sync_log() : Task<Status>::ready(); }
+  // The same for a change of attributes.
+  bool syncs_attributes() const { return syncs_attributes_; }
+  Task<Status> end_change_of_attributes() {
+    return syncs_attributes_ ? sync_log() : Task<Status>::ready();
+  }
   // Waits until the dirty data are within the limit; with Access::under_revoke it does not wait.
   // Errc::again if a revoke of `inode` begins. Also fails as FileTable::check_refused_bytes().
   Task<Status> wait_while_too_dirty(InodeNumber inode, Access access);

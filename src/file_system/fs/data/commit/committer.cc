@@ -1,5 +1,6 @@
 #include "file_system/fs/data/commit/committer.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "runtime/base/check.h"
@@ -37,8 +38,8 @@ constexpr CommitRules rules_of(Reason reason) {
   switch (reason) {
     case Reason::fsync:
       return {.locking = Locking::held, .waiter = Waiter::fsync, .reports_refusal = true};
-    case Reason::replace:
-      return {.locking = Locking::held, .waiter = Waiter::rename, .reports_refusal = true};
+    case Reason::order:
+      return {.locking = Locking::held, .waiter = Waiter::order, .reports_refusal = true};
     case Reason::edit:
     case Reason::release:
       return {.locking = Locking::held};
@@ -62,7 +63,9 @@ constexpr CommitRules rules_of(Reason reason) {
 }  // namespace
 
 Task<Status> Committer::commit(InodeNumber inode, Reason reason) {
-  if (reason == Reason::replace && planted(Fault::rename_before_data)) co_return Status();
+  if (reason == Reason::order && planted(Fault::order_without_data)) co_return Status();
+  if (reason == Reason::order) order_overwrites(inode);
+  if (reason == Reason::order && files_[inode].changes().is_only_space) co_return Status();
   const CommitRules rules = rules_of(reason);
   if (rules.keeps_ranges && files_[inode].state() == File::State::ranged) {
     const Status done = co_await ranged_files_.write_out(inode);
@@ -80,19 +83,34 @@ Task<Status> Committer::commit(InodeNumber inode, Reason reason) {
     CHECK(clerk_.held(inode_lock(inode)) == Mode::exclusive);
     CHECK(files_[inode].state() != File::State::ranged);
   }
-  Waiter waiter = reason == Reason::sync && syncs_through_log(inode) ? Waiter::fsync : rules.waiter;
-  // A revoke may already have retired the logged data, so no more may be logged under it.
-  if (clerk_.releasing(inode_lock(inode))) waiter = Waiter::none;
-  const Status written = co_await writer_.write_out(inode, waiter);
+  Waiter waiter = waiter_of(inode, reason);
+  Status written = co_await writer_.write_out(inode, waiter);
+  // Its writer has heard of no error, and later changes rely on it. So it goes into the log.
+  if (!written && files_.is_sealed(inode) && refusals_.is_refusal(written.error())) {
+    rarely<"fs: the disk refuses a sealed file">();
+    waiter = Waiter::order;
+    written = co_await writer_.write_out(inode, waiter);
+  }
   if (!written) co_return co_await handle_failure(inode, reason, written.error());
   // Only the exact space and expected data may be left to a later commit, and only by a waiter.
   CHECK(!files_[inode].is_dirty() || files_[inode].changes().is_only_space);
   CHECK(!files_[inode].is_dirty() || waiter != Waiter::none);
-  if (reason == Reason::replace && writer_.has_unflushed_overwrites(inode) &&
-      !planted(Fault::rename_before_overwrite)) {
-    co_return co_await disk_.flush_retained();
-  }
   co_return Status();
+}
+
+// A sealed file is committed without waiting for the disk, because other changes may wait for it. A
+// revoke has to wait for the disk anyway, and writes in place, which takes fewer round trips. That
+// will not do for changes of which a crash must keep all or none, or whose object may be stuck.
+Waiter Committer::waiter_of(InodeNumber inode, Reason reason) const {
+  if (rules_of(reason).waiter != Waiter::none) return rules_of(reason).waiter;
+  const File& file = files_[inode];
+  const bool is_atomic = file.changes().is_atomic;
+  const bool needs_record = is_atomic || file.has_delta() || writer_.may_be_stuck(inode);
+  if (files_.is_sealed(inode) ? reason != Reason::release || needs_record
+                              : is_atomic && writer_.fits_in_record(file)) {
+    return Waiter::order;
+  }
+  return reason == Reason::sync && syncs_through_log(inode) ? Waiter::fsync : Waiter::none;
 }
 
 // Whether a sync treats the file as an fsync does. On a pool, the first write to a new place may
@@ -136,6 +154,30 @@ Task<Status> Committer::handle_failure(InodeNumber inode, Reason reason, Error w
   if (reason == Reason::edit) co_return co_await refusals_.mark(*file);
   if (refusals_.keeps(*file, /*is_lock_wanted=*/false)) co_return Status();
   co_return co_await refusals_.give_up(*file);
+}
+
+void Committer::order_overwrites(InodeNumber inode) {
+  if (writer_.has_unflushed_overwrites(inode) && !planted(Fault::order_without_overwrites)) {
+    log_.flush_before(wal::next(log_.end()));
+  }
+}
+
+Task<void> Committer::commit_before_waiting(InodeNumber pinned) {
+  if (files_[pinned].has_own_changes()) (void)co_await commit(pinned, Reason::order);
+}
+
+Task<Result<std::vector<Pin>>> Committer::pin_all(std::vector<InodeNumber> inodes) {
+  std::ranges::sort(inodes);
+  std::vector<Pin> pins;
+  for (std::size_t committed = 0; const InodeNumber inode : inodes) {
+    std::optional<Pin> pin = clerk_.try_local(inode_lock(inode), Mode::exclusive);
+    while (!pin && committed < pins.size()) co_await commit_before_waiting(inodes[committed++]);
+    if (!pin) {
+      CO_TRY(pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
+    }
+    pins.push_back(*std::move(pin));
+  }
+  co_return pins;
 }
 
 Task<Result<EditableInode>> Committer::make_editable(const BlockRef& block) {

@@ -5,11 +5,12 @@
 //
 // Threads    The executor's.
 // Errors     Changes that the disk refuses stay dirty (fs/data/blocks/refusals.h). That is an error
-//            only where an application waits: for `fsync`, `replace` and `sync`.
+//            only where an application waits: for `fsync`, `order` and `sync`.
 #pragma once
 
 #include <cstdint>
 #include <optional>
+#include <vector>
 
 #include "file_system/fs/data/commit/change_gate.h"
 #include "file_system/fs/data/ranges/ranged_files.h"
@@ -19,7 +20,7 @@ namespace plumeria::fs {
 enum class Reason : std::uint8_t {
   // For these the caller holds the inode exclusively.
   fsync,    // or a synchronous write
-  replace,  // A rename follows, which must not survive a crash without all data, even overwrites.
+  order,    // No later record may survive a crash without all data of the file, even overwrites.
   edit,     // The inode is about to change. If a delta is refused, it becomes this mount's changes.
   release,  // The lock is being revoked.
   // For these the caller has no pin of the inode, and the commit takes the lock itself. `age` is
@@ -33,6 +34,7 @@ enum class Reason : std::uint8_t {
 
 struct CommitterUses {
   disk::VirtualDisk& disk_;
+  wal::Log& log_;
   clerk::Clerk& clerk_;
   DirtyBudget& budget_;
   FileTable& files_;
@@ -50,6 +52,14 @@ class Committer : private CommitterUses {
   // `reason` is one for which a refusal is an error.
   Task<Status> commit(InodeNumber inode, Reason reason);
 
+  // The part of Reason::order that a clean file needs too, and that needs no lock.
+  void order_overwrites(InodeNumber inode);
+  // To be called for each exclusively pinned inode before a wait for another inode's lock: see
+  // "Deadlocks" in fs/data/commit/write_order.h.
+  Task<void> commit_before_waiting(InodeNumber pinned);
+  // Pins these different inodes exclusively, in the order of their numbers and by that rule.
+  Task<Result<std::vector<Pin>>> pin_all(std::vector<InodeNumber> inodes);
+
   // Commits the file if it has a delta, which a new version of the block would make void. Requires:
   // the inode is held exclusively, and no allocation group is pinned.
   Task<Result<EditableInode>> make_editable(const BlockRef& block);
@@ -59,6 +69,7 @@ class Committer : private CommitterUses {
   Task<Result<EditableInode>> make_movable(const BlockRef& block, format::QuotaTag to);
 
  private:
+  Waiter waiter_of(InodeNumber inode, Reason reason) const;
   bool syncs_through_log(InodeNumber inode) const;
   Task<Result<std::optional<Pin>>> take_lock(InodeNumber inode, Reason reason);
   Task<Status> handle_failure(InodeNumber inode, Reason reason, Error why);

@@ -31,6 +31,13 @@ std::vector<Author> Authors::take(InodeNumber inode) {
   return taken;
 }
 
+bool Authors::may_have_written(InodeNumber inode, std::uint32_t process) const {
+  if (writes_ == 0) return process == 0;
+  const auto first = of_files_.lower_bound({inode, Author{.process = process}});
+  return first != of_files_.end() && first->first.first == inode &&
+         first->first.second.process == process;
+}
+
 std::vector<Author> Authors::at_risk() const {
   absl::btree_set<Author> all;
   for (const auto& [key, write] : of_files_) all.insert(key.second);

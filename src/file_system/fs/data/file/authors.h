@@ -45,6 +45,10 @@ class Authors {
   // them.
   std::vector<Author> take(InodeNumber inode);
 
+  // Whether this process may have made an uncommitted change of the file. The id 0 stands for all
+  // hidden processes, and for all processes if the mount knows no authors.
+  bool may_have_written(InodeNumber inode, std::uint32_t process) const;
+
   std::vector<Author> at_risk() const;  // in ascending order
 
  private:

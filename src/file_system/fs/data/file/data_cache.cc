@@ -73,15 +73,20 @@ std::optional<Bytes> DataCache::read_if_cached(InodeNumber inode, std::uint64_t 
   return read_memory(block, range, Destination::application);
 }
 
+bool DataCache::is_cached(InodeNumber inode, std::uint64_t offset, std::uint32_t length) {
+  const BlockRef block = inodes_.find(inode);
+  return block && missing_of(block, within_file(block, offset, length)).empty();
+}
+
 void DataCache::written_back(const File& file, const cache::DirtyData& written) {
-  const bool keeps = file.handles().mappers > 0 && !upcalls_.caches_writes(file.inode());
-  for (const auto& [offset, data] : written.runs()) {
-    if (keeps) {
-      clean_.insert(raw(file.inode()), offset, data);
-    } else {
-      invalidate(file.inode(), offset, offset + data.size());
-    }
-  }
+  const InodeNumber inode = file.inode();
+  if (file.handles().mappers > 0 && !upcalls_.caches_writes(inode)) return keep(inode, written);
+  for (const auto& [offset, data] : written.runs()) invalidate(inode, offset, offset + data.size());
+  trim();
+}
+
+void DataCache::keep(InodeNumber inode, const cache::DirtyData& data) {
+  for (const auto& [offset, bytes] : data.runs()) clean_.insert(raw(inode), offset, bytes);
   trim();
 }
 

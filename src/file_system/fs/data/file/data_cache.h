@@ -68,12 +68,17 @@ class DataCache : private DataCacheUses {
   std::optional<Bytes> read_if_cached(InodeNumber inode, std::uint64_t offset,
                                       std::uint32_t length);
 
+  // Whether a read of these bytes would not ask the disk. Requires: as read_if_cached().
+  bool is_cached(InodeNumber inode, std::uint64_t offset, std::uint32_t length);
+
   // Begins to read all data of those inodes that are small regular files, for the kernel's page
   // cache. Requires: their locks are pinned during the call.
   void prefetch(const std::vector<BlockRef>& inodes);
 
   // The disk has received these data of the file, and they no longer count as dirty.
   void written_back(const File& file, const cache::DirtyData& written);
+  // Caches these bytes, which are the file's. Requires: the whole lock is held.
+  void keep(InodeNumber inode, const cache::DirtyData& data);
   // The bytes in [begin, end) may have changed.
   void invalidate(InodeNumber inode, std::uint64_t begin, std::uint64_t end);
   // Any of the file's bytes may have changed, or may change without notice from now on.

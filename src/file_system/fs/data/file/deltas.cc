@@ -30,7 +30,7 @@ void Adoption::adopt(const cache::Block& block) {
       lost_data_.count_loss(cause_of(view));
       lost_data_.tell_authors(inode);
     }
-    if (!files_[inode].is_dirty()) files_.authors().committed(inode);
+    if (!files_[inode].is_dirty()) files_.committed(inode);
     return clerk_.deltas().drop(name);
   }
   rarely<"fs: a delta is adopted">();

@@ -33,6 +33,10 @@ class DirtyBudget {
   bool is_half_dirty() const { return memory() > limit() / 2; }
   bool is_exceeded() const { return memory() > limit(); }
 
+  // Whether the disk had so little space at the last look that it may refuse accepted data.
+  bool is_disk_nearly_full() const { return is_disk_nearly_full_; }
+  void set_disk_nearly_full(bool is_nearly_full) { is_disk_nearly_full_ = is_nearly_full; }
+
   // awaits_snapshot() is true from expect_snapshot() until end_snapshot(), for two seconds at most.
   void expect_snapshot() { snapshot_until_ = world_.clock.now() + 2s; }
   void end_snapshot() { snapshot_until_ = TimePoint{}; }
@@ -55,6 +59,7 @@ class DirtyBudget {
   const std::uint64_t usual_limit_;
   std::uint64_t bytes_ = 0, runs_ = 0;
   TimePoint snapshot_until_{};
+  bool is_disk_nearly_full_ = false;
   Event throttled_{world_.executor}, flusher_{world_.executor};
 };
 

@@ -102,6 +102,7 @@ void File::become_own() {
 void File::stamp(const InodeView& inode) {
   become_own();
   changes_.written_after = table_.log_.end();
+  changes_.is_atomic |= table_.is_sealed(inode_);
   const std::int64_t now = table_.lease_.store_time();
   changes_.mtime = next_time_stamp(changes_.mtime.value_or(inode.mtime_floor()), now);
   changes_.ctime = next_time_stamp(changes_.ctime.value_or(inode.ctime()), now);
@@ -253,7 +254,7 @@ UncommittedChanges File::become_clean() {
   end_refusal();
   // If the changes have travelled to another mount as a delta, this mount does not know yet whether
   // they get committed there. Their authors stay at risk for as long as it keeps the delta.
-  if (!table_.keeps_delta(inode_)) table_.authors_.committed(inode_);
+  if (!table_.keeps_delta(inode_)) table_.committed(inode_);
   return std::exchange(changes_, {});
 }
 
@@ -272,6 +273,7 @@ void File::adopt(const InodeView& inode, const clerk::Deltas::Copy& copy) {
   if (inode.refusals() == 0) return;
   refusal_ = std::make_unique<Refusal>(
       Refusal{{cause_of(inode), ""}, copy.first_change, /*is_marked=*/true});
+  table_.unseal(inode_);
 }
 
 // A record has given the inode a new version, so the delta's changes are this mount's own.
@@ -313,6 +315,7 @@ void File::refused(const Error& why) {
   const Transition transition(*this);
   if (!refusal_) refusal_ = std::make_unique<Refusal>(Refusal{why, table_.world_.clock.now()});
   refusal_->why = why;
+  table_.unseal(inode_);
 }
 
 void File::marked() {

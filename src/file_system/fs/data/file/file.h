@@ -58,6 +58,9 @@ struct UncommittedChanges {
   bool has_holes = false;      // it may have holes that the inode does not show
   bool has_unflushed = false;  // the disk has got changes that no flush may cover
   bool is_only_space = false;  // Nothing is left to commit but the exact space, or `expected`.
+  // A crash should keep all or none: the file was changed again while it was sealed, or the changes
+  // are pages of a locked mapping, which come in another order than their stores were made.
+  bool is_atomic = false;
 
   // Whether they have begun to rearrange the file on the disk, so that only a commit can end them.
   bool have_reached_disk() const {
@@ -135,6 +138,7 @@ class File {
   void zero_gaps(std::uint64_t begin, std::uint64_t end);
   void drop_data(std::uint64_t begin, std::uint64_t end);
   void extend(std::uint64_t size);  // by a hole
+  void make_atomic() { changes_.is_atomic = true; }
   // Keeps the quota reservation until the commit charges it. To be called right after the file has
   // grown, or has got another quota id.
   void keep(QuotaReservation growth) { changes_.growth.absorb(std::move(growth)); }

@@ -95,7 +95,7 @@ void FileTable::freed(InodeNumber inode) {
   never_shared_.erase(inode);
   clean_tails_.erase(inode);
   clerk_.deltas().drop(inode_lock(inode));
-  authors_.committed(inode);
+  committed(inode);
   if (const FileRef file = find(inode)) file->forget_changes();
 }
 
@@ -116,6 +116,9 @@ void FileTable::check_invariants() {
   CHECK(bytes == budget_.bytes());
   CHECK(runs == budget_.runs());
   for (const InodeNumber inode : refused_) CHECK((*this)[inode].refusal());
+  for (const InodeNumber inode : sealed_) {
+    CHECK(needs_commit(inode) || planted(Fault::transfer_copy_dropped_at_release));
+  }
 }
 
 }  // namespace plumeria::fs

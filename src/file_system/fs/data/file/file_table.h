@@ -87,6 +87,20 @@ class FileTable : private FileTableUses {
   void backdate_emptied(TimePoint time);
 
   Authors& authors() { return authors_; }
+  const Authors& authors() const { return authors_; }
+
+  // A file is *sealed* from its close or unlock until the changes that it had then are committed,
+  // on whichever mount, or are refused (fs/data/commit/write_order.h). seal() requires
+  // needs_commit().
+  void seal(InodeNumber inode) { sealed_.insert(inode); }
+  void unseal(InodeNumber inode) { sealed_.erase(inode); }
+  bool is_sealed(InodeNumber inode) const { return sealed_.contains(inode); }
+  const std::set<InodeNumber>& sealed() const { return sealed_; }
+  // To be called when the changes of the file that were made here are logged, or no longer matter.
+  void committed(InodeNumber inode) {
+    authors_.committed(inode);
+    unseal(inode);
+  }
 
   // To be called when this mount has allocated the inode, or has freed it. freed() drops its
   // uncommitted changes and its delta.
@@ -126,6 +140,7 @@ class FileTable : private FileTableUses {
   std::deque<Queued> queue_;
   std::vector<InodeNumber> emptied_;
   std::set<InodeNumber> refused_;  // files that stayed refused after their turn in the queue
+  std::set<InodeNumber> sealed_;
   NumberSet<InodeNumber> never_shared_, clean_tails_, changed_;
   std::optional<std::vector<InodeNumber>> unchecked_;  // kept from the first check on
   std::size_t checks_until_all_ = 0;

@@ -16,18 +16,30 @@ namespace {
 // When deferred_batch_bytes have gathered, they are written in place without waiting for the
 // flusher. While deferred_bytes_max are not in place yet, no further data are deferred.
 constexpr std::uint64_t deferred_batch_bytes = 1u << 20, deferred_bytes_max = 16u << 20;
-
-// An object counts as stuck if the write of a batch takes this long. The write is not given up;
-// callers only stop waiting for it if they do not need that object.
-constexpr Duration stuck_after = 500ms;
-constexpr std::uint64_t copy_record_bytes = 128u << 10;
-constexpr std::uint64_t kept_blocks_bytes = 1u << 20;  // of one generation
-
-disk::Address object_of(disk::Address at) { return {at.segment, format::unit_start(at.offset)}; }
+// See has_room_for(). A directory store holds twice this much back (store/directory/ballast.h).
+constexpr std::uint64_t unplaced_bytes_max = 8u << 20;
 
 disk::SegmentRange range_of(disk::Address from, std::uint64_t length) {
   const std::uint64_t end = from.offset + std::min(length, disk::segment_limit);
   return {from.segment, from.offset, std::min(end, disk::segment_limit)};
+}
+
+disk::SegmentRange range_of(const disk::Write& write) {
+  return range_of(write.to, write.data.size());
+}
+
+disk::SegmentRange rest_of(disk::Address from) { return range_of(from, disk::segment_limit); }
+
+// Logged data are held by pages, and ordered data may become logged data at any time.
+disk::SegmentRange pages_of(disk::SegmentRange range) {
+  return {range.segment, page_down(range.offset),
+          std::min(page_up(range.end), disk::segment_limit)};
+}
+
+void check_whole_pages(const std::vector<disk::Write>& writes) {
+  for (const auto& [to, data] : writes) {
+    CHECK(to.offset % format::block_size == 0 && data.size() % format::block_size == 0);
+  }
 }
 
 void insert_all(const cache::DirtyData& from, cache::DirtyData& to) {
@@ -42,9 +54,84 @@ LoggedData::LoggedData(disk::VirtualDisk& store, LoggedDataUses uses)
     const bool is_done = objects_.empty() || planted(Fault::deferred_data_trimmed);
     return is_done ? Task<Status>::ready() : prepare_trim();
   });
+  log_.on_round([this](LogPosition last) {
+    const bool is_done = ordered_.bytes() == 0 || planted(Fault::ordered_data_not_awaited);
+    return is_done ? Task<Result<bool>>::ready(false) : wait_for_ordered(last);
+  });
 }
 
-LoggedData::~LoggedData() { cache_.on_checkpoint({}); }
+LoggedData::~LoggedData() {
+  cache_.on_checkpoint({});
+  log_.on_round({});
+}
+
+// ---- Ordered data ----
+
+// The data of stuck objects are copied each time the log is trimmed, so they must fit with ease.
+std::uint64_t LoggedData::unplaced_max() const {
+  return std::clamp(log_.status().size / 8, 2 * copy_record_bytes, unplaced_bytes_max);
+}
+
+bool LoggedData::has_room_for(std::uint64_t bytes) const {
+  const auto is_late = [this](const Objects::value_type& entry) {
+    return is_stuck(entry.first, entry.second) || !entry.second.failure;
+  };
+  return unplaced_bytes() + bytes <= unplaced_max() && !is_full_ &&
+         std::ranges::none_of(objects_, is_late);
+}
+
+std::optional<wal::Reservation> LoggedData::try_to_order(const std::vector<disk::Write>& writes,
+                                                         std::size_t new_blocks) {
+  const auto space_of = [](std::uint64_t length) {
+    return OrderedWrites::log_bytes_of(length) + wal::record_overhead;
+  };
+  std::uint64_t bytes = new_blocks * space_of(format::block_size);
+  for (const disk::Write& one : within_objects(writes, copy_record_bytes)) {
+    if (is_in_way_of(one)) return std::nullopt;
+    bytes += space_of(one.data.size());
+  }
+  return log_.try_reserve(bytes);
+}
+
+void LoggedData::ordered(LogPosition record, InodeNumber inode,
+                         const std::vector<disk::Write>& writes, wal::Reservation reservation) {
+  CHECK(record == log_.end() && record > log_.durable());
+  if (!traits().is_write_through) check_whole_pages(writes);
+  for (disk::Write& one : within_objects(writes, copy_record_bytes)) {
+    CHECK(!holds(one));
+    wal::Reservation own = reservation.split(OrderedWrites::log_bytes_of(one.data.size()));
+    ordered_.add(record, {inode, std::move(one)}, std::move(own));
+  }
+}
+
+// As wal::Log::AwaitData. A later record may have deferred newer data for the same bytes. A replay
+// writes the copies after those, so the copies have to include them.
+Task<Result<bool>> LoggedData::wait_for_ordered(LogPosition last) {
+  const bool are_acknowledged = co_await ordered_.wait_for(last);
+  if (are_acknowledged) co_return false;
+  if (lease_.is_lost()) co_return fail(Errc::fenced, "the lease is lost");
+  rarely<"fs: ordered data are copied into the log">();
+  wal::Reservation reservation;
+  for (const auto& [inode, write] : ordered_.take_all(reservation)) {
+    Bytes newest = to_bytes(write.data.view());
+    deferred_within(write.to, newest.size()).overlay(write.to.offset, newest);
+    const std::vector<disk::Write> copy(1, {write.to, SharedBytes(std::move(newest))});
+    Transaction transaction(cache_);
+    transaction.log_data(write.to, copy.front().data.view());
+    CO_TRY(const LogPosition record, transaction.commit(reservation));
+    logged(record, inode, {}, copy, reservation.split(retire_bytes), /*go_with_record=*/false);
+  }
+  write_behind();
+  co_return true;
+}
+
+// Returns when the range has no ordered data. They are in place then, or deferred.
+Task<Status> LoggedData::settle_ordered(disk::SegmentRange range) {
+  const LogPosition record = ordered_.record_of(pages_of(range));
+  if (record == LogPosition::none) return Task<Status>::ready();
+  rarely<"fs: a request to the disk waits for ordered data">();
+  return log_.make_durable(record);
+}
 
 // ---- What the log holds ----
 
@@ -58,33 +145,10 @@ bool LoggedData::is_worth_it() {
 bool LoggedData::may_defer(const std::vector<disk::Write>& writes) const {
   const auto goes_to_stuck = [this](const disk::Write& one) {
     const auto found = objects_.find(object_of(one.to));
-    return found != objects_.end() && is_stuck(found->second);
+    return found != objects_.end() && is_stuck(found->first, found->second);
   };
   return deferred_bytes_ < deferred_bytes_max && !is_full_ &&
          std::ranges::none_of(writes, goes_to_stuck);
-}
-
-std::optional<std::vector<disk::Write>> LoggedData::whole_blocks(
-    const std::vector<disk::Write>& writes) const {
-  constexpr std::uint64_t size = format::block_size;
-  cache::DirtyData changed;
-  absl::btree_set<std::uint64_t> offsets;
-  for (const auto& [to, data] : writes) {
-    changed.insert(to.offset, data);
-    for (std::uint64_t at = to.offset / size * size; at < to.offset + data.size(); at += size) {
-      offsets.insert(at);
-    }
-  }
-  std::vector<disk::Write> whole;
-  for (const std::uint64_t at : offsets) {
-    const cache::DirtyData& kept = blocks_.covers(at, at + size) ? blocks_ : older_blocks_;
-    if (!changed.covers(at, at + size)) {
-      if (!holds(at / size) || !kept.covers(at, at + size)) return std::nullopt;
-      changed.insert_below(at, kept.over_zeros(at, size));
-    }
-    whole.push_back({{small_blocks.segment, at}, changed.over_zeros(at, size)});
-  }
-  return whole;
 }
 
 void LoggedData::logged(LogPosition record, InodeNumber inode, const std::vector<disk::Write>& made,
@@ -92,34 +156,21 @@ void LoggedData::logged(LogPosition record, InodeNumber inode, const std::vector
                         bool go_with_record) {
   CHECK(record == log_.end() && record > last_.record);
   CHECK(reservation.left() >= retire_bytes);
-  if (!traits().is_write_through) {
-    for (const auto* writes : {&made, &deferred}) {
-      for (const auto& [to, data] : *writes) {
-        CHECK(to.segment == small_blocks.segment);  // flush_small_blocks() flushes no other.
-        CHECK(to.offset % format::block_size == 0 && data.size() == format::block_size);
-        // A copy, because `data` may be a slice that would keep a far larger buffer alive.
-        blocks_.insert(to.offset, SharedBytes::copy_of(data.view()));
-      }
-    }
-    if (blocks_.bytes() > kept_blocks_bytes) older_blocks_ = std::exchange(blocks_, {});
-  }
+  // flush_small_blocks() flushes no other segment.
+  for (const disk::Write& one : made) CHECK(one.to.segment == small_blocks.segment);
+  if (!traits().is_write_through) check_whole_pages(deferred);
   last_ = {record, std::make_shared<wal::Reservation>(std::move(reservation))};
   if (go_with_record) last_with_writes_ = record;
   credit_ = std::min(credit_ + 1, credit_max);
   note_blocks(record, made);
   note_blocks(record, deferred);
-  for (const auto& [to, data] : deferred) {
-    for (std::uint64_t done = 0, length; done < data.size(); done += length) {
-      const disk::Address at{to.segment, to.offset + done};
-      length =
-          std::min(data.size() - done, format::expected_unit - at.offset % format::expected_unit);
-      Batch& batch = objects_[object_of(at)].waiting;
-      if (batch.data.empty()) batch.oldest = record;
-      batch.newest = record;
-      batch.data.insert(at.offset, data.slice(done, length));
-      batch.inodes.insert(inode);
-      batch.bytes += length;
-    }
+  for (const auto& [to, data] : within_objects(deferred, format::expected_unit)) {
+    Batch& batch = objects_[object_of(to)].waiting;
+    if (batch.data.empty()) batch.oldest = record;
+    batch.newest = record;
+    batch.data.insert(to.offset, data);
+    batch.inodes.insert(inode);
+    batch.bytes += data.size();
     last_deferred_ = record;
     deferred_bytes_ += data.size();
     unbegun_bytes_ += data.size();
@@ -152,6 +203,10 @@ bool LoggedData::holds(std::uint64_t block) const {
   return holds({disk::Segment{format::small_segment}, block * format::block_size}, 1);
 }
 
+bool LoggedData::is_in_way_of(const disk::Write& write) const {
+  return holds(write) || ordered_.record_of(pages_of(range_of(write))) != LogPosition::none;
+}
+
 bool LoggedData::holds_any_of(const InodeView& inode) const {
   if (!holds_any()) return false;
   for (std::size_t page = 0; page < format::small_count; ++page) {
@@ -162,8 +217,9 @@ bool LoggedData::holds_any_of(const InodeView& inode) const {
 
 // ---- Writing deferred data in place ----
 
-bool LoggedData::is_stuck(const Object& object) const {
-  return !object.writing.data.empty() && world_.clock.now() - object.since >= stuck_after;
+bool LoggedData::is_stuck(disk::Address first, const Object& object) const {
+  return !object.writing.data.empty() &&
+         (world_.clock.now() - object.since >= stuck_after || ordered_.has_taken(first));
 }
 
 // Begins to write the deferred data of every object, including batches whose write has failed.
@@ -197,11 +253,12 @@ Task<void> LoggedData::put_in_place(Objects::iterator at) {
     Status done;
     if (log_.durable() < last_deferred_) done = co_await log_.sync(last_deferred_);
     if (done) {
+      co_await ordered_.wait_for_taken(at->first);
       done = co_await write_and_flush(at, disk::Durability::in_log);
-      if (!done) {
-        // An fsync has reported these data as durable, so they must not be given up. Write them
-        // again as metadata are written, which even a full pool accepts.
-        is_full_ = done.error().code == Errc::no_space;
+      if (!done && done.error().code == Errc::no_space) {
+        // The log has made these data durable, so they must not be given up. Write them again as
+        // metadata are written, for which even a full disk has room.
+        is_full_ = true;
         done = co_await write_and_flush(at, disk::Durability::logged);
       }
     }
@@ -224,12 +281,14 @@ Task<Status> LoggedData::write_and_flush(Objects::iterator at, disk::Durability 
   }
   const Status written = co_await disk::write_all(world_.executor, below(), std::move(writes),
                                                   lease_.number(), durability);
-  CO_TRY_STATUS(co_await flush_small_blocks());
+  std::vector<disk::Segment> own(1, at->first.segment);
+  Task<Status> flushing =
+      own.front() == small_blocks.segment ? flush_small_blocks() : below().flush_segments(own);
+  CO_TRY_STATUS(co_await flushing);
   co_return written;
 }
 
-// Makes durable what has been written in place. Only a directory store needs a flush, and there
-// only the data of small blocks are logged, so flushing their segment is enough.
+// Makes the writes durable that were made in place together with their records.
 Task<Status> LoggedData::flush_small_blocks() {
   const LogPosition covered = last_.record;
   // A flush covers only the writes that were acknowledged before it.
@@ -286,7 +345,7 @@ Task<Status> LoggedData::secure(LogPosition last, bool logs_again) {
       CHECK(object.is_busy || !object.failure);
       is_any_busy |= object.is_busy;
       if (!object.is_busy) failure = object.failure;
-      are_all_late = !object.is_busy || is_stuck(object);
+      are_all_late = !object.is_busy || is_stuck(first, object);
       if (!are_all_late) break;
     }
     if (!is_any_busy && failure) co_return Status();
@@ -370,7 +429,10 @@ Task<void> LoggedData::declare_in_background(Mark mark) {
 
 Task<Status> LoggedData::retire(InodeNumber inode) { return retire_needed(of_inode(inode)); }
 
-Task<Status> LoggedData::retire(disk::SegmentRange range) { return retire_needed(of_range(range)); }
+Task<Status> LoggedData::retire(disk::SegmentRange range) {
+  CO_TRY_STATUS(co_await settle_ordered(range));
+  co_return co_await retire_needed(of_range(range));
+}
 
 Task<Status> LoggedData::retire_all() {
   return retire_needed([](disk::Address, const Object&) { return true; });
@@ -407,14 +469,18 @@ Task<Status> LoggedData::prepare_trim() {
 
 // ---- The methods of disk::VirtualDisk ----
 
-bool LoggedData::has_deferred(disk::Segment in) const {
-  const auto first = objects_.lower_bound({in, 0});
-  return first != objects_.end() && first->first.segment == in;
+// Also true if only the range's segment has deferred data.
+bool LoggedData::has_unplaced(disk::SegmentRange range) const {
+  const auto first = objects_.lower_bound({range.segment, 0});
+  return (first != objects_.end() && first->first.segment == range.segment) ||
+         ordered_.record_of(range) != LogPosition::none;
 }
 
+// Includes the ordered data, which are older than any deferred data of the same bytes.
 cache::DirtyData LoggedData::deferred_within(disk::Address from, std::uint64_t length) const {
   const disk::Address end{from.segment, from.offset + length};
   cache::DirtyData found;
+  ordered_.collect(range_of(from, length), found);
   for (auto at = objects_.lower_bound(object_of(from)); at != objects_.end() && at->first < end;
        ++at) {
     insert_all(at->second.writing.data.overlapping(from.offset, end.offset), found);
@@ -424,7 +490,8 @@ cache::DirtyData LoggedData::deferred_within(disk::Address from, std::uint64_t l
 }
 
 Task<Result<Bytes>> LoggedData::read(disk::Address from, std::uint64_t length) {
-  return has_deferred(from.segment) ? read_with_deferred(from, length) : below().read(from, length);
+  const bool is_affected = has_unplaced(range_of(from, length));
+  return is_affected ? read_with_deferred(from, length) : below().read(from, length);
 }
 
 // The deferred data are collected before the read is sent. During the read they may be written in
@@ -443,7 +510,7 @@ Task<Result<Bytes>> LoggedData::read_with_deferred(disk::Address from, std::uint
 
 Task<Result<Bytes>> LoggedData::read_stored(disk::SnapshotId id, disk::Address from,
                                             std::uint64_t length) {
-  const bool is_affected = id == disk::SnapshotId::none && has_deferred(from.segment);
+  const bool is_affected = id == disk::SnapshotId::none && has_unplaced(rest_of(from));
   return is_affected ? read_stored_with_deferred(from, length)
                      : below().read_stored(id, from, length);
 }
@@ -460,6 +527,7 @@ Task<Result<Bytes>> LoggedData::read_stored_with_deferred(disk::Address from,
     CO_TRY(bytes, co_await below().read_stored(disk::SnapshotId::none, from, length));
   }
   if (bytes.size() < length && !newer.covers(from.offset + bytes.size(), end)) {
+    CO_TRY_STATUS(co_await settle_ordered(rest_of(from)));
     CO_TRY_STATUS(co_await wait_for(of_range(range_of(from, length))));
     co_return co_await below().read_stored(disk::SnapshotId::none, from, length);
   }
@@ -468,40 +536,49 @@ Task<Result<Bytes>> LoggedData::read_stored_with_deferred(disk::Address from,
   co_return bytes;
 }
 
+Task<Status> LoggedData::wait_until_placed(disk::SegmentRange range) {
+  CO_TRY_STATUS(co_await settle_ordered(range));
+  if (has_unplaced(range)) CO_TRY_STATUS(co_await wait_for(of_range(range)));
+  co_return Status();
+}
+
+// To be called before the range is changed in place. Requires: the caller's locks keep new records
+// away from it.
+Task<Status> LoggedData::clear_way(disk::SegmentRange range) {
+  CO_TRY_STATUS(co_await settle_ordered(range));
+  if (holds(range.start(), range.length())) CO_TRY_STATUS(co_await retire(range));
+  CHECK(!holds(range.start(), range.length()));
+  co_return Status();
+}
+
 Task<Status> LoggedData::write(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
                                disk::Durability durability) {
-  if (holds(to, data.size())) CO_TRY_STATUS(co_await retire(range_of(to, data.size())));
-  CHECK(!holds(to, data.size()));
+  CO_TRY_STATUS(co_await clear_way(range_of(to, data.size())));
   const Status done = co_await below().write(to, std::move(data), lease, durability);
   is_full_ = !done && done.error().code == Errc::no_space;
   co_return done;
 }
 
 Task<Result<std::uint64_t>> LoggedData::write_batch(disk::Batch batch, disk::LeaseNumber lease) {
-  for (const disk::Write& one : batch.writes) {
-    if (holds(one)) CO_TRY_STATUS(co_await retire(range_of(one.to, one.data.size())));
-  }
-  for (const disk::Write& one : batch.writes) CHECK(!holds(one));
+  for (const disk::Write& one : batch.writes) CO_TRY_STATUS(co_await clear_way(range_of(one)));
+  if (batch.measured) CO_TRY_STATUS(co_await wait_until_placed(rest_of({*batch.measured, 0})));
   co_return co_await disk::write_batch(below(), std::move(batch), lease);
 }
 
 Task<Status> LoggedData::discard(disk::Address from, std::uint64_t length,
                                  disk::LeaseNumber lease) {
-  if (holds(from, length)) CO_TRY_STATUS(co_await retire(range_of(from, length)));
-  CHECK(!holds(from, length));
+  CO_TRY_STATUS(co_await clear_way(range_of(from, length)));
   co_return co_await below().discard(from, length, lease);
 }
 
 Task<Result<std::optional<disk::Extent>>> LoggedData::next_extent(disk::Segment segment,
                                                                   std::uint64_t from) {
-  const disk::SegmentRange rest{segment, from, disk::segment_limit};
-  if (has_deferred(segment)) CO_TRY_STATUS(co_await wait_for(of_range(rest)));
+  CO_TRY_STATUS(co_await wait_until_placed(rest_of({segment, from})));
   co_return co_await below().next_extent(segment, from);
 }
 
 Task<Result<std::uint64_t>> LoggedData::allocated(disk::Segment segment) {
-  const disk::SegmentRange whole{segment, 0, disk::segment_limit};
-  if (has_deferred(segment)) CO_TRY_STATUS(co_await wait_for(of_range(whole)));
+  CO_TRY_STATUS(co_await wait_until_placed(rest_of({segment, 0})));
   co_return co_await below().allocated(segment);
 }
 

@@ -23,6 +23,10 @@
 // failed, are copied into new records, which the declaration does not cover. If the log has no room
 // for the copies, callers wait for that object.
 //
+// This disk also shows the *ordered* data, which are on their way to their places ahead of a record
+// that has been appended (fs/data/file/ordered_writes.h). If they are refused or stuck, the round
+// that waits for them copies them into the log, and they become deferred data.
+//
 // Invariant  While a replay could write a block's logged data, that block is changed only by later
 //            records. This lasts until the record is retired or has been trimmed from the log.
 //            Writes and discards through this disk retire what is in their way. A caller that hands
@@ -45,7 +49,7 @@
 #include <vector>
 
 #include "file_system/cache/dirty_data.h"
-#include "file_system/fs/lease.h"
+#include "file_system/fs/data/file/ordered_writes.h"
 #include "runtime/base/coro/async.h"
 #include "schema/format/log_record.h"
 #include "virtual_disk/disk/forwarding_disk.h"
@@ -81,17 +85,29 @@ class LoggedData final : public disk::ForwardingDisk,
   // Whether these writes may be deferred. They may not if too many deferred bytes are waiting, if
   // the disk is full, or if one of the writes goes to a stuck object.
   bool may_defer(const std::vector<disk::Write>& writes) const;
-  // Returns the small blocks that `writes` change, whole and one in each write, or nothing if the
-  // rest of one is not known. A directory store defers only whole blocks. Its host would refuse for
-  // good to change a part of an unreadable page, and deferred data are never given up.
-  std::optional<std::vector<disk::Write>> whole_blocks(
-      const std::vector<disk::Write>& writes) const;
+  // Whether a commit may leave `bytes` more to this class, ordered or deferred, without waiting for
+  // anything. That bounds what a round of the log has to wait for, and what a disk that has filled
+  // up suddenly still has to take. It is false while the disk is full, or any object is stuck.
+  bool has_room_for(std::uint64_t bytes) const;
+  // The ordered and deferred bytes that the disk does not have in place yet.
+  std::uint64_t unplaced_bytes() const { return ordered_.bytes() + deferred_bytes_; }
+
+  // Returns the log space that ordered() needs, or nothing if these writes cannot be ordered now.
+  std::optional<wal::Reservation> try_to_order(const std::vector<disk::Write>& writes,
+                                               std::size_t new_blocks);
+  // To be called when `record` has been appended, which exposes the data of these writes. None of
+  // them may change a byte that an earlier record shows. On a directory store they are whole pages.
+  void ordered(LogPosition record, InodeNumber inode, const std::vector<disk::Write>& writes,
+               wal::Reservation reservation);
 
   // To be called when `record` has been appended with data of the inode. The caller has already
   // `made` some of the writes in place, and leaves the `deferred` ones to this class. `reservation`
   // is log space for a declaration, of retire_bytes, so that retiring never waits for room in the
   // log. With `go_with_record`, the writes of `made` are still to be sent, by the round of the log
   // that writes the record (wal::Log::sync_after()).
+  //
+  // On a directory store all writes are whole pages. Its host would refuse for good to change a
+  // part of an unreadable page, and deferred data are never given up.
   void logged(LogPosition record, InodeNumber inode, const std::vector<disk::Write>& made,
               const std::vector<disk::Write>& deferred, wal::Reservation reservation,
               bool go_with_record);
@@ -101,6 +117,8 @@ class LoggedData final : public disk::ForwardingDisk,
   bool holds(const disk::Write& write) const { return holds(write.to, write.data.size()); }
   bool holds_any() const { return counts(last_.record); }
   bool holds_any_of(const InodeView& inode) const;
+  // Whether the write would first have to wait for logged or ordered data.
+  bool is_in_way_of(const disk::Write& write) const;
 
   // Waits until the data that were logged for the inode before this call are in place. Other mounts
   // can then read them, but must not change them yet.
@@ -166,11 +184,17 @@ class LoggedData final : public disk::ForwardingDisk,
   static Needs of_inode(InodeNumber inode);
   static Needs of_range(disk::SegmentRange range);
   void note_blocks(LogPosition record, const std::vector<disk::Write>& writes);
-  bool has_deferred(disk::Segment in) const;
+  bool has_unplaced(disk::SegmentRange range) const;
   cache::DirtyData deferred_within(disk::Address from, std::uint64_t length) const;
   Task<Result<Bytes>> read_with_deferred(disk::Address from, std::uint64_t length);
   Task<Result<Bytes>> read_stored_with_deferred(disk::Address from, std::uint64_t length);
-  bool is_stuck(const Object& object) const;
+  bool is_stuck(disk::Address first, const Object& object) const;
+
+  Task<Result<bool>> wait_for_ordered(LogPosition last);
+  Task<Status> settle_ordered(disk::SegmentRange range);
+  Task<Status> wait_until_placed(disk::SegmentRange range);
+  Task<Status> clear_way(disk::SegmentRange range);
+  std::uint64_t unplaced_max() const;
 
   void begin_writes();
   Task<void> put_in_place(Objects::iterator at);
@@ -200,10 +224,7 @@ class LoggedData final : public disk::ForwardingDisk,
   // When `records_` grows beyond this size, the entries of retired and trimmed records are erased.
   std::size_t forget_above_ = 4096;
 
-  // On a directory store, the small blocks that were logged last, by their offsets, in two
-  // generations. The newest entry of a block is up to date while the log holds that block.
-  cache::DirtyData blocks_, older_blocks_;
-
+  OrderedWrites ordered_{{world_, below(), lease_, tasks_}};
   Objects objects_;
   Event object_done_{world_.executor};
   std::uint64_t deferred_bytes_ = 0;  // in all batches together

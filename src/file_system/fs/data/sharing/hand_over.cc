@@ -65,15 +65,20 @@ Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
     }
     CO_TRY_STATUS(prepared);
     files_.shared(inode);
-    const bool is_logged = has_logged_data(inode) && !planted(Fault::deferred_data_withheld);
-    if (is_logged) logged_data_.write_behind();  // beside the inode
+    const FileRef file = files_.get(inode);
+    const LogPosition prepared_at = log_.end();
+    if (has_logged_data(inode)) logged_data_.write_behind();  // beside the inode
     if (writes_blocks) CO_TRY_STATUS(co_await cache_.write_back(lock.name));
-    if (is_logged) CO_TRY_STATUS(co_await logged_data_.write_deferred(inode));
+    // Ordered data are in place by now, or have become deferred data.
+    if (has_logged_data(inode) && !planted(Fault::deferred_data_withheld)) {
+      CO_TRY_STATUS(co_await logged_data_.write_deferred(inode));
+    }
     if (lock.keep == Mode::none) {
       if (has_logged_data(inode)) CO_TRY_STATUS(co_await logged_data_.retire(inode));
       co_await held_.protect(inode);
     }
-    // A synchronous write under the revoke may have begun and ended meanwhile.
+    // A commit under the revoke may have begun and ended meanwhile.
+    if (file->last_record() > prepared_at) continue;
     std::optional<Transfers::Settled> settled = transfers_.settle(*prepared);
     if (holds_.has_unpinned(inode) || (writes_blocks && cache_.is_dirty(lock.name))) continue;
     if (settled) co_return *std::move(settled);

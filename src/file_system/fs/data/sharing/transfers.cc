@@ -32,6 +32,7 @@ bool Transfers::may_travel(const File& file) const {
   const BlockRef block = inodes_.find(file.inode());
   if (!block || !fits_in_delta(block, file)) return false;
   if (!file.has_own_changes()) return true;
+  if (!order_.may_travel(file.inode())) return false;
   // Each run may begin and end in a page that is new.
   const std::uint64_t space =
       file.data().bytes() + 2 * file.data().runs().size() * format::block_size;

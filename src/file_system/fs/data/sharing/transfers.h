@@ -13,6 +13,7 @@
 #include <optional>
 #include <set>
 
+#include "file_system/fs/data/commit/write_order.h"
 #include "file_system/fs/space/free_space.h"
 #include "lock_service/clerk/locks/deltas.h"
 
@@ -30,6 +31,7 @@ struct TransfersUses {
   Adoption& adoption_;
   Refusals& refusals_;
   Committer& committer_;
+  const WriteOrder& order_;
   FreeSpace& free_space_;
   Duration write_back_interval_;
 };

@@ -8,7 +8,7 @@
 namespace plumeria::fuse {
 namespace {
 
-bool is_writable(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
+bool writes(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
 bool is_mappable(std::uint32_t flags) { return (flags & O_ACCMODE) == O_RDWR; }
 
 }  // namespace
@@ -19,21 +19,21 @@ bool is_mappable(std::uint32_t flags) { return (flags & O_ACCMODE) == O_RDWR; }
 // Through the page cache, one append would become one WRITE for each page, and another mount's
 // append could land between them.
 bool OpenHandles::is_direct(std::uint32_t flags) const {
-  if (!is_mappable(flags)) return is_writable(flags);
+  if (!is_mappable(flags)) return writes(flags);
   if (options_.is_alone) return options_.direct_may_map && (flags & O_APPEND) != 0;
   return options_.direct_may_map || (flags & O_APPEND) != 0;
 }
 
 std::uint32_t OpenHandles::reply_flags(std::uint32_t flags, bool is_contended) const {
-  // The daemon needs FLUSH to drop a process's file locks, and to let close(2) report that the
-  // pages of a mapping could not be written. A mount that is alone leaves file locks to the kernel,
-  // so it needs FLUSH only for handles that can be mapped.
-  const bool flushes = is_mappable(flags) || !options_.is_alone;
   // Under these options all writable handles are direct anyway. So this affects only read-only
   // handles, for which Counts does not distinguish between direct and cached ones.
   const bool avoids_read_ahead = is_contended && options_.direct_may_map && !options_.is_alone;
-  return FOPEN_KEEP_CACHE | (is_direct(flags) || avoids_read_ahead ? FOPEN_DIRECT_IO : 0) |
-         (flushes ? 0 : FOPEN_NOFLUSH);
+  return FOPEN_KEEP_CACHE | (is_direct(flags) || avoids_read_ahead ? FOPEN_DIRECT_IO : 0);
+}
+
+bool OpenHandles::is_writable(fs::HandleId handle) const {
+  const auto found = handles_.find(handle);
+  return found != handles_.end() && writes(found->second.flags);
 }
 
 OpenHandles::Counts OpenHandles::counts(fs::InodeNumber inode) const {
@@ -42,10 +42,10 @@ OpenHandles::Counts OpenHandles::counts(fs::InodeNumber inode) const {
 }
 
 void OpenHandles::count(Counts& counts, std::uint32_t flags, int step) const {
-  if (is_writable(flags)) counts.writers += step;
+  if (writes(flags)) counts.writers += step;
   if (is_mappable(flags)) counts.mappable += step;
   if (opens_for_execution(flags)) counts.executions += step;
-  if (is_writable(flags) && !is_direct(flags)) counts.cached_writers += step;
+  if (writes(flags) && !is_direct(flags)) counts.cached_writers += step;
   if (is_mappable(flags) && is_direct(flags)) counts.had_direct_map = true;
 }
 

@@ -42,6 +42,7 @@ class OpenHandles {
   void has_pages(fs::InodeNumber inode);
 
   bool is_open(fs::InodeNumber inode) const { return files_.contains(inode); }
+  bool is_writable(fs::HandleId handle) const;
   bool has_writer(fs::InodeNumber inode) const { return counts(inode).writers > 0; }
   bool is_executed(fs::InodeNumber inode) const { return counts(inode).executions > 0; }
   // Whether the file has an O_RDWR handle. Only such a handle allows a shared writable mapping, and

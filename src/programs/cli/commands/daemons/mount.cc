@@ -49,6 +49,7 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
   const std::tuple<const char*, bool*, bool> switches[] = {
       {"remount", &arguments.is_remount, true},
       {"dirsync", &settings.mount.syncs_names, true},
+      {"syncclose", &settings.mount.syncs_close, true},
       {"syncfs", &settings.point.wants_syncfs, true},
       {"nosyncfs", &settings.point.wants_syncfs, false},
       {"snapdir", &settings.has_snapshot_directory, true},
@@ -188,6 +189,7 @@ void add_mount(Command parent) {
       "  nonempty       mount over a directory that is not empty\n"
       "  allow_other    open a user's mount to other users\n"
       "  dirsync        make each change of a directory durable before its call returns\n"
+      "  syncclose      the same, and for close, unlock and attributes too, as on NFS\n"
       "  onloss=fail    after a loss of changes, fail all calls until the next mount\n"
       "  survive        keep the mount if its daemon dies, and start another daemon\n"
       "  events         experimental: let inotify watchers hear of other mounts\n"
