@@ -276,10 +276,10 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
     fuse_old_names_survive_revoke
     fuse_dentries_not_checked discard_before_trim range_size_not_reloaded range_clean_data_survive
     quota_balance_in_own_record quota_growth_travels quota_reservations_returned
-    quota_ledger_not_adopted order_without_data order_without_overwrites order_not_sealed
-    order_pages_before_writes order_pages_not_published order_delegation_returned_first
-    overwrite_before_log ordered_data_not_awaited ordered_data_not_flushed
-    range_times_not_logged transfer_base_not_checked transfer_not_adopted_at_read)
+    quota_ledger_not_adopted order_without_data order_not_sealed order_pages_before_writes
+    order_pages_not_published order_delegation_returned_first overwrite_before_log
+    ordered_data_not_awaited ordered_data_not_flushed range_times_not_logged
+    transfer_base_not_checked transfer_not_adopted_at_read)
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py
     $<TARGET_FILE:plumeria-sim> ${fault}

@@ -64,7 +64,6 @@ PLANTED = {
     "quota_reservations_returned": ([*QUOTAS, "--fault", "none"], 1),
     "quota_ledger_not_adopted": ([*QUOTAS, "--fault", "crash"], 1),
     "order_without_data": (DEATHS, 3),
-    "order_without_overwrites": (DEATHS, 1),
     "order_not_sealed": (DEATHS, 3),
     "order_pages_before_writes": (DEATHS, 3),
     "order_pages_not_published": (DEATHS, 3),

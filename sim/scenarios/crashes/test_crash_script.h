@@ -35,9 +35,11 @@ struct Step {
   std::size_t mount = 0;
   std::function<Task<Status>(Kernel*)> call;  // empty: nothing is called for `pause`
   Duration pause{};
+  bool ends_at_record = false;  // Instead, the pause lasts until the mount appends a record.
 };
 
 inline Step idle(Duration pause) { return {0, nullptr, pause}; }
+inline Step idle_until_a_record() { return {.ends_at_record = true}; }
 
 template <class T>
 Task<Status> status_of(Task<Result<T>> call) {
@@ -277,6 +279,9 @@ class CrashRun {
         if (!result_) return;
         require(*result_);
         ++moments_;
+      } else if (step.ends_at_record) {
+        const auto records = [&] { return cluster_.mount(step.mount).status().log.records; };
+        run_until([&, before = records()] { return records() > before || is_time(); });
       } else if (let_time_pass(step.pause)) {
         return;
       }

@@ -274,6 +274,21 @@ TEST(OrderTest, AnOlderFileThatIsChangedAndClosedSurvivesWithALaterName) {
   }
 }
 
+// The write-back has committed `f`, and syncs the log only when it has committed `g` too.
+TEST(OrderTest, OverwritesThatAreInPlaceBeforeTheCloseSurviveWithALaterName) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', large), a.write("g", 'a', tiny)};
+  rule.script.steps = {a.write("f", 'b', large, 0, Ending::none),
+                       a.write("g", 'a', 900'000, 0, Ending::none),
+                       idle_until_a_record(),
+                       a.touch("f"),
+                       a.mkdir("done"),
+                       a.fsync_directory("")};
+  rule.trees = {{"f=[ab0-9,]+ g=a[0-9]+"}, {"done/ f=b100000 g=a[0-9]+"}};
+  expect_kept(rule, power_cuts);
+  expect_broken(rule, served_power_cut, Fault::order_without_overwrites);
+}
+
 TEST(OrderTest, ALaterNameSurvivesOnlyWithATruncationThatExtends) {
   Rule rule;
   rule.script.setup = {a.write("f", 'a', tiny)};
