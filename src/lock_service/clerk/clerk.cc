@@ -476,8 +476,10 @@ bool Clerk::is_undisputed(LockName name) const {
 
 bool Clerk::has_file_locks(std::uint64_t inode) const { return state_->file_locks.concerns(inode); }
 
+// A lock can be releasing before its handler is called, if another lock's handler runs first.
 void Clerk::note_change(LockName name) const {
-  if (state_->options.observer != nullptr) state_->options.observer->changed(name);
+  LockObserver* const observer = state_->options.observer;
+  if (observer != nullptr && !releasing(name)) observer->changed(name);
 }
 
 const JoinResult& Clerk::join_result() const { return state_->lease_client.join_result(); }
