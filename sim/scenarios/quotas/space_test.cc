@@ -1,7 +1,10 @@
 // A quota bounds what its tree keeps in the store (docs/design/quotas.md, "What is counted").
 #include <fcntl.h>
 
+#include <array>
+
 #include "sim/scenarios/quotas/test_quotas.h"
+#include "sim/scenarios/test_count_success.h"
 
 namespace plumeria::sim::quotas_test {
 namespace {
@@ -80,6 +83,29 @@ TEST(QuotaSpace, SpaceBeyondTheEndIsRefusedInATreeAndGivenUpOnTheWayIn) {
   const Descriptor file = cluster.open(0, "tree/moved");
   EXPECT_EQ(error_of(cluster.run(0, kernel.fallocate(file, 0, 18 * page, FALLOC_FL_KEEP_SIZE))),
             Errc::not_supported);
+}
+
+// The last call reserves its growth, and then queues for the file behind the three others.
+TEST(QuotaSpace, AFileThatLeavesItsTreeDuringAFallocateTakesNoReservationAlong) {
+  QuotaCluster cluster({});
+  Kernel& kernel = cluster.kernel(0);
+  cluster.set({.bytes = 1000 * page});
+  const Descriptor file = cluster.open(0, "tree/f");
+  cluster.must(0, kernel.pwrite(file, 0, losing::filled(20 * page, 'w')));
+  fs::Operations& operations = cluster.mount(0).operations();
+  const InodeNumber inode = kernel.inode_of(file),
+                    tree = cluster.must(0, kernel.stat("tree")).inode;
+  constexpr fs::Access access = fs::Access::normal;
+  int done = 0;
+  for (Task<Status>& call :
+       std::array{operations.fsync(inode, /*data_only=*/false),
+                  operations.fallocate(inode, 0, 23 * page, 0, nullptr, access),
+                  operations.rename(tree, "f", fs::root_inode, "f", 0, {}),
+                  operations.fallocate(inode, 21 * page, page, 0, nullptr, access)}) {
+    cluster.spawn(0, count_success(std::move(call), &done));
+  }
+  EXPECT_TRUE(cluster.simulation().run_until([&done] { return done == 4; }, 10s));
+  cluster.expect_room(0, 999);
 }
 
 TEST(QuotaSpace, ALargeTailIsFreeWhenTheTruncationReturns) {
