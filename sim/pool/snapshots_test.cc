@@ -234,11 +234,15 @@ TEST(PoolSnapshots, APreparedCreationNeedsNoMonitor) {
   EXPECT_EQ(maker.read({file, 0}, maker.make_snapshot("s")), 1u);
 }
 
-TEST(PoolSnapshots, APreparedIdThatWasOvertakenIsNotUsed) {
+// The maker has all writers paused, so it must not wait for the monitors to get another id.
+TEST(PoolSnapshots, APreparedIdThatWasOvertakenIsNeitherUsedNorReplaced) {
   PoolWithStore store;
   Process &slow = store.add_process(), &quick = store.add_process();
   ASSERT_TRUE(slow.run(slow.disk->prepare_snapshot()));
   const SnapshotId first = quick.make_snapshot("first");
+  store.pool.set_monitors_away(true);
+  EXPECT_EQ(slow.run(slow.making_snapshot("second")).error().code, Errc::again);
+  store.pool.set_monitors_away(false);
   EXPECT_GT(slow.make_snapshot("second"), first);
 }
 

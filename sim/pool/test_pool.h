@@ -82,7 +82,13 @@ struct Process {
   Task<Result<SnapshotId>> making_snapshot(std::string name) {
     return disk->create_snapshot(std::move(name), WallTime{1}, lease);
   }
-  SnapshotId make_snapshot(std::string name) { return run(making_snapshot(name)).value(); }
+  // As a mount does, it prepares again if an earlier preparation has become void.
+  SnapshotId make_snapshot(std::string name) {
+    const Result<SnapshotId> made = run(making_snapshot(name));
+    if (made || made.error().code != Errc::again) return made.value();
+    EXPECT_TRUE(run(disk->prepare_snapshot()));
+    return make_snapshot(name);
+  }
   std::vector<disk::Snapshot> snapshots() { return run(disk->list_snapshots()).value(); }
 
  private:

@@ -38,7 +38,7 @@ Task<Result<clerk::Pin>> freeze_within(World world, clerk::Clerk& clerk, Duratio
 }
 
 // Makes one attempt. Errc::interrupted means that the mounts did not stop within `timeout`, and
-// that no snapshot was made.
+// that no snapshot was made. Errc::again means that the disk has to be prepared again.
 Task<Result<SnapshotMade>> try_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
                                         std::string name, WriteBack write_back, Duration timeout) {
   SnapshotMade made;
@@ -87,6 +87,7 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
     Result<SnapshotMade> made =
         co_await try_snapshot(world, clerk, disk, name, write_back, timeout);
     if (made) made->prepared = world.clock.now() - begun - made->paused;
+    if (!made && made.error().code == Errc::again) continue;
     if (made || made.error().code != Errc::interrupted) co_return made;
     rarely<"snapshot: a freeze is given up, and tried again">();
     co_await sleep_for(world, pause_per_timeout * timeout);

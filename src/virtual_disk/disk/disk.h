@@ -233,8 +233,8 @@ class VirtualDisk {
   // A counter that grows while a long discard() through this object makes progress.
   virtual std::uint64_t discard_progress() const { return 0; }
 
-  // Does the slow part of the next create_snapshot() ahead of time, so that it falls outside a
-  // pause of the writers. Calling it is optional, and so is the create_snapshot() after it.
+  // Does the slow part of the next create_snapshot() ahead of time, outside a pause of the writers.
+  // Both calls are optional. If the preparation has become void, the creation gives Errc::again.
   virtual Task<Status> prepare_snapshot() { return Task<Status>::ready(); }
   // Snapshots are optional: by default the next seven calls fail with Errc::not_supported.
   //

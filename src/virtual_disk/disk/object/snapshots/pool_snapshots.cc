@@ -42,6 +42,7 @@ Task<Result<SnapshotId>> PoolSnapshots::create(std::string name, WallTime create
   CO_TRY_STATUS(check_snapshot_name(name));
   CO_TRY_STATUS(co_await leases_.check(lease));
   const TimePoint deadline = world_.clock.now() + writer_timeout;
+  const bool was_prepared = prepared_.main != PoolSnapshot{};
   SnapshotIds ids;
   do {
     CO_TRY(const std::optional<SnapshotList> list, co_await records_.read_unless_frozen());
@@ -53,7 +54,11 @@ Task<Result<SnapshotId>> PoolSnapshots::create(std::string name, WallTime create
       co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
     }
     while (!list->can_add(ids)) {
-      if (!list->can_add(prepared_)) CO_TRY_STATUS(co_await prepare());
+      if (!list->can_add(prepared_)) {
+        // A fence or another snapshot has overtaken the ids, and new ones need Ceph's monitors.
+        if (was_prepared) co_return fail(Errc::again, "the snapshot has to be prepared again");
+        CO_TRY_STATUS(co_await prepare());
+      }
       ids = std::exchange(prepared_, {});
     }
     const Snapshot snapshot{SnapshotId{raw(ids.main)}, name, created};
