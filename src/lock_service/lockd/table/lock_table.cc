@@ -5,6 +5,7 @@
 #include "runtime/base/check.h"
 #include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/rare.h"
+#include "schema/lock/open_locks.h"
 
 namespace plumeria::lockd {
 namespace {
@@ -169,13 +170,17 @@ bool LockTable::may_queue_try(LockName name, const Entry& entry, const Waiter& w
   return waiter.ahead == 0 && !deltas_.has(name) && (may_ask || !conflicts(entry, waiter));
 }
 
-// A shared prefetch may stay ahead of a reader, because both wait for the same holder.
+// A shared prefetch may stay ahead of a reader, because both wait for the same holder. A try of an
+// open lock gives way too: the newcomer would refuse it, and may be a dead holder's successor.
 void LockTable::refuse_prefetches(LockName name, Entry& entry, const Waiter& newcomer,
                                   Decisions& out) {
   if (!entry.contention) return;
+  const bool is_open_lock =
+      name.lock_class == lock::LockClass::open && (name.number & lock::location_lock_bit) == 0;
   const auto& queue = entry.contention->queue;
   for (std::size_t i = queue.size(); i-- > 0;) {
-    if (!queue[i].is_prefetch || lock::compatible(queue[i].mode, newcomer.mode)) continue;
+    const bool gives_way = queue[i].is_prefetch || (queue[i].is_try && is_open_lock);
+    if (!gives_way || lock::compatible(queue[i].mode, newcomer.mode)) continue;
     out.push_back(refusal(name, queue[i]));
     remove_waiter(entry, queue[i]);
   }

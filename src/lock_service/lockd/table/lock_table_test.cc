@@ -83,6 +83,15 @@ TEST_F(LockTableTest, TellsWhoHoldsAndWhoWaitsInWhichOrder) {
   EXPECT_EQ(all.waiters[1].since, TimePoint(9s));
 }
 
+TEST_F(LockTableTest, ATryOfADeadMountsOpenLockGivesWayToItsSuccessor) {
+  constexpr LockName open{lock::LockClass::open, 5};
+  request(1, Mode::shared, 1, open);
+  table_.request(now_, lease(2), {open, Sequence{1}, Mode::exclusive, /*is_try=*/true}, out_);
+  request(3, Mode::shared, 1, open);
+  EXPECT_EQ(count(Decision::Kind::refused), 1u);
+  EXPECT_EQ(table_.mode_of(lease(3), open), Mode::shared);
+}
+
 TEST_F(LockTableTest, NobodyIsAskedForTheSakeOfALeaseThatIsOver) {
   request(1, Mode::exclusive);
   request(2, Mode::exclusive);
