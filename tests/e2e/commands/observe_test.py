@@ -172,11 +172,19 @@ class Who(Observed):
             self.assertEqual([one["mount"] for one in holders], [label_of(self.a)])
 
     @harness.not_on_a_pool("no mount of a pool is alone")
-    def test_it_finds_the_locks_that_the_kernel_keeps(self):
-        mount = self.world.mount(self.world.mkfs(), "a")
-        fcntl.flock(self.open(mount / "file", os.O_CREAT), fcntl.LOCK_SH)
-        (held,) = parties(who(mount / "file"), "holders", "flock")
-        self.assertEqual((held["mode"], held["process"]["pid"]), ("shared", os.getpid()))
+    def test_it_finds_the_locks_of_an_embedded_mount_and_those_that_the_kernel_keeps(self):
+        mount, waiter = self.world.mount(self.world.mkfs(), "a"), self.hands()
+        (mount / "directory").mkdir()
+        for name, flags in (("file", os.O_CREAT), ("directory", os.O_RDONLY)):
+            fcntl.flock(self.open(mount / name, flags), fcntl.LOCK_SH)
+            (held,) = parties(who(mount / name), "holders", "flock")
+            self.assertEqual((held["mode"], held["process"]["pid"]), ("shared", os.getpid()))
+        waiter.begin(fcntl.flock, waiter.do(os.open, mount / "file", os.O_RDONLY), fcntl.LOCK_EX)
+        self.eventually(lambda: parties(who(mount / "file"), "waiters", "call"), 10, "it waits")
+        report = who(mount / "file")
+        (waiting,) = parties(report, "waiters", "call")
+        (held,) = parties(report, "holders", "flock")
+        self.assertEqual((waiting["process"]["pid"], held["blocks"]), (waiter.process.pid, True))
         self.assertEqual(top(mount.path)["operations"]["create"]["total"], 1)
 
     @harness.slow

@@ -161,8 +161,26 @@ Task<stats::WaitChain> MountObserver::chain_of(lock::LockName name, std::string 
   lock::Parties parties;
   const lock::Mode held = mount_->may_use(name);
   if (held != lock::Mode::none) parties.holders.push_back({own, held, std::nullopt});
+  for (const auto& [key, owner] : calls_.meters().file_locks.all()) {
+    for (const lock::FileLock& one : owner.held) {
+      const bool has_room = parties.file_holders.size() < lock::Parties::listed_max;
+      if (one.inode == name.number && has_room) parties.file_holders.push_back({own, one});
+    }
+  }
+  // No lock server tells what the calls for file locks want. So they are listed as other calls are,
+  // and all holders count as being in their way.
+  stats::ClusterView view = own_view();
+  bool is_awaited = false;
+  for (stats::WaitingCall& call : view.clients.front().figures->waiting) {
+    if (!call.wants_file_lock || call.lock != name) continue;
+    call.lock.reset();
+    is_awaited = true;
+  }
   stats::WaitChain chain;
-  chain.locks.push_back(stats::describe_lock(name, std::move(path), parties, own_view()));
+  chain.locks.push_back(stats::describe_lock(name, std::move(path), parties, view));
+  for (stats::Party& holder : chain.locks.back().holders) {
+    if (holder.kind != stats::Party::Kind::lock) holder.blocks = is_awaited;
+  }
   return Task<stats::WaitChain>::ready(std::move(chain));
 }
 
