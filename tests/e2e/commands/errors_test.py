@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Errors from outside: wrong arguments, foreign stores, garbage on the port, a full disk."""
+import ctypes
 import errno
 import json
 import multiprocessing
@@ -759,12 +760,16 @@ class Errors(harness.Case):
         content = os.urandom(900_000)
         (a / "good").write_text("good")
         # The disk must be full within the second before the write-back.
-        with open(a / "kept", "wb", 0) as kept, open(a / "lost", "wb", 0) as lost:
-            kept.write(content)
-            lost.write(content)
-            run("mount", "-o", f"remount,size={shutil.disk_usage(disk).used}", disk)
-            self.assertErrno(errno.ENOSPC, os.fsync, kept.fileno())
+        kept, lost = (os.open(a / name, os.O_CREAT | os.O_WRONLY) for name in ("kept", "lost"))
+        os.write(kept, content)
+        os.write(lost, content)
+        # A child would close its copies of the descriptors, and so have the files committed.
+        size, remount = f"size={shutil.disk_usage(disk).used}".encode(), 32
+        self.assertEqual(ctypes.CDLL(None).mount(None, bytes(disk), None, remount, size), 0)
+        self.assertErrno(errno.ENOSPC, os.fsync, kept)
+        self.assertErrno(errno.ENOSPC, os.close, kept)
         self.assertEqual((b / "lost").stat().st_size, 0)
+        os.close(lost)
         os.unlink(b / "good")
         run("mount", "-o", "remount,size=96m", disk)
         self.assertErrno(errno.ENOSPC, os.rename, b / "lost", b / "kept")

@@ -2,6 +2,7 @@
 """A daemon that lacks something (descriptors, threads, /proc, a setting), and programs whose
 buffers make the kernel wait."""
 import ctypes
+import errno
 import fcntl
 import mmap
 import os
@@ -141,11 +142,12 @@ class Surroundings(harness.Case):
 
     def test_a_limit_on_the_size_of_files_does_not_end_the_daemon(self):
         mount = self.world.mount(self.world.mkfs(), "limited")
-        fd = self.open(mount / "f", os.O_CREAT | os.O_WRONLY | os.O_SYNC)
+        fd = os.open(mount / "f", os.O_CREAT | os.O_WRONLY | os.O_SYNC)
         os.write(fd, b"x" * MIB)
         resource.prlimit(mount.popen.pid, resource.RLIMIT_FSIZE, (1024 * MIB, 1024 * MIB))
         with self.assertRaises(OSError):
             os.pwrite(fd, b"x" * MIB, 2048 * MIB)
+        self.assertErrno(errno.EIO, os.close, fd)
         self.assertTrue(mount.alive())
 
     def test_a_bench_that_cannot_make_its_threads_says_so_and_leaves_nothing(self):

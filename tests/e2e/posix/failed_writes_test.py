@@ -122,10 +122,15 @@ class FailedWrites(harness.Case):
         return fd
 
     def test_a_new_file_keeps_its_data_on_a_full_disk_and_can_be_removed(self):
-        os.close(self.write_what_will_be_refused())
+        fd = self.write_what_will_be_refused()
         self.eventually(lambda: "are kept" in self.a.messages(), 20, "the data are refused")
+        self.assertErrno(errno.ENOSPC, os.close, fd)
         self.assertEqual((self.a / "f").read_bytes(), b"n" * 60 * KIB)
         os.unlink(self.a / "f")
+
+    def test_if_its_close_succeeds_another_mount_can_read_it(self):
+        os.close(self.write_what_will_be_refused())
+        self.assertEqual((self.b / "f").read_bytes(), b"n" * 60 * KIB)
 
     def test_it_can_be_closed_while_another_mount_waits_for_it(self):
         reader = self.hands()

@@ -597,7 +597,7 @@ Result<disk::Usage> DirectoryStore::State::usage() const {
 
 Task<Result<disk::Usage>> DirectoryStore::usage() {
   CO_TRY(disk::Usage usage, state_->usage());
-  usage.available -= state_->ballast.refill(usage.available);
+  usage.available -= state_->ballast.refill(usage.total, usage.available);
   co_return usage;
 }
 

@@ -16,7 +16,7 @@ namespace {
 // When deferred_batch_bytes have gathered, they are written in place without waiting for the
 // flusher. While deferred_bytes_max are not in place yet, no further data are deferred.
 constexpr std::uint64_t deferred_batch_bytes = 1u << 20, deferred_bytes_max = 16u << 20;
-// See has_room_for(). A directory store holds twice this much back (store/directory/ballast.h).
+// See has_room_for(). A large directory store holds twice this back (store/directory/ballast.h).
 constexpr std::uint64_t unplaced_bytes_max = 8u << 20;
 
 disk::SegmentRange range_of(disk::Address from, std::uint64_t length) {
