@@ -193,19 +193,19 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   CO_TRY(const auto member, co_await fresh->clerk->join(timeout));
   const lock::LeaseNumber lease = member.lease;
   if (disk.is_remote()) disk.watch().start(member.lease_duration, options.is_transferring);
-  CO_TRY_STATUS(co_await check_not_restored(lease));
   fresh->log = std::make_unique<wal::Log>(world, disk, member.slot, superblock.log_size, lease,
                                           options.trim_log_above);
-  Status begun;
-  if (options.is_read_only) {
+  Status begun = co_await check_not_restored(lease);
+  if (begun && options.is_read_only) {
     fresh->log->start_read_only();
-  } else {
+  } else if (begun) {
     disk.log_is(disk::Segment{format::log_segment(member.slot)});
     begun = co_await fresh->log->start();
+    if (!begun) abandon(lease, begun.error());  // Else its slot is taken until it runs out.
   }
   if (!begun) {
-    abandon(lease, begun.error());  // Else its slot is taken until it runs out.
     disk.forget(lease);
+    co_await fresh->clerk->wait_for_handler();  // The lease may have been suspended meanwhile.
     co_return fail(begun.error());
   }
   // Metadata may take three quarters of the cache, and dirty data one. Clean file data get what

@@ -68,7 +68,7 @@ Leases::Leases(World world, const LockServerOptions& options, const net::Transpo
 // ---- Life ----
 
 void Leases::inherit() {
-  const View& view = term_.view();
+  const View view = term_.view();  // A copy: on a disk that answers at once, bury() replaces it.
   for (const LeaseRecord& record : view.leases) {
     if (record.is_server) continue;
     if (record.state == LeaseState::live) {
