@@ -94,6 +94,14 @@ groups:
         annotations:
           summary: Calls of the mount at {{ $labels.instance }} have failed for lack of space.
 
+      - alert: PlumeriaMountSilent
+        expr: plumeria_leases{holder="mount", state="silent"} > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A mount is silent; `plumeria status` at {{ $labels.instance }} names it.
+
       - alert: PlumeriaRecoveryStuck
         expr: plumeria_leases{holder="mount", state=~"expired|recovering"} > 0
         for: 2m

@@ -17,9 +17,9 @@ _plumeria_options() {
     dashboard) echo "--tls --listen --json $ceph $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --no-announce --listen --lease --revoke-deadline --metrics" \
-      "$daemon" ;;
+      "--silence-limit $daemon" ;;
     lockd) echo "--tls --insecure --store --listen --address --revoke-deadline --metrics" \
-      "$ceph $daemon" ;;
+      "--silence-limit $ceph $daemon" ;;
     snapshot) echo "--tls" ;;
     cert | coordinator | quota | sync) ;;
     "quota set") echo "--bytes --inodes --detach --json" ;;
@@ -85,7 +85,8 @@ _plumeria_value() {
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
     --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | \
       --address | --table | --findings | --snapshot | --slot | --files | --size | --threads | \
-      --count | --days | --range | --revoke-deadline | --ceph-user | --coordinator-listen) ;;
+      --count | --days | --range | --revoke-deadline | --silence-limit | --ceph-user | \
+      --coordinator-listen) ;;
     *) return 1 ;;
   esac
 }

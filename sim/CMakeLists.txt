@@ -41,7 +41,7 @@ add_layer(sim_cluster
     cluster/kernel/model.cc cluster/kernel/names.cc cluster/kernel/revokes.cc
     cluster/runs/damage_run.cc cluster/runs/rollback_run.cc cluster/runs/run.cc
     cluster/snapshot_look.cc workloads/ace_run.cc workloads/ace_sequence.cc
-    workloads/death_run.cc
+    workloads/absence_run.cc workloads/death_run.cc
     workloads/file_workload.cc workloads/name_workload.cc workloads/operation_workload.cc
     workloads/part_workload.cc workloads/quota_workload.cc workloads/tree_run.cc
     workloads/workload.cc
@@ -105,6 +105,7 @@ add_unit_tests(sim_cluster
     scenarios/crashes/alone_test.cc scenarios/crashes/authors_test.cc
     scenarios/crashes/logged_data_test.cc
     scenarios/crashes/loss_test.cc scenarios/crashes/power_cut_test.cc
+    scenarios/crashes/silence_test.cc
     scenarios/crashes/sync_test.cc scenarios/damage/damage_test.cc
     scenarios/damage/disk_error_test.cc scenarios/damage/repair_test.cc
     scenarios/data/data_cache_test.cc scenarios/data/kernel_cache_test.cc
@@ -236,6 +237,12 @@ add_program_test(NAME sim.deaths_more COMMAND ${deaths} --seeds 4-20
   TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
 add_program_test(NAME sim.deaths_in_quota COMMAND ${deaths} --store pool --quota --seeds 21-80
   TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+# Programs outlive the absence of their mount.
+set(absences plumeria-sim --quiet --workload absences)
+add_program_test(NAME sim.absences_disk COMMAND ${absences} --seeds 1-20
+  LABELS sim BUILDS plumeria-sim)
+add_program_test(NAME sim.absences_pool COMMAND ${absences} --store pool --seeds 1-20
+  LABELS sim BUILDS plumeria-sim)
 # An older copy of the store is served while mounts and lock servers wait.
 add_program_test(NAME sim.rollback COMMAND plumeria-sim --quiet --fault rollback --seeds 1-40
   LABELS sim TIMEOUT 900 COST 30 BUILDS plumeria-sim)
@@ -279,7 +286,8 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
     quota_ledger_not_adopted order_without_data order_not_sealed order_pages_before_writes
     order_pages_not_published order_delegation_returned_first overwrite_before_log
     ordered_data_not_awaited ordered_data_not_flushed range_times_not_logged
-    transfer_base_not_checked transfer_not_adopted_at_read)
+    transfer_base_not_checked transfer_not_adopted_at_read
+    silent_lease_ended locks_not_reclaimed taken_lock_reclaimed lost_lock_not_refused)
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py
     $<TARGET_FILE:plumeria-sim> ${fault}

@@ -101,7 +101,10 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   if (options.workload == "mixed") {
     options.features = arguments.features.value_or(mixed::draw_features(seed));
   }
-  if (options.workload == "deaths") options.trouble = Trouble::none;
+  if (options.workload == "deaths" || options.workload == "absences") {
+    options.trouble = Trouble::none;
+  }
+  if (options.workload == "absences") options.embedded = false;
   if (is_damage(options.trouble)) return options;  // Those have a workload of their own.
   // Comparing call by call makes no sense where calls may be lost.
   if (options.workload == "tree" && !costs_no_lease(options.trouble)) {

@@ -21,6 +21,7 @@ POOL = ["--store", "pool", "--workload", "operations"]
 PARTS = ["--workload", "parts", "--fault", "none"]
 QUOTAS = ["--workload", "quotas", "--mounts", "3"]
 DEATHS = ["--workload", "deaths"]
+ABSENCES = ["--workload", "absences"]
 # fault: (what is run, how many seeds must find it)
 PLANTED = {
     "lost_write_ignored": (["--fault", "lost_write"], 3),
@@ -71,6 +72,10 @@ PLANTED = {
     "overwrite_before_log": (DEATHS, 2),
     "ordered_data_not_awaited": ([*DEATHS, "--store", "pool"], 2),
     "ordered_data_not_flushed": (DEATHS, 2),
+    "silent_lease_ended": (ABSENCES, 3),
+    "locks_not_reclaimed": (ABSENCES, 3),
+    "taken_lock_reclaimed": (ABSENCES, 3),
+    "lost_lock_not_refused": (ABSENCES, 3),
     # The other faults of a pool need a given order of events: see
     # sim/scenarios/stores/pool_test.cc.
     "live_logs_replayed": ([*POOL, "--fault", "coordinator_crash"], 3),

@@ -212,6 +212,8 @@ Task<Status> Cluster::bring_up(std::size_t mount, MountProcess* process) {
   options.syncs_close = options_.syncs_close;
   options.fails_after_loss = options_.fails_after_loss;
   if (mount == 0) options.callers = options_.callers;
+  if (options_.kernel.has_processes) options.callers = &process->kernel.processes();
+  options.lock_holders = &process->kernel.lock_holders();
   options.transfers = mount >= options_.mounts_without_transfer;
   options.join_timeout = 20s;
   options.write_back_interval = options_.write_back_interval;

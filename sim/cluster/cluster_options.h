@@ -6,6 +6,7 @@
 #include "file_system/wal/log.h"
 #include "node/mount/callers.h"
 #include "schema/format/geometry.h"
+#include "schema/lock/lease_clock.h"
 #include "sim/cluster/kernel/model.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"
@@ -29,6 +30,7 @@ struct ClusterOptions {
   // Processes of `plumeria lockd`: beside the server, or the permanent candidates of a pool.
   std::size_t lock_servers = 0;
   Duration lease = 2s;
+  Duration silence_limit = lock::silence_limit_default;
   std::uint64_t log_size = wal::log_size_min;
   format::Geometry geometry;
   std::uint64_t cache_size = 16ull << 20;

@@ -278,7 +278,8 @@ TEST_P(ServedDaemons, AServerOfAnotherProtocolLetsNoLeaseRunOut) {
   a.node.crash();
   b.node.crash();
   simulation.run_for(2 * lease);
-  EXPECT_EQ(leases(), 0u);
+  const auto after = status_of("server").server.value();
+  for (const auto& one : after.locks.leases) EXPECT_EQ(one.left, Duration());
 }
 
 TEST_P(ServedDaemons, AnUpgradeNamesWhoIsTooOldAndThenKeepsThemOut) {

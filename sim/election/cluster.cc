@@ -16,12 +16,15 @@ lock::MachineId id_of(const std::string& process) {
   return lock::MachineId{checksum(as_bytes(machine_of(process)))};
 }
 
-serve::CandidateOptions candidate_options(const std::string& name, Duration lease_duration) {
-  return {.address = name,
-          .label = name,
-          .lease_duration = lease_duration,
-          .log_size = wal::log_size_min,
-          .machine = id_of(name)};
+serve::CandidateOptions candidate_options(const std::string& name, Duration lease_duration,
+                                          Duration silence_limit) {
+  serve::CandidateOptions options{.address = name,
+                                  .label = name,
+                                  .lease_duration = lease_duration,
+                                  .log_size = wal::log_size_min,
+                                  .machine = id_of(name)};
+  options.silence_limit = silence_limit;
+  return options;
 }
 
 Task<Status> run_and_exit(Lockd* lockd) {
@@ -108,12 +111,13 @@ Cluster::~Cluster() {
 }
 
 Lockd& Cluster::start_lockd(const std::string& name, Duration lease_duration) {
-  return lockds.emplace_back(*this, candidate_options(name, lease_duration));
+  return lockds.emplace_back(*this, candidate_options(name, lease_duration, silence_limit));
 }
 
 void Cluster::start_provisional(const std::string& starter, const serve::Vacancy& vacancy) {
   simulation.after(process_start_time, [this, starter, vacancy] {
-    auto options = candidate_options(absl::StrCat(starter, "-", lockds.size()), lease_time);
+    auto options =
+        candidate_options(absl::StrCat(starter, "-", lockds.size()), lease_time, silence_limit);
     options.is_provisional = true;
     options.stalled_version = vacancy.stalled_version;
     options.challenged_term = vacancy.challenged_term;

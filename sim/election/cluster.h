@@ -134,6 +134,7 @@ class Cluster {
   std::size_t calls(Call::Kind kind, const std::string& by) const;
   std::size_t running_candidates() const;
 
+  Duration silence_limit = lock::silence_limit_default;  // of the servers that start from now on
   sim::Simulation simulation;
   sim::SimNetwork network{simulation, {}};
   sim::SimDisk disk{simulation, {}};

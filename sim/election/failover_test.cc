@@ -158,17 +158,22 @@ TEST(Provisional, WaitsForItsStarterButNotForEver) {
   EXPECT_EQ(cluster.running_candidates(), 0u);
 }
 
-TEST(Provisional, RecoversItsKilledStarterBeforeItEnds) {
+TEST(Provisional, LeavesTheLeaseOfItsKilledStarterToASuccessor) {
+  const lock::LockName name{lock::LockClass::inode, 7};
   Cluster cluster;
-  cluster.add_mount("a", with_candidates()).node.crash();
+  Mount& a = cluster.add_mount("a", with_candidates());
+  cluster.acquire(a, name);
+  a.node.crash();
   cluster.run_for(lease_time + 2s);
   EXPECT_EQ(cluster.running_candidates(), 0u);
-  EXPECT_THAT(cluster.view().leases, testing::IsEmpty());
-  EXPECT_GT(cluster.calls(Call::read_log, cluster.lockds.front().name), 0u);
+  EXPECT_NE(cluster.view().find(a.lease()), nullptr);
+  cluster.acquire(cluster.add_mount("b", with_candidates()), name);
+  EXPECT_EQ(cluster.view().find(a.lease()), nullptr);
 }
 
 TEST(Provisional, EndsAlthoughAReplayKeepsFailingSoThatARepairCanRun) {
   Cluster cluster;
+  cluster.silence_limit = {};
   Mount& a = cluster.add_mount("a", with_candidates());
   a.node.crash();
   cluster.disk.fail_next(sim::DiskOperation::read, Errc::io, 1000);
@@ -179,6 +184,7 @@ TEST(Provisional, EndsAlthoughAReplayKeepsFailingSoThatARepairCanRun) {
 
 TEST(Replays, RunSideBySideAndUnbindOnlyAtTheirEnd) {
   Cluster cluster;
+  cluster.silence_limit = {};
   cluster.add_coordinator("first");
   Mount& a = cluster.add_mount("a");
   Mount& b = cluster.add_mount("b");

@@ -112,10 +112,10 @@ TEST_F(Election, Rule05_NoReplayBeginsBeforeTheFormerReplayerIsFenced) {
            (call.kind == Call::fence && call.lease == first_lease);
   });
   a.node.crash();
+  b.want(contested);
   ASSERT_TRUE(cluster.run_until([&] { return cluster.calls(Call::read_log, "first") > 0; }, 20s));
   first.node.pause();
   ASSERT_TRUE(wins(second));
-  b.want(contested);
   cluster.run_for(lease_time);
   EXPECT_EQ(cluster.calls(Call::read_log, "second"), 0u);
   EXPECT_NE(cluster.view().find(first_lease), nullptr) << "a third would not fence it";
@@ -227,6 +227,7 @@ TEST_F(Election, Rule12_AMemberForgetsADeathThatWasNeverRecorded) {
   const auto time_left = [&] { return first.candidate.status().locks.leases.at(0).left; };
   cluster.network.cut_both("first", "a");
   cluster.network.cut_both("b", "a");  // So its challenger loses.
+  b.want(contested);
   ASSERT_TRUE(cluster.run_until([&] { return time_left() < 100ms; }, 2 * lease_time));
   hold([](const Call& call) { return call.by == "first"; });
   cluster.run_for(200ms);

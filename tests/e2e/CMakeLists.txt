@@ -9,8 +9,8 @@ set(quick
   coherence/names coherence/old_files coherence/order coherence/transfer
   commands/backup commands/manuals commands/quota commands/scrub commands/snapshot
   commands/take_over commands/versions
-  crash/crash crash/dead_daemon crash/durability crash/lease crash/lost_changes crash/power_cut
-  crash/programs crash/survival crash/syncfs crash/watchdog
+  crash/absence crash/crash crash/dead_daemon crash/durability crash/lease crash/lost_changes
+  crash/power_cut crash/programs crash/survival crash/syncfs crash/watchdog
   posix/basic posix/data_cache posix/posix posix/root posix/space posix/xattrs
   security/local_users security/unprivileged)
 # All others that can run side by side.
@@ -67,6 +67,8 @@ set(harsh ALONE ENVIRONMENT PLUMERIA_CONTAINED=1 PLUMERIA_BUSY=16 PLUMERIA_QUICK
 add_mount_test(NAME e2e.harsh.sample SCRIPT coherence/claims_test.py TIER full ${harsh} LABELS e2e
   SAMPLE Claims.test_jobs_with_directories_of_their_own_and_several_workers_on_each_mount
     Claims.test_two_exchanges_undo_each_other)
+add_mount_test(NAME e2e.contained.absence SCRIPT crash/absence_test.py TIER full LABELS e2e
+  ENVIRONMENT PLUMERIA_CONTAINED=1 SAMPLE)
 foreach(name logs old_files order)
   add_variant(harsh ${name} PART harsh ${harsh})
 endforeach()

@@ -77,6 +77,7 @@ MODELS = {
             ("renewal_counted_from_reply", "holds"),
             ("renewal_answered_after_expiry", "holds"),
             ("ended_before_it_ran_out", "holds"),
+            ("silent_lease_ended", "asked"),
             ("time_not_looked_at", "holds"),
             ("no_fence", "holder|disk"),
             ("fence_does_not_wait", "holder|disk"),

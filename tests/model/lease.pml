@@ -10,6 +10,8 @@
  * Safety      Two clerks never use the lock at once (unless CLOCKS_AT_WILL: then clocks differ by
  *             more than the ratio). Whoever has the lock finds all that the disk acknowledged, no
  *             change of a lease that is over lands after that, and the block never gets older.
+ *             A lease that has run out is silent, and can be renewed. It ends only if its lock is
+ *             wanted, or it was evicted. The limit on the silence is the same as a wanted lock here.
  * Progress    FAIR: if no process waits for ever but those of clerk 0, which may stop, each by
  *             itself, clerk 1 gets the lock whenever it asks.
  *
@@ -229,9 +231,18 @@ inline replay(c) {
 #endif
 }
 
+#define WANTED(c) (holder == (c) && asked[OTHER(c)])
+#ifdef FAULT_SILENT_LEASE_ENDED
+#define ENDS(c) true
+#else
+#define ENDS(c) (state[c] == EVICTED || WANTED(c))
+#endif
+
 /* The order of death. */
 proctype buries(byte c) {
-  d_step { state[c] <= DYING && (EXPIRES(c) || state[c] == DYING) -> state[c] = DYING }
+  d_step { state[c] <= DYING && ((EXPIRES(c) && ENDS(c)) || state[c] == DYING) ->
+    assert(state[c] != LIVE || WANTED(c));
+    state[c] = DYING }
   state[c] = EXPIRED;
 #ifdef FAULT_REPLAY_BEFORE_FENCE
   d_step { replay(c) }

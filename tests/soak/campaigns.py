@@ -77,6 +77,7 @@ CAMPAIGNS = [
     *simulated("twice", 0.5, "--twice"),
     *simulated("deaths", 2, "--workload deaths"),
     *simulated("deaths_in_quota", 0.5, "--workload deaths --quota"),
+    *simulated("absences", 1, "--workload absences"),
     *simulated("parts", 2, "--workload parts"),
     *simulated("quotas", 1.5, "--workload quotas"),
     *simulated("in_quota", 1.5, "--quota"),
@@ -141,5 +142,7 @@ CAMPAIGNS = [
              """Programs.test_deaths_of_every_kind
              Programs.test_with_syncclose_no_acknowledged_work_is_lost""", [PLAIN, PLAIN, POOL],
              "PLUMERIA_DEATHS=3"),
+    *mounted("absence", 2, "e2e/crash/absence", "Absences.test_absences_of_every_kind",
+             [PLAIN, PLAIN, CONTAINED, POOL], "PLUMERIA_ABSENCES=3"),
     *mounted("lease", 0.5, "e2e/crash/lease", "Lease.test_nothing_of_a_lost_lease_lands", [PLAIN]),
 ]

@@ -181,6 +181,7 @@ serve::Server& DiskBackend::server() {
 serve::ServerOptions DiskBackend::server_options() const {
   serve::ServerOptions options;
   options.lease_duration = options_.lease;
+  options.silence_limit = options_.silence_limit;
   options.log_size = options_.log_size;
   options.geometry = options_.geometry;
   options.in_process = options_.embedded;

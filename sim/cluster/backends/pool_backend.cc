@@ -240,6 +240,7 @@ Task<Status> PoolBackend::stand(CandidateSlot* slot, serve::Vacancy vacancy) {
   serve::CandidateOptions options;
   options.address = options.label = node.name();
   options.lease_duration = options_.lease;
+  options.silence_limit = options_.silence_limit;
   options.log_size = options_.log_size;
   options.geometry = options_.geometry;
   options.is_provisional = slot->starter.has_value();

@@ -128,6 +128,7 @@ Descriptor Kernel::add_file(InodeNumber inode, fs::HandleId handle, OpenFlags fl
     inode_at(inode).gate.policy().no_write_has_begun(/*drops_pages=*/options_.direct_may_map);
   }
   handles_.opened(inode, handle, host_flags);
+  if ((host_flags & O_ACCMODE) == O_RDWR) processes_.opened_for_mapping(inode, handle);
   const bool is_contended = contended_.contains(now(), inode);
   const bool is_direct = (handles_.reply_flags(host_flags, is_contended) & FOPEN_DIRECT_IO) != 0;
   const Descriptor descriptor{++last_descriptor_};
@@ -170,6 +171,8 @@ Task<Status> Kernel::close(Descriptor descriptor) {
   if (file->flags.writable || locked) finished = co_await operations_->flush(file->handle);
   if (written) written = finished;
   handles_.closed(file->inode, file->handle);
+  processes_.released(file->handle);
+  holders_.apply({mount::LockHolders::released, {raw(file->inode)}, file->handle});
   if (locked) {
     (void)co_await operations_->drop_file_locks(file->inode, true, raw(descriptor));
   }
@@ -191,8 +194,10 @@ Task<Result<Bytes>> Kernel::pread(Descriptor descriptor, std::uint64_t offset, s
   auto file = file_of(descriptor);
   if (!file) co_return fail(std::move(file).error());
   if (file->flags.write_only) co_return fail(Errc::bad_handle);
-  if (file->is_direct) co_return co_await read_directly(file->inode, offset, size);
   Bytes result;
+  if (file->is_direct) {
+    CO_TRY(result, co_await read_directly(file->inode, offset, std::exchange(size, 0)));
+  }
   while (size > 0) {
     const std::uint64_t inside = offset % page_size;
     const auto part = static_cast<std::uint32_t>(std::min<std::uint64_t>(size, page_size - inside));
@@ -203,6 +208,7 @@ Task<Result<Bytes>> Kernel::pread(Descriptor descriptor, std::uint64_t offset, s
     offset += part;
     size -= part;
   }
+  CO_TRY_STATUS(check_locks(*file));
   co_return result;
 }
 
@@ -331,6 +337,7 @@ Task<Status> Kernel::write_through_pages(File file, std::uint64_t offset, Shared
 
 Task<Result<fs::WriteReply>> Kernel::write_once(File file, fuse::DataRequest request,
                                                 SharedBytes bytes, fs::Access access) {
+  CO_TRY_STATUS(check_locks(file));
   if (file.is_direct && !file.flags.append) {
     pending_writes_.add(request.unique, file.inode, request.range, bytes);
   }
@@ -465,7 +472,9 @@ Task<Status> Kernel::fsync(Descriptor descriptor, bool data_only) {
   if (!file) co_return fail(std::move(file).error());
   CO_TRY_STATUS(co_await write_back(file->inode));
   co_await request_time();
-  co_return co_await operations_->fsync(file->inode, data_only);
+  const Status synced = co_await operations_->fsync(file->inode, data_only);
+  CO_TRY_STATUS(processes_.take_notice());
+  co_return synced ? check_locks(*file) : synced;
 }
 
 Task<Status> Kernel::fsync_directory(std::string path) {
@@ -590,9 +599,19 @@ Task<Status> Kernel::flock(Descriptor descriptor, lock::Mode mode, bool wait) {
   wanted.is_flock = true;
   wanted.owner = raw(descriptor);
   wanted.mode = mode;
+  co_return co_await set_lock(*file, wanted, wait);
+}
+
+// As fuse::LockRequests::set().
+Task<Status> Kernel::set_lock(File file, clerk::FileLock wanted, bool wait) {
   co_await request_time();
-  const std::uint64_t request = ++last_lock_request_;
-  co_return co_await operations_->set_file_lock(wanted, wait, request);
+  const bool is_unlock = wanted.mode == lock::Mode::none;
+  if (!is_unlock) CO_TRY_STATUS(check_locks(file));
+  holders_.begin_call(wanted);
+  CO_TRY_STATUS(co_await operations_->set_file_lock(wanted, wait, ++last_lock_request_));
+  if (!is_unlock)
+    holders_.apply({mount::LockHolders::granted, wanted, file.handle, processes_.current()});
+  co_return check_locks(file);
 }
 
 Task<Status> Kernel::lock_bytes(Descriptor descriptor, std::uint64_t first, std::uint64_t last,
@@ -601,8 +620,7 @@ Task<Status> Kernel::lock_bytes(Descriptor descriptor, std::uint64_t first, std:
   CO_TRY(const File file, file_of(descriptor));
   files_.at(descriptor).has_byte_locks = true;
   const clerk::FileLock wanted{raw(file.inode), false, raw(descriptor), first, last, mode};
-  co_await request_time();
-  co_return co_await operations_->set_file_lock(wanted, false, ++last_lock_request_);
+  co_return co_await set_lock(file, wanted, /*wait=*/false);
 }
 
 Task<Result<bool>> Kernel::could_lock_bytes(Descriptor descriptor, std::uint64_t first,

@@ -45,8 +45,10 @@
 #include "node/fuse/cache/policy/retained_pages.h"
 #include "node/fuse/timeouts.h"
 #include "node/mount/kernel_cache.h"
+#include "node/mount/losses/lock_holders.h"
 #include "runtime/base/coro/async.h"
 #include "sim/cluster/kernel/gate.h"
+#include "sim/cluster/kernel/processes.h"
 #include "sim/world/world.h"
 
 namespace plumeria::sim {
@@ -84,6 +86,7 @@ struct KernelOptions {
   Duration cache_timeout = fuse::cache_timeout_max;
   // See fuse::OldFiles::Options. With zero, every regular file is old.
   std::optional<Duration> old_file_age = fuse::old_file_age;
+  bool has_processes = false;  // The mount is given processes(), and tells them of their losses.
 };
 
 struct KernelCount {
@@ -113,6 +116,12 @@ class Kernel final : public mount::KernelCache {
 
   void set_operations(fs::Operations* operations) { operations_ = operations; }
   const KernelCount& count() const { return count_; }
+  mount::LockHolders& lock_holders() { return holders_; }
+  Processes& processes() { return processes_; }
+  // Makes the calls as those of this process.
+  Task<Status> as(fs::Author author, Task<Status> calls) {
+    return processes_.as(world_.executor, author, std::move(calls));
+  }
 
   // System calls. Paths are relative to the root of the mount, without a leading slash; "" is it.
   Task<Result<Descriptor>> open(std::string path, OpenFlags flags, std::uint32_t mode);
@@ -360,6 +369,8 @@ class Kernel final : public mount::KernelCache {
   Task<Status> write_back(InodeNumber inode, fuse::Range range = fuse::Range());
   Task<Status> write_back_page(InodeNumber inode, std::uint64_t page);
   Task<void> write_back_later(InodeNumber inode, Duration delay);
+  Task<Status> set_lock(File file, clerk::FileLock wanted, bool wait);
+  Status check_locks(const File& file) const { return holders_.check(file.inode, file.handle); }
 
   // revokes.cc
   // `is_revoke`: the lock is held and is being revoked. Otherwise it is for discard().
@@ -397,6 +408,8 @@ class Kernel final : public mount::KernelCache {
   fuse::ContendedFiles contended_;
   fuse::RetainedPages retained_;
   fuse::PendingWrites pending_writes_;
+  mount::LockHolders holders_;
+  Processes processes_;
   HeldUp held_up_;
   KernelCount count_;
   TaskScope& tasks_;

@@ -13,6 +13,7 @@
 #include "sim/cluster/runs/damage_run.h"
 #include "sim/cluster/runs/rollback_run.h"
 #include "sim/cluster/snapshot_look.h"
+#include "sim/workloads/absence_run.h"
 #include "sim/workloads/death_run.h"
 #include "sim/workloads/tree_run.h"
 #include "sim/workloads/workload.h"
@@ -64,6 +65,9 @@ ClusterOptions cluster_options(const RunOptions& options) {
     cluster.syncs_close = random.with_probability(1, 6);
     cluster.log_size <<= random.below(2) * 4;  // The size of the log bounds ordered data.
   }
+  cluster.kernel.has_processes = options.workload == "absences";
+  // The damage is done to a store whose dead mounts are all recovered.
+  if (is_damage(options.trouble)) cluster.silence_limit = {};
   // A permanent coordinator would keep the repair out.
   if (is_damage(options.trouble) && options.store == StoreKind::pool) cluster.lock_servers = 0;
   cluster.checks_locks = options.trouble != Trouble::garbled_message;
@@ -288,8 +292,8 @@ void collect_marks(Cluster& cluster, RunReport& report) {
 }  // namespace
 
 const std::vector<std::string>& workload_names() {
-  static const std::vector<std::string> names = {"files", "names",  "tree",  "operations",
-                                                 "parts", "quotas", "deaths"};
+  static const std::vector<std::string> names = {"files", "names",  "tree",   "operations",
+                                                 "parts", "quotas", "deaths", "absences"};
   return names;
 }
 
@@ -306,8 +310,9 @@ RunReport conclude(Cluster& cluster, RunReport report) {
 
 RunReport run_at_pace(const RunOptions& options, int slowness) {
   Cluster cluster(cluster_options(options));
-  // In one seed of ten, processes lack bits that an older program may lack on this store.
-  if (options.seed % 10 == 0) {
+  // In one seed of ten, processes lack bits that an older program may lack on this store. Such a
+  // coordinator does not keep what the workload "absences" asks for.
+  if (options.seed % 10 == 0 && options.workload != "absences") {
     cluster.network().draw_features(own_features & ~oldest_features & ~store_features);
   }
   Simulation& simulation = cluster.simulation();
@@ -317,6 +322,10 @@ RunReport run_at_pace(const RunOptions& options, int slowness) {
   if (options.has_quota) CHECK(cluster.run(0, set_quota(cluster, 0, "", {})));
   if (options.workload == "deaths") {
     report.failure = run_deaths(cluster, simulation.stream("deaths"), &report.calls);
+    return conclude(cluster, report);
+  }
+  if (options.workload == "absences") {
+    report.failure = run_absences(cluster, simulation.stream("absences"), &report.calls);
     return conclude(cluster, report);
   }
   if (is_damage(options.trouble)) {

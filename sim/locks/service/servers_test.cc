@@ -281,7 +281,7 @@ TEST_F(ServersTest, JoinAndLeaveUnderLoadCostMillisecondsOnly) {
 }
 
 TEST_F(ServersTest, ALeaseWhoseEndADeadCoordinatorHadNotRecordedLivesOnAtTheMembers) {
-  ServiceWorld& world = make({.clients = 2, .members = 1});
+  ServiceWorld& world = make({.clients = 2, .members = 1, .silence_limit = {}});
   world.disk().fail_after(0, /*done=*/false);  // The coordinator cannot record the end at once.
   world.client(0).node().pause();
   ASSERT_TRUE(run_until([&] { return world.server().status().expired == 1; }, 10s));

@@ -92,7 +92,7 @@ TEST_F(ServiceTest, ADeadClientsLocksComeFreeAfterItsLeaseAndItsReplay) {
 }
 
 TEST_F(ServiceTest, AFailedReplayFreezesTheLocksUntilItSucceeds) {
-  ServiceWorld& world = make({.clients = 2});
+  ServiceWorld& world = make({.clients = 2, .silence_limit = {}});
   {
     auto pin = acquire(0, lock_seven, Mode::exclusive);
   }

@@ -35,6 +35,7 @@ struct ServiceOptions {
   int workers = 3;  // operations of each client that run side by side
   std::uint64_t locks = 5;
   Duration lease = 2s;
+  Duration silence_limit = lock::silence_limit_default;
   Duration program_deadline{};
   bool in_process = false;
   bool programs =

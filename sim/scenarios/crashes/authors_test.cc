@@ -79,8 +79,11 @@ struct Scene {
     return !file || file->size != first_size || (file->mode & 0777) == 0600;
   }
   void lose_lease() {
+    const LeaseNumber lease = cluster.lease_of(0);
     cluster.network().cut_both("mount0", "server");
     cluster.simulation().run_for(10s);
+    want_root(cluster, 1);
+    EXPECT_TRUE(cluster.backend().has_recovered(lease));
     cluster.network().heal();
     cluster.simulation().run_for(20s);
   }

@@ -177,6 +177,7 @@ class DeferredDataStory {
   // With so many placement groups, each object has its own.
   Cluster cluster_{{.store = StoreKind::pool,
                     .lock_servers = 1,
+                    .silence_limit = {},  // The next mount gets the slot of a dead one.
                     .write_back_interval = 100s,
                     .pool = {.placement_groups = 1021}}};
 };

@@ -226,7 +226,9 @@ Task<void> take_exclusively(fs::Operations* operations, InodeNumber inode) {
 // It is logged while the log says of earlier data that they are in place, and its inode is written
 // back with a neighbour's: nothing is dirty when the lock is about to go.
 TEST(LoggedDataTest, ASynchronousWriteUnderARevokeIsNotReplayedOverTheNextOwners) {
-  Cluster cluster({.mounts = 2, .disk = {.flush_time_min = 100ms, .flush_time_max = 100ms}});
+  Cluster cluster({.mounts = 2,
+                   .silence_limit = {},
+                   .disk = {.flush_time_min = 100ms, .flush_time_max = 100ms}});
   cluster.start();
   Kernel &first = cluster.kernel(0), &second = cluster.kernel(1);
   ASSERT_TRUE(cluster.run(0, carry_out(&first, {"neighbour", 'n', 0, 1})));

@@ -83,10 +83,10 @@ TEST_F(RefusedDataTest, AFileThatWasClosedTellsAtItsNextFsync) {
   EXPECT_TRUE(is_mended());
 }
 
-TEST_F(RefusedDataTest, AlsoIfItsWriterClosedItLaterWithoutBeingTold) {
+TEST_F(RefusedDataTest, AlsoIfTheCloseOfItsWriterHasFailed) {
   const Descriptor file = have_data_refused(cluster, true);
   ASSERT_TRUE(cluster.run(0, cluster.mount(0).operations().readdir(fs::root_inode, 0, 10, true)));
-  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(file)));
+  ASSERT_FALSE(cluster.run(0, cluster.kernel(0).close(file)));
   EXPECT_FALSE(syncs());
   EXPECT_TRUE(is_mended());
 }
@@ -173,11 +173,11 @@ TEST_F(RefusedDataTest, TheFileCanStillBeUnlocked) {
   EXPECT_TRUE(cluster.run(1, other.flock(theirs, lock::Mode::exclusive, false)));
 }
 
-TEST_F(RefusedDataTest, AWriterWhoWasToldIsNotToldAgain) {
+TEST_F(RefusedDataTest, AWriterWhoseFsyncHasFailedIsNotToldAgain) {
   const Descriptor file = have_data_refused(cluster, true);
-  EXPECT_FALSE(cluster.run(0, cluster.kernel(0).pwrite(file, 0, filled(1, 'c'))));
-  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(file)));
-  EXPECT_TRUE(is_mended());
+  EXPECT_FALSE(cluster.run(0, cluster.kernel(0).fsync(file)));
+  EXPECT_FALSE(cluster.run(0, cluster.kernel(0).close(file)));
+  EXPECT_TRUE(cluster.run(0, cluster.kernel(0).link("file", "final")));
 }
 
 TEST_F(RefusedDataTest, ASyncIsToldUnderTheNextLeaseToo) {
@@ -230,8 +230,50 @@ TEST(LossTest, PagesStoredIntoUnderALostLeaseAreNotWrittenUnderTheNext) {
   EXPECT_EQ(cluster.run(0, kernel.fsync(*file)).error().code, Errc::io);
   EXPECT_EQ(cluster.run(0, kernel.pread(*file, 0, 10)).error().code, Errc::io);
   EXPECT_EQ(cluster.run(0, kernel.fstat(*file)).error().code, Errc::io);
-  EXPECT_TRUE(cluster.run(0, kernel.close(*file)));
+  EXPECT_EQ(cluster.run(0, kernel.close(*file)).error().code, Errc::io);
   EXPECT_EQ(cluster.run(0, read_file(&kernel, "file", 9000)), filled(9000, 'b'));
+}
+
+// Mount 0 has "new" open with a write that only it has, and "clean" without one.
+struct LostWriteTest : testing::Test {
+  LostWriteTest() {
+    cluster.start();
+    for (const char* name : {"new", "clean", "config"}) {
+      CHECK(cluster.run(0, write_file(&kernel(), name, 0, filled(100, 'a'))));
+    }
+    clean = cluster.run(0, kernel().open("clean", to_write(), 0)).value();
+    reader = cluster.run(0, kernel().open("new", OpenFlags{}, 0)).value();
+    writer = cluster.run(0, kernel().open("new", to_write(), 0)).value();
+    CHECK(cluster.run(0, kernel().pwrite(writer, 100, filled(100, 'b'))));
+  }
+  Kernel& kernel() { return cluster.kernel(0); }
+  void expect_only_the_writers_close_to_fail() {
+    EXPECT_TRUE(cluster.run(0, kernel().close(clean)));
+    EXPECT_TRUE(cluster.run(0, kernel().close(reader)));
+    EXPECT_FALSE(cluster.run(0, kernel().close(writer)));
+  }
+
+  Cluster cluster{two_mounts()};
+  Descriptor clean{}, reader{}, writer{};
+};
+
+TEST_F(LostWriteTest, NeitherALookNorACloseUsesUpTheReportForARename) {
+  lose_lease_of_mount_0(cluster, cluster.kernel(1).chmod("new", 0600));
+  EXPECT_FALSE(cluster.run(0, kernel().fstat(reader)));
+  expect_only_the_writers_close_to_fail();
+  EXPECT_FALSE(cluster.run(0, kernel().rename("new", "config", 0)));
+  EXPECT_TRUE(cluster.run(0, kernel().rename("new", "config", 0)));
+}
+
+TEST_F(LostWriteTest, TheCloseFailsAlsoBeforeTheMountHasJoinedAgain) {
+  cluster.network().cut_both("mount0", "server");
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).chmod("new", 0600)));
+  cluster.network().heal();
+  ASSERT_TRUE(
+      cluster.simulation().run_until([&] { return cluster.mount(0).status().rejoining; }, limit));
+  cluster.network().cut_both("mount0", "server");
+  expect_only_the_writers_close_to_fail();
+  EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
 }
 
 Task<Status> read_to_wait(mount::Mount* mount, InodeNumber inode) {
@@ -385,24 +427,19 @@ TEST(LossTest, CleanFilesGoOnAfterALostLease) {
   EXPECT_TRUE(cluster.run(0, kernel.close(*file)));
 }
 
-TEST(LossTest, AFileFailsAfterALostLeaseOnlyIfItIsStillLocked) {
+TEST(LossTest, AFileThatHasLostNothingGoesOnWithItsLock) {
   Cluster cluster(two_mounts());
   cluster.start();
-  Kernel& kernel = cluster.kernel(0);
-  for (const char* name : {"locked", "unlocked"}) {
-    ASSERT_TRUE(cluster.run(0, write_file(&kernel, name, 0, filled(9000, 'a'))));
-  }
-  const auto locked = cluster.run(0, kernel.open("locked", to_write(), 0));
-  const auto unlocked = cluster.run(0, kernel.open("unlocked", to_write(), 0));
-  ASSERT_TRUE(locked && unlocked);
-  for (const Descriptor file : {*locked, *unlocked}) {
-    ASSERT_TRUE(cluster.run(0, kernel.flock(file, lock::Mode::exclusive, false)));
-  }
-  ASSERT_TRUE(cluster.run(0, kernel.flock(*unlocked, lock::Mode::none, false)));
-  lose_lease_of_mount_0(cluster, write_file(&cluster.kernel(1), "locked", 0, filled(9000, 'b')));
+  Kernel &kernel = cluster.kernel(0), &other = cluster.kernel(1);
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "locked", 0, filled(9000, 'a'))));
+  const Descriptor locked = cluster.run(0, kernel.open("locked", to_write(), 0)).value();
+  ASSERT_TRUE(cluster.run(0, kernel.flock(locked, lock::Mode::exclusive, false)));
+  lose_lease_of_mount_0(cluster, write_file(&other, "locked", 0, filled(9000, 'b')));
 
-  EXPECT_EQ(cluster.run(0, kernel.pread(*locked, 0, 10)).error().code, Errc::io);
-  EXPECT_EQ(cluster.run(0, kernel.pread(*unlocked, 0, 10)), filled(10, 'a'));
+  EXPECT_EQ(cluster.run(0, kernel.pread(locked, 0, 10)), filled(10, 'b'));
+  const Descriptor rival = cluster.run(1, other.open("locked", to_write(), 0)).value();
+  EXPECT_EQ(cluster.run(1, other.flock(rival, lock::Mode::shared, false)).error().code,
+            Errc::again);
 }
 
 // The kernel tells of a signal once. Unheard, its process could not be killed.
@@ -419,9 +456,10 @@ TEST(LossTest, AWaitForAFileLockIsInterruptedWhileTheMountJoinsAgain) {
   wanted.mode = lock::Mode::exclusive;
   fs::Operations& operations = cluster.mount(0).operations();
   std::optional<Status> ended;
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).stat("file")));
   cluster.spawn(0, note_end(operations.set_file_lock(wanted, true, request), &ended));
   cluster.network().cut_both("mount0", "server");
-  cluster.simulation().run_for(10s);
+  want_root(cluster, 1);
   cluster.network().heal();
   ASSERT_TRUE(
       cluster.simulation().run_until([&] { return cluster.mount(0).status().rejoining; }, limit));
@@ -474,6 +512,7 @@ void outlive_the_number(bool is_creation_lost) {
     ASSERT_TRUE(cluster.run(0, kernel.sync()));
   }
   cluster.network().cut_both("mount0", "server");
+  want_root(cluster, 1);
   cluster.simulation().run_for(15s);
   lose_lease_of_mount_0(cluster, write_file(&other, "new", 0, filled(100, 'b')));
   ASSERT_EQ(cluster.run(1, other.stat("new")).value().inode, inode);

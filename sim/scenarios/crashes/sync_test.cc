@@ -37,6 +37,7 @@ struct SyncTest : testing::Test {
   void lose_lease_and_stay_away() {
     cluster.network().cut_both("mount0", "server");
     cluster.simulation().run_for(40s);
+    want_root(cluster, 1);
     cluster.network().heal();
     CHECK(
         cluster.simulation().run_until([&] { return cluster.mount(0).status().rejoining; }, limit));

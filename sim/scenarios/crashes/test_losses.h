@@ -44,6 +44,11 @@ inline ClusterOptions two_mounts() {
   return options;
 }
 
+// The mount `by` changes the root. That ends the lease of each absent mount that has used a path.
+inline void want_root(Cluster& cluster, std::size_t by) {
+  CHECK(cluster.run(by, cluster.kernel(by).chmod("", 0755)));
+}
+
 inline bool has_joined_again(Cluster& cluster, std::size_t mount) {
   const mount::MountStatus status = cluster.mount(mount).status();
   return status.rejoins > 0 && !status.rejoining;

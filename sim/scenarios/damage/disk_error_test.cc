@@ -34,7 +34,7 @@ TEST(DiskErrorTest, WhoCannotWriteGivesUpItsLeaseAtOnceAndJoinsAnew) {
   EXPECT_LT(cluster.simulation().now() - begun, 5s) << "the other mount waited for the lease";
   ASSERT_TRUE(cluster.simulation().run_until([&] { return has_joined_again(cluster, 0); }, 5s));
   EXPECT_EQ(cluster.run(0, kernel.pread(*file, 0, 10)).error().code, Errc::io);
-  EXPECT_TRUE(cluster.run(0, kernel.close(*file)));
+  EXPECT_FALSE(cluster.run(0, kernel.close(*file)));
   EXPECT_EQ(cluster.run(0, read_file(&kernel, "file", 9000)), filled(9000, 'c'));
   EXPECT_TRUE(cluster.run(0, write_file(&kernel, "new", 0, filled(9000, 'd'))));
   ASSERT_TRUE(cluster.stop_mount(0));
@@ -58,7 +58,7 @@ TEST(DiskErrorTest, AHandOverWhoseOrderedBatchFailsIsMadeInTwoSteps) {
 }
 
 TEST(DiskErrorTest, ALeaseThatTheDiskDidNotAdmitRunsOut) {
-  Cluster cluster(two_mounts());
+  Cluster cluster({.silence_limit = 10s});
   cluster.start();
   const auto leases = [&] { return cluster.server().status().locks.leases.size(); };
   ASSERT_TRUE(cluster.stop_mount(1));
@@ -98,7 +98,7 @@ TEST(DiskErrorTest, AnEmbeddedMountReplacesABlockThatWasTornWhenItsDiskBroke) {
 
 // A server that is stopped does not wait for a replay to be flushed.
 TEST(DiskErrorTest, AServerThatEndedInARecoveryReplacesWhatThatHasTorn) {
-  Cluster cluster({.mounts = 1});
+  Cluster cluster({.mounts = 1, .silence_limit = {}});
   cluster.start();
   ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "old", 0, filled(9000, 'a'))));
   tear_inode(cluster, "old");
@@ -156,7 +156,7 @@ TEST_P(BrokenDiskTest, AMountCanBeStoppedAndSaysThatSomethingIsLost) {
   ASSERT_TRUE(cluster.run(0, kernel.pwrite(*file, 0, filled(100, 'b'))));
   break_disk(cluster);
   cluster.simulation().run_for(5s);
-  EXPECT_TRUE(cluster.run(0, kernel.close(*file)));
+  EXPECT_FALSE(cluster.run(0, kernel.close(*file)));
   EXPECT_FALSE(cluster.stop_mount(0));
 }
 

@@ -6,6 +6,7 @@
 #include <gtest/gtest.h>
 
 #include "sim/cluster/cluster.h"
+#include "sim/scenarios/crashes/test_losses.h"
 #include "sim/scenarios/test_write_file.h"
 
 namespace plumeria::sim::held_test {
@@ -107,6 +108,7 @@ TEST_F(HeldTest, ItIsFreedThoughItsRemoverHasDied) {
   remove(1);
   ASSERT_TRUE(cluster_.run(1, cluster_.kernel(1).sync()));
   cluster_.crash_mount(1);
+  losing::want_root(cluster_, 0);
   wait(retries);
   EXPECT_TRUE(exists(inode_));
   path = {};
@@ -126,7 +128,7 @@ TEST_F(HeldTest, AStaleDentryOfTheRemoverDoesNotKeepIt) {
 TEST_F(HeldTest, ItIsProtectedAgainAfterALostLease) {
   const Kernel::Used path = hold();
   cluster_.pause_mount(0);
-  wait(3 * cluster_.options().lease);
+  losing::want_root(cluster_, 1);
   cluster_.resume_mount(0);
   wait(5s);
   ASSERT_EQ(cluster_.mount(0).status().rejoins, 1u);

@@ -67,6 +67,23 @@ TEST_P(QuotaTest, OnlyARecallWaitsForAMountThatHasDiedWithAShare) {
   cluster.expect_room(0, 10'000 - 111);
 }
 
+TEST_P(QuotaTest, NeitherDfNorAnIdleShareEndsASilentLease) {
+  QuotaCluster cluster({.store = GetParam()});
+  cluster.set({.bytes = 10'000 * page});
+  use_share(cluster, 0);
+  use_share(cluster, 1);  // It still has the account's lock when it stops.
+  const InodeNumber tree = cluster.must(0, cluster.kernel(0).stat("tree")).inode;
+  const LeaseNumber lease = cluster.lease_of(1);
+  cluster.pause_mount(1);
+  for (int look = 0; look < 4; ++look) {
+    EXPECT_TRUE(cluster.must(0, cluster.mount(0).operations().quota_of(tree)));
+    cluster.simulation().run_for(5s);
+  }
+  cluster.resume_mount(1);
+  cluster.simulation().run_for(5s);
+  EXPECT_EQ(cluster.lease_of(1), lease);
+}
+
 TEST_P(QuotaTest, ARemovedFileNoLongerCountsOnceItsHolderIsRecovered) {
   // Orphans are also retried periodically. With one duration alone, such a retry could free the
   // file at the right moment by luck.
@@ -79,6 +96,9 @@ TEST_P(QuotaTest, ARemovedFileNoLongerCountsOnceItsHolderIsRecovered) {
     cluster.simulation().run_for(open_for);
     const LeaseNumber dead = cluster.lease_of(1);
     cluster.crash_mount(1);
+    cluster.simulation().run_for(2 * cluster.options().lease);
+    ASSERT_FALSE(cluster.backend().has_recovered(dead));
+    (void)cluster.grow(0, "tree/rest", 99);  // It needs the room, which ends the silent lease.
     const auto is_recovered = [&] { return cluster.backend().has_recovered(dead); };
     ASSERT_TRUE(cluster.simulation().run_until(is_recovered, 60s));
     cluster.simulation().run_for(200ms);

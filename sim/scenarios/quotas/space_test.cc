@@ -133,7 +133,7 @@ Task<Status> grow_and_cut(Kernel* kernel, Descriptor file) {
 TEST_P(QuotaTest, ACrashAtAnyWriteLeavesNoMoreBehindAFileThanItsSize) {
   int changes = 0;
   for (bool has_crashed = true; has_crashed && !HasFailure(); ++changes) {
-    QuotaCluster cluster({.store = GetParam()});
+    QuotaCluster cluster({.store = GetParam(), .silence_limit = {}});
     cluster.set({.bytes = 1000 * page});
     cluster.must(0, write_at(cluster.kernel(0), "tree/f", 0, 20 * page));
     const Descriptor file = cluster.open(0, "tree/f");

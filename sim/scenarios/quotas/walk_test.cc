@@ -10,7 +10,8 @@ namespace {
 // each inode is, and so whether it has to count.
 class WalkModel {
  public:
-  WalkModel(StoreKind store, std::uint64_t seed) : cluster_({.seed = seed, .store = store}) {
+  WalkModel(StoreKind store, std::uint64_t seed)
+      : cluster_({.seed = seed, .store = store, .silence_limit = {}}) {
     cluster_.mkdir("outside");
     for (std::size_t i = entries_.size(); i < directories + files; ++i) {
       entries_.push_back({random_.between(top, std::min(i, directories) - 1), new_name()});

@@ -170,7 +170,7 @@ TEST(ChangeRecordsTest, EachNewFileIsHeardOfWhateverIsLost) {
 }
 
 TEST(ChangeRecordsTest, AGapRepeatsNothingOld) {
-  Watcher watcher;
+  Watcher watcher({.silence_limit = {}});  // The gap comes with the end of the dead mount's lease.
   ASSERT_TRUE(watcher.write(1, "w/old"));
   EXPECT_THAT(watcher.heard_after(10s), testing::Contains("created old"));
   ASSERT_TRUE(watcher.write(2, "w/new"));

@@ -249,7 +249,7 @@ TEST(ManyMountsTest, TheListsOfUnusedHighSlotsAreReadLessOften) {
 TEST(ManyMountsTest, TheOrphansOfAShortLivedMountWaitUnlessTheirSpaceIsNeeded) {
   for (const bool is_needed : {false, true}) {
     SCOPED_TRACE(is_needed ? "needed" : "not needed");
-    Cluster cluster({.mounts = 48, .checks_locks = false});
+    Cluster cluster({.mounts = 48, .silence_limit = {}, .checks_locks = false});
     cluster.start();
     const std::size_t survivor = leave_lists_behind(cluster);
     ASSERT_TRUE(make_file_on(cluster, survivor, 1));
@@ -279,7 +279,7 @@ TEST(ManyMountsTest, TheOrphansOfAShortLivedMountWaitUnlessTheirSpaceIsNeeded) {
 
 TEST(ManyMountsTest, AnyMountAdoptsOrphansWhenThoseThatDidSoHaveDied) {
   constexpr std::size_t mounts = 6;
-  Cluster cluster({.mounts = mounts});
+  Cluster cluster({.mounts = mounts, .silence_limit = {}});
   cluster.start();
   std::size_t survivor = 0;
   for (std::size_t i = 0; i < mounts; ++i) {

@@ -7,6 +7,7 @@
 #include "schema/lock/messages.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
+#include "sim/scenarios/crashes/test_losses.h"
 
 namespace plumeria::sim::take_over_test {
 namespace {
@@ -110,8 +111,9 @@ class TakeOverTest : public testing::TestWithParam<StoreKind> {
   }
 
   void lose_lease(std::size_t mount) {
+    ASSERT_TRUE(cluster_.run(mount, files(mount).getattr(fs::root_inode)));
     cluster_.pause_mount(mount);
-    wait(3 * cluster_.options().lease);
+    losing::want_root(cluster_, rival);
     cluster_.resume_mount(mount);
     wait(5s);
     ASSERT_EQ(status(mount).rejoins, 1u);
@@ -154,7 +156,7 @@ TEST_P(TakeOverTest, AfterADeathEachFileIsWholeOrFails) {
   ASSERT_TRUE(inherit({.is_read_only = true, .handles = handles}));
   std::swap(serving_, next_);
   const auto suffer = [](mount::Mount* mount, mount::Risks lost) -> Task<Status> {
-    co_return mount->suffer(lost);
+    co_return mount->suffer(lost, LeaseNumber::none);
   };
   mount::Risks elsewhere = risks, restored = risks;
   ++elsewhere.uuid[1];
@@ -303,15 +305,6 @@ TEST_P(TakeOverTest, EachLossIsStillReportedOnce) {
   EXPECT_TRUE(has_bytes(closed.inode, 100));
   EXPECT_EQ(error_of(fsync(closed.inode)), Errc::io);
   EXPECT_TRUE(fsync(closed.inode));
-}
-
-TEST_P(TakeOverTest, AFileFailsWhenItLosesAnInheritedLock) {
-  const fs::Opened file = create("file", 100);
-  ASSERT_TRUE(set(serving_, {.inode = raw(file.inode), .mode = Mode::exclusive}));
-  take_over();
-  EXPECT_TRUE(has_bytes(file.inode, 100));
-  lose_lease(serving_);
-  EXPECT_EQ(error_of(read(file.inode)), Errc::io);
 }
 
 INSTANTIATE_TEST_SUITE_P(Stores, TakeOverTest, testing::Values(StoreKind::disk, StoreKind::pool));

@@ -225,7 +225,9 @@ TEST(TransferTest, AReadOnlyMountIsHandedTheFileDurably) {
 // --- What commits a delta ------------------------------------------------------------------------
 
 TEST_P(TransferOnStoreTest, ADeltaIsLostIfAllItsMountsDie) {
-  Stage stage(options_for(GetParam()));
+  ClusterOptions options = options_for(GetParam());
+  options.silence_limit = {};  // A lock server keeps the delta while those leases last.
+  Stage stage(options);
   stage.hand_over();
   EXPECT_EQ(stage.read_after_death_of_all(), original);
   stage.expect_sound();
@@ -376,9 +378,10 @@ TEST(TransferTest, ALostCopyIsNotBlamedOnALaterFileOfTheSameNumber) {
     stage.play(Actor(plain).touch("file"));
   }
   ASSERT_EQ(number(), former);
+  ASSERT_TRUE(cluster.run(first, cluster.kernel(first).stat("")));
   ASSERT_EQ(stage.counters(first).deltas_kept, 1u);
   cluster.network().cut_both("mount1", "server");
-  cluster.simulation().run_for(10s);
+  losing::want_root(cluster, plain);
   cluster.network().heal();
   stage.wait_until([&cluster] { return losing::has_joined_again(cluster, first); });
   stage.play(fsync_by(first));

@@ -190,7 +190,7 @@ TEST(ReuseTest, FreeingManySegmentsSurvivesAnError) { free_together_despite(Mish
 
 TEST(ReuseTest, WhatADeadMountLeavesIsFreedHoweverManyMountsThereAre) {
   constexpr std::size_t mounts = 70;
-  Cluster cluster({.mounts = mounts});
+  Cluster cluster({.mounts = mounts, .silence_limit = {}});
   cluster.start();
   for (std::size_t i = 0; i < mounts; ++i) {
     Kernel& kernel = cluster.kernel(i);
@@ -208,7 +208,7 @@ TEST(ReuseTest, WhatADeadMountLeavesIsFreedHoweverManyMountsThereAre) {
 // Each block of the list that gets an entry is logged whole then.
 TEST(ReuseTest, OrphansAreAdoptedIntoAListWhoseFreePlacesAreScattered) {
   constexpr std::size_t blocks = 20, per_block = format::orphans_per_block;
-  Cluster cluster({.mounts = 2});
+  Cluster cluster({.mounts = 2, .silence_limit = {}});
   cluster.start();
   const auto make_orphans = [&](std::size_t mount, std::size_t count) {
     Kernel& kernel = cluster.kernel(mount);

@@ -54,6 +54,7 @@ class SpaceBackTest : public testing::Test {
 
   // Starts a cluster whose disk has `room` bytes for files.
   void start(ClusterOptions options = {}) {
+    options.silence_limit = {};  // Nothing is given back while a mount is silent.
     cluster_.emplace(options).start();
     run_for(1s);
     if (options.store == StoreKind::disk) {

@@ -50,6 +50,7 @@ class PoolCostsTest : public testing::Test {
   Cluster cluster_{{.store = StoreKind::pool,
                     .mounts_without_transfer = 1,
                     .lease = 100s,
+                    .silence_limit = {},
                     .log_size = wal::log_size_default,
                     .cache_size = mount::MountOptions{}.cache_size,
                     .pool = {.stragglers = 0}}};

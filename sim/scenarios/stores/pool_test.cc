@@ -311,6 +311,7 @@ class PoolAmbushTest : public testing::TestWithParam<Ambush> {
   ~PoolAmbushTest() override { plant(Fault::none); }
   Cluster cluster_{{.store = StoreKind::pool,
                     .lock_servers = 1,
+                    .silence_limit = {},
                     .log_size = 16u << 20,
                     .pool = {.placement_groups = 500, .map_delay_max = 1000s}}};
 };

@@ -19,8 +19,13 @@ struct Author {
   // Only some requests carry that number, and for the others it is 0.
   std::uint32_t uid = 0;
   std::uint64_t lock_owner = 0;
+  // The id of the process group, if `process` is set. It is 0 if the daemon cannot see the group.
+  std::uint64_t group = 0;
 
-  void fields(auto& wire) { wire(process, uid, lock_owner); }
+  void fields(auto& wire) {
+    wire(process, uid);
+    wire(process != 0 ? group : lock_owner);
+  }
   friend auto operator<=>(const Author&, const Author&) = default;
 };
 

@@ -99,7 +99,7 @@ struct FileSystem::Parts {
       data_cache, logged_data, allocator, held, ranged_files, change_gate, write_back, transfers,
       related_locks, images}};
 
-  FileLocks file_locks{{world, clerk, lease, lost_data, order}};
+  FileLocks file_locks{{world, clerk, lost_data, order}};
   OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
   InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
       holds, xattr_store, loader, extents, change_gate, committer, shares, related_locks}};
@@ -302,9 +302,7 @@ bool FileSystem::is_held(InodeNumber inode) const { return parts_->held.is_held(
 const Handle* FileSystem::find_handle(HandleId id) const { return parts_->open_files.find(id); }
 std::vector<Handle> FileSystem::handles() const { return parts_->open_files.handles(); }
 
-std::vector<Loss> FileSystem::losses() const {
-  return parts_->lost_data.losses(parts_->file_locks.locked_files());
-}
+std::vector<Loss> FileSystem::losses() const { return parts_->lost_data.losses(); }
 
 std::optional<Errc> FileSystem::unsynced_loss() const { return parts_->lost_data.unsynced_loss(); }
 
@@ -322,7 +320,6 @@ void FileSystem::inherit(const std::vector<Handle>& handles, const std::vector<L
                          std::optional<Errc> unsynced) {
   parts_->open_files.adopt(handles);
   parts_->lost_data.inherit(losses, unsynced);
-  parts_->file_locks.adopt_copies();
 }
 
 Task<Status> FileSystem::protect_held() {
@@ -333,8 +330,6 @@ Task<Status> FileSystem::protect_held() {
 void FileSystem::stop_reclaiming() { parts_->orphans.stop(); }
 
 void FileSystem::note_lost(InodeNumber inode) { parts_->lost_data.note_lost(inode); }
-
-Status FileSystem::check_lost(InodeNumber inode) { return parts_->lost_data.check_lost(inode); }
 
 void FileSystem::note_author(const Author& author, ChangeKind kind, InodeNumber inode) {
   if (kind == ChangeKind::durable_write) return;
@@ -484,8 +479,10 @@ Task<Result<HandleId>> FileSystem::open(InodeNumber inode, std::uint32_t flags) 
 
 Task<Status> FileSystem::flush(HandleId id) {
   const Handle* const handle = find_handle(id);
-  if (handle == nullptr) return Task<Status>::ready();
-  return parts_->order.finish(handle->inode);
+  if (handle == nullptr) co_return Status();
+  const Handle closed = *handle;
+  CO_TRY_STATUS(co_await parts_->order.finish(closed.inode));
+  co_return closed.writable ? parts_->lost_data.check_lost(closed.inode) : Status();
 }
 
 Task<Status> FileSystem::release(HandleId id) {
@@ -543,6 +540,7 @@ Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t of
 }
 
 Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
+  parts_->order.will_sync(inode);
   return parts_->file_io.fsync(inode, data_only);
 }
 

@@ -205,8 +205,6 @@ class FileSystem : public Operations {
   // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then
   // fail.
   void note_lost(InodeNumber inode);
-  // Fails if the file is open and has lost changes or file locks. The loss then counts as reported.
-  Status check_lost(InodeNumber inode);
   // Notes that `author` is to be told if the change that it has just made is lost. To be called as
   // soon as the call has succeeded. `inode` is used only for a change of a file's data.
   void note_author(const Author& author, ChangeKind kind, InodeNumber inode);
@@ -218,9 +216,8 @@ class FileSystem : public Operations {
   Task<void> wait_for_tasks();
 
   // For a take-over (mount/mount.h), in which nothing further is lost. The successor passes its
-  // predecessor's handles(), earlier_losses() and unsynced_loss() to inherit(), which requires that
-  // the clerk has the file locks. Once protect_held() has succeeded, no other mount can free the
-  // inodes that this one holds.
+  // predecessor's handles(), earlier_losses() and unsynced_loss() to inherit(). Once
+  // protect_held() has succeeded, no other mount can free the inodes that this one holds.
   std::vector<Loss> earlier_losses() const;
   void inherit(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
                std::optional<Errc> unsynced);
@@ -233,7 +230,7 @@ class FileSystem : public Operations {
   std::uint64_t dirty_bytes() const;
   std::uint64_t clean_bytes() const;
   std::size_t open_files() const;
-  // The open files that fail check_lost().
+  // The open files that have lost changes.
   std::vector<InodeNumber> lost_files() const;
   // How many losses of changes were recorded, including adopted ones.
   std::uint64_t losses_noted() const;

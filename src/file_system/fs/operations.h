@@ -274,7 +274,8 @@ class Operations {
   virtual Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags) = 0;
   // For each close(2) of a handle that is writable or has a flock, before its file locks are
   // dropped. The file then survives a crash whenever a later change of this mount does
-  // (docs/guide/durability.md). Fails if the disk is known to refuse the file's data.
+  // (docs/guide/durability.md). Fails if the disk is known to refuse the file's data, and for a
+  // writable handle if the file has lost changes. That uses up no report of the loss.
   virtual Task<Status> flush(HandleId) { return Task<Status>::ready(); }
   virtual Task<Status> release(HandleId handle) = 0;
 

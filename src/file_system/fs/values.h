@@ -34,7 +34,7 @@ struct Handle {
 struct Loss {
   InodeNumber inode{};
   std::uint64_t generation = 0;  // 0: unknown
-  bool of_changes = true;        // false: only its file locks were lost
+  bool of_changes = true;        // false: the file had lost changes before, and is still open
   Errc cause = Errc::io;
 
   void fields(auto& wire) { wire(inode, generation, of_changes, cause); }

@@ -147,7 +147,9 @@ void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& head
     refused->range ? ranges.refused(*refused) : locks.refused(*refused);
   } else if (const auto* revoke = std::get_if<lock::Revoke>(&item)) {
     if (!servers.has(server, revoke->name, header.epoch)) return;
-    lease_client.note_wanted(revoke->name, revoke->sequence);
+    if (!lock::is_dispensable(revoke->name, revoke->is_try)) {
+      lease_client.note_wanted(revoke->name, revoke->sequence);
+    }
     revoke->range ? ranges.revoked(*revoke) : locks.revoked(*revoke);
   } else if (const auto* recall = std::get_if<lock::Recall>(&item)) {
     lease_client.note_wanted(recall->name, lock::Sequence::none);
@@ -434,6 +436,15 @@ bool Clerk::settle_file_locks() {
 Task<Status> Clerk::copy_file_locks(LeaseNumber holder, std::vector<FileLock> locks) {
   if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
   co_return co_await state_->file_locks.copy(holder, std::move(locks));
+}
+
+Task<Status> Clerk::reclaim_file_locks(LeaseNumber former, std::vector<FileLock> locks) {
+  if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
+  co_return co_await state_->file_locks.reclaim(former, std::move(locks));
+}
+
+void Clerk::end_silent_leases() {
+  if (usable()) state_->servers.send_if_known(lock::EndSilentLeases{});
 }
 
 Task<Status> Clerk::drop_all_file_locks() {

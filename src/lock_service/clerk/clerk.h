@@ -362,6 +362,13 @@ class Clerk final : public PinOwner {
   // Errc::again: the holder lacks one. After an error, the first ones may have been taken.
   Task<Status> copy_file_locks(LeaseNumber holder, std::vector<FileLock> locks);
   Task<Status> drop_all_file_locks();
+  // Takes the locks again that one owner has held on one file under the ended lease `former`, all
+  // or none (docs/design/application-locks.md, "Reclaims"). Waits until that lease is gone.
+  // Errc::again: another owner may have had a conflicting lock since. Requires: `locks` is not
+  // empty, and all calls on one clerk name the same lease.
+  Task<Status> reclaim_file_locks(LeaseNumber former, std::vector<FileLock> locks);
+  // Asks the coordinator, once, to end the leases that have run out.
+  void end_silent_leases();
 
   // Tells the observer that something under this lock was changed.
   void note_change(LockName name) const;

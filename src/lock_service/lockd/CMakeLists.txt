@@ -1,7 +1,8 @@
 add_layer(lockd
   SOURCES change_relay.cc inode_counter.cc server.cc
     election/beat.cc election/election.cc election/term.cc
-    file_locks/delegations.cc file_locks/file_lock_table.cc leases/lease_table.cc leases/leases.cc
+    file_locks/delegations.cc file_locks/ended_leases.cc file_locks/file_lock_table.cc
+    leases/lease_table.cc leases/leases.cc
     members/groups.cc members/member.cc members/member_table.cc members/members.cc
     members/report_table.cc rights/peer_bounds.cc rights/revocations.cc
     table/attached_deltas.cc table/attached_images.cc
@@ -9,7 +10,8 @@ add_layer(lockd
     table/range_holders.cc table/retainers.cc versions/mismatch_watch.cc versions/upgrader.cc
   LINKS base disk lock net stats absl::btree absl::flat_hash_map absl::strings)
 add_unit_tests(lockd
-  SOURCES file_locks/file_lock_table_test.cc leases/lease_table_test.cc
+  SOURCES file_locks/ended_leases_test.cc file_locks/file_lock_table_test.cc
+    leases/lease_table_test.cc
     members/member_table_test.cc members/report_table_test.cc rights/item_rights_test.cc
     rights/peer_bounds_test.cc
     table/lock_name_set_test.cc table/lock_table_deadline_test.cc table/lock_table_deltas_test.cc

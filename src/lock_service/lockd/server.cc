@@ -42,7 +42,7 @@ struct LockServer::State {
         groups(w, t, o.revoke_deadline,
                [this](LeaseNumber lease, const std::string& why) { leases.evict(lease, why); }),
         revocations(t, term),
-        members(w, options, term, groups, revocations, [this] { rearm(); }),
+        members(w, options, t, term, groups, revocations, [this] { rearm(); }),
         leases(w, options, t, disk, recoverer, term, groups, members, [this] { rearm(); }),
         inode_counter(w, options, disk, term, groups) {}
 
@@ -50,6 +50,7 @@ struct LockServer::State {
   void serve();
   void fall_silent();
   void receive(PeerId from, ByteView bytes);
+  bool must_wait(LeaseNumber from, const lock::FileLockReclaim& reclaim);
   void receive_item(PeerId from, const lock::Header& header, const lock::Item& item);
   void receive_from_stranger(PeerId from, const lock::Message& message);
   void receive_of_another_time(PeerId from, const lock::Message& message);
@@ -127,7 +128,10 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
   }
   groups.reached_at(header.lease, from);
   // Epoch 0 is that of lock::Abandon, which another program than the holder may send.
-  if (header.epoch != lock::Epoch::none) mismatch_watch.heard(header.lease);
+  if (header.epoch != lock::Epoch::none) {
+    mismatch_watch.heard(header.lease);
+    leases.heard(header.lease);
+  }
   // The message is from a former coordinator's term, or merely precedes the last change of the
   // layout. In the second case the clerk is told of the change.
   if (header.epoch < groups.layout().groups[0].since) {
@@ -178,9 +182,25 @@ void LockServer::State::receive_of_another_time(PeerId from, const lock::Message
   groups.send_to_peer(from, lease, lock::Rejoin{groups.layout()});
 }
 
+// A dying lease in the way may be the sender's own, which has reclaimed the locks before it.
+bool LockServer::State::must_wait(LeaseNumber from, const lock::FileLockReclaim& reclaim) {
+  if (reclaim.holder != from && leases.is_awaited_for_reclaim(reclaim.holder)) return true;
+  for (const lock::FileLock& lock : reclaim.locks) {
+    for (const LeaseNumber other : groups.file_locks().blockers(from, lock)) {
+      if (!leases.live(other) && leases.is_awaited_for_reclaim(other)) return true;
+    }
+  }
+  return false;
+}
+
 void LockServer::State::receive_item(PeerId from, const lock::Header& header,
                                      const lock::Item& item) {
   const LeaseNumber lease = header.lease;
+  const auto* reclaim = std::get_if<lock::FileLockReclaim>(&item);
+  if (reclaim != nullptr && must_wait(lease, *reclaim)) return groups.await_recovery(lease);
+  if (reclaim != nullptr && !groups.locks().granting()[0]) {
+    leases.end_silent("it has not renewed its lease in time, and a rebuild waits for it");
+  }
   if (groups.receive(lease, header.epoch, item)) return;
   if (const auto* renew = std::get_if<lock::Renew>(&item)) {
     leases.renew(lease, *renew);
@@ -200,6 +220,8 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
     change_relay.forward(lease, *changes);
   } else if (std::get_if<lock::Subscribe>(&item) != nullptr) {
     change_relay.subscribe(lease);
+  } else if (std::get_if<lock::EndSilentLeases>(&item) != nullptr) {
+    leases.end_silent("it has not renewed its lease in time, and a snapshot or quota waits for it");
   } else if (std::get_if<lock::Leave>(&item) != nullptr) {
     leases.leave(lease);
   } else if (const auto* request = std::get_if<lock::Join>(&item)) {
@@ -233,7 +255,7 @@ void LockServer::State::tick() {
                  [this](const auto& one) { return term.view().find(one.first) == nullptr; });
   rearm();
   // A fence on a pool takes most of a second, so an elected coordinator adds no delay of its own.
-  if (term.is_elected() && leases.next_expiry() > last_tick) alarm.set(leases.next_expiry());
+  if (term.is_elected()) alarm.set(leases.next_expiry());
 }
 
 // Ticks at least every tenth of a lease, to notice when this process was stopped. Ticks are also
@@ -389,6 +411,7 @@ LockServerStatus LockServer::status() const {
     lease.version = version_of(holder);
     lease.is_evicted = s.leases.is_evicted(record.lease);
     lease.is_overdue = s.leases.live(record.lease) && lease.left < s.options.lease_duration / 2;
+    if (lease.is_overdue) lease.silence = s.leases.silence(record.lease);
     lease.store_silence = s.leases.store_silence(record.lease);
     status.leases.push_back(std::move(lease));
   }

@@ -30,6 +30,7 @@
 #include "runtime/net/transport.h"
 #include "schema/lock/layout.h"
 #include "schema/lock/lease.h"
+#include "schema/lock/lease_clock.h"
 #include "schema/lock/store_history.h"
 #include "schema/lock/view.h"
 #include "schema/stats/death.h"
@@ -56,6 +57,8 @@ using InodeCounts = std::map<std::uint64_t, std::uint64_t>;
 
 struct LockServerOptions {
   Duration lease_duration = 10s;
+  // A lease whose client has been silent for this long ends even if nobody wants its locks.
+  Duration silence_limit = lock::silence_limit_default;
   // The greatest ratio of the speeds of two clocks, in thousandths, from 1000 to 4000. 1010 allows
   // them to differ by 1 %.
   std::uint32_t clock_ratio_milli = 1010;
@@ -98,6 +101,7 @@ struct LeaseStatus {
   // These two are empty while its clerk is not connected.
   std::string version;
   std::string machine;  // the name in `certificate`
+  Duration silence{};   // since its clerk was last heard, if it is overdue
 };
 // The last lock::Figures of a mount.
 struct ReportedFigures {
@@ -170,7 +174,7 @@ class LockServer {
 
   // Whether it has been stopped, or has noticed that another coordinator has taken over.
   bool is_over() const;
-  // Whether no clerk has a live lease, and every recovery has ended or keeps failing.
+  // Whether every live lease is silent, and every recovery has ended or keeps failing.
   bool is_idle() const;
   // Whether the store has refused the last fence that this server has tried.
   bool cannot_fence() const;

@@ -14,7 +14,7 @@ add_layer(fuse
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
     handlers/placeholders.cc handlers/statfs_requests.cc handlers/status_request.cc
-    handlers/sync_requests.cc handlers/xattr_requests.cc losses/loss_notices.cc
+    handlers/sync_requests.cc handlers/xattr_requests.cc
     losses/loss_reporter.cc mounting/control_files.cc
     mounting/fusermount.cc mounting/mount_device.cc mounting/mount_flags.cc mounting/mount_table.cc
     mounting/outer_root.cc mounting/syncfs_route.cc protocol/call_kinds.cc

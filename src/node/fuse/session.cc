@@ -150,7 +150,8 @@ void Session::initialize(fs::Operations& operations, Duration lease_margin) {
       .opens_by_handle = may_open_by_handle(),
       .skips_opendir = options_.is_snapshot,
       .skips_open = options_.is_snapshot && holds_inodes_without_open()};
-  dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out);
+  dispatcher_ =
+      std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), losses_, out);
   if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);
   cache_.parts()->kernel.names.set_root(root(), device.root_path());
   // With two READs in flight, the disk works on one while the other is copied. Only root may set
@@ -275,8 +276,8 @@ Task<void> Session::restore(fs::Operations& operations, Duration lease_margin,
   connection_.freeze();
   initialize(operations, lease_margin);
   connection_.cache_register().inherit(*saved, device().save());
-  dispatcher_->restore(*saved);
   losses_.restore(*saved);
+  dispatcher_->restore(*saved);
   if (snapshots_) snapshots_->continue_with(saved->next_snapshot_handle);
   return cache_.parts()->restore(saved);
 }

@@ -88,6 +88,7 @@ class Session {
 
   mount::KernelCache& kernel_cache() { return cache_; }
   mount::Callers& callers() { return losses_; }
+  mount::LockHolders& lock_holders() { return losses_.holders(); }
 
   // Makes a directory of the store the root of the mount. `path` is a normal_subdirectory() that
   // is not empty. start() must follow at once, because the directory's lock is pinned until then.

@@ -14,9 +14,10 @@
 #include "lock_service/clerk/ranges/ranges.h"
 #include "node/mount/changes/change_queue.h"
 #include "node/mount/counting_disk.h"
-#include "node/mount/lost_paths.h"
+#include "node/mount/losses/lost_paths.h"
 #include "node/mount/reconnecting_proxy.h"
 #include "runtime/base/check.h"
+#include "runtime/base/coro/run_all.h"
 #include "runtime/base/log/log.h"
 #include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/rare.h"
@@ -66,6 +67,7 @@ constexpr Duration invalidation_timeout = 2s;
 constexpr Duration join_on_broken_disk = 1s;
 constexpr Duration join_pause_max = 16s;     // between two attempts
 constexpr Duration abandon_interval = 50ms;  // until a lease is gone
+constexpr std::size_t reclaims_together = 256;
 
 }  // namespace
 
@@ -79,7 +81,7 @@ struct Mount::State : clerk::RevokeHandler {
         kernel(k),
         options(std::move(o)),
         lost_paths(k, options.label),
-        proxy(w.executor, k, lost_paths, options.callers, options.syncs_close,
+        proxy(w.executor, k, lost_paths, holders, options.callers, options.syncs_close,
               std::bind_front(&State::changes_lost, this)) {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
     disk.on_failure([this](const Error& error) { cannot_write(error); });
@@ -100,6 +102,10 @@ struct Mount::State : clerk::RevokeHandler {
   KernelCache& kernel;
   MountOptions options;
   LostPaths lost_paths;
+  LockHolders no_holders;
+  LockHolders& holders = options.lock_holders != nullptr ? *options.lock_holders : no_holders;
+  // The ended lease from which the locks of `holders` have yet to be reclaimed, if any.
+  lock::LeaseNumber former_lease{};
   format::Superblock superblock;
   FeatureBits heard_features = 0;  // the store features that a coordinator has told of
   std::unique_ptr<LeaseScope> scope;
@@ -148,6 +154,11 @@ struct Mount::State : clerk::RevokeHandler {
   Task<void> end_scope();
   Task<void> rejoin();
   Task<void> invalidate_rest(bool invalidated_all);
+  Task<void> reclaim_file_locks();
+  Task<Status> reclaim(LockHolder holder);
+  void lose_file_locks(const LockHolder& holder);
+  void give_up_locks_of_lost_stores();
+  Task<void> drop_file_locks(lock::FileLock owner);
   Task<void> until_no_scope_calls();
   template <class R>
   Task<R> in_scope(Task<R> call);
@@ -159,6 +170,7 @@ struct Mount::State : clerk::RevokeHandler {
 
   bool knows_file_system() const { return scope != nullptr && scope->file_system != nullptr; }
   bool is_needed(LockName name) const;
+  absl::btree_set<fs::InodeNumber> files_with_losses() const;
   Invalidation what_to_invalidate(fs::InodeNumber inode, Mode keep) const;
 
   void granted(LockName name, bool is_intact) override;
@@ -458,12 +470,7 @@ void Mount::State::changes_lost(const std::vector<fs::Author>& authors) {
 void Mount::State::report_losses(const std::vector<fs::Loss>& lost_files,
                                  const std::vector<fs::Author>& authors, const std::string& why) {
   for (const fs::Loss& lost : lost_files) {
-    if (lost.of_changes) {
-      lost_paths.report(lost.inode, why);
-    } else {
-      log_error(absl::StrCat(kernel.path_below(options.label, kernel.path_of(lost.inode)),
-                             " lost its file locks, or had lost changes before"));
-    }
+    if (lost.of_changes) lost_paths.report(lost.inode, why);
   }
   if (!lost_files.empty() || !authors.empty()) changes_lost(authors);
 }
@@ -517,6 +524,7 @@ Task<void> Mount::State::rejoin() {
   co_await proxy.drained();
   co_await until_no_scope_calls();
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
+  if (former_lease == lock::LeaseNumber::none) former_lease = lease;
   std::vector<fs::Handle> handles = scope->file_system->handles();
   const std::vector<fs::Loss> lost_files = scope->file_system->losses();
   const std::optional<Errc> unsynced_loss = scope->file_system->unsynced_loss();
@@ -570,8 +578,65 @@ Task<void> Mount::State::rejoin() {
   log_warning(absl::StrCat(options.label, ": joined again with a new lease; ",
                            scope->file_system->lost_files().size(), " open files lost changes"));
   disk_error.reset();
+  proxy.set_reclaiming(true);
   begin_to_serve();
+  tasks.spawn(reclaim_file_locks());
   co_await invalidate_rest(invalidated_all);
+}
+
+// Takes the file locks of `former_lease` again, while calls wait. If this lease is lost meanwhile,
+// the next one starts over.
+Task<void> Mount::State::reclaim_file_locks() {
+  proxy.set_reclaiming(true);
+  const std::uint64_t loss = losses;
+  give_up_locks_of_lost_stores();
+  std::vector<LockHolder> all = holders.save();
+  std::erase_if(all, [](const LockHolder& one) { return one.held.empty(); });
+  while (!all.empty()) {
+    std::vector<Task<Status>> reclaims;
+    for (; !all.empty() && reclaims.size() < reclaims_together; all.pop_back()) {
+      reclaims.push_back(reclaim(std::move(all.back())));
+    }
+    (void)co_await in_scope(run_all(world.executor, std::move(reclaims)));
+    if (loss != losses) co_return;
+  }
+  former_lease = {};
+  proxy.set_reclaiming(false);
+}
+
+Task<Status> Mount::State::reclaim(LockHolder holder) {
+  Status held = fail(Errc::again);
+  if (!planted(Fault::locks_not_reclaimed)) {
+    held = co_await scope->clerk->reclaim_file_locks(former_lease, std::move(holder.held));
+  }
+  if (!held && held.error().code == Errc::again) lose_file_locks(holder);
+  co_return held;
+}
+
+void Mount::State::lose_file_locks(const LockHolder& holder) {
+  rarely<"mount: a file lock is lost">();
+  const std::string path = kernel.path_of(fs::InodeNumber{holder.owner.inode});
+  log_error(absl::StrCat(kernel.path_below(options.label, path), " lost its file locks; process ",
+                         holder.author.process, " can change nothing until it closes the file"));
+  holders.apply({LockHolders::lost, holder.owner});
+  changes_lost({});
+}
+
+// A lock on a file that has lost stores into its mapping may tell others that the mapping is in use
+// and therefore sound, as that of SQLite's index does. So it is not kept.
+void Mount::State::give_up_locks_of_lost_stores() {
+  const std::vector<fs::InodeNumber> lost_files = scope->file_system->lost_files();
+  const std::set<fs::InodeNumber> with_lost_changes(lost_files.begin(), lost_files.end());
+  for (const LockHolder& one : holders.save()) {
+    const fs::InodeNumber inode{one.owner.inode};
+    if (one.held.empty() || !one.has_stores || !with_lost_changes.contains(inode)) continue;
+    lose_file_locks(one);
+    tasks.spawn(drop_file_locks(one.owner));
+  }
+}
+
+Task<void> Mount::State::drop_file_locks(lock::FileLock owner) {
+  (void)co_await proxy.drop_file_locks(fs::InodeNumber{owner.inode}, owner.is_flock, owner.owner);
 }
 
 // Finishes invalidating the kernel's cache. A page may have been waiting for a request that only
@@ -583,6 +648,7 @@ Task<void> Mount::State::invalidate_rest(bool invalidated_all) {
     invalidated_all = co_await kernel.invalidate_all(world.clock.now() + invalidation_timeout);
   }
   if (loss != losses || stopping || has_given_up()) co_return;
+  give_up_locks_of_lost_stores();  // The kernel may have written pages back only now.
   proxy.accept_mapped();
   rejoining = false;
 }
@@ -684,8 +750,7 @@ Task<Status> Mount::delete_snapshot(std::string name) {
   State& state = *state_;
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
   CHECK(state.knows_file_system());
-  auto removing =
-      remove_snapshot(state.disk, std::move(name), state.scope->clerk->join_result().lease);
+  auto removing = remove_snapshot(state.world, *state.scope->clerk, state.disk, std::move(name));
   co_return co_await state.in_scope(std::move(removing));
 }
 
@@ -714,7 +779,8 @@ Task<Status> Mount::make_durable() { return state_->proxy.commit_everything(); }
 // ---- Take-over ----
 
 Status Mount::State::check_usable() const {
-  if (serving && !rejoining && !stopping && !eviction && !has_failed && scope->clerk->usable())
+  const bool is_settled = !rejoining && !proxy.is_reclaiming();
+  if (serving && is_settled && !stopping && !eviction && !has_failed && scope->clerk->usable())
     return {};
   return fail_because(Errc::unavailable, "the mount has no usable lease; see `plumeria status`");
 }
@@ -849,9 +915,14 @@ std::optional<Risks> Mount::risks() const {
 
 std::vector<fs::Handle> Mount::handles() const { return state_->scope->file_system->handles(); }
 
+lock::LeaseNumber Mount::lease_of_file_locks() const {
+  const bool is_reclaimed = state_->former_lease == lock::LeaseNumber::none;
+  return is_reclaimed ? state_->scope->clerk->join_result().lease : state_->former_lease;
+}
+
 // In another store, or in a restored one, the inode numbers and generations that the kernel knows
 // may belong to other files.
-Status Mount::suffer(const Risks& lost) {
+Status Mount::suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks) {
   State& state = *state_;
   TRY_STATUS(state.check_usable());
   if (lost.uuid != state.superblock.uuid || lost.restore_version != state.restore_version) {
@@ -861,6 +932,8 @@ Status Mount::suffer(const Risks& lost) {
   state.lost_paths.inherit(lost.lost_paths);
   state.scope->file_system->adopt({}, lost.losses, lost.unsynced_loss);
   state.report_losses(lost.losses, lost.authors, "the daemon has died");
+  state.former_lease = lease_of_file_locks;
+  state.tasks.spawn(state.reclaim_file_locks());
   return {};
 }
 
@@ -879,11 +952,18 @@ void Mount::subscribe(ChangeQueue& queue) {
 
 // ---- Queries ----
 
+// The open files that have lost changes or file locks. Requires: knows_file_system().
+absl::btree_set<fs::InodeNumber> Mount::State::files_with_losses() const {
+  absl::btree_set<fs::InodeNumber> files = holders.files_with_lost_locks();
+  for (const fs::InodeNumber inode : scope->file_system->lost_files()) files.insert(inode);
+  return files;
+}
+
 std::vector<std::string> Mount::lost_open_paths() const {
   constexpr std::size_t count_max = 200, path_max = 1024;
   std::vector<std::string> paths;
   if (!state_->knows_file_system()) return paths;
-  for (const fs::InodeNumber inode : state_->scope->file_system->lost_files()) {
+  for (const fs::InodeNumber inode : state_->files_with_losses()) {
     if (paths.size() == count_max) break;
     paths.push_back(state_->kernel.path_of(inode).substr(0, path_max));
   }
@@ -936,7 +1016,7 @@ MountStatus Mount::status() const {
   status.rejoins = state_->rejoins;
   status.losses_of_changes = state_->earlier_losses_of_changes;
   status.lost_paths = state_->lost_paths.last();
-  status.rejoining = state_->rejoining;
+  status.rejoining = state_->rejoining || state_->proxy.is_reclaiming();
   status.rolled_back = state_->is_rolled_back();
   status.failed_after_loss = state_->has_failed;
   status.store_silence = state_->disk.watch().silence();
@@ -953,7 +1033,7 @@ MountStatus Mount::status() const {
   status.clean_data = scope.file_system->clean_bytes();
   status.cache_used = blocks.blocks * format::block_size + status.dirty_data + status.clean_data;
   status.open_files = scope.file_system->open_files();
-  status.lost_files = scope.file_system->lost_files().size();
+  status.lost_files = state_->files_with_losses().size();
   status.losses_of_changes += scope.file_system->losses_noted();
   return status;
 }

@@ -5,9 +5,10 @@
 //            At most one file system serves calls at a time. It is destroyed only after it has
 //            stopped serving and its last call has returned. operations() stays valid throughout.
 // Lost lease What was dirty is gone. Operations on those files fail with Errc::io until their last
-//            handle is closed, and so do handles that held file locks (docs/design/leases.md, "A
-//            lost lease"). The mount joins again by itself, with a new lease and a new slot. Clean
-//            files remain usable. The authors of the lost changes are told (mount/callers.h).
+//            handle is closed (docs/design/leases.md, "A lost lease"). The mount joins again by
+//            itself, with a new lease and a new slot, and reclaims its file locks. Clean files
+//            remain usable. The authors of the lost changes are told (mount/callers.h), and the
+//            holders of lost locks can change nothing (mount/losses/lock_holders.h).
 // Failed     With MountOptions::fails_after_loss, a mount that has lost a change or a file lock
 //            writes back what it still can, gives its lease up, and does not join again. Every call
 //            fails with Errc::io until it is unmounted.
@@ -39,6 +40,7 @@
 #include "node/mount/callers.h"
 #include "node/mount/inheritance.h"
 #include "node/mount/kernel_cache.h"
+#include "node/mount/losses/lock_holders.h"
 #include "node/mount/risks.h"
 #include "node/mount/snapshot.h"
 #include "runtime/base/coro/task.h"
@@ -59,13 +61,14 @@ struct MountOptions {
   Duration join_timeout = 30s;              // how long start() tries to reach the lock server
   Duration write_back_interval = 1s;        // the longest that a change stays in memory only
   double trim_log_above = wal::trim_above_default;
-  bool discards_eagerly = false;                 // see fs::FileSystemOptions
-  bool syncs_names = false;                      // likewise
-  bool syncs_close = false;                      // likewise; implies `syncs_names`
-  bool transfers = true;                         // see fs::FileSystemOptions
-  bool is_read_only = false;                     // all that a read-only certificate allows
-  bool fails_after_loss = false;                 // -o onloss=fail
-  Callers* callers = nullptr;                    // null: authors are not told of losses
+  bool discards_eagerly = false;        // see fs::FileSystemOptions
+  bool syncs_names = false;             // likewise
+  bool syncs_close = false;             // likewise; implies `syncs_names`
+  bool transfers = true;                // see fs::FileSystemOptions
+  bool is_read_only = false;            // all that a read-only certificate allows
+  bool fails_after_loss = false;        // -o onloss=fail
+  Callers* callers = nullptr;           // null: authors are not told of losses
+  LockHolders* lock_holders = nullptr;  // outlives the mount; null: no file lock is reclaimed
   clerk::LockObserver* lock_observer = nullptr;  // outlives the mount
   clerk::Monitor* monitor = nullptr;             // for the clerks of all its leases
   // The newest position in the store's history that was seen, if another process serves the disk
@@ -174,13 +177,15 @@ class Mount {
   Task<void> protect_inherited();
 
   // The successor of a dead daemon (docs/design/survival.md) calls start(), inherit() without
-  // file locks, and then suffer() with the dead daemon's last risks().
+  // file locks, and then suffer() with the dead daemon's last risks() and lease_of_file_locks().
   //
   // Nothing while the mount cannot tell: it is between two leases, or has late mapped writes.
   std::optional<Risks> risks() const;
   std::vector<fs::Handle> handles() const;  // Requires: risks() would return some.
+  // The lease under which the locks of MountOptions::lock_holders were last known to be held.
+  lock::LeaseNumber lease_of_file_locks() const;
   // Goes on as after a lost lease. Errc::mismatch: this is another store, or it has been restored.
-  Status suffer(const Risks& lost);
+  Status suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks);
   // Whether every call fails until the unmount.
   bool has_given_up() const;
 

@@ -32,12 +32,26 @@ bool has_lost_changes(const FileSystem& file_system) {
          std::ranges::any_of(file_system.losses(), &fs::Loss::of_changes);
 }
 
+std::set<fs::HandleId> lost_writers_of(const FileSystem& file_system) {
+  std::set<std::pair<InodeNumber, std::uint64_t>> files;
+  for (const fs::Loss& loss : file_system.losses()) files.emplace(loss.inode, loss.generation);
+  std::set<fs::HandleId> writers;
+  for (const fs::Handle& handle : file_system.handles()) {
+    if (handle.writable && files.contains({handle.inode, handle.generation})) {
+      writers.insert(handle.id);
+    }
+  }
+  return writers;
+}
+
 }  // namespace
 
 ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
-                                     Callers* callers, bool syncs_close, fs::OnAuthorsLoss on_loss)
+                                     LockHolders& holders, Callers* callers, bool syncs_close,
+                                     fs::OnAuthorsLoss on_loss)
     : kernel_(kernel),
       lost_paths_(lost_paths),
+      holders_(holders),
       callers_(callers),
       syncs_close_(syncs_close),
       on_loss_(std::move(on_loss)),
@@ -57,7 +71,10 @@ void ReconnectingProxy::serve_from(FileSystem* file_system) {
     CHECK(file_system_ == nullptr);
     CHECK(running_ == 0);
   }
-  if (file_system_ != nullptr) previous_ = file_system_;
+  if (file_system_ != nullptr) {
+    previous_ = file_system_;
+    lost_writers_ = lost_writers_of(*previous_);
+  }
   file_system_ = file_system;
   if (file_system != nullptr) refusal_.reset();
   changed_.notify_all();
@@ -65,6 +82,16 @@ void ReconnectingProxy::serve_from(FileSystem* file_system) {
 
 void ReconnectingProxy::refuse_all(Error error) {
   refusal_ = std::move(error);
+  changed_.notify_all();
+}
+
+void ReconnectingProxy::accept_mapped() {
+  refusing_mapped_ = false;
+  changed_.notify_all();
+}
+
+void ReconnectingProxy::set_reclaiming(bool is_reclaiming) {
+  is_reclaiming_ = is_reclaiming;
   changed_.notify_all();
 }
 
@@ -76,7 +103,10 @@ void ReconnectingProxy::end() {
 Task<void> ReconnectingProxy::drained() {
   co_await mapped_writes_.drained();
   while (running_ > 0) co_await changed_.next();
-  if (previous_ != nullptr) previous_lost_changes_ = has_lost_changes(*previous_);
+  if (previous_ != nullptr) {
+    previous_lost_changes_ = has_lost_changes(*previous_);
+    lost_writers_ = lost_writers_of(*previous_);
+  }
   previous_ = nullptr;
 }
 
@@ -107,7 +137,9 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
   };
   const auto must_wait = [&] {
     if (file_system_ == nullptr) return !refusal_;
-    return paused_ && (!request || request->access == Access::normal);
+    const bool sets_file_lock = is_interrupted != nullptr;
+    if (sets_file_lock && refusing_mapped_ && !refusal_) return true;
+    return (paused_ || is_reclaiming_) && (!request || request->access == Access::normal);
   };
   for (;;) {
     while (must_wait() && !ended_) {
@@ -119,7 +151,12 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
     if (refusal_) co_return fail(*refusal_);
     std::optional<fs::Author> author;
     if (change && callers_ != nullptr) {
-      CO_TRY(author, begin_change(*change));
+      CO_TRY(author, callers_->begin_change(change->request, change->kind));
+      if (holders_.has_lost(*author)) {
+        rarely<"mount: a process that has lost a file lock is refused">();
+        co_return fail_because(Errc::io, absl::StrCat("process ", author->process,
+                                                      " or its group has lost a file lock"));
+      }
     }
     FileSystem* const before = file_system_;
     ++running_;
@@ -134,16 +171,6 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
       co_await changed_.next();
     }
   }
-}
-
-// Returns the author of the change, or the error that tells the author of an earlier loss. If the
-// call's own file has lost changes too, this one error reports both, so that the next call does not
-// fail again for the file.
-Result<fs::Author> ReconnectingProxy::begin_change(const Change& change) {
-  Result<fs::Author> author = callers_->begin_change(change.request, change.kind);
-  if (!author && author.error().code == Errc::io)
-    TRY_STATUS(file_system_->check_lost(change.inode));
-  return author;
 }
 
 std::vector<fs::Author> ReconnectingProxy::mappers_of(InodeNumber inode) const {
@@ -254,16 +281,34 @@ Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
 Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint32_t flags) {
   return run([=](FileSystem& f) { return f.open(inode, flags); });
 }
+bool ReconnectingProxy::have_all_mappers_lost_a_lock(InodeNumber inode) const {
+  const std::vector<fs::Author> mappers = mappers_of(inode);
+  const auto has_lost = [this](const fs::Author& one) { return holders_.has_lost(one); };
+  return !mappers.empty() && std::ranges::all_of(mappers, has_lost);
+}
+// A lost lock is forgotten with its descriptor. Pages that came later would be accepted.
+Task<void> ReconnectingProxy::refuse_stores_without_lock() {
+  std::set<InodeNumber> files;
+  for (const fs::Handle& one : file_system_->handles()) {
+    if (one.mappable && have_all_mappers_lost_a_lock(one.inode)) files.insert(one.inode);
+  }
+  for (const InodeNumber inode : files) co_await kernel_.write_pages_back(inode);
+}
 // Only a close that makes its file durable waits for a lease, or for the end of a pause.
 Task<Status> ReconnectingProxy::flush(fs::HandleId handle) {
+  if (file_system_ != nullptr && !holders_.check({}, handle)) co_await refuse_stores_without_lock();
   if (syncs_close_) {
     co_return co_await after_late_writes({}, run([=](FileSystem& f) { return f.flush(handle); }));
   }
-  if (ended_ || file_system_ == nullptr) co_return Status();
-  ++running_;
-  const Status finished = co_await file_system_->flush(handle);
-  if (--running_ == 0) changed_.notify_all();
-  co_return finished;
+  if (ended_) co_return Status();
+  if (file_system_ != nullptr) {
+    ++running_;
+    const Status finished = co_await file_system_->flush(handle);
+    if (--running_ == 0) changed_.notify_all();
+    if (!finished || file_system_ != nullptr) co_return finished;
+  }
+  if (!lost_writers_.contains(handle)) co_return Status();
+  co_return fail(Errc::io, "the file has lost changes with the lease");
 }
 // A file can be closed without a lease, so that nobody has to wait for one to unmount.
 Task<Status> ReconnectingProxy::release(fs::HandleId handle) {
@@ -308,12 +353,16 @@ Result<fs::WriteReply> ReconnectingProxy::refuse(InodeNumber inode) {
                                      ": a page that was changed under a lease that is lost"));
 }
 
-// Never retried under the next lease: the page may be older than what other mounts wrote since.
+// Never retried under the next lease: the page may be older than what other mounts wrote since. The
+// kernel does not tell who has stored into it, so it is refused only if all who may have done so
+// have lost a lock.
 Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
                                                              std::uint64_t offset, SharedBytes data,
                                                              Access access) {
   if (ended_) co_return fail(Errc::shut_down);
+  holders_.apply({LockHolders::stored, {raw(inode)}});
   if (refusing_mapped_ || file_system_ == nullptr) co_return refuse(inode);
+  if (holders_.any_lost() && have_all_mappers_lost_a_lock(inode)) co_return refuse(inode);
   FileSystem* const file_system = file_system_;
   ++running_;
   auto written = co_await mapped_writes_.write(file_system, inode, offset, std::move(data), access);

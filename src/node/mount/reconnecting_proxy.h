@@ -8,7 +8,8 @@
 //            withdrawn and drained() has returned.
 // Threads    The executor's.
 // Errors     Those of the file system; that of refuse_all(); that of Callers::begin_change();
-//            Errc::shut_down after end().
+//            Errc::io for a change by a process that has lost a file lock; Errc::shut_down after
+//            end().
 #pragma once
 
 #include <map>
@@ -23,7 +24,8 @@
 #include "node/mount/callers.h"
 #include "node/mount/changes/change_recorder.h"
 #include "node/mount/kernel_cache.h"
-#include "node/mount/lost_paths.h"
+#include "node/mount/losses/lock_holders.h"
+#include "node/mount/losses/lost_paths.h"
 #include "node/mount/mapped_writes.h"
 #include "runtime/base/coro/async.h"
 
@@ -31,11 +33,12 @@ namespace plumeria::mount {
 
 class ReconnectingProxy : public fs::Operations {
  public:
-  // `kernel`, `lost_paths` and `callers` outlive the proxy, and `callers` may be null. `on_loss` is
+  // The proxy borrows what it gets by reference or pointer, and `callers` may be null. `on_loss` is
   // called when a page that the kernel writes back from a shared mapping cannot be accepted.
   // `syncs_close` is that of fs::FileSystemOptions.
   ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
-                    Callers* callers, bool syncs_close, fs::OnAuthorsLoss on_loss);
+                    LockHolders& holders, Callers* callers, bool syncs_close,
+                    fs::OnAuthorsLoss on_loss);
   ~ReconnectingProxy() override;
 
   // Sets the file system that serves from now on. Null withdraws the present one, and calls wait.
@@ -57,9 +60,9 @@ class ReconnectingProxy : public fs::Operations {
   // A page that a mapping has dirtied belongs to the lease under which it was dirtied. When a lease
   // is lost, refuse_mapped() makes write_mapped() fail with Errc::io and mark the file as having
   // lost changes. accept_mapped() ends that, once the kernel has invalidated every page of that
-  // lease.
+  // lease. set_file_lock() waits meanwhile, because its caller would trust those pages.
   void refuse_mapped() { refusing_mapped_ = true; }
-  void accept_mapped() { refusing_mapped_ = false; }
+  void accept_mapped();
   MappedWrites& mapped_writes() { return mapped_writes_; }
   ChangeRecorder& recorder() { return recorder_; }
   // The files whose mapped writes were refused while nothing served, since the last call.
@@ -70,6 +73,10 @@ class ReconnectingProxy : public fs::Operations {
   // Makes everything durable while new calls wait, so that a busy mount can give its lease up
   // without a loss. The calls go on in a later turn of the executor.
   Task<Status> pause_and_commit();
+  // While this is set, calls wait as during pause_and_commit(), because nobody knows yet which of
+  // their callers have lost a lock.
+  void set_reclaiming(bool is_reclaiming);
+  bool is_reclaiming() const { return is_reclaiming_; }
   // Calls for file locks wait while the guard lasts, and then go on in their order.
   Task<Mutex::Guard> pause_file_locks() { return file_lock_gate_.lock(); }
   bool are_file_locks_paused() const { return file_lock_gate_.is_locked(); }
@@ -187,8 +194,9 @@ class ReconnectingProxy : public fs::Operations {
   Change change_of_data(fs::ChangeKind kind, std::uint64_t request, fs::InodeNumber inode) const {
     return {kind, request, inode, recorder_.of_file(lock::ChangeKind::modified, inode)};
   }
-  Result<fs::Author> begin_change(const Change& change);
   std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const;
+  bool have_all_mappers_lost_a_lock(fs::InodeNumber inode) const;
+  Task<void> refuse_stores_without_lock();
   // Runs `call` after the late writes (mount/mapped_writes.h) of this file, or of all files.
   template <class R>
   Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);
@@ -197,17 +205,20 @@ class ReconnectingProxy : public fs::Operations {
   KernelCache& kernel_;
   ChangeRecorder recorder_{kernel_};
   LostPaths& lost_paths_;
+  LockHolders& holders_;
   Callers* const callers_;
   const bool syncs_close_;
   const fs::OnAuthorsLoss on_loss_;
   fs::FileSystem* file_system_ = nullptr;
   // While nothing serves: the file system that served last, until drained(). From then on only the
-  // fact whether it lost changes is kept.
+  // fact whether it lost changes is kept, and the writable handles of the files that lost anything.
   fs::FileSystem* previous_ = nullptr;
   bool previous_lost_changes_ = false;
+  std::set<fs::HandleId> lost_writers_;
   std::uint64_t running_ = 0;
   std::uint64_t losses_synced_ = 0;
   bool paused_ = false;  // by pause_and_commit()
+  bool is_reclaiming_ = false;
   bool ended_ = false;
   std::optional<Error> refusal_;  // see refuse_all()
   std::set<fs::HandleId> released_;

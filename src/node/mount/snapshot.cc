@@ -37,6 +37,20 @@ Task<Result<clerk::Pin>> freeze_within(World world, clerk::Clerk& clerk, Duratio
   co_return std::move(pin);
 }
 
+// Awaits a call that waits for every writer of a pool, even for a silent one that holds no lock.
+template <class R>
+Task<R> with_all_writers(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk, Task<R> call) {
+  constexpr Duration interval = 250ms;
+  std::optional<Alarm> again;
+  again.emplace(world.executor, [&] {
+    clerk.end_silent_leases();
+    again->set(world.clock.now() + interval);
+  });
+  if (disk.traits().is_write_through) again->set(world.clock.now() + interval);
+  R result = co_await call;
+  co_return result;
+}
+
 // Makes one attempt. Errc::interrupted means that the mounts did not stop within `timeout`, and
 // that no snapshot was made. Errc::again means that the disk has to be prepared again.
 Task<Result<SnapshotMade>> try_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
@@ -84,8 +98,8 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
 
   const TimePoint begun = world.clock.now();
   for (Duration timeout = freeze_timeout_first;;) {
-    Result<SnapshotMade> made =
-        co_await try_snapshot(world, clerk, disk, name, write_back, timeout);
+    auto trying = try_snapshot(world, clerk, disk, name, write_back, timeout);
+    Result<SnapshotMade> made = co_await with_all_writers(world, clerk, disk, std::move(trying));
     if (made) made->prepared = world.clock.now() - begun - made->paused;
     if (!made && made.error().code == Errc::again) continue;
     if (made || made.error().code != Errc::interrupted) co_return made;
@@ -107,6 +121,12 @@ Task<Status> remove_snapshot(disk::VirtualDisk& disk, std::string name, lock::Le
   CO_TRY_STATUS(co_await disk::check_not_needed_by_restore(disk, name));
   CO_TRY(const disk::Snapshot snapshot, co_await find_snapshot(disk, std::move(name)));
   co_return co_await disk.delete_snapshot(snapshot.id, lease);
+}
+
+Task<Status> remove_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
+                             std::string name) {
+  return with_all_writers(world, clerk, disk,
+                          remove_snapshot(disk, std::move(name), clerk.join_result().lease));
 }
 
 Visit::Visit(World world, disk::VirtualDisk& disk, net::Transport& transport, net::PeerId server,

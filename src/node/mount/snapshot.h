@@ -36,6 +36,9 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
                                          std::string name, WriteBack write_back);
 // Errc::no_entry: there is no snapshot of that name. Errc::in_use: an unfinished restore needs it.
 Task<Status> remove_snapshot(disk::VirtualDisk& disk, std::string name, lock::LeaseNumber lease);
+// The same under the clerk's lease. On a pool it ends the silent leases, for which it would wait.
+Task<Status> remove_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
+                             std::string name);
 // Errc::no_entry: there is no snapshot of that name.
 Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string name);
 

@@ -236,6 +236,7 @@ void Candidate::State::abstain(std::string why) {
 
 Task<Status> Candidate::State::claim(std::uint64_t version) {
   const lockd::LockServerOptions lock_options{.lease_duration = options.lease_duration,
+                                              .silence_limit = options.silence_limit,
                                               .program_deadline = options.program_deadline,
                                               .prober = &prober,
                                               .read_inode_counts = &recovery::read_inode_counts};

@@ -37,9 +37,10 @@ struct CandidateOptions {
   std::string address;  // at which clerks reach this process; published in the view
   std::string label;    // for people
   Duration lease_duration = 10s;
-  Duration program_deadline{};  // as in lockd::LockServerOptions
-  std::uint64_t log_size = 0;   // bytes, from the store's superblock
-  format::Geometry geometry;    // from the store's superblock
+  Duration silence_limit = lock::silence_limit_default;  // as in lockd::LockServerOptions
+  Duration program_deadline{};                           // as in lockd::LockServerOptions
+  std::uint64_t log_size = 0;                            // bytes, from the store's superblock
+  format::Geometry geometry;                             // from the store's superblock
   // A provisional candidate was started by a mount or a command that found no coordinator. It never
   // serves as a member. It ends when another candidate wins, when a permanent one takes over, and
   // when no lease has been live for a moment.

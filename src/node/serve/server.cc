@@ -35,6 +35,7 @@ struct Server::State : lockd::Recoverer {
         replayer(w, d, o.log_size, o.geometry),
         lock_server(w, t, d, *this,
                     {.lease_duration = o.lease_duration,
+                     .silence_limit = o.silence_limit,
                      .program_deadline = o.program_deadline,
                      .in_process = o.in_process,
                      .of_snapshot = o.of_snapshot,

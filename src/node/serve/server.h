@@ -36,9 +36,10 @@ namespace plumeria::serve {
 
 struct ServerOptions {
   Duration lease_duration = 10s;
-  Duration program_deadline{};    // as in lockd::LockServerOptions
-  std::uint64_t log_size = 0;     // bytes, from the store's superblock
-  format::Geometry geometry;      // from the store's superblock
+  Duration silence_limit = lock::silence_limit_default;  // as in lockd::LockServerOptions
+  Duration program_deadline{};                           // as in lockd::LockServerOptions
+  std::uint64_t log_size = 0;                            // bytes, from the store's superblock
+  format::Geometry geometry;                             // from the store's superblock
   std::uint64_t incarnation = 0;  // of the store, larger after each start; unused if in_process
   // The only client is the mount in this very process, which uses the disk directly: no disk server
   // is started, and clerks of an earlier process are known to be dead.

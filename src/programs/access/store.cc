@@ -208,7 +208,7 @@ Result<admin::NewSnapshot> Store::create_snapshot(const std::string& snapshot) {
 Status Store::delete_snapshot(const std::string& snapshot) {
   return act_under_lease(
       *this, [&](Runtime& runtime, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
-        return runtime.run(mount::remove_snapshot(disk, snapshot, clerk.join_result().lease));
+        return runtime.run(mount::remove_snapshot(runtime.world(), clerk, disk, snapshot));
       });
 }
 

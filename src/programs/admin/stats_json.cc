@@ -181,6 +181,7 @@ void code(Coder coder, stats::ClientView& value) {
   coder.field("figures_age_ms", value.figures_age);
   coder.sparse("version", value.version);
   coder.field("store_silence_ms", value.store_silence);
+  coder.sparse("silence_ms", value.silence);
 }
 
 void code(Coder coder, stats::LockServerView& value) {

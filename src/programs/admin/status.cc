@@ -115,6 +115,7 @@ void code(Coder coder, lockd::LeaseStatus& value) {
   coder.sparse("read_only", value.is_read_only);
   coder.sparse("certificate", value.certificate);
   coder.sparse("machine", value.machine);
+  coder.sparse("silence_ms", value.silence);
   coder.sparse("version", value.version);
 }
 

@@ -38,7 +38,8 @@ stats::ClusterView view_without_figures(const lockd::LockServer& coordinator,
                                                       : lease.state,
                             .lease_left = lease.left,
                             .store_silence = lease.store_silence,
-                            .version = lease.version});
+                            .version = lease.version,
+                            .silence = lease.silence});
   }
   for (const lockd::ServerStatus& one : status.servers) {
     view.lock_servers.push_back({one.address, one.version});

@@ -19,7 +19,10 @@ constexpr FeatureBits oldest_store_features = 0x36;
 // The one of those that a store which version 1.2 has made gets with its first quota.
 constexpr FeatureBits feature_quotas = 4;
 
-constexpr FeatureBits own_features = oldest_features;
+// A lease that has run out lasts until it is wanted, and its file locks can be reclaimed.
+constexpr FeatureBits feature_silent_leases = 0x400;
+
+constexpr FeatureBits own_features = oldest_features | feature_silent_leases;
 // The bits that `mkfs` and `plumeria upgrade` make a store require of its mounts and lock servers.
 constexpr FeatureBits store_features = oldest_store_features;
 

@@ -215,6 +215,15 @@ void FileLockArbiter::drop_lease(LeaseNumber lease, Answers& out) {
   for (File file : changed) wake(file, out);
 }
 
+std::vector<std::uint64_t> FileLockArbiter::files_of(LeaseNumber lease) const {
+  std::vector<std::uint64_t> inodes;
+  for (const auto& [file, owners] : files_) {
+    const auto first = owners.lower_bound({lease, 0});
+    if (first != owners.end() && first->first.lease == lease) inodes.push_back(file.inode);
+  }
+  return inodes;
+}
+
 bool FileLockArbiter::is_locked(std::uint64_t inode) const {
   return files_.contains({inode, false}) || files_.contains({inode, true});
 }

@@ -67,6 +67,8 @@ class FileLockArbiter {
   bool blocks(Owner owner, LeaseNumber from, const FileLock& lock) const;
   // Adds the number of locks that each lease has to `counts`.
   void count_locks(std::map<LeaseNumber, std::uint64_t>& counts) const;
+  // The files on which the lease has locks. A file with both kinds appears twice.
+  std::vector<std::uint64_t> files_of(LeaseNumber lease) const;
   bool is_locked(std::uint64_t inode) const;
   // Calls `visit` with the locks of each owner and kind on a file.
   using Visit = absl::FunctionRef<void(LeaseNumber, const std::vector<FileLock>&)>;

@@ -16,6 +16,8 @@ namespace plumeria::lock {
 
 constexpr Duration lease_duration_min = 100ms;
 constexpr Duration lease_duration_max = 24h;
+// For so long the coordinator keeps the lease of a silent client whose locks nobody wants.
+constexpr Duration silence_limit_default = 24h;
 
 struct LeaseTerms {
   Duration duration = 10s;

@@ -127,6 +127,10 @@ std::string details(const DelegationReturn& i) {
 std::string details(const FileLockCopy& i) {
   return StrCat(" call ", raw(i.call), " of ", i.locks.size(), " locks of lease ", raw(i.holder));
 }
+std::string details(const FileLockReclaim& i) {
+  return details(static_cast<const FileLockCopy&>(i));
+}
+std::string details(const SilentLeases& i) { return StrCat(" ", i.leases.size()); }
 std::string details(const ChangesMade& i) {
   return StrCat(" #", i.serial, " with ", i.records.size(), " records", i.is_last ? " last" : "");
 }

@@ -46,6 +46,7 @@ constexpr std::size_t lock_message_max = 64u << 10;  // bytes
 constexpr std::size_t figures_size_max = 60'000;     // bytes
 constexpr std::size_t left_out_max = 1024;           // allocation groups in one CountInodes
 constexpr std::size_t change_records_max = 100;      // in one item
+constexpr std::size_t silent_leases_max = 4096;      // that a coordinator keeps at a time
 
 // The number of a request. It comes from the clerk's own counter and grows with every request.
 enum class Sequence : std::uint64_t { none = 0 };
@@ -205,6 +206,13 @@ struct Request {
   }
   friend bool operator==(const Request&, const Request&) = default;
 };
+// Whether the sender of a request can do without the lock, so that the request ends no silent lease
+// (docs/design/leases.md, "Silent leases"). Of the class `space`, only the two locks of the search
+// for space are needed (fs/locks.h). A program's try must find a dead holder's lock free.
+constexpr bool is_dispensable(LockName name, bool is_try) {
+  if (name.lock_class == LockClass::space) return name.number >= 2;
+  return is_try && name.lock_class != LockClass::program;
+}
 // Releases a lock, or downgrades it if `keep` is shared. It is not acknowledged: a server that has
 // missed it revokes again.
 struct Release {
@@ -361,6 +369,18 @@ struct FileLockCopy {
   void fields(auto& wire) { wire(call, done_below, holder, locks); }
   friend bool operator==(const FileLockCopy&, const FileLockCopy&) = default;
 };
+// Asks for file locks that the sender has held under the ended lease `holder`
+// (docs/design/application-locks.md, "Reclaims"). The answer comes when that lease is gone: ok, or
+// again if another owner may have had a conflicting lock since.
+struct FileLockReclaim : FileLockCopy {
+  static constexpr ItemType type{34, "file lock reclaim", feature_silent_leases};
+};
+// Asks the coordinator to end all silent leases, because the sender waits for every writer of a
+// pool. It is not acknowledged.
+struct EndSilentLeases {
+  static constexpr ItemType type{35, "end silent leases", feature_silent_leases};
+  friend bool operator==(const EndSilentLeases&, const EndSilentLeases&) = default;
+};
 
 // A member's heartbeat to the coordinator, sent as long as it takes part or wants to.
 struct Serve {
@@ -379,7 +399,7 @@ struct Serve {
   }
   friend bool operator==(const Serve&, const Serve&) = default;
 };
-// A member asks the coordinator to stop renewing this lease.
+// A member asks the coordinator to stop renewing this lease, or to end it if it is silent.
 struct Evict {
   static constexpr ItemType type{14, "evict"};
   Epoch epoch{};  // the epoch that the member knows
@@ -530,7 +550,8 @@ struct ReportReceived {
   void fields(auto& wire) { wire(page); }
   friend bool operator==(const ReportReceived&, const ReportReceived&) = default;
 };
-// The server has rebuilt its table and grants locks, so clerks repeat their unanswered requests.
+// Has a clerk repeat its unanswered requests, because the server has rebuilt its table, or a lease
+// has fallen silent or is gone.
 struct Ready {
   static constexpr ItemType type{75, "ready"};
   friend bool operator==(const Ready&, const Ready&) = default;
@@ -561,6 +582,16 @@ struct MembershipList {
   std::vector<CertificateId> revoked;  // only on the first page
   void fields(auto& wire) { wire(version, page, last, layout, leases, program_deadline, revoked); }
   friend bool operator==(const MembershipList&, const MembershipList&) = default;
+};
+// The coordinator tells a member which leases are silent, at each change and each heartbeat.
+struct SilentLeases {
+  static constexpr ItemType type{103, "silent leases", feature_silent_leases};
+  std::vector<LeaseNumber> leases;
+  void fields(auto& wire) {
+    wire(leases);
+    wire.require(leases.size() <= silent_leases_max);
+  }
+  friend bool operator==(const SilentLeases&, const SilentLeases&) = default;
 };
 // The coordinator tells a member that it does not, or no longer, take part.
 struct Removed {
@@ -658,7 +689,8 @@ using Item =
                  Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
                  DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact,
                  StoreFeatures, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
-                 Subscribe, ChangesWanted, ChangesForwarded>;
+                 Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases,
+                 SilentLeases>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

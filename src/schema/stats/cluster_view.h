@@ -37,6 +37,13 @@ struct ClientView {
   Duration store_silence{};             // how long the store has not answered it, as last told
   std::string encoded_figures;          // `figures` in transit, since daemons pass them on unparsed
   std::string version;                  // of its program; empty while it is not connected
+  Duration silence{};                   // since it was last heard, if its renewals are overdue
+
+  // Whether its lease has run out for lack of messages, and lasts only because nobody wants it.
+  bool is_silent_beyond_lease() const {
+    return state == "silent" && silence > Duration() && lease_left == Duration() &&
+           store_silence == Duration();
+  }
 };
 
 struct LockServerView {

@@ -72,6 +72,7 @@ bool is_store_down(const ClusterView& view) {
   bool has_mounts = false;
   for (const ClientView& client : view.clients) {
     if (!client.is_mount || (client.state != "live" && client.state != "silent")) continue;
+    if (client.is_silent_beyond_lease()) continue;
     if (client.store_silence < suspicious_from) return false;
     has_mounts = true;
   }
@@ -111,8 +112,17 @@ std::vector<std::string> outage_warnings(const ClusterView& view) {
   for (const ClientView& client : view.clients) {
     check("the mount " + client.label, client.store_silence);
   }
-  if (warnings.empty() || !is_store_down(view)) return warnings;
-  return {down_text(view.is_on_pool, lasting(longest))};
+  if (!warnings.empty() && is_store_down(view)) {
+    warnings = {down_text(view.is_on_pool, lasting(longest))};
+  }
+  for (const ClientView& client : view.clients) {
+    if (!client.is_mount || !client.is_silent_beyond_lease()) continue;
+    warnings.push_back(absl::StrCat("the mount ", client.label, " is silent",
+                                    lasting(client.silence),
+                                    ", and keeps its locks until they are wanted; if it will not "
+                                    "come back, end its lease with `plumeria evict`"));
+  }
+  return warnings;
 }
 
 }  // namespace plumeria::stats

@@ -769,7 +769,7 @@ class Errors(harness.Case):
         self.assertErrno(errno.ENOSPC, os.fsync, kept)
         self.assertErrno(errno.ENOSPC, os.close, kept)
         self.assertEqual((b / "lost").stat().st_size, 0)
-        os.close(lost)
+        self.assertErrno(errno.ENOSPC, os.close, lost)
         os.unlink(b / "good")
         run("mount", "-o", "remount,size=96m", disk)
         self.assertErrno(errno.ENOSPC, os.rename, b / "lost", b / "kept")

@@ -120,7 +120,8 @@ class Versions(harness.Case):
             time.sleep(0.1)
         self.assertEqual(join_by_hand(self, server.address, "new:/mnt"), wire.DENIED)
         self.assertIn("cannot talk to the holders of leases, such as old:/mnt", server.messages())
-        self.eventually(lambda: not server.status()["server"]["leases"], 30, "the lease runs out")
+        self.eventually(lambda: server.status()["server"]["leases"][0]["left_ms"] == 0, 30,
+                        "the lease runs out")
 
 
 if __name__ == "__main__":

@@ -410,7 +410,7 @@ class Crash(harness.Case):
             # What was dirty is lost, and it is said; the rest goes on.
             with self.assertRaises(OSError):
                 os.fsync(fd)
-            os.close(fd)
+            self.assertRaises(OSError, os.close, fd)
             self.assertIn("lost", self.a.messages())
             for mount in (self.b, self.a):
                 self.assertEqual((mount / "f").read_bytes(), b"n" * 200_000)

@@ -322,7 +322,7 @@ class Lease(harness.Case):
         time.sleep(1.5)
         self.same_for_all(truth, busy_seen)
         for name in ("sync", "alone", "msync", "write"):
-            dirty.hands[name].do(unmap_and_close, dirty.fd[name])
+            self.assertErrno(errno.EIO, dirty.hands[name].do, unmap_and_close, dirty.fd[name])
         dirty.hands["stays"].kill()
         for name, one in dirty.hands.items():
             if name != "main":
@@ -649,6 +649,7 @@ class Lease(harness.Case):
         self.a.signal(signal.SIGSTOP)
         self.server.signal(signal.SIGCONT)
         try:
+            self.b.want_root()
             self.eventually(lambda: self.server.status()["server"]["recovered"] > 0, TIMEOUT,
                             "the lease of a is over")
             meanwhile()
@@ -690,8 +691,9 @@ class Lease(harness.Case):
         hands = self.hands()
         fd = hands.do(os.open, self.a / "f", os.O_RDWR)
         hands.do(os.pwrite, fd, b"o", 0)
-        hands.do(fcntl.flock, fd, fcntl.LOCK_EX)  # So the file fails after the lease.
-        self.lose_lease_of_a(lambda: None)
+        hands.do(fcntl.flock, fd, fcntl.LOCK_EX)
+        with open(self.b / "f", "rb") as rival:  # It takes the lock, so that the handle fails.
+            self.lose_lease_of_a(lambda: fcntl.flock(rival, fcntl.LOCK_EX))
         self.eventually(lambda: self.a.status()["mount"]["rejoins"] > 0, TIMEOUT, "joined again")
         self.assertErrno(errno.EIO, hands.do, os.pwrite, fd, b"n" * 2 * PAGE, PAGE)
         self.assertErrno(errno.EIO, hands.do, os.pread, fd, PAGE, PAGE)

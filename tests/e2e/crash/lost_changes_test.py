@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A process hears that a change of its own was lost, and no other process gets an error."""
+"""A process and its group hear that a change of theirs was lost, and nobody else gets an error."""
 import concurrent.futures
 import contextlib
 import errno
@@ -40,6 +40,10 @@ def write_and_keep_open(path):
     return fd
 
 
+def shell(command, argument):
+    subprocess.run(["sh", "-c", command, argument], check=True, stderr=subprocess.DEVNULL)
+
+
 def sync(path):
     fd = os.open(path, os.O_RDONLY)
     try:
@@ -77,6 +81,12 @@ class LostChanges(harness.Case):
         for name in ("spare", *CHANGES):  # A small file needs nothing but its inode.
             (self.a / name).write_bytes(bytes(8192 if name == "write" else 3))
         run(PLUMERIA, "sync", self.a.path)
+
+    def hands(self):
+        """A process in a group of its own."""
+        hands = super().hands()
+        hands.do(os.setpgid, 0, 0)
+        return hands
 
     @contextlib.contextmanager
     def losing(self):
@@ -136,6 +146,30 @@ class LostChanges(harness.Case):
         self.assert_fails_once(author, os.mkdir, self.a / "next")
 
     @repeated_if_slow
+    def test_a_script_hears_of_the_loss_of_a_command_that_has_ended(self):
+        self.start()
+        scripts, other = [self.hands(), self.hands()], self.hands()
+        with self.losing():
+            for script, name in zip(scripts, ("store", "thread")):
+                script.do(shell, 'echo new 1<>"$0"', self.a / name)
+        other.do(shell, 'mkdir "$0"', self.a / "other")
+        for number, script in enumerate(scripts):
+            with self.assertRaises(subprocess.CalledProcessError):
+                script.do(shell, 'mkdir "$0"', self.a / f"done{number}")
+            script.do(shell, 'mkdir "$0"', self.a / f"done{number}")
+            self.a.take_over()
+
+    @repeated_if_slow
+    def test_close_fails_for_the_writer_and_nobody_uses_up_the_report_by_looking(self):
+        self.start()
+        author, looker, mover = self.hands(), self.hands(), self.hands()
+        with self.losing():
+            fd = author.do(write_and_keep_open, self.a / "write")
+        self.assertErrno(errno.EIO, looker.do, os.stat, self.a / "write")
+        self.assertErrno(errno.EIO, author.do, os.close, fd)
+        self.assert_fails_once(mover, os.rename, self.a / "write", self.a / "spare")
+
+    @repeated_if_slow
     def test_a_daemon_that_cannot_see_its_callers_tells_the_user_and_the_writer(self):
         run("mount", "--bind", "--make-shared", self.world.directory, self.world.directory)
         self.world.cleanups.append(lambda: run("umount", "-l", self.world.directory))
@@ -189,7 +223,8 @@ class LostChanges(harness.Case):
                 self.a.signal(signal.SIGSTOP)
                 run(PLUMERIA, "evict", "--now", lease, "--store", self.server.address)
                 self.a.signal(signal.SIGCONT)
-            self.assertIn(f"lost changes: lease {lease} has ended", self.a.messages(), program)
+            self.eventually(lambda: f"lost changes: lease {lease} has ended" in self.a.messages(),
+                            10, f"{program} has lost changes")
             self.assertNotEqual(copy.returncode, 0, program)
         self.assertTrue(all((self.world.directory / "mv" / name).exists() for name in names))
 

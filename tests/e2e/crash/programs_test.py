@@ -221,8 +221,10 @@ class MountedMachines:
         if self.disk:
             self.disk.cut_power()
         if self.death.stops_first:
-            harness.wait_until(lambda: self.server.status()["server"]["expired"], TIMEOUT,
-                               "the lease ends")
+            def has_run_out():
+                status = self.server.status()["server"]
+                return status["expired"] or any(one["left_ms"] == 0 for one in status["leases"])
+            harness.wait_until(has_run_out, TIMEOUT, "the lease runs out")
         for daemon in daemons:
             if self.death.has_successor:
                 daemon.crash()

@@ -200,7 +200,8 @@ class CopyInUse(RollbackCase):
 
     def test_a_single_fdatasync_is_missed(self):
         self.serve_two_mounts(self.make_store(), lease=LIMIT)
-        fd = self.open(self.a / "old")
+        fd = os.open(self.a / "old", os.O_RDWR)
+        self.addCleanup(self.assertRaises, OSError, os.close, fd)
         with stopped(self.server):
             copy = self.copy_of(self.server.store)
         overwrite_durably(fd, b"new")
@@ -240,7 +241,8 @@ class CopyInUse(RollbackCase):
     def test_a_snapshot_of_the_hosts_disk_is_noticed_after_a_second(self):
         disk = HostDisk(self.world, "256M")
         self.serve_two_mounts(self.make_store("disk/store"), lease=LIMIT)
-        fd = self.open(self.a / "old")
+        fd = os.open(self.a / "old", os.O_RDWR)
+        self.addCleanup(self.assertRaises, OSError, os.close, fd)
         with stopped(self.server):
             run("fsfreeze", "--freeze", disk.path)
             try:

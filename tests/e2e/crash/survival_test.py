@@ -489,12 +489,14 @@ class Losses(Base):
         self.assertEqual(author.do(error_of, os.mkdir, self.a / "next"), "EIO")
         author.do(os.mkdir, self.a / "next")
         for name, fd in fds.items():
-            self.assertEqual(bystander.do(error_of, os.fsync, fd), "EIO", name)
+            self.assertEqual(bystander.do(error_of, os.fsync, fd) == "EIO", name != "locked", name)
+        with open(self.b / "locked", "rb") as rival:
+            self.assertErrno(errno.EAGAIN, fcntl.flock, rival, fcntl.LOCK_SH | fcntl.LOCK_NB)
         self.assertEqual((self.b / "mapped").read_text(), "map")
         self.assertNotEqual(run(PLUMERIA, "sync", self.a.path, check=False).returncode, 0)
         status = self.a.status()["mount"]["files"]
         self.assertIn("/written", status["lost_paths"])
-        self.assertEqual(sorted(status["lost_open_paths"]), ["/locked", "/mapped", "/written"])
+        self.assertEqual(sorted(status["lost_open_paths"]), ["/mapped", "/written"])
 
     def lose_a_write(self):
         """Returns the descriptor, and the process that has written."""

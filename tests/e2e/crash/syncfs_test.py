@@ -140,7 +140,7 @@ class Syncfs(harness.Case):
     def test_syncfs_reports_a_loss_until_the_command_has(self):
         """A remount syncs too and, like sync(2), discards the error."""
         server = self.world.serve(self.store)
-        mount = self.world.mount(server, "m")
+        mount, other = self.world.mount(server, "m"), self.world.mount(server, "other")
         root = self.open(mount.path, os.O_RDONLY)
         hands = self.hands()
         (mount / "mapped").write_bytes(bytes(8192))
@@ -148,6 +148,7 @@ class Syncfs(harness.Case):
         hands.do(store_into_mapping, mount / "mapped")
         mount.signal(signal.SIGSTOP)  # briefly, although sync(2) would wait: it has to be this type
         try:
+            other.want_root()
             self.eventually(lambda: server.status()["server"]["recovered"] > 0, 30, "it is evicted")
         finally:
             mount.signal(signal.SIGCONT)

@@ -484,6 +484,10 @@ class Mount(Process):
         return Process(self.world, self.log.stem, "mount", "--take-over", self.path, "--foreground",
                        *options)
 
+    def want_root(self):
+        """Changes the root. That ends the lease of each absent mount that has used a path."""
+        os.utime(self.path)
+
     def take_over(self, *options):
         """Replaces the daemon, and returns when the old one has ended."""
         successor = self.start_successor(*options)
@@ -703,7 +707,8 @@ def nobody():
 
 class Hands:
     """A child process that runs calls on request: for per-process state (file locks, the working
-    directory, mappings), and for calls that could hang the test itself."""
+    directory, mappings), and for calls that could hang the test itself. It has a process group of
+    its own, because a mount reports a loss to the whole group."""
 
     def __init__(self):
         self.pipe, theirs = fork.Pipe()
@@ -713,6 +718,7 @@ class Hands:
 
     @staticmethod
     def work(pipe):
+        os.setpgid(0, 0)
         while True:
             function, arguments = pipe.recv()
             try:

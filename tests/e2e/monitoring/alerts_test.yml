@@ -170,6 +170,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'plumeria_leases{holder="mount", state="silent", instance="bad"}'
+        values: 0x15 1x5
+      - series: 'plumeria_leases{holder="mount", state="silent", instance="good"}'
+        values: 0x19 1
+    alert_rule_test:
+      - alertname: PlumeriaMountSilent
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: warning, holder: mount, state: silent}
+            exp_annotations:
+              summary: A mount is silent; `plumeria status` at bad names it.
+
+  - interval: 1m
+    input_series:
       - series: 'plumeria_leases{holder="mount", state="recovering", instance="bad"}'
         values: 0x15 1x5
       - series: 'plumeria_leases{holder="mount", state="recovering", instance="good"}'

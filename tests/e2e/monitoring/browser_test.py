@@ -94,6 +94,8 @@ class Page(harness.Case):
         self.b.kill()
         doomed.kill()
         self.wait_for("#health.warning", str(self.b.path))
+        self.wait_for("#mounts tbody tr", str(self.b.path), "silent")
+        self.a.want_root()
         self.wait_for("#deaths tbody tr", str(self.b.path), "recovered in")
         self.eventually(lambda: len(self.browser.texts("#mounts tbody tr")) == 1, 10, "one is left")
         self.wait_for("#mounts tbody tr", str(self.a.path), "live")

@@ -103,7 +103,9 @@ class Metrics(harness.Case):
         address = web.free_address()
         server = self.world.serve(self.world.mkfs("store", "--lease", LEASE),
                                   options=["--metrics", address])
+        survivor = self.world.mount(server, "b")
         self.world.mount(server, "a").kill()
+        survivor.want_root()
         self.eventually(lambda: web.metrics(address)["recoveries_total"] >= 1, 30, "the recovery")
         samples = web.metrics(address)
         self.assertGreaterEqual(samples["leases_expired_total"], 1)

@@ -29,8 +29,8 @@ add_mount_test(NAME e2e.memstore.posix.sample SCRIPT ../posix/posix_test.py LABE
 add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_mount_has_synced)
 
 foreach(program coherence/ext4 coherence/model coherence/order commands/observe
-    commands/snapshot_directory crash/crash crash/lease crash/survival monitoring/metrics
-    posix/basic posix/space)
+    commands/snapshot_directory crash/absence crash/crash crash/lease crash/survival
+    monitoring/metrics posix/basic posix/space)
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()
 add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE

@@ -124,8 +124,11 @@ class BusyCase(PoolCase):
             worker.kill_loads()
         return victims
 
-    def wait_recovered(self, mounts):
-        """Waits until only so many mounts have a lease."""
+    def wait_recovered(self, mounts, survivor=None):
+        """Waits until only so many mounts have a lease. The survivor wants a lock of the others."""
+        if survivor:
+            survivor.mount.want_root()
+
         def states():
             leases = self.world.status(self.store)["leases"]
             return [lease["state"] for lease in leases if "slot" in lease]

@@ -155,7 +155,7 @@ class Faults(BusyCase):
                 self.cluster.script("osd", osd)
                 self.eventually(is_clean, 300, "Ceph has recovered")
         self.kill(a)  # Its fence and its replay find a degraded pool.
-        self.wait_recovered(mounts=1)
+        self.wait_recovered(mounts=1, survivor=b)
         self.finish()
 
 

@@ -58,7 +58,7 @@ class Mounts(BusyCase):
         self.kill(a)
         self.report_wait("a mount is killed", [b], LEASE + REACTION)
         locks.check_released()
-        self.wait_recovered(mounts=1)
+        self.wait_recovered(mounts=1, survivor=b)
         self.assertTrue(self.cluster.blocklist() - blocklist)
         if not harness.QUICK:  # On a busy machine it can be deposed for being slow.
             self.assertEqual(self.coordinator_pid(), coordinator)
@@ -76,7 +76,7 @@ class Mounts(BusyCase):
         writer.do(os.pwrite, fd, b"d" * 100_000, 0)  # dirty in the memory of a
         self.stop(a)
         self.report_wait("a mount is stopped", [b], LEASE + REACTION)
-        self.wait_recovered(mounts=1)
+        self.wait_recovered(mounts=1, survivor=b)
         (b.mount / "file").write_bytes(b"n" * 200_000)
         a.mount.signal(signal.SIGCONT)
         self.eventually(lambda: a.mount.status()["mount"]["rejoins"], TIMEOUT, "a joins again")
@@ -163,7 +163,7 @@ class Together(BusyCase):
         *victims, survivor = self.start_workers(names)
         self.kill(*victims, pids=[self.coordinator_pid()])
         self.report_wait(what, [survivor], 1.5 * LEASE + REACTION)
-        self.wait_recovered(mounts=1)
+        self.wait_recovered(mounts=1, survivor=survivor)
         self.finish()
 
     @harness.timed
@@ -179,7 +179,7 @@ class Together(BusyCase):
         *victims, survivor = self.start_workers(names)
         pids = self.stop(*victims, pids=[self.coordinator_pid()])
         self.report_wait(what, [survivor], 1.5 * LEASE + REACTION)
-        self.wait_recovered(mounts=1)
+        self.wait_recovered(mounts=1, survivor=survivor)
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
         self.wait_recovered(mounts=len(names))
@@ -197,8 +197,7 @@ class Together(BusyCase):
     def test_kill_everything_of_ours(self):
         workers = self.start_workers("ab")
         self.kill(*workers, pids=[self.coordinator_pid()])
-        self.start_workers("c")
-        self.wait_recovered(mounts=1)
+        self.wait_recovered(mounts=1, survivor=self.start_workers("c")[0])
         self.finish()
 
     @harness.slow

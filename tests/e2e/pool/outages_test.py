@@ -72,7 +72,7 @@ class Daemons(OutageCase):
         with self.cluster.stopped("mon"):
             self.kill(self.a)
             time.sleep(10)
-        self.wait_recovered(mounts=1)
+        self.wait_recovered(mounts=1, survivor=self.b)
         self.finish()
 
 
@@ -133,8 +133,8 @@ class Space(OutageCase):
         os.unlink(a / "filler" / removed)
         harness.run("sync", a / "filler")  # Now only the log of a has this change.
         self.kill(self.a)
-        self.wait_recovered(mounts=1)
         self.assertNotIn(removed, os.listdir(b / "filler"))
+        self.wait_recovered(mounts=1)
         for name in files:
             self.assertEqual((b / "filler" / name).read_bytes(), content, name)
         self.assertTrue(self.is_full())

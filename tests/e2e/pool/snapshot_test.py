@@ -147,6 +147,7 @@ class Busy(BusyCase):
     @harness.slow
     def test_kill_the_maker(self):
         """At a random moment of a creation, and then of a deletion."""
+        last_worker = max(lease["lease"] for lease in self.world.status(self.store)["leases"])
         usual = self.timed_create(self.store, "first")
         for number in range(ROUNDS):
             self.timed_create(self.store, f"doomed{number}")
@@ -156,8 +157,13 @@ class Busy(BusyCase):
                 command = self.begin(*arguments)
                 time.sleep(self.rng.random() * usual)
                 command.kill()
-                self.wait_recovered(mounts=2)
                 self.go_on(self.a, self.b)
+                # Its lease is left if it had no lock that the workers need.
+                for lease in self.world.status(self.store)["leases"]:
+                    if lease["lease"] > last_worker and "slot" in lease:
+                        run(PLUMERIA, "evict", "--now", lease["lease"], "--store", self.store,
+                            check=False)
+                self.wait_recovered(mounts=2)
         self.timed_create(self.store, "last")
         self.assertLessEqual({"first", "last"}, set(names(self.store)))
         self.check_snapshots()

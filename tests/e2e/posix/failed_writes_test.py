@@ -138,7 +138,7 @@ class FailedWrites(harness.Case):
         reader.begin(os.stat, self.b / "f")
         self.eventually(lambda: "are lost" in self.a.messages(), 20, "the data are refused")
         self.assertIn(f"{self.a / 'f'} (inode ", self.a.messages())
-        os.close(fd)
+        self.assertErrno(errno.ENOSPC, os.close, fd)
         os.unlink(self.host / "other")
         self.assertEqual(reader.result().st_size, 0)
 

@@ -14,27 +14,9 @@ Task<Status> FileLocks::set_file_lock(clerk::FileLock lock, bool wait, std::uint
   Status is_whole = lost_data_.check_lost(inode);
   if (!is_unlock) CO_TRY_STATUS(is_whole);
   if (is_whole) is_whole = co_await order_.before_unlock(lock);
-  const Status status = co_await clerk_.set_file_lock(lock, wait, request);
-  if (status && !is_unlock) {
-    locked_files_.insert(inode);
-  } else {
-    file_locks_dropped(inode);  // A refused conversion drops the lock too.
-  }
-  CO_TRY_STATUS(status);
+  CO_TRY_STATUS(co_await clerk_.set_file_lock(lock, wait, request));
   CO_TRY_STATUS(co_await order_.after_lock_change(lock));
   co_return is_unlock ? is_whole : Status();
-}
-
-// Forgets a file that has no locks left. Otherwise a lost lease would fail everybody who has a file
-// open that was locked long ago.
-void FileLocks::file_locks_dropped(InodeNumber inode) {
-  if (lease_.is_lost()) return;  // The set must still show which files had locks.
-  if (!clerk_.has_file_locks(raw(inode))) locked_files_.erase(inode);
-}
-
-void FileLocks::adopt_copies() {
-  for (const clerk::FileLock& lock : clerk_.file_locks())
-    locked_files_.emplace(InodeNumber{lock.inode});
 }
 
 void FileLocks::cancel_file_lock(std::uint64_t request) {
@@ -51,14 +33,13 @@ Task<Result<clerk::FileLock>> FileLocks::test_file_lock(clerk::FileLock lock) {
 
 Task<Status> FileLocks::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
   // Most closes concern files that nobody ever locked.
-  if (!locked_files_.contains(inode)) co_return Status();
+  if (!clerk_.has_file_locks(raw(inode))) co_return Status();
   const clerk::FileLock all{raw(inode), is_flock, owner};
   const auto dropping = dropping_.insert(inode);
   const Status finished = co_await order_.before_unlock(all);
   dropping_.erase(dropping);
   drop_passed_.notify_all();  // Those calls go on after the clerk has got this one.
   CO_TRY_STATUS(co_await clerk_.drop_file_locks(raw(inode), is_flock, owner));
-  file_locks_dropped(inode);
   CO_TRY_STATUS(co_await order_.after_lock_change(all));
   co_return finished;
 }

@@ -1,5 +1,4 @@
-// flock(2) and fcntl(2) locks. The clerk holds the locks; this class tracks which files have any,
-// because those files must fail after a lost lease. An unlock first finishes the file
+// flock(2) and fcntl(2) locks. The clerk holds the locks. An unlock first finishes the file
 // (fs/data/commit/write_order.h).
 //
 // Invariant  While a drop waits for that, later calls for its file wait too. The kernel does not
@@ -18,7 +17,6 @@ namespace plumeria::fs {
 struct FileLocksUses {
   World world_;
   clerk::Clerk& clerk_;
-  Lease& lease_;
   LostData& lost_data_;
   WriteOrder& order_;
 };
@@ -32,15 +30,7 @@ class FileLocks : private FileLocksUses {
   Task<Result<clerk::FileLock>> test_file_lock(clerk::FileLock lock);
   Task<Status> drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner);
 
-  // The files on which a process of this mount holds a lock, or held one when the lease was lost.
-  const std::set<InodeNumber>& locked_files() const { return locked_files_; }
-  // Adds the files whose locks the clerk has copied from another lease.
-  void adopt_copies();
-
  private:
-  void file_locks_dropped(InodeNumber inode);
-
-  std::set<InodeNumber> locked_files_;
   std::multiset<InodeNumber> dropping_;      // by drops that have not reached the clerk
   std::map<std::uint64_t, bool> held_back_;  // the requests behind those: whether it is cancelled
   Event drop_passed_{world_.executor};

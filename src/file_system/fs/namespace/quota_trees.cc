@@ -177,7 +177,7 @@ Task<Result<std::optional<Quota>>> QuotaTrees::estimate(InodeNumber inode) {
     id = InodeView(copy).quota_id();
   }
   if (id == QuotaId::none) co_return std::nullopt;
-  CO_TRY(const Quota quota, co_await accounts_.read(id));
+  CO_TRY(const Quota quota, co_await accounts_.read(id, /*spares_silent=*/true));
   if (quota.is_removed) co_return std::nullopt;
   co_return quota;
 }

@@ -210,10 +210,10 @@ void Orphans::look_at(Orphan orphan) {
   wake_.notify_all();
 }
 
-void Orphans::look_at_all() {
+void Orphans::look_at_all(bool is_routine) {
   for (const auto& [orphan, place] : places_) {
     if (orphan.kind == OrphanKind::pending_segment || meets_damage_.contains(orphan)) continue;
-    queue_.push_back({orphan});
+    queue_.push_back({orphan, {}, is_routine});
   }
   for (const Orphan orphan : inherited_) queue_.push_back({orphan});
   if (!queue_.empty()) wake_.notify_all();
@@ -281,7 +281,7 @@ Task<void> Orphans::run() {
     if (stopping_) break;
     if (world_.clock.now() >= next_retry) {
       next_retry = world_.clock.now() + retry_interval;
-      look_at_all();
+      look_at_all(/*is_routine=*/true);
       co_await adopt_if_responsible();
     }
     if (!queue_.empty()) continue;
@@ -434,7 +434,8 @@ Task<std::size_t> Orphans::reclaim_inodes(std::vector<Attempt> attempts) {
   for (const Attempt attempt : attempts) {
     if (stopping_) co_return 0;
     reclaiming_since_ = world_.clock.now();
-    const Result<bool> is_due = co_await confirm(InodeNumber{attempt.orphan.number});
+    const Result<bool> is_due =
+        co_await confirm(InodeNumber{attempt.orphan.number}, attempt.is_routine);
     if (!is_due) warn_unless_reclaimed(attempt.orphan, fail(is_due.error()));
     if (is_due && *is_due) confirmed.push_back(attempt);
   }
@@ -471,8 +472,14 @@ void Orphans::retry_later(Attempt attempt) {
 }
 
 // Whether the inode has no links, and is not held here.
-Task<Result<bool>> Orphans::confirm(InodeNumber inode) {
+Task<Result<bool>> Orphans::confirm(InodeNumber inode, bool is_routine) {
   if (files_[inode].is_open() && is_held_here(inode)) co_return false;
+  // To wait for the lock would end the lease of a silent mount that has the file open.
+  if (is_routine && clerk_.held(inode_lock(inode)) == Mode::none) {
+    const std::vector<LockName> names(1, inode_lock(inode));
+    const std::size_t granted = co_await clerk_.prefetch(names, Mode::shared, Take::if_unused);
+    if (granted == 0) co_return false;
+  }
   CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::shared));
   CO_TRY(const BlockRef block, co_await load_orphan(inode));
   if (!block) co_return false;

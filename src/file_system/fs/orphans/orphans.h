@@ -97,7 +97,7 @@ class Orphans : private OrphansUses {
   // These make the background task try to free entries now, and not at their next retry: one entry,
   // all entries, or the inodes that count for one quota.
   void look_at(Orphan orphan);
-  void look_at_all();
+  void look_at_all(bool is_routine = false);
   void look_at_tree(QuotaId tree);
   // The quotas for which inodes of this list are known to count.
   std::set<QuotaId> trees() const;
@@ -136,6 +136,7 @@ class Orphans : private OrphansUses {
   struct Attempt {
     Orphan orphan;
     Duration pause{};  // before the next attempt if another mount holds it; 0: no early retry
+    bool is_routine = false;  // of the periodic round, which takes no lock that is in use
   };
   Task<Result<std::optional<BlockRef>>> load(std::uint32_t slot, std::uint64_t number);
   Task<std::size_t> reclaim_some();
@@ -145,7 +146,7 @@ class Orphans : private OrphansUses {
   void note_tree(const BlockRef& inode);
   bool is_held_here(InodeNumber inode);
   Task<std::size_t> reclaim_inodes(std::vector<Attempt> attempts);
-  Task<Result<bool>> confirm(InodeNumber inode);
+  Task<Result<bool>> confirm(InodeNumber inode, bool is_routine);
   Task<Result<BlockRef>> load_orphan(InodeNumber inode);
   Task<Status> exclude_holders(InodeNumber inode);
   void warn_unless_reclaimed(Orphan orphan, const Status& status);

@@ -53,9 +53,23 @@ Task<bool> Accounts::exist() {
   co_return are_known_to_exist_ || !first;
 }
 
-Task<Result<Quota>> Accounts::read(QuotaId id) {
+Task<bool> Accounts::try_lock(QuotaId id, Mode mode) {
+  const std::vector<LockName> names(1, account_lock(id));
+  const std::size_t granted = co_await clerk_.prefetch(names, mode, clerk::Take::if_free);
+  co_return granted > 0;
+}
+
+Task<Result<Quota>> Accounts::read(QuotaId id, bool spares_silent) {
   const bool was_held = clerk_.held(account_lock(id)) != Mode::none;
-  CO_TRY(PinnedAccount account, co_await load_existing(id, Mode::shared));
+  bool is_locked = true;
+  if (spares_silent && !was_held) is_locked = co_await try_lock(id, Mode::shared);
+  PinnedAccount account;
+  if (is_locked) {
+    CO_TRY(account, co_await load_existing(id, Mode::shared));
+  } else {
+    CO_TRY(const StoredAccounts stored, co_await read_stored_accounts(disk_));
+    if (stored.contains(id)) static_cast<format::Account&>(account) = stored.at(id);
+  }
   const Amount used = account.granted.beyond(ledger_.spare(id));
   const bool is_removed = account.root == 0;
   Quota quota{id,
@@ -65,7 +79,7 @@ Task<Result<Quota>> Accounts::read(QuotaId id) {
               account.path,
               account.walked != 0,
               is_removed};
-  account.pin.drop();
+  account.pin = Pin();
   if (!was_held || lease_.is_read_only()) co_await release(id);
   co_return quota;
 }

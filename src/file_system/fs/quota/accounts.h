@@ -63,7 +63,10 @@ class Accounts : private AccountsUses {
   // Returns the quota as its account has it, without recalling anything. The usage is what the
   // account has granted minus this mount's spare balance, so the balances of other mounts count as
   // used. If this mount did not hold the account's lock before, it releases the lock again.
-  Task<Result<Quota>> read(QuotaId id);
+  // With `spares_silent`, it reads the disk's older copy rather than end a silent lease.
+  Task<Result<Quota>> read(QuotaId id, bool spares_silent = false);
+  // Gets the account's lock, unless a silent lease is in the way. Returns whether it has it.
+  Task<bool> try_lock(QuotaId id, Mode mode);
   // Whether `id` belongs to a quota that has not been removed. An inode can keep the id of a
   // removed quota, for example until a walk reaches it. A damaged account counts as not removed.
   Task<Result<bool>> has_tree(QuotaId id);

@@ -133,6 +133,8 @@ Task<void> Shares::free_orphans(QuotaId id) {
   // closed since, so they are tried again now.
   orphans_.look_at_tree(id);
   co_await orphans_.catch_up(until);
+  // Their holder may be dead. A later call then gets their room.
+  if (orphans_.trees().contains(id) && !lease_.is_stopping()) clerk_.end_silent_leases();
 }
 
 // Takes the share lock for a tree in which this mount has removed files that are not freed yet. The
@@ -222,17 +224,24 @@ void Shares::tend() {
     if (ledger_.take_was_used(id)) tree.used_at = now;
     // A mount that holds the share lock keeps at most one share. Without the lock it keeps nothing,
     // for example of the reservation of a call that has failed after a recall.
-    if (!tree.is_returning) tasks_.spawn(return_excess(id, is_held(id) ? tree.share : Amount()));
+    const bool keeps = is_held(id) && now - tree.used_at < share_idle_max;
+    if (!tree.is_returning) tasks_.spawn(return_excess(id, keeps ? tree.share : Amount()));
   }
   for (const QuotaId id : orphans_.trees()) tasks_.spawn(hold_for_orphans(id));
   for (const auto& [id, tree] : trees_) {
-    if (now - tree.used_at >= share_idle_max) clerk_.give_back(share_lock(id));
+    const bool is_idle = now - tree.used_at >= share_idle_max;
+    if (is_idle && ledger_.spare(id).fits_in(Amount())) clerk_.give_back(share_lock(id));
   }
 }
 
 Task<void> Shares::return_excess(QuotaId id, Amount keep) {
   trees_[id].is_returning = true;
-  co_await accounts_.give_back(ledger_, id, keep);
+  // What a recall can reach is not worth a silent mount's lease.
+  bool is_due = !ledger_.spare(id).fits_in(keep);
+  if (is_due && clerk_.held(share_lock(id)) != Mode::none) {
+    is_due = co_await accounts_.try_lock(id, Mode::exclusive);
+  }
+  if (is_due) co_await accounts_.give_back(ledger_, id, keep);
   trees_[id].is_returning = false;
 }
 

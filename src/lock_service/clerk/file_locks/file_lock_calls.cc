@@ -22,7 +22,13 @@ FileLockCalls::FileLockCalls(World world, LockServers& servers, std::function<bo
 
 void FileLockCalls::carry_out(const FileLockClient::Step& step) {
   for (const FileLockSession::Message& message : step.messages) {
-    std::visit([this](const auto& item) { servers_.send(item); }, message);
+    // A coordinator that knows no reclaims refuses a copy, unless the former lease is still there.
+    const auto* copy = std::get_if<lock::FileLockCopy>(&message);
+    if (copy && copy->holder == former_ && !servers_.coordinator_lacks(feature_silent_leases)) {
+      servers_.send_if_known(lock::FileLockReclaim{*copy});
+    } else {
+      std::visit([this](const auto& item) { servers_.send(item); }, message);
+    }
   }
   for (const lock::FileLockAnswer& answer : step.ended) {
     const auto waiting = waiting_.extract(answer.call);
@@ -98,6 +104,14 @@ Task<Status> FileLockCalls::copy(lock::LeaseNumber holder, std::vector<FileLock>
     }
   }
   co_return lease_;
+}
+
+Task<Status> FileLockCalls::reclaim(lock::LeaseNumber former, std::vector<FileLock> locks) {
+  former_ = former;
+  const FileLock first = locks.at(0);
+  const Status copied = co_await copy(former, std::move(locks));
+  if (!copied && lease_) CO_TRY_STATUS(co_await drop(first.inode, first.is_flock, first.owner));
+  co_return copied;
 }
 
 Task<Status> FileLockCalls::drop_all() {

@@ -33,6 +33,7 @@ class FileLockCalls {
   Task<Result<FileLock>> test(FileLock lock);
   Task<Status> drop(std::uint64_t inode, bool is_flock, std::uint64_t owner);
   Task<Status> copy(lock::LeaseNumber holder, std::vector<FileLock> locks);
+  Task<Status> reclaim(lock::LeaseNumber former, std::vector<FileLock> locks);
   Task<Status> drop_all();
 
   // Messages from the coordinator: the answer to a call, and the recall of a file's delegation.
@@ -75,7 +76,8 @@ class FileLockCalls {
   std::function<void(std::uint64_t)> on_wanted_;
   FileLockClient client_;
   std::map<CallNumber, Promise<Answer>> waiting_;
-  Status lease_;  // the error that was given to lose()
+  lock::LeaseNumber former_{};  // Copies of its locks are reclaims.
+  Status lease_;                // the error that was given to lose()
 };
 
 }  // namespace plumeria::clerk

@@ -49,6 +49,10 @@ class LockServers {
   // Sends to the coordinator at once if it is connected and has the item's feature bit, and else
   // drops the item. Returns whether it has sent it.
   bool send_if_known(const lock::Item& item);
+  // Whether the coordinator is connected, and lacks this feature bit.
+  bool coordinator_lacks(FeatureBits bit) const {
+    return !has_all(transport_.features(servers_[coordinator].peer).value_or(bit), bit);
+  }
   // Sends to the server that has this lock. request() also sends the name of a program's lock.
   void send(lock::LockName about, const lock::Item& item);
   void request(const lock::Request& request);

@@ -63,10 +63,17 @@ bool Delegations::accept(TimePoint now, LeaseNumber from, const lock::Delegation
   return true;
 }
 
-void Delegations::gone(LeaseNumber lease) {
-  if (counts_.erase(lease) == 0) return;
-  absl::erase_if(recalled_at_, [&](const auto& one) { return holder(one.first) == lease; });
-  absl::erase_if(by_inode_, [lease](const auto& one) { return one.second.lease == lease; });
+std::vector<std::uint64_t> Delegations::gone(LeaseNumber lease) {
+  std::vector<std::uint64_t> files;
+  if (counts_.erase(lease) == 0) return files;
+  for (const auto& [inode, delegation] : by_inode_) {
+    if (delegation.lease == lease) files.push_back(inode);
+  }
+  for (const std::uint64_t inode : files) {
+    recalled_at_.erase(inode);
+    by_inode_.erase(inode);
+  }
+  return files;
 }
 
 void Delegations::recall(TimePoint now, std::uint64_t inode, Recalls& out) {

@@ -44,7 +44,8 @@ class Delegations {
   // one page, and ends the delegation when all locks have come. No page may be passed twice.
   // Returns false if it belongs to no present delegation.
   bool accept(TimePoint now, LeaseNumber from, const lock::DelegationReturn& page);
-  void gone(LeaseNumber lease);
+  // Ends the lease's delegations, and returns their files.
+  std::vector<std::uint64_t> gone(LeaseNumber lease);
 
   // Does nothing if the file is not delegated.
   void recall(TimePoint now, std::uint64_t inode, Recalls& out);

@@ -28,6 +28,7 @@ bool FileLockTable::repeats_answer(LeaseNumber from, CallNumber call, CallNumber
 }
 
 void FileLockTable::finish(LeaseNumber from, lock::FileLockAnswer answer, Output& out) {
+  if (answer.result == FileLockResult::ok) ended_.granted(answer.lock);
   Client& client = clients_[from];
   answer.after = std::exchange(client.answered_last, answer.call);
   client.waiting.erase(answer.call);
@@ -83,6 +84,22 @@ void FileLockTable::call(TimePoint, LeaseNumber from, const lock::FileLockCopy& 
   finish(from, {copy.call, FileLockResult::ok}, out);
 }
 
+// A sender could claim locks that it has never had, so those that are held now are checked too.
+void FileLockTable::call(TimePoint, LeaseNumber from, const lock::FileLockReclaim& reclaim,
+                         Output& out) {
+  if (repeats_answer(from, reclaim.call, reclaim.done_below, out)) return;
+  const auto is_free = [&](const FileLock& lock) { return blockers(from, lock).empty(); };
+  if (!ended_.reclaim(reclaim.holder, reclaim.locks) ||
+      !std::ranges::all_of(reclaim.locks, is_free)) {
+    return finish(from, {reclaim.call, FileLockResult::again}, out);
+  }
+  rarely<"lock server: a file lock is reclaimed">();
+  for (const FileLock& lock : reclaim.locks) {
+    if (lock.mode != Mode::none) arbiter_.change(from, lock);
+  }
+  finish(from, {reclaim.call, FileLockResult::ok}, out);
+}
+
 // ---- Delegations ----
 
 bool FileLockTable::is_only_user(LeaseNumber lease, std::uint64_t inode) const {
@@ -99,7 +116,8 @@ bool FileLockTable::is_only_user(LeaseNumber lease, std::uint64_t inode) const {
 void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::DelegationRequest& request,
                          Output& out) {
   if (repeats_answer(from, request.call, request.done_below, out)) return;
-  if (!delegations_.may_grant(now, from, request.inode) || !is_only_user(from, request.inode)) {
+  if (!delegations_.may_grant(now, from, request.inode) || !is_only_user(from, request.inode) ||
+      ended_.delays_delegation(now, request.inode)) {
     return finish(from, {request.call, FileLockResult::again}, out);
   }
   const auto is_for_file = [&](const Waiting& one) { return one.lock.inode == request.inode; };
@@ -108,6 +126,7 @@ void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::Delegation
   }
   arbiter_.drop_file(request.inode);
   delegations_.grant(from, request);
+  ended_.delegated(request.inode);
   finish(from, {request.call, FileLockResult::ok}, out);
 }
 
@@ -140,16 +159,32 @@ void FileLockTable::dying(LeaseNumber lease) {
   clients_.erase(lease);
 }
 
-void FileLockTable::gone(LeaseNumber lease, Output& out) {
+void FileLockTable::gone(TimePoint now, LeaseNumber lease, bool has_reported, Output& out) {
   dying(lease);
+  EndedLeases::Files files;
+  for (const std::uint64_t inode : arbiter_.files_of(lease)) files.insert(inode);
+  for (const std::uint64_t inode : delegations_.gone(lease)) files.insert(inode);
+  ended_.add(now, lease, has_reported ? std::optional(std::move(files)) : std::nullopt);
   Answers answers;
   arbiter_.drop_lease(lease, answers);
   for (const auto& [to, answer] : answers) finish(to, answer, out);
-  delegations_.gone(lease);
   decide_deferred(out);
 }
 
 // ---- Queries ----
+
+std::vector<LeaseNumber> FileLockTable::blockers(LeaseNumber from, const FileLock& lock) const {
+  std::vector<LeaseNumber> leases;
+  if (lock.mode == Mode::none) return leases;
+  if (delegate(lock.inode) != LeaseNumber::none) return {delegate(lock.inode)};
+  for (const auto owner : arbiter_.blockers(from, lock)) leases.push_back(owner.lease);
+  return leases;
+}
+
+bool FileLockTable::waits(LeaseNumber lease) const {
+  const auto client = clients_.find(lease);
+  return client != clients_.end() && !client->second.waiting.empty();
+}
 
 std::uint64_t FileLockTable::conflicts_with(LeaseNumber lease) const {
   const auto client = clients_.find(lease);

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "lock_service/lockd/file_locks/delegations.h"
+#include "lock_service/lockd/file_locks/ended_leases.h"
 #include "schema/lock/file_lock_arbiter.h"
 #include "schema/lock/parties.h"
 
@@ -32,12 +33,14 @@ class FileLockTable {
   void call(TimePoint now, LeaseNumber from, const lock::DelegationRequest& request, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::DelegationReturn& page, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::FileLockCopy& copy, Output& out);
+  void call(TimePoint now, LeaseNumber from, const lock::FileLockReclaim& reclaim, Output& out);
   // One lock of a rebuild's report.
   void reported(LeaseNumber from, const FileLock& lock) { arbiter_.change(from, lock); }
   // Drops the lease's waiting calls, but keeps its locks and delegations.
   void dying(LeaseNumber lease);
-  // Drops the lease's locks and delegations.
-  void gone(LeaseNumber lease, Output& out);
+  // Drops the lease's locks and delegations, which its client may reclaim. `has_reported` says that
+  // this table knows them.
+  void gone(TimePoint now, LeaseNumber lease, bool has_reported, Output& out);
 
   // These work as in Delegations. delegate() returns the lease to which the file is delegated, or
   // LeaseNumber::none.
@@ -54,6 +57,11 @@ class FileLockTable {
   std::vector<Party> holders(std::uint64_t inode, std::size_t count) const;
   std::vector<Party> waiters(std::uint64_t inode, std::size_t count) const;
 
+  // The leases that keep a call for this lock from succeeding: the file's delegate, or else the
+  // holders of conflicting locks. A lease may appear more than once.
+  std::vector<LeaseNumber> blockers(LeaseNumber from, const FileLock& lock) const;
+  // Whether a call of this lease waits.
+  bool waits(LeaseNumber lease) const;
   // Whether a call of another lease waits for a lock of this one.
   bool keeps_waiting(LeaseNumber lease) const;
   // A counter that grows with each call of another lease that finds a lock of this one in its way.
@@ -89,6 +97,7 @@ class FileLockTable {
 
   lock::FileLockArbiter arbiter_;
   Delegations delegations_;
+  EndedLeases ended_;
   std::vector<Deferred> deferred_;  // in order of arrival
   std::map<LeaseNumber, Client> clients_;
 };

@@ -195,7 +195,7 @@ TEST_F(FileLockTableTest, EverythingOfALeaseGoesWithIt) {
   table_.dying(first);
   EXPECT_EQ(table_.waiting(), 2u);
   FileLockTable::Output out;
-  table_.gone(first, out);
+  table_.gone(TimePoint(), first, true, out);
   EXPECT_EQ(say(second, out), "ok, ok");
   table_.check_invariants();
 }
@@ -234,7 +234,7 @@ TEST_F(FileLockTableTest, RandomCallsKeepTheInvariants) {
     if (lock.is_flock) lock.start = 0, lock.end = ~0ull;
     if (random.below(200) == 0) {
       FileLockTable::Output out;
-      table_.gone(from, out);
+      table_.gone(TimePoint(), from, true, out);
       calls_[from] += 10;
     } else if (random.below(5) == 0) {
       FileLockCall cancel;

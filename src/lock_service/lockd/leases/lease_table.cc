@@ -10,12 +10,14 @@ namespace plumeria::lockd {
 void LeaseTable::joined(TimePoint now, LeaseNumber lease) {
   State state;
   state.expires_at = lock::lease_expires_at(now, duration_);
+  state.heard_at = now;
   CHECK(leases_.emplace(lease, state).second);
 }
 
 void LeaseTable::inherited(TimePoint now, LeaseNumber lease, Duration wait) {
   State state;
   state.expires_at = lock::lease_expires_at(now, std::max(wait, duration_));
+  state.heard_at = now;
   CHECK(leases_.emplace(lease, state).second);
 }
 
@@ -49,6 +51,23 @@ bool LeaseTable::renew(TimePoint now, LeaseNumber lease) {
   return true;
 }
 
+bool LeaseTable::heard(TimePoint now, LeaseNumber lease) {
+  const TimePoint last = std::exchange(leases_.at(lease).heard_at, now);
+  if (now - last <= duration_ / 2) return false;
+  bool has_extended = false;
+  for (auto& [other, state] : leases_) {
+    if (!state.live || state.evicted || std::chrono::abs(state.heard_at - last) > duration_ / 2)
+      continue;
+    state.expires_at = std::max(state.expires_at, lock::lease_expires_at(now, duration_));
+    has_extended = true;
+  }
+  return has_extended;
+}
+
+Duration LeaseTable::silence(TimePoint now, LeaseNumber lease) const {
+  return live(lease) ? now - leases_.at(lease).heard_at : Duration();
+}
+
 bool LeaseTable::evict(LeaseNumber lease, std::string why) {
   auto at = leases_.find(lease);
   if (at == leases_.end() || !at->second.live || at->second.evicted) return false;
@@ -72,10 +91,10 @@ std::vector<LeaseTable::Due> LeaseTable::due(TimePoint now) const {
   return due;
 }
 
-TimePoint LeaseTable::next_due() const {
+TimePoint LeaseTable::next_due(TimePoint now) const {
   TimePoint next = TimePoint::max();
   for (const auto& [lease, state] : leases_) {
-    if (state.live) next = std::min(next, state.expires_at);
+    if (state.live && state.expires_at > now) next = std::min(next, state.expires_at);
   }
   return next;
 }

@@ -32,9 +32,15 @@ class LeaseTable {
 
   // A renewal came. Returns false, and renews nothing, if the lease is not live here or is evicted.
   bool renew(TimePoint now, LeaseNumber lease);
+  // Any message came from the lease's clerk. If it had been unheard for half a duration, the leases
+  // that fell silent at about the same time get a full duration, because the outage may be theirs
+  // too. Returns whether there were any.
+  bool heard(TimePoint now, LeaseNumber lease);
+  // For how long the clerk of a live lease has not been heard; zero for any other lease.
+  Duration silence(TimePoint now, LeaseNumber lease) const;
   bool live(LeaseNumber lease) const;
   bool known(LeaseNumber lease) const { return leases_.contains(lease); }  // live or dying
-  bool has_live() const { return next_due() != TimePoint::max(); }
+  bool has_live() const { return next_due(TimePoint::min()) != TimePoint::max(); }
   std::size_t size() const { return leases_.size(); }
   // Whether it is dying, evicted, or has not been renewed for half of its time.
   bool is_failing(TimePoint now, LeaseNumber lease) const;
@@ -50,10 +56,10 @@ class LeaseTable {
     LeaseNumber lease{};
     std::string why;
   };
-  // The live leases that have run out. The caller ends them.
+  // The live leases that have run out. The caller may end them.
   std::vector<Due> due(TimePoint now) const;
-  // When the next live lease runs out; TimePoint::max() if there is none.
-  TimePoint next_due() const;
+  // When the next live lease runs out after `now`; TimePoint::max() if there is none.
+  TimePoint next_due(TimePoint now) const;
   // Gives every live lease a full duration from now, after this server was itself stopped.
   void extend_all(TimePoint now);
 
@@ -67,7 +73,7 @@ class LeaseTable {
     bool live = true;
     bool evicted = false;
     std::string why;  // the reason for the eviction
-    TimePoint expires_at{};
+    TimePoint expires_at{}, heard_at{};
   };
   absl::btree_map<LeaseNumber, State> leases_;
   Duration duration_;

@@ -192,7 +192,14 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who, FeatureBits
   Status recorded = co_await recording;
   if (!recorded) co_return recorded;
   const LeaseRecord* record = term_.view().find_instance(join.instance);
-  if (record == nullptr) CO_TRY_STATUS(check_may_join(term_.view(), who, features));
+  const Status may_join =
+      record != nullptr ? Status() : check_may_join(term_.view(), who, features);
+  if (!may_join && may_join.error().code == Errc::no_space) {
+    const bool is_full = term_.view().leases.size() >= lock::leases_max;
+    end_silent("it has not renewed its lease in time, and another client needs its place",
+               is_full ? std::nullopt : std::optional(who.principal));
+  }
+  CO_TRY_STATUS(may_join);
   // The instance is no secret: whoever may read the disk finds it in the view.
   if (record != nullptr && record->state == LeaseState::live &&
       !who.may_act_for(record->owner, record->is_read_only)) {
@@ -201,6 +208,7 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who, FeatureBits
   const LeaseNumber lease = record == nullptr ? LeaseNumber::none : record->lease;
   const Error over{Errc::lost, "join again: the lease of this instance is over"};
   const bool is_minded = table_.renew(world_.clock.now(), lease);
+  if (is_minded) wake_renewed();
   if (is_minded && !unadmitted_.contains(lease)) co_return Status{};
   if (record == nullptr || record->state != LeaseState::live ||
       (!is_minded && table_.known(lease))) {
@@ -237,6 +245,11 @@ void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
   }
   if (withholds_renewal(lease)) return groups_.send(lease, lock::Withheld{});
   if (!table_.renew(world_.clock.now(), lease)) return;
+  if (is_silent(lease)) {
+    rarely<"lock server: a silent lease is renewed">();
+    log_info(absl::StrCat(term_.describe(lease), " is back, and has lost nothing"));
+    wake_renewed();
+  }
   if (term_.is_elected() && !planted(Fault::renewal_answered_from_memory)) {
     beat_.confirm(lease, renew.sent);
   } else {
@@ -354,8 +367,9 @@ void Leases::spare_mounts_for(Duration duration) {
 // takes as long as that mount's lease and replay. A read-only lease is not trusted, and has no data
 // to lose, so it is spared only for a failing mount that writes.
 bool Leases::is_in_grace_period(LeaseNumber lease) {
+  if (world_.clock.now() < late_[lease].catches_up_until) return true;
+  if (is_of_program(lease)) return false;
   const LeaseRecord& record = *term_.view().find(lease);
-  if (record.slot == lock::no_slot && !record.is_read_only) return false;
   const TimePoint now = world_.clock.now();
   Late& late = late_[lease];
   const bool is_first = late.last_told == TimePoint() || now - late.last_told > grace;
@@ -373,7 +387,7 @@ bool Leases::is_in_grace_period(LeaseNumber lease) {
   }
   const bool another_fails = std::ranges::any_of(term_.view().leases, [&](const auto& other) {
     const bool counts = other.slot != lock::no_slot || (other.is_read_only && !record.is_read_only);
-    // A stalled mount that is still live after its time keeps nobody waiting.
+    // A mount that is still live after its time keeps nobody waiting.
     const bool is_dormant = live(other.lease) && left(other.lease) == Duration();
     return other.lease != lease && counts && !is_dormant && table_.is_failing(now, other.lease);
   });
@@ -382,6 +396,11 @@ bool Leases::is_in_grace_period(LeaseNumber lease) {
 }
 
 void Leases::evict(LeaseNumber lease, const std::string& why) {
+  if (is_silent(lease)) {
+    CHECK(left(lease) == Duration());
+    if (!term_.is_elected() || beat_.is_recent()) end(lease, why);
+    return;
+  }
   if (!live(lease) || is_in_grace_period(lease) || !table_.evict(lease, why)) return;
   log_warning(absl::StrCat(term_.describe(lease), " is evicted, and will not be renewed: ", why));
 }
@@ -393,22 +412,87 @@ void Leases::evict_by_order(LeaseNumber lease, std::string why) {
   groups_.send(lease, lock::Evicted{std::move(why)});
 }
 
-// ---- Death ----
+// ---- Silence (docs/design/leases.md, "Silent leases") ----
+
+// Such a client has nothing to write back, and gives its locks up when its lease runs out.
+bool Leases::is_of_program(LeaseNumber lease) const {
+  const LeaseRecord* const record = term_.view().find(lease);
+  return record != nullptr && record->slot == lock::no_slot && !record->is_read_only;
+}
 
 void Leases::tick() {
   watch_store();
   if (term_.is_elected() && !beat_.is_recent()) return;
   const TimePoint now = world_.clock.now();
   const Duration delay = now < expiries_delayed_until_ ? expiry_delay() : Duration();
+  Groups::LeaseSet silent = groups_.silent_leases();
+  // Nobody is to wait for a recovery that keeps failing.
+  absl::erase_if(silent, [this](LeaseNumber one) { return live(one) || stuck_.contains(one); });
   for (const LeaseTable::Due& due : table_.due(now - delay)) {
-    if (is_evicted(due.lease) || store_silence(due.lease) == Duration()) {
+    if (is_evicted(due.lease) || is_of_program(due.lease)) {
       end(due.lease, due.why);
-    } else if (is_to_blame(due.lease)) {
+    } else if (store_silence(due.lease) != Duration()) {
+      if (now < late_[due.lease].catches_up_until || !is_to_blame(due.lease)) continue;
       rarely<"lock server: a mount that has lost the store loses its lease">();
       end(due.lease, "it cannot reach the store, and keeps others waiting");
+    } else if (silence(due.lease) >= options_.silence_limit || !members_.all_know_silent_leases() ||
+               silent.size() >= lock::silent_leases_max || planted(Fault::silent_lease_ended)) {
+      end(due.lease, due.why);
+    } else {
+      silent.insert(due.lease);
     }
   }
+  set_silent(std::move(silent));
 }
+
+void Leases::set_silent(Groups::LeaseSet silent) {
+  if (silent == groups_.silent_leases()) return;
+  for (const LeaseNumber lease : groups_.silent_leases()) {
+    if (!silent.contains(lease)) late_[lease].catches_up_until = world_.clock.now() + grace;
+  }
+  for (const LeaseNumber lease : silent) {
+    if (is_silent(lease)) continue;
+    log_warning(absl::StrCat(term_.describe(lease),
+                             " is silent; it keeps its locks until another client wants one"));
+  }
+  groups_.set_silent_leases(std::move(silent));
+  members_.send_silent_leases();
+}
+
+// To be called whenever a silent lease may have been given time.
+void Leases::wake_renewed() {
+  Groups::LeaseSet silent = groups_.silent_leases();
+  absl::erase_if(silent, [this](LeaseNumber lease) { return left(lease) > Duration(); });
+  set_silent(std::move(silent));
+}
+
+void Leases::heard(LeaseNumber lease) {
+  if (table_.heard(world_.clock.now(), lease)) wake_renewed();
+}
+
+void Leases::was_stopped() {
+  table_.extend_all(world_.clock.now());
+  wake_renewed();
+}
+
+void Leases::end_silent(const std::string& why, std::optional<Principal> owner) {
+  for (const LeaseNumber lease : Groups::LeaseSet(groups_.silent_leases())) {
+    if (live(lease) && (!owner || term_.view().find(lease)->owner == *owner)) evict(lease, why);
+  }
+}
+
+bool Leases::is_awaited_for_reclaim(LeaseNumber former) {
+  if (is_silent(former)) evict(former, "its client has joined again");
+  return table_.known(former) && !stuck_.contains(former);
+}
+
+bool Leases::is_idle() const {
+  const auto is_live = [this](LeaseNumber lease) { return live(lease); };
+  const std::size_t silent = std::ranges::count_if(groups_.silent_leases(), is_live);
+  return joining_.empty() && table_.size() == stuck_.size() + silent;
+}
+
+// ---- Death ----
 
 // The order of death: docs/design/leases.md, "The order of death".
 void Leases::end(LeaseNumber lease, std::string why) {

@@ -5,6 +5,7 @@
 //             before its clerk hears of it. A lease that dies is recorded as expired, fenced,
 //             replayed and recorded as gone, in this order. Only then are its locks given to
 //             others. An elected coordinator replays no log before its predecessors are fenced.
+//             A lease that has run out is *silent*, and stays live until it is wanted.
 // Ownership   Borrows all constructor arguments, which outlive the term's tasks.
 // Threads     Every call comes from the executor.
 // Errors      None. A clerk that cannot join is told why. A failed step of a recovery is retried,
@@ -54,6 +55,7 @@ class Leases {
   void working();
   void waiting(LeaseNumber lease);
   void stalled(LeaseNumber lease, const lock::Stalled& stalled);
+  void heard(LeaseNumber lease);  // any message
   void leave(LeaseNumber lease);
   // Ends a lease that has expired or was abandoned, and starts its recovery.
   void end(LeaseNumber lease, std::string why);
@@ -62,24 +64,29 @@ class Leases {
   std::vector<LeaseNumber> end_all_of(CertificateId certificate);
   // Reports that the lease's clerk has missed a deadline. The call is repeated every few seconds
   // while that lasts. Unless the lease is in its grace period, it is no longer renewed. Its clerk
-  // may use all its locks until it runs out.
+  // may use all its locks until it runs out. A silent lease is ended at once.
   void evict(LeaseNumber lease, const std::string& why);
   // Evicts without a grace period, and tells the clerk, which may then abandon the lease early.
   void evict_by_order(LeaseNumber lease, std::string why);
+  // Ends the silent leases, or only those of one owner.
+  void end_silent(const std::string& why, std::optional<Principal> owner = {});
+  // Whether a client that wants the file locks of this former lease of its own has to wait until
+  // that is gone. It need not wait for a recovery that has failed. A silent lease is ended.
+  bool is_awaited_for_reclaim(LeaseNumber former);
   // Answers a clerk whose lease is not live with what became of that lease.
   void tell_ending(net::PeerId to, LeaseNumber lease);
   // Queues lock::StoreFeatures if there are any and the clerk has them, and returns whether it has.
   bool tell_features(LeaseNumber lease);
 
-  // Ends the leases that have run out.
+  // Ends the leases that have run out, or makes them silent.
   void tick();
   // When the next lease runs out. It takes time in proportion to the number of leases.
-  TimePoint next_expiry() const { return table_.next_due(); }
+  TimePoint next_expiry() const { return table_.next_due(world_.clock.now()); }
   // This server was itself stopped for a while, so every live lease gets a full duration.
-  void was_stopped() { table_.extend_all(world_.clock.now()); }
+  void was_stopped();
 
   // The next three functions work as in LockServer.
-  bool is_idle() const { return joining_.empty() && table_.size() == stuck_.size(); }
+  bool is_idle() const;
   bool cannot_fence() const { return cannot_fence_; }
   void delay_expiries() { expiries_delayed_until_ = world_.clock.now() + expiry_delay(); }
   // For how long the store, or a part of it, has not answered this server.
@@ -89,6 +96,7 @@ class Leases {
   Duration store_silence(LeaseNumber lease) const;
   bool live(LeaseNumber lease) const { return table_.live(lease); }
   Duration left(LeaseNumber lease) const { return table_.left(world_.clock.now(), lease); }
+  Duration silence(LeaseNumber lease) const { return table_.silence(world_.clock.now(), lease); }
   bool is_evicted(LeaseNumber lease) const { return table_.is_evicted(lease); }
   // The last leases that have ended without leaving, the newest last.
   const std::deque<stats::Death>& deaths() const { return deaths_; }
@@ -110,6 +118,10 @@ class Leases {
   bool is_to_blame(LeaseNumber stalled) const;
   void spare_mounts_for(Duration duration);
   bool is_in_grace_period(LeaseNumber lease);
+  bool is_of_program(LeaseNumber lease) const;
+  bool is_silent(LeaseNumber lease) const { return groups_.silent_leases().contains(lease); }
+  void set_silent(Groups::LeaseSet silent);
+  void wake_renewed();
   void die(LeaseNumber lease);
   Task<void> retire(LeaseNumber lease);
   Task<void> bury(LeaseNumber lease);
@@ -141,6 +153,8 @@ class Leases {
     TimePoint first_told{}, last_told{}, grace_period_end{};
     // Until this time the mount counts as waiting for another client (lock::Waiting).
     TimePoint waits_until{};
+    // A client that is back from its silence has until this time for what it has missed.
+    TimePoint catches_up_until{};
   };
   absl::btree_map<LeaseNumber, Late> late_;
   struct Stall {

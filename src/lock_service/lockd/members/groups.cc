@@ -111,14 +111,105 @@ void Groups::revive(LeaseNumber lease) {
 void Groups::gone(LeaseNumber lease) {
   Decisions decisions;
   FileLockTable::Output answers;
+  const bool has_reported = !own_groups_[0] || reports_.known(lease) >= layout_.groups[0].since;
   links_.erase(lease);
+  silent_leases_.erase(lease);
   reports_.gone(lease);
   locks_.gone(world_.clock.now(), lease, decisions);
-  file_locks_.gone(lease, answers);
+  file_locks_.gone(world_.clock.now(), lease, has_reported, answers);
   carry_out(decisions);
   carry_out(answers);
   finish_rebuild();
+  wake_callers();
 }
+
+void Groups::wake_callers() {
+  for (const LeaseNumber caller : std::exchange(awaiting_recovery_, {}))
+    send(caller, lock::Ready{});
+}
+
+// ---- Silent leases ----
+
+// Only a request that arrives shows that a living client wants a lock. So those of a silent lease
+// are dropped, and the other clerks are made to repeat theirs.
+void Groups::set_silent_leases(LeaseSet leases) {
+  const LeaseSet before = std::exchange(silent_leases_, std::move(leases));
+  for (const LeaseNumber lease : before) {
+    if (silent_leases_.contains(lease)) continue;
+    send(lease, lock::Ready{});
+    wake_callers();
+  }
+  if (std::ranges::includes(before, silent_leases_)) return;
+  Decisions decisions;
+  for (const LeaseNumber lease : silent_leases_) {
+    if (!before.contains(lease)) locks_.drop_requests(world_.clock.now(), lease, decisions);
+  }
+  carry_out(decisions);
+  const auto waiting = locks_.waiting_by_lease();
+  for (const auto& [lease, link] : links_) {
+    if (waiting.contains(lease) || file_locks_.waits(lease)) send(lease, lock::Ready{});
+  }
+}
+
+std::vector<LeaseNumber> Groups::unreported_leases() const {
+  std::vector<LeaseNumber> leases(silent_leases_.begin(), silent_leases_.end());
+  std::erase_if(leases, [this](LeaseNumber lease) {
+    return !reports_.contains(lease) || reports_.known(lease) == epoch_;
+  });
+  return leases;
+}
+
+// Has the silent leases ended that stand in the way of a request, or refuses it if it is a try that
+// its sender can do without. Returns whether the lock table is to get the request.
+bool Groups::passes_silent_leases(LeaseNumber from, const lock::Request& request) {
+  if (silent_leases_.empty()) return true;
+  if (silent_leases_.contains(from)) return false;
+  // The try of a location lock is a message to all its holders, and its sender withdraws it.
+  const LockName name = request.name;
+  if (name.lock_class == lock::LockClass::open && (name.number & lock::location_lock_bit) != 0) {
+    if (request.is_try) return true;
+  }
+  const bool is_known = locks_.may_grant(request.name, request.mode);
+  std::vector<LeaseNumber> in_the_way = is_known ? locks_.blockers(request) : unreported_leases();
+  std::erase_if(in_the_way, [this](LeaseNumber one) { return !silent_leases_.contains(one); });
+  if (in_the_way.empty()) return true;
+  // In a rebuild, a mount would be refused one allocation group after the other.
+  const bool has_alternative = is_known || request.name.lock_class != lock::LockClass::alloc_group;
+  if (!lock::is_dispensable(request.name, request.is_try) || !has_alternative) {
+    const std::string why = absl::StrCat("it has not renewed its lease in time, and lease ",
+                                         raw(from), " wants ", describe(request.name));
+    for (const LeaseNumber lease : in_the_way) evict_(lease, why);
+    // A program's try is repeated until the lock is free.
+    if (request.is_try) await_recovery(from);
+    return !request.is_try;
+  }
+  rarely<"lock server: work in the background passes a silent lease by">();
+  if (request.is_try) send(from, lock::Refused{request.name, request.sequence, request.range});
+  return !request.is_try;
+}
+
+// Likewise for a call that only silent leases keep from succeeding. One that does not wait is left
+// unanswered until they are gone, because their locks are as good as free.
+bool Groups::passes_silent_leases(LeaseNumber from, const lock::FileLockCall& call) {
+  if (silent_leases_.empty() || call.kind == lock::FileLockKind::cancel) return true;
+  const std::vector<LeaseNumber> in_the_way =
+      locks_.granting()[0] ? file_locks_.blockers(from, call.lock) : unreported_leases();
+  const auto is_silent = [this](LeaseNumber lease) { return silent_leases_.contains(lease); };
+  if (in_the_way.empty() || !std::ranges::all_of(in_the_way, is_silent)) return true;
+  if (is_silent(from)) return false;
+  const std::string why = absl::StrCat("it has not renewed its lease in time, and lease ",
+                                       raw(from), " wants a file lock of inode ", call.lock.inode);
+  for (const LeaseNumber lease : in_the_way) evict_(lease, why);
+  await_recovery(from);
+  return call.wait;
+}
+
+// A silent lease misses every deadline, also those of work in the background.
+void Groups::evict_late(LeaseNumber lease, const std::string& why) {
+  if (!silent_leases_.contains(lease)) evict_(lease, why);
+}
+
+// ---- Peers ----
 
 void Groups::reached_at(LeaseNumber lease, PeerId peer) { links_[lease].peer = peer; }
 
@@ -200,7 +291,12 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     if (is_about_ours(epoch, request->name)) {
       if (request->name.lock_class == lock::LockClass::open)
         prove_open_lock(request->name, decisions);
-      locks_.request(now, from, *request, decisions);
+      // Ending a lease makes decisions of its own, which must not overtake these.
+      carry_out(std::exchange(decisions, {}));
+      lock::Request passed = *request;
+      // The try of an account's lock waits for every holder that is not silent.
+      if (passed.name.lock_class == lock::LockClass::account) passed.is_try = false;
+      if (passes_silent_leases(from, *request)) locks_.request(now, from, passed, decisions);
     }
   } else if (const auto* release = std::get_if<lock::Release>(&item)) {
     if (is_about_ours(epoch, release->name)) locks_.release(now, from, *release, decisions);
@@ -215,13 +311,15 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
   } else if (const auto* page = std::get_if<lock::Report>(&item)) {
     if (epoch == epoch_) report(from, *page);
   } else if (const auto* call = std::get_if<lock::FileLockCall>(&item)) {
-    call_file_locks(from, *call);
+    if (passes_silent_leases(from, *call)) call_file_locks(from, *call);
   } else if (const auto* wanted = std::get_if<lock::DelegationRequest>(&item)) {
     call_file_locks(from, *wanted);
   } else if (const auto* returned = std::get_if<lock::DelegationReturn>(&item)) {
     call_file_locks(from, *returned);
   } else if (const auto* copy = std::get_if<lock::FileLockCopy>(&item)) {
     call_file_locks(from, *copy);
+  } else if (const auto* reclaim = std::get_if<lock::FileLockReclaim>(&item)) {
+    call_file_locks(from, *reclaim);
   } else if (const auto* named = std::get_if<lock::Named>(&item)) {
     names_.learn(
         named->name, named->called, [this](LockName name) { return locks_.has(name); },
@@ -396,8 +494,8 @@ void Groups::carry_out(const Decisions& decisions) {
         send(decision.lease, lock::Refused{decision.name, decision.sequence, decision.range});
         break;
       case Decision::Kind::expire:
-        evict_(decision.lease, absl::StrCat("it has not released ", describe(decision.name),
-                                            " within the revoke deadline"));
+        evict_late(decision.lease, absl::StrCat("it has not released ", describe(decision.name),
+                                                " within the revoke deadline"));
         break;
       case Decision::Kind::revoke:
         ++revokes_;
@@ -417,8 +515,8 @@ void Groups::carry_out(const FileLockTable::Output& output) {
   for (const auto& [lease, inode, age] : output.recalls) {
     send(lease, lock::DelegationRecall{inode});
     if (age < revoke_deadline_) continue;
-    evict_(lease, absl::StrCat("it has not returned the file locks of inode ", inode,
-                               " within the revoke deadline"));
+    evict_late(lease, absl::StrCat("it has not returned the file locks of inode ", inode,
+                                   " within the revoke deadline"));
   }
 }
 
@@ -432,7 +530,7 @@ void Groups::tick() {
   const TimePoint now = world_.clock.now();
   if (!granting()) {  // Reports are only awaited during a rebuild.
     for (LeaseNumber lease : reports_.due(now)) {
-      evict_(lease, "it has not reported its locks in time");
+      evict_late(lease, "it has not reported its locks in time");
     }
   }
   FileLockTable::Output recalls;

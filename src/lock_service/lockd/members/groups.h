@@ -4,13 +4,15 @@
 //
 // Locks hash into *lock groups*, and the *layout* assigns each group to one server. A lease is
 // *live*, then *dying* (it is over, but its locks stay), and at last *gone* (it was recovered or
-// has left, and its locks are free).
+// has left, and its locks are free). A live lease that has run out is *silent*, and is ended when a
+// request needs one of its locks (docs/design/leases.md, "Silent leases").
 //
 // Ownership   Borrows the world and the transport.
 // Threads     Every call comes from the executor.
 #pragma once
 
 #include <absl/container/btree_map.h>
+#include <absl/container/btree_set.h>
 #include <absl/functional/any_invocable.h>
 
 #include <cstdint>
@@ -36,7 +38,8 @@ namespace plumeria::lockd {
 
 class Groups {
  public:
-  // Called for a lease that is not to be renewed any more; may be repeated.
+  // Called for a lease that is not to be renewed any more, or that is silent and is to be ended
+  // now; may be repeated.
   using Evict = absl::AnyInvocable<void(LeaseNumber, const std::string& why)>;
   // A holder that does not answer a revoke, or a clerk that does not report, within
   // `revoke_deadline` is evicted.
@@ -70,6 +73,14 @@ class Groups {
   // Undoes dying(). Only a new coordinator can cause this, and install() of its epoch must follow.
   void revive(LeaseNumber lease);
   void gone(LeaseNumber lease);
+  // Replaces the set of silent leases. One that is dying may stay in it.
+  using LeaseSet = absl::btree_set<LeaseNumber>;
+  void set_silent_leases(LeaseSet leases);
+  const LeaseSet& silent_leases() const { return silent_leases_; }
+  // The silent leases for which a rebuild waits. They may hold any lock that is not proven.
+  std::vector<LeaseNumber> unreported_leases() const;
+  // Has a clerk whose call was left unanswered repeat it as soon as a lease is gone.
+  void await_recovery(LeaseNumber caller) { awaiting_recovery_.insert(caller); }
   const ReportTable& reports() const { return reports_; }
 
   // Decodes a clerk's message, and checks that its sender may send all of it, in the name of that
@@ -116,6 +127,10 @@ class Groups {
     bool wants_images = false;
   };
   Status check_rights(const Identity& sender, const lock::Message& message) const;
+  void wake_callers();
+  bool passes_silent_leases(LeaseNumber from, const lock::Request& request);
+  bool passes_silent_leases(LeaseNumber from, const lock::FileLockCall& call);
+  void evict_late(LeaseNumber lease, const std::string& why);
   void report(LeaseNumber from, const lock::Report& report);
   template <class Call>
   void call_file_locks(LeaseNumber from, const Call& call);
@@ -145,6 +160,7 @@ class Groups {
   PeerBounds bounds_{locks_, file_locks_};
   ReportTable reports_;
   absl::btree_map<LeaseNumber, ClerkLink> links_;
+  LeaseSet silent_leases_, awaiting_recovery_;
   std::vector<LeaseNumber> to_flush_;  // whose outbox has something
   lock::ProgramNames names_;
   LimitedLog refusals_;

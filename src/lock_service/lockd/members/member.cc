@@ -52,7 +52,10 @@ struct Member::State {
   std::size_t share() const {
     return takes_part() ? groups.layout().of_server(groups.layout().find(instance)).count() : 0;
   }
-  bool is_known() const { return takes_part() && groups.reports().complete(); }
+  // Whether all clerks have reported to it, except the silent ones.
+  bool is_known() const {
+    return takes_part() && groups.reports().missing() <= groups.unreported_leases().size();
+  }
 
   void receive(PeerId from, ByteView bytes);
   void receive_from_coordinator(const lock::Message& message);
@@ -117,6 +120,9 @@ void Member::State::receive_from_coordinator(const lock::Message& message) {
     seen.update(message.header.position);
     if (const auto* page = std::get_if<lock::MembershipList>(&item)) {
       turn_page(message.header, *page);
+    } else if (const auto* silent = std::get_if<lock::SilentLeases>(&item)) {
+      if (message.header.epoch != groups.epoch()) continue;
+      groups.set_silent_leases({silent->leases.begin(), silent->leases.end()});
     } else if (const auto* removal = std::get_if<lock::Removed>(&item)) {
       if (removal->instance == instance) removed(removal->why);
     } else if (const auto* denial = std::get_if<lock::Denied>(&item)) {

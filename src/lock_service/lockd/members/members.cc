@@ -20,10 +20,11 @@ constexpr Duration layout_pause = 100ms;  // in which changes of the lock server
 
 }  // namespace
 
-Members::Members(World world, const LockServerOptions& options, Term& term, Groups& groups,
-                 const Revocations& revocations, Callback rearm)
+Members::Members(World world, const LockServerOptions& options, const net::Transport& transport,
+                 Term& term, Groups& groups, const Revocations& revocations, Callback rearm)
     : world_(world),
       options_(options),
+      transport_(transport),
       term_(term),
       groups_(groups),
       revocations_(revocations),
@@ -52,7 +53,7 @@ void Members::heard(PeerId from, const lock::Serve& serve) {
     return;
   }
   if (serve.epoch == groups_.epoch() && serve.version == membership_version_) {
-    answer(lock::Pong{});
+    if (!send_silent_leases(from)) answer(lock::Pong{});
   } else {
     send_membership_list(from);
   }
@@ -109,6 +110,24 @@ void Members::send_membership_list(PeerId to) {
 void Members::send_membership_lists() {
   ++membership_version_;
   for (const auto& [instance, member] : table_.members()) send_membership_list(member.peer);
+}
+
+bool Members::send_silent_leases(PeerId to) {
+  if (!transport_.has_feature(to, feature_silent_leases)) return false;
+  const Groups::LeaseSet& silent = groups_.silent_leases();
+  groups_.send_to_peer(to, LeaseNumber::none, lock::SilentLeases{{silent.begin(), silent.end()}});
+  return true;
+}
+
+void Members::send_silent_leases() {
+  for (const auto& [instance, member] : table_.members()) send_silent_leases(member.peer);
+}
+
+bool Members::all_know_silent_leases() const {
+  return std::ranges::all_of(table_.members(), [this](const auto& one) {
+    return has_all(transport_.features(one.second.peer).value_or(own_features),
+                   feature_silent_leases);
+  });
 }
 
 // ---- The layout ----

@@ -26,8 +26,8 @@ class Members {
  public:
   // `rearm` is called when the layout has changed, so that the owner sets its timer for tick()
   // anew.
-  Members(World world, const LockServerOptions& options, Term& term, Groups& groups,
-          const Revocations& revocations, Callback rearm);
+  Members(World world, const LockServerOptions& options, const net::Transport& transport,
+          Term& term, Groups& groups, const Revocations& revocations, Callback rearm);
 
   // Handles a member's heartbeat, and answers it.
   void heard(net::PeerId from, const lock::Serve& serve);
@@ -38,6 +38,10 @@ class Members {
   // Sends the membership list to all members, after a lease has joined, started dying or gone, or
   // a certificate has been revoked.
   void send_membership_lists();
+  // Tells the members Groups::silent_leases(). A member of version 1.2 cannot be told, and would
+  // let its requests wait for such a lease until the revoke deadline.
+  void send_silent_leases();
+  bool all_know_silent_leases() const;
 
   // Takes the groups away from members that were silent for too long.
   void tick();
@@ -48,12 +52,14 @@ class Members {
 
  private:
   void send_membership_list(net::PeerId to);
+  bool send_silent_leases(net::PeerId to);
   bool layout_is_as_wanted() const;
   void change_layout_if_needed();
   Task<void> change_layout();
 
   World world_;
   const LockServerOptions& options_;
+  const net::Transport& transport_;
   Term& term_;
   Groups& groups_;
   const Revocations& revocations_;

@@ -52,6 +52,7 @@ class ReportTable {
   Epoch known(LeaseNumber lease) const;
   // True when every lease has reported or is gone.
   bool complete() const { return missing_ == 0; }
+  std::size_t missing() const { return missing_; }
 
   bool contains(LeaseNumber lease) const { return leases_.contains(lease); }
   bool live(LeaseNumber lease) const;

@@ -71,6 +71,10 @@ class ItemRights {
     const auto is_allowed = [this](const lock::FileLock& one) { return may_set(one); };
     return may(Right::read) && std::ranges::all_of(copy.locks, is_allowed);
   }
+  bool operator()(const lock::FileLockReclaim& reclaim) const {
+    return (*this)(static_cast<const lock::FileLockCopy&>(reclaim));
+  }
+  bool operator()(const lock::EndSilentLeases&) const { return may(Right::write); }
 
   // A lock server can grant anything to anybody, and have any lease evicted.
   bool operator()(const lock::Serve&) const { return may(Right::administer); }

@@ -95,6 +95,9 @@ TEST(ItemRightsTest, AReaderSetsOnlySharedFileLocksButMayTestForAny) {
   EXPECT_EQ(senders_of(lock::DelegationReturn{}), "wa");
   EXPECT_EQ(senders_of(lock::FileLockCopy{.locks = {shared}}), "rwa");
   EXPECT_EQ(senders_of(lock::FileLockCopy{.locks = {shared, exclusive}}), "wa");
+  EXPECT_EQ(senders_of(lock::FileLockReclaim{{.locks = {shared}}}), "rwa");
+  EXPECT_EQ(senders_of(lock::FileLockReclaim{{.locks = {shared, exclusive}}}), "wa");
+  EXPECT_EQ(senders_of(lock::EndSilentLeases{}), "wa");
 }
 
 TEST(ItemRightsTest, OnlyWritersGetALogAndOnlyAdministratorsAreLockServers) {

@@ -22,9 +22,9 @@ PeerBounds::Usage PeerBounds::needed_by(const lock::Item& item) {
   if (const auto* call = std::get_if<lock::FileLockCall>(&item)) {
     return {.file_locks = call->wait ? per_waiting_call : 2};
   }
-  if (const auto* copy = std::get_if<lock::FileLockCopy>(&item)) {
-    return {.file_locks = copy->locks.size() + 1};
-  }
+  const lock::FileLockCopy* copy = std::get_if<lock::FileLockCopy>(&item);
+  if (copy == nullptr) copy = std::get_if<lock::FileLockReclaim>(&item);
+  if (copy != nullptr) return {.file_locks = copy->locks.size() + 1};
   const auto* named = std::get_if<lock::Named>(&item);
   const std::size_t length = named ? named->called.table.size() + named->called.name.size() : 0;
   return {.name_bytes = length > short_name_max ? length : 0};

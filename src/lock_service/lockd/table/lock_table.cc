@@ -405,6 +405,10 @@ std::vector<LockName> LockTable::names_held_by(LeaseNumber lease) const {
 void LockTable::dying(TimePoint now, LeaseNumber lease, Decisions& out) {
   if (!dying_.insert(lease).second) return;
   images_.forget(lease);
+  drop_requests(now, lease, out);
+}
+
+void LockTable::drop_requests(TimePoint now, LeaseNumber lease, Decisions& out) {
   for (LockName name : contended_with(lease)) {
     remove_waiters(entries_[name], lease);
     serve_queue(now, name, nothing_freed, out);
@@ -777,6 +781,22 @@ bool LockTable::is_waited_for(LockName name) const {
   return entries_.look_at(name, [](const Entry& entry) {
     return entry.contention && !entry.contention->queue.empty();
   });
+}
+
+std::vector<LeaseNumber> LockTable::blockers(const lock::Request& request) const {
+  std::vector<LeaseNumber> leases;
+  // A lock with a delta is granted exclusively, or after the delta has been committed.
+  const bool has_delta = deltas_.has(request.name);
+  if (has_delta && !request.takes_delta) {
+    for (const LeaseNumber keeper : deltas_.keepers(request.name)) leases.push_back(keeper);
+  }
+  if (!has(request.name)) return leases;
+  const Range bytes = request.range.value_or(lock::all_bytes);
+  for (const Party& holder : parties(request.name).holders) {
+    if (!has_delta && lock::compatible(holder.mode, request.mode)) continue;
+    if (holder.range.value_or(lock::all_bytes).overlaps(bytes)) leases.push_back(holder.lease);
+  }
+  return leases;
 }
 
 Mode LockTable::mode_of(LeaseNumber lease, LockName name) const {

@@ -106,6 +106,7 @@ class LockTable {
   // unless a proof covers them.
   bool granting(LockName name) const { return granting_[lock::group_of(name)]; }
   const lock::GroupSet& granting() const { return granting_; }
+  bool may_grant(LockName name, Mode mode) const;
   void start_granting(TimePoint now, Decisions& out,
                       const lock::GroupSet& groups = lock::GroupSet().set());
   // Forgets all locks of these groups, because another server has them or has had them meanwhile.
@@ -115,6 +116,8 @@ class LockTable {
   // deadline, so that it is evicted well before a mount that waits for it with a lock pinned.
   void set_read_only(LeaseNumber lease) { read_only_.insert(lease); }
   bool is_read_only(LeaseNumber lease) const { return read_only_.contains(lease); }
+  // Forgets the lease's waiting requests, as if they had been lost on their way.
+  void drop_requests(TimePoint now, LeaseNumber lease, Decisions& out);
   // The lease is over. Its requests are dropped. Its locks stay, and are no longer revoked.
   void dying(TimePoint now, LeaseNumber lease, Decisions& out);
   // Undoes dying(): the lease's requests are accepted and its locks are revoked again.
@@ -150,6 +153,9 @@ class LockTable {
   // Both require: has(name).
   Parties parties(LockName name) const;
   bool is_waited_for(LockName name) const;
+  // The leases that have to act before the request can be granted: the holders that conflict with
+  // it, and the keepers of a delta that it does not take. A lease may appear more than once.
+  std::vector<LeaseNumber> blockers(const lock::Request& request) const;
   // The numbers of all locks of class `program`.
   const absl::btree_set<std::uint64_t>& of_programs() const { return of_programs_; }
   bool has(LockName name) const { return entries_.contains(name); }
@@ -291,7 +297,6 @@ class LockTable {
   // lock_table_proofs.cc
   enum class Proof : std::uint8_t { none, shared, exclusive, withdrawn };
   Proof proof_of(LockName name) const;
-  bool may_grant(LockName name, Mode mode) const;
   void withdraw_proof(LockName name, Decisions& out);
   void forget_proofs(const lock::GroupSet& groups);
 

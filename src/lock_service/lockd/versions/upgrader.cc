@@ -41,6 +41,7 @@ Task<Result<UpgradeReport>> Upgrader::turn_on(FeatureBits wanted, TimePoint unti
     CO_TRY_STATUS(co_await term_.change(std::move(add)));
     if (has_all(term_.view().features, wanted)) break;
     if (!report.too_old.empty() || world_.clock.now() >= until) co_return report;
+    leases_.end_silent("it has not renewed its lease in time, and an upgrade waits for it");
     co_await sleep_for(world_, silent_look_again);
     if (term_.is_over()) co_return fail(Errc::unavailable, term_is_over);
   }

@@ -122,6 +122,13 @@ bool may_be_killed(std::uint32_t thread) {
   return (std::strtoull(pending.c_str(), nullptr, 16) >> (SIGKILL - 1) & 1) != 0;
 }
 
+void force_sigbus(std::uint32_t thread) {
+  const std::optional<ProcessState> process = thread != 0 ? process_of(thread) : std::nullopt;
+  if (!process || ::syscall(SYS_tgkill, process->pid, thread, SIGBUS) != 0) return;
+  const std::uint64_t due = status_mask(thread, "SigPnd") & ~status_mask(thread, "SigBlk");
+  if ((due >> (SIGBUS - 1) & 1) == 0) ::syscall(SYS_tgkill, process->pid, thread, SIGKILL);
+}
+
 std::uint64_t capabilities_of(std::uint32_t thread) { return status_mask(thread, "CapEff"); }
 
 std::optional<ProcessState> process_of(std::uint32_t thread) {

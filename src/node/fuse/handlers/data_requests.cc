@@ -52,7 +52,9 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
   cache_.pages.opened(inode, *handle, flags, request.caller.uid);
   cache_.attributes.opened(inode);
   if (kernel_.retained.may_be_stale(inode)) co_await cache_.pages.discard_retained(inode);
-  const bool is_contended = kernel_.contended.contains(kernel_.now(), inode);
+  // A handle that has lost a lock would read the pages that this one fills, without a request.
+  const bool is_contended = kernel_.contended.contains(kernel_.now(), inode) ||
+                            holders_.files_with_lost_locks().contains(inode);
   const fuse_open_out out{.fh = raw(*handle),
                           .open_flags = kernel_.handles.reply_flags(flags, is_contended)};
   if (replies_.with(request, out) == 0) co_return;
@@ -69,7 +71,7 @@ Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
   // A flock ends with RELEASE, which the process's next change may overtake.
   const bool has_flock =
       replies_.meters().file_locks.all().contains({raw(request.inode), true, in.fh});
-  if (has_flock || kernel_.handles.is_writable(handle))
+  if (has_flock || kernel_.handles.is_writable(handle) || holders_.any_lost())
     finished = co_await operations_.flush(handle);
   const Status unlocked = co_await locks_.flush(request.inode, in.lock_owner);
   replies_.status(request, finished ? unlocked : finished);
@@ -96,6 +98,7 @@ Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   const HeldData::Share held =
       co_await kernel_.connection.held_data().hold_read(request.caller.uid, in.size);
   Result<Bytes> bytes = co_await operations_.read_direct(request.inode, in.offset, in.size);
+  bytes = unless_lost(request, in.fh, std::move(bytes));
   // The reader may conclude from these bytes that the file has grown, so the kernel must know too.
   if (bytes && cache_.sizes.may_have_grown(request.inode)) co_await follow_growth(request);
   if (is_direct(in) && kernel_.handles.may_have_mapped_pages()) {
@@ -144,6 +147,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       co_await sizes.catch_up(inode, found->value.size);
     }
     Result<Bytes> bytes = co_await turn.run(call);
+    bytes = unless_lost(request, in.fh, std::move(bytes));
     if (!bytes) co_return replies_.failed(request, bytes.error());
     if (sizes.may_have_grown(inode)) continue;
     const std::uint64_t end = in.offset + bytes->size();
@@ -404,9 +408,10 @@ Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
   replies_.with(request, fuse_lseek_out{.offset = *found});
 }
 
-Task<void> DataRequests::fsync(Request request, bool data_only) {
+Task<void> DataRequests::fsync(Request request, fuse_fsync_in in) {
+  const bool data_only = (in.fsync_flags & FUSE_FSYNC_FDATASYNC) != 0;
   const Status done = co_await operations_.fsync(request.inode, data_only);
-  replies_.status(request, done);
+  replies_.status(request, unless_lost(request, in.fh, done));
 }
 
 }  // namespace plumeria::fuse

@@ -10,8 +10,9 @@ namespace plumeria::fuse {
 
 class DataRequests : public Handler {
  public:
-  DataRequests(CacheParts& cache, AttributeRequests& attributes, LockRequests& locks)
-      : Handler(cache), attributes_(attributes), locks_(locks) {}
+  DataRequests(CacheParts& cache, AttributeRequests& attributes, LockRequests& locks,
+               const mount::LockHolders& holders)
+      : Handler(cache), attributes_(attributes), locks_(locks), holders_(holders) {}
 
   Task<void> open(Request request, std::uint32_t flags);
   Task<void> flush(Request request, fuse_flush_in in);
@@ -20,9 +21,16 @@ class DataRequests : public Handler {
   Task<void> write(Request request, fuse_write_in in, SharedBytes bytes);
   Task<void> fallocate(Request request, fuse_fallocate_in in);
   Task<void> seek(Request request, fuse_lseek_in in);
-  Task<void> fsync(Request request, bool data_only);
+  Task<void> fsync(Request request, fuse_fsync_in in);
 
  private:
+  // Turns the result of a call into an error if its handle has lost a lock. That is checked after
+  // the call, which may have waited while the lock was lost.
+  template <class R>
+  R unless_lost(const Request& request, std::uint64_t handle, R result) const {
+    TRY_STATUS(holders_.check(request.inode, fs::HandleId{handle}));
+    return result;
+  }
   Task<void> read_directly(Request request, fuse_read_in in);
   Task<void> follow_growth(Request request);
   Task<void> read_pages(Request request, fuse_read_in in);
@@ -39,6 +47,7 @@ class DataRequests : public Handler {
 
   AttributeRequests& attributes_;
   LockRequests& locks_;
+  const mount::LockHolders& holders_;
 };
 
 }  // namespace plumeria::fuse

@@ -9,8 +9,10 @@
 
 namespace plumeria::fuse {
 
-Dispatcher::Dispatcher(CacheParts& cache, const fuse_init_out& init)
-    : Handler(cache), is_setxattr_extended_((init.flags & FUSE_SETXATTR_EXT) != 0) {}
+Dispatcher::Dispatcher(CacheParts& cache, LossReporter& losses, const fuse_init_out& init)
+    : Handler(cache),
+      is_setxattr_extended_((init.flags & FUSE_SETXATTR_EXT) != 0),
+      losses_(losses) {}
 
 void Dispatcher::stop() {
   cache_.gates.stop();
@@ -189,10 +191,8 @@ Task<void> Dispatcher::handle_data(Request& request, Arguments& arguments) {
     case FUSE_LSEEK:
       return data_.seek(request, arguments.get<fuse_lseek_in>());
     case FUSE_FSYNC:
-    case FUSE_FSYNCDIR: {
-      const std::uint32_t flags = arguments.get<fuse_fsync_in>().fsync_flags;
-      return data_.fsync(request, (flags & FUSE_FSYNC_FDATASYNC) != 0);
-    }
+    case FUSE_FSYNCDIR:
+      return data_.fsync(request, arguments.get<fuse_fsync_in>());
     default:
       return handle_xattrs(request, arguments);
   }

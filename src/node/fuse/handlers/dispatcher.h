@@ -1,7 +1,7 @@
 // Takes each request apart and starts the handler that answers it, as a task of its own.
 //
 // Threads    The executor's.
-// Ownership  Borrows the CacheParts. Owns the handlers and their tasks.
+// Ownership  Borrows the CacheParts and the LossReporter. Owns the handlers and their tasks.
 #pragma once
 
 #include "node/fuse/events/echo_gate.h"
@@ -20,7 +20,7 @@ namespace plumeria::fuse {
 class Dispatcher : public Handler {
  public:
   // `init` is the reply to INIT.
-  Dispatcher(CacheParts& cache, const fuse_init_out& init);
+  Dispatcher(CacheParts& cache, LossReporter& losses, const fuse_init_out& init);
 
   void dispatch(Request request, Arguments& arguments);
   events::EchoGate& echo_gate() { return echo_gate_; }
@@ -59,10 +59,11 @@ class Dispatcher : public Handler {
   Task<void> handle_rest(Request& request, Arguments& arguments);
 
   const bool is_setxattr_extended_;
+  LossReporter& losses_;
   AttributeRequests attributes_{cache_};
   events::EchoGate echo_gate_{cache_, attributes_};
-  LockRequests locks_{kernel_.connection.executor(), operations_, replies_, attributes_};
-  DataRequests data_{cache_, attributes_, locks_};
+  LockRequests locks_{kernel_.connection.executor(), operations_, replies_, attributes_, losses_};
+  DataRequests data_{cache_, attributes_, locks_, losses_.holders()};
   Placeholders placeholders_{cache_};
   NameRequests names_{cache_, attributes_, placeholders_};
   XattrRequests xattrs_{cache_, attributes_};

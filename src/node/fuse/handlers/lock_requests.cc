@@ -5,6 +5,8 @@
 
 namespace plumeria::fuse {
 
+using mount::LockHolders;
+
 Task<void> LockRequests::test(Request request, fuse_lk_in in) {
   auto found = co_await operations_.test_file_lock(decode_lock(raw(request.inode), in));
   if (!found) co_return replies_.failed(request, found.error());
@@ -56,15 +58,41 @@ Task<Status> LockRequests::wait_if_room(Request request, clerk::FileLock lock) {
   co_return done;
 }
 
+Status LockRequests::check_holder(const clerk::FileLock& lock, fs::HandleId handle) const {
+  const mount::LockHolder* const holder = holders_.find(lock);
+  return holders_.check(fs::InodeNumber{lock.inode}, holder != nullptr ? holder->handle : handle);
+}
+
+// An unlock is often the last step of a commit. So it fails, although it has taken effect, if its
+// caller has lost a change or a lock. Programs with mappings ignore that error, as SQLite does, and
+// get the signal by which Linux reports the failure of a mapping (mmap(2)).
+Status LockRequests::report_losses_to_unlock(const Request& request, const clerk::FileLock& lock,
+                                             fs::HandleId handle, Status done) {
+  const mount::LockHolder* const holder = holders_.find(lock);
+  const bool may_commit = holder != nullptr && holder->has_had_write_lock;
+  if (!done && may_commit && holder->has_stores && !replies_.is_killed(request.unique)) {
+    force_sigbus(request.thread);
+  }
+  if (done && may_commit && losses_.has_notice(request)) {
+    return fail_because(Errc::io, "an earlier change by the caller of an unlock was lost");
+  }
+  return done ? check_holder(lock, handle) : done;
+}
+
 // The lock server may grant the call of a killed caller, whose message is on its way. That lock is
 // then dropped, unless its owner lives on in another process and may have locks that it knows of.
 Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
   const fs::InodeNumber inode = request.inode;
   const clerk::FileLock lock = decode_lock(raw(inode), in);
   const bool is_unlock = lock.mode == lock::Mode::none;
+  const std::uint32_t uid_of_request = request.caller.uid;
   identify(request.caller);
   if (!has_room_for(request.caller.uid, lock)) co_return replies_.failed(request, ENOLCK);
+  const fs::HandleId handle{in.fh};
+  const Status is_sound = is_unlock ? Status() : check_holder(lock, handle);
+  if (!is_sound) co_return replies_.status(request, is_sound);
   if (is_unlock) (void)replies_.may_take_effect(request.unique);
+  holders_.begin_call(lock);
   const std::tuple key(inode, lock.is_flock, lock.owner);
   Calls& calls = calls_[key];
   if (calls.under_way++ == 0) calls.had_locks = !lock.is_flock && is_owner(inode, lock.owner);
@@ -74,8 +102,13 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
   const TimePoint began = replies_.now();
   Task<Status> call = wait && !is_unlock ? wait_if_room(request, lock)
                                          : operations_.set_file_lock(lock, wait, request.unique);
-  const Status done = co_await call;
+  Status done = co_await call;
   meter(request, lock, done, began);
+  if (is_unlock) done = report_losses_to_unlock(request, lock, handle, done);
+  if (done && !is_unlock && !replies_.is_killed(request.unique)) {
+    const fs::Author author = losses_.author_of(request.thread, uid_of_request, /*lock_owner=*/0);
+    holders_.apply({LockHolders::granted, lock, handle, author, request.caller.uid});
+  }
   if (done && !is_unlock) co_await attributes_.revalidate_size(request);
 
   if (done && replies_.is_killed(request.unique)) {
@@ -85,13 +118,15 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
     // Another descriptor that was closed while this one waited has not dropped this lock.
     if (has_owner) note_owner(inode, lock.owner, in.fh);
   }
-  replies_.status(request, done);
+  // Earlier locks of the owner may have been lost while this call waited.
+  replies_.status(request, done && !is_unlock ? check_holder(lock, handle) : done);
   if (--calls.under_way > 0) co_return;
   const bool is_wanted =
       calls.has_granted_to_living || (calls.had_locks && is_owner(inode, lock.owner));
   const bool must_drop = calls.has_granted_to_killed && !is_wanted;
   calls_.erase(key);
   if (!must_drop) co_return;
+  holders_.apply({LockHolders::unlocking, {lock.inode, lock.is_flock, lock.owner}});
   replies_.meters().file_locks.dropped({lock.inode, lock.is_flock, lock.owner});
   (void)co_await operations_.drop_file_locks(inode, lock.is_flock, lock.owner);
 }
@@ -118,7 +153,7 @@ void LockRequests::meter(const Request& request, const clerk::FileLock& lock, co
   const TimePoint now = replies_.now();
   // A flock conversion releases the old lock first.
   if (lock.is_flock) meters.file_locks.dropped({lock.inode, true, lock.owner});
-  if (done && !replies_.is_killed(request.unique)) {
+  if (lock.mode == lock::Mode::none || (done && !replies_.is_killed(request.unique))) {
     meters.file_locks.changed(now, lock, request.caller.uid);
   }
   const bool is_refused = !done && done.error().code == Errc::again;
@@ -153,11 +188,13 @@ Task<Status> LockRequests::flush(fs::InodeNumber inode, std::uint64_t owner) {
   const auto entry = owners_.extract(std::pair(inode, owner));
   if (!entry) return Task<Status>::ready();
   owners_by_handle_.erase({inode, entry.mapped(), owner});
+  holders_.apply({LockHolders::closed, {raw(inode), false, owner}});
   replies_.meters().file_locks.dropped({raw(inode), false, owner});
   return operations_.drop_file_locks(inode, false, owner);
 }
 
 Task<void> LockRequests::released(fs::InodeNumber inode, fuse_release_in in) {
+  holders_.apply({LockHolders::released, {raw(inode)}, fs::HandleId{in.fh}});
   // Before the wait for a flock, because a new handle may get the number of these locks' owner.
   co_await drop_locks_of_handle(inode, in.fh);
   if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {
@@ -193,10 +230,22 @@ void LockRequests::save(SavedSession& saved) const {
   }
 }
 
+// A watchdog sends only the holders, and a daemon of version 1.2 only the rest.
 void LockRequests::restore(const SavedSession& saved) {
+  stats::FileLockOwners& metered = replies_.meters().file_locks;
   for (const SavedLockOwner& one : saved.lock_owners) note_owner(one.inode, one.owner, one.handle);
-  for (const SavedLockUser& one : saved.lock_users) {
-    replies_.meters().file_locks.changed(replies_.now() - one.age, one.lock, one.uid);
+  for (const auto& [lock, uid, age] : saved.lock_users) {
+    metered.changed(replies_.now() - age, lock, uid);
+    const auto owner = owners_.find(std::pair(fs::InodeNumber{lock.inode}, lock.owner));
+    if (!saved.lock_holders.empty() || (!lock.is_flock && owner == owners_.end())) continue;
+    const fs::HandleId handle{lock.is_flock ? lock.owner : owner->second};
+    holders_.apply({LockHolders::granted, lock, handle, losses_.author_of(lock.pid, uid, 0), uid});
+  }
+  if (!saved.lost) return;
+  for (const mount::LockHolder& one : saved.lock_holders) {
+    const fs::InodeNumber inode{one.owner.inode};
+    if (!one.owner.is_flock) note_owner(inode, one.owner.owner, raw(one.handle));
+    for (const clerk::FileLock& lock : one.held) metered.changed(replies_.now(), lock, one.uid);
   }
 }
 

@@ -16,6 +16,7 @@
 
 #include "node/fuse/connection/replies.h"
 #include "node/fuse/handlers/attribute_requests.h"
+#include "node/fuse/losses/loss_reporter.h"
 #include "node/fuse/protocol/encode.h"
 #include "node/fuse/takeover/saved_session.h"
 #include "runtime/base/coro/task.h"
@@ -30,8 +31,12 @@ class LockRequests {
   static constexpr std::size_t waiters_of_user_max = 1024, waiters_max = 2048, waiters_min = 16;
 
   LockRequests(Executor& executor, fs::Operations& operations, Replies& replies,
-               AttributeRequests& attributes)
-      : operations_(operations), replies_(replies), attributes_(attributes), resumed_(executor) {}
+               AttributeRequests& attributes, LossReporter& losses)
+      : operations_(operations),
+        replies_(replies),
+        attributes_(attributes),
+        losses_(losses),
+        resumed_(executor) {}
 
   // test() answers GETLK. set() answers SETLK, or SETLKW if `wait` is true.
   Task<void> test(Request request, fuse_lk_in in);
@@ -68,12 +73,17 @@ class LockRequests {
   Task<Status> wait_if_room(Request request, clerk::FileLock lock);
   Task<Status> wait_for_lock(std::uint64_t unique, clerk::FileLock lock);
   Task<void> drop_locks_of_handle(fs::InodeNumber inode, std::uint64_t handle);
+  Status check_holder(const clerk::FileLock& lock, fs::HandleId handle) const;
+  Status report_losses_to_unlock(const Request& request, const clerk::FileLock& lock,
+                                 fs::HandleId handle, Status done);
   void meter(const Request& request, const clerk::FileLock& lock, const Status& done,
              TimePoint began);
 
   fs::Operations& operations_;
   Replies& replies_;
   AttributeRequests& attributes_;
+  LossReporter& losses_;
+  mount::LockHolders& holders_ = losses_.holders();
   // The owners that have had fcntl locks of a file, and the handle by which each locked last.
   absl::flat_hash_map<std::pair<fs::InodeNumber, std::uint64_t>, std::uint64_t> owners_;
   // The contents of `owners_` again, ordered as (inode, handle, owner).

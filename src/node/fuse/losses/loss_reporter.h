@@ -12,13 +12,13 @@
 #include <absl/container/btree_map.h>
 #include <absl/container/flat_hash_map.h>
 
-#include <optional>
 #include <utility>
 
 #include "node/fuse/connection/replies.h"
-#include "node/fuse/losses/loss_notices.h"
 #include "node/fuse/takeover/saved_session.h"
 #include "node/mount/callers.h"
+#include "node/mount/losses/lock_holders.h"
+#include "node/mount/losses/loss_notices.h"
 #include "runtime/base/coro/alarm.h"
 
 namespace plumeria::fuse {
@@ -35,9 +35,12 @@ class LossReporter final : public mount::Callers {
 
   // The author of a change whose request has these three.
   fs::Author author_of(std::uint32_t thread, std::uint32_t uid, std::uint64_t lock_owner);
+  // Whether the caller has yet to hear of a lost change.
+  bool has_notice(const Request& request);
+  mount::LockHolders& holders() { return holders_; }
 
   // To be called for each reply, before it is sent. Returns the errno that the reply is to have.
-  // That is `error`, except that a successful fsync or close gets EIO if a notice demands it.
+  // That is `error`, except that a successful fsync gets EIO if a notice demands it.
   int replying(const Request& request, int error, ByteView body);
 
   // For a take-over.
@@ -46,19 +49,18 @@ class LossReporter final : public mount::Callers {
 
  private:
   void opened(const Request& request, fs::InodeNumber inode, fuse_open_out out);
-  int report(const Request& request, int error, LossNotices::Call call);
   void forget_ended_processes();
 
   os::RealExecutor& executor_;
   const Replies& replies_;
   const bool knows_users_;
-  LossNotices notices_;
-  // All open handles that can write. For an O_RDWR handle, which can be mapped, the value is the
-  // process that has opened it.
-  absl::btree_map<std::pair<fs::InodeNumber, fs::HandleId>, std::optional<fs::Author>> writers_;
-  // A cache of the process id of each thread; 0 means that /proc does not show the thread. It is
-  // cleared often, because the kernel reuses thread ids.
-  absl::flat_hash_map<std::uint32_t, std::uint32_t> processes_;
+  mount::LossNotices notices_;
+  mount::LockHolders holders_;
+  // The process that has opened each O_RDWR handle, which can be mapped.
+  absl::btree_map<std::pair<fs::InodeNumber, fs::HandleId>, fs::Author> mappers_;
+  // A cache of the process and group of each thread. The process is 0 if /proc does not show the
+  // thread. It is cleared often, because the kernel reuses thread ids.
+  absl::flat_hash_map<std::uint32_t, fs::Author> processes_;
   Alarm clear_processes_{executor_, [this] { processes_.clear(); }};
   Alarm next_check_{executor_, [this] { forget_ended_processes(); }};
 };

@@ -5,14 +5,16 @@
 // so the fields of a record must never change. New state goes into a new section.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "node/fuse/cache/policy/saved_records.h"
-#include "node/fuse/losses/loss_notices.h"
 #include "node/mount/inheritance.h"
+#include "node/mount/losses/lock_holders.h"
+#include "node/mount/losses/loss_notices.h"
 #include "node/mount/risks.h"
 #include "runtime/base/sections.h"
 #include "schema/lock/file_locks.h"
@@ -83,6 +85,7 @@ struct SavedSession {
   std::uint64_t next_snapshot_handle = 0;
   std::vector<SavedLockOwner> lock_owners;
   std::vector<SavedLockUser> lock_users;
+  std::vector<mount::LockHolder> lock_holders;
 
   std::vector<SavedPlaceholder> placeholders;
   std::uint64_t placeholders_given = 0;
@@ -93,10 +96,11 @@ struct SavedSession {
   // `users_told`.
   std::optional<Errc> sync_loss;
   std::vector<std::uint32_t> users_told;
-  std::vector<LossNotice> loss_notices;
+  std::vector<mount::LossNotice> loss_notices;
   std::vector<SavedMapper> mappers;
 
   // Only a watchdog that stands in for a dead daemon sets these two (docs/design/survival.md).
+  // `mount.predecessor` is then the lease from which the locks of `lock_holders` are reclaimed.
   // `missing_inodes` are those of `inodes` that the kernel did not have at the purge.
   std::optional<mount::Risks> lost;
   std::vector<fs::InodeNumber> missing_inodes;
@@ -121,6 +125,12 @@ struct SavedSession {
     if (lost || codec::is_decoding(section)) section(52, lost, missing_inodes);
     if (events_complete_until || codec::is_decoding(section)) section(55, events_complete_until);
     if (!echo_threads.empty() || codec::is_decoding(section)) section(56, echo_threads);
+    // A daemon that does not know the holders must not take over locks that are lost or may be.
+    const bool are_needed = lost || std::ranges::any_of(lock_holders, &mount::LockHolder::is_lost);
+    if (codec::is_decoding(section)) section(57, lock_holders), section(58, lock_holders);
+    if (!lock_holders.empty() && !codec::is_decoding(section)) {
+      section(are_needed ? 58 : 57, lock_holders);
+    }
   }
 };
 

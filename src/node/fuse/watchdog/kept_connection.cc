@@ -49,6 +49,7 @@ Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
   std::optional<SavedSession> saved = register_.save(saved_device_, is_snapshot);
   if (!saved) co_return fail_because(Errc::io, "the mount had failed before");
   state_ = *std::move(saved);
+  holders_.restore(state_.lock_holders);
   for (const fs::Handle& one : state_.mount.handles) {
     if (one.writable) writers_.insert(raw(one.id));
   }
@@ -85,6 +86,7 @@ SavedSession KeptConnection::pause() {
   is_paused_ = true;
   executor_.unwatch(fd());
   SavedSession saved = state_;
+  saved.lock_holders = holders_.save();
   for (const auto& [number, request] : kept_) {
     saved.requests.push_back(request.bytes);
     if (!request.interrupt.empty()) saved.requests.push_back(request.interrupt);
@@ -130,6 +132,7 @@ std::optional<fuse_in_header> KeptConnection::read_request() {
 void KeptConnection::take(ByteView request) {
   Arguments arguments(request);
   const auto header = arguments.get<fuse_in_header>();
+  const fs::InodeNumber inode{saved_device_.swap_roots(header.nodeid)};
   // If the daemon has died while it replied to this request, the kernel has not got that handle.
   if (const auto handle = register_.handle_opened_by(header.unique)) released_.insert(handle);
   switch (header.opcode) {
@@ -141,22 +144,27 @@ void KeptConnection::take(ByteView request) {
       if (kept != kept_.end()) kept->second.interrupt = to_bytes(request);
       return;
     }
-    case FUSE_RELEASE:
-      released_.insert(arguments.get<fuse_release_in>().fh);
-      [[fallthrough]];
+    case FUSE_RELEASE: {
+      const std::uint64_t handle = arguments.get<fuse_release_in>().fh;
+      released_.insert(handle);
+      holders_.apply({mount::LockHolders::released, {raw(inode)}, fs::HandleId{handle}});
+      return answer(header.unique, 0);
+    }
     case FUSE_RELEASEDIR:
     case FUSE_DESTROY:
       return answer(header.unique, 0);
     // No signal ends the wait for a FLUSH, so keeping it would keep killed processes from exiting.
     // The successor cannot tell this caller of a loss then, so close(2) does it.
     case FUSE_FLUSH: {
-      const fs::InodeNumber inode{saved_device_.swap_roots(header.nodeid)};
-      const bool writes = writers_.contains(arguments.get<fuse_flush_in>().fh);
+      const auto in = arguments.get<fuse_flush_in>();
+      holders_.apply({mount::LockHolders::closed, {raw(inode), false, in.lock_owner}});
+      const bool writes = writers_.contains(in.fh);
       return answer(header.unique, writes && with_lost_changes_.contains(inode) ? EIO : 0);
     }
     // A page belongs to the dead lease, and may be older than what other mounts write next.
     case FUSE_WRITE:
       if ((arguments.get<fuse_write_in>().write_flags & FUSE_WRITE_LOCKOWNER) != 0) break;
+      holders_.apply({mount::LockHolders::stored, {raw(inode)}});
       return refuse(header, EIO);
     case FUSE_READ:
       if (!locks_pages(arguments.get<fuse_read_in>()) || may_keep_read(header.uid)) break;
@@ -172,7 +180,7 @@ void KeptConnection::take(ByteView request) {
   // loss.
   const bool is_resent = (header.unique & resend_bit) != 0;
   if (is_resent && (changes_files(header.opcode) || makes_durable(header.opcode))) {
-    with_lost_changes_.insert(fs::InodeNumber{saved_device_.swap_roots(header.nodeid)});
+    with_lost_changes_.insert(inode);
     return refuse(header, EIO);
   }
   keep(header, request);

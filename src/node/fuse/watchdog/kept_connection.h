@@ -62,7 +62,8 @@ class KeptConnection : private PurgeUses {
   const os::FileDescriptor device_;
   const TimePoint died_at_ = executor_.now();
   SavedDevice saved_device_;
-  SavedSession state_;                  // `requests` has only the FORGETs.
+  SavedSession state_;  // `requests` has only the FORGETs.
+  mount::LockHolders holders_;
   std::map<std::uint64_t, Kept> kept_;  // by the number of the request, without resend_bit
   std::size_t kept_bytes_ = 0;          // of all requests that were ever kept
   // The handles that can write, and those that have been closed.

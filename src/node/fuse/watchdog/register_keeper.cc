@@ -24,6 +24,7 @@ constexpr int report_pause_factor = 50;
 }  // namespace
 
 RegisterKeeper::RegisterKeeper(RegisterKeeperUses uses) : RegisterKeeperUses(uses) {
+  losses_.holders().observe([this](const auto& event) { register_.risks().mark(event); });
   tasks_.spawn(renew_and_prune());
   tasks_.spawn(drop_surplus_lookups());
 }
@@ -42,8 +43,6 @@ void RegisterKeeper::replying(const Request& request, int error, ByteView body) 
   const fs::InodeNumber made{entry.nodeid};
   if (changes_files(request.opcode) && (error != 0 || !request.is_durable)) {
     mark_change(request, made, entry.generation);
-  } else if (request.opcode == FUSE_SETLK || request.opcode == FUSE_SETLKW) {
-    mark_loss(request.inode, /*of_changes=*/false);
   } else if (makes_durable(request.opcode)) {
     renew_report();
   }
@@ -59,9 +58,9 @@ void RegisterKeeper::mark_change(const Request& request, fs::InodeNumber made,
   // The daemon's own calls, which are reloads and echoes, change nothing.
   if (request.thread != 0 && connection_.threads().has_thread(request.thread)) return;
   RiskRegister& risks = register_.risks();
-  mark_loss(request.inode, /*of_changes=*/true);
-  if (request.new_parent != no_inode) mark_loss(request.new_parent, /*of_changes=*/true);
-  if (made != no_inode) mark_loss(made, /*of_changes=*/true, generation);
+  mark_loss(request.inode);
+  if (request.new_parent != no_inode) mark_loss(request.new_parent);
+  if (made != no_inode) mark_loss(made, generation);
   if (request.is_page) {
     for (const fs::Author& mapper : losses_.mappers_of(request.inode)) risks.mark(mapper);
   } else {
@@ -69,11 +68,10 @@ void RegisterKeeper::mark_change(const Request& request, fs::InodeNumber made,
   }
 }
 
-void RegisterKeeper::mark_loss(fs::InodeNumber inode, bool of_changes,
-                               std::optional<std::uint64_t> generation) {
+void RegisterKeeper::mark_loss(fs::InodeNumber inode, std::optional<std::uint64_t> generation) {
   if (!generation) generation = register_.generation(connection_.device().swap_roots(raw(inode)));
-  register_.risks().mark(fs::Loss{inode, *generation, of_changes});
-  at_risk_[inode] |= of_changes;
+  register_.risks().mark(fs::Loss{inode, *generation});
+  at_risk_[inode] = true;
 }
 
 // The file system also counts the changes that have only travelled here with a lock. Their sender
@@ -99,12 +97,14 @@ void RegisterKeeper::renew_report() {
   if (!report.lost) return;
   keep_own_losses(report.lost->losses);
   report.mount.handles = mount_.handles();
+  report.mount.predecessor = mount_.lease_of_file_locks();
   std::erase_if(report.mount.handles, [](const fs::Handle& one) { return one.loss_epoch == 0; });
   losses_.save(report);
   dispatcher_.save_syncs(report);
   register_.risks().renew(report);
   replies_sent_ = connection_.replies().sent();
-  had_risks_ = !report.lost->losses.empty() || !report.lost->authors.empty();
+  had_risks_ =
+      !report.lost->losses.empty() || !report.lost->authors.empty() || !report.lock_holders.empty();
   const TimePoint ended = connection_.now();
   next_report_ = ended + std::min<Duration>(report_pause_factor * (ended - began), history_timeout);
 }

@@ -33,6 +33,7 @@ class RegisterKeeper : private RegisterKeeperUses {
  public:
   // Makes the first report.
   explicit RegisterKeeper(RegisterKeeperUses uses);
+  ~RegisterKeeper() { losses_.holders().observe({}); }
 
   // To be called for each reply, before it is sent, with the errno that it is going to have.
   void replying(const Request& request, int error, ByteView body);
@@ -42,8 +43,7 @@ class RegisterKeeper : private RegisterKeeperUses {
 
  private:
   void mark_change(const Request& request, fs::InodeNumber made, std::uint64_t generation);
-  void mark_loss(fs::InodeNumber inode, bool of_changes,
-                 std::optional<std::uint64_t> generation = {});
+  void mark_loss(fs::InodeNumber inode, std::optional<std::uint64_t> generation = {});
   void keep_own_losses(std::vector<fs::Loss>& losses);
   void prune_names();
   Task<void> renew_and_prune();

@@ -14,12 +14,15 @@ namespace plumeria::fuse {
 
 // The arrays are far larger than any mount needs. Only the pages that are used take memory.
 struct RiskRegister::Shared {
+  // The events follow their report, and belong to it alone, because they must not be repeated.
   struct Report {
     std::size_t size;
+    std::atomic<std::size_t> event_count;
     std::array<std::byte, 512 << 20> bytes;
+    std::array<mount::LockHolders::Event, 4 << 20> events;
   };
   // A new report is written into the other one of the two, so the valid one is always whole.
-  std::atomic<const Report*> valid;
+  std::atomic<Report*> valid;
   std::atomic<std::size_t> mark_count;
   std::array<Report, 2> reports;
   std::array<Mark, 16 << 20> marks;
@@ -31,7 +34,7 @@ Result<RiskRegister> RiskRegister::map() {
 }
 
 void RiskRegister::mark(const fs::Loss& loss) {
-  add({loss.of_changes ? Mark::Kind::changed : Mark::Kind::locked, loss.inode, loss.generation});
+  add({Mark::Kind::changed, loss.inode, loss.generation});
 }
 
 void RiskRegister::mark(const fs::Author& author) {
@@ -40,6 +43,16 @@ void RiskRegister::mark(const fs::Author& author) {
 
 void RiskRegister::mark(const SavedMapper& mapper) {
   add({Mark::Kind::mapper, mapper.inode, raw(mapper.handle), mapper.author});
+}
+
+// A mount whose events overflow must not outlive its daemon, until the next report.
+void RiskRegister::mark(const mount::LockHolders::Event& event) {
+  Shared::Report* const report = shared().valid;
+  if (report == nullptr) return;
+  const std::size_t count = report->event_count;
+  if (count == report->events.size()) return withdraw();
+  report->events[count] = event;
+  report->event_count.store(count + 1, std::memory_order_release);
 }
 
 void RiskRegister::add(const Mark& one) {
@@ -55,6 +68,7 @@ void RiskRegister::renew(const SavedSession& report) {
   CHECK(bytes.size() <= idle.bytes.size());
   std::ranges::copy(bytes, idle.bytes.begin());
   idle.size = bytes.size();
+  idle.event_count = 0;
   shared().valid = &idle;
   shared().mark_count = 0;
   marked_.clear();
@@ -79,10 +93,15 @@ std::optional<SavedSession> RiskRegister::read() const {
     } else if (one.kind == Mark::Kind::mapper) {
       saved.mappers.push_back({one.inode, fs::HandleId{one.number}, one.author});
     } else {
-      add_loss({one.inode, one.number, /*of_changes=*/one.kind == Mark::Kind::changed});
+      add_loss({one.inode, one.number});
     }
   }
   for (const auto& [file, loss] : losses) saved.lost->losses.push_back(loss);
+  mount::LockHolders holders;
+  holders.restore(saved.lock_holders);
+  for (const auto& event : std::span(report->events).first(report->event_count))
+    holders.apply(event);
+  saved.lock_holders = holders.save();
   return saved;
 }
 

@@ -27,16 +27,18 @@ class RiskRegister {
   void mark(const fs::Loss& loss);
   void mark(const fs::Author& author);
   void mark(const SavedMapper& mapper);
+  void mark(const mount::LockHolders::Event& event);
   // Replaces the report, and then drops all marks. Requires: `report.lost` is set.
   void renew(const SavedSession& report);
   // Removes the report, for a mount that must not outlive its daemon.
   void withdraw();
-  // The report, with the marks added to its `lost` and its `mappers`. Nothing if there is none.
+  // The report, with the marks added to its `lost`, `mappers` and `lock_holders`. Nothing if there
+  // is none.
   std::optional<SavedSession> read() const;
 
  private:
   struct Mark {
-    enum class Kind : std::uint8_t { changed, locked, author, mapper } kind{};
+    enum class Kind : std::uint8_t { changed, author, mapper } kind{};
     fs::InodeNumber inode{};
     std::uint64_t number = 0;  // the inode's generation, or the mapper's handle
     fs::Author author;
@@ -45,7 +47,7 @@ class RiskRegister {
     template <class Hash>
     friend Hash AbslHashValue(Hash hash, const Mark& one) {
       return Hash::combine(std::move(hash), one.kind, one.inode, one.number, one.author.process,
-                           one.author.uid, one.author.lock_owner);
+                           one.author.uid, one.author.lock_owner, one.author.group);
     }
   };
   struct Shared;

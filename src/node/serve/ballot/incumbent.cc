@@ -162,7 +162,8 @@ void Incumbent::leave_machine_if_unused() {
   if (now() < stays_until_) return;
   stays_until_ = now() + lease_ / 4;
   const auto is_well = [](const lockd::LeaseStatus& one) {
-    return one.left > Duration() && !one.is_overdue;
+    const bool is_silent = one.state == "live" && one.left == Duration() && !one.is_evicted;
+    return is_silent || (one.left > Duration() && !one.is_overdue);
   };
   if (std::ranges::all_of(server_.status().leases, is_well)) leave_machine();
 }

@@ -159,7 +159,9 @@ class StatusText {
       line(one.is_read_only ? "reader" : kind_of(one), lease_text(one),
            has_certificate ? ", certificate " + to_string(one.certificate) : "",
            one.machine.empty() ? "" : " of " + one.machine, ", ", locks_text(one.locks), ", ",
-           seconds(one.left), " left", version_text(one.version));
+           one.left == 0s && one.silence > 0s ? "silent for " + seconds(one.silence)
+                                              : seconds(one.left) + " left",
+           version_text(one.version));
     }
     for (const CertificateId id : locks.revoked) line("revoked", "certificate ", to_string(id));
   }

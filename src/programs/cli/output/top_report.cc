@@ -266,6 +266,7 @@ void put_mount(json::Coder to, const ClientView& client) {
   to.put("label", client.label);
   to.put("state", client.state);
   to.put("left_ms", client.lease_left);
+  to.put("silence_ms", client.silence);
 }
 
 void put_waiting(json::Coder to, const Summary::Waiting& one) {

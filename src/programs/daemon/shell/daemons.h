@@ -60,14 +60,17 @@ struct ServeSettings {
   std::optional<Duration> lease;  // the duration of leases; nothing: the store's own
   // How long a program may keep a lock after its revoke, before it is evicted. Zero: for ever.
   Duration revoke_deadline{};
+  // How long a silent client keeps a lease that nobody wants. Nothing: the default.
+  std::optional<Duration> silence_limit;
 };
 Result<int> become_server(const std::string& directory, access::Context context,
                           const ServeSettings& settings, const LaunchOptions& options);
 
 struct LockdSettings {
   access::SeatOptions seat;
-  bool is_insecure = false;    // as in ServeSettings; only for a member
-  Duration revoke_deadline{};  // as in ServeSettings; only for a candidate
+  bool is_insecure = false;               // as in ServeSettings; only for a member
+  Duration revoke_deadline{};             // as in ServeSettings; only for a candidate
+  std::optional<Duration> silence_limit;  // likewise
 };
 // The process becomes a candidate if the store elects its coordinator, and otherwise a member.
 Result<int> become_lock_server(access::Store& store, const LockdSettings& settings,

@@ -44,6 +44,7 @@ Status run_candidate(Launch& launch, access::Store& store, const LockdSettings& 
   TRY(seat, store.stand(process.runtime(), settings.seat));
   const serve::CandidateOptions options{
       .label = admin::coordinator_label(os::host_name(), os::process_id()),
+      .silence_limit = settings.silence_limit.value_or(lock::silence_limit_default),
       .program_deadline = settings.revoke_deadline,
       .is_provisional = settings.seat.is_provisional,
       .stalled_version = settings.seat.vacancy.stalled_version,
@@ -56,9 +57,10 @@ Status run_candidate(Launch& launch, access::Store& store, const LockdSettings& 
 
 Status check_applies(const LockdSettings& settings, bool is_candidate) {
   if (!is_candidate) {
-    if (settings.revoke_deadline == 0s) return {};
+    if (settings.revoke_deadline == 0s && !settings.silence_limit) return {};
     return fail(Errc::invalid,
-                "--revoke-deadline is for a store on a pool; give it to `plumeria serve` instead");
+                absl::StrCat(settings.silence_limit ? "--silence-limit" : "--revoke-deadline",
+                             " is for a store on a pool; give it to `plumeria serve` instead"));
   }
   if (settings.is_insecure) {
     return fail(Errc::invalid,

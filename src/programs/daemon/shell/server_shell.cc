@@ -62,6 +62,7 @@ class ServerShell final : public ServerHost {
   serve::ServerOptions server_options() {
     serve::ServerOptions options = serve::options_for(store_.superblock());
     options.lease_duration = settings_.lease.value_or(options.lease_duration);
+    options.silence_limit = settings_.silence_limit.value_or(options.silence_limit);
     options.program_deadline = settings_.revoke_deadline;
     options.history = &store_.disk();
     options.incarnation = store_.disk().incarnation();

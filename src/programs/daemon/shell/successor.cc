@@ -153,7 +153,7 @@ Task<Status> Successor::negotiate(mount::Mount& mount, Duration lease_margin) {
   CO_TRY(State state, expect<State>(co_await socket_->receive(executor_, 2 * preparation_timeout)));
   co_await session_.restore(mount.operations(), lease_margin, &state);
   CO_TRY_STATUS(co_await mount.inherit(state.mount));
-  if (state.lost) CO_TRY_STATUS(mount.suffer(*state.lost));
+  if (state.lost) CO_TRY_STATUS(mount.suffer(*state.lost, state.mount.predecessor));
   prepare_for_death_();
   watchdog_.expect_from(*socket_, offer_.device.connection);
 

@@ -46,7 +46,7 @@ State sample_state() {
   state.sync_loss = Errc::io;
   state.users_told = {39};
   state.permissions = {{file, 40, 41, 42, 43, true, false}};
-  state.loss_notices = {{{40, 41, 42}, true, false}};
+  state.loss_notices = {{{.process = 40, .uid = 41, .group = 42}, true}};
   state.mappers = {{file, fs::HandleId{43}, {44}}};
   return state;
 }
@@ -143,7 +143,7 @@ TEST(TakeOverMessages, TheSectionsOfSurvivalAreSentOnlyIfTheyAreNeeded) {
             "01000000"
             "0700000000000000");
   State state;
-  state.lost = {{1, 2}, 3, {4, 5, 6, 7}, {}, {{8, 9, 10}}, {}, {"p"}};
+  state.lost = {{1, 2}, 3, {4, 5, 6, 7}, {}, {{.process = 8, .uid = 9, .group = 10}}, {}, {"p"}};
   state.missing_inodes = {fs::InodeNumber{11}};
   EXPECT_EQ(added(state),
             "34006700000000000000"

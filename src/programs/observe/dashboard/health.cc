@@ -33,7 +33,7 @@ void check_space(const disk::Space& space, Findings& findings) {
 }
 
 void check_lease(const stats::ClientView& mount, Findings& findings) {
-  if (mount.state == "live") return;
+  if (mount.state == "live" || mount.is_silent_beyond_lease()) return;  // See outage_warnings().
   const char* const what = mount.state == "silent"    ? " does not answer"
                            : mount.state == "evicted" ? " is being evicted"
                                                       : " has died, and is being recovered";

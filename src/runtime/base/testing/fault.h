@@ -61,6 +61,11 @@ enum class Fault {
   delegation_used_while_suspended,  // a clerk grants file locks although its lease has run out
   delegation_outlives_epoch,        // a clerk keeps its delegations under a new coordinator
   delegation_hides_deadlock,        // a call waits in the clerk for one that waits at the server
+  // Rules of absences (docs/design/leases.md, "Silent leases" and "Lost file locks").
+  silent_lease_ended,     // a lease ends as soon as it has run out
+  locks_not_reclaimed,    // all file locks are lost with their lease
+  taken_lock_reclaimed,   // a file lock is held again although another owner has had it
+  lost_lock_not_refused,  // a process that has lost a file lock goes on changing other files
   // Rules of quotas (docs/design/quotas.md).
   quota_balance_in_own_record,  // a balance is returned in one record, and arrives in another
   quota_growth_travels,         // a delta raises the charge of its file

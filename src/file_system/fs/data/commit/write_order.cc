@@ -151,10 +151,25 @@ void WriteOrder::pages_written(InodeNumber inode) {
   }
 }
 
+void WriteOrder::will_sync(InodeNumber inode) {
+  if (std::ranges::any_of(clerk_.file_locks(raw(inode)), is_write_lock)) {
+    synced_under_lock_.insert(inode);
+  }
+}
+
+Task<Status> WriteOrder::sync_names_before_unlock(clerk::FileLock lock) {
+  const LogPosition end = log_.end();
+  CO_TRY_STATUS(co_await before_unlock(lock));
+  co_return co_await log_.make_durable(end);
+}
+
 Task<Status> WriteOrder::before_unlock(clerk::FileLock lock) {
   const InodeNumber inode{lock.inode};
   const Mode held = clerk_.own_file_lock(lock);
   if (lock::covers(lock.mode, held) || lease_.is_lost()) return Task<Status>::ready();
+  if (held == Mode::exclusive && synced_under_lock_.erase(inode) > 0) {
+    return sync_names_before_unlock(lock);
+  }
   if (upcalls_.may_have_dirty_pages(inode)) mappings_.try_emplace(inode);
   const auto mapping = mappings_.find(inode);
   if (held != Mode::exclusive || mapping == mappings_.end() ||

@@ -69,6 +69,9 @@ class WriteOrder : private WriteOrderUses {
   // any change of its locks.
   Task<Status> before_unlock(clerk::FileLock lock);
   Task<Status> after_lock_change(clerk::FileLock lock);
+  // To be called for each fsync. If the file has a write lock here, the release of that lock makes
+  // the mount's changes of names durable. SQLite commits by removing its journal, and then unlocks.
+  void will_sync(InodeNumber inode);
   // To be called when pages of the file have been written back, and when a handle is released.
   void pages_written(InodeNumber inode);
   void released(InodeNumber inode);
@@ -143,6 +146,7 @@ class WriteOrder : private WriteOrderUses {
   Task<void> run(std::shared_ptr<Jobs> jobs, Task<Status> task);
   Task<Status> wait_for_finish(std::shared_ptr<Jobs> jobs, InodeNumber inode);
   Task<Status> commit(InodeNumber inode, Reason reason = Reason::order);
+  Task<Status> sync_names_before_unlock(clerk::FileLock lock);
   Task<Status> sync(InodeNumber inode);
   Task<Status> write_pages(InodeNumber inode);
   Task<Status> write_pages_and_commit(InodeNumber inode);
@@ -151,6 +155,7 @@ class WriteOrder : private WriteOrderUses {
 
   std::map<InodeNumber, Mapping> mappings_;
   std::map<InodeNumber, Unwritten> unwritten_;
+  std::set<InodeNumber> synced_under_lock_;
   std::multiset<InodeNumber> waiting_for_pages_;  // the inodes of those followers
   std::uint64_t events_ = 0;        // numbers the write-backs of pages, and the unlocks
   Event changed_{world_.executor};  // A job has ended, or see locks_changed().

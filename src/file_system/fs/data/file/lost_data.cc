@@ -17,7 +17,7 @@ tl::unexpected<Error> lacks_changes(const InodeView& view) {
 
 }  // namespace
 
-std::vector<Loss> LostData::losses(const std::set<InodeNumber>& locked_files) const {
+std::vector<Loss> LostData::losses() const {
   std::map<InodeNumber, Loss> lost;
   const auto add = [&](InodeNumber inode, bool of_changes) {
     Loss& loss = lost.try_emplace(inode, Loss{inode, known_generation(inode), false}).first->second;
@@ -29,7 +29,6 @@ std::vector<Loss> LostData::losses(const std::set<InodeNumber>& locked_files) co
   };
   for (const InodeNumber inode : files_.select(has_changes)) add(inode, true);
   for (const InodeNumber inode : files_.select(&File::is_lost)) add(inode, false);
-  for (const InodeNumber inode : locked_files) add(inode, false);
   for (const LockName& lock : cache_.locks_not_durable()) {
     if (lock.lock_class == LockClass::inode) add(InodeNumber{lock.number}, true);
   }
@@ -108,17 +107,14 @@ std::uint64_t LostData::known_generation(InodeNumber inode) const {
   return upcalls_.cached_generation(inode);
 }
 
-// The caller is unknown, and a write(2) may fail at the GETATTR that precedes it. So any failure
-// while the file has a writer counts as the report.
-Status LostData::check_lost(InodeNumber inode) {
+Status LostData::check_lost(InodeNumber inode) const {
   if (!has_lost_data(inode)) return {};
-  if (files_[inode].handles().writers > 0) unreported_.erase(inode);
   return fail(error_of(inode), absl::StrCat("inode ", raw(inode),
                                             " lost data: writing them failed, or the lease ended"));
 }
 
 // A kernel that has cached the later file refuses calls on the earlier one by itself.
-Status LostData::check_lost_if_same_file(InodeNumber inode) {
+Status LostData::check_lost_if_same_file(InodeNumber inode) const {
   if (!has_lost_data(inode)) return {};
   const std::uint64_t meant = upcalls_.cached_generation(inode);
   return meant == 0 || meant == known_generation(inode) ? check_lost(inode) : Status();

@@ -6,8 +6,8 @@
 //
 // Invariant  A file that was open when it lost something fails with Errc::io until its last handle
 //            is closed (File::is_lost()). Lost changes also fail the next fsync, link or rename of
-//            the file, once, unless a call has failed already while the file was open for writing,
-//            or the file was truncated to 0. If the disk was full, the error is Errc::no_space.
+//            the file, once, unless the file was truncated to 0. No other call uses that report
+//            up. If the disk was full, the error is Errc::no_space.
 //            Losses that the inode counts (fs/data/blocks/refusals.h) fail every fsync on every
 //            mount, until a mount that has reported them writes to the file and syncs it.
 // Threads    The executor's. Nothing here waits.
@@ -38,8 +38,8 @@ class LostData : private LostDataUses {
   explicit LostData(LostDataUses uses) : LostDataUses(uses) {}
 
   // What is lost if the lease ends now: inodes with changes that are not durable or with a delta,
-  // `locked_files`, and earlier losses that still have to be reported.
-  std::vector<Loss> losses(const std::set<InodeNumber>& locked_files) const;
+  // and earlier losses that still have to be reported.
+  std::vector<Loss> losses() const;
   // For a take-over. earlier_losses() returns the losses that have happened already and still make
   // calls fail. The successor passes them to inherit(), with unsynced_loss() as `unsynced`. Only
   // that last one counts for its losses_noted().
@@ -61,12 +61,12 @@ class LostData : private LostDataUses {
   }
 
   bool has_lost_data(InodeNumber inode) const { return files_[inode].is_lost(); }
-  // Errc::io if has_lost_data(). The caller must pass the error on, because the loss may now count
-  // as reported, and must check again after it has waited for the inode's lock.
-  Status check_lost(InodeNumber inode);
+  // Errc::io if has_lost_data(). The caller must check again after it has waited for the inode's
+  // lock.
+  Status check_lost(InodeNumber inode) const;
   // Like check_lost(), but succeeds if the kernel has a later file under this number. Not for
   // operations on data.
-  Status check_lost_if_same_file(InodeNumber inode);
+  Status check_lost_if_same_file(InodeNumber inode) const;
   // Like check_lost(), but also fails, once, for a loss from before the file was last opened.
   Status report_loss(InodeNumber inode);
 

@@ -58,6 +58,11 @@ void add_lockd(Command parent) {
       .convert(seconds_between(0, 86400))
       .shows_default();
   command
+      .option("--silence-limit", "DURATION", arguments.silence_limit,
+              "for rados://: how long a silent mount keeps its lease if nobody wants its locks "
+              "(default: 24h)")
+      .convert(seconds_between(0, 1e9));
+  command
       .option("--revoke-deadline", "DURATION", arguments.revoke_deadline,
               "for rados://: how long a program may keep a lock that another waits for "
               "(default: for ever)")

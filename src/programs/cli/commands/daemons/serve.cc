@@ -37,9 +37,13 @@ void add_serve(Command parent) {
   command.flag("--no-announce", arguments.is_hidden, "do not let `plumeria discover` find it");
   command
       .option("--lease", "DURATION", arguments.lease,
-              "how long a mount may be silent before its lease expires, 1s to 1h (default: "
+              "how long others wait for the locks of a silent mount, 1s to 1h (default: "
               "as set by mkfs)")
       .convert(seconds_between(lease_seconds_min, lease_seconds_max));
+  command
+      .option("--silence-limit", "DURATION", arguments.silence_limit,
+              "how long a silent mount keeps its lease if nobody wants its locks (default: 24h)")
+      .convert(seconds_between(0, 1e9));
   command
       .option("--revoke-deadline", "DURATION", arguments.revoke_deadline,
               "how long a program may keep a lock that another waits for, before it loses its "

@@ -1,4 +1,4 @@
-#include "node/mount/lost_paths.h"
+#include "node/mount/losses/lost_paths.h"
 
 #include <absl/strings/str_cat.h>
 
