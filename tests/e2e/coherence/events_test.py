@@ -498,6 +498,7 @@ class Deaths(Base):
             os.close(fd)
         gaps = self.b.status()["events"]["gaps"]
         self.a.kill()
+        self.b.want_root()  # The gap comes with the end of the writer's lease.
         watcher.until(lambda _: {f"w/{number}" for number in range(20)} <= watcher.heard)
         self.eventually(lambda: self.b.status()["events"]["gaps"] > gaps, 30, "the gap is counted")
 

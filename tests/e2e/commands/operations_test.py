@@ -314,7 +314,8 @@ class Setup(harness.Case):
                 known = json.dumps(asked[part])
                 for name in re.findall(r"[a-z]\w+", re.sub(r"\([^)]*\)| and ", " ", line[3:])):
                     # These appear only when something is wrong.
-                    if name not in ("tried", "refused", "why_not", "error", "lost_open_paths"):
+                    if name not in ("tried", "refused", "why_not", "error", "lost_open_paths",
+                                    "silence_ms"):
                         self.assertIn(f'"{name}"', known, line)
         text = run(PLUMERIA, "status", server.address).stdout
         for mount in (a, b):
@@ -482,12 +483,12 @@ class Failures(harness.Case):
         with open(path, "r+b") as file:
             file.seek(start + 100)
             file.write(b"\xff" * 8)
+        waiting = subprocess.Popen(["stat", b / "of-a" / "f3"], stdout=subprocess.DEVNULL)
         self.eventually(lambda: server.status()["server"]["replay_errors"] > 0, LEASE + 8, "noted")
         status = run(PLUMERIA, "status", server.address).stdout
         self.assertIn(f"log of slot {slot}", status)
         self.assertIn(f"log of slot {slot}", server.messages())
         (b / "of-b" / "g").write_text("goes on")
-        waiting = subprocess.Popen(["stat", b / "of-a" / "f3"], stdout=subprocess.DEVNULL)
         time.sleep(2)
         self.assertIsNone(waiting.poll(), "the dead mount's locks were given away")
         checked = run(PLUMERIA, "fsck", server.store, check=False)

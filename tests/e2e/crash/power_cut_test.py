@@ -191,7 +191,8 @@ class PowerCut(harness.Case):
     def test_what_a_breakdown_left_in_the_hosts_cache_is_covered_by_an_fsync(self):
         disk = HostDisk(self.world)
         store = self.world.mkfs("disk/store", "--lease", "2")
-        server = self.world.serve(store)
+        # The recovery of the writer is what finds the store gone.
+        server = self.world.serve(store, options=["--silence-limit", "0"])
         writer = self.world.mount(server, "writer")
         (writer / "file").write_bytes(b"o" * (2 << 20))
         sync(writer / "file")

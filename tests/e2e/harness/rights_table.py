@@ -137,6 +137,9 @@ LOCK_ITEMS = [
     (20, "delegation return", bytes(42), "wa"),
     (29, "copy of a shared file lock", bytes(24) + b"\1\0" + file_lock(SHARED), "rwa"),
     (29, "copy of an exclusive file lock", bytes(24) + b"\1\0" + file_lock(EXCLUSIVE), "wa"),
+    (34, "reclaim of a shared file lock", bytes(24) + b"\1\0" + file_lock(SHARED), "rwa"),
+    (34, "reclaim of an exclusive file lock", bytes(24) + b"\1\0" + file_lock(EXCLUSIVE), "wa"),
+    (35, "end silent leases", b"", "wa"),
     (23, "release images", struct.pack("<BQQH", INODE, 7, 1, 0), "wa"),
     (24, "images wanted", b"", "rwa"),
 ]

@@ -71,6 +71,7 @@ class WithPrometheus(harness.Case):
         # The host's disk may really be nearly full.
         self.assertEqual(prometheus.query('ALERTS{alertname!="PlumeriaStoreNearlyFull"}'), [])
         daemons.a.kill()
+        daemons.b.want_root()
         for alert, state, name in (("PlumeriaDaemonDown", "pending", "mount"),
                                    ("PlumeriaMountDied", "firing", "coordinator")):
             (labels, _), = prometheus.wait_for(

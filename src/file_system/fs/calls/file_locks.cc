@@ -32,8 +32,8 @@ Task<Result<clerk::FileLock>> FileLocks::test_file_lock(clerk::FileLock lock) {
 }
 
 Task<Status> FileLocks::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
-  // Most closes concern files that nobody ever locked.
-  if (!clerk_.has_file_locks(raw(inode))) co_return Status();
+  // A call that is still unanswered does not count, or its killed caller could not end.
+  if (clerk_.file_locks(raw(inode)).empty()) co_return Status();
   const clerk::FileLock all{raw(inode), is_flock, owner};
   const auto dropping = dropping_.insert(inode);
   const Status finished = co_await order_.before_unlock(all);
