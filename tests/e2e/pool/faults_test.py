@@ -83,7 +83,8 @@ class Mounts(BusyCase):
         writer.kill()
         for worker in (b, a):
             self.assertEqual((worker.mount / "file").read_bytes(), b"n" * 200_000)
-        (a.mount / "again").write_text("works")
+        # The loads were in this process group, which may yet hear of their loss.
+        self.hands().do((a.mount / "again").write_text, "works")
         self.assertEqual((b.mount / "again").read_text(), "works")
         self.finish()
 
