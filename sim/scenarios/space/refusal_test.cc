@@ -245,6 +245,41 @@ TEST_P(UndoneFsyncTest, ARecallOfTheQuotaBeforeTheUndoRecordLeavesTheUsageExact)
   expect_synced_and_counted();
 }
 
+// The parameters are how long the disk has been full when the second mount writes, and the size of
+// each of its writes.
+class RefusedDeltaTest : public testing::TestWithParam<std::tuple<Duration, std::size_t>> {};
+
+INSTANTIATE_TEST_SUITE_P(Writes, RefusedDeltaTest,
+                         testing::Combine(testing::Values(0s, 3s), testing::Values(10, 200'000)));
+
+TEST_P(RefusedDeltaTest, AClosedFileIsNotLostBecauseAnotherMountWritesMuchToIt) {
+  const auto [full_for, size] = GetParam();
+  Cluster cluster(losing::two_mounts());
+  cluster.start();
+  Kernel &author = cluster.kernel(0), &other = cluster.kernel(1);
+  ASSERT_TRUE(cluster.run(0, losing::write_file(&author, "f", 0, losing::filled(10'000, 'a'))));
+  const Descriptor file = cluster.run(1, other.open("f", losing::to_write(), 0)).value();
+  const Descriptor own = cluster.run(0, author.open("f", losing::to_write(), 0)).value();
+  ASSERT_TRUE(cluster.run(0, author.pwrite(own, 0, losing::filled(100, 'b'))));
+  ASSERT_TRUE(cluster.run(0, author.close(own)));
+  ASSERT_TRUE(cluster.run(1, other.pwrite(file, 10'000, losing::filled(1, 'c'))));
+  ASSERT_EQ(cluster.mount(0).status().dirty_data, 0u) << "the changes have not travelled";
+  cluster.disk().refuse_file_data(Errc::no_space);
+  cluster.simulation().run_for(full_for);
+  for (std::size_t at = 20'000; at < 220'000; at += std::max<std::size_t>(size, 1000)) {
+    (void)cluster.run(1, other.pwrite(file, at, losing::filled(size, 'c')));
+  }
+  int done = 0;
+  cluster.spawn(0, count_success(author.mkdir("later", 0755), &done));
+  cluster.simulation().run_for(8s);
+  cluster.disk().refuse_file_data(std::nullopt);
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return done == 1; }, 10s));
+  (void)cluster.run(1, other.close(file));  // It fails if its own writes were given up.
+  cluster.crash_mount(0);
+  EXPECT_THAT(runs_of(cluster.run(1, losing::read_file(&other, "f", 1u << 20)).value()),
+              testing::StartsWith("b100,a9900"));
+}
+
 TEST(RefusedMemoryTest, WritersFailInsteadOfWaitingForDataThatCannotBeWritten) {
   Cluster cluster({.mounts = 1, .embedded = true});
   cluster.start();

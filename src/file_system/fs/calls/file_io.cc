@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "file_system/fs/data/file/deltas.h"
 #include "runtime/base/check.h"
 #include "runtime/base/testing/rare.h"
 #include "virtual_disk/disk/lacking.h"
@@ -191,6 +192,9 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
   if (hold && !is_mapped && wants_early_write(block, *file) &&
       file->data().bytes() >= write_behind_.window()) {
     CO_TRY_STATUS(co_await writer_.write_early(inode));
+  }
+  if (hold && !is_mapped && would_strand_delta(*file, call.data.size())) {
+    CO_TRY_STATUS(co_await committer_.commit(inode, Reason::order));
   }
   if (!upcalls_.may_take_effect(call.request)) co_return fail(Errc::interrupted);
   WriteReply reply{offset, call.data.size()};

@@ -60,6 +60,13 @@ bool fits_in_delta(const BlockRef& block, const File& file) {
          file.data().runs().size() <= lock::delta_runs_max;
 }
 
+bool would_strand_delta(const File& file, std::uint64_t length) {
+  // A write may split a run, and add one that clears the tail.
+  return file.changes().have_travelled &&
+         (file.data().bytes() + length + format::block_size > lock::delta_bytes_max ||
+          file.data().runs().size() + 3 > lock::delta_runs_max);
+}
+
 lock::Delta make_delta(const cache::Block& block, const File& file, std::uint64_t serial) {
   const InodeView view(block.bytes());
   lock::Delta delta;

@@ -45,6 +45,10 @@ void void_delta(MutableByteView inode_block, const File& file);
 
 // Whether a delta can describe all that has happened to the file since its last commit.
 bool fits_in_delta(const BlockRef& block, const File& file);
+// Whether the file has changes that came with the lock, and a write of `length` bytes may make them
+// too large to travel on. They must be committed first: if the disk refused them afterwards, they
+// could only be given up, although their author has gone on.
+bool would_strand_delta(const File& file, std::uint64_t length);
 // Returns the file's uncommitted changes as a delta with this lock::Delta::serial. Requires:
 // fits_in_delta(), and the block is clean.
 lock::Delta make_delta(const cache::Block& block, const File& file, std::uint64_t serial);

@@ -269,6 +269,7 @@ void File::adopt(const InodeView& inode, const clerk::Deltas::Copy& copy) {
   changes_.mtime = delta.mtime;
   changes_.ctime = delta.ctime;
   changes_.has_holes = delta.has_holes;
+  changes_.have_travelled = true;
   for (const lock::Delta::Run& run : delta.runs) changes_.data.insert(run.offset, run.bytes);
   if (inode.refusals() == 0) return;
   refusal_ = std::make_unique<Refusal>(

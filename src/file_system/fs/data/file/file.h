@@ -51,13 +51,14 @@ struct UncommittedChanges {
   std::uint64_t early_bytes = 0;       // bytes sent to the disk that `space` does not count yet
   // The expected data that the inode may get once the data that were sent to the disk are durable.
   format::ExpectedData expected;
-  bool data_written = false;   // data went to the segment ahead of the record
-  bool left_inline = false;    // the inline data are in `data` or in the segment now
-  bool cut_tail = false;       // the file shrank; the commit frees what is past the end
-  bool space_changed = false;  // holes were made or space was allocated
-  bool has_holes = false;      // it may have holes that the inode does not show
-  bool has_unflushed = false;  // the disk has got changes that no flush may cover
-  bool is_only_space = false;  // Nothing is left to commit but the exact space, or `expected`.
+  bool data_written = false;    // data went to the segment ahead of the record
+  bool left_inline = false;     // the inline data are in `data` or in the segment now
+  bool cut_tail = false;        // the file shrank; the commit frees what is past the end
+  bool space_changed = false;   // holes were made or space was allocated
+  bool has_holes = false;       // it may have holes that the inode does not show
+  bool has_unflushed = false;   // the disk has got changes that no flush may cover
+  bool is_only_space = false;   // Nothing is left to commit but the exact space, or `expected`.
+  bool have_travelled = false;  // Some have come with the lock.
   // A crash should keep all or none: the file was changed again while it was sealed, or the changes
   // are pages of a locked mapping, which come in another order than their stores were made.
   bool is_atomic = false;
