@@ -42,7 +42,7 @@ class Result:
     def what_is_lost(self):
         if self.lost_leases:
             whose = "some mounts'" if self.lost_leases & self.healthy else "its"
-            return f"{whose} locks and unsynced data"
+            return f"{whose} lease and unsynced data"
         return "unsynced data" if self.lost_data else "nothing"
 
     def row(self):

@@ -107,7 +107,7 @@ TEST(AbsenceTest, ASnapshotOfAPoolIsDeletedAlthoughAWriterIsSilent) {
 }
 
 // SQLite commits by removing its journal, and then unlocks.
-TEST(AbsenceTest, AnUnlockAfterAnFsyncMakesARemovalDurable) {
+void expect_unlock_to_sync_removal(bool loses_lease_before) {
   Cluster cluster(two_mounts());
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
@@ -115,10 +115,25 @@ TEST(AbsenceTest, AnUnlockAfterAnFsyncMakesARemovalDurable) {
   const Descriptor file = cluster.run(0, kernel.open("database", to_write(true), 0644)).value();
   ASSERT_TRUE(cluster.run(0, kernel.lock_bytes(file, 0, 0, Mode::exclusive)));
   ASSERT_TRUE(cluster.run(0, kernel.fsync(file)));
+  if (loses_lease_before) {
+    cluster.pause_mount(0);
+    ASSERT_TRUE(cluster.run(1, cluster.kernel(1).mkdir("wanted", 0755)));
+    cluster.resume_mount(0);
+    ASSERT_TRUE(
+        cluster.simulation().run_until([&] { return has_joined_again(cluster, 0); }, limit));
+  }
   ASSERT_TRUE(cluster.run(0, kernel.unlink("journal")));
   ASSERT_TRUE(cluster.run(0, kernel.lock_bytes(file, 0, 0, Mode::none)));
   cluster.crash_mount(0);
   EXPECT_FALSE(cluster.run(1, cluster.kernel(1).stat("journal")));
+}
+
+TEST(AbsenceTest, AnUnlockAfterAnFsyncMakesARemovalDurable) {
+  expect_unlock_to_sync_removal(/*loses_lease_before=*/false);
+}
+
+TEST(AbsenceTest, SoDoesTheUnlockOfAReclaimedLock) {
+  expect_unlock_to_sync_removal(/*loses_lease_before=*/true);
 }
 
 }  // namespace

@@ -320,6 +320,7 @@ void FileSystem::inherit(const std::vector<Handle>& handles, const std::vector<L
                          std::optional<Errc> unsynced) {
   parts_->open_files.adopt(handles);
   parts_->lost_data.inherit(losses, unsynced);
+  adopt_file_locks();
 }
 
 Task<Status> FileSystem::protect_held() {
@@ -330,6 +331,8 @@ Task<Status> FileSystem::protect_held() {
 void FileSystem::stop_reclaiming() { parts_->orphans.stop(); }
 
 void FileSystem::note_lost(InodeNumber inode) { parts_->lost_data.note_lost(inode); }
+
+void FileSystem::adopt_file_locks() { parts_->order.adopt_locks(); }
 
 void FileSystem::note_author(const Author& author, ChangeKind kind, InodeNumber inode) {
   if (kind == ChangeKind::durable_write) return;

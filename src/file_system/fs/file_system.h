@@ -205,6 +205,8 @@ class FileSystem : public Operations {
   // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then
   // fail.
   void note_lost(InodeNumber inode);
+  // To be called when the clerk has taken file locks over from another lease.
+  void adopt_file_locks();
   // Notes that `author` is to be told if the change that it has just made is lost. To be called as
   // soon as the call has succeeded. `inode` is used only for a change of a file's data.
   void note_author(const Author& author, ChangeKind kind, InodeNumber inode);

@@ -601,6 +601,7 @@ Task<void> Mount::State::reclaim_file_locks() {
     if (loss != losses) co_return;
   }
   former_lease = {};
+  scope->file_system->adopt_file_locks();
   proxy.set_reclaiming(false);
 }
 

@@ -157,6 +157,12 @@ void WriteOrder::will_sync(InodeNumber inode) {
   }
 }
 
+void WriteOrder::adopt_locks() {
+  for (const clerk::FileLock& lock : clerk_.file_locks()) {
+    if (is_write_lock(lock)) synced_under_lock_.insert(InodeNumber{lock.inode});
+  }
+}
+
 Task<Status> WriteOrder::sync_names_before_unlock(clerk::FileLock lock) {
   const LogPosition end = log_.end();
   CO_TRY_STATUS(co_await before_unlock(lock));

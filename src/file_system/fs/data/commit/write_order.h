@@ -72,6 +72,8 @@ class WriteOrder : private WriteOrderUses {
   // To be called for each fsync. If the file has a write lock here, the release of that lock makes
   // the mount's changes of names durable. SQLite commits by removing its journal, and then unlocks.
   void will_sync(InodeNumber inode);
+  // Treats the write locks that were taken under another lease as if an fsync had been made.
+  void adopt_locks();
   // To be called when pages of the file have been written back, and when a handle is released.
   void pages_written(InodeNumber inode);
   void released(InodeNumber inode);
