@@ -72,7 +72,7 @@ bool is_store_down(const ClusterView& view) {
   bool has_mounts = false;
   for (const ClientView& client : view.clients) {
     if (!client.is_mount || (client.state != "live" && client.state != "silent")) continue;
-    if (client.is_silent_beyond_lease()) continue;
+    if (!view.is_on_pool && client.is_silent_beyond_lease()) continue;
     if (client.store_silence < suspicious_from) return false;
     has_mounts = true;
   }

@@ -19,6 +19,13 @@ ClusterView view_with(Duration coordinator, Duration a, Duration b, const char* 
           .store_silence = coordinator};
 }
 
+TEST(Outage, ACoordinatorThatIsCutOffDoesNotTakeSilentLeasesForAnOutageOfCeph) {
+  ClusterView view = view_with(30s, 30s, 0s, "silent");
+  view.clients[1].silence = 30s;
+  ASSERT_TRUE(view.clients[1].is_silent_beyond_lease());
+  EXPECT_FALSE(is_store_down(view));
+}
+
 TEST(Outage, TheCauseIsNoMoreThanWhatIsKnown) {
   constexpr bool pool = true, served = false;
   struct Row {
