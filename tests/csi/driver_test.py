@@ -447,6 +447,7 @@ class LostFiles(DriverCase):
     @unittest.skipIf(harness.KERNEL < (6, 9), "-o survive needs Linux 6.9")
     def test_after_a_death_of_the_daemon_while_the_store_was_away(self):
         time.sleep(1)  # Until then the watchdog counts the neighbour's new file as unsynced.
+        self.locked.write(b"unsynced")  # The lock alone would be reclaimed.
         self.server.signal(signal.SIGSTOP)
         try:
             os.kill(self.root.popen.pid, signal.SIGKILL)

@@ -320,7 +320,9 @@ class Restarts(ClusterCase):
             check_reads(f"after death {count}")
         self.assertEqual(self.plumeria.restarts("mount"), restarts)
         wait_until(lambda: not is_ready(), "the daemon's pod is not ready")
-        self.wait_for_metric("health_status_abnormal", "locked", 1)
+        rival = run("flock", "--nonblock", locked.with_name("file"), "true", check=False)
+        self.assertEqual(rival.returncode, 1)
+        self.wait_for_metric("health_status_abnormal", "locked", 0)
         self.wait_for_metric("health_status_abnormal", "survivor", 0)
 
         wait_until(is_ready, "the daemon's pod is ready again")
@@ -328,6 +330,25 @@ class Restarts(ClusterCase):
         self.plumeria.wait_for_rollout("daemonset/plumeria-mount")
         self.assertNotEqual(self.plumeria.pod("mount")["metadata"]["name"], pod)
         check_reads("after the update")
+
+    def test_a_pod_that_has_lost_its_lock_cannot_write_on_and_another_can(self):
+        script = "{}; touch $0; sync . $0; until [ -e go ]; do sleep 0.1; done; echo >$0.later"
+        outside = self.claim("contested")
+        for pod, first in ("loser", "exec 3>lock; flock 3"), ("neighbour", "true"):
+            self.start_pod(pod, "contested", script.format(first).replace("$0", pod))
+            wait_until((outside / pod).exists, f"the pod {pod} has begun")
+        time.sleep(3)  # All is durable by now.
+        daemon, pod = self.plumeria.daemon_pid(), self.plumeria.pod("mount")["metadata"]["name"]
+        self.plumeria.kubectl("exec", pod, "--", "sh", "-c", f"kill -STOP {daemon}")
+        try:
+            run("flock", outside / "lock", "true", timeout=120)
+        finally:
+            self.plumeria.kubectl("exec", pod, "--", "sh", "-c", f"kill -CONT {daemon}")
+        self.wait_for_metric("health_status_abnormal", "contested", 1)
+        (outside / "go").touch()
+        wait_until(lambda: self.phase("loser") == "Failed", "the loser fails")
+        wait_until(lambda: self.phase("neighbour") == "Succeeded", "the neighbour ends")
+        self.assertEqual([path.name for path in outside.glob("*.later")], ["neighbour.later"])
 
     def test_after_a_crash_of_the_container_the_volume_is_abnormal_and_new_pods_work(self):
         def restarts():

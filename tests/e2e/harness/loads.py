@@ -19,6 +19,7 @@ class Load:
         self.process.start()
 
     def work(self):
+        os.setpgid(0, 0)  # A mount reports a loss to the whole process group.
         try:
             os.makedirs(self.directory, exist_ok=True)
             self.prepare()
