@@ -106,6 +106,22 @@ TEST(AbsenceTest, ASnapshotOfAPoolIsDeletedAlthoughAWriterIsSilent) {
   EXPECT_TRUE(cluster.run(1, cluster.mount(1).delete_snapshot("one")));
 }
 
+TEST(AbsenceTest, ACallThatARebuildHasDroppedGoesOnAsSoonAsTheLeaseIsSilent) {
+  for (Duration later = 1s; later < 4s; later += 300ms) {
+    Cluster cluster({.lease = 5s});
+    cluster.start();
+    ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "file", 0, filled(1, 'a'))));
+    const Descriptor file = cluster.run(1, cluster.kernel(1).open("file", {}, 0)).value();
+    cluster.pause_mount(0);
+    cluster.crash_server();
+    cluster.start_server();
+    const Duration restarted = cluster.simulation().now();
+    cluster.simulation().run_for(later);
+    ASSERT_TRUE(cluster.run(1, cluster.kernel(1).flock(file, Mode::shared, /*wait=*/false)));
+    EXPECT_LT(cluster.simulation().now() - restarted, 5800ms) << later.count();
+  }
+}
+
 // SQLite commits by removing its journal, and then unlocks.
 void expect_unlock_to_sync_removal(bool loses_lease_before) {
   Cluster cluster(two_mounts());

@@ -147,7 +147,10 @@ void Groups::set_silent_leases(LeaseSet leases) {
   carry_out(decisions);
   const auto waiting = locks_.waiting_by_lease();
   for (const auto& [lease, link] : links_) {
-    if (waiting.contains(lease) || file_locks_.waits(lease)) send(lease, lock::Ready{});
+    // A rebuild drops tries and calls for file locks, so any clerk may be waiting then.
+    if (!granting() || waiting.contains(lease) || file_locks_.waits(lease)) {
+      send(lease, lock::Ready{});
+    }
   }
 }
 
