@@ -33,6 +33,7 @@ ClusterOptions cluster_options(const Experiment& experiment, std::size_t mounts,
   options.mounts = mounts;
   options.lease = experiment.lease;
   if (options.lease == Duration::zero()) options.lease = mount::FormatOptions().lease_duration;
+  options.silence_limit = Duration::zero();  // The recovery of the dead is measured from its start.
   options.log_size = wal::log_size_default;
   options.cache_size = real_mount.cache_size;
   options.write_back_interval = real_mount.write_back_interval;

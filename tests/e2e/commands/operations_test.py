@@ -444,7 +444,7 @@ class Failures(harness.Case):
         self.assertEqual(caught.exception.errno, errno.EIO)
         self.assertRegex(self.a.messages(), r"joined again with a new lease; 1 open files lost")
         self.assertEqual(self.a.status()["mount"]["files"]["lost"], 1)
-        os.close(fd)
+        self.assertErrno(errno.EIO, os.close, fd)
         self.assertEqual((self.a / "f").read_bytes(), b"of b")
         self.assertEqual((self.a / "clean").read_bytes(), b"clean")
         self.assertEqual(self.a.status()["mount"]["files"]["lost"], 0)
