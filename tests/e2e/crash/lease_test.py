@@ -134,7 +134,7 @@ class Dirty:
     files without names."""
     MAPPINGS = ("msync", "unmap", "write", "sync", "stays", "alone")
 
-    def __init__(self, test, mount):
+    def __init__(self, test, mount, soils=True):
         self.test, self.mount = test, mount
         for name in ("data", "appended", "unlinked", "fcntl", "flock", "clean", "renamed"):
             write_synced(mount / name, b"old " * 5000)
@@ -160,7 +160,8 @@ class Dirty:
         whole = os.open(mount.path, os.O_RDONLY)
         os.fsync(whole)
         os.close(whole)
-        self.soil()
+        if soils:
+            self.soil()
 
     def soil(self):
         """Makes everything dirty, quickly: what is older than a second may be durable."""
@@ -273,12 +274,13 @@ class Lease(harness.Case):
 
     def one_freeze(self, rng):
         self.pair()
-        dirty = Dirty(self, self.a)
+        dirty = Dirty(self, self.a, soils=False)
         # Also frozen: an fsync in the middle of its writes, and calls that came too late.
         busy, late = self.hands(), self.hands()
         fd = busy.do(os.open, self.a / "busy", os.O_CREAT | os.O_RDWR)
         for _ in range(8):
             busy.do(os.write, fd, b"b" * (1 << 20))
+        dirty.soil()  # Only now, because on a busy machine those writes take over a second.
         busy.begin(os.fsync, fd)
         time.sleep(rng.random() * 0.01)
         self.a.signal(signal.SIGSTOP)
