@@ -62,7 +62,7 @@ _plumeria_value() {
         -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot= dirsync
           syncclose nosnapdir idmap asyncdio allow_other onloss= subdir= ceph_conf= ceph_user=
           ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
-          coordinator-listen= no-transfer survive nosurvive events noevents" -- "${current##*,}")
+          coordinator-listen= no-transfer survive nosurvive events noevents trash" -- "${current##*,}")
       ;;
     --log)
       compopt -o filenames

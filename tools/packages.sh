@@ -31,6 +31,8 @@ packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 packages_full+=" age btrfs-progs"
 # Further watchers of -o events.
 packages_full+=" nodejs python3-watchdog"
+# gio, which moves files to the trash as desktops do.
+packages_full+=" libglib2.0-bin"
 # For a test with a 32-bit program. Debian has no such package for arm64.
 [ "$(uname -m)" != x86_64 ] || packages_full+=" gcc-multilib"
 

@@ -44,6 +44,11 @@ spec:
             - name: NODE_IP
               valueFrom:
                 fieldRef: {fieldPath: status.hostIP}
+          # On the host's network, NET_RAW would let it read and forge the node's traffic.
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+            seccompProfile: {type: RuntimeDefault}
           resources:
             requests: {cpu: 500m, memory: 128Mi}
           volumeMounts:

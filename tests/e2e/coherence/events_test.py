@@ -11,6 +11,7 @@ import os
 import pathlib
 import random
 import shutil
+import resource
 import signal
 import stat
 import subprocess
@@ -36,6 +37,13 @@ def exchange(one, other):
 def append(path):
     with open(path, "ab") as file:
         file.write(b"x")
+
+
+def duplicate_descriptors():
+    resource.setrlimit(resource.RLIMIT_NOFILE, (20_000, 20_000))
+    instance = libc.inotify_init()
+    for _ in range(19_000):
+        os.dup(instance)
 
 
 # Each gets two random paths, and may fail.
@@ -429,6 +437,25 @@ class NoEffect(Base):
         os.write(kept, b"x")
         watcher.until_event("MODIFY", "w/kept")
         self.assertNotIn("w/secret", watcher.heard)
+
+    def test_a_renamed_directory_tells_a_new_watcher_no_name_from_before(self):
+        """Its former name may have been a secret. Many descriptors make the events late."""
+        self.start()
+        self.hands().do(duplicate_descriptors)
+        for number in range(5):
+            hidden = self.a / f"w/hidden{number}"
+            os.mkdir(hidden)
+            os.stat(self.b / "w" / hidden.name)
+            for _ in range(6):
+                os.mknod(hidden / "secret")
+                os.unlink(hidden / "secret")
+                time.sleep(0.06)
+            os.rename(hidden, self.a / f"w/{number}")
+            watcher = self.watch(self.b.path, f"w/{number}")
+            time.sleep(0.5)
+            os.mknod(self.a / f"w/{number}/later")
+            watcher.until(lambda _: f"w/{number}/later" in watcher.heard)
+            self.assertNotIn(f"w/{number}/secret", watcher.heard)
 
     def test_take_overs_keep_the_option_and_carry_out_no_echo(self):
         self.start()

@@ -52,6 +52,23 @@ class Paths(harness.Case):
                 other = self.world.mount(server, options, "-o", options)
                 self.assert_cached_for_a_user(other, other / path)
 
+    @harness.slow
+    def test_with_an_option_a_desktop_moves_files_to_the_trash(self):
+        home = self.world.directory / "home"
+        home.mkdir()
+        mount = self.world.mount(self.world.serve(self.store), "m", "-o", "trash")
+        make_file(mount)
+        run("gio", "trash", mount / "d/f", env={**os.environ, "HOME": home, "GIO_USE_VFS": "local"})
+        self.assertEqual((mount / ".Trash-0/files/f").read_bytes(), b"content")
+        mount.take_over()
+        self.assertEqual(run("findmnt", "-no", "FSROOT", mount.path).stdout, "/\n")
+
+    def test_asking_for_access_times_gives_a_warning(self):
+        server = self.world.serve(self.store)
+        for option in ("noatime", "relatime", "strictatime"):
+            said = self.world.mount(server, option, "-o", option).messages()
+            self.assertEqual("access times are not kept" in said, option != "noatime", option)
+
     def test_a_shared_mount_point(self):
         """The daemon is in another namespace, from which exactly one mount arrives."""
         point = self.world.directory / "m"

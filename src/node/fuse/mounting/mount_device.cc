@@ -142,8 +142,10 @@ class MountAttempt {
 Result<MountedDevice> mount_device(const MountPoint& where, const std::string& directory,
                                    bool kernel_keeps_locks) {
   const SyncfsRoute route = where.wants_syncfs ? probe_syncfs_route() : SyncfsRoute::none;
-  auto device = MountAttempt(where, directory, route, kernel_keeps_locks).with_inner_root();
-  if (device) return std::move(*device);
+  if (!where.wants_plain_root) {
+    auto device = MountAttempt(where, directory, route, kernel_keeps_locks).with_inner_root();
+    if (device) return std::move(*device);
+  }
   return MountAttempt(where, directory, route, kernel_keeps_locks).with_plain_root();
 }
 

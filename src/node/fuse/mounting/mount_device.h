@@ -22,6 +22,8 @@ struct MountPoint {
   bool wants_syncfs = false;
   bool wants_idmap = false;
   bool wants_async_dio = false;  // One thread may have many direct requests under way.
+  // The mount table is to show the root "/", without which GLib refuses to move files to the trash.
+  bool wants_plain_root = false;
   // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.
   bool allows_others = false;
   std::string selinux_options;  // from add_selinux_option() of fuse/mounting/mount_flags.h

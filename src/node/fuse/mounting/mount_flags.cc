@@ -87,6 +87,8 @@ void apply_flags(std::string_view list, unsigned long& flags) {
 
 bool is_read_only(unsigned long flags) { return (flags & MS_RDONLY) != 0; }
 
+bool asks_for_access_times(unsigned long flags) { return (flags & MS_NOATIME) == 0; }
+
 bool has_flags(const std::string& options, unsigned long flags) {
   unsigned long present = 0;
   apply_flags(options, present);

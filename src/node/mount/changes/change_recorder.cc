@@ -45,7 +45,7 @@ ChangeRecord ChangeRecorder::record_of_move(fs::Dentry from, fs::Dentry to) cons
   const bool is_directory = kernel_.is_directory(moved);
   return {.kind = lock::ChangeKind::moved,
           .is_directory = is_directory,
-          .widens_access = is_directory && from.parent != to.parent,
+          .widens_access = is_directory,  // Its former name may have been a secret.
           .file = id_of(moved),
           .name = changed_name(from),
           .new_name = changed_name(to)};

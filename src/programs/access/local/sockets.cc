@@ -44,8 +44,13 @@ bool may_ask(const std::string& address) {
 }
 
 void listen_for(os::AsioTransport& transport, const std::string& path, const std::string& address) {
-  os::remove_socket(socket_path_of(address));
   os::make_socket_directory();
+  if (!os::is_socket_directory_trusted()) {
+    return log_warning(absl::StrCat("`plumeria status ", path,
+                                    "` will not work: ", os::socket_directory(),
+                                    " is missing, or other users can change it; set PLUMERIA_RUN"));
+  }
+  os::remove_socket(socket_path_of(address));
   auto listening = transport.listen(address);
   if (!listening) {
     log_warning(

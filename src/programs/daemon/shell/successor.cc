@@ -53,6 +53,7 @@ Status check_unchanged(const MountSettings& given, const fuse::MountEntry& mount
       {"nosyncfs", !point.wants_syncfs && old.device.syncfs_route() != fuse::SyncfsRoute::none},
       {"idmap", point.wants_idmap && !old.wants_idmap},
       {"asyncdio", point.wants_async_dio && (old.device.flags & FUSE_ASYNC_DIO) == 0},
+      {"trash", point.wants_plain_root && old.device.root_node != FUSE_ROOT_ID},
       {"allow_other", point.allows_others && !old.allows_others && os::user_id() != 0},
       {"context",
        !point.selinux_options.empty() && point.selinux_options != old.device.selinux_options}};

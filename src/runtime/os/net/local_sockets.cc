@@ -95,6 +95,12 @@ void remove_socket(const std::string& path) { ::unlink(path.c_str()); }
 
 Status probe_socket(const std::string& path) {
   if (!listens(path)) return fail(Errc::unavailable, "no daemon of this machine");
+  // Any user can make the directory in /tmp first.
+  if (std::getenv("PLUMERIA_RUN") == nullptr && path.starts_with(socket_directory() + "/") &&
+      !is_socket_directory_trusted()) {
+    return fail_because(Errc::access, absl::StrCat("other users can change ", socket_directory(),
+                                                   "; remove it, or set PLUMERIA_RUN"));
+  }
   if (::access(path.c_str(), W_OK) != 0 && errno == EACCES) {
     return fail_because(Errc::access, "only its owner, mostly root, may ask the daemon");
   }

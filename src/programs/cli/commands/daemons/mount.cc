@@ -11,6 +11,7 @@
 #include "programs/access/served/discovery.h"
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
+#include "runtime/base/log/log.h"
 
 namespace plumeria::cli {
 namespace {
@@ -56,6 +57,7 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
       {"nosnapdir", &settings.has_snapshot_directory, false},
       {"idmap", &settings.point.wants_idmap, true},
       {"asyncdio", &settings.point.wants_async_dio, true},
+      {"trash", &settings.point.wants_plain_root, true},
       {"allow_other", &settings.point.allows_others, true},
       {"nonempty", &settings.over_files, true}};
   for (const auto& [name, setting, value] : switches) {
@@ -133,6 +135,10 @@ Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
     TRY_STATUS(access::remount_at(settings.point.directory, options, settings.snapshot));
     return Exit::ok;
   }
+  if (fuse::asks_for_access_times(settings.point.flags)) {
+    log_warning(
+        "access times are not kept, also with strictatime or relatime: no read changes one");
+  }
   if (!settings.snapshot.empty()) {
     // A snapshot may hold set-id programs that have since been replaced for security reasons.
     fuse::apply_flags(absl::StrCat("nosuid,nodev,", options, ",ro"), settings.point.flags);
@@ -188,6 +194,7 @@ void add_mount(Command parent) {
       "  subdir=PATH    mount only this directory of the store\n"
       "  nonempty       mount over a directory that is not empty\n"
       "  allow_other    open a user's mount to other users\n"
+      "  trash          let desktops move files to the trash; paths cost a request more\n"
       "  dirsync        make each change of a directory durable before its call returns\n"
       "  syncclose      the same, and for close, unlock and attributes too, as on NFS\n"
       "  onloss=fail    after a loss of changes, fail all calls until the next mount\n"
