@@ -40,11 +40,13 @@ ClusterOptions cluster_options(const Experiment& experiment, std::size_t mounts,
   options.checks_locks = false;
   options.event_budget = std::numeric_limits<std::uint64_t>::max();
   options.simulation.drift_ppm_max = 50;
+  options.simulation.wall_offset_max = 100ms;  // The clock decides which files are changing.
   options.network.delay_min = options.network.delay_max = experiment.hardware.latency;
   // Processes are killed here, and their machines stay up, so peers always notice soon.
   options.network.keep_alive = options.network.break_notice_max;
   options.network.hardware = options.disk.hardware = options.pool.hardware = &hardware;
   options.kernel.request_time_max = 2 * experiment.fuse_time;
+  options.kernel.reads_changing_directly = true;
   options.kernel.read_ahead_pages_min = options.kernel.read_ahead_pages =
       Application::read_size / Kernel::page_size;
   if (experiment.hardware.osds > 0) {

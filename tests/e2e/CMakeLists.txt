@@ -6,7 +6,7 @@ set(quick
   applications/git applications/sqlite applications/tools
   coherence/data coherence/delegations coherence/dentries coherence/ext4 coherence/former_names
   coherence/handle_kinds coherence/held coherence/locks coherence/logs coherence/model
-  coherence/names coherence/old_files coherence/order coherence/transfer
+  coherence/names coherence/old_files coherence/order coherence/starved coherence/transfer
   commands/backup commands/manuals commands/quota commands/scrub commands/snapshot
   commands/take_over commands/versions
   crash/absence crash/crash crash/dead_daemon crash/durability crash/lease crash/lost_changes
@@ -69,13 +69,28 @@ add_mount_test(NAME e2e.harsh.sample SCRIPT coherence/claims_test.py TIER full $
     Claims.test_two_exchanges_undo_each_other)
 add_mount_test(NAME e2e.contained.absence SCRIPT crash/absence_test.py TIER full LABELS e2e
   ENVIRONMENT PLUMERIA_CONTAINED=1 SAMPLE)
-foreach(name logs old_files order)
+foreach(name logs old_files order starved)
   add_variant(harsh ${name} PART harsh ${harsh})
 endforeach()
 # The same conditions, with every file cached as an old one.
 foreach(name claims data dentries former_names held model moved_trees names serial)
   add_variant(old ${name} PART harsh PROGRAM plumeria-planted
-    ${harsh} PLUMERIA_FAULT=fuse_all_files_old)
+    ${harsh} PLUMERIA_FAULT=fuse_all_files_old,fuse_readers_cached)
+endforeach()
+
+# Nearly all files of a test are changing, and so are read through direct handles. These runs read
+# them through the page cache.
+set(cached PROGRAM plumeria-planted ENVIRONMENT PLUMERIA_FAULT=fuse_readers_cached)
+foreach(name data logs model)
+  add_variant(cached ${name} TIER full SAMPLE ${cached})
+endforeach()
+foreach(name ext4 held locks old_files order races serial share transfer)
+  add_variant(cached ${name} PART cached SAMPLE ${cached})
+endforeach()
+add_variant(cached sizes PART cached ALONE ${cached})
+foreach(name commands/take_over crash/dead_daemon crash/lease crash/survival crash/watchdog)
+  string(REPLACE / . test e2e/cached/${name})
+  add_mount_test(NAME ${test} SCRIPT ${name}_test.py PART cached SAMPLE LABELS e2e ${cached})
 endforeach()
 
 # With -o events and a recursive watcher on every mount, beside processes that spin.

@@ -61,6 +61,7 @@ class PlantedMounts(harness.Case):
 
     def run_with(self, fault, trial, seconds):
         planted = "none" if fault in (None, "busy_daemon") else fault
+        planted += ",fuse_readers_cached"
         if trial.cached_writers:
             planted += ",fuse_writers_cached"
         with unittest.mock.patch.dict(os.environ, PLUMERIA_FAULT=planted):

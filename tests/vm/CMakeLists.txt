@@ -23,6 +23,12 @@ foreach(kernel 6.1 6.12)
   add_vm_test(${kernel} watched 7200)
 endforeach()
 
+add_program_test(NAME vm.preempt PART preempt TIMEOUT 5400 LABELS vm fuse
+  BUILDS plumeria plumeria-planted
+  COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_VM_SECONDS=4800 PLUMERIA_VM_LINUX=preempt=full
+    PLUMERIA=$<TARGET_FILE:plumeria> PLUMERIA_PLANTED=$<TARGET_FILE:plumeria-planted>
+    ${CMAKE_CURRENT_SOURCE_DIR}/boot 6.12 ${CMAKE_CURRENT_SOURCE_DIR}/suite preempt)
+
 # The program for arm64, which the test builds itself, with pages of 16 KiB.
 add_program_test(NAME vm.arm64 PART arm64 COST 14400 TIMEOUT 21600 LABELS vm fuse BUILDS plumeria
   COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria>

@@ -221,6 +221,7 @@ Task<void> Kernel::evict(InodeNumber number) {
   dentries_.forgotten(number);
   old_files_.forgotten(number);
   names_.forget(number);
+  handles_.forget(number);
   operations_->forget(number);
 }
 

@@ -119,18 +119,19 @@ Task<Result<Descriptor>> Kernel::create(InodeNumber parent, std::string name, Op
   // Without FOPEN_KEEP_CACHE the kernel drops the pages itself.
   if (retained_.may_be_stale(*found.inode)) inode_at(*found.inode).erase_clean_pages(fuse::Range());
   retained_.dropped(*found.inode);
-  co_return add_file(*found.inode, made.handle, flags, host_flags);
+  const Descriptor descriptor = add_file(*found.inode, made.handle, flags, host_flags, false);
+  handles_.created(*found.inode);
+  co_return descriptor;
 }
 
 Descriptor Kernel::add_file(InodeNumber inode, fs::HandleId handle, OpenFlags flags,
-                            std::uint32_t host_flags) {
+                            std::uint32_t host_flags, bool is_changing) {
   if (!handles_.has_writer(inode)) {
     inode_at(inode).gate.policy().no_write_has_begun(/*drops_pages=*/options_.direct_may_map);
   }
   handles_.opened(inode, handle, host_flags);
   if ((host_flags & O_ACCMODE) == O_RDWR) processes_.opened_for_mapping(inode, handle);
-  const bool is_contended = contended_.contains(now(), inode);
-  const bool is_direct = (handles_.reply_flags(host_flags, is_contended) & FOPEN_DIRECT_IO) != 0;
+  const bool is_direct = (handles_.reply_flags(host_flags, is_changing) & FOPEN_DIRECT_IO) != 0;
   const Descriptor descriptor{++last_descriptor_};
   files_.emplace(descriptor, File{inode, use_of(inode), handle, flags, is_direct});
   return descriptor;
@@ -140,10 +141,18 @@ Task<Result<Descriptor>> Kernel::open_found(InodeNumber inode, OpenFlags flags) 
   co_await request_time();
   const std::uint32_t host_flags = host_flags_of(flags);
   handles_.opening(inode);
+  std::optional<bool> is_changing = false;
+  if (options_.reads_changing_directly && handles_.has_choice(host_flags)) {
+    is_changing = handles_.is_changing(inode);
+  }
+  if (!is_changing) {
+    const auto file = co_await operations_->getattr(inode);
+    is_changing = file && fuse::is_young(file->value, world_.clock.wall());
+  }
   const Result<fs::HandleId> handle = co_await operations_->open(inode, host_flags);
   if (!handle) handles_.open_failed(inode);
   CO_TRY_STATUS(handle);
-  const Descriptor descriptor = add_file(inode, *handle, flags, host_flags);
+  const Descriptor descriptor = add_file(inode, *handle, flags, host_flags, *is_changing);
   if (retained_.may_be_stale(inode)) {
     Gate& gate = inode_at(inode).gate;
     while (gate.policy().holding()) co_await sleep_for(world_, 100us);

@@ -35,7 +35,6 @@
 #include <vector>
 
 #include "file_system/fs/operations.h"
-#include "node/fuse/cache/policy/contended_files.h"
 #include "node/fuse/cache/policy/dentry_table.h"
 #include "node/fuse/cache/policy/inode_names.h"
 #include "node/fuse/cache/policy/known_inodes.h"
@@ -81,6 +80,9 @@ struct KernelOptions {
   std::uint32_t read_ahead_pages_min = 1, read_ahead_pages = 4;  // of a READ
   // Linux 6.6 or later. Otherwise a handle for reading and writing is cached, unless it appends.
   bool direct_may_map = true;
+  // Changing files are read through direct handles, as on a real mount. Most files of a short run
+  // are changing, so with this few reads use the page cache.
+  bool reads_changing_directly = false;
   // Of dentries and attributes. It is fuse::for_ever if no other mount can change the files, which
   // requires `direct_may_map`. A Cluster sets it as the daemon does.
   Duration cache_timeout = fuse::cache_timeout_max;
@@ -353,7 +355,7 @@ class Kernel final : public mount::KernelCache {
                                   std::uint32_t mode);
   Task<Result<Descriptor>> open_found(InodeNumber inode, OpenFlags flags);
   Descriptor add_file(InodeNumber inode, fs::HandleId handle, OpenFlags flags,
-                      std::uint32_t host_flags);
+                      std::uint32_t host_flags, bool is_changing);
   Gate::Turn new_turn(fuse::DataKind kind, fuse::Range range);
   Task<Result<Bytes>> read_directly(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
   Task<Result<Bytes>> read_in_page(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
@@ -405,7 +407,6 @@ class Kernel final : public mount::KernelCache {
   fuse::InodeNames names_;
   fuse::OldFiles old_files_;
   fuse::OpenHandles handles_;
-  fuse::ContendedFiles contended_;
   fuse::RetainedPages retained_;
   fuse::PendingWrites pending_writes_;
   mount::LockHolders holders_;

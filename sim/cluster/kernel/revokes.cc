@@ -17,8 +17,7 @@ void Kernel::release(InodeNumber number) {
 }
 
 void Kernel::granted(InodeNumber number, bool is_intact) {
-  if (!retained_.granted(number, is_intact)) return;
-  contended_.revoked(now(), number, inode_at(number).gate.policy());
+  (void)retained_.granted(number, is_intact);
 }
 
 bool Kernel::keeps_write(InodeNumber number) const {
@@ -51,7 +50,7 @@ Task<void> Kernel::drop_pages(InodeNumber number, mount::Invalidation what, bool
   gate.answer(is_revoke ? policy.begin_drop(has_pages, what.is_exclusive)
                         : policy.begin_forgetting());
   co_await wait_for_round(number, is_revoke);
-  if (is_revoke && has_pages) contended_.revoked(now(), number, policy);
+  if (what.attributes) handles_.revoked(number);
   std::vector<fuse::Range> ranges = policy.begin_invalidation(
       has_pages && (policy.may_have_pages() || handles_.has_cached_writer(number)));
   for (bool is_first = true; !ranges.empty(); is_first = false) {

@@ -52,6 +52,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.pool.map_delay_max = 10s;
   cluster.pool.reports_holes = random.with_probability(3, 4);
   cluster.pool.has_data_pool = options.seed % 3 == 0;
+  cluster.kernel.reads_changing_directly = options.seed % 5 >= 3;
   cluster.kernel.direct_may_map = options.embedded || random.with_probability(2, 3);
   if (options.seed % 2 == 0)
     cluster.kernel.old_file_age = Duration();  // Few files get old in a run.

@@ -51,13 +51,16 @@ class ReaderAndWriterTest : public testing::Test {
   }
 
   Rounds rounds_;
-  Cluster cluster_{{.lease = 100s, .kernel = {.read_ahead_pages = 256}}};
+  Cluster cluster_{{.lease = 100s,
+                    .simulation = {.wall_offset_max = 100ms},
+                    .kernel = {.read_ahead_pages = 256, .reads_changing_directly = true}}};
 };
 
 // The clerk sees none of the reads from the page cache. If it took the lock for idle, the reader
 // would get through the file about three times for each turn of the writer.
 TEST_F(ReaderAndWriterTest, TheReaderKeepsItsPagesForATurn) {
   rewrite(file_size);
+  cluster_.simulation().run_for(fuse::old_file_age + 2s);
   const Descriptor written = open_file(0, {.writable = true}), read_only = open_file(1);
   cluster_.spawn(0, keep_writing(cluster_.node(0).world(), &cluster_.kernel(0), written, &rounds_));
   cluster_.spawn(1,
@@ -72,14 +75,10 @@ TEST_F(ReaderAndWriterTest, TheReaderKeepsItsPagesForATurn) {
   EXPECT_GT(rounds_.writes, 6 * turns);
 }
 
-TEST_F(ReaderAndWriterTest, NewHandlesHaveNoReadAheadOfTheKernelUntilTheSharingHasEnded) {
-  for (int i = 0; i < 2; ++i) {
-    rewrite(file_size);
-    EXPECT_FALSE(reads_directly());
-  }
+TEST_F(ReaderAndWriterTest, NewHandlesAreDirectWhileTheFileIsChanging) {
   rewrite(file_size);
   EXPECT_TRUE(reads_directly());
-  cluster_.simulation().run_for(fuse::ContendedFiles::duration + 100ms);  // Clocks drift.
+  cluster_.simulation().run_for(fuse::old_file_age + 2s);  // The clocks differ.
   EXPECT_FALSE(reads_directly());
 }
 

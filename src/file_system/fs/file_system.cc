@@ -505,6 +505,7 @@ Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, st
 
 Task<Result<Bytes>> FileSystem::read_direct(InodeNumber inode, std::uint64_t offset,
                                             std::uint32_t size) {
+  if (offset == 0) parts_->look_ahead.will_read_start(inode);
   return after(parts_->order.before_read(inode, offset, size),
                [=, this] { return parts_->file_io.read_direct(inode, offset, size); });
 }

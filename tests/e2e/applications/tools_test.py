@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Real programs across two mounts: tar, cmake, ninja and the compiler, git, SQLite."""
 import filecmp
+import mmap
 import multiprocessing
 import os
 import shutil
@@ -32,12 +33,35 @@ def same_tree(one, two):
     return files
 
 
+mappings = []  # of the process that store_and_keep() has run in
+
+
+def store_and_keep(path, contents):
+    mappings.append(mmap.mmap(os.open(path, os.O_RDWR), 0))
+    mappings[-1][:] = contents
+
+
 class Tools(harness.Case):
     seconds = 240
 
     def setUp(self):
         super().setUp()
         self.server, self.a, self.b = self.world.served_pair()
+
+    def test_tar_keeps_a_sparse_file_whose_data_are_only_in_a_mapping(self):
+        contents = b"results " * 50_000
+        for name in ("new", "read before"):
+            with open(self.a / name, "wb") as file:
+                file.truncate(len(contents))
+            if name == "read before":  # The kernel then has its pages, and that it has no blocks.
+                (self.a / name).read_bytes()
+                self.assertEqual((self.a / name).stat().st_blocks, 0)
+            storer = self.hands()
+            storer.do(store_and_keep, self.a / name, contents)
+            self.assertGreater((self.a / name).stat().st_blocks, 0)
+            archive = self.world.directory / "archive"
+            harness.run("tar", "-C", self.a.path, "--sparse", "-cf", archive, name)
+            self.assertTrue(harness.run("tar", "-xOf", archive).stdout == contents.decode())
 
     @harness.slow
     def test_untar_through_one_build_through_the_other(self):

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Handles that both read and write, which are direct or cached depending on the kernel's version
+"""Handles that are direct or cached depending on their file and on the kernel's version
 (docs/design/kernel.md, "Direct handles"). tests/vm/suite runs these tests on the old kernels."""
 import errno
 import mmap
 import os
+import unittest
 
 import harness
 
@@ -45,26 +46,35 @@ class ReadWriteHandles(harness.SharedCase):
             self.assertErrno(errno.ENODEV, mmap.mmap, appending, 0)
 
 
-class ContendedFiles(harness.SharedCase):
-    def test_a_new_read_only_handle_is_direct_since_6_6_and_can_be_mapped(self):
-        size, start = 256 << 10, 1 << 30
+@unittest.skipUnless(harness.HAS_DIRECT_READERS, "no file counts as changing")
+class ChangingFiles(harness.SharedCase):
+    def is_direct(self, name):
+        """Whether each read through a new handle of the second mount sends a request."""
+        with open(self.b / name, "rb", buffering=0) as file:
+            before = self.mounts[1].replies()
+            for _ in range(200):
+                self.assertEqual(os.pread(file.fileno(), 3, 0), b"old")
+            return self.mounts[1].replies() - before >= 200
 
-        def clean_data():
-            return self.mounts[1].status()["mount"]["cache"]["clean_data"]
+    def test_a_read_only_handle_is_direct_since_6_6_if_its_file_is_changing(self):
+        for name in ("open", "log", "made"):
+            (self.b / name).write_bytes(b"old")
+        self.open(self.b / "open", os.O_WRONLY)
+        os.close(os.open(self.b / "log", os.O_WRONLY | os.O_APPEND))
+        for name in ("quiet", "young"):
+            (self.a / name).write_bytes(b"old")
+        for path in (self.a / "quiet", self.b / "open", self.b / "log"):
+            os.utime(path, (1, 1))
+        direct = set(filter(self.is_direct, ("young", "quiet", "open", "log", "made")))
+        self.assertEqual(direct, {"young", "open", "log"} if harness.KERNEL >= (6, 6) else set())
 
+    def test_the_handle_of_a_changing_file_can_be_mapped(self):
         writer = self.open(self.a / "f", os.O_WRONLY | os.O_CREAT)
-        for version in range(HANDOVERS):
-            content = bytes([version]) * size
-            os.pwrite(writer, content, start)
-            with open(self.b / "f", "rb", buffering=0) as file:
-                self.assertTrue(os.pread(file.fileno(), size, start) == content)
-        # Of so large a file, the daemon keeps only what a direct handle has read.
-        self.assertEqual(clean_data() >= size, harness.KERNEL >= (6, 6))
-        reader = self.open(self.b / "f", os.O_RDONLY)
-        with mmap.mmap(reader, size, prot=mmap.PROT_READ, offset=start) as mapped:
-            self.assertTrue(mapped[:] == content)
-            os.pwrite(writer, b"new", start + size - 3)
-            self.assertEqual(mapped[-3:], b"new")
+        os.write(writer, b"old")
+        with mmap.mmap(self.open(self.b / "f", os.O_RDONLY), 0, prot=mmap.PROT_READ) as mapped:
+            self.assertEqual(mapped[:], b"old")
+            os.pwrite(writer, b"new", 0)
+            self.assertEqual(mapped[:], b"new")
 
 
 if __name__ == "__main__":

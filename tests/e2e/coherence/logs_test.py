@@ -6,10 +6,13 @@ import mmap
 import os
 import random
 import time
+import unittest
 
 import harness
 
 SECONDS = 60 if harness.LONG else 2 if harness.QUICK else 6
+# Through a cached handle, a read in doubt may fail with EINTR.
+ARE_FOLLOWERS_DIRECT = harness.HAS_DIRECT_READERS and harness.KERNEL >= (6, 6)
 
 
 class Logs(harness.SharedCase):
@@ -19,10 +22,11 @@ class Logs(harness.SharedCase):
         """`others`: further processes, each as its longest pause and the step that it repeats."""
         log = self.open(self.b / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
         follower, end = self.open(self.b / "log", os.O_RDONLY), time.monotonic() + SECONDS
+        read = harness.read_once if ARE_FOLLOWERS_DIRECT else os.pread
         steps = ((0.0005, lambda: os.write(log, b"x" * 499 + b"\n")),
                  *others,
                  (0.001, lambda: self.assertEqual((self.b / "log").read_bytes().count(0), 0)),
-                 (0.001, lambda: self.assertEqual(os.pread(follower, 1 << 18, 0).count(0), 0)))
+                 (0.001, lambda: self.assertEqual(read(follower, 1 << 18, 0).count(0), 0)))
 
         def work(who):
             pause, step = steps[who]
@@ -61,6 +65,25 @@ class Logs(harness.SharedCase):
 
     def test_a_log_that_is_truncated_elsewhere_shows_no_zeros(self):
         self.follow_a_log_beside((0.1, lambda: os.truncate(self.a / "log", 0)))
+
+    @unittest.skipUnless(ARE_FOLLOWERS_DIRECT, "docs/reference/linux.md, K5")
+    def test_a_follower_that_the_appender_preempts_gets_no_zeros(self):
+        """Only a kernel with preempt=full stops a reader between its page and the size."""
+        log = self.open(self.b / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+        os.write(log, b"line\n")
+        follower, end = self.open(self.b / "log", os.O_RDONLY), time.monotonic() + SECONDS
+
+        def work(who):
+            os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
+            while time.monotonic() < end:
+                if who == 0:
+                    os.write(log, b"line\n")
+                    time.sleep(random.uniform(0.0003, 0.0007))
+                for _ in range(100 * who):
+                    self.assertNotIn(0, os.read(follower, 256))
+                    os.lseek(follower, -1, os.SEEK_CUR)
+
+        harness.together(work, seconds=self.seconds)
 
     @harness.slow
     def test_a_log_that_is_cut_within_a_page_elsewhere_shows_no_zeros(self):

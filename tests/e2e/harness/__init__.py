@@ -57,6 +57,8 @@ QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
 ALONE = os.environ.get("PLUMERIA_ALONE") == "1"
 CONTAINED = os.environ.get("PLUMERIA_CONTAINED") == "1"
 WATCHED = os.environ.get("PLUMERIA_WATCHED") == "1"
+# Whether a changing file is read through direct handles (docs/design/kernel.md, "Changing files").
+HAS_DIRECT_READERS = "fuse_readers_cached" not in os.environ.get("PLUMERIA_FAULT", "")
 SURVIVE = os.environ.get("PLUMERIA_SURVIVE") == "1"
 BUSY = int(os.environ.get("PLUMERIA_BUSY", 0))
 CLONE_NEWPID = 0x20000000
@@ -703,6 +705,16 @@ def nobody():
         os.seteuid(0)
         os.setegid(0)
         os.setgroups(groups)
+
+
+def read_once(fd, size, offset):
+    """Like os.pread(), which hides EINTR by repeating the call. This raises InterruptedError."""
+    libc, buffer = ctypes.CDLL(None, use_errno=True), ctypes.create_string_buffer(size)
+    libc.pread.restype = ctypes.c_ssize_t
+    length = libc.pread(fd, buffer, ctypes.c_size_t(size), ctypes.c_int64(offset))
+    if length < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return buffer.raw[:length]
 
 
 class Hands:

@@ -38,6 +38,7 @@ class CachedFiles:
         for name in names:
             with open(there / name, "wb", buffering=0) as file:
                 file.write(OLD * (SIZE // 4))
+                os.utime(file.fileno(), (1, 1))  # A changing file is read without the cache.
                 os.fsync(file.fileno())
             self.probes[name] = self.hold(here / name)
         self.warm()

@@ -40,6 +40,7 @@ class Served(harness.SharedCase):
 
     def test_the_pages_of_a_large_file_are_not_kept_twice(self):
         os.pwrite(self.open(self.b / "f", os.O_WRONLY | os.O_CREAT), CONTENT, FAR)
+        os.utime(self.b / "f", (1, 1))  # A changing file is read without the page cache.
         before = clean_data(self.mounts[0])
         with open(self.a / "f", "rb", buffering=0) as file:
             file.seek(FAR)

@@ -25,15 +25,17 @@ from harness.inotify import Watcher
 
 BYSTANDER = 4242  # a user, and a group
 GROWTH_MAX = 768  # MiB, with the default cache of 256 MiB
+MANY_GROUPS = range(10**9, 10**9 + 65_536)
 HANG = 20  # seconds that the bystander must never wait, however busy the machine is
+mappings = []  # of the process that store_into_new_file() has run in
 
 
-def as_user(uid, directory, work, *arguments):
+def as_user(uid, directory, work, *arguments, groups=()):
     def become():
         _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
         os.chdir(directory)
-        os.setgroups([])
+        os.setgroups(groups)
         os.setgid(uid)
         os.setuid(uid)
         work(*arguments)
@@ -132,6 +134,42 @@ def flood_with_changes():
     for _ in range(30_000):
         os.mknod("n" * 255)
         os.unlink("n" * 255)
+
+
+def read_truncate_and_sleep(name):
+    """The daemon looks at such a caller for its credentials, and for its replies in flight."""
+    with open(f"{name}.own", "wb") as own:
+        own.truncate(1)
+    pathlib.Path(name).read_bytes()
+    signal.pause()
+
+
+def start_readers(names):
+    greed.start_threads(len(names), lambda number: read_truncate_and_sleep(names[number]))
+    signal.pause()
+
+
+def have_many_descriptors_and_mappings(name):
+    with contextlib.suppress(OSError):
+        for _ in range(500_000):
+            os.dup(2)
+    for fd in range(3, 100):
+        with contextlib.suppress(OSError):
+            os.close(fd)
+    held = [mmap.mmap(-1, 1) for _ in range(50_000)]
+    read_truncate_and_sleep(name)
+    del held
+
+
+def store_into_new_file(path):
+    file = greed.new_file(path)
+    os.ftruncate(file, 1)
+    mappings.append(mmap.mmap(file, 0))
+    mappings[-1][0] = 1
+
+
+def keep_inotify_instance():
+    ctypes.CDLL(None).inotify_init()
 
 
 def cpu_time(pid):
@@ -300,6 +338,65 @@ class Neighbours(harness.Case):
         self.start_greedy(connect)
         self.assertTrue(done.wait(120))
         self.world.mount(self.server, "c")
+        self.judge()
+
+    def check_callers(self, count, start_callers, *options):
+        """start_callers(names) has each name read. The other mount then changes those files."""
+        self.start(*options)
+        names = [str(number) for number in range(count)]
+        for name in names:
+            (self.b / "greedy" / name).write_bytes(b"x")
+            os.utime(self.b / "greedy" / name, (1, 1))  # So it is read through the page cache.
+        for process in start_callers(names):
+            self.addCleanup(process.kill)
+        self.eventually(lambda: len(os.listdir(self.a / "greedy")) == 2 * count, 200, "all read")
+        time.sleep(1.5)  # The daemon sweeps its old replies.
+        for name in names:
+            (self.b / "greedy" / name).write_bytes(b"yy")
+            self.assertEqual((self.a / "greedy" / name).read_bytes(), b"yy")
+        self.judge()
+        self.assertLess(max(one.longest.value for one in self.bystanders), harness.limit(5))
+
+    def test_threads_with_many_groups(self):
+        self.check_callers(1500, lambda names: [
+            as_user(NOBODY, self.a / "greedy", start_readers, names, groups=MANY_GROUPS)])
+
+    def test_processes_with_many_groups_and_a_user_for_each(self):
+        """As root in a container can start them."""
+        self.check_callers(300, lambda names: [
+            as_user(100_000 + int(name), self.a / "greedy", read_truncate_and_sleep, name,
+                    groups=MANY_GROUPS) for name in names], "-o", "idmap")
+
+    def test_callers_with_many_descriptors_and_mappings(self):
+        self.check_callers(4, lambda names: [
+            as_user(NOBODY, self.a / "greedy", have_many_descriptors_and_mappings, name)
+            for name in names], "-o", "events")
+
+    def test_a_caller_that_is_stuck_in_execve(self):
+        """It closes a file of a stopped mount. Linux 6.12 then blocks readers of some files in
+        /proc, and 7.3 does not. So tests/vm/suite runs this test too."""
+        self.start("-o", "events")
+        stopped = self.world.mount(self.server, "c")
+        (self.b / "greedy/read").write_bytes(b"x")
+        os.utime(self.b / "greedy/read", (1, 1))
+        caller, looker = self.hands(), self.hands()
+        caller.do(keep_inotify_instance)
+        caller.do(store_into_new_file, stopped / "greedy/mapped")
+        caller.do(pathlib.Path.read_bytes, self.a / "greedy/read")
+        stopped.signal(signal.SIGSTOP)
+        self.addCleanup(stopped.signal, signal.SIGCONT)
+        caller.begin(os.execv, "/bin/true", ["true"])
+        entry = pathlib.Path(f"/proc/{caller.process.pid}")
+        time.sleep(0.5)
+        looker.begin(pathlib.Path.read_text, entry / "stat")
+        is_blocked = not looker.is_done(0.5)
+        self.assertTrue(is_blocked or harness.KERNEL > (6, 12), "no reader of /proc is blocked")
+        self.assertTrue(caller.process.is_alive())
+        watcher = Watcher(self.a.path, "far")
+        self.addCleanup(watcher.close)
+        os.mknod(self.b / "far/mark")
+        watcher.until_event("CREATE", "far/mark")
+        self.a.take_over()
         self.judge()
 
     def stall_reader(self, how):

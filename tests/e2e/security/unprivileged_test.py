@@ -3,6 +3,7 @@
 
 Distributions let users open /dev/fuse. These tests bind such a node in their own mount namespace.
 """
+import errno
 import os
 import pathlib
 import signal
@@ -73,6 +74,34 @@ class Unprivileged(Coherence, UserCase):
         log = (self.home / ".local/state/plumeria.log").read_text()
         self.assertEqual(log.count("all is written"), 5)
         self.assertNotRegex(log, "warning|error|nice")
+
+    def test_no_socket_is_made_in_a_directory_that_others_can_change(self):
+        sockets = pathlib.Path(os.environ["PLUMERIA_RUN"])
+        sockets.mkdir(exist_ok=True)
+        os.chown(sockets, NOBODY - 1, 0)
+        sockets.chmod(0o777)
+        self.assertIn("other users can change it", self.mount(self.store, "m").messages())
+        self.assertEqual(list(sockets.glob("*.sock")), [])
+
+    def test_a_daemon_that_cannot_reach_its_mount_shows_no_zeros_after_a_truncation(self):
+        (self.home / "fuse.conf").write_text("user_allow_other\n")
+        self.world.mount_options = ("-o", "allow_other")
+        a, b = self.pair()
+        (a / "f").write_bytes(b"old line\n" * 1000)
+        cached = self.open(a / "f", os.O_RDONLY)
+        other = self.open(b / "f", os.O_WRONLY)
+        os.ftruncate(other, 5000)
+        self.assertEqual(len(harness.read_once(cached, 9000, 0)), 5000)
+        self.addCleanup(a.path.chmod, 0o777)
+        a.path.chmod(0)
+        os.ftruncate(other, 3)
+        try:
+            self.assertEqual(harness.read_once(cached, 9000, 0), b"old")
+        except OSError as error:
+            self.assertEqual(error.errno, errno.EIO)
+        os.utime(other, (1, 1))
+        if harness.KERNEL >= (6, 6):
+            self.assertEqual((a / "f").read_bytes(), b"old")
 
     def test_others_get_in_only_on_request(self):
         mount = self.mount(self.store, "private")

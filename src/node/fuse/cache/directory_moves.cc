@@ -135,11 +135,13 @@ bool DirectoryMoves::has_bystander(std::uint32_t caller) const {
 // Whether a thread that has recently renamed is waiting for a CPU. It may be holding the kernel's
 // rename mutex, and sends no request by which the daemon would notice that.
 bool DirectoryMoves::is_a_renamer_starved() {
-  return std::ranges::any_of(renamers_, [this](auto& entry) {
+  int looks = 0;
+  return std::ranges::any_of(renamers_, [&](auto& entry) {
     auto& [thread, renamer] = entry;
     const Duration age = kernel_.now() - renamer.at;
     if (thread == 0) return age < cache_timeout_max && has_bystander(0);
-    const auto state = age < history_timeout ? state_of(thread) : std::nullopt;
+    if (age >= history_timeout || ++looks > looks_in_a_step_max) return false;
+    const auto state = state_of(thread);
     if (!state || state->activity != ThreadState::Activity::runnable) return false;
     if (!renamer.cpu_time) renamer.cpu_time = state->cpu_time;
     return state->cpu_time && *state->cpu_time - *renamer.cpu_time < reader_timeout;

@@ -59,6 +59,8 @@ void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
   dentries.forget(inode);
   attributes.forget(inode);
   kernel.retained.dropped(inode);
+  kernel.handles.forget(inode);
+  pages.forget(inode);
   sizes.forget(inode);
   gates.forget(inode);
   pruner.forget(inode);

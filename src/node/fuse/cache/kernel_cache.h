@@ -10,7 +10,7 @@
 //   permissions   KnownInodes                   KernelPermissions, Reloader
 //   sizes         SizeBelief                    KernelSizes, Reloader
 //   pages         PageGate, OpenHandles,        RequestGates, PageCache, LeaseInvalidation
-//                 ContendedFiles, RetainedPages
+//                 RetainedPages
 //
 // Threads    The executor's.
 // Ownership  Borrows the connection and the operations, which outlive it.

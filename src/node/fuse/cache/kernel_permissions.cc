@@ -77,6 +77,7 @@ Task<void> KernelPermissions::confirm_when_taken(fs::Attributes file, std::uint3
 void KernelPermissions::locked_by(Request& request, fs::InodeNumber inode) {
   request.caller.checked = kernel_.inodes.checked_against(inode);
   kernel_.passed_barrier(inode);
+  sizes_.is_settled(inode);
 }
 
 // A CREATE that has found an existing file is no barrier, because its caller does not lock that

@@ -22,7 +22,8 @@ std::uint32_t setter_of(const Request& request) {
 KernelSizes::KernelSizes(KernelState& kernel, RequestGates& gates)
     : kernel_(kernel),
       gates_(gates),
-      reloader_(kernel, std::bind_front(&KernelSizes::size_replied, this)) {}
+      reloader_(kernel, std::bind_front(&KernelSizes::size_replied, this),
+                std::bind_front(&KernelSizes::is_settled, this)) {}
 
 void KernelSizes::entry_replied(const fs::Attributes& attributes, bool is_new) {
   if (!S_ISREG(attributes.mode)) {
@@ -38,21 +39,31 @@ void KernelSizes::size_replied(fs::InodeNumber inode, std::uint64_t size) {
   if (SizeBelief* belief = sizes_.find(inode)) belief->told(size);
 }
 
-void KernelSizes::will_be(const Request& request, std::uint64_t size) {
-  SizeBelief* belief = sizes_.find(request.inode);
-  if (belief == nullptr || belief->settled() == size) return;
-  belief->will_be(setter_of(request), size);
-  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::raises_size, request.inode,
-                         {0, size});
-  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, request.inode);
+void KernelSizes::unsettle(fs::InodeNumber inode, std::uint32_t thread) {
+  unsettled_[inode] = thread;
+  if (thread != 0) unsettled_by_[thread] = inode;
+  if (reloader_.is_reloading(inode)) overtaken_.insert(inode);
+}
+
+// Even a reply with the size that the kernel has sets it again, over a correction in between.
+void KernelSizes::will_be(const Request& request, const fs::Attributes& file) {
+  SizeBelief* belief = sizes_.find(file.inode);
+  if (belief == nullptr) return;
+  unsettle(file.inode, request.thread);
+  if (belief->settled() != file.size) {
+    kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, file.inode);
+  }
+  belief->will_be(setter_of(request), file.size);
+}
+
+void KernelSizes::write_failed(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t offset) {
+  unsettle(inode, thread);
+  if (may_be_less(inode, offset)) size_replied(inode, offset);
 }
 
 void KernelSizes::will_be_at_least(const Request& request, std::uint64_t end) {
   overshooting_.erase(request.inode);
-  // This is recorded even for a write within the present size. If the size is lowered before the
-  // caller takes the reply, the kernel raises it to `end` again.
-  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::raises_size, request.inode,
-                         {0, end});
+  unsettle(request.inode, request.thread);
   SizeBelief* belief = sizes_.find(request.inode);
   if (belief == nullptr || !belief->may_be_less_than(end)) return;
   belief->will_be_at_least(setter_of(request), end);
@@ -85,19 +96,31 @@ Task<void> KernelSizes::look_for_overshoot(fs::InodeNumber inode) {
   }
 }
 
-bool KernelSizes::may_be_raised(fs::InodeNumber inode, std::uint64_t size) {
-  return overshooting_.contains(inode) ||
-         kernel_.in_flight.any(kernel_.now(), Effect::raises_size, inode, {size, Range::no_end},
-                               reply_timeout);
+bool KernelSizes::may_be_raised(fs::InodeNumber inode) const {
+  return overshooting_.contains(inode) || unsettled_.contains(inode);
 }
 
+bool KernelSizes::awaits_starved_caller(fs::InodeNumber inode) const {
+  const auto file = unsettled_.find(inode);
+  if (file == unsettled_.end() || file->second == 0 || !reloader_.is_kept_out(inode)) return false;
+  return state_of(file->second).value_or(ThreadState()).activity == ThreadState::Activity::runnable;
+}
+
+// A thread can send a READ in the middle of a write(2), for a fault on its buffer. The callers of
+// FSYNC and LSEEK have the inode locked.
 void KernelSizes::heard_from(const Request& request) {
   if (SizeBelief* belief = sizes_.find(request.inode)) belief->heard_from(request.thread);
+  const auto last = unsettled_by_.find(request.thread);
+  if (last != unsettled_by_.end() && request.opcode != FUSE_READ) is_settled(last->second);
+  if (request.opcode == FUSE_FSYNC || request.opcode == FUSE_LSEEK) is_settled(request.inode);
 }
 
 void KernelSizes::is_settled(fs::InodeNumber inode) {
   overshot_.erase(inode);
-  kernel_.in_flight.taken(Effect::raises_size, inode);
+  if (const auto file = unsettled_.extract(inode)) {
+    const auto last = unsettled_by_.find(file.mapped());
+    if (last != unsettled_by_.end() && last->second == inode) unsettled_by_.erase(last);
+  }
   settle(inode);
 }
 
@@ -105,15 +128,16 @@ void KernelSizes::settle(fs::InodeNumber inode) {
   if (SizeBelief* belief = sizes_.find(inode)) belief->heard_from(belief->waits_for());
 }
 
-// A caller that is blocked has set the size if its request was a truncation. A writer may block
-// before it raises the size, because some kernels first invalidate the pages of a direct WRITE.
-void KernelSizes::seems_settled(fs::InodeNumber inode) {
+// A caller does not sleep between the reply to a SETATTR or LINK and setting the size. A writer may
+// block in between, because some kernels first invalidate its pages. It may also be waiting for
+// the reply to the next part of its call, so even its other sleep only raises the lower bound.
+void KernelSizes::look_at_caller(fs::InodeNumber inode) {
   const SizeBelief* belief = sizes_.find(inode);
-  if (belief == nullptr || belief->waits_for() == 0) return;
-  if (belief->waits_for_setter() ||
-      !kernel_.in_flight.any_even_if_blocked(kernel_.now(), Effect::sets_size, inode)) {
-    settle(inode);
-  }
+  if (belief == nullptr || belief->waits_for() == 0 || belief->waits_for() == UINT32_MAX) return;
+  const std::optional<ThreadState> state = state_of(belief->waits_for());
+  if (!state || state->activity == ThreadState::Activity::runnable) return;
+  if (belief->waits_for_setter()) return is_settled(inode);
+  if (state->activity == ThreadState::Activity::idle) settle(inode);
 }
 
 const SizeBelief* KernelSizes::belief_about(fs::InodeNumber inode) const {
@@ -140,17 +164,18 @@ bool KernelSizes::may_be_believed(fs::InodeNumber inode, std::uint64_t size) con
   return may_be_less(inode, size + 1) && (size == 0 || may_be_more(inode, size - 1));
 }
 
-// Waits briefly for a reply in flight that sets the size. One that can only raise the size is not
-// waited for, because extend() achieves the same sooner.
+bool KernelSizes::awaits_setter(fs::InodeNumber inode) const {
+  const SizeBelief* belief = sizes_.find(inode);
+  return belief != nullptr && belief->waits_for_setter();
+}
+
+// Tries to find proof for a reply in flight that sets the size. One that can only raise the size is
+// not waited for, because extend() achieves the same sooner.
 Task<void> KernelSizes::wait_for_setter(fs::InodeNumber inode) {
-  const auto is_taken = [this, inode] {
-    const SizeBelief* belief = sizes_.find(inode);
-    if (belief == nullptr || belief->waits_for() == 0) return true;
-    if (kernel_.is_in_flight(Effect::sets_size, inode)) return !belief->waits_for_setter();
-    seems_settled(inode);
-    return true;
-  };
-  (void)co_await kernel_.connection.poll(stuck_timeout, is_taken);
+  look_at_caller(inode);
+  if (awaits_setter(inode)) co_await reloader_.pass_barrier(inode);
+  // It may have set the size, and be waiting for a READ's page with the inode locked.
+  if (awaits_setter(inode)) (void)co_await reload(inode, ReloadBy::peek);
 }
 
 // Cutting pages off is dangerous beside a write(2) through a cached handle. If the page into which
@@ -164,7 +189,7 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
   co_await look_for_overshoot(inode);
   if (may_be_more(inode, attributes.size)) {
     const PageGate* gate = gates_.find(inode);
-    if (!may_be_raised(inode, attributes.size) && !awaits_appender(inode) &&
+    if (!may_be_raised(inode) && !awaits_appender(inode) &&
         (!kernel_.handles.has_cached_writer(inode) || insists)) {
       if (gate == nullptr || !gate->writing()) {
         (void)co_await reload(inode, reloader_.best_way_to(inode));
@@ -205,10 +230,14 @@ Task<Reloader::Outcome> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) 
   const Reloader::Outcome outcome = co_await reloader_.reload(inode, by);
   const std::optional<std::uint64_t> size = outcome.size;
   gates_.disturb(inode);
+  const bool is_overtaken = overtaken_.contains(inode);
+  if (!reloader_.is_reloading(inode)) overtaken_.erase(inode);
+  if (!size || is_overtaken) co_return outcome;
   // The SETATTR had the inode locked, so everybody who was changing the size before has finished.
-  if (size && by == ReloadBy::setattr) is_settled(inode);
+  if (by == ReloadBy::setattr) is_settled(inode);
   SizeBelief* belief = sizes_.find(inode);
-  if (size && belief != nullptr && !overshooting_.contains(inode)) belief->is(*size);
+  // The bounds go on including the size that a setter is about to set.
+  if (belief != nullptr && (!may_be_raised(inode) || awaits_setter(inode))) belief->is(*size);
   co_return outcome;
 }
 
@@ -217,32 +246,26 @@ Task<void> KernelSizes::wait_for_reload(fs::InodeNumber inode) {
   (void)co_await kernel_.connection.poll(reply_timeout, is_over);
 }
 
-// Whether a revoke has to wait for a writer that has yet to raise the kernel's size, and that may
-// be asleep on a page which a READ has locked. If that READ were answered only under the next lock,
-// the raise would undo the correction of a size that another mount has truncated meanwhile.
+// Whether a revoke had better pass a barrier first. Under the next lock a READ might have to wait
+// for one, and the barrier for a writer that sleeps on the READ's page. That READ would then fail.
 bool KernelSizes::awaits_writer(fs::InodeNumber inode) {
   const PageGate* gate = gates_.find(inode);
-  if (gate == nullptr || !gate->dropping_for_revoke() || !gate->may_read()) return false;
-  if (!gate->may_have_pages()) return false;
-  // The readers are looked at first, because one that has unlocked its page has woken the writer.
-  const bool has_locked_pages =
-      !gate->reads().empty() || kernel_.is_in_flight(Effect::fills_pages, inode);
-  return has_locked_pages
-             ? kernel_.in_flight.any_even_if_blocked(kernel_.now(), Effect::raises_size, inode)
-             : kernel_.is_in_flight(Effect::raises_size, inode);
+  return gate != nullptr && gate->dropping_for_revoke() && gate->may_read() &&
+         gate->may_have_pages() && unsettled_.contains(inode);
 }
 
 bool KernelSizes::is_still(fs::InodeNumber inode) {
-  return !reloader_.is_cutting(inode) && !kernel_.is_in_flight(Effect::sets_size, inode) &&
-         !awaits_writer(inode);
+  return !reloader_.is_cutting(inode) && !kernel_.is_in_flight(Effect::sets_size, inode);
 }
 
 Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
   (void)co_await kernel_.wait_until_taken(Effect::sets_size, inode);
-  seems_settled(inode);
+  look_at_caller(inode);
+  if (awaits_writer(inode)) co_await reloader_.pass_barrier(inode);
   const auto is_done = [this, inode] {
     kernel_.connection.drain_waiting();
-    if (!reloader_.is_cutting(inode) && !awaits_writer(inode)) return true;
+    const bool is_behind_writer = awaits_writer(inode) && reloader_.awaits_barrier(inode);
+    if (!reloader_.is_cutting(inode) && !is_behind_writer) return true;
     if (!gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked_reads());
     return false;
   };
@@ -302,7 +325,7 @@ void KernelSizes::misplaced_append(fs::InodeNumber inode) {
 void KernelSizes::forget(fs::InodeNumber inode) {
   sizes_.erase(inode);
   is_up_to_date(inode);
-  overshot_.erase(inode);
+  is_settled(inode);
   late_readers_.erase(inode);
 }
 
@@ -319,6 +342,7 @@ void KernelSizes::restore(const SavedSize& saved) {
   belief.told(saved.most);
   sizes_.put(saved.inode, belief);
   revoked(saved.inode);
+  unsettle(saved.inode, /*thread=*/0);
 }
 
 }  // namespace plumeria::fuse

@@ -6,8 +6,10 @@
 // the size before they reply. A notification can raise it. Lowering it takes a reload (Reloader),
 // at which the kernel also *cuts* the cached pages beyond the new end off.
 //
-// All sizes are in bytes.
-//
+// Invariant  A reply to a WRITE, FALLOCATE, SETATTR or LINK makes its file *unsettled*, because the
+//            kernel sets the size only when the caller runs again. Until there is proof of that,
+//            the upper bound does not fall. Neither elapsed time nor CPU time is such a proof.
+// Units      All sizes are in bytes.
 // Threads    The executor's.
 // Ownership  Borrows the arguments of its constructor.
 #pragma once
@@ -34,9 +36,11 @@ class KernelSizes {
   void entry_replied(const fs::Attributes& attributes, bool is_new);
   // A reply has this size, which the kernel may either take or ignore.
   void size_replied(fs::InodeNumber inode, std::uint64_t size);
-  // When the caller takes this reply, the kernel sets its size to `size`, or raises it to `end`.
-  void will_be(const Request& request, std::uint64_t size);
+  // When the caller takes this reply, the kernel takes the file's size, or raises it to `end`.
+  void will_be(const Request& request, const fs::Attributes& file);
   void will_be_at_least(const Request& request, std::uint64_t end);
+  // For a WRITE at `offset` that fails. The call's earlier WRITEs may yet raise the size.
+  void write_failed(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t offset);
   // For an append after another mount has truncated the file. Its reply is going to raise the
   // kernel's size to `end`, which is beyond the true end. This queues a thread behind the appender
   // to set the true size afterwards. No size counts as exact until will_be_at_least() is called for
@@ -59,10 +63,6 @@ class KernelSizes {
   bool is_exact(fs::InodeNumber inode, std::uint64_t size) const {
     return !may_be_more(inode, size) && !may_be_less(inode, size);
   }
-  // Whether a reply in flight may yet raise the kernel's size above `size`, undoing a correction.
-  bool may_be_raised(fs::InodeNumber inode, std::uint64_t size);
-  // Whether the thread that will_overshoot() has queued is still waiting behind the appender.
-  bool awaits_appender(fs::InodeNumber inode) const;
   // Whether `size` lies within the bounds of the kernel's size.
   bool may_be_believed(fs::InodeNumber inode, std::uint64_t size) const;
 
@@ -82,6 +82,9 @@ class KernelSizes {
   // Waits until no reload of the file is running, for reply_timeout at most. It is called before a
   // reply that changes the size, because a reload that ended later would bring the old size back.
   Task<void> wait_for_reload(fs::InodeNumber inode);
+
+  // Whether a correction is queued behind a caller that is only waiting for a CPU.
+  bool awaits_starved_caller(fs::InodeNumber inode) const;
 
   // For a drop: whether no reply in flight is about to set the size, and no pages remain to be cut
   // off. A cut that came after the revoke would hit pages that were read under the next lock.
@@ -137,7 +140,7 @@ class KernelSizes {
   void forget(fs::InodeNumber inode);
   void pack() { sizes_.pack(); }
 
-  // For a take-over. restore() treats the file as revoked.
+  // For a take-over. restore() treats the file as revoked and unsettled.
   std::vector<SavedSize> save() const;
   void restore(const SavedSize& saved);
 
@@ -157,7 +160,11 @@ class KernelSizes {
   // Null if there is nothing to correct, for example because the inode is no regular file.
   const SizeBelief* belief_about(fs::InodeNumber inode) const;
   void settle(fs::InodeNumber inode);
-  void seems_settled(fs::InodeNumber inode);
+  void unsettle(fs::InodeNumber inode, std::uint32_t thread);
+  void look_at_caller(fs::InodeNumber inode);
+  bool may_be_raised(fs::InodeNumber inode) const;
+  bool awaits_appender(fs::InodeNumber inode) const;
+  bool awaits_setter(fs::InodeNumber inode) const;
   bool awaits_writer(fs::InodeNumber inode);
   Task<void> look_for_overshoot(fs::InodeNumber inode);
   Task<void> wait_for_setter(fs::InodeNumber inode);
@@ -170,6 +177,10 @@ class KernelSizes {
   // The files that may_be_outdated(), that may_have_grown(), and whose append is between
   // will_overshoot() and will_be_at_least().
   NumberSet<fs::InodeNumber> outdated_, grown_, overshooting_;
+  // The unsettled files, each with the thread that has had its last reply, or 0; and the reverse.
+  absl::flat_hash_map<fs::InodeNumber, std::uint32_t> unsettled_;
+  absl::flat_hash_map<std::uint32_t, fs::InodeNumber> unsettled_by_;
+  NumberSet<fs::InodeNumber> overtaken_;  // They have become unsettled during a reload.
   // The argument `end` of will_overshoot(), until is_settled().
   std::map<fs::InodeNumber, std::uint64_t> overshot_;
   // For each file with late readers, the time by which their READs had been answered.

@@ -10,7 +10,6 @@
 #include <string_view>
 
 #include "file_system/fs/operations.h"
-#include "node/fuse/cache/policy/contended_files.h"
 #include "node/fuse/cache/policy/inode_names.h"
 #include "node/fuse/cache/policy/known_inodes.h"
 #include "node/fuse/cache/policy/old_files.h"
@@ -130,7 +129,6 @@ class KernelState {
   NumberSet<fs::InodeNumber> once_old;
   RecentNames recent_names;
   OpenHandles handles;
-  ContendedFiles contended;
   RetainedPages retained;
   RepliesInFlight in_flight{state_of};
   CacheStatistics statistics;

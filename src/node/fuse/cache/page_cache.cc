@@ -16,6 +16,7 @@ namespace {
 
 constexpr std::uint32_t rounds_without_pause = 2;
 constexpr std::uint32_t late_cuts_max = 8;
+constexpr std::uint32_t revokes_worth_a_warning = 20;
 
 }  // namespace
 
@@ -78,6 +79,7 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   }
   if (!is_revoke) co_await wait_for_revoke(inode);
   if (what.attributes) sizes_.revoked(inode);
+  if (what.attributes) kernel_.handles.revoked(inode);
   if (is_revoke) {
     gate.end_drop();
   } else {
@@ -86,10 +88,13 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   co_return has_invalidated;
 }
 
+void PageCache::written(fs::InodeNumber inode) {
+  const auto found = revokes_.find(inode);
+  if (found != revokes_.end() && found->second < revokes_worth_a_warning) revokes_.erase(found);
+}
+
 void PageCache::note_contention(fs::InodeNumber inode) {
-  kernel_.contended.revoked(kernel_.now(), inode, gates_[inode]);
-  if (!kernel_.handles.may_be_mapped(inode)) return;
-  if (!kernel_.contended.revoked_from_reader(kernel_.now(), inode)) return;
+  if (!kernel_.handles.may_be_mapped(inode) || ++revokes_[inode] != revokes_worth_a_warning) return;
   log_warning(absl::StrCat(absl::Utf8SafeCEscape(kernel_.path_of(inode)),
                            ": reading is slow, because the file is open O_RDWR here, and so its "
                            "pages cannot be shared with other machines; open it O_RDONLY if it is "
@@ -258,6 +263,14 @@ Task<void> PageCache::wait_until_discarded(fs::InodeNumber inode) {
 bool PageCache::may_have_dirty_pages(fs::InodeNumber inode) {
   const PageGate* gate = kernel_.handles.may_be_mapped(inode) ? gates_.find(inode) : nullptr;
   return gate != nullptr && gate->may_have_cached();
+}
+
+// For a file without blocks, programs such as tar(1) do not ask where the data are.
+fs::Attributes PageCache::with_dirty_pages(fs::Attributes file) {
+  if (file.blocks == 0 && file.size > 0 && may_have_dirty_pages(file.inode)) {
+    file.blocks = page_size / 512;
+  }
+  return file;
 }
 
 Task<void> PageCache::flush(fs::InodeNumber inode, Range range) {

@@ -56,6 +56,8 @@ class PageCache {
   Task<void> flush(fs::InodeNumber inode, Range range);
   // Whether a mapping on this machine may have made pages dirty.
   bool may_have_dirty_pages(fs::InodeNumber inode);
+  // The attributes for a reply: a file that may_have_dirty_pages() has at least one block.
+  fs::Attributes with_dirty_pages(fs::Attributes file);
 
   // To be called between the end of a WRITE and its reply. Invalidates the pages that may lack its
   // `bytes`, which were written to the range `where_it_went` of the file. Returns false if the
@@ -84,6 +86,8 @@ class PageCache {
   // To be called before the reply to an OPEN or CREATE, and before that to a RELEASE.
   void opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags, std::uint32_t uid);
   void closed(fs::InodeNumber inode, fs::HandleId handle);
+  void written(fs::InodeNumber inode);  // for each WRITE
+  void forget(fs::InodeNumber inode) { revokes_.erase(inode); }
 
   NewFiles& new_files() { return new_files_; }
   PendingWrites& pending_writes() { return pending_writes_; }
@@ -116,6 +120,8 @@ class PageCache {
   std::set<fs::InodeNumber> discard_at_release_;
   // The files under watch_partial_hole(). The value is true once a page has been written back.
   std::map<fs::InodeNumber, bool> holes_;
+  // How often each file with an O_RDWR handle has lost its pages since this mount has written it.
+  std::map<fs::InodeNumber, std::uint32_t> revokes_;
   Event changed_;  // notified when a file leaves `settling_` or `to_discard_`
 };
 

@@ -35,9 +35,10 @@ fs::Attributes empty_directory(fs::InodeNumber inode, std::uint32_t permissions)
 
 }  // namespace
 
-Reloader::Reloader(KernelState& kernel, OnAnswer on_answer)
+Reloader::Reloader(KernelState& kernel, OnAnswer on_answer, OnBarrier on_barrier)
     : kernel_(kernel),
       on_answer_(std::move(on_answer)),
+      on_barrier_(std::move(on_barrier)),
       directory_name_(random_name()),
       directory_(empty_directory(private_directory, 0500)) {}
 
@@ -80,6 +81,8 @@ Task<void> Reloader::wait_for(std::shared_ptr<Reload> reload) {
     if (asleep > (reload->is_looked_up ? Duration() : reply_timeout)) break;
   }
   reload->is_wanted = false;
+  // Linux makes a file system read-only only while nobody is changing a file of it.
+  if (reload->call->is_done() && reload->call->error() == EROFS) on_barrier_(reload->inode);
 }
 
 Task<Reloader::Outcome> Reloader::reload(fs::InodeNumber inode, ReloadBy by) {
@@ -88,6 +91,7 @@ Task<Reloader::Outcome> Reloader::reload(fs::InodeNumber inode, ReloadBy by) {
   Outcome outcome{.is_reached = reload->is_looked_up};
   const fs::Attributes* cached = reload->progress.has_result ? &reload->progress.result : nullptr;
   const bool is_done = reload->call->is_done();
+  is_failing_ = is_done && !outcome.is_reached;
   if (by == ReloadBy::peek && cached != nullptr) {
     outcome.size = cached->size;
   } else if (const std::optional<fs::Attributes>& sent = reload->sent) {
@@ -98,7 +102,8 @@ Task<Reloader::Outcome> Reloader::reload(fs::InodeNumber inode, ReloadBy by) {
     }
   } else if (!is_done && !reload->is_looked_up && !kernel_.connection.has_ended()) {
     kernel_.report_expired_wait(inode, "the root directory, to correct size or mode");
-  } else if (is_done && !reload->route && kernel_.inodes.contains(inode)) {
+  } else if (is_done && !reload->route && kernel_.inodes.contains(inode) &&
+             reload->call->error() != EROFS) {
     // Only a failed reload by name is reported. One by route can fail for harmless reasons: the
     // inode is being evicted, or the daemon may not search its path.
     kernel_.report_failure(inode, "correct size or mode", reload->call->error());
@@ -106,11 +111,14 @@ Task<Reloader::Outcome> Reloader::reload(fs::InodeNumber inode, ReloadBy by) {
   co_return outcome;
 }
 
-Task<void> Reloader::pass_barrier(fs::InodeNumber inode) {
-  const bool is_queued = std::ranges::any_of(reloads_, [inode](const auto& one) {
+bool Reloader::awaits_barrier(fs::InodeNumber inode) const {
+  return std::ranges::any_of(reloads_, [inode](const auto& one) {
     return one->inode == inode && one->by == ReloadBy::barrier && !one->call->is_done();
   });
-  if (!is_queued) co_await wait_for(start(inode, ReloadBy::barrier));
+}
+
+Task<void> Reloader::pass_barrier(fs::InodeNumber inode) {
+  if (!awaits_barrier(inode)) co_await wait_for(start(inode, ReloadBy::barrier));
 }
 
 // The kernel may evict a dentry that is not in use, so this is repeated after stall_max.
@@ -200,6 +208,7 @@ Task<void> Reloader::answer(Request request) {
     replies.with(request, encode_entry(directory_, {.name = for_ever}));
   } else if (request.opcode == FUSE_SETATTR && reload->by == ReloadBy::barrier) {
     kernel_.passed_barrier(reload->inode);
+    on_barrier_(reload->inode);
     replies.failed(request, EAGAIN);
   } else if (asks_for_file && reload->is_wanted) {
     co_await answer_with_file(request, reload);

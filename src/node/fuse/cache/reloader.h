@@ -37,7 +37,9 @@ class Reloader {
 
   // `on_answer` is called before each reply to a reload from which the kernel may take a size.
   using OnAnswer = std::function<void(fs::InodeNumber, std::uint64_t size)>;
-  Reloader(KernelState& kernel, OnAnswer on_answer);
+  // `on_barrier` is called when no earlier caller can have the inode locked any more.
+  using OnBarrier = std::function<void(fs::InodeNumber)>;
+  Reloader(KernelState& kernel, OnAnswer on_answer, OnBarrier on_barrier);
 
   struct Outcome {
     bool is_reached = false;  // The thread has reached the inode, and the daemon has answered it.
@@ -56,6 +58,9 @@ class Reloader {
   // Has a thread take the kernel's lock of the inode, and calls KernelState::passed_barrier() when
   // it has. If another caller holds that lock, this returns early, and the thread stays queued.
   Task<void> pass_barrier(fs::InodeNumber inode);
+  bool awaits_barrier(fs::InodeNumber inode) const;
+  // Whether the last reload has failed before it reached its inode.
+  bool is_failing() const { return is_failing_; }
   // Makes the kernel cache the dentry of the private directory, if files have to be reloaded by
   // name. Looking that name up during a reload would need the kernel's lock of the root, which the
   // caller that waits for the reload may be holding.
@@ -106,6 +111,8 @@ class Reloader {
 
   KernelState& kernel_;
   const OnAnswer on_answer_;
+  const OnBarrier on_barrier_;
+  bool is_failing_ = false;
   std::string directory_name_;
   fs::Attributes directory_;
   TimePoint prepared_until_{};

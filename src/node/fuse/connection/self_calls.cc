@@ -25,13 +25,26 @@ int cached_status(const os::FileDescriptor& file, struct statx& status) {
   return ::statx(file.get(), "", flags, STATX_BASIC_STATS, &status) == 0 ? 0 : errno;
 }
 
+// chown(2) without an owner and a group changes nothing, and inotify does not report it. If only
+// this mount is read-only, others may have writers, so the call is made on a writable clone.
+int lock_inode(const os::FileDescriptor& file) {
+  const auto chown = [](const os::FileDescriptor& one) {
+    return ::fchownat(one.get(), "", uid_t(-1), gid_t(-1), AT_EMPTY_PATH) == 0 ? 0 : errno;
+  };
+  if (const int error = chown(file); error != EROFS) return error;
+  constexpr unsigned flags = OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH;
+  const os::FileDescriptor clone(::open_tree(file.get(), "", flags));
+  mount_attr writable{.attr_clr = MOUNT_ATTR_RDONLY};
+  if (::mount_setattr(clone.get(), "", AT_EMPTY_PATH, &writable, sizeof writable) != 0)
+    return EROFS;
+  return chown(clone);
+}
+
 int reload(os::FileDescriptor file, ReloadBy by, ReloadProgress& progress) {
   if (!file) return errno;
   progress.has_file = true;
-  // chown(2) without an owner and a group changes nothing, and inotify does not report it.
-  if ((by == ReloadBy::setattr || by == ReloadBy::barrier) &&
-      ::fchownat(file.get(), "", uid_t(-1), gid_t(-1), AT_EMPTY_PATH) != 0) {
-    return errno;
+  if (by == ReloadBy::setattr || by == ReloadBy::barrier) {
+    if (const int error = lock_inode(file)) return error;
   }
   // This call returns what the reply had, even if the kernel has ignored it.
   struct statx status{};

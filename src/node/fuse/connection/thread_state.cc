@@ -2,9 +2,11 @@
 
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
+#include <dirent.h>
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -15,6 +17,7 @@
 #include <cstdlib>
 #include <fstream>
 #include <iterator>
+#include <map>
 #include <sstream>
 #include <string>
 #include <string_view>
@@ -39,26 +42,78 @@ std::string read_proc(std::uint32_t thread, const char* name) {
   return text;
 }
 
-// The value of one line, other than the first, in the text of /proc/THREAD/status.
-std::string field_of_status(const std::string& text, const char* name) {
-  const std::string head = absl::StrCat("\n", name, ":\t");
-  const std::size_t at = text.find(head);
-  if (at == std::string::npos) return {};
-  const std::size_t begin = at + head.size();
-  return text.substr(begin, text.find('\n', begin) - begin);
-}
+// Rations the long texts of /proc/THREAD/status. With 65,536 supplementary groups one has 722 kB,
+// and takes the kernel 15 ms. Each byte is a debt of time, so that one user's texts take about a
+// twentieth of the reading thread, and all users' a fifth.
+class LongTexts {
+  using Time = std::chrono::steady_clock::time_point;
 
-std::string status_field(std::uint32_t thread, const char* name) {
-  return field_of_status(read_proc(thread, "status"), name);
-}
+ public:
+  bool may_read(std::uint32_t thread) {
+    if (users_.empty()) return true;
+    const Time now = Time::clock::now();
+    std::erase_if(users_, [now](const auto& user) { return user.second <= now; });
+    const auto user = users_.find(user_of(thread));
+    return std::max(all_, user != users_.end() ? user->second : now) < now + credit;
+  }
+  void charge(std::uint32_t thread, std::size_t bytes) {
+    if (bytes < long_from) return;
+    const Time now = Time::clock::now();
+    Time& user = users_[user_of(thread)];
+    user = std::max(user, now) + static_cast<int>(bytes) * 400ns;
+    all_ = std::max(all_, now) + static_cast<int>(bytes) * 100ns;
+  }
 
-std::uint64_t status_mask(std::uint32_t thread, const char* name) {
-  return std::strtoull(status_field(thread, name).c_str(), nullptr, 16);
-}
+ private:
+  static constexpr std::size_t long_from = 8192;
+  static constexpr Duration credit = 1s;
+  static uid_t user_of(std::uint32_t thread) {
+    struct stat entry{};
+    return ::stat(absl::StrCat("/proc/", thread).c_str(), &entry) == 0 ? entry.st_uid : unknown_id;
+  }
 
-std::vector<std::uint32_t> status_ids(std::uint32_t thread, const char* name) {
-  std::istringstream ids(status_field(thread, name));
-  return {std::istream_iterator<std::uint32_t>(ids), std::istream_iterator<std::uint32_t>()};
+  std::map<uid_t, Time> users_;  // when each has paid its debt
+  Time all_{};
+};
+
+// One reading of /proc/THREAD/status. All fields are empty if the thread is hidden or has ended.
+class StatusText {
+ public:
+  explicit StatusText(std::uint32_t thread, Need need = Need::rationed) {
+    thread_local LongTexts ration;
+    is_refused_ = need == Need::rationed && !ration.may_read(thread) &&
+                  ::syscall(SYS_tgkill, ::getpid(), thread, 0) != 0;
+    if (is_refused_) return;
+    text_ += read_proc(thread, "status");
+    ration.charge(thread, text_.size());
+  }
+
+  bool is_refused() const { return is_refused_; }
+  std::string field(const char* name) const {
+    const std::string head = absl::StrCat("\n", name, ":\t");
+    const std::size_t at = text_.find(head);
+    if (at == std::string::npos) return {};
+    const std::size_t begin = at + head.size();
+    return text_.substr(begin, text_.find('\n', begin) - begin);
+  }
+  std::uint64_t mask(const char* name) const {
+    return std::strtoull(field(name).c_str(), nullptr, 16);
+  }
+  bool has_signal(const char* name, int signal) const {
+    return (mask(name) >> (signal - 1) & 1) != 0;
+  }
+  std::vector<std::uint32_t> ids(const char* name) const {
+    std::istringstream all(field(name));
+    return {std::istream_iterator<std::uint32_t>(all), std::istream_iterator<std::uint32_t>()};
+  }
+
+ private:
+  std::string text_ = "\n";
+  bool is_refused_ = false;
+};
+
+bool has_ended(std::uint32_t thread) {
+  return ::kill(static_cast<pid_t>(thread), 0) != 0 && errno == ESRCH;
 }
 
 // Whether the thread's user namespace maps the id. A thread in the daemon's own namespace has all
@@ -78,12 +133,9 @@ bool maps_id(std::uint32_t thread, const char* map_name, std::uint32_t id, bool 
 }  // namespace
 
 std::optional<ThreadState> state_of(std::uint32_t thread) {
-  const std::string letter = status_field(thread, "State");
+  const std::string letter = StatusText(thread).field("State");
   ThreadState state;
-  if (letter.empty()) {
-    const bool has_ended = ::kill(static_cast<pid_t>(thread), 0) != 0 && errno == ESRCH;
-    return has_ended ? std::optional(state) : std::nullopt;
-  }
+  if (letter.empty()) return has_ended(thread) ? std::optional(state) : std::nullopt;
   if (letter[0] == 'R') state.activity = ThreadState::Activity::runnable;
   if (letter[0] == 'D') state.activity = ThreadState::Activity::blocked;
   // Documentation/scheduler/sched-stats.rst of Linux.
@@ -113,35 +165,47 @@ bool waits_in_call_without_path(std::uint32_t thread) {
 }
 
 bool is_being_killed(std::uint32_t thread) {
-  return (status_mask(thread, "SigPnd") & (std::uint64_t{1} << (SIGKILL - 1))) != 0;
+  return StatusText(thread).has_signal("SigPnd", SIGKILL);
 }
 
 bool may_be_killed(std::uint32_t thread) {
-  const std::string pending = status_field(thread, "SigPnd");
-  if (pending.empty()) return ::kill(static_cast<pid_t>(thread), 0) == 0 || errno != ESRCH;
-  return (std::strtoull(pending.c_str(), nullptr, 16) >> (SIGKILL - 1) & 1) != 0;
+  const StatusText status(thread);
+  return status.field("SigPnd").empty() ? !has_ended(thread) : status.has_signal("SigPnd", SIGKILL);
 }
 
 void force_sigbus(std::uint32_t thread) {
-  const std::optional<ProcessState> process = thread != 0 ? process_of(thread) : std::nullopt;
-  if (!process || ::syscall(SYS_tgkill, process->pid, thread, SIGBUS) != 0) return;
-  const std::uint64_t due = status_mask(thread, "SigPnd") & ~status_mask(thread, "SigBlk");
-  if ((due >> (SIGBUS - 1) & 1) == 0) ::syscall(SYS_tgkill, process->pid, thread, SIGKILL);
+  const std::uint32_t process = process_id_of(thread);
+  if (process == 0 || ::syscall(SYS_tgkill, process, thread, SIGBUS) != 0) return;
+  const StatusText status(thread, Need::certain);
+  if (status.has_signal("SigPnd", SIGBUS) && !status.has_signal("SigBlk", SIGBUS)) return;
+  ::syscall(SYS_tgkill, process, thread, SIGKILL);
 }
 
-std::uint64_t capabilities_of(std::uint32_t thread) { return status_mask(thread, "CapEff"); }
+std::uint64_t capabilities_of(std::uint32_t thread) { return StatusText(thread).mask("CapEff"); }
 
+// The directory `task` of any thread lists its process's first thread first.
+std::uint32_t process_id_of(std::uint32_t thread) {
+  if (thread == 0 || ::syscall(SYS_tgkill, thread, thread, 0) == 0) return thread;
+  const std::string path = absl::StrCat("/proc/", thread, "/task");
+  const os::FileDescriptor tasks(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  std::array<dirent64, 1> buffer;  // It has room for about ten entries with short names.
+  const auto* const bytes = reinterpret_cast<const char*>(buffer.data());
+  const ssize_t length = ::getdents64(tasks.get(), buffer.data(), sizeof buffer);
+  for (ssize_t at = 0; at < length;) {
+    const auto* const entry = reinterpret_cast<const dirent64*>(bytes + at);
+    if (const int id = std::atoi(entry->d_name); id > 0) return id;
+    at += entry->d_reclen;
+  }
+  return 0;
+}
+
+// A thread may have a name of its own, so that of the process's first thread is read.
 std::optional<ProcessState> process_of(std::uint32_t thread) {
-  const std::string text = "\n" + read_proc(thread, "status");
-  const auto number = [&text](const char* name) {
-    return static_cast<std::uint32_t>(
-        std::strtoul(field_of_status(text, name).c_str(), nullptr, 10));
-  };
-  const std::uint32_t pid = number("Tgid");
-  if (pid == 0) return std::nullopt;
-  // A thread may have a name of its own.
-  if (pid != thread) return process_of(pid);
-  return ProcessState{pid, number("PPid"), number("Uid"), field_of_status(text, "Name")};
+  const std::uint32_t pid = process_id_of(thread);
+  const StatusText status(pid);
+  const std::vector<std::uint32_t> parent = status.ids("PPid"), users = status.ids("Uid");
+  if (parent.empty() || users.empty()) return std::nullopt;
+  return ProcessState{pid, parent.front(), users.front(), status.field("Name")};
 }
 
 Status check_proc() {
@@ -161,8 +225,8 @@ Status check_successor(std::uint32_t process, std::uint32_t uid) {
     return refuse(
         absl::StrCat("user ", ::geteuid(), " has mounted it; run the command as that user"));
   }
-  const std::vector<std::uint32_t> numbers = status_ids(process, "NSpid");
-  if (process == 0 || numbers.size() != status_ids(self, "NSpid").size()) {
+  const std::vector<std::uint32_t> numbers = StatusText(process).ids("NSpid");
+  if (process == 0 || numbers.size() != StatusText(self).ids("NSpid").size()) {
     return refuse("the new daemon must run in the PID namespace of the old one");
   }
   if (read_proc(process, "uid_map") != read_proc(self, "uid_map")) {
@@ -178,27 +242,30 @@ Status check_successor(std::uint32_t process, std::uint32_t uid) {
 // Each line has four ids, of which the last counts for files.
 void identify(fs::Caller& caller) {
   if (caller.uid != unknown_id) return;
-  const std::vector<std::uint32_t> users = status_ids(caller.thread, "Uid");
-  const std::vector<std::uint32_t> groups = status_ids(caller.thread, "Gid");
+  const StatusText status(caller.thread);
+  const std::vector<std::uint32_t> users = status.ids("Uid"), groups = status.ids("Gid");
   if (users.empty() || groups.empty()) return;
   caller.uid = users.back();
   caller.gid = groups.back();
 }
 
-std::vector<std::uint32_t> groups_of(std::uint32_t thread) { return status_ids(thread, "Groups"); }
+std::vector<std::uint32_t> groups_of(std::uint32_t thread, Need need) {
+  return StatusText(thread, need).ids("Groups");
+}
 
 fs::Credentials credentials_of(const fs::Caller& caller, const fs::Permissions& file) {
   const std::uint32_t thread = caller.thread;
-  const std::vector<std::uint32_t> users = status_ids(thread, "Uid");
+  const StatusText status(thread);
+  const std::vector<std::uint32_t> users = status.ids("Uid");
   fs::Credentials found{.is_complete = !users.empty() && users.back() == caller.uid};
-  if (!found.is_complete && caller.uid == 0) return fs::Credentials::of_root();
-  if (found.is_complete) found.groups = groups_of(thread);
+  if (!found.is_complete && caller.uid == 0 && !status.is_refused())
+    return fs::Credentials::of_root();
+  if (found.is_complete) found.groups = status.ids("Groups");
 
   // A thread of the kernel, such as nfsd, has all capabilities while it acts for any user.
   const bool lacks_ids = caller.uid == unknown_id;
-  const bool are_its_own =
-      found.is_complete || (lacks_ids && status_field(thread, "Kthread") == "0");
-  const std::uint64_t capabilities = are_its_own ? capabilities_of(thread) : 0;
+  const bool are_its_own = found.is_complete || (lacks_ids && status.field("Kthread") == "0");
+  const std::uint64_t capabilities = are_its_own ? status.mask("CapEff") : 0;
   if (capabilities != 0 && maps_id(thread, "uid_map", file.uid, lacks_ids)) {
     const auto has = [capabilities](int one) { return (capabilities >> one & 1) != 0; };
     const bool maps_group = maps_id(thread, "gid_map", file.gid, lacks_ids);

@@ -1,6 +1,9 @@
 // What proc(5) tells about a thread of the daemon or of an application.
 //
-// Threads  Any. No call waits for the thread that it looks at.
+// What /proc has is a user's input (docs/design/kernel.md, "What the daemon reads from /proc"). A
+// user whose entries have been long lately is *hidden* for a while.
+//
+// Threads  Any. No call waits for the thread that it looks at, or reads more than one `status`.
 // Errors   A thread may have ended, or be hidden from the daemon. Each function says what it
 //          returns then.
 #pragma once
@@ -15,6 +18,12 @@
 #include "runtime/base/time.h"
 
 namespace plumeria::fuse {
+
+// A loop over callers looks at no more than this many in one step of the executor.
+constexpr int looks_in_a_step_max = 128;
+
+// `certain` reads the entry even of a hidden user. It is for rare requests that a guess may let in.
+enum class Need : std::uint8_t { rationed, certain };
 
 struct ThreadState {
   enum class Activity : std::uint8_t {
@@ -57,6 +66,8 @@ struct ProcessState {
 };
 // The process that a thread belongs to. Nothing if the thread has ended or is hidden.
 std::optional<ProcessState> process_of(std::uint32_t thread);
+// Only its id, or 0. This is cheap for every thread, and no user is hidden from it.
+std::uint32_t process_id_of(std::uint32_t thread);
 
 // Errc::not_supported unless /proc numbers threads as this process does.
 Status check_proc();
@@ -68,7 +79,7 @@ Status check_successor(std::uint32_t process, std::uint32_t uid);
 // be seen. No mount's mapping is applied to them.
 void identify(fs::Caller& caller);
 // The supplementary groups of a thread; none if it cannot be seen.
-std::vector<std::uint32_t> groups_of(std::uint32_t thread);
+std::vector<std::uint32_t> groups_of(std::uint32_t thread, Need need = Need::rationed);
 // The caller's groups and capabilities, from /proc. A capability counts only if the caller's user
 // namespace maps the ids of `file` (user_namespaces(7)).
 //

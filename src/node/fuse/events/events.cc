@@ -1,6 +1,7 @@
 #include "node/fuse/events/events.h"
 
 #include <linux/capability.h>
+#include <signal.h>
 #include <sys/inotify.h>
 #include <unistd.h>
 
@@ -8,6 +9,8 @@
 
 #include "node/fuse/connection/thread_state.h"
 #include "node/mount/changes/change_listing.h"
+#include "runtime/os/loop/try_thread.h"
+#include "runtime/os/process/descriptor_table.h"
 
 namespace plumeria::fuse::events {
 namespace {
@@ -23,7 +26,7 @@ constexpr Duration watches_age_max = 2s;
 // For this long the moves with an unknown side may wait for one scan.
 constexpr Duration scan_wait_max = 1s;
 constexpr Duration register_interval = 500ms;
-constexpr std::size_t moved_directories_max = 4096;
+constexpr std::size_t moved_directories_max = 4096, stuck_scans_max = 64;
 
 // The events that a record raises in the directories of its names.
 std::uint32_t mask_of(lock::ChangeKind kind) {
@@ -295,6 +298,34 @@ Task<bool> Events::wait_for_new_scan(Duration timeout) {
   return connection_.poll(timeout, has_ended, &scan_ended_);
 }
 
+// Returns false if the scan has to be repeated. Its thread is detached, because neither a take-over
+// nor an unmount may wait for a process that blocks it.
+Task<bool> Events::run_scan() {
+  std::erase_if(stuck_, [](const auto& one) { return one->is_done.load(); });
+  scan_ = std::make_shared<Scan>();
+  for (const auto& one : stuck_) scan_->skipped.insert(one->process);
+  auto thread = os::try_thread([number = connection_.device().connection(), its = scan_] {
+    sigset_t all;
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, nullptr);
+    os::keep_only_descriptors({});
+    scan_watches(number, *its);
+  });
+  if (thread) thread->detach();
+  for (std::uint32_t process = 0; !connection_.has_ended(); process = scan_->process) {
+    const bool is_done =
+        co_await connection_.poll(reply_timeout, [this] { return scan_->is_done.load(); });
+    if (is_done || !thread) co_return scan_->is_done;
+    const ThreadState state = state_of(scan_->thread).value_or(ThreadState());
+    if (state.activity == ThreadState::Activity::blocked && process == scan_->process &&
+        stuck_.size() < stuck_scans_max) {
+      stuck_.emplace_back(scan_)->is_cancelled = true;
+      break;
+    }
+  }
+  co_return false;
+}
+
 Task<void> Events::scan() {
   const auto is_wanted = [this](const lock::ChangeRecord& record) {
     const bool is_of_inode = record.name.empty() && record.new_name.empty();
@@ -306,12 +337,10 @@ Task<void> Events::scan() {
     wants_scan_ = false;
     ++scans_begun_;
     const std::uint64_t mark = queue_.begin_scan();
-    scan_ = std::make_shared<Scan>();
-    const auto call = scanner_.start([number = connection_.device().connection(), its = scan_] {
-      scan_watches(number, *its);
-      return 0;
-    });
-    (void)co_await ThreadPool::finish(call);
+    for (bool is_complete = false; !is_complete;) {
+      is_complete = co_await run_scan();
+      if (connection_.has_ended()) co_return;
+    }
     watches_ = std::move(scan_->watches);
     // Until the kernel has the attributes of the mount's root, it gives that the number 1.
     if (auto root = watches_.extract(FUSE_ROOT_ID))

@@ -60,6 +60,7 @@ class Events {
   void request_scan();
   Task<bool> wait_for_new_scan(Duration timeout);
   Task<void> scan();
+  Task<bool> run_scan();
 
   CacheParts& cache_;
   KernelState& kernel_ = cache_.kernel;
@@ -79,8 +80,7 @@ class Events {
   std::uint64_t scans_begun_ = 0, scans_ended_ = 0;
   TimePoint scanned_at_{}, may_scan_at_{};
   Event scan_ended_{connection_.executor()};
-  // A scan may take long, and a take-over waits for the threads of the connection's pool.
-  ThreadPool scanner_{connection_.executor(), /*threads_kept=*/1, /*descriptors=*/{}};
+  std::vector<std::shared_ptr<Scan>> stuck_;  // Later scans skip the processes that block these.
   TaskScope tasks_;
 };
 

@@ -49,12 +49,15 @@ bool is_inotify(int directory, const char* name) {
 class Instances {
  public:
   // Returns false if the instance is known. If kcmp(2) cannot tell, it counts as new.
-  bool add(pid_t thread, int fd) {
+  bool add(pid_t thread, int fd, Scan& scan) {
     std::size_t low = 0;
+    ::syscall(SYS_kcmp, thread, thread, KCMP_FILES, 0L, 0L);  // If it blocks, then for this one.
     for (std::size_t high = sorted_.size(); low < high;) {
       const std::size_t middle = (low + high) / 2;
       const auto [other, its_fd] = sorted_[middle];
+      const std::uint32_t process = scan.process.exchange(other);
       const long order = ::syscall(SYS_kcmp, thread, other, KCMP_FILE, long{fd}, long{its_fd});
+      scan.process = process;
       if (order == 0) return false;
       if (order == 1) {
         high = middle;
@@ -75,7 +78,7 @@ bool scan_thread(const char* thread, std::uint32_t connection, Instances& read, 
   bool has_any = false;
   for_each_number(absl::StrCat("/proc/", thread, "/fd"), scan, [&](int table, const char* fd) {
     has_any = true;
-    if (!is_inotify(table, fd) || !read.add(std::atoi(thread), std::atoi(fd))) return;
+    if (!is_inotify(table, fd) || !read.add(std::atoi(thread), std::atoi(fd), scan)) return;
     std::ifstream info(absl::StrCat("/proc/", thread, "/fdinfo/", fd));
     for (std::string line; std::getline(info, line);) add_watch(line, connection, scan.watches);
   });
@@ -95,8 +98,10 @@ void add_watch(const std::string& line, std::uint32_t connection, Watches& watch
 void scan_watches(std::uint32_t connection, Scan& scan) {
   const Duration began = thread_cpu_time();
   Instances read;
+  scan.thread = ::gettid();
   for_each_number("/proc", scan, [&](int, const char* process) {
-    if (scan_thread(process, connection, read, scan)) return;
+    scan.process = std::atoi(process);
+    if (scan.skipped.contains(scan.process) || scan_thread(process, connection, read, scan)) return;
     // The first thread of a process may have ended before the others.
     bool is_read = false;
     for_each_number(absl::StrCat("/proc/", process, "/task"), scan, [&](int, const char* thread) {
@@ -104,6 +109,7 @@ void scan_watches(std::uint32_t connection, Scan& scan) {
     });
   });
   scan.cpu_time = thread_cpu_time() - began;
+  scan.is_done = true;
 }
 
 }  // namespace plumeria::fuse::events

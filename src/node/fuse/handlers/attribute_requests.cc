@@ -52,7 +52,6 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
   const bool is_read = turn.request().kind == DataKind::read;
   lock::Mode mode = lock::Mode::shared;
   std::optional<TimePoint> first_attempt;
-  bool is_behind_appender = false;
   for (std::uint32_t attempts = 0;;) {
     Found found = co_await get_behind_readers(turn, mode);
     if (!found) co_return found;
@@ -76,22 +75,15 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
     bool is_last = false;
     if (!is_settling() && !sizes.is_exact(inode, attributes.size)) {
       if (!first_attempt) first_attempt = kernel_.now();
-      is_last = ++attempts >= attempts_min && kernel_.now() - *first_attempt >= stuck_timeout &&
-                !(sizes.may_be_more(inode, attributes.size) &&
-                  sizes.may_be_raised(inode, attributes.size));
-      is_behind_appender = is_behind_appender || sizes.awaits_appender(inode);
+      is_last = ++attempts >= attempts_min && kernel_.now() - *first_attempt >= stuck_timeout;
       co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last, /*extends=*/!is_read);
-      // No attempt can succeed before the appender has raised the size, so those do not count.
-      if (is_behind_appender && !sizes.awaits_appender(inode)) {
-        is_behind_appender = is_last = false;
-        first_attempt = kernel_.now();
-        attempts = 0;
-      }
     }
     if (is_read && !sizes.may_be_more(inode, attributes.size)) co_return found;
     const bool is_exact = sizes.is_exact(inode, attributes.size);
     bool is_known = is_exact;
-    if (is_exact && !is_read && !is_settling() && cache_.permissions.need_correction(attributes)) {
+    // A request may give up on the size, but that must not let it pass with old permissions.
+    if ((is_exact || is_last) && !is_read && !is_settling() &&
+        cache_.permissions.need_correction(attributes)) {
       if (!first_attempt) first_attempt = kernel_.now();
       using enum KernelPermissions::Outcome;
       const auto outcome = co_await cache_.permissions.try_to_correct(attributes);
@@ -153,7 +145,14 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
     const Status passable = co_await wait;
     if (!passable) co_return replies_.failed(request, passable.error());
     Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
-    const Found found = co_await get_corrected(turn);
+    Found found = co_await get_corrected(turn);
+    // Otherwise the write-back would change the file's times later, while an archiver reads it.
+    if (found && cache_.pages.with_dirty_pages(found->value).blocks != found->value.blocks) {
+      found->pins.clear();
+      turn.step_back();
+      co_await cache_.pages.flush(inode, Range());
+      found = co_await get_corrected(turn);
+    }
     if (!found) co_return replies_.failed(request, found.error());
     if (is_killed(request)) co_return replies_.done(request);
     const fs::Attributes& attributes = found->value;
@@ -175,7 +174,7 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
     const Duration timeout = cache_.attributes.grant(
         request, attributes, is_covered && cache_.dentries.lets_paths_pass(attributes),
         Effect::caches_attributes);
-    co_return reply_attributes(request, attributes, timeout);
+    co_return reply_attributes(request, cache_.pages.with_dirty_pages(attributes), timeout);
   }
 }
 
@@ -235,7 +234,6 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   if (changes.kill_suid) identify(request.caller);
   if (changes.kill_suid && request.caller.uid != 0)
     request.caller.groups = groups_of(request.thread);
-  cache_.sizes.is_settled(inode);
   const bool undoes_write = undoes_failed_write(request, in);
   Turn turn(cache_.gates, inode, {request.unique, DataKind::truncate, {in.size, Range::no_end}});
   // Dirty pages of mappings are written back first. Their stores came before this call, but a later
@@ -251,7 +249,6 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
 }
 
 Task<void> AttributeRequests::repeat_attributes(Request request) {
-  cache_.sizes.is_settled(request.inode);
   Turn turn(cache_.gates, request.inode, {request.unique, DataKind::truncate, {0, Range::no_end}});
   Found found = co_await operations_.getattr(request.inode);
   co_await reply_to_setattr(turn, std::move(request), std::move(found), /*is_truncation=*/false);
@@ -271,7 +268,7 @@ Task<void> AttributeRequests::reply_to_setattr(Turn& turn, Request request, Foun
   }
   if (covers(done->pins, inode)) cache_.sizes.is_up_to_date(inode);
   cache_.permissions.will_take(request, done->value);
-  cache_.sizes.will_be(request, done->value.size);
+  cache_.sizes.will_be(request, done->value);
   // The kernel takes these attributes even if they are invalidated before the caller runs again. So
   // they get no timeout.
   replies_.with(request, encode_attributes(done->value, {}));

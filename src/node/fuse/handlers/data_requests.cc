@@ -9,12 +9,13 @@
 
 #include "node/fuse/connection/thread_state.h"
 #include "runtime/base/buffer_pool.h"
+#include "runtime/base/testing/fault.h"
 
 namespace plumeria::fuse {
 namespace {
 
 constexpr std::uint64_t seek_step_max = 1u << 30;
-constexpr std::uint32_t rereads_max = 8;
+constexpr std::uint32_t rereads_max = 8, corrections_max = 2;
 
 // The kernel names the lock owner only when it reads or writes directly.
 bool is_direct(const fuse_read_in& in) { return (in.read_flags & FUSE_READ_LOCKOWNER) != 0; }
@@ -41,9 +42,24 @@ class Sender final : public fs::Unprivileged {
 
 }  // namespace
 
+// A handle that has lost a lock would read the pages that another one fills, without a request. And
+// a daemon that cannot reload would have to fail the READ of a truncated file's last page.
+Task<bool> DataRequests::reads_directly(fs::InodeNumber inode, std::uint32_t flags) {
+  if (!kernel_.handles.has_choice(flags) || is_in_snapshots(inode)) co_return false;
+  if (holders_.files_with_lost_locks().contains(inode)) co_return true;
+  if (planted(Fault::fuse_readers_cached)) co_return false;
+  if (const std::optional<bool> is_changing = kernel_.handles.is_changing(inode)) {
+    co_return *is_changing;
+  }
+  const auto file = co_await operations_.getattr(inode);
+  co_return file && (is_young(file->value, kernel_.connection.executor().wall()) ||
+                     cache_.sizes.may_be_more(inode, file->value.size));
+}
+
 Task<void> DataRequests::open(Request request, std::uint32_t flags) {
   const fs::InodeNumber inode = request.inode;
   kernel_.handles.opening(inode);
+  const bool is_changing = co_await reads_directly(inode, flags);
   const auto handle = co_await operations_.open(inode, flags);
   if (!handle) {
     kernel_.handles.open_failed(inode);
@@ -52,11 +68,12 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
   cache_.pages.opened(inode, *handle, flags, request.caller.uid);
   cache_.attributes.opened(inode);
   if (kernel_.retained.may_be_stale(inode)) co_await cache_.pages.discard_retained(inode);
-  // A handle that has lost a lock would read the pages that this one fills, without a request.
-  const bool is_contended = kernel_.contended.contains(kernel_.now(), inode) ||
-                            holders_.files_with_lost_locks().contains(inode);
+  // The kernel may have cached that the file has no blocks (PageCache::with_dirty_pages()).
+  if ((flags & O_ACCMODE) == O_RDWR && cache_.pages.may_have_dirty_pages(inode)) {
+    kernel_.invalidate_attributes(inode);
+  }
   const fuse_open_out out{.fh = raw(*handle),
-                          .open_flags = kernel_.handles.reply_flags(flags, is_contended)};
+                          .open_flags = kernel_.handles.reply_flags(flags, is_changing)};
   if (replies_.with(request, out) == 0) co_return;
   kernel_.handles.closed(inode, *handle);
   (void)co_await operations_.release(*handle);
@@ -135,8 +152,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
   const auto call = [&](fs::Access access) {
     return operations_.read(inode, in.offset, in.size, access);
   };
-  bool gave_up_on_appender = false;
-  for (std::uint32_t rereads_left = rereads_max;;) {
+  for (std::uint32_t rereads_left = rereads_max, failed_corrections = 0;;) {
     // The size is raised first. The reader may conclude from the bytes that the file has grown, and
     // a page fault or sendfile(2) beyond the kernel's size would then fail without a request.
     if (sizes.may_have_grown(inode)) {
@@ -170,17 +186,21 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
     } else if (rereads_left > 0 && is_too_short) {
       --rereads_left;
       co_await sizes.make_at_least(inode, end);
-    } else if (rereads_left > 0 && is_too_long) {
-      const auto found = co_await attributes_.get_corrected(turn);
-      rereads_left = found && !sizes.may_be_more(inode, found->value.size) ? rereads_left - 1 : 0;
-      gave_up_on_appender = sizes.awaits_appender(inode);
-    } else if (is_too_long && (gave_up_on_appender || sizes.awaits_appender(inode))) {
-      // An appender is waiting for this very page, and is about to raise the size too far, or has
-      // just done so. The zeros that pad the page would then appear as data.
-      co_return replies_.failed(request, EINTR);
+    } else if (is_too_long) {
+      auto found = co_await attributes_.get_corrected(turn);
+      if (!found) co_return replies_.failed(request, found.error());
+      if (!sizes.may_be_more(inode, found->value.size)) continue;
+      found->pins.clear();
+      const auto may_go_on = [&] { return !sizes.awaits_starved_caller(inode); };
+      if (!may_go_on()) {
+        turn.step_back();
+        const bool has_run = co_await kernel_.connection.poll(stall_max, may_go_on);
+        if (has_run) continue;
+      }
+      // The zeros that pad the page could appear as data. And a writer may be waiting for the page.
+      if (++failed_corrections < corrections_max) continue;
+      co_return replies_.failed(request, sizes.reloader().is_failing() ? EIO : EINTR);
     } else {
-      // A short reply makes the kernel take the size, unless the inode has changed meanwhile.
-      if (is_too_long) sizes.size_replied(inode, end);
       kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::fills_pages, inode,
                              pages_touched(range));
       // Only the reader of a single page keeps that page. After read-ahead, which asks for several,
@@ -196,7 +216,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
 }
 
 Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes bytes) {
-  kernel_.contended.written(request.inode);
+  cache_.pages.written(request.inode);
   if (request.is_page) return write_pages_back(std::move(request), in, std::move(bytes));
   HeldData::Share held = kernel_.connection.held_data().hold_written(request.caller.uid, in.size);
   return write_for_caller(std::move(request), in, std::move(bytes), std::move(held));
@@ -313,6 +333,7 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   if (!written) {
     co_await cache_.pages.after_failed_write(turn);
     if (is_direct(in)) attributes_.direct_write_failed(request, in);
+    cache_.sizes.write_failed(inode, request.thread, in.offset);
     co_return replies_.failed(request, written.error());
   }
   const Range where = Range::of(written->offset, written->written);
@@ -328,6 +349,7 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   if (written->offset != in.offset) cache_.sizes.misplaced_append(inode);
   if (!is_visible) {
     if (is_direct(in)) attributes_.direct_write_failed(request, in);
+    cache_.sizes.write_failed(inode, request.thread, in.offset);
     const char* const why = "the system refuses the daemon a thread to invalidate written pages";
     co_return replies_.failed(request, fail_because(Errc::io, why).value());
   }

@@ -31,6 +31,7 @@ class DataRequests : public Handler {
     TRY_STATUS(holders_.check(request.inode, fs::HandleId{handle}));
     return result;
   }
+  Task<bool> reads_directly(fs::InodeNumber inode, std::uint32_t flags);
   Task<void> read_directly(Request request, fuse_read_in in);
   Task<void> follow_growth(Request request);
   Task<void> read_pages(Request request, fuse_read_in in);

@@ -20,9 +20,14 @@ Task<void> KilledCallers::look_while_watched() {
     const TimePoint before = kernel_.now();
     co_await sleep_until(kernel_.connection.executor(), before + kill_check_interval);
     is_killed_.clear();
-    std::erase_if(watched_, [this, before](const auto& entry) {
-      return entry.second <= before && !look_at(entry.first);
-    });
+    int looks = 0;
+    for (auto one = watched_.begin(); one != watched_.end();) {
+      one = one->second <= before && !look_at(one->first) ? watched_.erase(one) : std::next(one);
+      // watch() may add entries meanwhile. It starts no second task while any is left.
+      if (++looks % looks_in_a_step_max == 0 && one != watched_.end()) {
+        co_await kernel_.connection.pause(kernel_.now());
+      }
+    }
   }
 }
 
@@ -35,6 +40,10 @@ bool KilledCallers::look_at(std::uint64_t unique) {
   if (!thread->second) return true;
   if (!cache_.pages.pending_writes().withdraw(unique)) return false;
   const fs::InodeNumber inode = request->inode;
+  if (request->opcode == FUSE_WRITE) {
+    const std::uint64_t offset = request->arguments().get<fuse_write_in>().offset;
+    cache_.sizes.write_failed(inode, request->thread, offset);
+  }
   replies_.kill(unique);
   cache_.gates.killed(inode, unique);
   return false;

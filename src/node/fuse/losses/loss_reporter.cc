@@ -30,11 +30,17 @@ std::uint32_t group_of(std::uint32_t process) {
 }
 
 // Whether an ancestor in the same session has lost a lock. In `flock FILE timeout 1h JOB`, the job
-// has another process group than the holder.
+// has another process group than the holder. In a loser's session, doubt counts as a loss.
 bool descends_from_loser(const mount::LockHolders& holders, std::uint32_t process) {
   const pid_t session = ::getsid(static_cast<pid_t>(process));
+  const auto is_in_session = [session](const fs::Author& loser) {
+    return loser.process != 0 && ::getsid(static_cast<pid_t>(loser.process)) == session;
+  };
+  if (std::ranges::none_of(holders.losers(), is_in_session)) return false;
   for (int depth = 0; process != 0 && depth < ancestors_max; ++depth) {
-    process = process_of(process).value_or(ProcessState()).parent;
+    const std::optional<ProcessState> state = process_of(process);
+    if (!state) return true;
+    process = state->parent;
     if (process == 0 || ::getsid(static_cast<pid_t>(process)) != session) return false;
     if (holders.has_lost({.process = process})) return true;
   }
@@ -58,7 +64,7 @@ fs::Author LossReporter::author_of(std::uint32_t thread, std::uint32_t uid,
   if (thread != 0) {
     const auto [known, is_new] = processes_.try_emplace(thread);
     if (is_new) {
-      known->second.process = process_of(thread).value_or(ProcessState()).pid;
+      known->second.process = process_id_of(thread);
       known->second.group = group_of(known->second.process);
       clear_processes_.set(executor_.now() + thread_number_lifetime);
     }

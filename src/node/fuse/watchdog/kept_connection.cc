@@ -255,17 +255,20 @@ void KeptConnection::refuse_truncations(std::uint64_t node) {
 // INTERRUPT instead, except for the background requests of a direct read. This also frees the dead
 // daemon's own threads.
 void KeptConnection::release_killed_callers() {
-  const auto release_if_killed = [this](const auto& entry) {
-    const Kept& request = entry.second;
+  auto at = kept_.lower_bound(next_to_check_);
+  for (int looks = 0; !is_paused_ && at != kept_.end() && looks < looks_in_a_step_max;) {
+    const Kept& request = at++->second;
     const bool reads_directly = request.header.opcode == FUSE_READ &&
                                 (request.arguments().get<fuse_read_in>().flags & O_DIRECT) != 0;
-    if (request.interrupt.empty() && !reads_directly) return false;
-    if (request.header.pid == 0 || !is_being_killed(request.header.pid)) return false;
+    if ((request.interrupt.empty() && !reads_directly) || request.header.pid == 0) continue;
+    ++looks;
+    if (!is_being_killed(request.header.pid)) continue;
     refuse(request.header, errno_for_killed(request.header.opcode));
-    return true;
-  };
-  if (!is_paused_) std::erase_if(kept_, release_if_killed);
-  next_kill_check_.set(executor_.now() + kill_check_interval);
+    kept_.erase(std::prev(at));
+  }
+  next_to_check_ = is_paused_ || at == kept_.end() ? 0 : at->first;
+  next_kill_check_.set(executor_.now() +
+                       (next_to_check_ == 0 ? kill_check_interval : reader_timeout));
 }
 
 }  // namespace plumeria::fuse

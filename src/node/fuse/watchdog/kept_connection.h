@@ -72,6 +72,7 @@ class KeptConnection : private PurgeUses {
   absl::flat_hash_map<std::uint32_t, std::size_t> reads_by_user_;  // kept ones, until `is_purged_`
   bool is_purged_ = false, is_paused_ = false;
   Bytes buffer_;
+  std::uint64_t next_to_check_ = 0;  // the key of `kept_` at which the search for kills goes on
   Alarm next_kill_check_{executor_, [this] { release_killed_callers(); }};
 };
 

@@ -104,6 +104,12 @@ Status LockHolders::check(fs::InodeNumber inode, fs::HandleId handle) const {
   return {};
 }
 
+std::vector<fs::Author> LockHolders::losers() const {
+  std::vector<fs::Author> all;
+  for (const Key& key : lost_) all.push_back(holders_.at(key).author);
+  return all;
+}
+
 absl::btree_set<fs::InodeNumber> LockHolders::files_with_lost_locks() const {
   absl::btree_set<fs::InodeNumber> files;
   for (const Key& key : lost_) files.insert(fs::InodeNumber{std::get<0>(key)});

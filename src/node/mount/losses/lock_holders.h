@@ -72,6 +72,7 @@ class LockHolders {
   // because that one may have guarded this file too.
   Status check(fs::InodeNumber inode, fs::HandleId handle) const;
   bool any_lost() const { return !lost_.empty(); }
+  std::vector<fs::Author> losers() const;
   absl::btree_set<fs::InodeNumber> files_with_lost_locks() const;
 
   std::vector<LockHolder> save() const;

@@ -141,6 +141,7 @@ enum class Fault {
   // Breaks no rule: O_RDWR handles are cached as before Linux 6.6. Some of the faults above show
   // only then.
   fuse_writers_cached,
+  fuse_readers_cached,  // breaks no rule: no file counts as changing
 };
 
 bool planted(Fault fault);

@@ -110,6 +110,7 @@ bool plant_named(std::string_view names) {
       {"fuse_old_names_survive_lease", Fault::fuse_old_names_survive_lease},
       {"fuse_all_files_old", Fault::fuse_all_files_old},
       {"fuse_writers_cached", Fault::fuse_writers_cached},
+      {"fuse_readers_cached", Fault::fuse_readers_cached},
   };
   current.reset();
   for (;;) {

@@ -3,7 +3,11 @@
 #include <fcntl.h>
 #include <linux/fuse.h>
 
+#include <algorithm>
+
+#include "node/fuse/timeouts.h"
 #include "runtime/base/check.h"
+#include "runtime/base/number.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -24,11 +28,30 @@ bool OpenHandles::is_direct(std::uint32_t flags) const {
   return options_.direct_may_map || (flags & O_APPEND) != 0;
 }
 
-std::uint32_t OpenHandles::reply_flags(std::uint32_t flags, bool is_contended) const {
-  // Under these options all writable handles are direct anyway. So this affects only read-only
-  // handles, for which Counts does not distinguish between direct and cached ones.
-  const bool avoids_read_ahead = is_contended && options_.direct_may_map && !options_.is_alone;
-  return FOPEN_KEEP_CACHE | (is_direct(flags) || avoids_read_ahead ? FOPEN_DIRECT_IO : 0);
+// A running program's handle stays cached, because each mmap(2) of a direct handle drops all pages.
+bool OpenHandles::has_choice(std::uint32_t flags) const {
+  return !writes(flags) && !opens_for_execution(flags) && options_.direct_may_map &&
+         !options_.is_alone;
+}
+
+std::uint32_t OpenHandles::reply_flags(std::uint32_t flags, bool is_changing) const {
+  const bool bypasses = is_direct(flags) || (is_changing && has_choice(flags));
+  return FOPEN_KEEP_CACHE | (bypasses ? FOPEN_DIRECT_IO : 0);
+}
+
+std::optional<bool> OpenHandles::is_changing(fs::InodeNumber inode) const {
+  if (has_writer(inode) || logs_.contains(inode)) return true;
+  return created_.contains(inode) ? std::optional(false) : std::nullopt;
+}
+
+// The mtime can be set to any time, and the ctime also rises for a change of attributes.
+bool is_young(const fs::Attributes& file, WallTime now) {
+  return raw(std::min(file.mtime, file.ctime)) > raw(now) - old_file_age.count();
+}
+
+void OpenHandles::forget(fs::InodeNumber inode) {
+  created_.erase(inode);
+  logs_.erase(inode);
 }
 
 bool OpenHandles::is_writable(fs::HandleId handle) const {
@@ -58,6 +81,8 @@ void OpenHandles::open_failed(fs::InodeNumber inode) {
 void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags,
                          std::uint32_t uid) {
   if (is_mappable(flags)) mappers_[handle] = uid;
+  if (writes(flags)) created_.erase(inode);
+  if (writes(flags) && (flags & O_APPEND) != 0) logs_.insert(inode);
   CHECK(is_open(inode));
   count(files_[inode], flags, 1);
   handles_[handle] = {handle, inode, flags};

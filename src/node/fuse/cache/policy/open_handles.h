@@ -8,15 +8,20 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <set>
 
 #include "file_system/fs/operations.h"
 #include "node/fuse/cache/policy/saved_records.h"
+#include "runtime/base/containers/number_set.h"
 
 namespace plumeria::fuse {
 
 // Whether the flags of an OPEN are those of an execve(2): Linux's __FMODE_EXEC.
 constexpr bool opens_for_execution(std::uint32_t flags) { return (flags & 0x20) != 0; }
+
+// Whether the file was written in the last old_file_age.
+bool is_young(const fs::Attributes& file, WallTime now);
 
 class OpenHandles {
  public:
@@ -27,8 +32,18 @@ class OpenHandles {
   explicit OpenHandles(Options options) : options_(options) {}
 
   // The FOPEN_* flags for the reply to an OPEN or CREATE. `flags` are those of open(2), and
-  // `is_contended` is the result of ContendedFiles::contains().
-  std::uint32_t reply_flags(std::uint32_t flags, bool is_contended = false) const;
+  // `is_changing` makes a handle direct that has_choice().
+  std::uint32_t reply_flags(std::uint32_t flags, bool is_changing = false) const;
+  // Whether a handle with these flags can be either direct or cached.
+  bool has_choice(std::uint32_t flags) const;
+  // Whether the file counts as *changing* (docs/design/kernel.md, "Changing files"). Nothing: that
+  // depends on is_young().
+  std::optional<bool> is_changing(fs::InodeNumber inode) const;
+  // The file was created through its first handle; another mount may change it from now on; the
+  // kernel has dropped its inode.
+  void created(fs::InodeNumber inode) { created_.insert(inode); }
+  void revoked(fs::InodeNumber inode) { created_.erase(inode); }
+  void forget(fs::InodeNumber inode);
 
   // A file counts as open from opening() on, before the file system has made the handle. Either
   // open_failed() follows, or opened() and later closed().
@@ -79,6 +94,8 @@ class OpenHandles {
   absl::flat_hash_map<fs::HandleId, SavedHandle> handles_;
   absl::flat_hash_map<fs::HandleId, std::uint32_t> mappers_;  // the user of each O_RDWR handle
   absl::flat_hash_set<fs::InodeNumber> with_mapped_pages_;
+  // The files that only their creator has written, and those that were opened with O_APPEND.
+  NumberSet<fs::InodeNumber> created_, logs_;
 };
 
 }  // namespace plumeria::fuse

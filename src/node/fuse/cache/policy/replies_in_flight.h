@@ -8,7 +8,8 @@
 // The kernel does not report that a reply was taken. A reply counts as taken once its thread has
 // sent another request, is seen asleep, or has used CPU time since it was first looked at. If the
 // thread cannot be seen in /proc, a timeout decides. All callers outside the daemon's PID namespace
-// have the thread id 0, and cannot be told apart.
+// have the thread id 0, and cannot be told apart. One call looks at no more than
+// looks_in_a_step_max threads, and counts the replies of further ones as in flight.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -34,7 +35,6 @@ enum class Effect : std::uint8_t {
   repeats_lookup,     // It may drop a dentry in the inode, and then looks that name up again.
   drops_link,         // It decrements its link count of the inode.
   sets_size,          // It sets or raises the size, and may cut cached pages off.
-  raises_size,        // It raises the size again, if that has been made smaller in the meantime.
   fills_pages,        // It unlocks the pages that a READ has filled.
   pads_page,          // It pads the file's last page with zeros; the reader then looks at the size.
   sets_attributes,    // It overwrites the inode's attributes, even if it has newer ones.
@@ -60,8 +60,6 @@ class RepliesInFlight {
   // `unseen_timeout` after its reply, which must be at most cache_timeout_max.
   bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range(),
            Duration unseen_timeout = unseen_caller_timeout, TimePoint sent_by = TimePoint::max());
-  // Like any(), but a thread that is blocked inside the kernel counts too.
-  bool any_even_if_blocked(TimePoint now, Effect effect, fs::InodeNumber inode);
   // Whether any reply at all that was sent by the time `sent_by` may still be in flight. A thread
   // that cannot be seen counts for reply_timeout.
   bool any_sent_by(TimePoint now, TimePoint sent_by);
@@ -74,21 +72,26 @@ class RepliesInFlight {
   };
   struct Caller {
     absl::InlinedVector<Reply, 2> replies;
-    TimePoint answered{};
-    Duration kept_for =
-        cache_timeout_max;             // After this time the replies count as taken in any case.
+    TimePoint answered{}, sweep_at{};
+    // After this time the replies count as taken in any case.
+    Duration kept_for = cache_timeout_max;
+    bool was_blocked = false;  // at the last look; such callers get only half of a call's looks
     std::optional<Duration> cpu_time;  // of the thread, when it was first looked at after the reply
   };
   enum class Progress { none, blocked, taken };
 
   Progress progress_of(TimePoint now, std::uint32_t thread, Caller& caller,
-                       Duration unseen_timeout) const;
+                       Duration unseen_timeout);
+  template <class Is>
+  bool any_caller(TimePoint now, Is is_concerned, Duration unseen_timeout);
+  void sweep(TimePoint now);
 
   Look look_;
   absl::flat_hash_map<std::uint32_t, Caller> callers_;  // by thread
   // The replies to thread 0: when the last one was sent, and one range that spans all recent ones.
   absl::flat_hash_map<std::pair<fs::InodeNumber, Effect>, std::pair<TimePoint, Range>> unseen_;
   TimePoint next_sweep_{};
+  int looks_left_ = 0;  // in the present call
 };
 
 }  // namespace plumeria::fuse
