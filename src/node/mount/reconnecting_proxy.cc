@@ -85,8 +85,21 @@ void ReconnectingProxy::refuse_all(Error error) {
   changed_.notify_all();
 }
 
+void ReconnectingProxy::refuse_mapped() {
+  refusing_mapped_ = true;
+  read_again_.clear();
+}
+
+// The kernel reads a page only if it has none, and only after the last write-back of that page.
+bool ReconnectingProxy::may_be_of_lost_lease(InodeNumber inode, lock::Range bytes) const {
+  if (!refusing_mapped_) return false;
+  const auto read = read_again_.find(inode);
+  return read == read_again_.end() || read->second.weakest(bytes) == lock::Mode::none;
+}
+
 void ReconnectingProxy::accept_mapped() {
   refusing_mapped_ = false;
+  read_again_.clear();
   changed_.notify_all();
 }
 
@@ -326,9 +339,13 @@ Task<Status> ReconnectingProxy::release(fs::HandleId handle) {
 }
 Task<Result<Bytes>> ReconnectingProxy::read(InodeNumber inode, std::uint64_t offset,
                                             std::uint32_t size, Access access) {
-  return after_late_writes(inode,
-                           run([=](FileSystem& f) { return f.read(inode, offset, size, access); },
-                               BlockingRequest{inode, access}));
+  const auto call = [=, this](FileSystem& f) {
+    if (refusing_mapped_ && size > 0) {
+      read_again_[inode].raise({offset, offset + size - 1}, lock::Mode::shared);
+    }
+    return f.read(inode, offset, size, access);
+  };
+  return after_late_writes(inode, run(call, BlockingRequest{inode, access}));
 }
 Task<Result<Bytes>> ReconnectingProxy::read_direct(InodeNumber inode, std::uint64_t offset,
                                                    std::uint32_t size) {
@@ -361,7 +378,8 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
                                                              Access access) {
   if (ended_) co_return fail(Errc::shut_down);
   holders_.apply({LockHolders::stored, {raw(inode)}});
-  if (refusing_mapped_ || file_system_ == nullptr) co_return refuse(inode);
+  const lock::Range bytes{offset, offset + std::max<std::uint64_t>(data.size(), 1) - 1};
+  if (file_system_ == nullptr || may_be_of_lost_lease(inode, bytes)) co_return refuse(inode);
   if (holders_.any_lost() && have_all_mappers_lost_a_lock(inode)) co_return refuse(inode);
   FileSystem* const file_system = file_system_;
   ++running_;

@@ -28,6 +28,7 @@
 #include "node/mount/losses/lost_paths.h"
 #include "node/mount/mapped_writes.h"
 #include "runtime/base/coro/async.h"
+#include "schema/lock/range.h"
 
 namespace plumeria::mount {
 
@@ -60,8 +61,9 @@ class ReconnectingProxy : public fs::Operations {
   // A page that a mapping has dirtied belongs to the lease under which it was dirtied. When a lease
   // is lost, refuse_mapped() makes write_mapped() fail with Errc::io and mark the file as having
   // lost changes. accept_mapped() ends that, once the kernel has invalidated every page of that
-  // lease. set_file_lock() waits meanwhile, because its caller would trust those pages.
-  void refuse_mapped() { refusing_mapped_ = true; }
+  // lease. set_file_lock() waits meanwhile, because its caller would trust those pages. A page that
+  // read() has filled under the next lease is not refused.
+  void refuse_mapped();
   void accept_mapped();
   MappedWrites& mapped_writes() { return mapped_writes_; }
   ChangeRecorder& recorder() { return recorder_; }
@@ -201,6 +203,7 @@ class ReconnectingProxy : public fs::Operations {
   template <class R>
   Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);
   Result<fs::WriteReply> refuse(fs::InodeNumber inode);
+  bool may_be_of_lost_lease(fs::InodeNumber inode, lock::Range bytes) const;
 
   KernelCache& kernel_;
   ChangeRecorder recorder_{kernel_};
@@ -225,6 +228,7 @@ class ReconnectingProxy : public fs::Operations {
   std::set<fs::InodeNumber> revokes_;         // see revoke_waits()
   std::map<std::uint64_t, bool> lock_calls_;  // under way, by request: whether it was cancelled
   bool refusing_mapped_ = false;
+  std::map<fs::InodeNumber, lock::RangeModes> read_again_;  // the bytes read since refuse_mapped()
   std::set<fs::InodeNumber> refused_;
   Event changed_;
   Mutex file_lock_gate_;
