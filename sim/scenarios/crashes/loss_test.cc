@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <array>
 
 #include "runtime/base/number.h"
 #include "sim/scenarios/crashes/test_losses.h"
@@ -232,6 +233,45 @@ TEST(LossTest, PagesStoredIntoUnderALostLeaseAreNotWrittenUnderTheNext) {
   EXPECT_EQ(cluster.run(0, kernel.fstat(*file)).error().code, Errc::io);
   EXPECT_EQ(cluster.run(0, kernel.close(*file)).error().code, Errc::io);
   EXPECT_EQ(cluster.run(0, read_file(&kernel, "file", 9000)), filled(9000, 'b'));
+}
+
+Task<Status> store_and_msync(Kernel* kernel, Descriptor file) {
+  CO_TRY(const Bytes before, co_await kernel->load(file, 199'990, 10));
+  CO_TRY_STATUS(co_await kernel->store(file, 199'990, filled(10, 'x')));
+  co_return co_await kernel->msync(file);
+}
+
+// The page faults wait for the next lease, and keep each invalidation from ending before it.
+TEST(LossTest, PagesReadUnderTheNextLeaseAreWrittenBeforeTheInvalidationHasEnded) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  std::array<Descriptor, 8> files;
+  std::array<std::optional<Status>, files.size()> stored;
+  for (std::size_t i = 0; i < files.size(); ++i) {
+    const std::string name = absl::StrCat(i);
+    ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), name, 0, filled(200'000, 'a'))));
+    files[i] = cluster.run(0, kernel.open(name, to_write(), 0)).value();
+  }
+  cluster.network().cut_both("mount0", "server");
+  want_root(cluster, 1);
+  cluster.spawn(0, note_end(store_and_msync(&kernel, files[0]), &stored[0]));
+  cluster.simulation().run_for(1ms);
+  cluster.network().heal();
+  const auto is_lost = [&] { return cluster.mount(0).status().rejoining; };
+  ASSERT_TRUE(cluster.simulation().run_until(is_lost, limit));
+  for (std::size_t i = 1; i < files.size(); ++i) {
+    cluster.simulation().run_for(500ms);
+    cluster.spawn(0, note_end(store_and_msync(&kernel, files[i]), &stored[i]));
+  }
+  ASSERT_EQ(cluster.mount(0).status().rejoins, 0u);
+  cluster.simulation().run_for(10s);
+
+  for (std::size_t i = 0; i < files.size(); ++i) {
+    EXPECT_TRUE(stored[i].value()) << i;
+    const auto content = cluster.run(1, read_file(&cluster.kernel(1), absl::StrCat(i), 200'000));
+    EXPECT_EQ(content.value().back(), std::byte{'x'}) << i;
+  }
 }
 
 // Mount 0 has "new" open with a write that only it has, and "clean" without one.

@@ -122,6 +122,21 @@ TEST(AbsenceTest, ACallThatARebuildHasDroppedGoesOnAsSoonAsTheLeaseIsSilent) {
   }
 }
 
+TEST(AbsenceTest, AMountStartsWheneverARebuildBeginsThatWaitsForASilentLease) {
+  for (Duration later{}; later < 20ms; later += 500us) {
+    Cluster cluster(two_mounts());
+    cluster.start();
+    ASSERT_TRUE(cluster.stop_mount(1));
+    cluster.pause_mount(0);
+    cluster.start_mount(1);
+    cluster.simulation().run_for(later);
+    cluster.crash_server();
+    cluster.start_server();
+    EXPECT_TRUE(cluster.simulation().run_until([&] { return cluster.is_up(1); }, limit))
+        << later.count();
+  }
+}
+
 // SQLite commits by removing its journal, and then unlocks.
 void expect_unlock_to_sync_removal(bool loses_lease_before) {
   Cluster cluster(two_mounts());

@@ -207,10 +207,11 @@ struct Request {
   friend bool operator==(const Request&, const Request&) = default;
 };
 // Whether the sender of a request can do without the lock, so that the request ends no silent lease
-// (docs/design/leases.md, "Silent leases"). Of the class `space`, only the two locks of the search
-// for space are needed (fs/locks.h). A program's try must find a dead holder's lock free.
+// (docs/design/leases.md, "Silent leases"). Of the class `space` (fs/locks.h), the two locks of the
+// search for space are needed. So is the guard lock of the trim broadcast, to start or to answer. A
+// program's try must find a dead holder's lock free.
 constexpr bool is_dispensable(LockName name, bool is_try) {
-  if (name.lock_class == LockClass::space) return name.number >= 2;
+  if (name.lock_class == LockClass::space) return name.number == 3 ? is_try : name.number >= 2;
   return is_try && name.lock_class != LockClass::program;
 }
 // Releases a lock, or downgrades it if `keep` is shared. It is not acknowledged: a server that has
