@@ -147,7 +147,7 @@ Task<Result<Descriptor>> Kernel::open_found(InodeNumber inode, OpenFlags flags) 
   }
   if (!is_changing) {
     const auto file = co_await operations_->getattr(inode);
-    is_changing = file && fuse::is_young(file->value, world_.clock.wall());
+    is_changing = file && fuse::is_being_written(file->value, world_.clock.wall());
   }
   const Result<fs::HandleId> handle = co_await operations_->open(inode, host_flags);
   if (!handle) handles_.open_failed(inode);

@@ -4,6 +4,7 @@
 import errno
 import mmap
 import os
+import time
 import unittest
 
 import harness
@@ -61,17 +62,41 @@ class ChangingFiles(harness.SharedCase):
             (self.b / name).write_bytes(b"old")
         self.open(self.b / "open", os.O_WRONLY)
         os.close(os.open(self.b / "log", os.O_WRONLY | os.O_APPEND))
-        for name in ("quiet", "young"):
+        for name in ("quiet", "growing", "built"):
             (self.a / name).write_bytes(b"old")
+        os.utime(self.a / "growing", (time.time() + 10,) * 2)  # long after its creation
         for path in (self.a / "quiet", self.b / "open", self.b / "log"):
-            os.utime(path, (1, 1))
-        direct = set(filter(self.is_direct, ("young", "quiet", "open", "log", "made")))
-        self.assertEqual(direct, {"young", "open", "log"} if harness.KERNEL >= (6, 6) else set())
+            harness.make_quiet(path)
+        direct = set(filter(self.is_direct, ("growing", "built", "quiet", "open", "log", "made")))
+        self.assertEqual(direct, {"growing", "open", "log"} if harness.KERNEL >= (6, 6) else set())
+
+    def test_what_another_mount_has_just_built_can_be_read_into_a_mapping(self):
+        """As the linker gold does. A direct read would lose bytes (docs/reference/linux.md, K6)."""
+        content = b"x" * (8 << 20)
+        for number in range(5):
+            name, is_done = f"{number}.out", harness.fork.Event()
+            (self.a / f"{number}.o").write_bytes(content)
+            source = self.open(self.b / f"{number}.o", os.O_RDONLY)
+            output = self.open(self.b / name, os.O_RDWR | os.O_CREAT)
+            os.ftruncate(output, len(content))
+
+            def work(who):
+                while who > 0 and not is_done.is_set():
+                    os.stat(self.a / name)
+                if who == 0:
+                    with mmap.mmap(output, 0) as mapping:
+                        length = os.preadv(source, [mapping], 0)
+                    is_done.set()
+                    self.assertEqual(length, len(content))
+
+            harness.together(work, seconds=self.seconds)
+            self.assertEqual((self.a / name).read_bytes().count(0), 0)
 
     def test_the_handle_of_a_changing_file_can_be_mapped(self):
         writer = self.open(self.a / "f", os.O_WRONLY | os.O_CREAT)
+        reader = self.open(self.b / "f", os.O_RDONLY)
         os.write(writer, b"old")
-        with mmap.mmap(self.open(self.b / "f", os.O_RDONLY), 0, prot=mmap.PROT_READ) as mapped:
+        with mmap.mmap(reader, 0, prot=mmap.PROT_READ) as mapped:
             self.assertEqual(mapped[:], b"old")
             os.pwrite(writer, b"new", 0)
             self.assertEqual(mapped[:], b"new")

@@ -168,7 +168,7 @@ class Surroundings(harness.Case):
         a = self.world.mount(server, "a")
         b = self.world.mount(server, "b")
         (b / "f").write_bytes(b"old")
-        os.utime(b / "f", (1, 1))  # A changing file is read without the page cache.
+        harness.make_quiet(b / "f")
         reader = os.open(a / "f", os.O_RDONLY)  # Only the pages of open files need a thread to go.
         self.addCleanup(os.close, reader)
         self.assertEqual(os.pread(reader, 9, 0), b"old")

@@ -145,6 +145,7 @@ class Survivors(Pair):
     def change_what_was_cached(self, age):
         for name in ("changed", "removed", "open"):
             (self.b / name).write_bytes(b"old")
+            harness.make_quiet(self.b / name)
         time.sleep(age)
         fd = self.open(self.a / "open", os.O_RDONLY)
         for name in ("changed", "removed", "open"):

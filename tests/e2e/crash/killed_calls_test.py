@@ -20,6 +20,7 @@ READS = {
     "lookup": (os.O_RDONLY, lambda fd: os.stat("d/missing")),
     "readdir": (os.O_RDONLY, lambda fd: os.listdir("d")),
     "read": (os.O_RDONLY, lambda fd: os.read(fd, 100)),
+    "read-of-changing": (os.O_RDONLY, lambda fd: os.read(fd, 100)),
     "direct-read": (os.O_RDONLY | os.O_DIRECT, lambda fd: os.readv(fd, [mmap.mmap(-1, 4096)])),
     "listxattr": (os.O_RDONLY, os.listxattr),
     "seek": (os.O_RDONLY, lambda fd: os.lseek(fd, 0, os.SEEK_HOLE)),
@@ -87,6 +88,8 @@ class KilledCalls(harness.Case):
         for name, (flags, call) in calls.items():
             os.makedirs(self.b / name / "d")
             (self.b / name / "f").write_bytes(CONTENT)
+            if name == "read":
+                harness.make_quiet(self.b / name / "f")
             directory = self.open(self.a / name, os.O_PATH)
             callers[name] = harness.fork.Process(
                 target=caller, args=(directory, call, self.open(self.a / name / "f", flags)))

@@ -480,6 +480,7 @@ class Lease(harness.Case):
         self.a.signal(signal.SIGSTOP)
         for flags in (os.O_RDONLY, os.O_RDWR):
             (self.b / str(flags)).write_bytes(b"n" * MAPPED)
+            harness.make_quiet(self.b / str(flags))
         self.a.signal(signal.SIGCONT)
         self.eventually(lambda: self.a.status()["mount"]["rejoins"] >= 1, 30, "a joins again")
         for flags in (os.O_RDONLY, os.O_RDWR):
@@ -568,6 +569,7 @@ class Lease(harness.Case):
         server, a, b = self.world.served_pair("--lease", LEASE)
         content = os.urandom(64 * PAGE)
         write_synced(b / "f", content)
+        harness.make_quiet(b / "f")
         waiter, reader = self.hands(), self.hands()
         fds = {hands: hands.do(os.open, a / "f", os.O_RDONLY) for hands in (waiter, reader)}
         for hands, fd in fds.items():

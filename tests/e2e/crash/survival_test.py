@@ -418,6 +418,7 @@ class NothingIsStale(Base):
         self.start()
         page = mmap.PAGESIZE
         write_synced(self.b / "file", b"o" * (9 * page))
+        harness.make_quiet(self.b / "file")
         fd = self.hold(self.a / "file")
         os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM)
         mapping = self.enterContext(mmap.mmap(fd, 0, prot=mmap.PROT_READ))

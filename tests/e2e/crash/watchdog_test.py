@@ -91,6 +91,7 @@ class DeadDaemon(Base):
     def test_the_next_daemon_does_not_end_the_lease_before_the_watchdog_is_done(self):
         self.start()
         (self.b / "file").write_bytes(OLD)
+        harness.make_quiet(self.b / "file")
         reader = self.hands()  # This process could not start another while it has the file open.
         fd = reader.do(os.open, self.a / "file", os.O_RDONLY)
         reader.do(os.pread, fd, 1, 0)
@@ -134,6 +135,7 @@ class StoppedDaemon(Base):
     def test_reads_wait_instead_of_showing_old_pages(self):
         self.start(lease=4)
         (self.b / "large").write_bytes(OLD * (16 << 20))
+        harness.make_quiet(self.b / "large")
         large = self.hold(self.a / "large")
         files = self.cached()
         probes = {name: lambda name=name: files.shows(name) for name in files.probes}
@@ -200,6 +202,7 @@ class BlockedThreads(Base):
             held = []
             for name in "01234567":
                 (self.b / name).write_bytes(bytes(16 << 20))
+                harness.make_quiet(self.b / name)
                 held.append(self.hold(self.a / name))
                 os.read(held[-1], 1)
             self.server.signal(signal.SIGSTOP)

@@ -124,6 +124,12 @@ def limit(seconds):
     return seconds if ALONE and not QUICK else max(seconds, HANG_SECONDS)
 
 
+def make_quiet(file):
+    """Has the file, a path or a descriptor, read through the page cache from its next open on. A
+    file that was just written is not (docs/design/kernel.md, "Changing files")."""
+    os.utime(file, (1, 1))
+
+
 def wait_until(condition, seconds, what):
     """Polls `condition`. Returns its first true value and the seconds taken, or raises Hung."""
     seconds = limit(seconds)

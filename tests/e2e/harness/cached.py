@@ -3,6 +3,8 @@ import ctypes
 import mmap
 import os
 
+import harness
+
 OLD, NEW = b"old.", b"new."
 SIZE = 1 << 18
 PAGE = mmap.PAGESIZE
@@ -38,7 +40,7 @@ class CachedFiles:
         for name in names:
             with open(there / name, "wb", buffering=0) as file:
                 file.write(OLD * (SIZE // 4))
-                os.utime(file.fileno(), (1, 1))  # A changing file is read without the cache.
+                harness.make_quiet(file.fileno())
                 os.fsync(file.fileno())
             self.probes[name] = self.hold(here / name)
         self.warm()

@@ -40,7 +40,7 @@ class Served(harness.SharedCase):
 
     def test_the_pages_of_a_large_file_are_not_kept_twice(self):
         os.pwrite(self.open(self.b / "f", os.O_WRONLY | os.O_CREAT), CONTENT, FAR)
-        os.utime(self.b / "f", (1, 1))  # A changing file is read without the page cache.
+        harness.make_quiet(self.b / "f")
         before = clean_data(self.mounts[0])
         with open(self.a / "f", "rb", buffering=0) as file:
             file.seek(FAR)
@@ -61,7 +61,7 @@ class Served(harness.SharedCase):
         writer = self.open(self.b / "f", os.O_WRONLY | os.O_CREAT)
         for content in CONTENT[::-1], CONTENT:
             os.pwrite(writer, content, FAR)
-            os.utime(writer, (1, 1))
+            harness.make_quiet(writer)
             with open(self.a / "f", "rb", buffering=0) as file:
                 self.assertTrue(os.pread(file.fileno(), len(content), FAR) == content)
             os.listdir(self.a)  # The RELEASE has no caller that waits for it.

@@ -75,6 +75,24 @@ class FailedWrites(harness.Case):
     def agree(self, name):
         return (self.a / name).read_bytes() == (self.b / name).read_bytes()
 
+    def test_a_refused_write_beyond_the_end_disturbs_no_reader(self):
+        self.pair("64M")
+        write_synced(self.a / "f", b"x" * 6000)
+        reader, writer = self.open(self.a / "f", os.O_RDONLY), self.open(self.a / "f", os.O_WRONLY)
+        self.fill_for_files()
+        end = time.monotonic() + 3
+
+        def work(who):
+            while time.monotonic() < end:
+                if who == 0:
+                    self.assertErrno(errno.ENOSPC, os.pwrite, writer, b"x" * 100_000, MIB)
+                    os.pwrite(writer, b"x", 5000)
+                else:
+                    self.assertEqual(len(harness.read_once(reader, 1 << 16, 0)), 6000)
+                time.sleep(0.0005)
+
+        harness.together(work, seconds=self.seconds)
+
     def test_a_direct_write_is_not_undone_at_the_cost_of_what_another_mount_appends(self):
         self.pair("64M")
         write_synced(self.a / "f", b"b")

@@ -157,6 +157,7 @@ class RootOutOfReach(harness.Case):
         reader = self.hands()
         reader.do(os.chdir, a / "files")
         self.assert_private_at_once(reader, b / "part/files")
+        harness.make_quiet(b / "part/files/0")
         fd = self.open(a / "files/0", os.O_RDONLY)
         self.assertEqual(os.pread(fd, 100, 0), b"a longer secret")
         os.truncate(b / "part/files/0", 1)

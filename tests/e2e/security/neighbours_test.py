@@ -346,7 +346,7 @@ class Neighbours(harness.Case):
         names = [str(number) for number in range(count)]
         for name in names:
             (self.b / "greedy" / name).write_bytes(b"x")
-            os.utime(self.b / "greedy" / name, (1, 1))  # So it is read through the page cache.
+            harness.make_quiet(self.b / "greedy" / name)
         for process in start_callers(names):
             self.addCleanup(process.kill)
         self.eventually(lambda: len(os.listdir(self.a / "greedy")) == 2 * count, 200, "all read")
@@ -378,7 +378,7 @@ class Neighbours(harness.Case):
         self.start("-o", "events")
         stopped = self.world.mount(self.server, "c")
         (self.b / "greedy/read").write_bytes(b"x")
-        os.utime(self.b / "greedy/read", (1, 1))
+        harness.make_quiet(self.b / "greedy/read")
         caller, looker = self.hands(), self.hands()
         caller.do(keep_inotify_instance)
         caller.do(store_into_new_file, stopped / "greedy/mapped")

@@ -99,7 +99,7 @@ class Unprivileged(Coherence, UserCase):
             self.assertEqual(harness.read_once(cached, 9000, 0), b"old")
         except OSError as error:
             self.assertEqual(error.errno, errno.EIO)
-        os.utime(other, (1, 1))
+        harness.make_quiet(other)
         if harness.KERNEL >= (6, 6):
             self.assertEqual((a / "f").read_bytes(), b"old")
 

@@ -56,9 +56,9 @@ void KernelSizes::will_be(const Request& request, const fs::Attributes& file) {
   belief->will_be(setter_of(request), file.size);
 }
 
-void KernelSizes::write_failed(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t offset) {
+void KernelSizes::write_failed(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t end) {
   unsettle(inode, thread);
-  if (may_be_less(inode, offset)) size_replied(inode, offset);
+  if (may_be_less(inode, end)) size_replied(inode, end);
 }
 
 void KernelSizes::will_be_at_least(const Request& request, std::uint64_t end) {

@@ -39,8 +39,8 @@ class KernelSizes {
   // When the caller takes this reply, the kernel takes the file's size, or raises it to `end`.
   void will_be(const Request& request, const fs::Attributes& file);
   void will_be_at_least(const Request& request, std::uint64_t end);
-  // For a WRITE at `offset` that fails. The call's earlier WRITEs may yet raise the size.
-  void write_failed(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t offset);
+  // For a WRITE that fails. The call's earlier WRITEs may yet raise the size to `end`.
+  void write_failed(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t end);
   // For an append after another mount has truncated the file. Its reply is going to raise the
   // kernel's size to `end`, which is beyond the true end. This queues a thread behind the appender
   // to set the true size afterwards. No size counts as exact until will_be_at_least() is called for

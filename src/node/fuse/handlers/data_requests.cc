@@ -52,7 +52,7 @@ Task<bool> DataRequests::reads_directly(fs::InodeNumber inode, std::uint32_t fla
     co_return *is_changing;
   }
   const auto file = co_await operations_.getattr(inode);
-  co_return file && (is_young(file->value, kernel_.connection.executor().wall()) ||
+  co_return file && (is_being_written(file->value, kernel_.connection.executor().wall()) ||
                      cache_.sizes.may_be_more(inode, file->value.size));
 }
 
@@ -316,6 +316,9 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   const fs::InodeNumber inode = request.inode;
   const DataKind kind = is_direct(in) ? DataKind::direct_write : DataKind::write;
   Turn turn(cache_.gates, inode, {request.unique, kind, Range::of(in.offset, in.size)});
+  // If this WRITE fails, the call's earlier ones end at its offset. The upper bound includes that.
+  const bool may_continue = in.offset > 0 && cache_.sizes.may_be_more(inode, in.offset - 1);
+  const std::uint64_t earlier_end = may_continue ? in.offset : 0;
   cache_.sizes.is_settled(inode);
   // The bytes of a cached WRITE are in the kernel's pages already, so it cannot be killed.
   if (!is_direct(in)) (void)replies_.may_take_effect(request.unique);
@@ -333,7 +336,7 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   if (!written) {
     co_await cache_.pages.after_failed_write(turn);
     if (is_direct(in)) attributes_.direct_write_failed(request, in);
-    cache_.sizes.write_failed(inode, request.thread, in.offset);
+    cache_.sizes.write_failed(inode, request.thread, earlier_end);
     co_return replies_.failed(request, written.error());
   }
   const Range where = Range::of(written->offset, written->written);
@@ -349,7 +352,7 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   if (written->offset != in.offset) cache_.sizes.misplaced_append(inode);
   if (!is_visible) {
     if (is_direct(in)) attributes_.direct_write_failed(request, in);
-    cache_.sizes.write_failed(inode, request.thread, in.offset);
+    cache_.sizes.write_failed(inode, request.thread, earlier_end);
     const char* const why = "the system refuses the daemon a thread to invalidate written pages";
     co_return replies_.failed(request, fail_because(Errc::io, why).value());
   }

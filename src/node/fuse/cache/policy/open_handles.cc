@@ -45,8 +45,10 @@ std::optional<bool> OpenHandles::is_changing(fs::InodeNumber inode) const {
 }
 
 // The mtime can be set to any time, and the ctime also rises for a change of attributes.
-bool is_young(const fs::Attributes& file, WallTime now) {
-  return raw(std::min(file.mtime, file.ctime)) > raw(now) - old_file_age.count();
+bool is_being_written(const fs::Attributes& file, WallTime now) {
+  const std::int64_t age = old_file_age.count();
+  return raw(std::min(file.mtime, file.ctime)) > raw(now) - age &&
+         (file.size == 0 || raw(file.mtime) - age >= raw(file.btime));
 }
 
 void OpenHandles::forget(fs::InodeNumber inode) {

@@ -20,8 +20,9 @@ namespace plumeria::fuse {
 // Whether the flags of an OPEN are those of an execve(2): Linux's __FMODE_EXEC.
 constexpr bool opens_for_execution(std::uint32_t flags) { return (flags & 0x20) != 0; }
 
-// Whether the file was written in the last old_file_age.
-bool is_young(const fs::Attributes& file, WallTime now);
+// Whether its times suggest that somebody goes on writing the file: it was written in the last
+// old_file_age, and is empty or was that old already. A build's output is written in one go.
+bool is_being_written(const fs::Attributes& file, WallTime now);
 
 class OpenHandles {
  public:
@@ -37,7 +38,7 @@ class OpenHandles {
   // Whether a handle with these flags can be either direct or cached.
   bool has_choice(std::uint32_t flags) const;
   // Whether the file counts as *changing* (docs/design/kernel.md, "Changing files"). Nothing: that
-  // depends on is_young().
+  // depends on is_being_written().
   std::optional<bool> is_changing(fs::InodeNumber inode) const;
   // The file was created through its first handle; another mount may change it from now on; the
   // kernel has dropped its inode.

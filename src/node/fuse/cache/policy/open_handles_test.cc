@@ -39,10 +39,14 @@ TEST(OpenHandlesTest, ALogIsChangingForAsLongAsTheKernelHasIt) {
 
 TEST(OpenHandlesTest, AFileIsYoungOnlyIfBothTimesAreRecent) {
   const auto at = [](Duration time) { return WallTime{time.count()}; };
-  EXPECT_TRUE(is_young({.mtime = at(96s), .ctime = at(96s)}, at(100s)));
-  EXPECT_FALSE(is_young({.mtime = at(95s), .ctime = at(99s)}, at(100s)));
-  EXPECT_FALSE(is_young({.mtime = at(1h), .ctime = at(95s)}, at(100s)));
-  EXPECT_FALSE(is_young({.mtime = WallTime{INT64_MIN}, .ctime = at(99s)}, at(100s)));
+  EXPECT_TRUE(is_being_written({.mtime = at(96s), .ctime = at(96s)}, at(100s)));
+  EXPECT_FALSE(is_being_written({.mtime = at(95s), .ctime = at(99s)}, at(100s)));
+  EXPECT_FALSE(is_being_written({.mtime = at(1h), .ctime = at(95s)}, at(100s)));
+  fs::Attributes file{.size = 1, .mtime = at(99s), .ctime = at(99s), .btime = at(94s)};
+  EXPECT_TRUE(is_being_written(file, at(100s)));
+  file.btime = at(95s);
+  EXPECT_FALSE(is_being_written(file, at(100s)));
+  EXPECT_FALSE(is_being_written({.mtime = WallTime{INT64_MIN}, .ctime = at(99s)}, at(100s)));
 }
 
 TEST(OpenHandlesTest, OnlyAReadOnlyHandleThatCouldStillBeMappedBecomesDirect) {

@@ -131,13 +131,13 @@ Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
     settings.point.directory = std::exchange(arguments.target, "");
   }
   if (arguments.is_fake) return Exit::ok;
-  if (arguments.is_remount) {
-    TRY_STATUS(access::remount_at(settings.point.directory, options, settings.snapshot));
-    return Exit::ok;
-  }
   if (fuse::asks_for_access_times(settings.point.flags)) {
     log_warning(
         "access times are not kept, also with strictatime or relatime: no read changes one");
+  }
+  if (arguments.is_remount) {
+    TRY_STATUS(access::remount_at(settings.point.directory, options, settings.snapshot));
+    return Exit::ok;
   }
   if (!settings.snapshot.empty()) {
     // A snapshot may hold set-id programs that have since been replaced for security reasons.
