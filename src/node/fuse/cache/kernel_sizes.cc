@@ -152,7 +152,9 @@ std::uint64_t KernelSizes::least(fs::InodeNumber inode) const {
 
 bool KernelSizes::may_be_more(fs::InodeNumber inode, std::uint64_t size) const {
   const SizeBelief* belief = belief_about(inode);
-  return belief != nullptr && belief->may_be_more_than(size);
+  const auto [first, end] = extending_.equal_range(inode);
+  const auto is_more = [size](const auto& call) { return call.second > size; };
+  return belief != nullptr && (belief->may_be_more_than(size) || std::any_of(first, end, is_more));
 }
 
 bool KernelSizes::may_be_less(fs::InodeNumber inode, std::uint64_t size) const {
@@ -212,12 +214,14 @@ Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
   Connection& connection = kernel_.connection;
   ++kernel_.invalidations_of(inode);
   const SizeBelief::Growth growth = sizes_.find(inode)->begins_to_grow(size);
+  const auto under_way = extending_.emplace(inode, size);
   const auto call = connection.threads().start(
       [&device = connection.device(), inode, size] { return device.extend(raw(inode), size); });
   for (const TimePoint began = kernel_.now(); !call->is_done();) {
     co_await connection.pause(began, &call->ended());
     if (!call->is_done() && call->asleep_for(kernel_.now()) > Duration()) break;
   }
+  extending_.erase(under_way);
   if (call->is_done() && call->error() != 0 && call->error() != ENOENT) {
     kernel_.report_failure(inode, "correct the size", call->error());
   } else if (SizeBelief* belief = sizes_.find(inode)) {

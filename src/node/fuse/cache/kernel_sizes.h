@@ -183,6 +183,7 @@ class KernelSizes {
   NumberSet<fs::InodeNumber> overtaken_;  // They have become unsettled during a reload.
   // The argument `end` of will_overshoot(), until is_settled().
   std::map<fs::InodeNumber, std::uint64_t> overshot_;
+  std::multimap<fs::InodeNumber, std::uint64_t> extending_;  // the calls of extend() under way
   // For each file with late readers, the time by which their READs had been answered.
   std::map<fs::InodeNumber, TimePoint> late_readers_;
   std::uint64_t revokes_ = 0;

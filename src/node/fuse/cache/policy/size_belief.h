@@ -37,6 +37,7 @@ class SizeBelief {
   void will_be(std::uint32_t thread, std::uint64_t size) {
     now_.widen(size);
     then_ = {size, size};
+    set_to_ = size;
     thread_sets_ = true;
     ++sets_;
     thread_ = thread;
@@ -73,10 +74,12 @@ class SizeBelief {
     ++sets_;
     if (thread_ == 0) {
       then_ = now_;
-    } else {
-      now_.widen(then_.least);
-      now_.widen(then_.most);
+    } else if (thread_sets_) {  // Either it has set its size before, or that replaces this one.
+      then_.least = std::max(then_.least, std::min(size, set_to_));
+      then_.most = std::min(then_.most, std::max(size, set_to_));
     }
+    now_.widen(then_.least);
+    now_.widen(then_.most);
   }
   // A notification raises the kernel's size to at least `size`, at some moment between
   // begins_to_grow() and has_grown(). If the size is also set during that time, the order of the
@@ -119,7 +122,8 @@ class SizeBelief {
   }
 
   Bounds now_;
-  Bounds then_;  // the bounds that will hold once `thread_` has taken its reply
+  Bounds then_;               // the bounds that will hold once `thread_` has taken its reply
+  std::uint64_t set_to_ = 0;  // by the last will_be()
   std::uint32_t thread_ = 0;
   std::uint32_t sets_ = 0;    // Counts the calls of will_be() and is().
   bool thread_sets_ = false;  // If it is false, the reply to `thread_` can only raise the size.

@@ -93,5 +93,19 @@ TEST(SizeBelief, GrowthThatMeetsATruncationMayHaveComeFirstOrLast) {
   }
 }
 
+TEST(SizeBelief, WhatIsSeenAfterBothTellsWhichCameLast) {
+  for (const std::uint64_t seen : {50, 300}) {
+    SizeBelief belief(100);
+    const SizeBelief::Growth growth = belief.begins_to_grow(300);
+    belief.will_be(7, 50);
+    belief.has_grown(growth);
+    belief.is(seen);
+    EXPECT_EQ(belief.may_be_more_than(50), seen == 300);
+    belief.heard_from(7);
+    EXPECT_EQ(belief.most(), seen);
+    EXPECT_EQ(belief.least(), 50u);
+  }
+}
+
 }  // namespace
 }  // namespace plumeria::fuse::size_belief_test
