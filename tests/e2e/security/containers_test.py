@@ -43,6 +43,25 @@ class DaemonInAContainer(Coherence, harness.Case):
             self.assertRaises(OSError, os.fchmod, fd, 0o4755)
         self.assertEqual(os.stat(b / "f").st_mode & 0o7777, 0o755)
 
+    @harness.alone  # A writer that is starved and unseen can cause errors.
+    def test_a_file_that_is_rewritten_gives_its_cached_readers_no_error(self):
+        """The readers make the daemon raise the size just when the next truncation comes."""
+        path = self.pair()[0] / "file"
+        path.write_bytes(b"x" * 3000)
+        reader, end = self.open(path, os.O_RDONLY), time.monotonic() + 4
+
+        def work(who):
+            while time.monotonic() < end:
+                if who == 0:
+                    with open(os.open(path, os.O_WRONLY), "wb", buffering=0) as file:
+                        file.write(b"x" * 3000)
+                        file.truncate(100)
+                else:
+                    self.assertEqual(harness.read_once(reader, 1 << 16, 0)[:100], b"x" * 100)
+                time.sleep(0.0005)
+
+        harness.together(work, count=3, seconds=self.seconds)
+
     def test_it_serves_all_users_and_ends_without_a_warning(self):
         mount = self.mount(self.world.mkfs(), "m")
         mount.path.chmod(0o777)

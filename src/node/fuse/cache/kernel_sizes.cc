@@ -152,9 +152,7 @@ std::uint64_t KernelSizes::least(fs::InodeNumber inode) const {
 
 bool KernelSizes::may_be_more(fs::InodeNumber inode, std::uint64_t size) const {
   const SizeBelief* belief = belief_about(inode);
-  const auto [first, end] = extending_.equal_range(inode);
-  const auto is_more = [size](const auto& call) { return call.second > size; };
-  return belief != nullptr && (belief->may_be_more_than(size) || std::any_of(first, end, is_more));
+  return belief != nullptr && belief->may_be_more_than(size);
 }
 
 bool KernelSizes::may_be_less(fs::InodeNumber inode, std::uint64_t size) const {
@@ -186,6 +184,7 @@ Task<void> KernelSizes::wait_for_setter(fs::InodeNumber inode) {
 // for the very request that needs this correction. That is why the last attempt `insists`.
 Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insists, bool extends) {
   const fs::InodeNumber inode = attributes.inode;
+  const auto raise = raising_.emplace(inode, extends ? attributes.size : 0);
   co_await wait_for_setter(inode);
   co_await wait_for_reload(inode);
   co_await look_for_overshoot(inode);
@@ -201,11 +200,22 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
     }
   }
   if (extends && may_be_less(inode, attributes.size)) co_await extend(inode, attributes.size);
+  raising_.erase(raise);
 }
 
 Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t size) {
+  const auto raise = raising_.emplace(inode, size);
   co_await wait_for_setter(inode);
   if (may_be_less(inode, size)) co_await extend(inode, size);
+  raising_.erase(raise);
+}
+
+Task<void> KernelSizes::wait_for_raises_beyond(fs::InodeNumber inode, std::uint64_t size) {
+  const auto have_ended = [this, inode, size] {
+    const auto larger = raising_.upper_bound({inode, size});
+    return larger == raising_.end() || larger->first != inode;
+  };
+  (void)co_await kernel_.connection.poll(for_ever, have_ended);
 }
 
 // Raises the kernel's size by a notification. The kernel raises the size first, and then locks the
@@ -214,14 +224,12 @@ Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
   Connection& connection = kernel_.connection;
   ++kernel_.invalidations_of(inode);
   const SizeBelief::Growth growth = sizes_.find(inode)->begins_to_grow(size);
-  const auto under_way = extending_.emplace(inode, size);
   const auto call = connection.threads().start(
       [&device = connection.device(), inode, size] { return device.extend(raw(inode), size); });
   for (const TimePoint began = kernel_.now(); !call->is_done();) {
     co_await connection.pause(began, &call->ended());
     if (!call->is_done() && call->asleep_for(kernel_.now()) > Duration()) break;
   }
-  extending_.erase(under_way);
   if (call->is_done() && call->error() != 0 && call->error() != ENOENT) {
     kernel_.report_failure(inode, "correct the size", call->error());
   } else if (SizeBelief* belief = sizes_.find(inode)) {

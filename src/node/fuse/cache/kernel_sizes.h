@@ -16,6 +16,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 
 #include "node/fuse/cache/kernel_state.h"
 #include "node/fuse/cache/policy/size_belief.h"
@@ -77,6 +78,9 @@ class KernelSizes {
   Task<void> try_to_make_exact(fs::Attributes attributes, bool insists, bool extends);
   // Raises the kernel's size to `size` if it may be smaller.
   Task<void> make_at_least(fs::InodeNumber inode, std::uint64_t size);
+  // Waits for the corrections that began when the file was larger than `size`. They must not raise
+  // the kernel's size after the reply to the truncation has lowered it.
+  Task<void> wait_for_raises_beyond(fs::InodeNumber inode, std::uint64_t size);
   // Runs Reloader::reload(), and records the size that the kernel has taken.
   Task<Reloader::Outcome> reload(fs::InodeNumber inode, ReloadBy by);
   // Waits until no reload of the file is running, for reply_timeout at most. It is called before a
@@ -183,7 +187,8 @@ class KernelSizes {
   NumberSet<fs::InodeNumber> overtaken_;  // They have become unsettled during a reload.
   // The argument `end` of will_overshoot(), until is_settled().
   std::map<fs::InodeNumber, std::uint64_t> overshot_;
-  std::multimap<fs::InodeNumber, std::uint64_t> extending_;  // the calls of extend() under way
+  // The sizes to which corrections under way may yet raise the kernel's.
+  std::multiset<std::pair<fs::InodeNumber, std::uint64_t>> raising_;
   // For each file with late readers, the time by which their READs had been answered.
   std::map<fs::InodeNumber, TimePoint> late_readers_;
   std::uint64_t revokes_ = 0;

@@ -263,6 +263,7 @@ Task<void> AttributeRequests::reply_to_setattr(Turn& turn, Request request, Foun
   failed_writes_.erase(request.thread);
   if (!done && !is_truncation) co_return co_await refuse(request, inode, done.error());
   if (!done) co_return replies_.failed(request, done.error());
+  if (is_truncation) co_await cache_.sizes.wait_for_raises_beyond(inode, done->value.size);
   if (cache_.sizes.may_be_outdated(inode)) {
     co_await cache_.sizes.make_at_least(inode, done->value.size);
   }
