@@ -370,7 +370,10 @@ Task<Status> Clients::use_scratch(Client* client) {
                                  : make_sparse(kernel, path, RandomStream(random_.next()));
   const Status done = co_await work;
   if (done || done.error().code == Errc::no_entry) co_return Status();
-  if (kind < 2 && done.error().code == Errc::no_space) violate("a removal needs space");
+  // A mount whose lease a full disk has ended fails every call so, until it has joined again.
+  const bool has_lease = !cluster_.mount(client->mount).status().rejoining;
+  if (kind < 2 && has_lease && done.error().code == Errc::no_space)
+    violate("a removal needs space");
   co_return done;
 }
 
