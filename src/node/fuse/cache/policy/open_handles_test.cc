@@ -42,10 +42,10 @@ TEST(OpenHandlesTest, AFileIsYoungOnlyIfBothTimesAreRecent) {
   EXPECT_TRUE(is_being_written({.mtime = at(96s), .ctime = at(96s)}, at(100s)));
   EXPECT_FALSE(is_being_written({.mtime = at(95s), .ctime = at(99s)}, at(100s)));
   EXPECT_FALSE(is_being_written({.mtime = at(1h), .ctime = at(95s)}, at(100s)));
-  fs::Attributes file{.size = 1, .mtime = at(99s), .ctime = at(99s), .btime = at(94s)};
-  EXPECT_TRUE(is_being_written(file, at(100s)));
-  file.btime = at(95s);
-  EXPECT_FALSE(is_being_written(file, at(100s)));
+  fs::Attributes written{.size = 1, .mtime = at(99s), .ctime = at(99s), .btime = at(94s)};
+  EXPECT_TRUE(is_being_written(written, at(100s)));
+  written.btime = at(95s);
+  EXPECT_FALSE(is_being_written(written, at(100s)));
   EXPECT_FALSE(is_being_written({.mtime = WallTime{INT64_MIN}, .ctime = at(99s)}, at(100s)));
 }
 
