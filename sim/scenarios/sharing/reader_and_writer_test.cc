@@ -77,6 +77,9 @@ TEST_F(ReaderAndWriterTest, TheReaderKeepsItsPagesForATurn) {
 
 TEST_F(ReaderAndWriterTest, NewHandlesAreDirectWhileTheFileIsChanging) {
   rewrite(file_size);
+  EXPECT_FALSE(reads_directly());  // It was written in one go.
+  cluster_.simulation().run_for(fuse::old_file_age + 2s);
+  rewrite(file_size);
   EXPECT_TRUE(reads_directly());
   cluster_.simulation().run_for(fuse::old_file_age + 2s);  // The clocks differ.
   EXPECT_FALSE(reads_directly());
