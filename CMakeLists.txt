@@ -1,12 +1,17 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(plumeria VERSION 1.2.0 LANGUAGES CXX)
 math(EXPR version_number
   "${PROJECT_VERSION_MAJOR} << 24 | ${PROJECT_VERSION_MINOR} << 16 | ${PROJECT_VERSION_PATCH}")
 set(version_definition PLUMERIA_VERSION_NUMBER=${version_number})  # for src/runtime/base/version.cc
 
-set(CMAKE_CXX_STANDARD 20)
+if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16)
+  message(FATAL_ERROR "Plumeria needs GCC 16, but ${CMAKE_CXX_COMPILER} is version "
+    "${CMAKE_CXX_COMPILER_VERSION}. Remove ${CMAKE_BINARY_DIR}, and let ./run get the compiler.")
+endif()
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # There are none, and a scan would rule out unity builds.
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
@@ -14,6 +19,7 @@ endif()
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -DNDEBUG -fno-plt")
 set(CMAKE_CXX_FLAGS_DEBUG "-Og -g1")
 include(cmake/hardening.cmake)
+include(cmake/libstdcxx.cmake)
 
 set(PLUMERIA_SANITIZE "" CACHE STRING "Sanitizers to build with, e.g. address,undefined")
 
@@ -32,13 +38,13 @@ find_package(OpenSSL 3 REQUIRED)
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 find_path(ASIO_INCLUDE_DIR asio.hpp REQUIRED)
-find_path(TL_EXPECTED_INCLUDE_DIR tl/expected.hpp REQUIRED)
 
 add_library(plumeria_options INTERFACE)
-target_include_directories(plumeria_options SYSTEM INTERFACE ${ASIO_INCLUDE_DIR}
-  ${TL_EXPECTED_INCLUDE_DIR})
+target_include_directories(plumeria_options SYSTEM INTERFACE ${ASIO_INCLUDE_DIR})
 target_compile_options(plumeria_options INTERFACE -Wall -Wextra -Wshadow -Wnon-virtual-dtor
-  -Woverloaded-virtual -Wno-missing-field-initializers -fcoroutines -fno-omit-frame-pointer)
+  -Woverloaded-virtual -Wno-missing-field-initializers -fno-omit-frame-pointer)
+# Debian's Abseil includes <ciso646>, to which libstdc++ answers with a #warning.
+target_compile_options(plumeria_options INTERFACE -Wno-cpp)
 # A newer compiler has new warnings, which must not stop a user's build. ./test turns this on,
 # and so does ./run for as long as the build succeeds with it.
 option(PLUMERIA_WERROR "Treat warnings as errors" OFF)

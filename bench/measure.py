@@ -114,6 +114,11 @@ class Peer:
         return sum(json.loads(run(self.program, "top", mount, "--json"))["all"]["total"]
                    for mount in daemons.values())
 
+    def pending_removals(self):
+        """How many removed files the first client has not freed yet. Plumeria only."""
+        status = json.loads(run(self.program, "status", self.mounts[0], "--json"))
+        return status["mount"]["files"].get("pending_removals", 0)
+
     def thread_seconds(self):
         """The CPU time so far of each thread of the clients and the server, but not of OSDs."""
         seconds = {}
@@ -149,7 +154,8 @@ def run_workload(plan, peer, name, inputs):
 
     pid = fork(work)
     with open(os.pidfd_open(pid), "rb", buffering=0) as child:
-        has_ended = bool(select.select([child], [], [], plan.limit)[0])
+        limit = plan.limit * SUITES[plan.suite].slowness
+        has_ended = bool(select.select([child], [], [], limit)[0])
     if not has_ended or os.waitpid(pid, 0)[1] != 0:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)

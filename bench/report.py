@@ -9,15 +9,17 @@ import statistics
 import textwrap
 
 import plot
-from results import COSTS
+from results import COSTS, FAILED
 from suites import BEFORE, DELAY, SUITES, system_of
 
 TREE = pathlib.Path(__file__).resolve().parents[1]
 RESULTS = TREE / "bench/results"
 DOCUMENT, PLOT = TREE / "docs/benchmarks.md", TREE / "docs/benchmarks.svg"
 SCALING_PLOT = TREE / "docs/scaling.svg"
+SIZING = TREE / "docs/guide/sizing.md"  # has the suite `size`, which may be of another commit
 GENERATED = re.compile(r"<!-- (\w+) -->\n.*?<!-- end -->", re.DOTALL)
-RIVALS = {"cephfs": "pool", "ceph-fuse": "pool", "nfs": "served"}  # and who has their kind of store
+# These are compared with the peer that has their kind of store.
+RIVALS = {"cephfs": "pool", "ceph-fuse": "pool", "librados": "pool", "nfs": "served"}
 CEPH_FUSE_NOTE = ("Most users of CephFS run the kernel's client, which differs from ceph-fuse and "
                   "is often far faster. The suite `kernel` measures that one.")
 SIZE_NAMES = {"full": "at full size", "quick": "with `--quick`",
@@ -88,15 +90,18 @@ def table(suite, found, with_before=False):
     columns = [[" ", *metrics], ["unit", *map(units.get, metrics)]]
     for peer in peers:
         ours = peer.removesuffix(BEFORE) if BEFORE in peer else RIVALS.get(peer)
-        for mounts in sorted(found.distinct("mounts")):
-            heading = [title(peer, found)] if len(peers) > 1 or not mounts else []
+        for mounts, stored in sorted({(one.mounts, one.files) for one in found.figures
+                                      if one.unit != FAILED}):
+            heading = [title(peer, found)] if len(peers) > 1 or not (mounts or stored) else []
+            heading += [f"{stored:,} files"] if stored else []
             heading += [f"{mounts:,} mount{'s' * (mounts > 1)}"] if mounts else []
-            figures = [found.median(peer, metric, mounts) for metric in metrics]
+            figures = [found.median(peer, metric, mounts, stored) for metric in metrics]
             columns.append([", ".join(heading), *map(cell, figures)])
             if DELAY not in peer and any(one and one.requests is not None for one in figures):
                 columns.append(["requests", *map(requests_cell, figures)])
             if ours in peers:
-                ratios = map(ratio, (found.median(ours, name, mounts) for name in metrics), figures)
+                ratios = map(ratio, (found.median(ours, name, mounts, stored) for name in metrics),
+                             figures)
                 columns.append(["ratio", *(f"{number(x, 2)} ×" if x else "-" for x in ratios)])
     notes = [f"Failed on {title(one.peer, found)}: {one.metric}." for one in found.failures()]
     if SUITES[suite].is_in_vm:
@@ -112,7 +117,7 @@ def beside_before(everything):
     for suite, found in everything.items():
         ratios = {}
         for one in found.figures:
-            if speed := ratio(*(found.median(one.peer + build, one.metric, one.mounts)
+            if speed := ratio(*(found.median(one.peer + build, one.metric, one.mounts, one.files)
                                 for build in ("", BEFORE))):
                 ratios[one.metric, title(one.peer, found), one.mounts] = speed
         if ratios:
@@ -134,7 +139,7 @@ def origins(everything):
 
 
 def commits(everything):
-    return {found.origin.commit for found in everything.values()}
+    return {found.origin.commit for suite, found in everything.items() if suite != "size"}
 
 
 def problems(suite, found):
@@ -177,7 +182,9 @@ def scaling_panels(found):
         if not (points := points_of(found, metric)):
             continue
         curves = [plot.Curve("Plumeria", False, points)]
-        if limits := points_of(found, limit):
+        if limit and (limits := points_of(found, limit.replace("hardware", "busiest OSD"))):
+            curves.append(plot.Curve("the busiest OSD's limit", True, limits))
+        elif limits := points_of(found, limit):
             curves.append(plot.Curve("the hardware's limit", True, limits))
         elif not limit and points[0][0] == 1:
             curves.append(plot.Curve("the limit: one mount alone", True,
@@ -195,10 +202,16 @@ def scaling_image(everything):
 
 def files(everything):
     """Returns {path: the text that it should have}."""
-    parts = {suite: table(suite, found) for suite, found in everything.items()}
-    parts["origin"] = textwrap.fill(" ".join(origins(everything)), 100, break_on_hyphens=False)
-    parts["before"] = beside_before(everything)
-    document = GENERATED.sub(
-        lambda old: f"<!-- {old[1]} -->\n\n{parts.get(old[1], 'Not measured.')}\n\n<!-- end -->",
-        DOCUMENT.read_text(encoding="utf-8"))
-    return {DOCUMENT: document, PLOT: image(everything), SCALING_PLOT: scaling_image(everything)}
+    def filled(path, suites):
+        parts = {suite: table(suite, found) for suite, found in suites.items()}
+        parts["origin"] = textwrap.fill(" ".join(origins(suites)), 100, break_on_hyphens=False)
+        parts["before"] = beside_before(suites)
+        return GENERATED.sub(
+            lambda old: f"<!-- {old[1]} -->\n\n{parts.get(old[1], 'Not measured.')}\n\n"
+                        "<!-- end -->",
+            path.read_text(encoding="utf-8"))
+
+    others = dict(everything)
+    size = {"size": others.pop("size")} if "size" in others else {}
+    return {DOCUMENT: filled(DOCUMENT, others), SIZING: filled(SIZING, size), PLOT: image(others),
+            SCALING_PLOT: scaling_image(others)}

@@ -23,7 +23,7 @@ class Document(unittest.TestCase):
 
     def test_it_shows_every_suite_at_one_commit(self):
         self.assertCountEqual(report.GENERATED.findall(report.DOCUMENT.read_text(encoding="utf-8")),
-                              [*SUITES, "origin", "before"])
+                              [*SUITES.keys() - {"size"}, "origin", "before"])
         self.assertCountEqual(self.everything, SUITES)
         self.assertEqual(len(report.commits(self.everything)), 1)
 

@@ -26,6 +26,7 @@ class Figure(typing.NamedTuple):
     unit: str
     wrong: int = 0  # stale reads or lost updates
     mounts: int = 0  # if the suite varies their number
+    files: int = 0  # likewise, of the store
     cpu_ms: int = 0  # of the whole machine, for a program that is timed
     requests: typing.Optional[float] = None  # from the kernel to daemons; for a rate, of one step
 
@@ -52,10 +53,10 @@ class Results(typing.NamedTuple):
     def failures(self):
         return [one for one in self.figures if one.unit == FAILED]
 
-    def median(self, peer, metric, mounts=0):
+    def median(self, peer, metric, mounts=0, files=0):
         """One Figure for all rounds, which is wrong if any was; None if there is none."""
-        rounds = [one for one in self.figures if one.unit != FAILED
-                  and (one.peer, one.metric, one.mounts) == (peer, metric, mounts)]
+        rounds = [one for one in self.figures if one.unit != FAILED and
+                  (one.peer, one.metric, one.mounts, one.files) == (peer, metric, mounts, files)]
         if not rounds:
             return None
         counts = [one.requests for one in rounds if one.requests is not None]

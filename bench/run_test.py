@@ -36,10 +36,11 @@ class Case(unittest.TestCase):
 
 class Run(Case):
     def test_all_workloads_give_figures_and_the_document_has_them(self):
-        self.measure("--peers served programs meta seq share locks simulated")
+        self.measure("--peers served programs meta seq share locks size simulated")
         everything = self.measure("mounts")  # on a pool
         self.assertCountEqual([*everything, "kernel"], SUITES)
-        document = (self.out / "benchmarks.md").read_text(encoding="utf-8")
+        document = "".join((self.out / name).read_text(encoding="utf-8")
+                           for name in ("benchmarks.md", "sizing.md"))
         for found in everything.values():
             for figure in found.figures:
                 self.assertGreater(figure.value, 0, figure)

@@ -1,11 +1,12 @@
-"""What is measured on which file systems. A suite is one table of docs/benchmarks.md.
+"""What is measured on which file systems. A suite is one table of docs/benchmarks.md, or of
+docs/guide/sizing.md.
 
 To add a figure, report it from a function in workloads/. To add a file system, write a script in
 peers/ (peer.bash has the contract) and name it in SYSTEMS.
 """
 import typing
 
-from workloads import calls, programs, scaling, sharing
+from workloads import calls, growth, limits, programs, scaling, sharing
 from workloads.trial import Size
 
 SIZES = {
@@ -39,6 +40,7 @@ SYSTEMS = {
     "cephfs": System("kernel CephFS", "cephfs.sh", is_on_ceph=True),
     "ceph-fuse": System("ceph-fuse", "ceph-fuse.sh", is_on_ceph=True),
     "simulator": System("simulator"),
+    "librados": System("librados"),  # The peer "pool" measures it.
 }
 # A peer is the name of a system, followed by none, one or both of these, in this order.
 DELAY, BEFORE = "+delay", "+before"
@@ -57,6 +59,7 @@ class Suite(typing.NamedTuple):
     delay_ms: float = 1  # more for each round trip: of peers with DELAY, or of all in the VM
     is_in_vm: bool = False
     counts_requests: bool = False  # That pauses before and after each figure.
+    slowness: int = 1  # A workload may take so many times the usual limit.
 
 
 SUITES = {
@@ -71,13 +74,16 @@ SUITES = {
         (programs.git, programs.sqlite, programs.dataset, calls.fsyncs, sharing.hand_overs,
          sharing.appends, sharing.locked_updates), delay_ms=10, is_in_vm=True),
     "meta": Suite("small files on one mount", ("ext4", "served", "pool"),
-                  (calls.names, calls.small_files, calls.fsyncs, calls.quotas)),
-    "seq": Suite("a large file", ("ext4", "served", "tls", "pool"), (calls.large_file,)),
+                  (calls.names, calls.small_files, calls.fsyncs, limits.small_objects,
+                   calls.quotas)),
+    "seq": Suite("a large file", ("ext4", "served", "tls", "pool"),
+                 (calls.large_file, limits.large_objects)),
     "share": Suite(
         "two mounts at the same files", ("served", "pool"),
         (sharing.hand_overs, sharing.ping_pong, sharing.appends, sharing.locked_updates,
          sharing.one_directory, sharing.one_file, sharing.upgrades)),
     "locks": Suite("the lock service", ("served",), (calls.lock_service,), mounts=1),
+    "size": Suite("commands on stores of three sizes", ("served",), (growth.growth,), slowness=4),
     "mounts": Suite("the Frangipani paper's loads on real mounts", ("pool",),
                     (scaling.side_by_side, scaling.in_one_file), mounts=max(scaling.REAL_MOUNTS)),
     "simulated": Suite("the same on many simulated mounts", ("simulator",), ()),

@@ -13,3 +13,5 @@ list(JOIN hardening " " hardening)
 string(APPEND CMAKE_CXX_FLAGS_RELWITHDEBINFO " ${hardening}")
 string(APPEND CMAKE_CXX_FLAGS_RELEASE " ${hardening}")
 add_link_options(LINKER:-z,relro,-z,now,-z,noexecstack)
+# Debian's compiler has these by default, and conda-forge's has not.
+add_link_options(LINKER:--build-id,--enable-new-dtags)

@@ -1,5 +1,9 @@
 # `cmake --install`: the program and what goes with it. debian/*.install divide this into packages.
-install(TARGETS plumeria plumeria-lock)
+install_program(plumeria)
+install(TARGETS plumeria-lock)
+if(PLUMERIA_LIBSTDCXX)
+  install(FILES ${PLUMERIA_LIBSTDCXX} DESTINATION lib/plumeria RENAME libstdc++.so.6)
+endif()
 install(FILES include/plumeria/lock.h include/plumeria/lock.hpp
   DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/plumeria)
 install(FILES ${CMAKE_BINARY_DIR}/src/lock_service/library/plumeria-lock.pc
@@ -45,5 +49,5 @@ install(DIRECTORY share/pair DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 
 # The driver is installed only with `--component csi`.
 if(TARGET plumeria-csi)
-  install(TARGETS plumeria-csi COMPONENT csi EXCLUDE_FROM_ALL)
+  install_program(plumeria-csi COMPONENT csi EXCLUDE_FROM_ALL)
 endif()

@@ -118,6 +118,14 @@ groups:
         annotations:
           summary: The store of {{ $labels.instance }} has less than a tenth of its space left.
 
+      - alert: PlumeriaHostInodesNearlyUsed
+        expr: plumeria_host_inodes_available < 0.1 * plumeria_host_inodes
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The store of {{ $labels.instance }} has less than a tenth of its host's inodes left.
+
       - alert: PlumeriaCertificateExpires
         expr: plumeria_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels:

@@ -43,7 +43,7 @@ _plumeria_options() {
     top) echo "--tls --json --interval --count -n $ceph" ;;
     evict) echo "--tls --store --now --json $ceph" ;;
     fsck) echo "--tls --findings --repair --snapshot --json $ceph" ;;
-    scrub) echo "--tls --rate --data --json $ceph" ;;
+    scrub) echo "--tls --rate --data --restart --json $ceph" ;;
     logdump) echo "--slot --block --verbose -v --json $ceph" ;;
     bench) echo "--files --size --threads --quick --json" ;;
     "bench lock") echo "--tls --count --json" ;;
@@ -60,7 +60,7 @@ _plumeria_value() {
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
         -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot= dirsync
-          syncclose nosnapdir idmap asyncdio allow_other onloss= subdir= ceph_conf= ceph_user=
+          syncclose nosnapdir idmap noasyncdio allow_other onloss= subdir= ceph_conf= ceph_user=
           ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
           coordinator-listen= no-transfer survive nosurvive events noevents trash" -- "${current##*,}")
       ;;

@@ -49,7 +49,7 @@ add_layer(sim_cluster
 
 # Send, receive and rollback (src/file_system/backup), between simulated stores of both kinds.
 add_unit_tests(backup
-  SOURCES ../src/file_system/backup/stream_test.cc backup/leftovers_test.cc
+  SOURCES ../src/file_system/backup/stream_test.cc backup/changes_test.cc backup/leftovers_test.cc
     backup/missing_data_test.cc backup/receive_test.cc backup/rollback_test.cc world/tell_run.cc
   LINKS sim_cluster)
 
@@ -129,6 +129,8 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/sharing/take_over_test.cc scenarios/sharing/transfer_test.cc
     scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
   COST 100)
+add_unit_tests(sim_cluster NAME sim_checkpoint
+  SOURCES scenarios/sharing/checkpoint_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_events
   SOURCES scenarios/sharing/events_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_fsync

@@ -8,7 +8,7 @@ import unittest
 
 SCRIPT = pathlib.Path(__file__).resolve().parents[1] / "cmake/commit.cmake"
 FILES = {
-    "CMakeLists.txt": f"""cmake_minimum_required(VERSION 3.25)
+    "CMakeLists.txt": f"""cmake_minimum_required(VERSION 4.4)
 project(told LANGUAGES CXX)
 include({SCRIPT})
 add_library(large STATIC large.cc)

@@ -1,7 +1,7 @@
 // plumeria-scale: runs one workload on many simulated mounts, in virtual time, and prints its
 // figures as lines of JSON (docs/design/scaling.md, "The simulator's model").
 //
-//   --workload andrew|read|write|readers|writers|idle|recovery|failover|lifecycle
+//   --workload andrew|read|write|readers|writers|checkpoint|idle|recovery|failover|lifecycle
 //   --mounts N            default: 1; the workload readers has one more, which writes
 //   --osds N              default: 0, which is a served store
 //   --seed N
@@ -11,10 +11,11 @@
 //
 //   --files N             andrew, recovery, lifecycle: in the tree of each mount
 //   --compile-ms X        andrew: to compile one file
-//   --file-mib N          read, write, writers: of a file, or of a writer's own part
+//   --file-mib N          read, write, writers, checkpoint: of a file, or of a writer's own part
 //   --seconds X           readers, writers
 //   --read-ahead 1|0      readers
 //   --shared-kib N        writers: the bytes that all of them write; 0: each has its own part
+//   --set-size 0|1        checkpoint: whether one mount sets the size first
 //   --dead N              recovery: more than --mounts means all
 //   --lockd 1|0           lifecycle: whether a `plumeria lockd` is the first coordinator of a pool
 //
@@ -76,6 +77,7 @@ std::map<std::string, Option> options_of(Experiment& experiment) {
       {"--seconds", time_option(experiment.duration, 1s, 0.001)},
       {"--read-ahead", {0, [&experiment](double value) { experiment.reads_ahead = value > 0; }}},
       {"--shared-kib", count_option(experiment.shared_size, 0, kibibyte)},
+      {"--set-size", {0, [&experiment](double value) { experiment.sets_size = value > 0; }}},
       {"--dead", count_option(experiment.dead, 1)},
       {"--lockd", {0, [&experiment](double value) { experiment.has_lockd = value > 0; }}},
       {"--latency-us", time_option(hardware.latency, 1us)},
@@ -119,9 +121,10 @@ void drop_log(Severity, std::string_view) {}
 
 int main(const std::vector<std::string>& words) {
   const std::map<std::string, Figures (*)(const Experiment&)> workloads = {
-      {"andrew", run_andrew},     {"read", run_read},         {"write", run_write},
-      {"readers", run_readers},   {"writers", run_writers},   {"idle", run_idle},
-      {"recovery", run_recovery}, {"failover", run_failover}, {"lifecycle", run_lifecycle}};
+      {"andrew", run_andrew},        {"read", run_read},         {"write", run_write},
+      {"readers", run_readers},      {"writers", run_writers},   {"idle", run_idle},
+      {"recovery", run_recovery},    {"failover", run_failover}, {"lifecycle", run_lifecycle},
+      {"checkpoint", run_checkpoint}};
   Experiment experiment;
   std::string workload;
   const std::map<std::string, Option> options = options_of(experiment);

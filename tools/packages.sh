@@ -2,14 +2,14 @@
 # and how to get them. Every name must exist in both Debian 12 and 13.
 # shellcheck shell=bash disable=SC2034 # The lists are read by their names, as ${!names}.
 
-packages_build="g++ ccache cmake ninja-build pkgconf git ca-certificates libabsl-dev libasio-dev
-  libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libradospp-dev
+packages_build="ccache ninja-build pkgconf git ca-certificates libabsl-dev libasio-dev
+  libbenchmark-dev libcli11-dev libgmock-dev libgtest-dev libradospp-dev
   libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3 procps"
 packages_build+=" libavahi-client-dev libmicrohttpd-dev prometheus-cpp-dev"
 # For every tier of ./test.
 packages_test="clang-format-19 dpkg-dev e2fsprogs file gcc inotify-tools iproute2 libeatmydata1
   libsqlite3-dev make man-db mount openssl psmisc pyflakes3 python3 rsync shellcheck sqlite3 strace
-  tar util-linux xz-utils"
+  tar time util-linux xz-utils"
 
 # For plumeria-csi, and for the client of its tests.
 packages_csi="libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc"
@@ -17,7 +17,9 @@ packages_csi_client="python3-grpcio python3-protobuf"
 # For the cluster of tests/ceph/start.
 packages_ceph="ceph-common ceph-mgr ceph-mon ceph-osd procps python3-rados"
 # What tools/fetch_conda downloads and unpacks with.
-packages_download="bzip2 curl zstd"
+packages_download="bzip2 ca-certificates curl unzip zstd"
+# What the programs of tools/fetch_toolchain need besides.
+packages_toolchain="binutils libc6-dev libexpat1"
 # The switch of tests/partitions.
 packages_partitions="nftables"
 
@@ -38,9 +40,10 @@ packages_full+=" libglib2.0-bin"
 
 # For the parts of ./test --release, as tests/release_parts names them.
 packages_arm64="cpio qemu-system-arm"
-packages_clang="clang-19 clang-tidy-19 libclang-rt-19-dev"
+packages_clang="clang-22 clang-tidy-22 libclang-rt-22-dev"
 packages_containers="systemd-container"
 packages_deb="build-essential debhelper lintian systemd"
+packages_earlier="libexpected-dev" # Release 1.2 is built with it.
 packages_image="buildah"
 packages_loads="fio stress-ng"
 packages_pods="containerd runc"
@@ -48,10 +51,11 @@ packages_spin="spin"
 packages_vm="cpio qemu-system-x86"
 
 # For bench/run: its workloads and virtual machine, and the file systems that it compares with.
-packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql qemu-system-x86"
+packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql qemu-system-x86
+  time"
 packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
 # For the root of tools/cross_build, which also gets build_libraries for arm64.
-packages_cross_arm64="cmake g++-aarch64-linux-gnu git ninja-build pkgconf:arm64"
+packages_cross_arm64="g++-aarch64-linux-gnu git ninja-build pkgconf:arm64 curl libexpat1"
 
 # The libraries among packages_build, one on a line.
 build_libraries() { grep -o '[^ ]*-dev\b' <<<"$packages_build"; }
@@ -106,24 +110,48 @@ describe_packages() {
   for list; do
     names=packages_$list
     [ "$list" != build ] || cat <<END
-Programs: GCC 12, CMake 3.25 (or later ones), Ninja, pkg-config, ps, fusermount3.
+Programs: GCC 16, CMake 4.4 (or later ones), Ninja, pkg-config, ps, fusermount3.
 Libraries, with their headers: Abseil, Asio (standalone), Avahi's client, CLI11, GoogleTest with
   GoogleMock, Google Benchmark, libmicrohttpd, nlohmann-json, OpenSSL 3, prometheus-cpp, spdlog,
-  tl-expected, xxHash and, for stores on Ceph, librados with its C++ API.
+  xxHash and, for stores on Ceph, librados with its C++ API.
 END
     # shellcheck disable=SC2086 # Splitting removes the list's own line breaks.
     echo "Debian's names ($list):" ${!names} | fmt -t -w 100
   done
 }
 
-# install_packages LIST...: installs what is missing of each packages_LIST. Where that cannot be
-# done on another distribution, it says what is needed and succeeds: all of it may be there.
-install_packages() {
-  if has_apt; then
-    install_with_apt "$@" && return
-    [[ $(system_ids) != debian* ]] || return 1
+# is_at_least VERSION COMMAND...: whether the first number that the command prints is.
+is_at_least() {
+  local found
+  found=$("${@:2}" 2>/dev/null | grep -oE '[0-9][0-9.]*') || return
+  printf '%s\n' "$1" "${found%%$'\n'*}" | sort --version-sort --check=quiet
+}
+has_toolchain() { is_at_least 16 c++ -dumpversion && is_at_least 4.4 cmake --version; }
+
+# Puts GCC 16 and CMake 4.4 into PATH, unless it has them. Where there are none to fetch, it leaves
+# the complaint to CMake.
+use_toolchain() {
+  ! has_toolchain || return 0
+  if has_apt && [ "$(uname -m)" = x86_64 ]; then
+    install_with_apt download toolchain || return
+    [ -e build/toolchain/bin/c++ ] || echo "== download GCC 16 and CMake 4.4 into build/toolchain"
+    tools/fetch_toolchain || return
   fi
-  describe_packages "$@"
+  PATH=$PWD/build/toolchain/bin:$PATH
+  has_toolchain || echo "== install GCC 16 and CMake 4.4 yourself; conda-forge has both" >&2
+}
+
+# install_packages LIST...: installs what is missing of each packages_LIST, and with the list
+# `build` calls use_toolchain. Where that cannot be done on another distribution, it says what is
+# needed and succeeds: all of it may be there.
+install_packages() {
+  if ! has_apt; then
+    describe_packages "$@"
+  elif ! install_with_apt "$@"; then
+    [[ $(system_ids) != debian* ]] || return 1
+    describe_packages "$@"
+  fi
+  [[ " $* " != *" build "* ]] || use_toolchain
 }
 
 # configure PRESET [OPTION...]: configures build/PRESET, and prints nothing unless that fails.

@@ -61,11 +61,11 @@ def fsyncs(trial):
             trial.latency(f"{name} 4 KiB, fsync", lambda _: (os.pwrite(fd, PAGE, 0), os.fsync(fd)))
 
 
-def write_large(path, block, blocks):
-    """Returns the megabytes, which are durable."""
+def write_large(path, block, blocks, first=0):
+    """Begins at the block `first`. Returns the megabytes, which are durable."""
     with opened(path, os.O_WRONLY | os.O_CREAT) as fd:
-        for _ in range(blocks):
-            assert os.write(fd, block) == len(block)
+        for number in range(first, first + blocks):
+            assert os.pwrite(fd, block, number * len(block)) == len(block)
         os.fsync(fd)
     return blocks * len(block) / 1e6
 

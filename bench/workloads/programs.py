@@ -10,7 +10,7 @@ import sqlite3
 import subprocess
 import sys
 
-from workloads.trial import get, put, run
+from workloads.trial import get, put, run, together
 
 GIT = ("git", "-c", "gc.auto=0")
 IMPORTS = "import argparse, asyncio, decimal, http.server, json, logging.handlers, pydoc, unittest"
@@ -156,9 +156,12 @@ def postgresql(trial):
         # Reads table and index once, or a short run would measure how the caches fill.
         client("psql", "-c", "set enable_seqscan = off", "-c",
                "select sum(abalance) from pgbench_accounts where aid > 0")
-        for name, script in (("read-only", "select-only"), ("TPC-B", "tpcb-like")):
+        for name, script, clients in (
+                ("read-only", "select-only", 1), ("TPC-B", "tpcb-like", 1),
+                ("read-only, 8 clients", "select-only", 8), ("TPC-B, 8 clients", "tpcb-like", 8)):
             before = trial.requests()
-            said = client("pgbench", "-n", "-M", "prepared", "-b", script, "-T", seconds)
+            said = client("pgbench", "-n", "-M", "prepared", "-b", script, "-T", seconds,
+                          "-c", clients)
             done = int(re.search(r"transactions actually processed: (\d+)", said)[1])
             trial.report(f"pgbench, {name}", float(re.search(r"tps = (\S+)", said)[1]), "1/s",
                          requests=trial.requests_since(before, done))
@@ -185,6 +188,11 @@ def dataset(trial):
     epoch("first")
     trial.pause()
     epoch("second")
+    trial.empty_caches()
+    with trial.timed("dataset, first epoch, 8 loaders"):
+        are_right, _ = together(lambda _, some: all(get(path, len(body)) == body for path in some),
+                                [paths[loader::8] for loader in range(8)])
+    assert all(are_right)
 
 
 def tree(trial):

@@ -21,6 +21,8 @@ def side_by_side(trial):
 
     measure("write own files", "MB/s",
             lambda stem, client: calls.write_large(f"{stem}.{client}", block, blocks))
+    measure("write parts of one file", "MB/s",
+            lambda stem, client: calls.write_large(f"{stem}.all", block, blocks, client * blocks))
     trial.empty_caches()
     measure("read one file, cold", "MB/s",
             lambda stem, _: calls.read_large(f"{stem}.0", block, blocks))
@@ -51,8 +53,14 @@ SIMULATED_MOUNTS = (1, 10, 100, 1000)  # at full size
 SIMULATIONS = (
     ("andrew", 1000, {"total": "Andrew benchmark"}),
     ("andrew --compile-ms 0", 1000, {"total": "the same without compiling"}),
-    ("write", 1000, {"throughput": "write own files", "limit": "the hardware's limit for writes"}),
-    ("read", 1000, {"throughput": "read, cold", "limit": "the hardware's limit for reads"}),
+    ("write --file-mib 160", 100, {
+        "throughput": "write own files", "limit": "the hardware's limit for writes",
+        "busiest_osd": "the busiest OSD's limit for writes"}),
+    ("checkpoint --file-mib 160 --set-size 1", 100, {"throughput": "write parts of one file"}),
+    ("checkpoint --file-mib 160", 100, {"throughput": "the same, size not set first"}),
+    ("read --file-mib 160", 100, {
+        "throughput": "read, cold", "limit": "the hardware's limit for reads",
+        "busiest_osd": "the busiest OSD's limit for reads"}),
     ("writers --file-mib 4", 10, {"throughput": "write own parts of a file"}),
     *((f"writers --shared-kib {kib}", 100, {"throughput": f"write the same {kib} KiB"})
       for kib in SHARED_KIB),

@@ -15,6 +15,7 @@
 #include "file_system/fsck/scan/check.h"
 #include "file_system/fsck/scan/superblocks.h"
 #include "runtime/net/loopback.h"
+#include "sim/backup/full_search.h"
 #include "sim/cluster/cluster.h"
 #include "sim/workloads/tree_run.h"
 #include "virtual_disk/disk/object/object_disk.h"
@@ -132,6 +133,11 @@ class LoneStore {
   Status repair() { return command(repairing()); }
   Bytes send(std::string name, std::string since = "") {
     return stream_from(node, *disk_, name, since).value();
+  }
+
+  // Compares what the disk lists as changed since this snapshot with a full search.
+  Status check_changes_since(std::string name) {
+    return run(check_changes(node.world().executor, *disk_, std::move(name), ""));
   }
 
   // Mounts the store, and runs `work`. Unless `unmounts`, the process is killed then.

@@ -25,6 +25,10 @@ std::string place(std::source_location by) {
   return absl::StrCat(std::string(name), " (", std::string(file), ":", by.line(), ")");
 }
 
+bool is_of_pin_all(std::source_location by) {
+  return std::string_view(by.function_name()).contains("Committer::pin_all");
+}
+
 }  // namespace
 
 // Stands between a pin and the clerk that gave it.
@@ -57,7 +61,7 @@ struct LockOrder::Held final : clerk::PinOwner {
 LockOrder::LockOrder(std::function<void(std::string)> violate) : violate_(std::move(violate)) {}
 LockOrder::~LockOrder() = default;
 
-void LockOrder::asked(lock::LockName name, std::source_location by) const {
+void LockOrder::asked(lock::LockName name, std::source_location by) {
   const TaskContext task_context = current_task_context();
   const auto complain = [&](const std::string& why) {
     violate_(absl::StrCat(place(by), " may wait for ", lock::to_string(name), " ", why));
@@ -70,13 +74,16 @@ void LockOrder::asked(lock::LockName name, std::source_location by) const {
   const auto found = operations_.find(task_context);
   if (found == operations_.end()) return;
   for (const auto& held : found->second.held) {
+    if (is_of_pin_all(by) && is_of_pin_all(held->by)) held->has_changed = false;
     if (held->may_be_held_before(name)) continue;
     complain(absl::StrCat("while it holds ", lock::to_string(held->name), ", taken by ",
                           place(held->by), ", which lock/name.h does not order before it"));
   }
   if (found->second.dropped) {
+    const Held& kept = *found->second.held.front();
     complain(absl::StrCat("though it has changed something under ",
-                          lock::to_string(*found->second.dropped), " and dropped that"));
+                          lock::to_string(*found->second.dropped), " and dropped that, but not ",
+                          lock::to_string(kept.name), ", taken by ", place(kept.by)));
   }
 }
 

@@ -25,7 +25,8 @@
 //
 // The locks of allocation groups are exempt from two-phase locking. A large directory or file is
 // freed in several log records. Each leaves the file system consistent, and free space is not
-// visible to other operations.
+// visible to other operations. So is what Committer::pin_all() commits before it waits: those are
+// the writes of earlier operations.
 //
 // Ownership  The checker outlives the clerk and its pins.
 // Threads    The simulation's.
@@ -53,7 +54,7 @@ class LockOrder {
   LockOrder& operator=(const LockOrder&) = delete;
 
   // As clerk::LockObserver.
-  void asked(lock::LockName name, std::source_location by) const;
+  void asked(lock::LockName name, std::source_location by);
   clerk::PinOwner& pinned(clerk::PinOwner& clerk, lock::LockName name, lock::Mode mode,
                           std::source_location by);
   void changed(lock::LockName name);

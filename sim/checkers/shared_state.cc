@@ -24,8 +24,7 @@ void SharedState::put(Place place, std::uint64_t value) {
 void SharedState::look(std::uint32_t mount, Place place) {
   for (std::size_t i = records_.size(); i > 0; --i) {
     const Record& record = records_[i - 1];
-    if (record.mount == mount ||
-        std::ranges::find(record.before, place, &Change::place) == record.before.end()) {
+    if (record.mount == mount || !std::ranges::contains(record.before, place, &Change::place)) {
       continue;
     }
     const std::uint32_t changer = record.mount;

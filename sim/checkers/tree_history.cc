@@ -325,7 +325,7 @@ struct TreeModel {
         if (!next) continue;
         // All else that it may have seen leaves fewer ways to go on.
         if (only_looks(call) && is_unchanged(state, *next)) return {std::move(*next)};
-        if (std::ranges::find(all, *next) == all.end()) all.push_back(std::move(*next));
+        if (!std::ranges::contains(all, *next)) all.push_back(std::move(*next));
       }
     }
     return all;

@@ -121,7 +121,7 @@ struct FileModel {
   Losers losers;
 
   std::vector<State> apply(const State& state, const Operation& operation) const {
-    if (std::ranges::find(state.dead, operation.mount) != state.dead.end()) return {};
+    if (std::ranges::contains(state.dead, operation.mount)) return {};
     if (only_looks(operation)) return look(state, operation);
     State next = state;
     if (next.cells.empty()) next.cells.resize(count);

@@ -33,6 +33,14 @@ void make_snapshot_now(Run& run) {
   if (run.expect(made, call.who)) check_snapshot(run, made->id, call);
 }
 
+// An empty `newer` means the live disk.
+void expect_changes_listed(Run& run, const std::string& older, const std::string& newer) {
+  Node& node = run.cluster.inspector();
+  auto checking = check_changes(node.world().executor, run.cluster.inspection(), older, newer);
+  run.expect(run.cluster.simulation().run(node, std::move(checking)),
+             absl::StrCat("the changes from ", older, " to ", newer.empty() ? "now" : newer));
+}
+
 // Any mount makes them among the faults. Some are deleted at once.
 class Snapshots final : public Feature {
   void step(Run& run) override {
@@ -82,7 +90,11 @@ class SendAndReceive final : public Feature {
       const Result<Bytes> stream =
           stream_from(run.cluster.inspector(), run.cluster.inspection(), name, since);
       if (!run.expect(stream, "sending " + name)) return;
-      if (sent_ > 0) use_copy(run);
+      if (sent_ > 0) {
+        expect_changes_listed(run, since, name);
+        use_copy(run);
+        run.expect(copy_->check_changes_since(since), "the changes of the copy since " + since);
+      }
       if (!run.expect(receive(run, name, *stream), "receiving " + name)) return;
       check_copy(run, run.snapshots[sent_]);
     }
@@ -135,8 +147,10 @@ class Rollback final : public Feature {
   void offline(Run& run) override {
     Cluster& cluster = run.cluster;
     const auto& [name, look] = run.snapshots[run.random.below(run.snapshots.size())];
+    expect_changes_listed(run, name, "");
     std::optional<Status> done = attempt(run, name, run.random.below(100));
     if (!done) {
+      expect_changes_listed(run, name, "");
       auto checking = disk::check_not_half_restored(cluster.inspection());
       if (!cluster.simulation().run(cluster.inspector(), std::move(checking))) {
         rarely<"mixed: a rollback is repaired on a full disk">();

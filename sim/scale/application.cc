@@ -38,6 +38,8 @@ Task<Status> Application::read_file(std::string path, std::uint64_t size) {
   for (std::uint64_t offset = 0; offset < size; offset += read_size) {
     const std::uint64_t part = std::min<std::uint64_t>(read_size, size - offset);
     CO_TRY_STATUS(co_await read(file, offset, part));
+    // The model of the kernel would keep all pages of a large file.
+    if (size > (32u << 20) && offset % (2u << 20) == 0) kernel_.shrink();
   }
   co_return co_await kernel_.close(file);
 }

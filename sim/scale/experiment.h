@@ -22,10 +22,11 @@ struct Experiment {
   // Each of these concerns the workloads that its comment names.
   std::size_t files = 70;         // andrew, recovery, lifecycle
   Duration compile_time = 500ms;  // andrew: for one file
-  std::uint64_t file_size = 0;    // read, write, writers: whole mebibytes, or 0 for the default
+  std::uint64_t file_size = 0;    // read, write, writers, checkpoint: whole MiB; 0: the default
   Duration duration = 2s;         // readers, writers
   bool reads_ahead = true;        // readers
   std::uint64_t shared_size = 0;  // writers: the bytes that all write; 0: each has its own part
+  bool sets_size = false;         // checkpoint: one mount sets the size first
   std::size_t dead = 1;           // recovery: at most all
   bool has_lockd = true;          // lifecycle: on a pool; otherwise mounts start all coordinators
 

@@ -15,7 +15,7 @@ namespace {
 
 constexpr Duration time_limit = 3600s;
 
-tl::unexpected<Error> too_slow(const std::string& what) {
+std::unexpected<Error> too_slow(const std::string& what) {
   return fail_because(Errc::unavailable, what + " within an hour of virtual time");
 }
 

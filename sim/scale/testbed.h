@@ -33,6 +33,7 @@ class Testbed {
   Testbed(const Experiment& experiment, std::size_t mounts);
 
   Cluster& cluster() { return cluster_; }
+  Hardware& hardware() { return hardware_; }
   bool is_on_pool() const { return hardware_.model().osds > 0; }
   Duration now() const { return cluster_.simulation().now(); }
 

@@ -29,6 +29,18 @@ void note_limit(Testbed& testbed, const Experiment& experiment, std::uint32_t co
   testbed.note("limit", std::min(of_all_disks / std::min(copies, disks), of_mounts) / 1e6, "MB/s");
 }
 
+// Runs a job that moves `bytes` in all. Objects are not spread evenly, so on a pool it also notes
+// the rate at which the busiest OSD would never have been idle.
+Status measure_throughput(Testbed& testbed, std::uint64_t bytes, const Testbed::Job& job) {
+  testbed.hardware().take_time_of_busiest_osd();
+  TRY(const Duration took, testbed.measure_job(job));
+  note_rate(testbed, "throughput", bytes, took);
+  if (testbed.is_on_pool()) {
+    note_rate(testbed, "busiest_osd", bytes, testbed.hardware().take_time_of_busiest_osd());
+  }
+  return {};
+}
+
 std::string large_file(std::size_t number) { return absl::StrCat("large", number); }
 
 Task<Status> write_large_files(Application* application, std::size_t files, std::uint64_t size) {
@@ -108,7 +120,30 @@ Result<std::vector<Descriptor>> share_file(Testbed& testbed, std::uint64_t size,
   return files;
 }
 
+Task<Status> write_part(Application* application, Descriptor file, std::uint64_t size) {
+  for (std::uint64_t done = 0; done < size; done += mebibyte) {
+    CO_TRY_STATUS(co_await application->write(file, application->index() * size + done, mebibyte));
+  }
+  CO_TRY_STATUS(co_await application->kernel().fsync(file));
+  co_return co_await application->kernel().close(file);
+}
+
 }  // namespace
+
+Figures run_checkpoint(const Experiment& experiment) {
+  const std::uint64_t part = experiment.size_of_files(), size = experiment.mounts * part;
+  Testbed testbed(experiment, experiment.mounts);
+  TRY_STATUS(testbed.start());
+  TRY(const std::vector<Descriptor> files, share_file(testbed, 0, /*first_writer=*/0));
+  if (experiment.sets_size) {
+    const auto set_size = [&](Application* one) { return one->kernel().ftruncate(files[0], size); };
+    TRY_STATUS(testbed.run_on(0, set_size));
+  }
+  const auto job = [&](Application* one) { return write_part(one, files[one->index()], part); };
+  TRY_STATUS(measure_throughput(testbed, size, job));
+  note_limit(testbed, experiment, experiment.hardware.copies);
+  return testbed.finish();
+}
 
 Figures run_read(const Experiment& experiment) {
   const std::uint64_t size = experiment.size_of_files();
@@ -121,8 +156,7 @@ Figures run_read(const Experiment& experiment) {
   TRY_STATUS(testbed.remount());  // Nothing is cached, and no lock has to be revoked.
   testbed.note("prepare", in_seconds(testbed.now() - begun), "s");
   const auto job = [&](Application* one) { return read_large_files(one, files, size); };
-  TRY(const Duration took, testbed.measure_job(job));
-  note_rate(testbed, "throughput", experiment.mounts * files_read * size, took);
+  TRY_STATUS(measure_throughput(testbed, experiment.mounts * files_read * size, job));
   note_limit(testbed, experiment, /*copies=*/1);
   return testbed.finish();
 }
@@ -137,8 +171,7 @@ Figures run_write(const Experiment& experiment) {
   const auto job = [size](Application* one) {
     return one->write_file(one->own("large"), size, /*syncs=*/true);
   };
-  TRY(const Duration took, testbed.measure_job(job));
-  note_rate(testbed, "throughput", experiment.mounts * size, took);
+  TRY_STATUS(measure_throughput(testbed, experiment.mounts * size, job));
   note_limit(testbed, experiment, experiment.hardware.copies);
   return testbed.finish();
 }

@@ -26,6 +26,8 @@ Figures run_read(const Experiment& experiment);
 Figures run_write(const Experiment& experiment);
 Figures run_readers(const Experiment& experiment);
 Figures run_writers(const Experiment& experiment);
+// All mounts have opened one new file. Each writes a part of its own once, syncs and closes.
+Figures run_checkpoint(const Experiment& experiment);
 
 // coordination.cc
 Figures run_idle(const Experiment& experiment);

@@ -90,6 +90,15 @@ TEST_P(ScaleTest, WritersOfDisjointPartsMakeProgress) {
   EXPECT_GT(figure(run_writers(small_run(3, GetParam())), "throughput"), 0);
 }
 
+TEST(Scale, WritersOfOneFileDoNotTakeTurns) {
+  Experiment run = small_run(12, 48);
+  run.file_size = 64 * mebibyte;
+  run.sets_size = true;
+  const Figures own = run_write(run);
+  EXPECT_LT(figure(own, "throughput"), figure(own, "busiest_osd"));
+  EXPECT_GT(figure(run_checkpoint(run), "throughput"), figure(own, "throughput") / 2);
+}
+
 TEST_P(ScaleTest, AnIdleMountRenewsItsLeaseAndDoesLittleElse) {
   const double messages = figure(run_idle(small_run(1, GetParam())), "messages");
   EXPECT_NEAR(messages, 0.4, 0.05);

@@ -92,7 +92,7 @@ std::string Recorder::check(bool of_files) const {
       writers.push_back(call.operation.mount);
     }
     const auto wrote = [&writers](std::uint32_t mount) {
-      return std::find(writers.begin(), writers.end(), mount) != writers.end();
+      return std::ranges::contains(writers, mount);
     };
     for (const Operation& crash : crashes_) {
       if (wrote(crash.mount)) operations.push_back(crash);

@@ -156,6 +156,11 @@ Status SimDisk::admission(std::uint64_t operation, LeaseNumber lease, Address at
     if (is_data && data_refusal_ && !(has_ballast && data_refusal_ == Errc::no_space)) {
       return fail(*data_refusal_, name_);
     }
+    if (options_.host_inodes != 0 && format::is_data_segment(raw(at.segment)) &&
+        current_.block_count(at.segment) == 0 && !preallocated_.contains(at.segment) &&
+        data_segments().size() >= options_.host_inodes) {
+      return fail(Errc::no_space, absl::StrCat(name_, " has no free inodes"));
+    }
     const std::uint64_t missing = blocks_missing(at, length);
     const std::uint64_t blocks = (options_.capacity + (has_ballast ? 16u << 20 : 0)) / block_size;
     if (missing > 0 && used_blocks_ + reserved_blocks_ + missing > blocks) {
@@ -308,8 +313,7 @@ void SimDisk::settle_torn(const Pending& change) {
 
 void SimDisk::make_durable(std::uint64_t last, const std::vector<Segment>& segments) {
   const auto is_meant = [&](Segment segment) {
-    return segments.empty() ||
-           std::find(segments.begin(), segments.end(), segment) != segments.end();
+    return segments.empty() || std::ranges::contains(segments, segment);
   };
   for (auto at = pending_.begin(); at != pending_.end() && at->first <= last;) {
     const Pending& change = at->second;
@@ -332,6 +336,16 @@ void SimDisk::apply_pending(Pending change) {
 }
 
 // --- Space ---------------------------------------------------------------------------------------
+
+std::set<Segment> SimDisk::data_segments() const {
+  const Segment first{format::data_segment_bit};
+  const std::vector<Segment> written = current_.list_segments(first, SIZE_MAX);
+  std::set<Segment> all(written.begin(), written.end());
+  for (auto one = preallocated_.lower_bound(first); one != preallocated_.end(); ++one) {
+    all.insert(one->first);
+  }
+  return all;
+}
 
 std::uint64_t SimDisk::only_preallocated(Segment segment) const {
   const auto reserved = preallocated_.find(segment);

@@ -38,6 +38,7 @@ using lock::LeaseNumber;
 
 struct DiskOptions {
   std::uint64_t capacity = 1ull << 40;  // bytes
+  std::uint64_t host_inodes = 0;        // how many data segments it can have; 0: any number
   Duration read_time_max = 100us;
   Duration write_time_max = 100us;
   Duration flush_time_min = 50us;
@@ -210,6 +211,7 @@ class SimDisk {
   std::uint64_t only_preallocated(Segment segment) const;  // blocks
   bool has_block(Segment segment, std::uint64_t block) const;
   std::uint64_t blocks_missing(Address at, std::uint64_t length) const;
+  std::set<Segment> data_segments() const;  // that have data or preallocated space
 
   Simulation& simulation_;
   DiskOptions options_;

@@ -133,7 +133,11 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     return ask<disk::Usage>([](SimDisk& disk) {
       const std::uint64_t used = (disk.used_blocks_ + disk.reserved_blocks_) * block_size;
       const std::uint64_t total = disk.options_.capacity;
-      return disk::Usage{total, total > used ? total - used : 0};
+      disk::Usage usage{total, total > used ? total - used : 0};
+      if (const std::uint64_t inodes = disk.options_.host_inodes; inodes != 0) {
+        usage.inodes = {inodes, inodes - std::min(inodes, disk.data_segments().size())};
+      }
+      return usage;
     });
   }
 
@@ -385,7 +389,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
 
 std::unique_ptr<disk::VirtualDisk> SimDisk::open(Node& node, Attachment attachment) {
   const auto add = [&node](std::vector<Node*>& nodes) {
-    if (std::find(nodes.begin(), nodes.end(), &node) != nodes.end()) return false;
+    if (std::ranges::contains(nodes, &node)) return false;
     nodes.push_back(&node);
     return true;
   };

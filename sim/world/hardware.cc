@@ -1,6 +1,7 @@
 #include "sim/world/hardware.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "schema/lock/messages.h"
 
@@ -97,7 +98,15 @@ Hardware::Machine& Hardware::osd_of(std::uint32_t placement_group, std::uint32_t
 }
 
 Duration Hardware::serve_at_osd(Duration now, Machine& osd, std::uint64_t bytes) const {
-  return osd.disk.add(now, model_.osd_request_time + time_at_rate(bytes, model_.disk_rate));
+  const Duration work = model_.osd_request_time + time_at_rate(bytes, model_.disk_rate);
+  osd.busy += work;
+  return osd.disk.add(now, work);
+}
+
+Duration Hardware::take_time_of_busiest_osd() {
+  Duration longest{};
+  for (Machine& osd : osds_) longest = std::max(longest, std::exchange(osd.busy, {}));
+  return longest;
 }
 
 Duration Hardware::send_to_osd(const Node& from, std::uint32_t placement_group,

@@ -76,6 +76,8 @@ class Hardware {
   Traffic traffic_of(const Node& node) { return machine_of(node).traffic; }
   Traffic total_traffic() const;                                  // of all nodes
   std::uint64_t disk_requests() const { return disk_requests_; }  // of all nodes, to disks and OSDs
+  // The longest that the disk of any OSD has worked since the last call.
+  Duration take_time_of_busiest_osd();
 
  private:
   // With three copies, that gives an OSD about the hundred placement groups that Ceph aims at.
@@ -92,6 +94,7 @@ class Hardware {
   struct Machine {
     Queue out, in, disk;
     Traffic traffic;
+    Duration busy{};  // of an OSD
   };
 
   Machine& machine_of(const Node& node) { return machines_[node.index()]; }

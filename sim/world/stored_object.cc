@@ -77,7 +77,14 @@ void ObjectState::write(std::uint64_t offset, ByteView data) {
   size_ = std::max(size_, offset + data.size());
   while (!data.empty()) {
     const std::uint64_t length = std::min(data.size(), block_size - offset % block_size);
-    std::memcpy(&own_block(offset / block_size)[offset % block_size], data.data(), length);
+    // Equal neighbours share their memory, so that plumeria-scale can have large files.
+    const auto before =
+        length == block_size ? blocks_.find(offset / block_size - 1) : blocks_.end();
+    if (before != blocks_.end() && std::memcmp(before->second->data(), data.data(), length) == 0) {
+      blocks_.insert_or_assign(offset / block_size, before->second);
+    } else {
+      std::memcpy(&own_block(offset / block_size)[offset % block_size], data.data(), length);
+    }
     if (length == block_size) decayed_.erase(offset / block_size);
     data = data.subspan(length);
     offset += length;

@@ -263,7 +263,7 @@ TEST_F(Connect, NoOsd) {
     const auto store = try_to_connect({.timeout = timeout});
     ASSERT_FALSE(store);
     error = store.error();
-    if (error.what.find("the OSDs") != std::string::npos) break;
+    if (error.what.contains("the OSDs")) break;
   }
   EXPECT_EQ(error.code, Errc::unavailable);
   EXPECT_THAT(error.what, testing::HasSubstr("ceph health detail"));

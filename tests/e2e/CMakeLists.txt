@@ -27,7 +27,7 @@ set(full
   crash/lost_files crash/rollback crash/slow_disk crash/sound_files crash/standby
   harness/harness harness/scripts
   monitoring/browser monitoring/dashboard monitoring/metrics monitoring/prometheus
-  posix/exec posix/failed_writes posix/new_files posix/offsets posix/space_back
+  posix/exec posix/failed_writes posix/new_files posix/offsets posix/overload posix/space_back
   security/containers security/rights security/security)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
 set(alone applications/renamed_directory coherence/sizes crash/network crash/replay posix/handles
@@ -48,6 +48,9 @@ foreach(name IN LISTS quick full alone)
   add_mount_program(NAME ${test} SCRIPT ${name}_test.py ${options} LABELS e2e)
 endforeach()
 
+add_mount_test(NAME e2e.commands.size SCRIPT commands/size_test.py TIER full LABELS e2e
+  PROGRAM plumeria-planted ENVIRONMENT PLUMERIA_FAULT=turns_marked)
+
 # They build the program of the last release.
 set(last_release commands/previous_release commands/rolling_upgrade)
 foreach(name IN LISTS last_release)
@@ -67,6 +70,10 @@ set(harsh ALONE ENVIRONMENT PLUMERIA_CONTAINED=1 PLUMERIA_BUSY=16 PLUMERIA_QUICK
 add_mount_test(NAME e2e.harsh.sample SCRIPT coherence/claims_test.py TIER full ${harsh} LABELS e2e
   SAMPLE Claims.test_jobs_with_directories_of_their_own_and_several_workers_on_each_mount
     Claims.test_two_exchanges_undo_each_other)
+add_mount_test(NAME e2e.contained.failed_writes SCRIPT posix/failed_writes_test.py TIER full
+  LABELS e2e ENVIRONMENT PLUMERIA_CONTAINED=1
+  SAMPLE FailedWrites.test_nor_is_an_asynchronous_write_of_which_any_part_exceeds_a_quota
+    FailedWrites.test_a_program_takes_its_failed_append_back_or_is_told_that_it_has_not)
 add_mount_test(NAME e2e.contained.absence SCRIPT crash/absence_test.py TIER full LABELS e2e
   ENVIRONMENT PLUMERIA_CONTAINED=1 SAMPLE)
 foreach(name logs old_files order starved)
@@ -136,7 +143,7 @@ endif()
 # A program that is in none of the lists would never run.
 file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */*_test.py)
 list(TRANSFORM programs REPLACE "_test.py$" "")
-list(REMOVE_ITEM programs commands/run ${quick} ${full} ${last_release} ${alone})
+list(REMOVE_ITEM programs commands/run commands/size ${quick} ${full} ${last_release} ${alone})
 list(FILTER programs EXCLUDE REGEX ^pool/)
 if(programs)
   message(FATAL_ERROR "tests/e2e/CMakeLists.txt gives no tier to: ${programs}")

@@ -3,8 +3,8 @@
 if(PLUMERIA_VARIANT)
   return()
 endif()
-set(FUZZ_COMPILER clang++-19)  # ./run does without it, and installs none
-set(fuzz_command ${CMAKE_CXX_COMPILER_LAUNCHER} ${FUZZ_COMPILER} -std=c++20 -O1 -g1
+set(FUZZ_COMPILER clang++-22 ${PLUMERIA_CLANG_OPTION})  # ./run does without it, and installs none
+set(fuzz_command ${CMAKE_CXX_COMPILER_LAUNCHER} ${FUZZ_COMPILER} -std=c++23 -O1 -g1
   -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -D${version_definition}
   -I${CMAKE_SOURCE_DIR}/src -I${CMAKE_CURRENT_SOURCE_DIR})
 
@@ -45,6 +45,7 @@ foreach(name blocks connections disk_messages lock_lists lock_messages log_recor
     COMMAND ${CMAKE_COMMAND} -E make_directory ${CMAKE_BINARY_DIR}/fuzz
     COMMAND ${FUZZ_COMPILER} -fsanitize=fuzzer,address,undefined ${object} ${fuzz_archive} -o ${program}
       -labsl_str_format_internal -labsl_strings -labsl_base -labsl_throw_delegate -labsl_int128 -lxxhash
+      ${PLUMERIA_RPATH_OPTION}
     VERBATIM)
   add_custom_target(fuzz_${name} ALL DEPENDS ${program})
   add_program_test(NAME fuzz.${name} PART fuzzers LABELS fuzz TIMEOUT 900 BUILDS fuzz_${name}

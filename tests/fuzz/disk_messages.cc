@@ -12,7 +12,7 @@ void run(ByteView bytes) {
   (void)decode_open(bytes);
   (void)decode_opened(bytes);
   (void)decode_no_session(bytes);
-  (void)decode_segment_max(bytes);
+  (void)decode_usage({}, bytes);
   (void)decode_segments(bytes);
   (void)decode_snapshots(bytes);
   (void)decode_ranges(bytes);

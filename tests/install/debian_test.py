@@ -5,8 +5,8 @@ import unittest
 
 from packages import TREE, run
 
-# What ./run installs and a build of the packages does not need, or gets from build-essential.
-NOT_FOR_PACKAGES = {"g++", "ccache", "git", "ca-certificates", "fuse3", "procps",
+# What ./run installs and a build of the packages does not need.
+NOT_FOR_PACKAGES = {"ccache", "git", "ca-certificates", "fuse3", "procps",
                     "libbenchmark-dev", "libgmock-dev", "libgtest-dev"}
 
 
@@ -27,7 +27,8 @@ class Debian(unittest.TestCase):
                             (TREE / "debian/control").read_text())
         listed = run("bash", "-c", '. tools/packages.sh; echo "$packages_build $packages_csi"',
                      cwd=TREE).stdout.split()
-        self.assertEqual(set(re.findall(r"(?m)^ ([^ ,]+)", field)) - {"debhelper-compat"},
+        tools = {"cmake", "debhelper-compat", "g++"}
+        self.assertEqual(set(re.findall(r"(?m)^ ([^ ,]+)", field)) - tools,
                          set(listed) - NOT_FOR_PACKAGES)
 
 

@@ -45,10 +45,23 @@ class Hardening(unittest.TestCase):
         for component in "Unspecified", "csi":
             output("cmake", "--install", BUILD, "--prefix", self.directory,
                    "--component", component)
+        (self.directory / "lib/plumeria/libstdc++.so.6").unlink(missing_ok=True)  # the compiler's
         missing = {path.name.split(".")[0]: missing_in(path) for path in self.directory.rglob("*")
                    if path.is_file() and path.read_bytes().startswith(b"\x7fELF")}
         self.assertLessEqual({"plumeria", "plumeria-csi", "libplumeria-lock"}, missing.keys())
         self.assertEqual(missing, dict.fromkeys(missing, []))
+
+    def test_no_program_looks_for_libraries_where_others_may_write(self):
+        """An empty entry stands for the working directory."""
+        def search_path(program):
+            found = re.search(r"r(?:un)?path: \[(.*)\]", output("readelf", "--dynamic", program))
+            return found[1].split(":") if found else []
+
+        output("cmake", "--install", BUILD, "--prefix", self.directory)
+        self.assertIn(search_path(self.directory / "bin/plumeria"),
+                      ([], ["$ORIGIN/../lib/plumeria"]))
+        self.assertEqual([entry for entry in search_path(BUILD / "plumeria")
+                          if not entry.startswith("/")], [])
 
     def test_every_source_of_the_product(self):
         """One hardened object gives a binary all the signs, and some flags leave none."""

@@ -123,8 +123,10 @@ class Packages(unittest.TestCase):
                               packages.NAMES + [f"{name}-dbgsym" for name in BINARIES])
         version = run(self.unpacked / "usr/bin/plumeria", "version").stdout.split()[1].rstrip(",")
         self.assertEqual(self.field("plumeria", "Version").removesuffix("+dev"), version)
-        for needed in "fuse3", "libc6 (>= ", "libstdc++6", "librados2":
+        for needed in "fuse3", "libc6 (>= ", "librados2":
             self.assertIn(needed, self.field("plumeria", "Depends"))
+        self.assertNotEqual("libstdc++6" in self.field("plumeria", "Depends"),
+                            (self.unpacked / "usr/lib/plumeria/libstdc++.so.6").exists())
 
     def test_only_the_package_of_the_driver_needs_grpc(self):
         self.assertEqual([name for name in packages.NAMES if "grpc" in self.field(name, "Depends")],

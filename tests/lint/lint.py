@@ -96,12 +96,12 @@ CONFINED = {
 # need. Some of them can do more: SEAMS has what.
 HARMLESS = re.compile(
     r"algorithm|array|atomic|bit|bitset|charconv|chrono|compare|concepts|coroutine|deque|exception|"
-    r"functional|initializer_list|iterator|limits|list|map|memory|memory_resource|new|numeric|"
-    r"optional|ranges|queue|random|regex|set|source_location|span|stdexcept|string|string_view|"
-    r"tuple|type_traits|unordered_map|unordered_set|utility|variant|vector|version|"
+    r"expected|functional|initializer_list|iterator|limits|list|map|memory|memory_resource|new|"
+    r"numeric|optional|ranges|queue|random|regex|set|source_location|span|stdexcept|string|"
+    r"string_view|tuple|type_traits|unordered_map|unordered_set|utility|variant|vector|version|"
     r"c(assert|errno|inttypes|limits|math|signal|stdarg|stddef|stdint|stdio|stdlib|string)|"
     r"(errno|fcntl|malloc|xxhash|linux/falloc|linux/fs|linux/fuse|sys/stat|sys/xattr)\.h|"
-    r"tl/expected\.hpp|g(test|mock)/.*|absl/(?!synchronization/|time/|random/).*")
+    r"g(test|mock)/.*|absl/(?!synchronization/|time/|random/).*")
 SEAMS = [
     (r"\bstd::(this_thread|thread|jthread|mutex|\w+_mutex|condition_variable\w*|async|"
      r"(basic_)?[io]?fstream|filesystem|(counting_|binary_)semaphore|latch|barrier|stop_token)\b",

@@ -190,7 +190,7 @@ def build_libraries(root, text):
         directory.mkdir(parents=True, exist_ok=True)
         subprocess.run(["ar", "rc", directory / f"lib{name}.a"], check=True)
     source = "#include <fcntl.h>\n#include <chrono>\n#include <iostream>\n" + text
-    subprocess.run(["c++", "-std=c++20", "-c", "-x", "c++", "-", "-o", root / "a.o"], input=source,
+    subprocess.run(["c++", "-std=c++23", "-c", "-x", "c++", "-", "-o", root / "a.o"], input=source,
                    text=True, check=True)
     subprocess.run(["ar", "rc", root / "src/file_system/fs/libfs.a", root / "a.o"], check=True)
 

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Runs clang-tidy, with the checks of .clang-tidy, over all that the product is compiled from.
 
-    tidy.py BUILD_DIRECTORY     of a configured build; exits 1 if there is a finding
+    tidy.py BUILD_DIRECTORY [OPTION...]     exits 1 if there is a finding
+
+The build must be configured. The options are added to each command of the compiler.
 """
 import concurrent.futures
 import json
@@ -13,15 +15,15 @@ import sys
 import tempfile
 
 TREE = pathlib.Path(__file__).resolve().parents[2]
-TIDY = "clang-tidy-19"
-GCC_ONLY = re.compile(r" -(fcoroutines|W\S+)")
+TIDY = "clang-tidy-22"
+GCC_ONLY = re.compile(r" -W\S+")
 
 
 def product_commands(build):
     """The entries of compile_commands.json for src/, without tests and generated code."""
     commands = json.loads((build / "compile_commands.json").read_text(encoding="utf-8"))
     is_product = re.compile(r" -o src/(?!.*(_test|_generated)\.dir/|.*-lock\.dir/Unity)").search
-    return [{**entry, "command": GCC_ONLY.sub("", entry["command"])}
+    return [{**entry, "command": " ".join([GCC_ONLY.sub("", entry["command"]), *sys.argv[2:]])}
             for entry in commands if is_product(entry["command"])]
 
 

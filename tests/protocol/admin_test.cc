@@ -46,7 +46,8 @@ TEST_F(StoredJson, NoMemberIsLostOrRenamed) {
       expect_questions<AskStatus, AskEnd, AskLocks, AskParties, AskCluster, AskEvict, AskRevoke,
                        AskUpgrade, AskHandOver, AskSync, AskSyncfs, AskCeph, AskEntry, AskChain,
                        AskCreateSnapshot, AskDeleteSnapshot, AskRecordScrub, AskSetQuota,
-                       AskRemoveQuota, AskQuota, AskQuotas>();
+                       AskRecordScrubPosition, AskRemoveQuota, AskWalk, AskStopWalk, AskQuota,
+                       AskQuotas>();
   const std::vector<std::string> parts = absl::StrSplit(
       text_of_file(PLUMERIA_TREE "src/programs/admin/questions.h"), "QuestionKind kind{");
   EXPECT_EQ(questions, parts.size() - 1) << "a question is not listed above";

@@ -118,7 +118,9 @@ TEST_F(StoredBytes, Disk) {
   expect("reply", wire::Reply{session, 7, Error{Errc::fenced, "why"}}, decode_reply);
   expect("no session", wire::NoSession{session, 7}, wire::decode_no_session);
   expect("rolled back", encode(wire::RolledBack()));
-  expect("payload of usage", wire::encode_segment_max(7));
+  expect("payload of usage", wire::encode_usage({.segment_max = 7}));
+  expect("payload of usage with inodes",
+         wire::encode_usage({.segment_max = 7, .inodes = disk::HostInodes{9, 8}}));
   expect("payload of segments", wire::encode_segments(segments));
   expect("payload of changes", wire::encode_ranges(ranges));
   expect("payload of snapshots",

@@ -15,8 +15,8 @@ from harness import TREE, run
 from harness.copies import copies_of
 from harness.host_disk import HostDisk
 
-KERNEL, SUITE = "6.12-arm64", "bookworm"  # The suite is that of tests/vm/fetch.
-BUILD = TREE / f"build/arm64-{SUITE}"
+KERNEL = "6.12-arm64"
+BUILD = TREE / "build/arm64"
 INSIDE = [TREE / "tests/e2e/run", TREE / "tests/vm/arm64_inside.py"]
 SECONDS = 4 * 3600
 # The programs of tests/e2e/coherence in which the size of a page matters, and two about names.
@@ -112,7 +112,7 @@ class Arm64(harness.Case):
 
 if __name__ == "__main__":
     # These two download, and so come before the harness cuts the network off.
-    subprocess.run([TREE / "tools/cross_build", "--suite", SUITE, "arm64", "plumeria-fsx",
+    subprocess.run([TREE / "tools/cross_build", "arm64", "plumeria-fsx",
                     "plumeria-coherence-stress"], check=True)
     subprocess.run([TREE / "tests/vm/fetch", KERNEL], check=True)
     harness.main()

@@ -52,6 +52,8 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.pool.map_delay_max = 10s;
   cluster.pool.reports_holes = random.with_probability(3, 4);
   cluster.pool.has_data_pool = options.seed % 3 == 0;
+  // So few that mounts reserve each one when they accept a write, but more than a run needs.
+  if (options.seed % 7 == 6) cluster.disk.host_inodes = 50'000;
   cluster.kernel.reads_changing_directly = options.seed % 5 >= 3;
   cluster.kernel.direct_may_map = options.embedded || random.with_probability(2, 3);
   if (options.seed % 2 == 0)
@@ -149,7 +151,7 @@ class Snapshots {
     for (const disk::Snapshot& snapshot : list()) {
       rarely<"world: a snapshot was made among clients and faults">();
       const SnapshotLook look = look_at_snapshot(cluster_.backend(), snapshot.id);
-      if (look.problems.empty() && look.tree.find("error") == std::string::npos) continue;
+      if (look.problems.empty() && !look.tree.contains("error")) continue;
       if (was_deleted_meanwhile(snapshot)) continue;
       return absl::StrCat("snapshot ", snapshot.name, ": ", absl::StrJoin(look.problems, "\n"),
                           "\n", look.tree);

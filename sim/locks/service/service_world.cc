@@ -59,7 +59,7 @@ Task<void> ServiceWorld::bring_up(ServiceWorld* self, bool* up) {
   std::vector<std::uint32_t> dead = self->server_->slots_of_the_dead();
   auto view = lock::decode_view(self->disk_.peek_register(lock::view_register)->value);
   for (const lock::LeaseRecord& record : view->leases) {
-    if (std::find(dead.begin(), dead.end(), record.slot) == dead.end()) continue;
+    if (!std::ranges::contains(dead, record.slot)) continue;
     if (self->lacks_fence(record.lease)) self->simulation_.fail("replayed before the fence");
     self->frozen_.erase(record.lease);
     self->recovered_.insert(record.lease);

@@ -188,9 +188,10 @@ class SweptStore : public LoneStore {
 
   Bytes peek(const Place& place, std::uint64_t block) {
     if (medium) return medium->peek({place.first->segment, block * block_size}, block_size);
-    return pool->peek(place.name)
-        ->read({.data = disk::Extent{block * block_size, block_size}})
-        .data;
+    const disk::Extent extent{block * block_size, block_size};
+    Bytes bytes = pool->peek(place.name)->read({.data = extent}).data;
+    bytes.resize(block_size);  // The object may end within the block.
+    return bytes;
   }
 
   // A cut goes through the middle of the block.
@@ -297,7 +298,7 @@ class Trial {
       EXPECT_EQ(complaint.empty(), failing_.empty()) << complaint;
     }
     // The guide's exception: a pool whose index is damaged has to be repaired first.
-    if (complaint.find("index lacks") != std::string::npos) return;
+    if (complaint.contains("index lacks")) return;
     const Bytes forced = store_.try_to_send({.name = "hurt", .is_forced = true}).first;
     LoneStore copy(store_.pool ? StoreKind::disk : StoreKind::pool);
     ASSERT_EQ(error_of(copy.receive(forced)), "");

@@ -318,18 +318,35 @@ class SmallDataCacheTest : public DataCacheTest {
 
 TEST_F(SmallDataCacheTest, DataStayWithinTheCacheSizeAndGiveWayToMetadata) {
   File file(cluster_, 0, O_RDWR);
-  for (std::uint64_t at = 0; at < 2 * cache_size; at += step) {
-    file.write(at, filled(step, 'a'));
+  for (std::uint64_t at = 0; at < 2 * cache_size; at += step / 2) {
+    file.write(at, filled(step / 2, 'a'));
     ASSERT_LE(used(), cache_size);
   }
-  for (std::uint64_t at = 0; at < 2 * cache_size; at += step) {
-    ASSERT_EQ(file.read_direct(at, step), filled(step, 'a'));
+  for (std::uint64_t at = 2 * cache_size; at > 0; at -= step / 2) {
+    ASSERT_EQ(file.read_direct(at - step / 2, step / 2), filled(step / 2, 'a'));
     ASSERT_LE(used(), cache_size);
   }
   EXPECT_GT(cached(), cache_size * 3 / 4);
   for (int i = 0; i < 1000; ++i) {
     File(cluster_, 0, O_WRONLY, absl::StrCat(i)).close();
     ASSERT_LE(used(), cache_size);
+  }
+}
+
+TEST_F(SmallDataCacheTest, StreamsThroughALargerFileLeaveAHotFileCached) {
+  File hot(cluster_, 0, O_RDWR, "hot"), large(cluster_, 0, O_RDWR);
+  const auto is_hot_cached = [&] {
+    const std::uint64_t before = reads();
+    return hot.read_direct(0, mebibyte) == filled(mebibyte, 'h') && reads() == before;
+  };
+  hot.fill(mebibyte, 'h');
+  large.fill(3 * cache_size, 'a');
+  EXPECT_TRUE(is_hot_cached());
+  for (const std::uint32_t length : {4 * page, step, mebibyte}) {
+    for (std::uint64_t at = 0; at < 3 * cache_size; at += length) {
+      ASSERT_EQ(large.read_direct(at, length), filled(length, 'a'));
+    }
+    EXPECT_TRUE(is_hot_cached()) << length;
   }
 }
 

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <cstdio>
 #include <functional>
 #include <string>
 #include <vector>
@@ -14,6 +15,7 @@
 #include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/test_marks.h"
 #include "sim/scenarios/crashes/test_crash_script.h"
+#include "sim/scenarios/test_write_file.h"
 
 namespace plumeria::sim::scripts::hand_over_test {
 namespace {
@@ -195,6 +197,34 @@ TEST_P(HandOverTest, NoImageHidesWhatAReplayHasWritten) {
 TEST_P(HandOverTest, AnImageThatOutlastsItsGrantWouldHideIt) {
   plant(Fault::images_outlast_grant);
   EXPECT_FALSE(sees_what_a_dead_mount_has_synced());
+}
+
+Task<void> expect_success(Task<Status> call) {
+  const Status done = co_await call;
+  EXPECT_TRUE(done);
+}
+
+// A's removal has to lock the file before the directory. Meanwhile the file gets a write, which the
+// removal commits, and loses its name to a file whose lock comes after the directory's.
+TEST_P(HandOverTest, ARemovalThatHasCommittedOneFileRemovesTheOneThatHasTheNameNow) {
+  Kernel& kernel = cluster_.kernel(0);
+  const Descriptor file = cluster_.run(0, write_and_keep_open(&kernel, "f", Bytes(1))).value();
+  play({b.mkdir("e"), a.rename("f", "e/f"), b.chmod("e/f", 0600), c.touch("e/g")});
+  const InodeNumber e = cluster_.run(0, kernel.stat("e")).value().inode;
+  // The three calls line up for the file's lock. No lookups precede them, which would wait too.
+  const auto begin = [&](std::size_t mount, Task<Status> call) {
+    cluster_.spawn(mount, expect_success(std::move(call)));
+    cluster_.simulation().run_for(10 * round_trip);
+  };
+  cluster_.pause_mount(1);
+  begin(2, status_of(cluster_.mount(2).operations().rename(e, "g", e, "f", RENAME_EXCHANGE, {})));
+  begin(0, status_of(kernel.pwrite(file, 0, Bytes(100'000))));
+  begin(0, cluster_.mount(0).operations().unlink(e, "f", {}));
+  cluster_.resume_mount(1);
+  cluster_.simulation().run_for(50 * round_trip);
+  EXPECT_EQ(cluster_.simulation().violation(), "");
+  EXPECT_FALSE(attempt(c.stat("e/f")));
+  EXPECT_EQ(cluster_.run(2, cluster_.kernel(2).stat("e/g")).value().size, 100'000u);
 }
 
 INSTANTIATE_TEST_SUITE_P(, HandOverTest, testing::Values(StoreKind::disk, StoreKind::pool),

@@ -402,5 +402,37 @@ TEST(FullDiskTest, AWriteDoesNotWaitForASweepOfTheWholeStore) {
   EXPECT_LT(cluster.simulation().now() - before, 4s);
 }
 
+// The three ways in which a file comes to need a segment.
+Task<Status> write_large(Kernel* kernel, std::string path, std::uint64_t way) {
+  if (way == 0) co_return co_await write_file(kernel, path, Bytes(70'000, std::byte{7}));
+  CO_TRY_STATUS(co_await write_file(kernel, path, Bytes(100, std::byte{7})));
+  if (way == 1) co_return co_await kernel->truncate(path, 70'000);
+  co_return co_await write_file(kernel, path, Bytes(1, std::byte{7}), 69'999);
+}
+
+TEST(FullDiskTest, AHostWithoutInodesRefusesTheWriterAndLosesNothing) {
+  constexpr std::uint64_t inodes = 12;
+  Cluster cluster({.disk = {.host_inodes = inodes}});
+  cluster.start();
+  for (std::uint64_t i = 0; i < inodes + 6; ++i) {
+    const std::size_t mount = i % 2;
+    const Status written =
+        cluster.run(mount, write_large(&cluster.kernel(mount), absl::StrCat(i), i % 3));
+    ASSERT_EQ(written.has_value(), i < inodes) << i;
+    if (!written) {
+      EXPECT_EQ(written.error().code, Errc::no_space);
+    }
+  }
+  EXPECT_EQ(cluster.run(0, cluster.mount(0).operations().statfs()).value().inodes_free, 0u);
+  for (std::size_t mount = 0; mount < 2; ++mount) {
+    EXPECT_TRUE(cluster.run(mount, cluster.mount(mount).make_durable()));
+    EXPECT_EQ(cluster.mount(mount).status().losses_of_changes, 0u);
+  }
+  // The inode of a file that another mount has just removed is found.
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).unlink("0")));
+  EXPECT_TRUE(cluster.run(0, write_large(&cluster.kernel(0), "again", 0)));
+  EXPECT_TRUE(cluster.run(0, cluster.mount(0).make_durable()));
+}
+
 }  // namespace
 }  // namespace plumeria::sim::full_disk_test

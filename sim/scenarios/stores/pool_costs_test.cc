@@ -4,6 +4,7 @@
 
 #include <functional>
 
+#include "schema/format/alloc_group.h"
 #include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/crashes/test_losses.h"
@@ -177,6 +178,44 @@ TEST_F(PoolCostsTest, DataThatAFullPoolRefusesInTheBackgroundFailTheFsyncWithNoS
   ASSERT_FALSE(synced);
   EXPECT_EQ(synced.error().code, Errc::no_space);
   EXPECT_EQ(cluster_.mount(0).status().rejoins, 0u);
+}
+
+// Makes allocation group 0 look as if it had given out 60,000 segments, of which `kept` are left.
+Task<Status> age_first_group(disk::VirtualDisk* disk, lock::LeaseNumber lease, std::uint64_t kept) {
+  const format::BlockId id = format::alloc_group_block(0);
+  const disk::Address place{disk::Segment{id.segment}, id.offset()};
+  CO_TRY(Bytes block, co_await disk->read(place, format::block_size));
+  format::AllocGroupEditor(block).raise_next_segment(60'000);
+  format::seal(block, id);
+  const SharedBytes edited(std::move(block)), byte(Bytes(1, std::byte{1}));
+  CO_TRY_STATUS(co_await disk->write(place, edited, lease, disk::Durability::retain));
+  for (std::uint64_t i = 0; i < kept; ++i) {
+    const disk::Address start{disk::Segment{format::make_data_segment(0, i)}, 0};
+    CO_TRY_STATUS(co_await disk->write(start, byte, lease, disk::Durability::retain));
+  }
+  co_return Status();
+}
+
+TEST(PoolIndexTest, AnAllocationGroupWithManySegmentsGivesOutNoMore) {
+  for (const std::uint64_t kept : {2'000, 50'000}) {
+    Cluster cluster({.store = StoreKind::pool, .mounts = 1});
+    cluster.start();
+    ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "file", Bytes(1))));
+    ASSERT_TRUE(cluster.stop_mount(0));
+    cluster.start();
+    disk::VirtualDisk& disk = cluster.inspection();
+    Task<Status> aging = age_first_group(&disk, cluster.lease_of(0), kept);
+    ASSERT_TRUE(cluster.simulation().run(cluster.inspector(), std::move(aging)));
+    ASSERT_TRUE(cluster.stop_mount(0));
+    cluster.start();
+    ASSERT_TRUE(
+        cluster.run(0, losing::write_file(&cluster.kernel(0), "file", 0, filled(100'000, 'a'))));
+    ASSERT_TRUE(cluster.stop_mount(0));
+    const disk::Segment first{format::make_data_segment(0, kept)};
+    const auto made = cluster.simulation().run(cluster.inspector(), disk.list_segments(first, 2));
+    ASSERT_EQ(made.value().size(), 1u);
+    EXPECT_EQ(format::alloc_group_of_segment(raw(made->front())) == 0, kept == 2'000);
+  }
 }
 
 }  // namespace

@@ -229,7 +229,7 @@ std::uint64_t count_turns(const std::string& tree) {
   std::uint64_t count = 0;
   for (; tree.find(absl::StrCat("t", count, ": ")) != std::string::npos; ++count) {
     const std::string next = absl::StrCat("t", count + 1, ": ");
-    if (tree.find(next) == std::string::npos) continue;
+    if (!tree.contains(next)) continue;
     const std::size_t line = tree.find(absl::StrCat("t", count, ": "));
     const std::string text = tree.substr(line, tree.find('\n', line) - line);
     EXPECT_THAT(text, testing::HasSubstr(" size 50 "));

@@ -46,5 +46,7 @@ constexpr bool holds_contents(disk::Segment segment) {
 
 // Is told now and then how many bytes have been dealt with so far. May be empty.
 using Progress = std::function<void(std::uint64_t bytes)>;
+// Is told of each answer of the store, which shows progress before any bytes flow. May be empty.
+using Activity = std::function<void()>;
 
 }  // namespace plumeria::backup

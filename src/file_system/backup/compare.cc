@@ -168,21 +168,11 @@ class Comparison {
 
 Task<Result<Ranges>> list_all_changes(Image& one, Image& other) {
   const bool is_older = other.is_live() || (!one.is_live() && one.id() < other.id());
-  const disk::SnapshotId older = is_older ? one.id() : other.id();
-  const disk::SnapshotId newer = is_older ? other.id() : one.id();
-  Ranges all = one.replayed();
+  Image& older = is_older ? one : other;
+  CO_TRY(Ranges all, co_await older.changes_until(is_older ? other.id() : one.id()));
+  all.insert(all.end(), one.replayed().begin(), one.replayed().end());
   all.insert(all.end(), other.replayed().begin(), other.replayed().end());
-  for (disk::Address from;;) {
-    const Result<Ranges> some =
-        co_await one.disk().list_changes(older, newer, from, disk::changes_listed_max);
-    if (!some && some.error().code == Errc::stale) {
-      co_return fail_because(Errc::io, "a snapshot was deleted while it was read");
-    }
-    if (!some) co_return fail(some.error());
-    all.insert(all.end(), some->begin(), some->end());
-    if (some->size() < disk::changes_listed_max) co_return all;
-    from = disk::Address{some->back().segment, some->back().end};
-  }
+  co_return all;
 }
 
 Task<Status> compare(Executor& executor, Image* from, Image& to, ChangeConsumer consumer) {

@@ -11,7 +11,6 @@
 #include "runtime/base/number.h"
 #include "schema/format/inode.h"
 #include "schema/lock/view.h"
-#include "virtual_disk/disk/keeps_index.h"
 
 namespace plumeria::backup {
 
@@ -37,21 +36,16 @@ Task<Result<disk::Snapshot>> snapshot_named(disk::VirtualDisk& disk, std::string
                                                       "; see `plumeria snapshot list`"));
 }
 
-Image::Image(disk::VirtualDisk& disk, disk::SnapshotId id)
-    : disk_(disk), id_(id), stored_(disk, unless_live(id)), recovered_(disk, unless_live(id)) {}
+Image::Image(disk::VirtualDisk& disk, disk::SnapshotId id, Activity activity)
+    : disk_(disk), id_(id), stored_(disk, unless_live(id)), recovered_(disk, unless_live(id)) {
+  stored_.on_answer(activity);
+  recovered_.on_answer(std::move(activity));
+}
 
 Task<Status> Image::recover(World world) {
   CO_TRY(superblock_, co_await fsck::read_superblock(stored_));
   // An upgrade is recorded in the view, which a copy does not get. So its superblock must tell.
   superblock_.features |= format::basic_features;
-  CO_TRY(const std::vector<Segment> unindexed, co_await disk::find_unindexed(disk_, id_));
-  if (!unindexed.empty()) {
-    co_return fail_because(Errc::corrupt,
-                           absl::StrCat("the pool's index lacks objects of segment ",
-                                        absl::Hex(raw(unindexed.front())),
-                                        ", which would become zeros; run `plumeria fsck --repair`, "
-                                        "and use a snapshot made after that"));
-  }
   CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(stored_));
   std::vector<std::uint32_t> slots;
   for (const lock::LeaseRecord& lease : seen.view.leases) {
@@ -66,6 +60,24 @@ Task<Status> Image::recover(World world) {
   CO_TRY_STATUS(co_await recovery::replay(world, recovered_, std::move(slots), std::move(options)));
   replayed_ = joined(recovered_.written());
   co_return Status();
+}
+
+Task<Result<std::vector<SegmentRange>>> Image::changes_until(disk::SnapshotId newer) {
+  if (const auto known = changes_.find(newer); known != changes_.end()) co_return known->second;
+  std::vector<SegmentRange> all;
+  for (disk::Address from;;) {
+    const Result<std::vector<SegmentRange>> some =
+        co_await disk_.list_changes(id_, newer, from, disk::changes_listed_max);
+    if (!some && some.error().code == Errc::stale) {
+      co_return fail_because(Errc::io, "a snapshot was deleted while it was read");
+    }
+    if (!some) co_return fail(some.error());
+    all.insert(all.end(), some->begin(), some->end());
+    if (some->size() < disk::changes_listed_max) break;
+    from = disk::Address{some->back().segment, some->back().end};
+  }
+  changes_[newer] = all;
+  co_return all;
 }
 
 Task<Status> Image::spoil_inode(std::uint64_t inode) {

@@ -10,10 +10,12 @@
 // Errors      Those of disk::SnapshotView and recovery::replay().
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "file_system/backup/change.h"
 #include "runtime/base/world.h"
 #include "schema/format/superblock.h"
 #include "virtual_disk/disk/snapshot_view.h"
@@ -27,7 +29,7 @@ Task<Result<disk::Snapshot>> snapshot_named(disk::VirtualDisk& disk, std::string
 class Image {
  public:
   // SnapshotId::none is the live disk. Until recover() the image ignores the logs.
-  Image(disk::VirtualDisk& disk, disk::SnapshotId id);
+  Image(disk::VirtualDisk& disk, disk::SnapshotId id, Activity activity = {});
 
   Task<Status> recover(World world);
   const format::Superblock& superblock() const { return superblock_; }  // Requires: recover().
@@ -38,6 +40,11 @@ class Image {
   bool is_live() const { return id_ == disk::SnapshotId::none; }
   // Where the replay or spoil_inode() has changed the image, in ascending order.
   const std::vector<disk::SegmentRange>& replayed() const { return replayed_; }
+
+  // Returns what the disk lists as changed between this snapshot and a newer one, or the live disk.
+  // The disk is asked only once, so forget_changes() must follow each change of the live disk.
+  Task<Result<std::vector<disk::SegmentRange>>> changes_until(disk::SnapshotId newer);
+  void forget_changes() { changes_.clear(); }
 
   // How the image treats a request that the disk fails with Errc::io. tolerate() sets it for all
   // later calls.
@@ -79,6 +86,7 @@ class Image {
   disk::SnapshotView stored_, recovered_;
   format::Superblock superblock_;
   std::vector<disk::SegmentRange> replayed_;
+  std::map<disk::SnapshotId, std::vector<disk::SegmentRange>> changes_;
   Tolerance tolerance_ = Tolerance::none;
   disk::ReadFailures failures_;
 };

@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
+#include <cstring>
 #include <set>
 
 #include "file_system/backup/compare.h"
@@ -12,6 +13,7 @@
 #include "runtime/base/log/log.h"
 #include "schema/format/expected_data.h"
 #include "schema/format/inode.h"
+#include "virtual_disk/disk/keeps_index.h"
 
 namespace plumeria::backup {
 namespace {
@@ -43,6 +45,39 @@ Task<Status> visit_inodes(World world, Image& image, format::Geometry geometry, 
   co_return Status();
 }
 
+// Returns the places of the inodes that differ between the images, and of their neighbours that own
+// one of `segments`, which are taken out of that set. The disk may list a thousand inodes for one.
+Task<Result<Ranges>> changed_inodes(World world, Image& one, Image& other,
+                                    format::Geometry geometry, std::set<disk::Segment>& segments) {
+  CO_TRY(Ranges listed, co_await list_all_changes(one, other));
+  listed = clipped(joined(std::move(listed)), all_inodes);
+  CO_TRY(Ranges ranges, co_await list_extents(world.executor, one, listed));
+  CO_TRY(const Ranges more, co_await list_extents(world.executor, other, listed));
+  ranges.insert(ranges.end(), more.begin(), more.end());
+  ranges = joined(std::move(ranges));
+  Ranges found;
+  for (const disk::SegmentRange& range : ranges) {
+    for (std::uint64_t from = range.offset; from < range.end; from += change_data_max) {
+      const disk::SegmentRange part{range.segment, from,
+                                    std::min(range.end, from + change_data_max)};
+      CO_TRY(const Bytes first, co_await one.read(part));
+      CO_TRY(const Bytes second, co_await other.read(part));
+      const std::uint64_t size = geometry.inode_size;
+      for (std::uint64_t at = 0; at + size <= part.length(); at += size) {
+        const ByteView a = ByteView(first).subspan(at, size),
+                       b = ByteView(second).subspan(at, size);
+        const std::size_t owned =
+            segments.erase(disk::Segment{format::InodeView(a).data_segment()}) +
+            segments.erase(disk::Segment{format::InodeView(b).data_segment()});
+        if (owned > 0 || std::memcmp(a.data(), b.data(), size) != 0) {
+          found.push_back({range.segment, from + at, from + at + size});
+        }
+      }
+    }
+  }
+  co_return joined(std::move(found));
+}
+
 // Returns the ranges of the segment of inodes that hold the files which may differ between the
 // images. Normally those are the inodes that have changed. But a data segment can change without
 // its inode, as when the store loses it. Its owner is then unknown, so all inodes are returned.
@@ -58,14 +93,7 @@ Task<Result<Ranges>> inodes_to_examine(World world, Image* older, Image& newer,
       unexplained.insert(range.segment);
     }
   }
-  const Ranges inodes = clipped(changes, all_inodes);
-  const InodeVisitor explain = [&unexplained](format::BlockId, ByteView block) {
-    unexplained.erase(disk::Segment{format::InodeView(block).data_segment()});
-  };
-  for (Image* image : {&newer, older}) {
-    if (unexplained.empty()) break;
-    CO_TRY_STATUS(co_await visit_inodes(world, *image, geometry, inodes, explain));
-  }
+  CO_TRY(const Ranges inodes, co_await changed_inodes(world, *older, newer, geometry, unexplained));
   // A directory store also lists segments as changed that have never existed. So only a segment
   // of the older image counts.
   for (const disk::Segment segment : unexplained) {
@@ -79,7 +107,7 @@ Task<Result<Ranges>> inodes_to_examine(World world, Image* older, Image& newer,
 Task<Result<Ranges>> missing_in(World world, Image& image, format::Geometry geometry, Ranges inodes,
                                 bool with_small_blocks) {
   fsck::StoreReader reader(world, image.recovered(), geometry, {});
-  fsck::DataScan scan(world.executor, image.recovered(), image.disk().traits(), nullptr);
+  fsck::DataScan scan(world.executor, image.recovered(), image.disk().traits());
   const InodeVisitor see = [&scan](format::BlockId id, ByteView block) { scan.see(id, block); };
   CO_TRY_STATUS(co_await visit_inodes(world, image, geometry, std::move(inodes), see));
   CO_TRY_STATUS(co_await scan.find_short_segments(reader));
@@ -117,6 +145,44 @@ Task<Result<Ranges>> find_missing_data(World world, Image* base, Image& image) {
   const format::Geometry geometry = image.superblock().geometry;
   CO_TRY(const Ranges inodes, co_await inodes_to_examine(world, base, image, geometry));
   co_return co_await missing_in(world, image, geometry, inodes, /*with_small_blocks=*/true);
+}
+
+Task<Result<std::vector<disk::Segment>>> find_unindexed(World world, Image& image, Image* other,
+                                                        format::Geometry geometry) {
+  auto* const index = dynamic_cast<disk::KeepsIndex*>(&image.disk());
+  if (index == nullptr) co_return std::vector<disk::Segment>();
+  if (other == nullptr) co_return co_await index->find_unindexed(image.id());
+  CO_TRY(Ranges ranges, co_await list_all_changes(image, *other));
+  std::set<disk::Segment> none;
+  CO_TRY(const Ranges inodes, co_await changed_inodes(world, image, *other, geometry, none));
+  std::erase_if(ranges, [](const auto& range) { return !holds_contents(range.segment); });
+  // An object that is new, and has lost its key, is not listed as changed. A region has its new
+  // objects behind those that have changed, and a file's inode tells of the file's.
+  for (disk::SegmentRange& range : ranges) {
+    if (!format::is_data_segment(raw(range.segment)) && range.end < disk::segment_limit)
+      ++range.end;
+  }
+  const InodeVisitor add_expected = [&ranges](format::BlockId id, ByteView block) {
+    const format::InodeView inode(block);
+    if (!inode.is_regular() || !format::verify(block, id)) return;
+    const format::ExpectedData expected = format::ExpectedData::of(inode);
+    for (const auto range : expected.ranges()) {
+      ranges.push_back({disk::Segment{inode.data_segment()}, range.begin, range.end});
+    }
+  };
+  CO_TRY_STATUS(co_await visit_inodes(world, image, geometry, inodes, add_expected));
+  co_return co_await index->find_unindexed_in(image.id(), joined(std::move(ranges)));
+}
+
+Task<Status> check_index(World world, Image& image, Image* other) {
+  CO_TRY(const std::vector<disk::Segment> unindexed,
+         co_await find_unindexed(world, image, other, image.superblock().geometry));
+  if (unindexed.empty()) co_return Status();
+  co_return fail_because(
+      Errc::corrupt,
+      absl::StrCat("the pool's index lacks objects of segment ", absl::Hex(raw(unindexed.front())),
+                   ", which would become zeros; run `plumeria fsck --repair`, "
+                   "and use a snapshot made after that"));
 }
 
 Task<Result<Ranges>> find_short_files(World world, disk::VirtualDisk& disk, Image& snapshot) {

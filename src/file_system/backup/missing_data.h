@@ -26,6 +26,13 @@ namespace plumeria::backup {
 Task<Result<std::vector<disk::SegmentRange>>> find_missing_data(World world, Image* base,
                                                                 Image& image);
 
+// Returns the segments of `image` that have data which a pool's index lacks (disk/keeps_index.h).
+// With `other`, it looks only where the two images differ, and at the files whose inodes do.
+Task<Result<std::vector<disk::Segment>>> find_unindexed(World world, Image& image, Image* other,
+                                                        format::Geometry geometry);
+// Errc::corrupt if find_unindexed() finds any. Requires: recover() has been called on `image`.
+Task<Status> check_index(World world, Image& image, Image* other);
+
 // For a rollback to `snapshot`. Returns the ranges of data segments that the snapshot has lost.
 // Only the files whose inodes differ between the snapshot and the live disk are examined.
 Task<Result<std::vector<disk::SegmentRange>>> find_short_files(World world, disk::VirtualDisk& disk,

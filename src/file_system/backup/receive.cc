@@ -136,7 +136,7 @@ class Receiver {
     if (found == nullptr) {
       co_return refusal(absl::StrCat("the store has no snapshot ", name), /*has_base=*/false);
     }
-    base_.emplace(disk_, found->id);
+    base_.emplace(disk_, found->id, restore_.activity());
     CO_TRY_STATUS(co_await base_->recover(world_));
     // The seed is random for each mkfs, and all copies keep it.
     const bool is_same = found->created == header_.base->created &&
@@ -185,7 +185,7 @@ class Receiver {
   }
 
   // Says why an incremental stream does not fit, and what would.
-  tl::unexpected<Error> refusal(const std::string& why, bool has_base) const {
+  std::unexpected<Error> refusal(const std::string& why, bool has_base) const {
     const std::string& base = header_.base->name;
     std::string text = absl::StrCat("the stream is based on snapshot ", base, ", but ", why);
     if (has_base) {

@@ -64,6 +64,11 @@ Task<Status> Restore::check_unused() {
 Task<Status> Restore::plan(Goal goal, bool is_repair) {
   goal_ = std::move(goal);
   is_repair_ = is_repair;
+  if (goal_.snapshot != nullptr) {
+    Image present(disk_, disk::SnapshotId::none);
+    present.tolerate(Image::Tolerance::segments);
+    CO_TRY_STATUS(co_await check_index(world_, *goal_.snapshot, &present));
+  }
   CO_TRY(plan_, co_await make_plan(world_.executor, disk_, goal_));
   co_return is_repair ? Status() : plan_.check_room();
 }
@@ -75,11 +80,13 @@ Task<Status> Restore::begin(disk::RestoreMark mark) {
       options_.is_shared ? claim_.take(use_, options_.label) : claim_.take_alone();
   CO_TRY_STATUS(co_await taking);
   warn_of_live_leases(use_.view);
-  CO_TRY(const auto unindexed, co_await disk::repair_index(disk_, claim_.lease()));
-  // The plan has missed those objects, and what a stalled process has written before its fence.
-  if (options_.is_shared && (!unindexed.empty() || !use_.view.leases.empty()) && !mark.arrival) {
+  // The plan has missed what a stalled process has written before its fence, and what the index has
+  // lacked.
+  const bool is_outdated = options_.is_shared && !use_.view.leases.empty();
+  if (is_outdated) forget_changes();
+  CO_TRY(const bool was_repaired, co_await repair_index());
+  if ((is_outdated || was_repaired) && !mark.arrival)
     CO_TRY_STATUS(co_await plan(goal_, is_repair_));
-  }
   // A server looks for a forgotten reserve only if the register exists.
   CO_TRY(const disk::Register before, co_await disk_.read_register(disk::restore_register));
   if (before.version == 0) {
@@ -100,12 +107,33 @@ Task<Status> Restore::begin(disk::RestoreMark mark) {
   co_return co_await end_other_leases();
 }
 
+// Returns whether the index of the live disk has lacked anything.
+Task<Result<bool>> Restore::repair_index() {
+  if (goal_.snapshot != nullptr) {
+    Image present(disk_, disk::SnapshotId::none);
+    present.tolerate(Image::Tolerance::segments);
+    CO_TRY(const std::vector<disk::Segment> unindexed,
+           co_await find_unindexed(world_, present, goal_.snapshot, goal_.superblock.geometry));
+    if (unindexed.empty()) co_return false;
+  }
+  forget_changes();
+  CO_TRY(const auto entered, co_await disk::repair_index(disk_, claim_.lease()));
+  co_return !entered.empty();
+}
+
+void Restore::forget_changes() {
+  if (goal_.snapshot != nullptr) goal_.snapshot->forget_changes();
+}
+
 Task<Status> Restore::fill_reserve() {
   return reserve_->fill(plan_.cost + plan_.margin + plan_.kept_back, plan_.incoming);
 }
 
 Task<Status> Restore::end_other_leases() {
-  std::function<void(lock::View&)> keep_own = [own = claim_.lease()](lock::View& view) {
+  // A first receive makes a new store, which gets the features that mkfs would give it.
+  const FeatureBits features = mark_.base.empty() && !mark_.arrival ? store_features : 0;
+  std::function<void(lock::View&)> keep_own = [own = claim_.lease(), features](lock::View& view) {
+    view.features |= features;
     std::erase_if(view.leases, [own](const lock::LeaseRecord& one) { return one.lease != own; });
   };
   return claim_.change(std::move(keep_own));
@@ -115,6 +143,7 @@ Task<Status> Restore::end_other_leases() {
 Task<Status> Restore::carry_out() {
   mark_.arrival.reset();
   CO_TRY_STATUS(co_await give_up_short_files());
+  forget_changes();
   CO_TRY_STATUS(co_await make_holes(std::move(plan_.holes)));
   const bool undoes_first_receive = is_repair_ && goal_.snapshot == nullptr;  // Nothing follows.
   Task<Status> sizing = undoes_first_receive ? reserve_->advance(reserve_->size()) : fill_reserve();

@@ -40,6 +40,7 @@ struct RestoreOptions {
   bool is_shared = false;  // other processes can open the store meanwhile, as on a pool
   std::string label;       // names this process to those that find the store in use
   Progress progress;       // counts the bytes that are written
+  Activity activity;
 };
 
 class Restore {
@@ -72,12 +73,15 @@ class Restore {
   Task<Status> release(Status outcome);
 
   std::uint64_t bytes_written() const { return bytes_written_; }
+  const Activity& activity() const { return options_.activity; }
 
  private:
   using Attempt = std::function<Task<Status>()>;
 
   Task<Status> with_reserve(std::uint64_t bytes, Attempt attempt);
   Task<Status> fill_reserve();
+  Task<Result<bool>> repair_index();
+  void forget_changes();
   Task<Status> end_other_leases();
   Task<Status> give_up_short_files();
   Task<Status> put_superblock();

@@ -24,7 +24,7 @@ Task<Result<std::uint64_t>> roll_back(World world, disk::VirtualDisk& disk, std:
   if (!finishes_receive) {
     // A snapshot that cannot be read is refused before the present is given up.
     CO_TRY(const disk::Snapshot snapshot, co_await snapshot_named(disk, name));
-    CO_TRY_STATUS(co_await image.emplace(disk, snapshot.id).recover(world));
+    CO_TRY_STATUS(co_await image.emplace(disk, snapshot.id, restore.activity()).recover(world));
     const Goal goal{&*image, image->superblock()};
     CO_TRY_STATUS(co_await restore.plan(goal, is_repair));
     mark = disk::RestoreMark{.target = name, .base = name};

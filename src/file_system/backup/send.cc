@@ -106,13 +106,14 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
                                                          " is not older than ", snapshot.name));
     }
     header.base = SnapshotName{older.name, older.created};
-    base.emplace(disk, older.id);
+    base.emplace(disk, older.id, options.activity);
     CO_TRY_STATUS(co_await base->recover(world));
     base->tolerate(Image::Tolerance::pages);  // Unreadable pages of the base count as changed.
   }
-  Image image(disk, snapshot.id);
+  Image image(disk, snapshot.id, options.activity);
   CO_TRY_STATUS(co_await image.recover(world));
   image.tolerate(Image::Tolerance::segments);
+  CO_TRY_STATUS(co_await check_index(world, image, base ? &*base : nullptr));
   header.superblock = image.superblock();
   CO_TRY(const auto missing, co_await find_missing_data(world, base ? &*base : nullptr, image));
   for (const disk::SegmentRange& range : missing)

@@ -21,6 +21,7 @@ struct SendOptions {
   std::string name;
   std::string since;  // empty: a full stream
   Progress progress;  // counts the bytes of the stream
+  Activity activity;
   // Completes the stream even if the snapshot is damaged, so that the sound files can be saved. The
   // call still returns an error for the damage. A file with unreadable or missing data gets a
   // damaged inode in the stream, and the received snapshot then cannot be the base of an

@@ -184,7 +184,7 @@ Change StreamDecoder::change_of_record(SharedBytes data) {
   return {{start.segment, start.offset, changed_until_.offset}, std::move(data)};
 }
 
-tl::unexpected<Error> StreamDecoder::damaged(const std::string& why) const {
+std::unexpected<Error> StreamDecoder::damaged(const std::string& why) const {
   return fail_because(Errc::corrupt, absl::StrCat("the stream is damaged at byte ",
                                                   record_position_, ": ", why, "; send it again"));
 }

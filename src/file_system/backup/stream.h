@@ -90,7 +90,7 @@ class StreamDecoder {
   Result<std::optional<Change>> take_payload(Bytes bytes);
   bool is_allowed(const RecordHeader& record) const;
   Change change_of_record(SharedBytes data);
-  tl::unexpected<Error> damaged(const std::string& why) const;
+  std::unexpected<Error> damaged(const std::string& why) const;
 
   State state_ = State::preamble;
   std::optional<StreamHeader> header_;

@@ -80,7 +80,7 @@ Error report_unreadable(const Unreadable& unreadable, const Image& image) {
                       absl::StrCat("the snapshot has ", what, " that cannot be read (",
                                    image.failures().begin()->second, "); see `plumeria scrub`; ",
                                    "only with --force is such a stream complete"))
-      .value();
+      .error();
 }
 
 Task<Status> add_new_small_blocks(Executor& executor, Image& base, Image& image,

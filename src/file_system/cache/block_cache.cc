@@ -23,7 +23,7 @@ constexpr std::uint64_t whole_divisor = 16, dirty_divisor = 4;
 // would otherwise empty a small cache.
 constexpr std::uint64_t referenced_allowance = 512;
 
-tl::unexpected<Error> not_of(BlockId id, LockName lock) {
+std::unexpected<Error> not_of(BlockId id, LockName lock) {
   return fail(Errc::corrupt,
               absl::StrCat(to_string(id), " (does not belong to ", to_string(lock), ")"));
 }

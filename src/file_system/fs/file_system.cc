@@ -69,7 +69,7 @@ struct FileSystem::Parts {
   NewBlocks new_blocks{{world, disk, lease}};
   Refusals refusals{{world, disk, log, cache, upcalls, lease, files, inodes, lost_data, data_cache,
       orphans, options.on_loss}};
-  Expectations expectations{{disk, log, cache, files}};
+  Expectations expectations{{world.executor, disk, log, cache, files}};
   DataWriter writer{{world, disk, log, cache, lease, budget, files, inodes, data_cache,
       logged_data, adoption, allocator, orphans, new_blocks, expectations, options.disk_is_remote}};
   WriteBehind write_behind{{world, disk, lease, budget, writer}};
@@ -85,7 +85,7 @@ struct FileSystem::Parts {
   WriteOrder order{{world, disk, log, clerk, upcalls, lease, tasks, files, inodes, lost_data, holds,
       data_cache, writer, ranged_files, committer, options.write_pages_back, options.syncs_close}};
   WriteBack write_back{{world, log, clerk, lease, tasks, files, lost_data, orphans, refusals,
-      committer}};
+      inodes, expectations, change_gate, committer}};
   Flusher flusher{{world, log, cache, upcalls, lease, tasks, budget, files, allocator, inode_count,
       discarder, writer, change_gate, write_back, options.write_back_interval}};
   SpaceSearch space_search{{world, disk, clerk, lease, tasks, discarder, orphans, write_back}};
@@ -173,8 +173,8 @@ Task<Status> FileSystem::stop() {
   parts_->orphans.unmounted();
   Status status = co_await parts_->write_back.make_durable();
   const TimePoint enough = parts_->world.clock.now() + reclaim_at_end_max;
-  while (status && !parts_->lease.is_lost() && parts_->orphans.is_busy() &&
-         parts_->world.clock.now() < enough) {
+  while (status && !parts_->lease.is_lost() && parts_->world.clock.now() < enough &&
+         (parts_->write_back.complete_expected_data() || parts_->orphans.is_busy())) {
     co_await sleep_for(parts_->world, 1ms);
   }
   if (status && parts_->clerk.usable()) co_await parts_->accounts.give_back_all(parts_->ledger);
@@ -358,6 +358,7 @@ std::uint64_t FileSystem::dirty_bytes() const { return parts_->budget.bytes(); }
 std::uint64_t FileSystem::clean_bytes() const { return parts_->data_cache.bytes(); }
 
 std::size_t FileSystem::open_files() const { return parts_->open_files.size(); }
+std::size_t FileSystem::pending_removals() const { return parts_->orphans.pending_removals(); }
 
 std::vector<InodeNumber> FileSystem::lost_files() const {
   return parts_->files.select(&File::is_lost);
@@ -577,6 +578,10 @@ Task<Result<std::optional<Quota>>> FileSystem::find_quota(InodeNumber inode) {
 Task<Result<std::vector<Quota>>> FileSystem::list_quotas() { return parts_->quotas.list(); }
 
 void FileSystem::stop_walks() { parts_->quota_walk.stop(); }
+std::uint64_t FileSystem::visited_by_walk(InodeNumber top) const {
+  return parts_->quota_walk.visited(top);
+}
+void FileSystem::interrupt_walk(InodeNumber top) { parts_->quota_walk.interrupt(top); }
 
 Task<Result<Covered<std::optional<Bytes>>>> FileSystem::getxattr(InodeNumber inode,
                                                                  std::string name) {

@@ -157,6 +157,9 @@ class FileSystem : public Operations {
   // Makes running walks of trees, for a quota, fail soon. They could otherwise keep the mount from
   // ending for minutes.
   void stop_walks();
+  // See QuotaWalk::visited() and interrupt().
+  std::uint64_t visited_by_walk(InodeNumber top) const;
+  void interrupt_walk(InodeNumber top);
 
   // The file system's step of a revoke (clerk/clerk.h), after the kernel's cache is invalidated.
   // Writes back what `name` covers, and evicts it if `keep` is none. Returns only when that is done
@@ -232,6 +235,7 @@ class FileSystem : public Operations {
   std::uint64_t dirty_bytes() const;
   std::uint64_t clean_bytes() const;
   std::size_t open_files() const;
+  std::size_t pending_removals() const;  // See Orphans::pending_removals().
   // The open files that have lost changes.
   std::vector<InodeNumber> lost_files() const;
   // How many losses of changes were recorded, including adopted ones.

@@ -107,19 +107,25 @@ Task<Result<std::vector<std::uint64_t>>> read_versions(disk::VirtualDisk& disk, 
   co_return versions;
 }
 
-Task<Result<Versions>> read_all_versions(disk::VirtualDisk& disk) {
+Task<Result<Versions>> VersionTableReader::next() {
   constexpr std::uint64_t step = 16 * table_rows * format::block_size;
   Versions versions;
-  for (disk::Address from{version_table_segment, 0};; from.offset += step) {
-    CO_TRY(const auto extent, co_await disk.next_extent(from.segment, from.offset));
-    if (!extent) co_return versions;
-    from.offset = extent->offset / entry_size * entry_size;
-    CO_TRY(const Bytes entries, co_await disk.read(from, step));
-    for (std::uint64_t at = 0; at < step; at += entry_size) {
-      const std::uint64_t version = decode_entry(from.offset + at, &entries[at]);
-      if (version != 0) versions.emplace(block_of_entry(from.offset + at), version);
-    }
+  CO_TRY(const auto extent, co_await disk_.next_extent(version_table_segment, offset_));
+  has_ended_ = !extent;
+  if (has_ended_) co_return versions;
+  const disk::Address from{version_table_segment,
+                           std::max(offset_, extent->offset / entry_size * entry_size)};
+  CO_TRY(const Bytes entries, co_await disk_.read(from, step));
+  for (std::uint64_t at = 0; at < step; at += entry_size) {
+    const std::uint64_t version = decode_entry(from.offset + at, &entries[at]);
+    if (version != 0) versions.emplace(block_of_entry(from.offset + at), version);
   }
+  offset_ = from.offset + step;
+  co_return versions;
+}
+
+bool VersionTableReader::has_passed(BlockId id) const {
+  return has_ended_ || entry_of(id).value_or(0) < offset_;
 }
 
 // Only the given entries are written, because those between them belong to other mounts.

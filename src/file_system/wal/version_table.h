@@ -34,7 +34,22 @@ using Versions = absl::btree_map<format::BlockId, std::uint64_t>;
 // refuses to read it.
 Task<Result<std::vector<std::uint64_t>>> read_versions(disk::VirtualDisk& disk,
                                                        format::BlockId first, std::uint64_t count);
-Task<Result<Versions>> read_all_versions(disk::VirtualDisk& disk);
+
+// Reads the whole table, in the order of its pages. Borrows the disk.
+class VersionTableReader {
+ public:
+  explicit VersionTableReader(disk::VirtualDisk& disk) : disk_(disk) {}
+  // Returns the next entries, which may be none. Requires: !has_ended().
+  Task<Result<Versions>> next();
+  bool has_ended() const { return has_ended_; }
+  // Whether next() has returned this block's entry, if there is one.
+  bool has_passed(format::BlockId id) const;
+
+ private:
+  disk::VirtualDisk& disk_;
+  std::uint64_t offset_ = 0;
+  bool has_ended_ = false;
+};
 
 // Returns the writes that write_versions() would make, for a caller that sends them itself.
 std::vector<disk::Write> version_writes(const Versions& versions);

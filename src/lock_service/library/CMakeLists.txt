@@ -33,6 +33,10 @@ target_link_options(plumeria-lock PRIVATE
   -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/exports.map)
 if(NOT PLUMERIA_SANITIZE)
   target_link_options(plumeria-lock PRIVATE -Wl,--no-undefined)  # A source that is missing is seen here.
+  # Its caller may have loaded the system's older one. The interface is C, so two can coexist.
+  if(PLUMERIA_LIBSTDCXX)
+    target_link_options(plumeria-lock PRIVATE -static-libstdc++)
+  endif()
 endif()
 # The file finds its prefix from its own place, because `cmake --install --prefix` may change that.
 file(RELATIVE_PATH prefix_from_pkgconfig ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig

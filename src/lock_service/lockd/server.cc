@@ -344,8 +344,7 @@ Task<Status> LockServer::mark_recovered(std::vector<std::uint32_t> slots) {
   CHECK(!state_->begun);
   Term::Change forget = [slots](View& next) {
     std::erase_if(next.leases, [&slots](const LeaseRecord& record) {
-      return record.state != LeaseState::live &&
-             std::find(slots.begin(), slots.end(), record.slot) != slots.end();
+      return record.state != LeaseState::live && std::ranges::contains(slots, record.slot);
     });
   };
   return state_->term.change(std::move(forget));

@@ -149,7 +149,8 @@ void Session::initialize(fs::Operations& operations, Duration lease_margin) {
       .expires_dentries = (out.flags2 & has_expire_only_2) != 0,
       .opens_by_handle = may_open_by_handle(),
       .skips_opendir = options_.is_snapshot,
-      .skips_open = options_.is_snapshot && holds_inodes_without_open()};
+      .skips_open = options_.is_snapshot && holds_inodes_without_open(),
+      .waits_for_write_back = kernel_version() >= KernelVersion{6, 16, 0}};
   dispatcher_ =
       std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), losses_, out);
   if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);
@@ -244,7 +245,7 @@ bool Session::is_connected() {
 }
 
 SavedSession Session::save() {
-  SavedSession saved{.requests = connection_.replies().save()};
+  SavedSession saved{.requests = connection_.replies().save(), .spilled = spill().save()};
   cache_.parts()->save(saved);
   dispatcher_->save(saved);
   losses_.save(saved);

@@ -159,6 +159,7 @@ class Session {
     return connection_.device().own(std::move(device), std::move(requests));
   }
   void disown() { connection_.disown(); }
+  SpillFile& spill() { return connection_.replies().spill(); }
 
  private:
   Session(os::RealExecutor& executor, std::unique_ptr<Device> device, CacheRegister& cache_register,

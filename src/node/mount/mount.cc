@@ -415,7 +415,7 @@ Task<Status> Mount::State::check_not_restored(lock::LeaseNumber lease) {
     co_return fail(mark.error());
   }
   const std::string why = "the store has gone back in time: it was restored from a snapshot";
-  const Error restored = fail_because(Errc::io, why).value();
+  const Error restored = fail_because(Errc::io, why).error();
   abandon(lease, restored);
   log_error(absl::StrCat(options.label, ": ", why, "; ", rolled_back_advice));
   was_restored = true;
@@ -461,7 +461,7 @@ void Mount::State::changes_lost(const std::vector<fs::Author>& authors) {
   if (!options.fails_after_loss || has_given_up()) return;
   log_error(absl::StrCat(options.label, ": ", failed_after_loss_text));
   has_failed = true;
-  disk_error = fail_because(Errc::io, failed_after_loss_text).value();
+  disk_error = fail_because(Errc::io, failed_after_loss_text).error();
   proxy.refuse_all(*disk_error);
   if (serving) tasks.spawn(end_failed_lease());
 }
@@ -536,7 +536,7 @@ Task<void> Mount::State::rejoin() {
   const bool invalidated_all =
       co_await kernel.invalidate_all(world.clock.now() + invalidation_timeout);
   if (disk_error && invalidated_all) abandon(lease, *disk_error);
-  if (eviction && invalidated_all) abandon(lease, fail_because(Errc::lost, *eviction).value());
+  if (eviction && invalidated_all) abandon(lease, fail_because(Errc::lost, *eviction).error());
   eviction.reset();
   co_await end_scope();
   std::string complaint;
@@ -763,6 +763,14 @@ Task<Status> Mount::remove_quota(fs::InodeNumber directory) {
   return state_->proxy.remove_quota(directory);
 }
 
+std::uint64_t Mount::visited_by_walk(fs::InodeNumber directory) const {
+  return state_->knows_file_system() ? state_->scope->file_system->visited_by_walk(directory) : 0;
+}
+
+void Mount::interrupt_walk(fs::InodeNumber directory) {
+  if (state_->knows_file_system()) state_->scope->file_system->interrupt_walk(directory);
+}
+
 Task<Result<std::optional<fs::Quota>>> Mount::find_quota(fs::InodeNumber inode) {
   return state_->proxy.find_quota(inode);
 }
@@ -803,7 +811,7 @@ Task<void> Mount::State::abandon_until_gone(lock::LeaseNumber lease, const char*
     const Result<disk::Register> stored = co_await disk.read_register(lock::view_register);
     const Result<lock::View> view = stored ? lock::decode_view(stored->value) : fail(Errc::io);
     if (view && view->find(lease) == nullptr) co_return;
-    abandon(lease, fail_because(Errc::lost, why).value());
+    abandon(lease, fail_because(Errc::lost, why).error());
     co_await sleep_for(world, abandon_interval);
   }
 }
@@ -1034,6 +1042,7 @@ MountStatus Mount::status() const {
   status.clean_data = scope.file_system->clean_bytes();
   status.cache_used = blocks.blocks * format::block_size + status.dirty_data + status.clean_data;
   status.open_files = scope.file_system->open_files();
+  status.pending_removals = scope.file_system->pending_removals();
   status.lost_files = state_->files_with_losses().size();
   status.losses_of_changes += scope.file_system->losses_noted();
   return status;

@@ -90,6 +90,7 @@ struct MountStatus {
   std::uint64_t cache_size = 0, cache_used = 0, dirty_blocks = 0, dirty_data = 0;  // bytes; blocks
   std::uint64_t clean_data = 0;  // bytes of cached file data, including those being read ahead
   std::uint64_t open_files = 0, lost_files = 0, rejoins = 0;
+  std::uint64_t pending_removals = 0;   // removed files whose space has not been freed yet
   std::uint64_t losses_of_changes = 0;  // grows whenever a file or directory loses changes
   std::vector<std::string> lost_paths;  // of the last of those, the newest last
   // The paths of some of the `lost_files`. Mount::status() leaves them out; see lost_open_paths().
@@ -142,6 +143,10 @@ class Mount {
   // Walks likewise, and has the files count for the enclosing tree. Errc::no_data: the directory is
   // not the root of a tree.
   Task<Status> remove_quota(fs::InodeNumber directory);
+  // How many names the running walk of one of those two has visited; 0 if there is none.
+  std::uint64_t visited_by_walk(fs::InodeNumber directory) const;
+  // Makes that walk fail with Errc::interrupted. The same call goes on with it later.
+  void interrupt_walk(fs::InodeNumber directory);
   // The quota of the tree that the inode is in, and all of the store by their paths. Both recall
   // the shares, so the usage is exact unless this mount is read-only.
   Task<Result<std::optional<fs::Quota>>> find_quota(fs::InodeNumber inode);

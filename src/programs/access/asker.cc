@@ -1,6 +1,7 @@
 #include "programs/access/asker.h"
 
 #include "programs/access/served/contact.h"
+#include "runtime/base/coro/alarm.h"
 #include "runtime/base/coro/async.h"
 #include "runtime/base/log/muted_log.h"
 
@@ -52,7 +53,31 @@ Result<std::string> Asker::exchange(const std::string& address, admin::Request r
   if (is_socket_address(address) && probed_.insert(address).second) {
     TRY_STATUS(os::probe_socket(socket_path_of(address)));  // Fails without a wait.
   }
-  return executor_.run_until_done(client_.exchange(address, std::move(request), timeout));
+  Task<Result<std::string>> asking = client_.exchange(address, std::move(request), timeout);
+  return meanwhile_ ? run_with_pauses(std::move(asking))
+                    : executor_.run_until_done(std::move(asking));
+}
+
+Result<std::string> Asker::run_with_pauses(Task<Result<std::string>> asking) {
+  struct Wait {
+    Task<void> keep(Task<Result<std::string>> task) {
+      answer = co_await task;
+      woken.notify_all();
+    }
+    Task<void> next() {
+      if (!answer) co_await woken.next();
+    }
+    Event woken;
+    std::optional<Result<std::string>> answer = {};
+  } wait{Event(executor_)};
+  Alarm pause(executor_, [&wait] { wait.woken.notify_all(); });
+  TaskScope scope;
+  scope.spawn(wait.keep(std::move(asking)));
+  for (;; meanwhile_()) {
+    pause.set(executor_.now() + interval_);
+    executor_.run_until_done(wait.next());
+    if (wait.answer) return *std::move(wait.answer);
+  }
 }
 
 Status Asker::await_end(const std::string& address) {

@@ -37,6 +37,11 @@ class Asker {
     return admin::decode_answer<Question>(
         exchange(address, admin::Request::of(std::move(question)), timeout));
   }
+  // Has `meanwhile` called at this interval whenever a question has no answer. It may block.
+  void while_waiting(Duration interval, std::function<void()> meanwhile) {
+    interval_ = interval;
+    meanwhile_ = std::move(meanwhile);
+  }
   // Waits for the second answer to admin::AskEnd, for what is left of that question's timeout.
   Status await_end(const std::string& address);
   // Whether the last daemon that has given no answer speaks another version of the protocol.
@@ -44,6 +49,7 @@ class Asker {
 
  private:
   Error no_answer(const std::string& address, net::PeerId peer);
+  Result<std::string> run_with_pauses(Task<Result<std::string>> asking);
 
   os::RealExecutor executor_;
   os::RealRandom random_;
@@ -51,6 +57,8 @@ class Asker {
   admin::Client client_;
   std::set<std::string> probed_;
   TimePoint deadline_{};
+  Duration interval_{};
+  std::function<void()> meanwhile_;
   bool has_met_other_version_ = false;
 };
 

@@ -90,7 +90,7 @@ Status OpenStore::check_not_half_restored() {
 Error beyond_repair(const Error& error, const std::string& store) {
   if (error.code != Errc::corrupt) return error;
   const char* const advice = ": this cannot be repaired; restore the store from a backup";
-  return fail_because(error.code, absl::StrCat(store, ": ", error.message(), advice)).value();
+  return fail_because(error.code, absl::StrCat(store, ": ", error.message(), advice)).error();
 }
 
 }  // namespace plumeria::access

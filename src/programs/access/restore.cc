@@ -22,7 +22,7 @@ Error with_state_of(Runtime& runtime, OpenStore& store, const Error& error) {
   const std::string rollback = absl::StrCat("rollback ", store.name());
   absl::StrReplaceAll({{"rollback STORE", rollback}}, &text);
   if (!absl::StartsWith(text, store.name() + ":")) text = absl::StrCat(store.name(), ": ", text);
-  return fail_because(error.code, std::move(text)).value();
+  return fail_because(error.code, std::move(text)).error();
 }
 
 }  // namespace

@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "node/mount/snapshot.h"
@@ -20,6 +21,10 @@ namespace {
 
 constexpr Duration scrub_space_interval = 25ms;
 constexpr Duration prompt_refusal_max = 500ms;  // half of a lock server's deadline for a try
+// The position is recorded after a tenth of the time so far, within these bounds.
+constexpr Duration position_interval_min = 2s, position_interval_max = 5min;
+// After a longer pause a scrub begins anew, because its result would be about long ago.
+constexpr Duration position_age_max = 35 * 24h;
 
 // A lock of programs, or a lock on the directory if the store has no lock service. The acts of a
 // Store block, so another thread renews the lease.
@@ -78,9 +83,9 @@ class ScrubLock {
 
 // One check, which ends early at a signal, when space runs short, or when the store is silent. It
 // does not wait for the reads in flight then.
-class ScrubRun {
+class ScrubRun final : public fsck::Observer {
  public:
-  explicit ScrubRun(Store& store) : store_(store) {}
+  ScrubRun(Store& store, bool restarts) : store_(store), restarts_(restarts) {}
 
   Status open(Purpose purpose) {
     TRY(open_, store_.open(runtime_, purpose));
@@ -98,23 +103,84 @@ class ScrubRun {
     return {};
   }
 
-  Result<ScrubOutcome> check(const fsck::Options& options) {
-    const TimePoint begun = runtime_.executor.now();
+  Result<ScrubOutcome> check(fsck::Options options) {
+    begun_ = runtime_.executor.now();
+    record_at_ = options.snapshot == disk::SnapshotId::none ? TimePoint::max()
+                                                            : begun_ + position_interval_min;
+    shown_ = std::exchange(options.observer, this);
+    go_on_from_record(*options.scrub);
     runtime_.wind_up_at_signal([this] { end(fail_because(Errc::interrupted, "stopped")); });
     Result<fsck::Report> report = runtime_.run(check_until_ended(options));
     runtime_.signals.let_through();
+    runtime_.pool.wait_until_idle();  // A position must not be recorded after the result.
     TRY_STATUS(report);
     admin::ScrubResult result{.finished = runtime_.executor.wall(),
-                              .duration = runtime_.executor.now() - begun,
+                              .duration = duration(),
                               .files = report->files,
                               .unreadable = report->unreadable.size(),
                               .damaged = report->problem_count};
     if (options.scrub->reads_data) result.bytes = report->data_bytes;
+    result.unfinished = other_position_;
     (void)runtime_.run(open_->close(/*has_failed=*/false));
     return ScrubOutcome{*std::move(report), result};
   }
 
+  // The last result with this scrub's position, unless that is recorded already.
+  std::optional<admin::ScrubResult> take_position() {
+    if (!std::exchange(has_advanced_, false) || other_position_) return std::nullopt;
+    record_.unfinished->updated = runtime_.executor.wall();
+    record_.unfinished->duration = duration();
+    return record_;
+  }
+
  private:
+  // A record that cannot be read only makes the scrub begin at the beginning.
+  void go_on_from_record(fsck::ScrubOptions& options) {
+    const auto found = runtime_.run(admin::read_scrub_result(open_->disk()));
+    if (found && *found) record_ = **found;
+    std::optional<admin::UnfinishedScrub>& last = record_.unfinished;
+    const WallTime now = runtime_.executor.wall();
+    if (last && raw(last->updated) < raw(now) - position_age_max.count()) last.reset();
+    if (last && last->reads_data && !options.reads_data) other_position_ = last;
+    if (!last || restarts_ || last->reads_data != options.reads_data) {
+      last = admin::UnfinishedScrub{.reads_data = options.reads_data};
+      return;
+    }
+    std::ranges::sort(last->unreadable);
+    options.from = {last->inode, last->offset, last->bytes, last->unreadable};
+    duration_before_ = last->duration;
+    store_.context().tell(
+        absl::StrCat("the scrub goes on where the last one has stopped, at inode ", last->inode,
+                     "; --restart would begin anew"));
+  }
+
+  Duration duration() const { return duration_before_ + (runtime_.executor.now() - begun_); }
+
+  void progress(std::string_view phase, std::uint64_t done) override {
+    if (shown_ != nullptr) shown_->progress(phase, done);
+  }
+  void data_progress(std::uint64_t done, std::uint64_t total) override {
+    record_.unfinished->bytes_total = total;
+    if (shown_ != nullptr) shown_->data_progress(done, total);
+  }
+  bool wants_end() override { return false; }
+  void reached(const fsck::ScrubPosition& position) override {
+    admin::UnfinishedScrub& now = *record_.unfinished;
+    std::tie(now.inode, now.offset, now.bytes) =
+        std::tie(position.inode, position.offset, position.bytes);
+    now.unreadable = position.unreadable;
+    has_advanced_ = true;
+    if (runtime_.executor.now() < record_at_ || other_position_) return;
+    record_at_ = TimePoint::max();
+    runtime_.pool.submit(
+        [store = &store_, result = *take_position()] { (void)store->record_scrub(result); },
+        [this] {
+          const TimePoint ended = runtime_.executor.now();
+          record_at_ = ended + std::clamp((ended - begun_) / 10, position_interval_min,
+                                          position_interval_max);
+        });
+  }
+
   void end(Result<fsck::Report> report) {
     if (!ended_.is_set()) ended_.set(std::move(report));
   }
@@ -169,6 +235,14 @@ class ScrubRun {
   }
 
   Store& store_;
+  const bool restarts_;
+  fsck::Observer* shown_ = nullptr;
+  admin::ScrubResult record_;
+  // That of a stopped scrub of the data, which a scrub of the metadata alone leaves in the record.
+  std::optional<admin::UnfinishedScrub> other_position_;
+  bool has_advanced_ = false;
+  TimePoint begun_{}, record_at_{};
+  Duration duration_before_{};
   Runtime runtime_;
   std::unique_ptr<OpenStore> open_;
   const Promise<Result<fsck::Report>> ended_{runtime_.executor};
@@ -182,18 +256,22 @@ Status delete_scrub_snapshots(Store& store) {
   return prune_series(store, *SnapshotSeries::of(disk::scrub_series), 0, deleted);
 }
 
-Result<ScrubOutcome> scrub_unused(Store& store, ScrubLock& lock, const fsck::Options& options) {
-  std::optional<ScrubRun> run(store);
+Result<ScrubOutcome> scrub_unused(Store& store, ScrubLock& lock, const fsck::Options& options,
+                                  bool restarts) {
+  std::optional<ScrubRun> run(std::in_place, store, restarts);
   TRY_STATUS(run->open(Purpose::read));
   TRY_STATUS(lock.take(store));
-  TRY(ScrubOutcome outcome, run->check(options));
+  Result<ScrubOutcome> outcome = run->check(options);
+  const std::optional<admin::ScrubResult> position = run->take_position();
   run.reset();  // It holds the directory.
-  outcome.snapshot_deleted = delete_scrub_snapshots(store);
+  if (outcome) outcome->snapshot_deleted = delete_scrub_snapshots(store);
+  if (!outcome && position) (void)store.record_scrub(*position);
   return outcome;
 }
 
-Result<ScrubOutcome> scrub_in_use(Store& store, ScrubLock& lock, fsck::Options options) {
-  ScrubRun run(store);
+Result<ScrubOutcome> scrub_in_use(Store& store, ScrubLock& lock, fsck::Options options,
+                                  bool restarts) {
+  ScrubRun run(store, restarts);
   TRY_STATUS(run.open(Purpose::read_snapshots));
   TRY_STATUS(lock.take(store));
   TRY_STATUS(delete_scrub_snapshots(store));
@@ -204,6 +282,8 @@ Result<ScrubOutcome> scrub_in_use(Store& store, ScrubLock& lock, fsck::Options o
   Result<ScrubOutcome> outcome = run.check(options);
   const bool is_silent = !outcome && outcome.error().code == Errc::unavailable;
   const Status deleted = is_silent ? fail(outcome.error()) : store.delete_snapshot(snapshot.name);
+  const std::optional<admin::ScrubResult> position = run.take_position();
+  if (!outcome && !is_silent && position) (void)store.record_scrub(*position);
   if (deleted || deleted.error().code == Errc::no_entry) return outcome;
   const Error& why = outcome ? deleted.error() : outcome.error();
   const auto left = fail_because(why.code, absl::StrCat(why.message(), "; snapshot ", snapshot.name,
@@ -215,14 +295,14 @@ Result<ScrubOutcome> scrub_in_use(Store& store, ScrubLock& lock, fsck::Options o
 
 }  // namespace
 
-Result<ScrubOutcome> scrub(Store& store, const fsck::Options& options) {
+Result<ScrubOutcome> scrub(Store& store, const fsck::Options& options, bool restarts) {
   if (store.traits().is_read_only) {
     return fail_because(Errc::not_permitted, "a scrub needs an administrator's certificate");
   }
   ScrubLock lock;
   Result<ScrubOutcome> outcome = store.location().kind == Location::Kind::directory
-                                     ? scrub_unused(store, lock, options)
-                                     : scrub_in_use(store, lock, options);
+                                     ? scrub_unused(store, lock, options, restarts)
+                                     : scrub_in_use(store, lock, options, restarts);
   if (outcome) outcome->recorded = store.record_scrub(outcome->result);
   return outcome;
 }

@@ -57,16 +57,19 @@ class SnapshotLink final : public Link {
 
 using Act = std::function<Status(Runtime&, clerk::Clerk&, disk::VirtualDisk&)>;
 
-// A store that nobody holds is opened, and recovered if need be, as for a mount.
-Status act_under_lease(Store& store, const Act& act) {
+// A store that nobody holds is opened, and recovered if need be, as for a mount. Without
+// `takes_signals`, they are left to another thread.
+Status act_under_lease(Store& store, const Act& act, bool takes_signals = true) {
   Runtime runtime;
   // Exiting in the middle would block everybody until the lease expires, so the act gets a moment
   // to finish.
   bool others_may_wait = false;
-  runtime.on_signal([&runtime, &others_may_wait](int signal) {
-    if (!others_may_wait) std::_Exit(128 + signal);
-    runtime.end_soon(signal);
-  });
+  if (takes_signals) {
+    runtime.on_signal([&runtime, &others_may_wait](int signal) {
+      if (!others_may_wait) std::_Exit(128 + signal);
+      runtime.end_soon(signal);
+    });
+  }
   TRY(const std::unique_ptr<Link> link, store.join(runtime, {}));
   // Ask the disk first: it tells an unprivileged client why it is refused.
   TRY_STATUS(runtime.run(link->disk().usage()));
@@ -78,11 +81,11 @@ Status act_under_lease(Store& store, const Act& act) {
   const Status left = runtime.run(visit.end());
   others_may_wait = false;
   const Status stopped = runtime.run(link->stop());
-  runtime.signals.let_through();  // Further acts may follow.
+  if (takes_signals) runtime.signals.let_through();  // Further acts may follow.
   return !done ? done : !left ? left : stopped;
 }
 
-tl::unexpected<Error> not_on_a_pool(const std::string& name) {
+std::unexpected<Error> not_on_a_pool(const std::string& name) {
   return fail(Errc::invalid, name + " is not on a pool, so its server is its coordinator");
 }
 
@@ -214,9 +217,11 @@ Status Store::delete_snapshot(const std::string& snapshot) {
 
 Status Store::record_scrub(const admin::ScrubResult& result) {
   return act_under_lease(
-      *this, [&](Runtime& runtime, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
+      *this,
+      [&](Runtime& runtime, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
         return runtime.run(admin::write_scrub_result(disk, result, clerk.join_result().lease));
-      });
+      },
+      /*takes_signals=*/!result.unfinished);
 }
 
 Result<os::Authority> Store::authority() {

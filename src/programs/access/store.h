@@ -110,6 +110,7 @@ class Store {
   Result<std::vector<disk::Snapshot>> list_snapshots();
   virtual Result<admin::NewSnapshot> create_snapshot(const std::string& snapshot);
   virtual Status delete_snapshot(const std::string& snapshot);
+  // With ScrubResult::unfinished it may be called from another thread, if the store is in use.
   virtual Status record_scrub(const admin::ScrubResult& result);
 
   // Only if the store is the authority of its own certificates.

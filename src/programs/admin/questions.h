@@ -252,6 +252,28 @@ struct AskRemoveQuota {
   void json_fields(json::Coder coder) { coder.field("inode", inode); }
 };
 
+// How many inodes the walks for `quota set` and `quota remove` of this directory have visited.
+struct AskWalk {
+  static constexpr QuestionKind kind{"quota walk", Right::read, AnswerForm::coded,
+                                     feature_large_stores};
+  struct Answer {
+    std::uint64_t visited = 0;
+    void json_fields(json::Coder coder) { coder.field("visited", visited); }
+  };
+  std::uint64_t inode = 0;
+  void json_fields(json::Coder coder) { coder.field("inode", inode); }
+};
+
+// Makes those walks fail with Errc::interrupted at their next step.
+struct AskStopWalk {
+  static constexpr QuestionKind kind{"quota stop", Right::write, AnswerForm::coded,
+                                     feature_large_stores};
+  using Answer = Nothing;
+  std::uint64_t inode = 0;
+  std::string arguments() const { return json::encode(*this); }
+  void json_fields(json::Coder coder) { coder.field("inode", inode); }
+};
+
 // The quota of the tree that has the inode, or Errc::no_data.
 struct AskQuota {
   static constexpr QuestionKind kind{"quota show", Right::read, AnswerForm::coded};
@@ -311,6 +333,16 @@ struct AskRecordScrub : ScrubResult {
   static constexpr QuestionKind kind{"scrub result", Right::administer, AnswerForm::coded};
   using Answer = Nothing;
   std::string arguments() const { return verdict(); }
+};
+
+// The same, for a result whose only news is ScrubResult::unfinished.
+struct AskRecordScrubPosition : ScrubResult {
+  static constexpr QuestionKind kind{"scrub position", Right::administer, AnswerForm::coded,
+                                     feature_large_stores};
+  using Answer = Nothing;
+  std::string arguments() const {
+    return absl::StrCat("inode ", unfinished ? unfinished->inode : 0);
+  }
 };
 
 }  // namespace plumeria::admin

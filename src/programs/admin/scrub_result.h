@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "runtime/base/time.h"
 #include "runtime/json/json.h"
@@ -14,13 +15,25 @@
 
 namespace plumeria::admin {
 
+// Where a scrub is that has not come to its end. The next one goes on from there.
+struct UnfinishedScrub {
+  WallTime updated{};
+  Duration duration{};  // that the scrubs so far have taken
+  bool reads_data = false;
+  std::uint64_t inode = 0, offset = 0, bytes = 0;  // as in fsck::ScrubPosition
+  std::vector<std::uint64_t> unreadable;           // likewise
+  std::uint64_t bytes_total = 0;                   // about; 0 if it reads no data
+  void json_fields(json::Coder coder);
+};
+
 struct ScrubResult {
-  WallTime finished{};
+  WallTime finished{};  // 0: none has finished, and only `unfinished` counts
   Duration duration{};
   std::uint64_t files = 0;
   std::optional<std::uint64_t> bytes;  // of file data; nothing if it has read only metadata
   std::uint64_t unreadable = 0, damaged = 0;
   std::uint64_t doubtful = 0;  // Ignored; no key is ever taken out of the JSON.
+  std::optional<UnfinishedScrub> unfinished = std::nullopt;  // a later one
 
   // "clean", or "2 unreadable, 1 damaged".
   std::string verdict() const;

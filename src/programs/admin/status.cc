@@ -22,9 +22,15 @@ void code(Coder coder, CertificateId& value) {
   if (coder.is_reading()) value = admin::parse_certificate_id(text).value_or(CertificateId::none);
 }
 
+void code(Coder coder, disk::HostInodes& value) {
+  coder.field("total", value.total);
+  coder.field("available", value.available);
+}
+
 void code(Coder coder, disk::Space& value) {
   coder.field("total", value.total);
   coder.field("available", value.available);
+  coder.sparse("host_inodes", value.inodes);
   coder.put("nearly_full", value.is_nearly_full());
 }
 
@@ -88,6 +94,7 @@ void code(Coder coder, mount::MountStatus& value) {
   cache.field("dirty_data", value.dirty_data);
   const Coder files = coder.member("files");
   files.field("open", value.open_files);
+  files.field("pending_removals", value.pending_removals);
   files.field("lost", value.lost_files);
   files.field("changes_lost", has_losses);
   if (!coder.is_reading()) return;
@@ -298,6 +305,17 @@ std::optional<CoordinatorReport> coordinator_in(const lock::View& view) {
   return report;
 }
 
+void UnfinishedScrub::json_fields(json::Coder coder) {
+  coder.field("updated_ms", updated);
+  coder.whole("duration_ms", duration);
+  coder.field("reads_data", reads_data);
+  coder.field("inode", inode);
+  coder.field("offset", offset);
+  coder.field("bytes", bytes);
+  coder.field("bytes_total", bytes_total);
+  coder.field("unreadable", unreadable);
+}
+
 void ScrubResult::json_fields(json::Coder coder) {
   coder.field("finished_ms", finished);
   coder.whole("duration_ms", duration);
@@ -306,6 +324,7 @@ void ScrubResult::json_fields(json::Coder coder) {
   coder.field("unreadable", unreadable);
   coder.field("damaged", damaged);
   coder.field("doubtful", doubtful);
+  coder.sparse("unfinished", unfinished);
 }
 
 std::vector<RecordedLease> leases_in(const lock::View& view) {

@@ -34,7 +34,7 @@ TEST(HealthTest, ALostFileCountsForTheVolumeInWhichItLiesOrMayLie) {
     status.mount->lost_open_paths = row.paths;
     const std::string problem = problem_of_lost_files(status, row.shown);
     std::string verdict = problem.empty() ? "healthy" : "lost";
-    if (problem.find("perhaps") != std::string::npos) verdict = "perhaps";
+    if (problem.contains("perhaps")) verdict = "perhaps";
     EXPECT_EQ(verdict, row.verdict) << "row " << (&row - rows);
   }
 }

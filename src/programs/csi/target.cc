@@ -86,7 +86,7 @@ Result<Usage> usage_of(const std::string& path, Duration timeout) {
 }  // namespace
 
 Status Target::check_path() const {
-  if (path_.find('\0') != std::string::npos || path_ != os::normal_path(path_)) {
+  if (path_.contains('\0') || path_ != os::normal_path(path_)) {
     return fail(Errc::invalid, "the target must be an absolute path in its shortest form");
   }
   const std::string parent = std::filesystem::path(path_).parent_path();

@@ -106,8 +106,11 @@ void MountDaemon::answer_questions() {
       [this](const auto& asked) { return create_snapshot(asked.name); });
   admin_.answer_later<admin::AskDeleteSnapshot>(
       [this](const auto& asked) { return as_answer(link_.delete_snapshot(asked.name)); });
-  admin_.answer_later<admin::AskRecordScrub>(
-      [this](const auto& result) { return scrub_watch_.record(result, link_.server_lease()); });
+  const auto record = [this](const admin::ScrubResult& result) {
+    return scrub_watch_.record(result, link_.server_lease());
+  };
+  admin_.answer_later<admin::AskRecordScrub>(record);
+  admin_.answer_later<admin::AskRecordScrubPosition>(record);
   link_.share_snapshots(host_.admin_transport());
 }
 
@@ -176,7 +179,7 @@ void MountDaemon::insist_on_stop() {
     return log_warning("still writing back; another signal abandons what is not written");
   }
   give_up(
-      fail_because(Errc::io, options_.directory + ": gave up; not everything was written").value());
+      fail_because(Errc::io, options_.directory + ": gave up; not everything was written").error());
 }
 
 void MountDaemon::give_up(const Error& error) {

@@ -11,7 +11,7 @@ namespace {
 // The news of an upgrade reach the mount on another connection than the answer.
 constexpr Duration upgrade_news_timeout = 30s, upgrade_news_look_again = 2ms;
 
-tl::unexpected<Error> needs_upgrade(Errc code, const std::string& advice) {
+std::unexpected<Error> needs_upgrade(Errc code, const std::string& advice) {
   return fail_because(code, "quotas need `plumeria upgrade`, which " + advice);
 }
 
@@ -24,6 +24,13 @@ QuotaAnswers::QuotaAnswers(World world, mount::Mount& mount, access::Link& link,
   server.answer_later<admin::AskQuota>([this](auto asked) { return show(asked); });
   server.answer_later<admin::AskQuotas>([this](auto) { return list(); });
   server.answer_later<admin::AskRemoveQuota>([this](auto asked) { return remove(asked); });
+  server.answer<admin::AskWalk>([this](auto asked) {
+    return admin::AskWalk::Answer{mount_.visited_by_walk(fs::InodeNumber{asked.inode})};
+  });
+  server.answer<admin::AskStopWalk>([this](auto asked) {
+    mount_.interrupt_walk(fs::InodeNumber{asked.inode});
+    return admin::Nothing();
+  });
 }
 
 Task<admin::AnswerTo<admin::AskSetQuota>> QuotaAnswers::set(admin::AskSetQuota question) {

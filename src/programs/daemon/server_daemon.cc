@@ -22,9 +22,11 @@ Task<Status> ServerDaemon::run() {
   admin_.answer<admin::AskStatus>([this](auto) { return status(); });
   admin_.answer_later<admin::AskRevoke>(
       [this](const auto& asked) { return revoke(asked.certificate); });
-  admin_.answer_later<admin::AskRecordScrub>([this](const auto& result) {
+  const auto record = [this](const admin::ScrubResult& result) {
     return scrub_watch_.record(result, server_.locks().own_lease());
-  });
+  };
+  admin_.answer_later<admin::AskRecordScrub>(record);
+  admin_.answer_later<admin::AskRecordScrubPosition>(record);
   observe::answer_about_cluster(admin_, world_, [this] { return role(); });
   if (process_.has_metrics()) space_watch_->follow_snapshots();
   if (process_.has_metrics()) quota_watch_.follow();

@@ -39,8 +39,8 @@ Task<void> SpaceWatch::ask() {
   alarm_.set(world_.clock.now() + space_watch_interval);
 }
 
-// A directory store measures the files of its snapshots to list them. Where that takes long, it is
-// asked less often.
+// A server of version 1.2 measures the files of its snapshots to list them. Where that takes long,
+// it is asked less often.
 Task<void> SpaceWatch::list_snapshots() {
   const TimePoint began = world_.clock.now();
   const Result<std::vector<disk::Snapshot>> all = co_await disk_.list_snapshots();
@@ -62,10 +62,14 @@ std::optional<Duration> SpaceWatch::last_snapshot_age() const {
 // The warning is withdrawn only well above its threshold, so that a store which stays near that
 // does not fill the log.
 void SpaceWatch::report_change(disk::Space space) {
-  const bool is_low = has_warned_ ? space.available < space.total / 7 : space.is_nearly_full();
+  const std::uint64_t part = has_warned_ ? 7 : 10;
+  const bool is_low = space.lacks_bytes(part) || space.lacks_inodes(part);
   if (is_low == std::exchange(has_warned_, is_low)) return;
   const std::string figures =
-      absl::StrCat(space.available >> 20, " of ", space.total >> 20, " MiB are available");
+      space.lacks_inodes()
+          ? absl::StrCat(space.inodes->available, " of its host's ", space.inodes->total,
+                         " inodes are available")
+          : absl::StrCat(space.available >> 20, " of ", space.total >> 20, " MiB are available");
   if (is_low) {
     log_warning(absl::StrCat("the store ", store_, " is nearly full: ", figures,
                              "; delete files or snapshots, or add space"));

@@ -21,10 +21,16 @@ constexpr FeatureBits feature_quotas = 4;
 
 // A lease that has run out lasts until it is wanted, and its file locks can be reclaimed.
 constexpr FeatureBits feature_silent_leases = 0x400;
+// The disk's usage includes the inodes of its host.
+constexpr FeatureBits feature_host_inodes = 0x800;
+// A daemon answers questions about the progress of scrubs and walks. As a store feature, it lets a
+// directory's snapshots have the format for many files, and says that a pool's writers set stamps.
+constexpr FeatureBits feature_large_stores = 0x1000;
 
-constexpr FeatureBits own_features = oldest_features | feature_silent_leases;
+constexpr FeatureBits own_features =
+    oldest_features | feature_silent_leases | feature_host_inodes | feature_large_stores;
 // The bits that `mkfs` and `plumeria upgrade` make a store require of its mounts and lock servers.
-constexpr FeatureBits store_features = oldest_store_features;
+constexpr FeatureBits store_features = oldest_store_features | feature_large_stores;
 
 constexpr bool has_all(FeatureBits bits, FeatureBits wanted) { return (bits & wanted) == wanted; }
 static_assert(has_all(own_features, store_features));

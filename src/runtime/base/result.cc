@@ -98,16 +98,16 @@ Error& Error::operator=(const Error&) = default;
 Error& Error::operator=(Error&&) noexcept = default;
 Error::~Error() = default;
 
-tl::unexpected<Error> fail(Errc code, std::string what) {
-  return tl::unexpected<Error>(Error{code, std::move(what)});
+std::unexpected<Error> fail(Errc code, std::string what) {
+  return std::unexpected<Error>(Error{code, std::move(what)});
 }
-tl::unexpected<Error> fail_because(Errc code, std::string explanation) {
+std::unexpected<Error> fail_because(Errc code, std::string explanation) {
   Error error(code, std::move(explanation));
   error.is_explained = true;
   return fail(std::move(error));
 }
-tl::unexpected<Error> fail(const Error& error) { return tl::unexpected<Error>(error); }
-tl::unexpected<Error> fail(Error&& error) { return tl::unexpected<Error>(std::move(error)); }
+std::unexpected<Error> fail(const Error& error) { return std::unexpected<Error>(error); }
+std::unexpected<Error> fail(Error&& error) { return std::unexpected<Error>(std::move(error)); }
 
 std::string Error::message() const {
   if (what.empty()) return std::string(describe(code));

@@ -5,9 +5,9 @@
 // does to us, which is passed up to the one place that can act on it.
 #pragma once
 
+#include <expected>
 #include <string>
 #include <string_view>
-#include <tl/expected.hpp>
 #include <utility>
 
 namespace plumeria {
@@ -84,14 +84,14 @@ struct Error {
 };
 
 template <class T>
-using Result = tl::expected<T, Error>;
+using Result = std::expected<T, Error>;
 using Status = Result<void>;
 
-[[gnu::cold]] tl::unexpected<Error> fail(Errc code, std::string what = {});
+[[gnu::cold]] std::unexpected<Error> fail(Errc code, std::string what = {});
 // For an error whose whole message is `explanation`. The code is only for the program.
-[[gnu::cold]] tl::unexpected<Error> fail_because(Errc code, std::string explanation);
-[[gnu::cold]] tl::unexpected<Error> fail(const Error& error);
-[[gnu::cold]] tl::unexpected<Error> fail(Error&& error);
+[[gnu::cold]] std::unexpected<Error> fail_because(Errc code, std::string explanation);
+[[gnu::cold]] std::unexpected<Error> fail(const Error& error);
+[[gnu::cold]] std::unexpected<Error> fail(Error&& error);
 
 }  // namespace plumeria
 

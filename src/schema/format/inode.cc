@@ -9,7 +9,7 @@
 namespace plumeria::format {
 namespace {
 
-tl::unexpected<Error> damaged(std::uint64_t number, const char* what) {
+std::unexpected<Error> damaged(std::uint64_t number, const char* what) {
   return fail(Errc::corrupt, absl::StrCat("inode ", number, " (", what, ")"));
 }
 

@@ -105,7 +105,7 @@ const char* XattrChain::take_entries() {
     if (entry_header + name_length > rest.size()) break;
     std::string name(as_text(rest.subspan(entry_header, name_length)));
     const bool ascends = xattrs_.empty() || xattrs_.rbegin()->first < name;
-    if (!ascends || name.find('\0') != std::string::npos) return "extended attributes out of order";
+    if (!ascends || name.contains('\0')) return "extended attributes out of order";
     const ByteView behind = rest.subspan(entry_header + name_length);
     if (value_length > behind.size()) {
       rest_name_ = std::move(name);

@@ -8,7 +8,7 @@ namespace plumeria::lock {
 
 bool is_valid(const ProgramName& name) {
   return !name.name.empty() && name.name.size() <= program_name_max && !name.table.empty() &&
-         name.table.size() <= table_name_max && name.table.find('\0') == std::string::npos;
+         name.table.size() <= table_name_max && !name.table.contains('\0');
 }
 
 LockName lock_of(const ProgramName& name) {

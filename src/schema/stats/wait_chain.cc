@@ -22,7 +22,7 @@ constexpr std::size_t command_shown_max = 64;  // bytes
 
 template <class T>
 void add_once(std::vector<T>& list, const T& value) {
-  if (std::ranges::find(list, value) == list.end()) list.push_back(value);
+  if (!std::ranges::contains(list, value)) list.push_back(value);
 }
 
 // What the view knows about one lease.

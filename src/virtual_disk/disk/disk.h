@@ -87,10 +87,18 @@ enum class Durability : std::uint8_t {
 // No disk has a segment longer than this many bytes. See also Usage::segment_max.
 constexpr std::uint64_t segment_limit = (std::uint64_t{1} << 63) - 1;
 
+// The inodes of the host's file system. Each segment that has data takes one.
+struct HostInodes {
+  std::uint64_t total = 0;
+  std::uint64_t available = 0;  // for new data segments
+  void fields(auto& wire) { wire(total, available); }
+};
+
 struct Usage {
-  std::uint64_t total = 0;                    // bytes that the store could hold in all
-  std::uint64_t available = 0;                // bytes that can still be written
-  std::uint64_t segment_max = segment_limit;  // bytes that the longest segment can have
+  std::uint64_t total = 0;                          // bytes that the store could hold in all
+  std::uint64_t available = 0;                      // bytes that can still be written
+  std::uint64_t segment_max = segment_limit;        // bytes that the longest segment can have
+  std::optional<HostInodes> inodes = std::nullopt;  // only if they can run out
 };
 
 // What differs between kinds of store, and never changes for one disk.
@@ -185,8 +193,8 @@ class VirtualDisk {
   // an fsync.
   virtual Task<Status> flush_retained() { return flush(); }
 
-  // Allocates space for the range, so that later writes to it need no more. After Errc::no_space
-  // nothing has been allocated. See also Traits::reserves_space.
+  // Allocates space for the range, and the segment's host inode, so that later writes to the range
+  // need no more. After Errc::no_space nothing has been allocated. See also Traits::reserves_space.
   virtual Task<Status> preallocate(Address from, std::uint64_t length, LeaseNumber lease) = 0;
 
   // Returns the first extent at or after `from` that may hold data, or nothing if only holes
@@ -246,10 +254,10 @@ class VirtualDisk {
   virtual Task<Result<SnapshotId>> create_snapshot(std::string name, WallTime created,
                                                    LeaseNumber lease);
   // Deletes the snapshot durably, and frees the space that only it needed. If a crash comes between
-  // the two, the space is freed when the disk is next opened, or else with the next snapshot that
+  // the two, the space is freed when the disk is next served, or else with the next snapshot that
   // is made or deleted. Errc::stale: there is no such snapshot.
   virtual Task<Status> delete_snapshot(SnapshotId id, LeaseNumber lease);
-  // Returns the snapshots, oldest first.
+  // Returns the snapshots, oldest first. Its cost does not depend on what they keep.
   virtual Task<Result<std::vector<Snapshot>>> list_snapshots();
   // These four do for a snapshot what read(), next_extent(), list_segments() and read_register() do
   // for the live disk. Errc::stale: the snapshot was deleted.

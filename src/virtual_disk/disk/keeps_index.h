@@ -12,13 +12,16 @@
 
 namespace plumeria::disk {
 
-// Implemented, beside VirtualDisk, by such disks. Both calls go through all that the disk holds.
+// Implemented, beside VirtualDisk, by such disks.
 class KeepsIndex {
  public:
   // Returns the segments with data that the index lacks, in ascending order. SnapshotId::none means
-  // the live disk, which must not change meanwhile.
+  // the live disk, which must not change meanwhile. It goes through all that the disk holds.
   virtual Task<Result<std::vector<Segment>>> find_unindexed(SnapshotId id) = 0;
-  // Enters those data of the live disk durably, and returns their segments.
+  // The same within these ranges only. Its cost follows their length.
+  virtual Task<Result<std::vector<Segment>>> find_unindexed_in(
+      SnapshotId id, std::vector<SegmentRange> ranges) = 0;
+  // Enters all such data of the live disk durably, and returns their segments.
   virtual Task<Result<std::vector<Segment>>> repair_index(LeaseNumber lease) = 0;
 
  protected:

@@ -395,12 +395,14 @@ Task<Result<std::vector<Segment>>> RemoteDisk::list_segments(Segment first, std:
 Task<Result<Usage>> RemoteDisk::usage() {
   Request request;
   request.operation = Operation::usage;
+  // A server that turns out to lack the feature ignores the length.
+  const std::optional<FeatureBits> shown = state_->transport.features(state_->server);
+  request.length = has_all(shown.value_or(own_features), feature_host_inodes) ? 1 : 0;
   const auto answer = co_await state_->call(std::move(request));
   if (answer.reply.error) co_return error_of<Usage>(answer);
-  const auto segment_max = wire::decode_segment_max(answer.payload);
-  if (!segment_max) co_return fail(state_->unreadable());
-  const Usage usage{answer.reply.first, answer.reply.second, *segment_max};
-  co_return usage;
+  const std::optional<Usage> usage = wire::decode_usage(answer.reply, answer.payload);
+  if (!usage) co_return fail(state_->unreadable());
+  co_return *usage;
 }
 
 Task<Result<Register>> RemoteDisk::read_register(std::string_view name) {

@@ -148,14 +148,14 @@ void RemoteDisk::State::become_ready() {
 RemoteDisk::State::Answer RemoteDisk::State::rollback_answer() const {
   Answer answer;
   answer.reply.error =
-      fail_because(Errc::io, absl::StrCat(address, ": ", lock::rolled_back_text)).value();
+      fail_because(Errc::io, absl::StrCat(address, ": ", lock::rolled_back_text)).error();
   return answer;
 }
 
 RemoteDisk::State::Answer RemoteDisk::State::revocation_answer() const {
   Answer answer;
   answer.reply.error =
-      fail_because(Errc::io, address + ": this machine's certificate has been revoked").value();
+      fail_because(Errc::io, address + ": this machine's certificate has been revoked").error();
   return answer;
 }
 

@@ -13,7 +13,7 @@ namespace plumeria::disk {
 Status check_snapshot_name(std::string_view name) {
   const auto is_allowed = [](char c) {
     return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
-           std::string_view("-_.:+@=").find(c) != std::string_view::npos;
+           std::string_view("-_.:+@=").contains(c);
   };
   const bool is_good = !name.empty() && name.size() <= snapshot_name_max && name[0] != '.' &&
                        name[0] != '-' && std::all_of(name.begin(), name.end(), is_allowed);

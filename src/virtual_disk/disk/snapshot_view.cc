@@ -28,6 +28,7 @@ Task<Result<T>> SnapshotView::from_below(Task<Result<T>> reading) {
   ++reads_;
   Result<T> found = co_await reading;
   --reads_;
+  if (on_answer_) on_answer_();
   if (found || found.error().code != Errc::stale) co_return found;
   co_return fail_because(Errc::io, "the snapshot was deleted");
 }

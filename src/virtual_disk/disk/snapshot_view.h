@@ -15,6 +15,7 @@
 
 #include <absl/container/btree_map.h>
 
+#include <functional>
 #include <map>
 #include <optional>
 #include <set>
@@ -32,6 +33,8 @@ class SnapshotView final : public VirtualDisk {
 
   // Whether a call is waiting for the underlying disk.
   bool is_reading() const { return reads_ > 0; }
+  // `handler` is called after each answer of the underlying disk.
+  void on_answer(std::function<void()> handler) { on_answer_ = std::move(handler); }
   // The blocks that have been written to the overlay, in ascending order.
   std::vector<SegmentRange> written() const;
 
@@ -78,6 +81,7 @@ class SnapshotView final : public VirtualDisk {
 
   VirtualDisk& below_;
   const std::optional<SnapshotId> id_;
+  std::function<void()> on_answer_;
   std::map<Segment, Changed> changed_;
   std::map<std::string, Register, std::less<>> registers_;  // that were read or written
   std::set<LeaseNumber> fenced_;

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <optional>
 
 #include "virtual_disk/disk/disk.h"
 
@@ -19,12 +20,18 @@ constexpr std::uint64_t snapshot_reserve_max = 512u << 20;
 struct Space {
   std::uint64_t total = 0;      // bytes
   std::uint64_t available = 0;  // bytes that files can still take
+  std::optional<HostInodes> inodes = std::nullopt;
 
-  bool is_nearly_full() const { return available < total / 10; }
+  // Whether less than the `part`th part is available.
+  bool lacks_bytes(std::uint64_t part = 10) const { return available < total / part; }
+  bool lacks_inodes(std::uint64_t part = 10) const {
+    return inodes && inodes->available < inodes->total / part;
+  }
+  bool is_nearly_full() const { return lacks_bytes() || lacks_inodes(); }
 };
 
 inline Space space_of(const Usage& usage) {
-  return {usage.total, usage.available - std::min(usage.available, metadata_reserve)};
+  return {usage.total, usage.available - std::min(usage.available, metadata_reserve), usage.inodes};
 }
 
 }  // namespace plumeria::disk

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <iterator>
 #include <utility>
 
 #include "runtime/base/codec.h"
@@ -103,15 +104,24 @@ std::optional<NoSession> decode_no_session(ByteView message) {
   return decode_as<NoSession>(message);
 }
 
-Bytes encode_segment_max(std::uint64_t bytes) { return codec::encode(bytes); }
 Bytes encode_segments(const std::vector<Segment>& segments) { return encode_list(segments); }
 Bytes encode_ranges(const std::vector<SegmentRange>& ranges) { return encode_list(ranges); }
 Bytes encode_snapshots(const std::vector<Snapshot>& snapshots) { return encode_list(snapshots); }
 
-std::optional<std::uint64_t> decode_segment_max(ByteView payload) {
-  std::uint64_t bytes = 0;
-  if (!codec::decode(payload, bytes)) return std::nullopt;
-  return bytes;
+Bytes encode_usage(const Usage& usage) {
+  Bytes payload = codec::encode(usage.segment_max);
+  if (usage.inodes) std::ranges::copy(codec::encode(*usage.inodes), std::back_inserter(payload));
+  return payload;
+}
+
+std::optional<Usage> decode_usage(const Reply& reply, ByteView payload) {
+  Usage usage{reply.first, reply.second};
+  constexpr std::size_t first = sizeof usage.segment_max;
+  if (payload.size() < first || !codec::decode(payload.first(first), usage.segment_max)) return {};
+  if (payload.size() > first && !codec::decode(payload.subspan(first), usage.inodes.emplace())) {
+    return {};
+  }
+  return usage;
 }
 
 std::optional<std::vector<Segment>> decode_segments(ByteView bytes) {

@@ -110,7 +110,7 @@ struct Request {
   Operation operation{};
   Address address;
   // Bytes. Some operations put another value here: the limit of a list of segments, the expected
-  // version of a register, or the creation time of a snapshot.
+  // version of a register, the creation time of a snapshot, or 1 to ask for Usage::inodes.
   std::uint64_t length = 0;
   LeaseNumber lease{};
   Durability durability{};
@@ -146,7 +146,7 @@ struct Reply {
   std::uint64_t number = 0;
   std::optional<Error> error;
   // The result:       first     second
-  // usage             total     available    (payload: Usage::segment_max in 8 bytes)
+  // usage             total     available    (payload: see encode_usage())
   // next extent       offset    length       (length 0: there is none)
   // allocated         bytes
   // write_batch       bytes
@@ -182,8 +182,9 @@ std::optional<Request> decode_request(ByteView message, ByteView* payload);
 std::optional<Reply> decode_reply(ByteView message, ByteView* payload);
 std::optional<NoSession> decode_no_session(ByteView message);
 
-Bytes encode_segment_max(std::uint64_t bytes);
-std::optional<std::uint64_t> decode_segment_max(ByteView payload);
+// The payload of a usage: Usage::segment_max, followed by Usage::inodes if there are any.
+Bytes encode_usage(const Usage& usage);
+std::optional<Usage> decode_usage(const Reply& reply, ByteView payload);
 
 Bytes encode_segments(const std::vector<Segment>& segments);
 std::optional<std::vector<Segment>> decode_segments(ByteView bytes);

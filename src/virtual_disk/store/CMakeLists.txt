@@ -1,7 +1,8 @@
 # The kinds of store: implementations of disk::VirtualDisk, each in a directory of its own.
 add_layer(store
   SOURCES directory/control_files.cc directory/directory_store.cc
-    directory/directory_store_changes.cc directory/directory_store_opening.cc
+    directory/directory_store_changes.cc directory/directory_store_deletion.cc
+    directory/directory_store_opening.cc
     directory/directory_store_overflow.cc directory/directory_store_records.cc
     directory/directory_store_snapshots.cc directory/failed_blocks.cc
     directory/history_file.cc directory/overflow_files.cc directory/segment_files.cc

@@ -55,7 +55,8 @@ class ChangingFiles(harness.SharedCase):
             before = self.mounts[1].replies()
             for _ in range(200):
                 self.assertEqual(os.pread(file.fileno(), 3, 0), b"old")
-            return self.mounts[1].replies() - before >= 200
+            # A daemon that was preempted by its last reply has not counted that one yet.
+            return self.mounts[1].replies() - before >= 199
 
     def test_a_read_only_handle_is_direct_since_6_6_if_its_file_is_changing(self):
         for name in ("open", "log", "made"):

@@ -220,7 +220,7 @@ class Errors(harness.Case):
                     copy.write_bytes(whole)
         (store / "store").write_bytes(identity.replace(b"format 1", b"format 7"))
         for command in commands:
-            self.fails(4, f"{store}|format 7|up to 4", *command)
+            self.fails(4, f"{store}|format 7|up to 5", *command)
         (store / "store").write_bytes(identity)
         (store / "state").unlink()
         for command in commands[:3]:

@@ -6,6 +6,7 @@ import os
 import pathlib
 import shlex
 import shutil
+import signal
 import subprocess
 import time
 
@@ -234,6 +235,29 @@ class Shared(harness.Case):
             load.stop()
         self.eventually(lambda: usage(a) == counted(b), 10, "the replaced files are freed")
         self.stop_and_check()
+
+    @harness.slow
+    def test_a_walk_shows_its_progress_and_stops_at_a_signal(self):
+        a, b = self.start(2)
+        for number in range(1000):
+            (a / str(number)).touch()
+        # The walk will have to wait in its middle, for the lock of this file.
+        os.link(a / os.listdir(a)[500], a.parent / "link")
+        (b.parent / "link").chmod(0o600)
+        screen, terminal = os.openpty()
+        self.addCleanup(os.close, screen)
+        self.mounts[1].signal(signal.SIGSTOP)
+        with subprocess.Popen([PLUMERIA, "quota", "set", a, "--bytes", "1G"],
+                              stderr=terminal) as command:
+            os.close(terminal)
+            said = os.read(screen, PAGE)
+            command.terminate()
+        self.mounts[1].signal(signal.SIGCONT)
+        self.assertIn(b"files visited", said)
+        self.assertNotEqual(command.returncode, 0)
+        time.sleep(2)  # A walk that went on would end in this time.
+        self.assertTrue(quota("show", a)["unfinished"])
+        self.assertEqual(quota("set", a, "--bytes", "1G")["inodes_used"], 1001)
 
     @harness.slow
     def test_the_share_of_a_dead_mount_comes_back(self):

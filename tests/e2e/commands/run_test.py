@@ -94,7 +94,8 @@ class Run(harness.Case):
         """The program is built already, by another user, so cmake does nothing here."""
         self.machine.sh(f"""
             mknod -m 666 /run/fuse c 10 229; mount --bind /run/fuse /dev/fuse
-            rm -f $(which -a sudo); ln -s /bin/true /usr/local/bin/cmake
+            rm -f $(which -a sudo) /usr/local/bin/{{cmake,c++}}; cd /usr/local/bin
+            echo 'echo 99' >cmake; chmod +x cmake; ln cmake c++
             mkdir -p /srv/tree/build/release; cd /srv/tree; cp -r {TREE}/run {TREE}/tools .
             cp {TREE}/build/release/plumeria build/release; chown -R nobody .
             cat >script <<'END'
@@ -142,14 +143,15 @@ END
             {TREE}/run --stop; echo alive"""), "stopped\nalive\n")
 
     def test_it_needs_nothing_that_only_tests_do(self):
-        self.machine.sh("rm -f $(which -a clang++-19 python3)")
-        self.machine.sh("! which clang++-19 python3")
-        self.machine.sh(f"cd {TREE} && cmake --preset release -B /var/tmp/fresh && "
+        self.machine.sh("rm -f $(which -a clang++-22 python3)")
+        self.machine.sh("! which clang++-22 python3")
+        self.machine.sh(f"cd {TREE}; . tools/packages.sh; use_toolchain\n"
+                        "cmake --preset release -B /var/tmp/fresh\n"
                         "ninja -C /var/tmp/fresh -n plumeria", timeout=400)
 
     def test_on_another_distribution_it_says_what_to_install(self):
         self.machine.sh("echo ID=fedora >/etc/os-release; rm -f $(which -a apt-get dpkg-query)")
-        self.assertIn("tl-expected", self.run_it())
+        self.assertIn("GCC 16, CMake 4.4", self.run_it())
         self.assertEqual(self.mounts(), ["a", "b"])
         self.run_it("--clean")
         said = self.machine.sh(f"cd {TREE}; rm /usr/include/asio.hpp build/release/CMakeCache.txt\n"

@@ -4,6 +4,7 @@ import errno
 import json
 import mmap
 import os
+import re
 import subprocess
 import time
 
@@ -27,7 +28,8 @@ class ScrubCase(harness.Case):
         return [one["name"] for one in json.loads(listed)]
 
     def start_slow(self, mount):
-        """Returns a scrub of 15 seconds once it shows its bar. `said` is its terminal."""
+        """Returns a scrub of 15 seconds once it shows its bar. `said` is its terminal, and `words`
+        is what it has said so far."""
         write_synced(mount / "large", b"x" * 60 * MIB, os.O_CREAT)
         screen, terminal = os.openpty()
         self.addCleanup(os.close, screen)
@@ -37,7 +39,7 @@ class ScrubCase(harness.Case):
         self.addCleanup(scrub.wait)
         self.addCleanup(scrub.kill)
         scrub.said = screen
-        self.await_words(scrub, "% of 60.0 MiB")
+        scrub.words = self.await_words(scrub, "% of 60.0 MiB")
         return scrub
 
     def await_words(self, scrub, words):
@@ -47,6 +49,7 @@ class ScrubCase(harness.Case):
                 said += os.read(scrub.said, PAGE).decode()
         except OSError:
             self.fail(f"it has ended without '{words}': {said}")
+        return said
 
 
 class Scrub(ScrubCase):
@@ -116,7 +119,37 @@ class Scrub(ScrubCase):
         scrub.terminate()
         self.assertNotEqual(scrub.wait(30), 0)
         self.assertEqual(self.snapshots(mount.path), [])
-        self.assertNotIn("scrub", server.status())
+        self.assertEqual(server.status()["scrub"]["finished_ms"], 0)
+
+    @harness.slow
+    def test_one_that_was_stopped_goes_on_where_it_was(self):
+        store = self.world.mkfs("store", *MKFS)
+        server = self.world.serve(store)
+        mount = self.world.mount(server, "m")
+
+        def position():
+            return self.world.status(store).get("scrub", {}).get("unfinished", {}).get("bytes", 0)
+
+        def first_percent():
+            scrub = self.start_slow(mount)
+            return scrub, int(re.search(r"(\d+)% of", scrub.words)[1])
+
+        scrub, _ = first_percent()
+        self.eventually(lambda: position() > 12 * MIB, 30, "the position is recorded")
+        scrub.kill()
+        self.assertRegex(run(PLUMERIA, "status", store).stdout, r"unfinished, .* of 60.0 MiB read")
+        scrub, percent = first_percent()
+        self.assertGreaterEqual(percent, 20)
+        self.await_words(scrub, "[##########")
+        scrub.terminate()
+        scrub.wait(30)
+        self.eventually(lambda: position() >= 29 * MIB, 30, "the signal has recorded it")
+        if harness.ON_A_POOL:  # There this scrub reads no data, and leaves the position alone.
+            self.assertIn("unfinished", json.loads(run(PLUMERIA, "scrub", store, "--json").stdout))
+        result = self.scrub(store)
+        self.assertEqual((result["files"], "unfinished" in result), (1, False))
+        self.assertGreaterEqual(result["bytes"], 60 * MIB)
+        self.eventually(lambda: position() == 0, 30, "a finished scrub leaves no position")
 
     @harness.slow
     def test_writers_and_a_killed_mount_are_no_damage(self):
@@ -182,6 +215,28 @@ class Host(ScrubCase):
             for number in range(10):
                 self.assertEqual((mount / f"{name}{number}").read_bytes(), b"y" * 9000)
         write_synced(mount / "later", b"the store is writable")
+
+    def test_what_a_stopped_scrub_has_found_is_reported_by_the_next(self):
+        store = self.world.mkfs("store", *MKFS)
+        mount = self.world.mount(store, "m")
+        (mount / "lost").write_bytes(b"x" * MIB)
+        mount.umount()
+        segment, = store.glob("segments/*/8*")
+        segment.unlink()
+        mount = self.world.mount(store, "m")
+        (mount / "lost later").write_bytes(b"x" * MIB)
+        run(PLUMERIA, "sync", mount.path)
+        segment, = store.glob("segments/*/8*")
+        write_synced(mount / "large", b"x" * 60 * MIB, os.O_CREAT)
+        with subprocess.Popen([PLUMERIA, "scrub", store, "--rate", "4M"]) as scrub:
+            self.eventually(
+                lambda: mount.status().get("scrub", {}).get("unfinished", {}).get("offset"),
+                60, "it has reached the large file")
+            scrub.terminate()
+        self.assertIn("1 unreadable", run(PLUMERIA, "status", store).stdout)
+        mount.umount()
+        segment.unlink()
+        self.assertEqual(self.unreadable(store), [("/lost", (0, MIB)), ("/lost later", (0, MIB))])
 
     def test_host_files_that_are_missing_or_cannot_be_opened(self):
         store = self.world.mkfs("store", *MKFS)

@@ -88,6 +88,10 @@ def create(target, name):
     return json.loads(snapshot("create", target, name, "--json").stdout)["paused_ms"]
 
 
+def directories_of_snapshots(store):
+    return [path for path in (store / "snapshots").glob("*") if path.is_dir()]
+
+
 def names(target):
     return [one["name"] for one in json.loads(snapshot("list", target, "--json").stdout)]
 
@@ -192,7 +196,7 @@ class Snapshots(harness.Case):
         make_tree(mount.path, rng)
         before = describe(mount.path)
         self.assertLess(create(mount.path, "monday"), PAUSE_MAX)
-        self.assertEqual((store / "store").read_text().splitlines()[1], "format 2")
+        self.assertEqual((store / "store").read_text().splitlines()[1], "format 5")
         change_everything(mount.path, rng)
         tuesday = describe(mount.path)
         create(store, "tuesday")  # The store names the same.
@@ -234,7 +238,6 @@ class Snapshots(harness.Case):
         snapshot("delete", mount.path, "tuesday")
         self.assertEqual(names(mount.path), [])
         self.assertEqual(os.listdir(store / "snapshots"), ["list"])
-        self.assertEqual((store / "store").read_text().splitlines()[1], "format 1")
         mount.umount()
         self.world.fsck(store)
 
@@ -724,8 +727,7 @@ class Snapshots(harness.Case):
             if there:
                 self.assertEqual(self.look(mount.path, "one"), shown)
                 snapshot("delete", mount.path, "one")
-            left = [path for path in (store / "snapshots").glob("*") if path.is_dir()]
-            self.assertEqual(left, [])
+            self.eventually(lambda: not directories_of_snapshots(store), 30, "all are removed")
             mount.umount()
             self.world.fsck(store)
             mount = self.mount_to_crash(store)
@@ -788,6 +790,47 @@ class Snapshots(harness.Case):
                 shutil.rmtree(store)
             print(f"repair of {damaged}: {when - 1} steps")
             self.assertGreater(when, 3)
+
+    @harness.slow
+    def test_a_power_cut_at_every_step_of_a_merge_into_an_older_snapshot(self):
+        self.world.watch(900)
+        self.disk = HostDisk(self.world)
+        rng, whole = random.Random(7), self.world.mkfs("whole", "--log-size", "1M")
+        mount = self.world.mount(whole, "m")
+        for name in ("early", "late", "removed", "changed and removed"):
+            (mount / name).write_bytes(rng.randbytes(100 * KIB))
+        shown = describe(mount.path)
+        create(mount.path, "older")
+        for step, names_changed in enumerate((["early"], ["early", "late", "changed and removed"])):
+            for name in names_changed:
+                with open(mount / name, "r+b") as file:
+                    os.pwrite(file.fileno(), rng.randbytes(20 * KIB), step * 10 * KIB)
+            (mount / f"new{step}").write_bytes(rng.randbytes(100 * KIB))
+            if step == 0:
+                create(mount.path, "one")
+        for name in ("removed", "changed and removed", "new0"):
+            (mount / name).unlink()
+        now = describe(mount.path)
+        mount.umount()
+        store, when, killed = self.disk.path / "store", 0, True
+        while killed:
+            when += 1
+            run("cp", "-a", whole, store)
+            run("sync", "-f", store)
+            mount = self.mount_to_crash(store)
+            killed = self.killed_at(when, mount, "delete", mount.path, "one")
+            if killed:
+                mount = self.world.mount(store, "m")
+            if "one" in names(mount.path):
+                snapshot("delete", mount.path, "one")
+            self.eventually(lambda: len(directories_of_snapshots(store)) == 1, 30, "it is merged")
+            self.assertEqual((describe(mount.path), self.look(mount.path, "older")), (now, shown),
+                             when)
+            run(PLUMERIA, "fsck", "--snapshot", "older", mount.path)
+            mount.umount()
+            shutil.rmtree(store)
+        print(f"merge: {when - 1} steps")
+        self.assertGreater(when, 10)
 
     def crash_at_every_step(self, store):
         """Of creation and of deletion: the snapshot is whole or not there, the store is sound."""

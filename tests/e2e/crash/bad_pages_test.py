@@ -4,6 +4,7 @@ the page. sim/scenarios/damage/unreadable_test.cc tries the other places."""
 import errno
 import mmap
 import os
+import struct
 import subprocess
 
 import harness
@@ -106,7 +107,10 @@ class BadPages(harness.Case):
         for number in range(10):
             self.write(f"new{number}")
         self.mount.umount()
-        self.assertIn("format 4", (self.store / "store").read_text())  # One has got the bad page.
+        # A snapshot has got the bad page: a record of its index has the place "unreadable".
+        places = {record[3] for index in self.store.glob("snapshots/*/index")
+                  for record in struct.iter_unpack("<6Q", index.read_bytes())}
+        self.assertIn(2**64 - 2, places)
         self.mount = self.world.mount(self.store, "m")
         self.assert_has_files(self.mount.path)
         run(PLUMERIA, "scrub", self.mount.path)

@@ -24,6 +24,7 @@ from harness.survival import SurvivingMount, has_ended
 
 LEASE = harness.short_lease(2.0)  # seconds
 TIMEOUT = 90  # seconds; it only catches hangs
+STARVED_SECONDS = 15
 
 
 @dataclasses.dataclass(frozen=True)
@@ -148,12 +149,32 @@ def give_order(workers, order):
     wait_for(workers, lambda worker: worker.obeyed.value == order, "obeys")
 
 
-def let_work(workers, steps):
-    """Returns when each worker has acknowledged so many more steps."""
+def let_work(workers, steps, others=()):
+    """Returns when each worker has acknowledged so many more steps. `others` may be working too."""
     goals = {worker: worker.steps.value + steps for worker in workers}
     for worker in workers:
         worker.order.value = Worker.WORK
-    wait_for(workers, lambda worker: worker.steps.value >= goals[worker], "goes on")
+    for worker in workers:
+        wait_for_goal(worker, goals[worker], {*workers, *others})
+
+
+def wait_for_goal(worker, goal, everybody):
+    """SQLite polls for its locks, so on a slow machine two workers can keep a third out for ever.
+    Its rivals are therefore paused if it has to wait long. A worker that hangs still fails."""
+    rivals = {one: one.steps.value for one in everybody
+              if one.workload is worker.workload and one is not worker
+              and one.order.value == Worker.WORK}
+    with contextlib.suppress(harness.Hung):
+        harness.wait_until(lambda: worker.steps.value >= goal or worker.failure(),
+                           STARVED_SECONDS, "it goes on beside its rivals")
+        return
+    print(f"{worker.workload.name} on {worker.machine} has waited while its rivals took",
+          sum(one.steps.value - before for one, before in rivals.items()), "steps")
+    for one in rivals:
+        one.order.value = Worker.PAUSE
+    wait_for([worker], lambda _: worker.steps.value >= goal, "goes on")
+    for one in rivals:
+        one.order.value = Worker.WORK
 
 
 class LocalMachines:
@@ -319,7 +340,8 @@ class Trial:
         for worker in self.victims:
             worker.synced_steps = worker.steps.value
         self.machines.sync()
-        let_work(self.victims, 1)  # So every workload has a step that the sync has not covered.
+        # So every workload has a step that the sync has not covered.
+        let_work(self.victims, 1, self.survivors)
         time.sleep(plan.seconds)
         if plan.company == Company.LATE:
             give_order(self.victims, Worker.PAUSE)

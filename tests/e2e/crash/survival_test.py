@@ -640,7 +640,8 @@ class GreedyUsers(Base):
 
     def test_the_watchdog_keeps_only_so_many_bytes(self):
         self.start()
-        count, size = 200, 1 << 19
+        count, size = 400, 1 << 19
+        watchdog, = self.a.watchdogs_alive()
         for number in range(count):
             (self.a / f"{number}").touch()
         writer = self.hands()
@@ -655,7 +656,10 @@ class GreedyUsers(Base):
             self.eventually(lambda: sum(map(is_waiting, os.listdir(threads))) == count, 30,
                             "all threads wait")
             time.sleep(0.5)
-        self.assertEqual(set(writer.result()), {size, mmap.PAGESIZE})
+            with open(f"/proc/{watchdog}/status", encoding="ascii") as status:
+                kib, = (int(line.split()[1]) for line in status if line.startswith("RssAnon"))
+            self.assertLess(kib << 10, count * size // 2)
+        self.assertEqual(set(writer.result()), {size})
 
 
 @harness.slow

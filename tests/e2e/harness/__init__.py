@@ -231,11 +231,22 @@ def control_directory(connection):
     return FUSE_CONNECTIONS / str(connection)
 
 
-def abort_connection(connection):
-    try:
-        (control_directory(connection) / "abort").write_text("1")
-    except OSError:
-        pass
+def identity_of(connection):
+    """What tells a connection from a later one that gets its number. None if it has ended."""
+    with contextlib.suppress(OSError):
+        return control_directory(connection).stat().st_ino
+    return None
+
+
+def abort_connection(connection, identity=None):
+    with contextlib.suppress(OSError):
+        directory = os.open(control_directory(connection), os.O_PATH)
+        try:
+            if identity in (None, os.fstat(directory).st_ino):
+                with open(os.open("abort", os.O_WRONLY, dir_fd=directory), "wb", 0) as file:
+                    file.write(b"1")
+        finally:
+            os.close(directory)
 
 
 def unmount_below(directory):
@@ -413,7 +424,7 @@ class Mount(Process):
     def __init__(self, world, target, name, *options, waits=True):
         """Without `waits` the caller must call wait_started() before it uses the mount."""
         self.path = world.directory / name
-        self.connection = None
+        self.connection = self.identity = None
         self.watchdogs, self.life_notes = [], []
         # A confined daemon and a read-only mount refuse the option, and a test may decline it.
         self.is_watched = WATCHED and len(self.command) == 1 and not any(
@@ -486,6 +497,7 @@ class Mount(Process):
             except OSError:
                 return False
         wait_until(usable, 60, f"mount at {self.path}")
+        self.identity = identity_of(self.connection)
 
     def start_successor(self, *options):
         """A daemon that is about to take this mount over. It writes to the same log."""
@@ -541,11 +553,11 @@ class Mount(Process):
         subprocess.run(["umount", "-l", self.path], check=False, capture_output=True)
 
     def abort(self):
-        # The number of a connection that has ended is somebody else's by now.
+        # The number of a connection that has ended is somebody else's, even if its daemon lives.
         if self.connection is None:
             return
         if self.alive() or mount_table().get(str(self.path)) == self.connection:
-            abort_connection(self.connection)
+            abort_connection(self.connection, self.identity)
 
 
 def stops_daemons(test):

@@ -235,9 +235,8 @@ def threads(_there):
     buffer = memoryview(bytearray(MIB))
 
     def work(number):
-        file, written = new_file(number), 0
-        while written < MIB:
-            written += os.pwrite(file, buffer[written:], written)
+        file = new_file(number)
+        assert os.pwrite(file, buffer, 0) == MIB
         os.fsync(file)
         os.preadv(file, [buffer], 0)
         os.unlink(str(number))

@@ -180,7 +180,8 @@ class Sqlite(Workload):
         self.losable_commits = losable_commits
 
     def connect(self, directory):
-        base = sqlite3.connect(directory / "bank.db", timeout=60, isolation_level=None)
+        # The test decides when a wait is too long.
+        base = sqlite3.connect(directory / "bank.db", timeout=3600, isolation_level=None)
         base.execute(f"pragma synchronous={self.synchronous}")
         base.execute("pragma wal_autocheckpoint=40")  # so that the log often starts anew
         return contextlib.closing(base)

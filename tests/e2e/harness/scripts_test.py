@@ -9,7 +9,8 @@ from harness import NOBODY, TREE, run
 
 # What ./test starts; here they do nothing but tell what they were given.
 PROGRAMS = {
-    "cmake": 'echo "cmake $*"',
+    "c++": "echo 16",
+    "cmake": 'echo "cmake $*"; [ "$1" != --version ] || echo 4.4.0',
     "dpkg-query": 'echo installed; echo "$4" >>"${0%/bin/*}/asked"',
     "ctest": 'env | grep ^PLUMERIA_ | sort; echo "ctest $*"; echo 100% tests passed',
     # As sudo does without leave to keep everything (but it gives no rights).

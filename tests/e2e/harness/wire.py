@@ -10,6 +10,7 @@ LOCK, DISK, ADMIN = 1, 2, 3
 PROTOCOL_VERSION, LOCK_VERSION = 12, 9
 LIST_CHANGES, WRITE_BATCH, WRITE_IN_ORDER, NOT_PERMITTED = 22, 23, 25, 11  # of the disk
 FEATURES = 0x3ff  # that the program requires of others; this client claims none
+FEATURES_TO_JOIN = 0x13ff  # that a new store requires of whoever takes a lease
 DENIED = 85  # of the lock service
 XXHASH = ctypes.CDLL("libxxhash.so.0")
 XXHASH.XXH3_64bits_withSeed.restype = ctypes.c_uint64
@@ -31,7 +32,7 @@ def blob(value):
 class Client:
     """Raises OSError when the server refuses it, or has closed the connection."""
 
-    def __init__(self, address, directory, version=PROTOCOL_VERSION):
+    def __init__(self, address, directory, version=PROTOCOL_VERSION, features=0):
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout=30)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -41,7 +42,7 @@ class Client:
             self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.session, self.requests = None, 0
         try:
-            handshake = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, 0, 0, 0)
+            handshake = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, features, 0, 0)
             self.socket.sendall(handshake + struct.pack("<Q", checksum(handshake)))
             self.read(48)
         except OSError:

@@ -216,6 +216,28 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'plumeria_host_inodes_available{instance="bad"}'
+        values: 9x20
+      - series: 'plumeria_host_inodes_available{instance="good"}'
+        values: 11x20
+      - series: 'plumeria_host_inodes_available{instance="pool"}'
+        values: 0x20
+      - series: 'plumeria_host_inodes{instance="bad"}'
+        values: 100x20
+      - series: 'plumeria_host_inodes{instance="good"}'
+        values: 100x20
+      - series: 'plumeria_host_inodes{instance="pool"}'
+        values: 0x20
+    alert_rule_test:
+      - alertname: PlumeriaHostInodesNearlyUsed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: warning}
+            exp_annotations:
+              summary: The store of bad has less than a tenth of its host's inodes left.
+
+  - interval: 1m
+    input_series:
       - series: 'plumeria_certificate_expiry_timestamp_seconds{instance="bad"}'
         values: 2500000x20
       - series: 'plumeria_certificate_expiry_timestamp_seconds{instance="good"}'

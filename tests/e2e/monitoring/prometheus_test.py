@@ -69,7 +69,7 @@ class WithPrometheus(harness.Case):
             self.assertEqual((done.returncode, done.stdout + done.stderr), (0, ""), name)
 
         # The host's disk may really be nearly full.
-        self.assertEqual(prometheus.query('ALERTS{alertname!="PlumeriaStoreNearlyFull"}'), [])
+        self.assertEqual(prometheus.query('ALERTS{alertname!~".*Nearly(Full|Used)"}'), [])
         daemons.a.kill()
         daemons.b.want_root()
         for alert, state, name in (("PlumeriaDaemonDown", "pending", "mount"),

@@ -47,6 +47,7 @@ foreach(program coherence/claims coherence/events coherence/names coherence/seri
     crash/syncfs monitoring/dashboard posix/posix posix/xattrs)
   add_on_a_pool(memstore ${program} PART pool SAMPLE)
 endforeach()
+add_on_a_pool(memstore commands/size PART pool)
 add_on_a_pool(memstore commands/take_over PART pool)
 add_on_a_pool(memstore commands/upgrading PART pool)
 add_on_a_pool(memstore security/neighbours PART pool ALONE)

@@ -63,8 +63,8 @@ class KeyCase(PoolCase):
             cwd=directory)
         return directory
 
-    def client(self, directory):
-        client = wire.Client(self.world.coordinator(self.store)["address"], directory)
+    def client(self, directory, **options):
+        client = wire.Client(self.world.coordinator(self.store)["address"], directory, **options)
         self.addCleanup(client.close)
         return client
 
@@ -90,9 +90,11 @@ class LostRights(KeyCase):
 class Table(KeyCase):
     def test_messages(self):
         self.world.mount(self.store, "m")
-        victim = self.client(self.issue("victim", "--rights", "read-only"))
+        victim = self.client(self.issue("victim", "--rights", "read-only"),
+                             features=wire.FEATURES_TO_JOIN)
         victim.say(struct.pack("<BQq", 1, 5, 0) + wire.text(b"victim") + b"\0")
-        lease = max(one["lease"] for one in self.world.status(self.store)["leases"])
+        lease, = (one["lease"] for one in self.world.status(self.store)["leases"]
+                  if one["label"] == "victim")
         for role, directory in (("r", self.forge()),
                                 ("a", self.issue("a", "--rights", "administrator")),
                                 ("r", self.issue("r", "--rights", "read-only")),

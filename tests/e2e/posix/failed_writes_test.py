@@ -1,17 +1,21 @@
 #!/usr/bin/env python3
 """A change of a file's data fails, or its caller is killed. Afterwards both mounts must show the
 same contents, and no other writer's bytes may be lost (docs/design/kernel.md, "Direct handles")."""
+import concurrent.futures
 import contextlib
 import ctypes
 import errno
+import itertools
 import mmap
 import os
 import pathlib
 import signal
+import threading
 import time
 
 import harness
 from harness import run
+from harness.aio import QueuedWrites
 
 KIB, MIB = 1 << 10, 1 << 20
 FALLOC_FL_ZERO_RANGE = 16
@@ -106,6 +110,56 @@ class FailedWrites(harness.Case):
         self.assertFalse(writer.is_done())
         writer.kill()
         self.assertEqual((self.b / "f").read_bytes(), b"b" * 51)
+
+    def test_nor_is_an_asynchronous_write_of_which_any_part_exceeds_a_quota(self):
+        """Meanwhile a reader asks for the size, which lets the daemon compare it with its own."""
+        self.pair("900M")
+        cases = list(itertools.product((0, os.O_DIRECT), (0, os.O_APPEND), (512, 2048, 6144)))
+        for number, (_, _, quota) in enumerate(cases):
+            os.mkdir(self.a / str(number))
+            run(harness.PLUMERIA, "quota", "set", self.a / str(number), "--bytes", f"{quota}K")
+
+        def work(number):
+            direct, append, _ = cases[number]
+            name = f"{number}/f"
+            fd = self.open(self.a / name, os.O_RDWR | os.O_CREAT | direct | append)
+            write_synced(self.b / name, b"b" * 6000)
+            is_done, reader = threading.Event(), None
+
+            def look():
+                while not is_done.is_set():
+                    os.fstat(fd)
+
+            if number % 2:
+                reader = threading.Timer(0.001, look)
+                reader.start()
+            results = QueuedWrites(fd, mmap.mmap(-1, 8 * MIB), 1, 64 * KIB).results()
+            is_done.set()
+            if reader:
+                reader.join()
+            self.assertEqual(results, {-errno.EDQUOT})
+            self.assertTrue((self.b / name).read_bytes().startswith(b"b" * 6000), cases[number])
+            self.assertTrue(self.agree(name), cases[number])
+
+        with concurrent.futures.ThreadPoolExecutor(len(cases)) as pool:
+            list(pool.map(work, range(len(cases))))
+
+    def test_a_program_takes_its_failed_append_back_or_is_told_that_it_has_not(self):
+        self.pair("64M")
+        os.mkdir(self.a / "d")
+        run(harness.PLUMERIA, "quota", "set", self.a / "d", "--bytes", "512K")
+        fd = self.open(self.a / "d/f", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+        os.write(fd, b"whole")
+        for writer in (self.a, self.b):
+            with open(writer / "d/f", "ab") as file:
+                file.write(b", half")
+            self.assertErrno(errno.EDQUOT, os.write, fd, bytes(900 * KIB))
+            try:
+                os.ftruncate(fd, 5)
+            except OSError as error:
+                self.assertEqual((error.errno, writer), (errno.EIO, self.b))
+                os.ftruncate(fd, 5)
+            self.assertEqual(os.fstat(fd).st_size, 5)
 
     def test_a_range_that_cannot_be_zeroed_stays(self):
         self.pair("200M")

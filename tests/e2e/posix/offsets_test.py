@@ -56,7 +56,8 @@ class Offsets(harness.SharedCase):
     def check_32_bit_listing(self, count, side):
         program = self.world.directory / "program"
         program.with_suffix(".c").write_text(SOURCE)
-        harness.run("gcc", "-m32", "-o", program, program.with_suffix(".c"))
+        # Debian's own compiler, to which gcc-multilib belongs.
+        harness.run("/usr/bin/gcc", "-m32", "-o", program, program.with_suffix(".c"))
         names = self.fill(count)
         self.assertEqual(sorted(harness.run(program, side, timeout=200).stdout.split()), names)
 

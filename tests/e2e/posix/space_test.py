@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Space of files: fallocate(2), holes and where they are, on two mounts and across them."""
+import contextlib
 import ctypes
 import errno
 import mmap
@@ -283,17 +284,46 @@ class OtherHost(harness.Case):
         disk = self.world.directory / "disk"
         disk.mkdir()
         harness.run("mount", "-t", "tmpfs", "-o", "nr_inodes=700", "tmpfs", disk)
-        mount = self.world.mount(self.world.mkfs("disk/store"), "m")
+        server = self.world.serve(self.world.mkfs("disk/store", "--log-size", "1M"))
+        mounts = [self.world.mount(server, name) for name in "ab"]
         data, closed = os.urandom(70_000), 0
         with self.assertRaises(OSError) as caught:
             while closed < 1000:
-                (mount / str(closed)).write_bytes(data)
+                (mounts[closed % 2] / str(closed)).write_bytes(data)
                 closed += 1
         self.assertEqual(caught.exception.errno, errno.ENOSPC)
-        self.assertGreater(closed, 100)
-        mount.umount()
-        mount = self.world.mount(disk / "store", "m")
+        self.assertGreater(closed, 350)
+        self.assertEqual(os.statvfs(mounts[0].path).f_ffree, 0)
+        self.eventually(lambda: server.status()["space"]["nearly_full"], 10, "status shows it")
+        self.assertIn("of its host's 700 inodes", server.messages())
+        (mounts[0] / "small").write_bytes(data[:60_000])
+        for mount in mounts:
+            self.assertEqual(mount.umount(), "")
+        mount = self.world.mount(server, "m")
         self.assertEqual({(mount / str(number)).read_bytes() for number in range(closed)}, {data})
+
+    @harness.slow
+    def test_neither_mappings_nor_removals_under_a_snapshot_take_the_last_inodes(self):
+        disk = self.world.directory / "disk"
+        disk.mkdir()
+        harness.run("mount", "-t", "tmpfs", "-o", "nr_inodes=700", "tmpfs", disk)
+        server = self.world.serve(self.world.mkfs("disk/store", "--log-size", "1M"))
+        mount, data = self.world.mount(server, "a"), b"x" * 100_000
+        for number in range(340):  # more than a snapshot keeps in one directory
+            (mount / str(number)).write_bytes(data)
+        harness.run(harness.PLUMERIA, "snapshot", "create", mount.path, "keeps")
+        for number in range(150):
+            with contextlib.suppress(OSError), open(mount / f"mapped{number}", "w+b") as file:
+                file.truncate(len(data))
+                with mmap.mmap(file.fileno(), len(data)) as mapping:
+                    mapping[:] = data
+                os.fsync(file.fileno())
+        self.assertEqual(os.statvfs(mount.path).f_ffree, 0)
+        for number in range(340):
+            (mount / str(number)).unlink()
+        mount.umount()
+        self.assertGreater(os.statvfs(disk).f_ffree, 20)
+        self.assertIn("mapped0", os.listdir(self.world.mount(server, "b").path))
 
 
 @harness.not_on_a_pool("needs a store in a directory")

@@ -207,7 +207,7 @@ class Neighbours(harness.Case):
         process.join()
         self.assertEqual(process.exitcode, 0, "the greedy user has got an unexpected error")
 
-    def judge(self, growth_max=GROWTH_MAX):
+    def judge(self):
         for bystander in self.bystanders:
             bystander.step()
         near, far = (bystander.longest.value for bystander in self.bystanders)
@@ -219,7 +219,7 @@ class Neighbours(harness.Case):
               f"{near:.2f} s on the same mount and {far:.2f} s on another; the daemons grow by "
               f"{growth} MiB; the longest slow step takes {max(steps, default=0)} ms")
         self.assertLess(max(near, far), HANG)
-        self.assertLess(max(growth), growth_max)
+        self.assertLess(max(growth), GROWTH_MAX)
         self.assertEqual([one.status()["mount"]["rejoins"] for one in (self.a, self.b)], [0, 0])
         now = web.metrics(self.metrics)
         self.assertEqual((now["server_epoch"], now["coordinator"], now["leases_expired_total"]),
@@ -254,10 +254,10 @@ class Neighbours(harness.Case):
         covered = {name for _, requests in greed.DIMENSIONS.values() for name in requests}
         self.assertEqual(set(re.findall(r"case FUSE_(\w+):", source)) - covered, {"DESTROY"})
 
-    def test_queued_io_that_the_kernel_may_send_at_once(self):
-        self.start("-o", "asyncdio")
+    def test_queued_io_that_the_kernel_sends_one_by_one(self):
+        self.start("-o", "noasyncdio")
         self.run_dimension("queued_io")
-        self.judge(GROWTH_MAX + 1000 * greed.SCALE)  # All of the writes may be in memory.
+        self.judge()
 
     def test_an_fsync_and_a_hand_over_beside_copies(self):
         """Both need a round of the log, which waits for the data of the files that were closed."""

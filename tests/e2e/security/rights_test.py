@@ -68,8 +68,8 @@ class Certified(harness.Case):
         self.assertEqual(done.returncode, 1, done.stderr)
         self.assertIn(words, done.stderr)
 
-    def client(self, name, address=None):
-        client = wire.Client(address or self.server.address, self.path(name))
+    def client(self, name, address=None, **options):
+        client = wire.Client(address or self.server.address, self.path(name), **options)
         self.addCleanup(client.close)
         return client
 
@@ -153,8 +153,8 @@ class Rights(Certified):
 
     def test_a_client_cannot_forge_a_line_of_the_log(self):
         join = struct.pack("<BQq", 1, 5, 0) + wire.text(b"x\naudit: forged") + b"\0"
-        self.client("reader").say(join)
-        self.assertIn("x?audit: forged", self.server.messages())
+        self.client("reader", features=wire.FEATURES_TO_JOIN).say(join)
+        self.eventually(lambda: "x?audit: forged" in self.server.messages(), 30, "it is logged")
 
     def test_certificates_of_another_tool_and_of_earlier_versions(self):
         for name, unit, rights in (("old", "", "administrator"),

@@ -40,6 +40,11 @@ std::uint64_t alloc_groups_to_skip(std::uint64_t refusals, Random& random) {
   return random.below(std::uint64_t{1} << (refusals - refusals_in_order));
 }
 
+// On a pool, an allocation group gives out no segment once it may have the second number of them.
+// They are counted then, and the group is left if it has the first. The rest of the 65,536 keys of
+// an index object is for files that have several.
+constexpr std::uint64_t segments_many = 48u << 10, segments_max = 56u << 10;
+
 // What one allocation group takes of the longest region.
 constexpr std::uint64_t alloc_group_bytes_max =
     format::units_per_alloc_group(Unit::small_block) * format::block_size;
@@ -84,6 +89,8 @@ bool Allocator::has_capacity(const format::AllocGroupView& alloc_group, const Ne
   for (const Unit unit : all_units) {
     if (!has_capacity(alloc_group, needs, unit)) return false;
   }
+  const auto counted = counted_until_.find(alloc_group.number());
+  if (needs.segment && counted != counted_until_.end() && counted->second == 0) return false;
   // Any number of files may be between pin() and take_segment().
   return alloc_group.next_segment() < format::segments_per_alloc_group / 2;
 }
@@ -170,6 +177,38 @@ Task<Result<PinnedAllocGroup>> Allocator::pin(Needs needs) {
     if (current) co_return std::move(*current);
   }
   co_return co_await find_alloc_group(needs);
+}
+
+Task<Result<PinnedAllocGroup>> Allocator::pin_for_segment() {
+  for (const Needs needs{.segment = true};;) {
+    CO_TRY(PinnedAllocGroup alloc_group, co_await pin(needs));
+    const auto is_counted = [&] {
+      const auto found = counted_until_.find(alloc_group.number);
+      return alloc_group.view().next_segment() <
+             (found == counted_until_.end() ? segments_max : found->second);
+    };
+    if (!disk_.traits().is_write_through || is_counted()) co_return alloc_group;
+    const Mutex::Guard alone = co_await counting_.lock();
+    if (is_counted() || !has_capacity(alloc_group.view(), needs)) continue;
+    const std::uint64_t next = alloc_group.view().next_segment();
+    CO_TRY(const std::uint64_t count, co_await count_segments(alloc_group.number));
+    counted_until_[alloc_group.number] = count < segments_many ? next + segments_max - count : 0;
+  }
+}
+
+// Stops at segments_many.
+Task<Result<std::uint64_t>> Allocator::count_segments(std::uint64_t alloc_group) {
+  constexpr std::size_t page = 1024;
+  const disk::Segment last{format::make_data_segment(alloc_group, 0) +
+                           format::segments_per_alloc_group - 1};
+  std::uint64_t count = 0;
+  for (disk::Segment first{format::make_data_segment(alloc_group, 0)}; count < segments_many;) {
+    CO_TRY(const std::vector<disk::Segment> some, co_await disk_.list_segments(first, page));
+    count += static_cast<std::uint64_t>(std::ranges::upper_bound(some, last) - some.begin());
+    if (some.size() < page || some.back() >= last) break;
+    first = disk::Segment{raw(some.back()) + 1};
+  }
+  co_return count;
 }
 
 bool Allocator::is_alloc_group_away() const {

@@ -48,6 +48,7 @@ struct Needs {
   // The disk is full: keep an allocation group whose free inodes have space on the disk, even if
   // another mount uses it too.
   bool stays = false;
+  bool segment = false;  // only for pin_for_segment()
 };
 
 // An allocation group that stays owned while this lives.
@@ -81,6 +82,9 @@ class Allocator : private AllocatorUses {
   // Pins an allocation group that can meet `needs`. Waits for no inode lock, so the caller may hold
   // any of them.
   Task<Result<PinnedAllocGroup>> pin(Needs needs);
+  // Like pin(), for take_segment(). A pool has one index object for the segments of an allocation
+  // group, so there a group is passed over when its files have too many.
+  Task<Result<PinnedAllocGroup>> pin_for_segment();
   // Whether pin() would have to wait for another mount, which may be dead.
   bool is_alloc_group_away() const;
   // Pins the given allocation group in order to free something in it. Waits for its owner if that
@@ -167,6 +171,7 @@ class Allocator : private AllocatorUses {
   void make_current(std::uint64_t alloc_group);
   void leave(std::uint64_t alloc_group);
   Task<Result<bool>> was_touched(std::uint64_t alloc_group);
+  Task<Result<std::uint64_t>> count_segments(std::uint64_t alloc_group);
   bool has_capacity(const format::AllocGroupView& alloc_group, const Needs& needs) const;
   bool has_capacity(const format::AllocGroupView& alloc_group, const Needs& needs, Unit unit) const;
   std::uint64_t& search_from(Unit unit) { return search_from_[static_cast<std::size_t>(unit)]; }
@@ -200,6 +205,10 @@ class Allocator : private AllocatorUses {
   struct {
     std::uint64_t first = 0, end = 0;
   } empty_segments_;
+  // By allocation group: below this next_segment() it surely has few enough segments. 0: it has too
+  // many.
+  absl::flat_hash_map<std::uint64_t, std::uint64_t> counted_until_;
+  Mutex counting_{world_.executor};
   TimePoint seeks_placed_at_{};
   std::uint64_t inodes_taken_ = 0, inodes_freed_ = 0;
   Mutex refilling_{world_.executor};

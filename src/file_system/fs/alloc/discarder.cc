@@ -99,7 +99,7 @@ Task<std::optional<Discarder::Reach>> Discarder::due_reach() {
   if (may_sweep) sweeps_at_ = now + (is_eager_ ? sweep_interval_eager : sweep_interval);
   if (!usage || !disk_.traits().frees_space) co_return std::nullopt;
   const disk::Space space = disk::space_of(*usage);
-  if (may_sweep && (is_eager_ || space.is_nearly_full())) {
+  if (may_sweep && (is_eager_ || space.lacks_bytes())) {
     if (!is_paced()) co_return Reach::whole_store;
     // The lock is kept for life, because its next holder would examine every group again.
     const Result<Pin> pin = co_await clerk_.try_acquire(sweep_lock, Mode::exclusive);

@@ -87,9 +87,10 @@ void FileIo::cut_to_anticipated_size(InodeNumber inode, std::uint64_t offset, By
 Task<Result<WriteReply>> FileIo::write(Write call) {
   const InodeNumber inode = call.inode;
   QuotaDemand demand = shares_.demand(call.request);
-  for (bool searches = false;;) {
+  for (bool searches = false, lacks_inode = false, has_passed = false;;) {
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     if (call.data.empty()) co_return WriteReply();
+    if (lacks_inode) CO_TRY_STATUS(co_await free_space_.wait_for_host_inode());
 
     // 1. Space in the quota, on the disk and in memory.
     CO_TRY_STATUS(co_await shares_.obtain(demand));
@@ -127,6 +128,14 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
     // 3. The bytes.
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
+    if (hold && is_plain && call.kind == Write::Kind::at_offset && !has_passed &&
+        ranged_files_.should_pass_lock_on(inode, block)) {
+      rarely<"fs: a writer passes the whole lock on unused">();
+      has_passed = true;
+      hold.reset();
+      clerk_.give_back(inode_lock(inode));
+      continue;
+    }
     CO_TRY(const std::uint64_t offset, place_in_file(call, block));
     if (call.data.empty()) co_return WriteReply{offset};
     if (!has_space) {
@@ -135,6 +144,12 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
     }
     const std::uint64_t size = files_.view(block.bytes()).size();
     if (!demand.cover_growth(block, size, offset + call.data.size())) continue;
+    if (hold && writer_.may_lack_host_inode(block, std::max(size, offset + call.data.size()))) {
+      const Status reserved = co_await reserve_host_inode(call, block, offset);
+      const bool may_search = call.access == Access::normal && !std::exchange(lacks_inode, true);
+      if (!reserved && reserved.error().code == Errc::no_space && may_search) continue;
+      CO_TRY_STATUS(reserved);
+    }
     co_return co_await take_bytes(call, block, offset, hold, demand);
   }
 }
@@ -151,6 +166,20 @@ Task<Status> FileIo::reserve_space(const Write& call, std::uint64_t bytes, bool 
   }
   if (searches) return free_space_.wait_for_space(bytes);
   return under_revoke ? free_space_.take_space(bytes) : free_space_.try_for_space(bytes);
+}
+
+// It leaves out the writes for which reserve_space() checks nothing.
+Task<Status> FileIo::reserve_host_inode(const Write& call, BlockRef block, std::uint64_t offset) {
+  const bool is_flushed_by_revoke =
+      call.kind == Write::Kind::mapped && clerk_.releasing(inode_lock(call.inode));
+  if (call.access != Access::normal && (!clerk_.usable() || is_flushed_by_revoke)) {
+    co_return Status();
+  }
+  const FileRef file = files_.get(call.inode);
+  const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + call.data.size();
+  if (end > size) CO_TRY_STATUS(co_await writer_.clear_tail(*file, block));
+  const disk::Extent written{offset, call.data.size()};
+  co_return co_await writer_.reserve_host_inode(*file, block, std::max(size, end), written);
 }
 
 bool FileIo::goes_under_ranges(const Write& call) const {

@@ -85,6 +85,7 @@ class FileIo : private FileIoUses {
                                 Destination destination);
   void cut_to_anticipated_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const;
   Task<Status> reserve_space(const Write& call, std::uint64_t bytes, bool searches);
+  Task<Status> reserve_host_inode(const Write& call, BlockRef block, std::uint64_t offset);
   bool goes_under_ranges(const Write& call) const;
   Result<std::uint64_t> place_in_file(Write& call, const BlockRef& block) const;
   Task<Result<bool>> needs_new_space(InodeNumber inode, std::uint64_t offset, std::uint64_t length);

@@ -24,7 +24,7 @@ Status check_xattr_name(const std::string& name) {
   if (is_acl_name(name)) return {};
   for (const std::string_view space : {"user.", "trusted.", "security."}) {
     if (!name.starts_with(space)) continue;
-    if (name.size() == space.size() || name.find('\0') != std::string::npos) {
+    if (name.size() == space.size() || name.contains('\0')) {
       return fail(Errc::invalid);
     }
     return {};

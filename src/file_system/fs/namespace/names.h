@@ -30,8 +30,7 @@ inline bool is_inode_number(InodeNumber inode) {
 // Whether a new directory entry may have this name.
 inline Status check_name(const std::string& name) {
   if (name.size() > name_max) return fail(Errc::name_too_long);
-  if (name.empty() || name == "." || name == ".." || name.find('/') != std::string::npos ||
-      name.find('\0') != std::string::npos) {
+  if (name.empty() || name == "." || name == ".." || name.contains('/') || name.contains('\0')) {
     return fail(Errc::invalid);
   }
   return {};

@@ -2,6 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
 #include <set>
 
 #include "runtime/base/log/log.h"
@@ -43,9 +44,31 @@ Task<Result<QuotaWalk::Step>> QuotaWalk::begin_step(InodeNumber parent, InodeNum
 }
 
 Task<Status> QuotaWalk::finish(InodeNumber top) {
+  const auto running = running_.insert(running_.end(), Running{top});
+  const Status walked = co_await walk(*running);
+  running_.erase(running);
+  co_return walked;
+}
+
+std::uint64_t QuotaWalk::visited(InodeNumber top) const {
+  std::uint64_t most = 0;
+  for (const Running& one : running_) {
+    if (one.top == top) most = std::max(most, one.visited);
+  }
+  return most;
+}
+
+void QuotaWalk::interrupt(InodeNumber top) {
+  for (Running& one : running_) one.is_interrupted |= one.top == top;
+}
+
+Task<Status> QuotaWalk::walk(Running& running) {
   std::vector<Level> levels;
-  levels.push_back({top});
+  levels.push_back({running.top});
   while (!levels.empty()) {
+    if (running.is_interrupted) {
+      co_return fail_because(Errc::interrupted, "stopped; repeat the command to finish it");
+    }
     Level& level = levels.back();
     if (level.names.empty()) {
       CO_TRY_STATUS(co_await list_or_finish(level));
@@ -55,6 +78,7 @@ Task<Status> QuotaWalk::finish(InodeNumber top) {
     }
     const ListedName entry = std::move(level.names.back());
     level.names.pop_back();
+    ++running.visited;
     const auto attempt = [&](QuotaDemand& demand) { return visit(level.directory, entry, demand); };
     const Result<bool> descends =
         co_await shares_.with_demand(/*request=*/0, attempt, Shares::Limit::ignored);

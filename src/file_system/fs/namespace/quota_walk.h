@@ -19,6 +19,7 @@
 //            error ends the walk.
 #pragma once
 
+#include <list>
 #include <utility>
 #include <vector>
 
@@ -64,6 +65,10 @@ class QuotaWalk : private QuotaWalkUses {
   Task<Status> finish(InodeNumber top);
   // Runs finish() in the background, and ignores its result. The caller may have locks pinned.
   void finish_later(InodeNumber top) { tasks_.spawn(finish_quietly(top)); }
+  // These two are about the walks that are running below `top`: how many names the furthest has
+  // visited, and to make them fail with Errc::interrupted at their next step.
+  std::uint64_t visited(InodeNumber top) const;
+  void interrupt(InodeNumber top);
   // Makes running and future walks fail with Errc::shut_down at their next step.
   void stop() { is_stopped_ = true; }
   // Reserves log space, pins `parent` shared and `child` exclusively, and reads both. To change a
@@ -81,6 +86,13 @@ class QuotaWalk : private QuotaWalkUses {
     std::vector<ListedName> names;  // listed, and not visited yet
   };
 
+  struct Running {
+    InodeNumber top{};
+    std::uint64_t visited = 0;
+    bool is_interrupted = false;
+  };
+
+  Task<Status> walk(Running& running);
   Task<void> finish_quietly(InodeNumber top);
   Task<bool> is_unreadable(InodeNumber inode);
   Task<Status> list_or_finish(Level& level);
@@ -88,6 +100,7 @@ class QuotaWalk : private QuotaWalkUses {
   Task<Result<bool>> visit(InodeNumber directory, const ListedName& entry, QuotaDemand& demand);
 
   bool is_stopped_ = false;
+  std::list<Running> running_;
 };
 
 }  // namespace plumeria::fs

@@ -124,6 +124,11 @@ class Orphans : private OrphansUses {
   // has not been at one orphan for longer than `timeout`, or a kernel is about to forget an orphan.
   bool is_busy() const;
   std::size_t size() const { return places_.size(); }
+  // How many removed files and data segments have not been freed yet.
+  std::size_t pending_removals() const {
+    const auto others = places_.lower_bound(Orphan{OrphanKind::pending_segment, 0});
+    return size() - static_cast<std::size_t>(std::distance(others, places_.end()));
+  }
   // The end of the log, not counting records at its end that only reclaim orphans. No application
   // needs those to be durable: after a crash the orphans are reclaimed again.
   LogPosition log_end_without_reclaiming() const;

@@ -57,6 +57,7 @@ Task<Result<FreeSpace::Fit>> FreeSpace::ask(std::uint64_t bytes, Reserve reserve
   CO_TRY(const disk::Usage usage, co_await disk_.usage());
   segment_max_ = usage.segment_max;
   capacity_ = usage.total;
+  budget_.set_host_inodes(usage.inodes ? usage.inodes->available : UINT64_MAX);
   // This is the most that write-back may take beyond the dirty bytes themselves: a new block for
   // each dirty block of metadata, a new page at both ends of each run of dirty bytes, and the
   // committed data that are not in place. Only the disk knows which of those it has already.
@@ -98,6 +99,15 @@ Task<Status> FreeSpace::ask_and_search(std::uint64_t bytes) {
   co_return co_await space_search_.retry(std::move(attempt));
 }
 
+Task<Status> FreeSpace::wait_for_host_inode() {
+  return space_search_.retry([this] { return ask_for_host_inode(); });
+}
+
+Task<Status> FreeSpace::ask_for_host_inode() {
+  CO_TRY(const disk::Usage usage, co_await disk_.usage());
+  co_return usage.inodes&& usage.inodes->available == 0 ? fail(Errc::no_space) : Status();
+}
+
 // Succeeds when the bytes surely fit. While that is unclear, it writes back and asks again. If
 // another caller's write-back is running, it waits for that one instead.
 Task<Status> FreeSpace::ask_until_sure(std::uint64_t bytes, Reserve reserve) {
@@ -134,7 +144,8 @@ Task<Status> FreeSpace::write_back() {
   co_return done;
 }
 
-// A store has no fixed number of inodes. So as many are reported free as fit into the free space.
+// A store has no fixed number of inodes. So as many are reported free as fit into the free space,
+// but no more than the host has for large files.
 Task<Result<FileSystemStatistics>> FreeSpace::statfs() {
   const std::uint64_t inodes_used = co_await inode_count_.used();
   CO_TRY(const disk::Usage usage, co_await disk_.usage());
@@ -144,6 +155,8 @@ Task<Result<FileSystemStatistics>> FreeSpace::statfs() {
   statistics.blocks_total = usage.total / format::block_size;
   statistics.blocks_free = available / format::block_size;
   statistics.inodes_free = available / superblock_.geometry.inode_size;
+  if (usage.inodes)
+    statistics.inodes_free = std::min(statistics.inodes_free, usage.inodes->available);
   statistics.inodes_total = inodes_used + statistics.inodes_free;
   co_return statistics;
 }

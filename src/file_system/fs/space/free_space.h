@@ -58,6 +58,9 @@ class FreeSpace : private FreeSpaceUses {
   // Reserves `bytes` for a caller that can wait for the disk's figure, but not for a write-back. If
   // it is unclear whether the bytes fit, it succeeds.
   Task<Status> take_space(std::uint64_t bytes);
+  // For a caller that has found the host without a free inode. Has all mounts free what was
+  // removed, and fails if that frees none. Requires: no lock is pinned.
+  Task<Status> wait_for_host_inode();
   // Takes `bytes` from the allowance without any check, for a caller that cannot wait at all.
   void take_unchecked(std::uint64_t bytes) { space_ -= std::min(space_, bytes); }
   // Whether the allowance has `bytes` left. It reserves nothing, and does not ask the disk.
@@ -89,6 +92,7 @@ class FreeSpace : private FreeSpaceUses {
   Task<Result<Fit>> ask(std::uint64_t bytes, Reserve reserve);
   bool fits_without_asking(std::uint64_t bytes);
   Task<void> ask_ahead();
+  Task<Status> ask_for_host_inode();
   Task<Status> ask_until_sure(std::uint64_t bytes, Reserve reserve);
   Task<Status> ask_and_search(std::uint64_t bytes);
   // Writes all dirty data and metadata, so that the disk's figure becomes exact. Requires: no other

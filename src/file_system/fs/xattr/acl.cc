@@ -124,7 +124,7 @@ bool grants(const Acl& acl, std::uint32_t owner, std::uint32_t group_of_file, st
   for (const AclEntry& entry : acl) {
     if (entry.tag != group && entry.tag != group_obj) continue;
     const std::uint32_t id = entry.tag == group ? entry.id : group_of_file;
-    if (id != gid && std::find(groups.begin(), groups.end(), id) == groups.end()) continue;
+    if (id != gid && !std::ranges::contains(groups, id)) continue;
     if (suffices(entry.permissions & masked)) return true;
     member = true;
   }

@@ -58,8 +58,7 @@ Task<Result<bool>> is_granted(XattrStore& store, BlockRef inode, Caller caller, 
   std::uint32_t granted = view.mode();
   if (caller.uid == view.uid()) {
     granted >>= 6;
-  } else if (caller.gid == view.gid() ||
-             std::find(groups.begin(), groups.end(), view.gid()) != groups.end()) {
+  } else if (caller.gid == view.gid() || std::ranges::contains(groups, view.gid())) {
     granted >>= 3;
   }
   co_return (granted & wanted) == wanted;

@@ -217,8 +217,7 @@ Task<Status> ExclusiveAccess::replay(std::vector<std::uint32_t> slots, std::uint
 Task<Status> ExclusiveAccess::discard_damaged(const std::vector<std::uint32_t>& slots) {
   for (const std::uint32_t slot : slots) {
     const auto log = co_await wal::read_log_header(disk_, slot);
-    const bool told =
-        std::find(damaged_logs_.begin(), damaged_logs_.end(), slot) != damaged_logs_.end();
+    const bool told = std::ranges::contains(damaged_logs_, slot);
     if (log && !log->other_damaged && !told && !unreadable_logs_.contains(slot)) continue;
     // An empty log must not look like a lost write. A full disk refuses only an entry that is new.
     wal::Versions none;

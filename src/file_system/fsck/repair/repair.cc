@@ -320,8 +320,7 @@ Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblo
 }
 
 Task<Result<VersionCheck>> compare_versions(disk::VirtualDisk& disk, StoreReader& reader) {
-  VersionCheck versions;
-  CO_TRY_STATUS(co_await versions.begin(disk));
+  VersionCheck versions(disk);
   CO_TRY_STATUS(co_await versions.see_all(reader));
   co_return versions;
 }

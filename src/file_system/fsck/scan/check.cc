@@ -32,6 +32,21 @@ namespace {
 
 using format::BlockId;
 
+constexpr std::size_t batch_size = 1024;  // small blocks and data segments
+// A position names the unreadable files before it. Beyond so many, none is reported any more.
+constexpr std::size_t unreadable_carried_max = 1000;
+
+// About how many bytes a scrub reads of this inode's file.
+std::uint64_t data_bytes_of(ByteView block) {
+  const format::InodeView inode(block);
+  if (!inode.is_regular() || inode.links() == 0) return 0;
+  std::uint64_t bytes = std::min(inode.segment_bytes(), inode.size());
+  for (std::size_t page = 0; page < format::small_count; ++page) {
+    if (inode.small(page) != 0) bytes += format::block_size;
+  }
+  return bytes;
+}
+
 class Checker {
  public:
   Checker(World world, disk::VirtualDisk& disk, Options options)
@@ -50,13 +65,13 @@ class Checker {
   Task<Result<Report>> run() {
     CO_TRY_STATUS(co_await disk::check_not_half_restored(disk_));
     CO_TRY_STATUS(co_await read_superblocks());
-    CO_TRY_STATUS(co_await versions_.begin(disk_));
     CO_TRY_STATUS(co_await read_logs());
     CO_TRY_STATUS(co_await count_blocks());
     CO_TRY_STATUS(co_await read_orphans());
     CO_TRY_STATUS(co_await check_quotas());
+    CO_TRY_STATUS(co_await versions_.finish());
     for (const auto& [id, what] : versions_.lost_writes()) {
-      findings_.problem(what);
+      findings_.cause(what);
       if (id.segment == format::inode_segment) inode_scan_.see_damage(id.number);
     }
     CO_TRY_STATUS(co_await read_xattrs());
@@ -151,10 +166,14 @@ class Checker {
       show_progress("inodes", id.number);
       versions_.see(id, block);
       quota_scan_.see(id, block);
-      data_scan_.see(id, block);
+      data_total_ += data_bytes_of(block);
       inode_scan_.add_inode(id, block, superblock_.geometry);
     };
-    CO_TRY_STATUS(co_await reader_->each_block(format::inode_segment, std::move(add_inode)));
+    StoreReader::Pause read_versions = [this](BlockId last) {
+      return versions_.read_table_until(last);
+    };
+    CO_TRY_STATUS(co_await reader_->each_block(format::inode_segment, std::move(add_inode),
+                                               std::move(read_versions)));
     auto add_other = [this](BlockId id, ByteView block) {
       show_progress("directory blocks", id.number);
       versions_.see(id, block);
@@ -191,7 +210,7 @@ class Checker {
   Task<Status> read_xattrs() {
     constexpr std::size_t batch = 256;
     std::vector<const InodeInfo*> owners;
-    for (const InodeInfo& inode : inode_scan_.inodes()) {
+    for (const InodeInfo& inode : inode_scan_.detailed_inodes()) {
       if (inode.xattr_block == 0) {
         if (inode.target_end != 0) findings_.problem(without_target_end(inode.number));
         continue;
@@ -257,18 +276,86 @@ class Checker {
     co_return Status{};
   }
 
+  bool reads_data() const { return scrub_ && scrub_->reads_data; }
+
+  // Goes through the inodes a second time, and examines their data in batches.
   Task<Status> check_data() {
-    CO_TRY_STATUS(co_await data_scan_.find_short_segments(*reader_));
-    if (scrub_ && scrub_->reads_data) {
-      CO_TRY(report_.data_bytes, co_await data_scan_.read_all(*reader_));
-    } else {
-      CO_TRY_STATUS(co_await data_scan_.find_lost_small_blocks(*reader_));
+    if (!reads_data()) {
+      CO_TRY(written_small_blocks_, co_await reader_->written_ranges(format::small_segment));
     }
-    report_.unreadable = data_scan_.files_of(scrub_disk_.failures());
+    const ScrubPosition from = position_;
+    std::uint64_t next = 0;
+    batch_.emplace(world_.executor, disk_, store_.traits());
+    auto see = [&](BlockId id, ByteView block) {
+      inode_scan_.add_inode_again(id, block);
+      next = id.number + 1;
+      // A file that was unreadable is examined again, so that this report is complete and true.
+      const bool was_unreadable = std::ranges::binary_search(from.unreadable, id.number);
+      const std::uint64_t read_before = id.number < from.inode ? DataScan::all : from.offset;
+      batch_->see(id, block, id.number <= from.inode && !was_unreadable ? read_before : 0);
+    };
+    StoreReader::Pause check_if_full = [&](BlockId) {
+      return batch_->size() < batch_size ? Task<Status>::ready() : check_batch(next);
+    };
+    CO_TRY_STATUS(co_await reader_->each_block(format::inode_segment, std::move(see),
+                                               std::move(check_if_full)));
+    CO_TRY_STATUS(co_await check_batch(next));
+    report_.data_bytes = position_.bytes;
     for (const auto& [inode, file] : report_.unreadable) inode_scan_.want_path(inode);
     // The walk may still find any directory to be damaged, and the report then needs its path.
     if (scrub_) inode_scan_.want_path(root_inode);
     co_return Status{};
+  }
+
+  // Requires: the batch has the files before the inode `end`.
+  Task<Status> check_batch(std::uint64_t end) {
+    if (!reads_data()) show_progress("data of inodes", end);
+    CO_TRY_STATUS(co_await batch_->find_short_segments(*reader_));
+    if (reads_data()) {
+      std::optional<std::uint64_t> noted;  // the failed bytes whose files are in the position
+      DataScan::Progress progress = [this, &noted, before = position_.bytes](std::uint64_t bytes,
+                                                                             std::uint64_t inode,
+                                                                             std::uint64_t offset) {
+        position_.bytes = before + bytes;
+        if (observer_ == nullptr) return;
+        observer_->data_progress(position_.bytes, std::max(position_.bytes, data_total_));
+        if (inode == 0) return;
+        const std::uint64_t failed = failed_bytes();
+        if (std::exchange(noted, failed) != failed) note_unreadable_files();
+        advance(inode, offset);
+      };
+      CO_TRY_STATUS(co_await batch_->read_all(*reader_, std::move(progress)));
+    } else {
+      CO_TRY_STATUS(co_await batch_->find_lost_small_blocks(*reader_, written_small_blocks_));
+    }
+    note_unreadable_files();
+    advance(end, 0);
+    batch_.emplace(world_.executor, disk_, store_.traits());
+    co_return Status{};
+  }
+
+  void note_unreadable_files() {
+    std::vector<std::uint64_t>& unreadable = position_.unreadable;
+    for (auto& [inode, file] : batch_->files_of(scrub_disk_.failures())) {
+      report_.unreadable[inode] = std::move(file);
+      const auto place = std::ranges::lower_bound(unreadable, inode);
+      if (place == unreadable.end() || *place != inode) unreadable.insert(place, inode);
+    }
+  }
+
+  std::uint64_t failed_bytes() const {
+    std::uint64_t bytes = 0;
+    for (const auto& [range, why] : scrub_disk_.failures()) bytes += range.length();
+    return bytes;
+  }
+
+  void advance(std::uint64_t inode, std::uint64_t offset) {
+    if (!scrub_ || std::pair(inode, offset) <= std::pair(position_.inode, position_.offset)) return;
+    position_.inode = inode;
+    position_.offset = offset;
+    if (observer_ != nullptr && position_.unreadable.size() <= unreadable_carried_max) {
+      observer_->reached(position_);
+    }
   }
 
   void add_damaged_metadata() {
@@ -285,7 +372,7 @@ class Checker {
   Task<Status> walk_directories() {
     EntryChecker checker(*reader_, inode_scan_, findings_, superblock_.hash_seed);
     std::uint64_t done = 0;
-    for (const InodeInfo& inode : inode_scan_.inodes()) {
+    for (const InodeInfo& inode : inode_scan_.detailed_inodes()) {
       if (!inode.is_directory()) continue;
       show_progress("directories", ++done);
       const DirectoryPlace place{inode.number, inode.directory_root, inode.directory_levels};
@@ -314,8 +401,11 @@ class Checker {
   Findings findings_;
   InodeScan inode_scan_;
   QuotaScan quota_scan_;
-  DataScan data_scan_{world_.executor, disk_, store_.traits(), observer_};
-  VersionCheck versions_;
+  VersionCheck versions_{disk_};
+  std::optional<DataScan> batch_;  // of the files whose data are examined next
+  std::vector<StoreReader::Range> written_small_blocks_;
+  ScrubPosition position_ = scrub_ ? scrub_->from : ScrubPosition();
+  std::uint64_t data_total_ = 0;  // bytes, as the inodes tell
   format::Superblock superblock_;
   std::optional<lock::View> view_;
   std::optional<StoreReader> reader_;

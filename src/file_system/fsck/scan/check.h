@@ -18,7 +18,7 @@
 // A scrub also reads the data of all files. It goes on after a read error, and names the files that
 // the error affects.
 //
-// Memory      About 200 bytes for each inode, and the metadata of one directory path.
+// Memory      That of inode_scan.h, and the metadata of one directory path.
 // Threads     Runs on the executor's thread.
 #pragma once
 
@@ -40,6 +40,8 @@ namespace plumeria::fsck {
 struct ScrubOptions {
   bool reads_data = true;
   std::uint64_t rate = 0;  // bytes a second that it reads at most; 0: no limit
+  // Where an earlier scrub has stopped. The metadata are checked in full all the same.
+  ScrubPosition from = {};
 };
 
 struct Options {
@@ -75,7 +77,7 @@ struct Report {
   std::uint64_t alloc_groups = 0, orphans = 0;
   std::uint64_t logs = 0, replayed_blocks = 0;  // logs in use; blocks that a replay would change
 
-  std::uint64_t data_bytes = 0;  // that a scrub has read
+  std::uint64_t data_bytes = 0;  // that a scrub has read, with those of ScrubOptions::from
 
   bool is_clean() const { return problem_count == 0 && unreadable.empty(); }
 };

@@ -31,11 +31,11 @@ std::vector<disk::Extent> merged_extents(std::vector<disk::Extent> extents) {
 
 }  // namespace
 
-void DataScan::see(format::BlockId id, ByteView block) {
+void DataScan::see(format::BlockId id, ByteView block, std::uint64_t from) {
   const format::InodeView inode(block);
   if (!inode.is_regular() || inode.links() == 0 || !format::verify(block, id)) return;
   const format::ExpectedData expected = format::ExpectedData::of(inode);
-  const std::uint64_t small_end = std::min(inode.size(), format::small_limit);
+  const std::uint64_t small_end = from == all ? 0 : std::min(inode.size(), format::small_limit);
   for (std::uint32_t at = 0; at < small_end; at += format::block_size) {
     const std::uint64_t number = inode.small(at / format::block_size);
     const auto length = static_cast<std::uint32_t>(std::min(small_end - at, format::block_size));
@@ -46,7 +46,7 @@ void DataScan::see(format::BlockId id, ByteView block) {
     }
   }
   const disk::Segment segment{inode.data_segment()};
-  if (raw(segment) != 0) large_files_.push_back({segment, id.number, inode.size()});
+  if (raw(segment) != 0) large_files_.push_back({segment, id.number, inode.size(), from});
   for (const auto range : expected.ranges()) expected_.push_back({segment, range.begin, range.end});
 }
 
@@ -88,9 +88,8 @@ Task<Status> DataScan::check_place(StoreReader& reader, disk::SegmentRange place
   co_return Status();
 }
 
-Task<Status> DataScan::find_lost_small_blocks(StoreReader& reader) {
-  if (small_blocks_.empty()) co_return Status();
-  CO_TRY(const auto written, co_await reader.written_ranges(format::small_segment));
+Task<Status> DataScan::find_lost_small_blocks(StoreReader& reader,
+                                              const std::vector<StoreReader::Range>& written) {
   std::vector<SmallBlock> suspects;
   for (const SmallBlock& block : small_blocks_) {
     const auto next = std::ranges::upper_bound(written, block.number, {}, &StoreReader::Range::end);
@@ -128,27 +127,30 @@ Task<Status> DataScan::read_small_blocks(StoreReader& reader) {
   co_return Status();
 }
 
-Task<Result<std::uint64_t>> DataScan::read_all(StoreReader& reader) {
+Task<Result<std::uint64_t>> DataScan::read_all(StoreReader& reader, Progress progress) {
+  progress_ = std::move(progress);
   std::ranges::sort(small_blocks_, {}, &SmallBlock::number);
   for (const SmallBlock& block : small_blocks_) {
     const std::uint64_t offset = block.number * format::block_size;
-    add_range({disk::Segment{format::small_segment}, offset, offset + format::block_size});
+    add_read(0, {disk::Segment{format::small_segment}, offset, offset + format::block_size});
   }
-  std::function<Task<Status>()> find = [this] { return find_extents(); };
-  CO_TRY_STATUS(co_await side_by_side(std::move(find)));
-  std::sort(ranges_.begin(), ranges_.end());
-  std::function<Task<Status>()> read = [this] { return read_ranges(); };
-  CO_TRY_STATUS(co_await side_by_side(std::move(read)));
+  const std::function<Task<Status>()> find = [this] { return find_extents(); };
+  const std::function<Task<Status>()> read = [this] { return read_ranges(); };
+  CO_TRY_STATUS(co_await side_by_side(read));
   CO_TRY_STATUS(co_await check_sentinels(reader, std::move(suspects_)));
+  reads_.clear();
+  next_read_ = 0;
+  CO_TRY_STATUS(co_await side_by_side(find));
+  std::sort(reads_.begin(), reads_.end());
+  CO_TRY_STATUS(co_await side_by_side(read));
   co_return done_;
 }
 
-void DataScan::add_range(disk::SegmentRange range) {
-  total_ += range.length();
-  const bool follows = !ranges_.empty() && ranges_.back().segment == range.segment &&
-                       ranges_.back().end == range.offset;
-  if (!follows) ranges_.push_back(range);
-  ranges_.back().end = range.end;
+void DataScan::add_read(std::uint64_t inode, disk::SegmentRange range) {
+  const bool follows =
+      !reads_.empty() && reads_.back().inode == inode && reads_.back().range.end == range.offset;
+  if (!follows) reads_.push_back({inode, range});
+  reads_.back().range.end = range.end;
 }
 
 Task<Status> DataScan::side_by_side(std::function<Task<Status>()> work) {
@@ -161,33 +163,43 @@ Task<Status> DataScan::side_by_side(std::function<Task<Status>()> work) {
 Task<Status> DataScan::find_extents() {
   while (next_file_ < large_files_.size()) {
     const LargeFile file = large_files_[next_file_++];
-    if (observer_ != nullptr) observer_->progress("large files", next_file_);
-    for (std::uint64_t at = 0; at < file.size;) {
+    for (std::uint64_t at = file.from; at < file.size;) {
       CO_TRY(const auto extent, co_await disk_.next_extent(file.segment, at));
       if (!extent || extent->offset >= file.size) break;
       at = std::min(extent->offset + extent->length, file.size);
-      add_range({file.segment, extent->offset, at});
+      add_read(file.inode, {file.segment, std::max(extent->offset, file.from), at});
     }
   }
   co_return Status();
 }
 
 Task<Status> DataScan::read_ranges() {
-  while (next_range_ < ranges_.size()) {
-    disk::SegmentRange& rest = ranges_[next_range_];
+  while (next_read_ < reads_.size()) {
+    disk::SegmentRange& rest = reads_[next_read_].range;
     const disk::Address from = rest.start();
     const std::uint64_t length = std::min(rest.length(), data_read_size);
+    const Read one{reads_[next_read_].inode, {from.segment, from.offset, from.offset + length}};
     rest.offset += length;
-    if (rest.length() == 0) ++next_range_;
+    if (rest.length() == 0) ++next_read_;
+    in_flight_.insert(one);
     Result<Bytes> read = co_await disk_.read(from, length);
     if (!read && read.error().code == Errc::io && skips_unreadable_) continue;
     CO_TRY(Bytes bytes, std::move(read));
     if (raw(from.segment) == format::small_segment) note_suspects(from.offset, bytes);
     recycle(std::move(bytes));
     done_ += length;
-    if (observer_ != nullptr) observer_->data_progress(done_, total_);
+    in_flight_.erase(one);
+    if (progress_) report_progress();
   }
   co_return Status();
+}
+
+void DataScan::report_progress() const {
+  Read first;
+  if (next_read_ < reads_.size()) first = reads_[next_read_];
+  if (!in_flight_.empty()) first = *in_flight_.begin();
+  if (first.inode == 0) first = {};
+  progress_(done_, first.inode, first.range.offset);
 }
 
 // Adds to `suspects_` the small blocks in `bytes` whose sentinel is zero. Requires: `small_blocks_`

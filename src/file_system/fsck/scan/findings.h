@@ -20,6 +20,13 @@ class Findings {
     ++report_.problem_count;
     if (report_.problems.size() < max_) report_.problems.push_back(std::move(what));
   }
+  // For a problem that explains others. It goes before them, so that they cannot crowd it out.
+  void cause(std::string what) {
+    ++report_.problem_count;
+    std::vector<std::string>& problems = report_.problems;
+    if (causes_ < max_) problems.insert(problems.begin() + causes_++, std::move(what));
+    if (problems.size() > max_) problems.pop_back();
+  }
   void leak(std::string what) {
     ++report_.leak_count;
     if (report_.leaks.size() < max_) report_.leaks.push_back(std::move(what));
@@ -29,6 +36,7 @@ class Findings {
  private:
   Report& report_;
   const std::size_t max_;
+  std::uint32_t causes_ = 0;  // at the front of the problems
 };
 
 }  // namespace plumeria::fsck

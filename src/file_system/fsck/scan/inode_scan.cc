@@ -15,6 +15,8 @@ using format::BlockId;
 using format::OrphanKind;
 using format::Unit;
 
+constexpr std::uint64_t type_of_directories = 0040000 >> 12;
+
 std::string name_of(Unit unit, std::uint64_t number) {
   switch (unit) {
     case Unit::inode:
@@ -81,7 +83,6 @@ void InodeScan::add_inode(BlockId id, ByteView block, format::Geometry geometry)
   info.number = id.number;
   info.parent = inode.parent();
   info.mode = inode.mode();
-  info.links = inode.links();
   info.xattr_block = inode.xattr_block();
   if (inode.is_symlink()) {
     info.target_end = static_cast<std::uint32_t>(inode.size() - inode.inline_length());
@@ -91,7 +92,13 @@ void InodeScan::add_inode(BlockId id, ByteView block, format::Geometry geometry)
     info.directory_levels = inode.directory_levels();
     info.directory_entries = inode.directory_entries();
   }
-  inodes_.push_back(info);
+  if (inode.is_directory() || info.xattr_block != 0 || info.target_end != 0)
+    details_.push_back(info);
+  Counts& counts = inodes_.emplace_back();
+  counts.number = id.number & (UINT64_MAX >> 4);
+  counts.type = inode.mode() >> 12 & 15;
+  counts.links = inode.links();
+  check_marked(Unit::inode, id.number, id.number);
   Report& report = findings_.report();
   ++report.inodes;
   ++(inode.is_directory() ? report.directories
@@ -117,13 +124,34 @@ void InodeScan::note_data(const format::InodeView& inode) {
   }
   for (std::size_t page = 0; page < format::small_count; ++page) {
     if (inode.small(page) == 0) continue;
-    small_blocks_.emplace_back(inode.small(page), inode.number());
+    use_small_block(inode.small(page), inode.number());
     if (page * format::block_size >= inode.size()) {
       findings_.problem(absl::StrCat("inode ", inode.number(), " has small block ",
                                      inode.small(page), " beyond its end"));
     }
   }
   if (inode.data_segment() != 0) segments_.emplace_back(inode.data_segment(), inode.number());
+}
+
+void InodeScan::use_small_block(std::uint64_t number, std::uint64_t inode) {
+  ++findings_.report().small_blocks;
+  check_marked(Unit::small_block, number, inode);
+  SmallBlocks& used = small_blocks_[format::alloc_group_of(Unit::small_block, number)];
+  if (used[number % used.size()]) shared_small_blocks_.emplace(number, 0);
+  used[number % used.size()] = true;
+}
+
+void InodeScan::add_inode_again(BlockId id, ByteView block) {
+  const format::InodeView inode(block);
+  if (shared_small_blocks_.empty() || !inode.is_regular() || !counts_of(id.number)) return;
+  for (std::size_t page = 0; page < format::small_count; ++page) {
+    const auto shared = shared_small_blocks_.find(inode.small(page));
+    if (shared == shared_small_blocks_.end()) continue;
+    if (const std::uint64_t other = std::exchange(shared->second, id.number); other != 0) {
+      findings_.problem(absl::StrCat(name_of(Unit::small_block, shared->first),
+                                     " is used by inode ", other, " and by inode ", id.number));
+    }
+  }
 }
 
 // A free block must be intact too: a mount allocates it without reading it, and the replay of its
@@ -174,11 +202,15 @@ void InodeScan::add_orphan_list(BlockId id, ByteView block, std::uint32_t slot) 
 
 // ---- What directories say ----
 
-InodeInfo* InodeScan::find(std::uint64_t number) {
-  const auto at = std::lower_bound(
-      inodes_.begin(), inodes_.end(), number,
-      [](const InodeInfo& inode, std::uint64_t wanted) { return inode.number < wanted; });
+InodeScan::Counts* InodeScan::counts_of(std::uint64_t number) {
+  const auto at = std::ranges::partition_point(
+      inodes_, [number](const Counts& inode) { return inode.number < number; });
   return at != inodes_.end() && at->number == number ? &*at : nullptr;
+}
+
+InodeInfo* InodeScan::find(std::uint64_t number) {
+  const auto at = std::ranges::lower_bound(details_, number, {}, &InodeInfo::number);
+  return at != details_.end() && at->number == number ? &*at : nullptr;
 }
 
 bool InodeScan::use_directory_block(std::uint64_t number, std::uint64_t directory) {
@@ -188,7 +220,7 @@ bool InodeScan::use_directory_block(std::uint64_t number, std::uint64_t director
                                    entry->second, " and again by directory ", directory));
     return false;
   }
-  directory_blocks_.emplace_back(number, directory);
+  check_marked(Unit::directory_block, number, directory);
   ++findings_.report().directory_blocks;
   return true;
 }
@@ -199,8 +231,8 @@ void InodeScan::use_entry(std::uint64_t directory, const format::EntryView& entr
     const std::string name(entry.name);
     return absl::StrCat("directory ", directory, ", entry \"", absl::CEscape(name), "\"");
   };
-  InodeInfo* inode = find(entry.inode);
-  const bool is_directory = inode != nullptr && inode->is_directory();
+  Counts* const inode = counts_of(entry.inode);
+  const bool is_directory = inode != nullptr && inode->type == type_of_directories;
   if (!names_.empty() && (is_directory || names_.contains(entry.inode))) {
     names_[entry.inode] = {directory, std::string(entry.name)};
   }
@@ -210,16 +242,16 @@ void InodeScan::use_entry(std::uint64_t directory, const format::EntryView& entr
     return;
   }
   ++inode->references;
-  if (entry.type != inode->mode >> 12) {
+  if (entry.type != inode->type) {
     findings_.problem(absl::StrCat(where(), " gives inode ", entry.inode, " type ", entry.type,
-                                   ", the inode has ", inode->mode >> 12));
+                                   ", the inode has ", std::uint64_t{inode->type}));
   }
-  if (!inode->is_directory()) return;
+  if (!is_directory) return;
   edges_.emplace_back(directory, entry.inode);
   if (InodeInfo* parent = find(directory)) ++parent->subdirectories;
-  if (inode->parent != directory) {
+  if (const std::uint64_t parent = find(entry.inode)->parent; parent != directory) {
     findings_.problem(absl::StrCat(where(), " names directory ", entry.inode,
-                                   ", whose parent is inode ", inode->parent));
+                                   ", whose parent is inode ", parent));
   }
 }
 
@@ -229,13 +261,22 @@ void InodeScan::count_entries(std::uint64_t directory, std::uint64_t entries) {
     findings_.problem(absl::StrCat("directory ", directory, " has ", entries,
                                    " entries, its inode counts ", inode->directory_entries));
   }
-  if (inode != nullptr && inode->links == 0 && entries > 0) {
+  if (inode != nullptr && counts_of(directory)->links == 0 && entries > 0) {
     findings_.problem(absl::StrCat("directory ", directory, " has no links, but ", entries,
                                    " entries stand in it"));
   }
 }
 
-void InodeScan::see_segment(std::uint64_t segment) { segments_seen_.push_back(segment); }
+void InodeScan::sort_segments() {
+  if (!std::exchange(are_segments_sorted_, true)) std::sort(segments_.begin(), segments_.end());
+}
+
+void InodeScan::see_segment(std::uint64_t segment) {
+  sort_segments();
+  if (std::ranges::binary_search(segments_, segment, {}, &Use::first)) return;
+  if (orphan_segments_.contains(segment)) return;
+  findings_.leak(absl::StrCat(segment_name(segment), " holds data, but no file has it"));
+}
 
 // ---- Conclusions ----
 
@@ -268,30 +309,19 @@ std::string InodeScan::describe(std::uint64_t inode) const {
   return absl::StrCat("inode ", inode, " (", absl::Utf8SafeCEscape(path_of(inode)), ")");
 }
 
-void InodeScan::check_double_use(Unit unit, const std::vector<Use>& uses) {
-  for (std::size_t i = 1; i < uses.size(); ++i) {
-    if (uses[i].first != uses[i - 1].first) continue;
-    findings_.problem(absl::StrCat(name_of(unit, uses[i].first), " is used by inode ",
-                                   uses[i - 1].second, " and by inode ", uses[i].second));
-  }
+void InodeScan::check_marked(Unit unit, std::uint64_t number, std::uint64_t inode) {
+  const std::uint64_t alloc_group = format::alloc_group_of(unit, number);
+  if (is_marked(unit, number) || damaged_alloc_groups_.contains(alloc_group)) return;
+  findings_.problem(absl::StrCat(name_of(unit, number), " is in use by inode ", inode,
+                                 ", but free in allocation group ", alloc_group));
 }
 
-// `uses` are ascending.
-void InodeScan::check_marks(Unit unit, const std::vector<Use>& uses) {
-  for (const auto& [number, inode] : uses) {
-    const std::uint64_t alloc_group = format::alloc_group_of(unit, number);
-    if (is_marked(unit, number) || damaged_alloc_groups_.contains(alloc_group)) continue;
-    findings_.problem(absl::StrCat(name_of(unit, number), " is in use by inode ", inode,
-                                   ", but free in allocation group ", alloc_group));
-  }
-  const std::uint64_t count = format::units_per_alloc_group(unit);
+void InodeScan::check_marks_are_used(Unit unit, absl::FunctionRef<bool(std::uint64_t)> is_used) {
   for (const auto& [alloc_group, block] : alloc_groups_) {
     const format::AllocGroupView view(block);
-    auto use = std::lower_bound(uses.begin(), uses.end(), Use{alloc_group * count, 0});
     for (auto at = view.find_used(unit, 0); at; at = view.find_used(unit, *at + 1)) {
       const std::uint64_t number = *at;
-      while (use != uses.end() && use->first < number) ++use;
-      if (use != uses.end() && use->first == number) continue;
+      if (is_used(number)) continue;
       if (unit == Unit::inode && damaged_inodes_.contains(number)) continue;
       findings_.problem(absl::StrCat(name_of(unit, number),
                                      " is marked as used in allocation group ", alloc_group,
@@ -301,12 +331,10 @@ void InodeScan::check_marks(Unit unit, const std::vector<Use>& uses) {
 }
 
 void InodeScan::check_segments() {
-  std::sort(segments_.begin(), segments_.end());
+  sort_segments();
   findings_.report().data_segments = segments_.size();
-  absl::flat_hash_set<std::uint64_t> owned;
   for (std::size_t i = 0; i < segments_.size(); ++i) {
     const auto [segment, inode] = segments_[i];
-    owned.insert(segment);
     if (i > 0 && segments_[i - 1].first == segment) {
       findings_.problem(absl::StrCat(segment_name(segment), " is used by inode ",
                                      segments_[i - 1].second, " and by inode ", inode));
@@ -327,10 +355,6 @@ void InodeScan::check_segments() {
       findings_.problem(absl::StrCat(segment_name(segment), " of inode ", inode,
                                      " stands in an orphan list and will be discarded"));
     }
-  }
-  for (const std::uint64_t segment : segments_seen_) {
-    if (owned.contains(segment) || orphan_segments_.contains(segment)) continue;
-    findings_.leak(absl::StrCat(segment_name(segment), " holds data, but no file has it"));
   }
 }
 
@@ -357,47 +381,48 @@ void InodeScan::follow_directories() {
   }
 }
 
-void InodeScan::check_links(const InodeInfo& inode) {
-  const std::string name =
-      absl::StrCat(inode.is_directory() ? "directory " : "inode ", inode.number);
+void InodeScan::check_links(const Counts& inode) {
+  const std::uint64_t number = inode.number;
+  const InodeInfo* const directory = inode.type == type_of_directories ? find(number) : nullptr;
+  const std::string name = absl::StrCat(directory ? "directory " : "inode ", number);
   if (inode.links == 0) {
     if (inode.references > 0) {
       findings_.problem(absl::StrCat(name, " has no links, but ", inode.references, " entries"));
-    } else if (!orphan_inodes_.contains(inode.number)) {
+    } else if (!orphan_inodes_.contains(number)) {
       findings_.problem(absl::StrCat(name, " has no links and stands in no orphan list"));
     }
     return;
   }
-  const bool is_root = inode.number == root_inode;
+  const bool is_root = number == root_inode;
   if (inode.references == 0 && !is_root) {
     findings_.problem(absl::StrCat(name, " has ", inode.links, " links, but no entry names it"));
     return;
   }
-  const std::uint32_t links = inode.is_directory() ? 2 + inode.subdirectories : inode.references;
+  const std::uint32_t links = directory ? 2 + directory->subdirectories : inode.references;
   if (inode.links != links) {
     findings_.problem(absl::StrCat(name, " has ", inode.links, " links, counted are ", links));
   }
-  if (!inode.is_directory()) return;
+  if (!directory) return;
   if (inode.references + (is_root ? 1 : 0) > 1) {
     findings_.problem(absl::StrCat(name, " has more than one entry"));
-  } else if (!inode.reached) {
+  } else if (!directory->reached) {
     findings_.problem(absl::StrCat(name, " cannot be reached from the root"));
   }
 }
 
 void InodeScan::conclude() {
-  std::vector<Use> inode_uses;
-  for (const InodeInfo& inode : inodes_) inode_uses.emplace_back(inode.number, inode.number);
-  check_marks(Unit::inode, inode_uses);
-  std::sort(directory_blocks_.begin(), directory_blocks_.end());
-  check_marks(Unit::directory_block, directory_blocks_);
-  std::sort(small_blocks_.begin(), small_blocks_.end());
-  findings_.report().small_blocks = small_blocks_.size();
-  check_double_use(Unit::small_block, small_blocks_);
-  check_marks(Unit::small_block, small_blocks_);
+  check_marks_are_used(Unit::inode,
+                       [this](std::uint64_t number) { return counts_of(number) != nullptr; });
+  check_marks_are_used(Unit::directory_block, [this](std::uint64_t number) {
+    return owner_of_directory_block_.contains(number);
+  });
+  check_marks_are_used(Unit::small_block, [this](std::uint64_t number) {
+    const auto used = small_blocks_.find(format::alloc_group_of(Unit::small_block, number));
+    return used != small_blocks_.end() && used->second[number % used->second.size()];
+  });
   check_segments();
   follow_directories();
-  for (const InodeInfo& inode : inodes_) check_links(inode);
+  for (const Counts& inode : inodes_) check_links(inode);
 }
 
 }  // namespace plumeria::fsck

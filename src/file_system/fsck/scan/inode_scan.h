@@ -1,13 +1,20 @@
 // Collects all inodes in use and what they own, and compares that with the allocation groups.
 //
 // Feed it in this order: allocation groups, inodes, directory blocks and entries, orphans, data
-// segments. Then call conclude(). It does no I/O, and reports problems to the Findings.
+// segments. The inodes are then passed once more, and conclude() follows. It does no I/O, and
+// reports problems to the Findings.
+//
+// Memory   16 bytes for each inode and each data segment, and one bit for each small block. A
+//          directory, and a file with a block of extended attributes, take about 200 bytes.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
+#include <absl/functional/function_ref.h>
 
+#include <bitset>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <set>
 #include <utility>
@@ -23,15 +30,15 @@
 
 namespace plumeria::fsck {
 
+// A directory, or an inode that has or needs a block of extended attributes.
 struct InodeInfo {
   std::uint64_t number = 0;
   std::uint64_t parent = 0;  // of a directory
   std::uint64_t xattr_block = 0;
   std::uint64_t directory_root = 0, directory_entries = 0;
   std::uint32_t directory_levels = 0;
-  std::uint32_t mode = 0, links = 0;
+  std::uint32_t mode = 0;
   std::uint32_t target_end = 0;      // bytes of a symlink's target that are not in the inode
-  std::uint32_t references = 0;      // entries that name it
   std::uint32_t subdirectories = 0;  // entries in it that name directories
   bool reached = false;              // from the root, through directories
 
@@ -47,8 +54,10 @@ class InodeScan {
   void add_inode(format::BlockId id, ByteView block, format::Geometry geometry);
   void add_directory_block(format::BlockId id, ByteView block);  // in use or not
   void add_orphan_list(format::BlockId id, ByteView block, std::uint32_t slot);
+  // Learns which inodes share a small block, for which add_inode() keeps too little.
+  void add_inode_again(format::BlockId id, ByteView block);
 
-  const std::vector<InodeInfo>& inodes() const { return inodes_; }
+  const std::deque<InodeInfo>& detailed_inodes() const { return details_; }
   // The tree of `directory` uses this directory block. False if it was used before.
   bool use_directory_block(std::uint64_t number, std::uint64_t directory);
   void use_entry(std::uint64_t directory, const format::EntryView& entry);
@@ -60,7 +69,7 @@ class InodeScan {
   void conclude();
 
   // Each data segment with its inode.
-  const std::vector<std::pair<std::uint64_t, std::uint64_t>>& segments() const { return segments_; }
+  const std::deque<std::pair<std::uint64_t, std::uint64_t>>& segments() const { return segments_; }
   // Has use_entry() remember what describe() needs for this file.
   void want_path(std::uint64_t inode) { names_.try_emplace(inode); }
   // The path as far as that is known. describe() escapes it, and adds the inode's number.
@@ -74,27 +83,41 @@ class InodeScan {
  private:
   using Use = std::pair<std::uint64_t, std::uint64_t>;  // what, by which inode
 
+  struct Counts {
+    std::uint64_t number : 60 = 0, type : 4 = 0;  // as in a directory entry
+    std::uint32_t links = 0;
+    std::uint32_t references = 0;  // entries that name it
+  };
+  using SmallBlocks = std::bitset<format::units_per_alloc_group(format::Unit::small_block)>;
+
+  Counts* counts_of(std::uint64_t number);
   InodeInfo* find(std::uint64_t number);
+  void use_small_block(std::uint64_t number, std::uint64_t inode);
   std::uint64_t floor_of(format::Unit unit, std::uint64_t number) const;
   bool is_marked(format::Unit unit, std::uint64_t number) const;
   void note_data(const format::InodeView& inode);
-  void check_marks(format::Unit unit, const std::vector<Use>& uses);
-  void check_double_use(format::Unit unit, const std::vector<Use>& uses);
+  void check_marked(format::Unit unit, std::uint64_t number, std::uint64_t inode);
+  void check_marks_are_used(format::Unit unit, absl::FunctionRef<bool(std::uint64_t)> is_used);
   void check_segments();
+  void sort_segments();
   void follow_directories();
-  void check_links(const InodeInfo& inode);
+  void check_links(const Counts& inode);
 
   Findings& findings_;
   std::map<std::uint64_t, Bytes> alloc_groups_;
   // These are reported once. Problems that follow from them are not reported.
   absl::flat_hash_set<std::uint64_t> damaged_alloc_groups_, damaged_inodes_;
   std::set<std::uint64_t> with_damage_;
-  std::vector<InodeInfo> inodes_;  // in use, ascending
-  std::vector<Use> small_blocks_, segments_, directory_blocks_;
+  std::deque<Counts> inodes_;                          // in use, ascending
+  std::deque<InodeInfo> details_;                      // likewise
+  std::map<std::uint64_t, SmallBlocks> small_blocks_;  // in use, by allocation group
+  // The small blocks that are used twice, each with the inode that was last seen to use it.
+  absl::flat_hash_map<std::uint64_t, std::uint64_t> shared_small_blocks_;
+  std::deque<Use> segments_;
   absl::flat_hash_map<std::uint64_t, std::uint64_t> owner_of_directory_block_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> edges_;  // directory, directory in it
   absl::flat_hash_set<std::uint64_t> orphan_inodes_, orphan_segments_;
-  std::vector<std::uint64_t> segments_seen_;
+  bool are_segments_sorted_ = false;
   // The directory and the name of each wanted file, and of all directories if there is one.
   absl::flat_hash_map<std::uint64_t, std::pair<std::uint64_t, std::string>> names_;
   // For the orphan list being read: the block expected next, and the entries seen.

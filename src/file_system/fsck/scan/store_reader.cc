@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <functional>
-#include <set>
 #include <utility>
 
 #include "runtime/base/coro/async.h"
@@ -86,12 +85,14 @@ Task<Result<std::vector<StoreReader::Range>>> StoreReader::written_ranges(std::u
   co_return merged;
 }
 
-Task<Status> StoreReader::each_block(std::uint64_t segment, Visitor visit) {
+Task<Status> StoreReader::each_block(std::uint64_t segment, Visitor visit, Pause pause) {
   CO_TRY(const std::vector<Range> ranges, co_await written_ranges(segment));
   for (const Range& range : ranges) {
     for (std::uint64_t first = range.first; first < range.end; first += read_blocks) {
       const std::uint64_t count = std::min(read_blocks, range.end - first);
       const BlockId begin{segment, first};
+      const BlockId last{segment, first + count - 1};
+      if (pause) CO_TRY_STATUS(co_await pause(last));
       CO_TRY(const Bytes bytes, co_await in_place(begin, count));
       for (std::uint64_t i = 0; i < count; ++i) {
         const BlockId id{segment, first + i};
@@ -120,22 +121,24 @@ Task<Status> StoreReader::each_quota_block(Visitor visit) {
 
 Task<Result<std::vector<std::uint64_t>>> StoreReader::segments(std::uint64_t first,
                                                                std::uint64_t end) {
-  std::set<std::uint64_t> found;
+  std::vector<std::uint64_t> found;
   for (const auto& [id, block] : replayed_) {
-    if (id.segment >= first && id.segment < end) found.insert(id.segment);
+    if (id.segment >= first && id.segment < end) found.push_back(id.segment);
   }
   std::uint64_t from = first;
   while (from < end) {
     CO_TRY(const auto some, co_await disk_.list_segments(disk::Segment{from}, segments_at_once));
     for (const disk::Segment segment : some) {
       if (static_cast<std::uint64_t>(segment) >= end) break;
-      found.insert(static_cast<std::uint64_t>(segment));
+      found.push_back(raw(segment));
     }
     if (some.size() < segments_at_once) break;
     from = static_cast<std::uint64_t>(some.back()) + 1;
     if (from == 0) break;  // The very last segment was listed.
   }
-  co_return std::vector<std::uint64_t>(found.begin(), found.end());
+  std::ranges::sort(found);
+  found.erase(std::unique(found.begin(), found.end()), found.end());
+  co_return found;
 }
 
 // A byte also counts as stored if the replay would write its block, or a later block of the same

@@ -9,6 +9,7 @@
 #include <absl/strings/str_cat.h>
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 #include <vector>
@@ -37,6 +38,8 @@ inline std::string segment_name(std::uint64_t segment) {
 class StoreReader {
  public:
   using Visitor = absl::AnyInvocable<void(format::BlockId, ByteView)>;
+  // Awaited before each run of up to 256 blocks is visited. `last` is the last block of that run.
+  using Pause = std::function<Task<Status>(format::BlockId last)>;
 
   // `replayed`: what a replay would write (recovery/replay.h, preview()).
   StoreReader(World world, disk::VirtualDisk& disk, format::Geometry geometry,
@@ -47,7 +50,7 @@ class StoreReader {
   // In the order of the ids.
   Task<Result<std::vector<Bytes>>> blocks(std::vector<format::BlockId> ids);
   // Every block of the segment that was ever written, in ascending order.
-  Task<Status> each_block(std::uint64_t segment, Visitor visit);
+  Task<Status> each_block(std::uint64_t segment, Visitor visit, Pause pause = nullptr);
   // Every block of the accounts and ledgers of quotas, likewise.
   Task<Status> each_quota_block(Visitor visit);
   // All segments in [first, end) that hold something, ascending.

@@ -7,13 +7,31 @@
 
 namespace plumeria::fsck {
 
-Task<Status> VersionCheck::begin(disk::VirtualDisk& disk) {
-  CO_TRY(recorded_, co_await wal::read_all_versions(disk));
+Task<Status> VersionCheck::read_some() {
+  CO_TRY(const wal::Versions entries, co_await table_.next());
+  for (const auto& [id, version] : entries) {
+    const auto found = found_.find(id);
+    if (found != found_.end() && found->second == version) {
+      found_.erase(found);
+    } else if (!unchecked_.contains(id)) {
+      recorded_[id] = version;
+    }
+  }
+  co_return Status();
+}
+
+Task<Status> VersionCheck::read_table_until(format::BlockId id) {
+  while (!table_.has_passed(id)) CO_TRY_STATUS(co_await read_some());
+  co_return Status();
+}
+
+Task<Status> VersionCheck::finish() {
+  while (!table_.has_ended()) CO_TRY_STATUS(co_await read_some());
   const wal::Versions logs(recorded_.lower_bound({format::log_segment_base, 0}),
                            recorded_.lower_bound({format::orphan_segment_base, 0}));
   for (const auto& entry : logs) {
     const auto slot = static_cast<std::uint32_t>(entry.first.segment - format::log_segment_base);
-    const Result<wal::LogState> log = co_await wal::read_log_header(disk, slot);
+    const Result<wal::LogState> log = co_await wal::read_log_header(disk_, slot);
     compare(entry.first, log && !log->other_damaged ? wal::log_version(log->header) : entry.second);
   }
   co_return Status();
@@ -25,6 +43,7 @@ void VersionCheck::see(format::BlockId id, ByteView block) {
   if (found_.contains(id) && !format::verify(block, id)) {
     found_.erase(id);
     recorded_.erase(id);
+    unchecked_.insert(id);
   }
 }
 
@@ -44,10 +63,16 @@ Task<Status> VersionCheck::see_all(StoreReader& reader) {
     segments.push_back(one);
   }
   const auto visit = [this](format::BlockId id, ByteView block) { see(id, block); };
+  const StoreReader::Pause read_table = [this](format::BlockId last) {
+    return read_table_until(last);
+  };
   for (const std::uint64_t segment : segments) {
-    CO_TRY_STATUS(co_await reader.each_block(segment, visit));
+    const bool is_of_inodes = segment == format::inode_segment;
+    Task<Status> seeing = reader.each_block(segment, visit, is_of_inodes ? read_table : nullptr);
+    CO_TRY_STATUS(co_await seeing);
   }
-  co_return co_await reader.each_quota_block(visit);
+  CO_TRY_STATUS(co_await reader.each_quota_block(visit));
+  co_return co_await finish();
 }
 
 std::map<format::BlockId, std::string> VersionCheck::lost_writes() const {

@@ -25,7 +25,7 @@ CoordinatorList::~CoordinatorList() {
 }
 
 bool CoordinatorList::is_listed(net::PeerId peer) const {
-  return std::ranges::find(servers_, peer) != servers_.end();
+  return std::ranges::contains(servers_, peer);
 }
 
 void CoordinatorList::send(net::PeerId to, net::Channel channel, Bytes head, SharedBytes payload) {

@@ -14,7 +14,7 @@ void Revocations::inherit() {
 }
 
 bool Revocations::contains(CertificateId certificate) const {
-  return std::ranges::find(all_, certificate) != all_.end();
+  return std::ranges::contains(all_, certificate);
 }
 
 Status Revocations::check_space_for(CertificateId certificate) const {

@@ -16,6 +16,7 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
   const Duration timeout = kernel_.old_files.limit(kernel_.now(), inode, kernel_.options.timeout);
   if (timeout == Duration()) return {};
   cached_.insert(inode);
+  if (effect != Effect::creates && kernel_.handles.has_writer(inode)) beside_writer_.insert(inode);
   kernel_.in_flight.sent(kernel_.now(), request.thread, effect, inode);
   // The kernel creates the root with a mode that permits nothing. If a revoke made it ignore the
   // first reply about the root, it would refuse that caller with EACCES. So a revoke must wait for
@@ -49,6 +50,12 @@ void AttributeCache::changed(fs::InodeNumber inode) {
   if (old_.contains(inode) || kernel_.is_in_flight(Effect::caches_attributes, inode)) {
     kernel_.invalidate_attributes(inode);
   }
+}
+
+void AttributeCache::written_directly(fs::InodeNumber inode) {
+  if (!beside_writer_.contains(inode)) return;
+  beside_writer_.erase(inode);
+  kernel_.invalidate_attributes(inode);
 }
 
 void AttributeCache::opened(fs::InodeNumber inode) {
@@ -111,6 +118,7 @@ void AttributeCache::invalidate_directories(const std::vector<fs::InodeNumber>& 
 void AttributeCache::forget(fs::InodeNumber inode) {
   cached_.erase(inode);
   old_.erase(inode);
+  beside_writer_.erase(inode);
   kernel_.once_old.erase(inode);
 }
 

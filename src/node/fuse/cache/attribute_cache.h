@@ -35,6 +35,9 @@ class AttributeCache {
   // marks its copy as stale by itself then. But it would still accept an older reply that is in
   // flight, and only an invalidation makes it ignore that.
   void changed(fs::InodeNumber inode);
+  // To be called before the reply to a direct WRITE. If that is asynchronous, the kernel has marked
+  // its copy as stale only when it sent the request, and keeps what it has been told since.
+  void written_directly(fs::InodeNumber inode);
   // To be called before the reply to an OPEN. If the file has a writer now, this invalidates
   // attributes that have long_timeout, because a writer changes them in too many ways to track.
   void opened(fs::InodeNumber inode);
@@ -69,8 +72,9 @@ class AttributeCache {
 
   KernelState& kernel_;
   NumberSet<fs::InodeNumber> cached_;
-  NumberSet<fs::InodeNumber> old_;           // the inodes whose attributes may have long_timeout
-  std::vector<fs::InodeNumber> lost_links_;  // from lost_link() until removal_replied()
+  NumberSet<fs::InodeNumber> old_;            // the inodes whose attributes may have long_timeout
+  NumberSet<fs::InodeNumber> beside_writer_;  // those that were granted while the file had a writer
+  std::vector<fs::InodeNumber> lost_links_;   // from lost_link() until removal_replied()
   bool has_told_root_ = false;
 };
 

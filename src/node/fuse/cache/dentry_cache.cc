@@ -271,7 +271,7 @@ Task<void> DentryCache::restart_ends_with_enoent(std::uint32_t thread, fs::Inode
   };
   co_await kernel_.connection.pause(kernel_.now());  // The reply is sent meanwhile.
   (void)co_await kernel_.connection.poll(reply_timeout, is_taken);
-  kernel_.connection.drain_waiting();
+  co_await kernel_.connection.drain_waiting();
   const auto restart = restarts_.find(thread);
   if (restart != restarts_.end() && restart->second.has_missed) restart_ends(thread);
 }

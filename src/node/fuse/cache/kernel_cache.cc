@@ -176,7 +176,7 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
     co_await parts_->attributes.revoke(inode, has_invalidated);
     // Requests that are waiting in the device are read before the counter grows. That lets
     // KernelPermissions::rely_on_reply() see that this invalidation came after them.
-    if (!kernel.options.opens_by_handle) kernel.connection.drain_waiting();
+    if (!kernel.options.opens_by_handle) co_await kernel.connection.drain_waiting();
     ++kernel.invalidations_of(inode);
   }
   --parts_->kernel.drops;
@@ -212,7 +212,7 @@ Task<void> KernelCache::write_pages_back(fs::InodeNumber inode) {
   if (!is_serving()) co_return;
   Connection& connection = parts_->kernel.connection;
   co_await parts_->pages.flush(inode, Range());
-  connection.drain_waiting();
+  co_await connection.drain_waiting();
   const auto are_answered = [&connection, inode, sent_by = parts_->kernel.now()] {
     return std::ranges::none_of(connection.replies().unanswered(), [=](const auto& entry) {
       const Replies::Unanswered& request = entry.second;
@@ -311,7 +311,8 @@ bool KernelCache::has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode,
 }
 
 bool KernelCache::may_take_effect(std::uint64_t request) {
-  return parts_->kernel.connection.replies().may_take_effect(request);
+  return parts_->sizes.may_take_effect(request) &&
+         parts_->kernel.connection.replies().may_take_effect(request);
 }
 
 bool KernelCache::is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const {

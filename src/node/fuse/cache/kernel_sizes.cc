@@ -160,10 +160,6 @@ bool KernelSizes::may_be_less(fs::InodeNumber inode, std::uint64_t size) const {
   return belief != nullptr && belief->may_be_less_than(size);
 }
 
-bool KernelSizes::may_be_believed(fs::InodeNumber inode, std::uint64_t size) const {
-  return may_be_less(inode, size + 1) && (size == 0 || may_be_more(inode, size - 1));
-}
-
 bool KernelSizes::awaits_setter(fs::InodeNumber inode) const {
   const SizeBelief* belief = sizes_.find(inode);
   return belief != nullptr && belief->waits_for_setter();
@@ -274,15 +270,17 @@ Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
   (void)co_await kernel_.wait_until_taken(Effect::sets_size, inode);
   look_at_caller(inode);
   if (awaits_writer(inode)) co_await reloader_.pass_barrier(inode);
-  const auto is_done = [this, inode] {
-    kernel_.connection.drain_waiting();
+  Connection& connection = kernel_.connection;
+  for (const TimePoint began = kernel_.now(); !connection.has_ended();) {
+    co_await connection.drain_waiting();
     const bool is_behind_writer = awaits_writer(inode) && reloader_.awaits_barrier(inode);
-    if (!reloader_.is_cutting(inode) && !is_behind_writer) return true;
+    if (!reloader_.is_cutting(inode) && !is_behind_writer) break;
     if (!gates_.is_executing(inode)) gates_.answer(inode, gates_[inode].blocked_reads());
-    return false;
-  };
-  const bool has_ended = co_await kernel_.connection.poll(reply_timeout, is_done);
-  if (!has_ended) kernel_.report_expired_wait(inode, "a cut of pages, or a writer, to finish");
+    if (kernel_.now() - began >= reply_timeout) {
+      co_return kernel_.report_expired_wait(inode, "a cut of pages, or a writer, to finish");
+    }
+    co_await connection.pause(began);
+  }
 }
 
 // A reader that is blocked in the kernel does not count as in flight. So these waits are only for
@@ -314,9 +312,26 @@ Task<void> KernelSizes::wait_for_late_readers(fs::InodeNumber inode) {
   (void)co_await kernel_.connection.poll(for_ever, have_run);
 }
 
-void KernelSizes::is_up_to_date(fs::InodeNumber inode) {
-  outdated_.erase(inode);
+// The parts of a write raise the kernel's size only if all of them succeed. So a file is outdated
+// while a write, or the truncation that undoes one, may be under way.
+void KernelSizes::is_up_to_date(const Request& request, fs::InodeNumber inode) {
   grown_.erase(inode);
+  if (!outdated_.contains(inode)) return;
+  const auto changes_size = [&](const auto& entry) {
+    const auto& [unique, other] = entry;
+    return other.inode == inode && unique != request.unique &&
+           (other.opcode == FUSE_WRITE || other.opcode == FUSE_SETATTR);
+  };
+  const auto writer = unsettled_.find(inode);
+  if (writer != unsettled_.end() && writer->second != 0) return;
+  if (std::ranges::none_of(kernel_.connection.replies().unanswered(), changes_size)) {
+    outdated_.erase(inode);
+  }
+}
+
+bool KernelSizes::may_take_effect(std::uint64_t request) const {
+  const auto undo = possible_undos_.find(request);
+  return undo == possible_undos_.end() || !may_be_outdated(undo->second);
 }
 
 Task<void> KernelSizes::catch_up(fs::InodeNumber inode, std::uint64_t size) {
@@ -336,7 +351,8 @@ void KernelSizes::misplaced_append(fs::InodeNumber inode) {
 
 void KernelSizes::forget(fs::InodeNumber inode) {
   sizes_.erase(inode);
-  is_up_to_date(inode);
+  outdated_.erase(inode);
+  grown_.erase(inode);
   is_settled(inode);
   late_readers_.erase(inode);
 }

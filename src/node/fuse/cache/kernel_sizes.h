@@ -64,8 +64,6 @@ class KernelSizes {
   bool is_exact(fs::InodeNumber inode, std::uint64_t size) const {
     return !may_be_more(inode, size) && !may_be_less(inode, size);
   }
-  // Whether `size` lies within the bounds of the kernel's size.
-  bool may_be_believed(fs::InodeNumber inode, std::uint64_t size) const;
 
   // ---- Corrections ----
   //
@@ -106,7 +104,14 @@ class KernelSizes {
   // Whether one of those calls has come for this file since the last is_up_to_date(), by which a
   // handler records that the kernel has the true size.
   bool may_be_outdated(fs::InodeNumber inode) const { return outdated_.contains(inode); }
-  void is_up_to_date(fs::InodeNumber inode);
+  void is_up_to_date(const Request& request, fs::InodeNumber inode);
+  // Between these two calls, a truncation may be the kernel's undoing of a failed write. It then
+  // takes effect only if the file is not outdated at that moment.
+  void begin_possible_undo(const Request& request) {
+    possible_undos_[request.unique] = request.inode;
+  }
+  void end_possible_undo(const Request& request) { possible_undos_.erase(request.unique); }
+  bool may_take_effect(std::uint64_t request) const;
   // Records that an append has landed elsewhere than the kernel expected, so its size is outdated.
   void misplaced_append(fs::InodeNumber inode);
   // Whether another mount may have made the file longer than the kernel knows. The kernel has no
@@ -181,6 +186,7 @@ class KernelSizes {
   // The files that may_be_outdated(), that may_have_grown(), and whose append is between
   // will_overshoot() and will_be_at_least().
   NumberSet<fs::InodeNumber> outdated_, grown_, overshooting_;
+  std::map<std::uint64_t, fs::InodeNumber> possible_undos_;  // by request
   // The unsettled files, each with the thread that has had its last reply, or 0; and the reverse.
   absl::flat_hash_map<fs::InodeNumber, std::uint32_t> unsettled_;
   absl::flat_hash_map<std::uint32_t, fs::InodeNumber> unsettled_by_;

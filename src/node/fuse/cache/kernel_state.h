@@ -33,6 +33,8 @@ struct CacheOptions {
   bool opens_by_handle = false;   // The daemon may use open_by_handle_at(2).
   bool skips_opendir = false;     // The kernel is told to send no OPENDIR, and caches listings.
   bool skips_open = false;        // The kernel is told to send no OPEN and no FLUSH.
+  // A page counts as written only once its WRITE is answered, and not when it has been copied.
+  bool waits_for_write_back = false;
 
   // Whether old files get long_timeout.
   bool keeps_old_files() const {

@@ -17,6 +17,8 @@ namespace {
 constexpr std::uint32_t rounds_without_pause = 2;
 constexpr std::uint32_t late_cuts_max = 8;
 constexpr std::uint32_t revokes_worth_a_warning = 20;
+// To start a write-back costs five requests, which does not pay for fewer bytes.
+constexpr std::uint64_t batched_bytes_min = 256u << 10;
 
 }  // namespace
 
@@ -39,7 +41,7 @@ void PageCache::granted(fs::InodeNumber inode, bool is_intact) {
 
 Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool is_revoke) {
   Connection& connection = kernel_.connection;
-  connection.drain_waiting();
+  co_await connection.drain_waiting();
   PageGate& gate = gates_[inode];  // A held gate stays at its address.
   if (what.may_retain && gate.may_have_cached() && kernel_.inodes.contains(inode) &&
       !kernel_.handles.is_open(inode) && !is_discarding(inode)) {
@@ -131,25 +133,41 @@ Task<bool> PageCache::invalidate_in_rounds(fs::InodeNumber inode, std::vector<Ra
   const TimePoint began = kernel_.now();
   PageGate& gate = gates_[inode];
   ++kernel_.statistics.page_drops;
+  if (is_revoke && ranges.front() == Range()) co_await write_back_in_batches(inode);
   bool is_known = false;
   for (std::uint32_t round = 0; !ranges.empty() && !connection.has_ended(); ++round) {
     ++kernel_.statistics.page_rounds;
     is_known = co_await invalidate(inode, std::move(ranges), /*unblocks=*/true);
     if (round == 0) {
-      connection.drain_waiting();
+      co_await connection.drain_waiting();
       gates_.answer(inode, gate.seen_writes());
     }
     co_await gates_.wait_for_replies(inode);
     // A reader that was answered and has lost its page again sends a new READ at once. The pause
     // lets that READ arrive. Its page is then locked and empty, and needs no further round.
     if (round >= rounds_without_pause) co_await connection.pause(began);
-    connection.drain_waiting();
+    co_await connection.drain_waiting();
     if (!is_revoke) co_await wait_for_revoke(inode);
     ranges = gate.next_round();
   }
   Duration& longest = kernel_.statistics.longest_drop;
   longest = std::max(longest, kernel_.now() - began);
   co_return is_known;
+}
+
+// An invalidation writes each dirty page back by a request of its own, and waits for the reply. So
+// the kernel is first asked to send them as msync(2) does. If that fails, it only costs time.
+//
+// Without `waits_for_write_back` the invalidation would pass a page whose WRITE a kept truncation
+// holds back, and the lock would leave without that page.
+Task<void> PageCache::write_back_in_batches(fs::InodeNumber inode) {
+  if (!kernel_.options.waits_for_write_back || !may_have_dirty_pages(inode) ||
+      gates_[inode].cached_bytes() < batched_bytes_min) {
+    co_return;
+  }
+  const std::shared_ptr<BlockingCall> call = co_await sizes_.reloader().write_back(inode);
+  while (call && !call->is_done() && !kernel_.connection.has_ended()) co_await unblock(inode, call);
+  co_await kernel_.connection.drain_waiting();
 }
 
 std::shared_ptr<BlockingCall> PageCache::start_invalidation(fs::InodeNumber inode,
@@ -197,7 +215,7 @@ Task<void> PageCache::unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCal
   for (TimePoint answered = began; !call->is_done() && !connection.has_ended();) {
     co_await connection.pause(answered, &call->ended());
     if (call->is_done()) break;
-    connection.drain_waiting();
+    co_await connection.drain_waiting();
     if (kernel_.now() - began > cache_timeout_max && !std::exchange(is_reported, true)) {
       kernel_.report_slow(inode, absl::StrCat("pages (", gates_[inode].description(), ")"));
     }
@@ -347,7 +365,7 @@ Task<bool> PageCache::invalidate_own(fs::InodeNumber inode,
     const std::shared_ptr<BlockingCall> call = start_invalidation(inode, pages);
     for (const TimePoint began = kernel_.now(); !call->is_done();) {
       co_await connection.pause(began, &call->ended());
-      connection.drain_waiting();
+      co_await connection.drain_waiting();
       // If the thread is asleep, the page is locked, and mostly there is no need to wait. Either
       // the WRITE itself has locked it, and then it is not up to date. Or an unanswered READ has,
       // which will see the WRITE's bytes. Only a READ that was answered already has to be waited

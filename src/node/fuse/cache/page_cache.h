@@ -96,6 +96,7 @@ class PageCache {
   // `is_revoke`: the file's lock is being revoked, and is still held. It is false for discard().
   Task<bool> drop(fs::InodeNumber inode, mount::Invalidation what, bool is_revoke);
   Task<bool> invalidate_in_rounds(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoke);
+  Task<void> write_back_in_batches(fs::InodeNumber inode);
   // Returns false if the kernel does not have the inode. With `unblocks`, it answers the kept
   // requests that block the invalidation.
   Task<bool> invalidate(fs::InodeNumber inode, std::vector<Range> ranges, bool unblocks);

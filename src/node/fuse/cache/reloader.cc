@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cerrno>
 
+#include "node/fuse/events/ghosts.h"
 #include "node/fuse/protocol/encode.h"
 #include "node/fuse/timeouts.h"
 
@@ -52,7 +53,7 @@ std::shared_ptr<Reloader::Reload> Reloader::start(fs::InodeNumber inode, ReloadB
   const std::shared_ptr<Reload> reload = reloads_.emplace_back(std::make_shared<Reload>());
   reload->inode = inode;
   reload->by = by;
-  if ((by == ReloadBy::barrier ? best_way_to(inode) : by) == ReloadBy::getattr) {
+  if ((reload->leaves_attributes() ? best_way_to(inode) : by) == ReloadBy::getattr) {
     reload->route = kernel_.route_to(inode);
   }
   reload->call = kernel_.connection.threads().start(
@@ -68,8 +69,8 @@ Task<void> Reloader::wait_for(std::shared_ptr<Reload> reload) {
   const bool is_directory = kernel_.inodes.is_directory(reload->inode);
   for (const TimePoint began = kernel_.now(); !connection.has_ended();) {
     co_await connection.pause(began, &reload->call->ended());
-    connection.drain_waiting();
-    if (reload->call->is_done() || reload->progress.has_result) break;
+    co_await connection.drain_waiting();
+    if (reload->call->is_done() || reload->progress.has_result || reload->is_opened) break;
     if (reload->is_being_answered || (is_directory && reload->is_looked_up)) continue;
     if (reload->by == ReloadBy::barrier && reload->progress.has_file) {
       if (reload->call->blocked_for(kernel_.now()) > Duration()) break;
@@ -121,6 +122,12 @@ Task<void> Reloader::pass_barrier(fs::InodeNumber inode) {
   if (!awaits_barrier(inode)) co_await wait_for(start(inode, ReloadBy::barrier));
 }
 
+Task<std::shared_ptr<BlockingCall>> Reloader::write_back(fs::InodeNumber inode) {
+  const std::shared_ptr<Reload> reload = start(inode, ReloadBy::write_back);
+  co_await wait_for(reload);
+  co_return reload->is_opened ? reload->call : nullptr;
+}
+
 // The kernel may evict a dentry that is not in use, so this is repeated after stall_max.
 void Reloader::prepare() {
   if (kernel_.options.opens_by_handle || kernel_.is_leaving || kernel_.now() < prepared_until_)
@@ -132,7 +139,7 @@ void Reloader::prepare() {
 template <class Is>
 bool Reloader::any(fs::InodeNumber inode, Is is) const {
   return std::ranges::any_of(reloads_, [&](const auto& one) {
-    return one->inode == inode && one->by != ReloadBy::barrier && is(*one);
+    return one->inode == inode && !one->leaves_attributes() && is(*one);
   });
 }
 
@@ -200,7 +207,8 @@ Task<void> Reloader::answer(Request request) {
   const bool is_private = request.inode == private_directory;
   const bool is_lookup = request.opcode == FUSE_LOOKUP;
   const bool asks_for_file =
-      reload->route ? request.opcode == FUSE_GETATTR && reload->progress.has_file
+      reload->route ? request.opcode == FUSE_GETATTR && reload->progress.has_file &&
+                          reload->by != ReloadBy::write_back
                     : request.opcode == (reload->is_looked_up ? FUSE_SETATTR : FUSE_LOOKUP);
   if (request.opcode == FUSE_GETATTR && is_private) {
     replies.with(request, encode_attributes(directory_, {}));
@@ -210,6 +218,9 @@ Task<void> Reloader::answer(Request request) {
     kernel_.passed_barrier(reload->inode);
     on_barrier_(reload->inode);
     replies.failed(request, EAGAIN);
+  } else if (request.opcode == FUSE_OPEN && reload->is_wanted) {
+    reload->is_opened = true;
+    replies.with(request, events::echo_open);
   } else if (asks_for_file && reload->is_wanted) {
     co_await answer_with_file(request, reload);
   } else if (asks_for_file || !answer_on_route(request, *reload)) {

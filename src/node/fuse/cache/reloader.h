@@ -59,6 +59,10 @@ class Reloader {
   // it has. If another caller holds that lock, this returns early, and the thread stays queued.
   Task<void> pass_barrier(fs::InodeNumber inode);
   bool awaits_barrier(fs::InodeNumber inode) const;
+  // Has a thread make the kernel write the file's dirty pages back, many in each request. Returns
+  // the thread's call if it has opened the file, and else null, in which case it writes nothing.
+  // The call may sleep on a locked page. Requires: the file's lock stays held.
+  Task<std::shared_ptr<BlockingCall>> write_back(fs::InodeNumber inode);
   // Whether the last reload has failed before it reached its inode.
   bool is_failing() const { return is_failing_; }
   // Makes the kernel cache the dentry of the private directory, if files have to be reloaded by
@@ -99,6 +103,9 @@ class Reloader {
     // answered the thread with the file. `is_being_answered`: it is fetching the attributes for
     // that.
     bool is_wanted = true, is_looked_up = false, is_being_answered = false;
+    bool is_opened = false;
+
+    bool leaves_attributes() const { return by == ReloadBy::barrier || by == ReloadBy::write_back; }
   };
 
   template <class Is>

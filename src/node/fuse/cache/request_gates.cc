@@ -114,7 +114,7 @@ Task<void> RequestGates::wait_for_replies(fs::InodeNumber inode) {
     const bool has_ended =
         co_await kernel_.connection.poll(std::min(grace, reader_timeout), is_done, &replied_);
     if (has_ended) break;
-    kernel_.connection.drain_waiting();
+    co_await kernel_.connection.drain_waiting();
     if (!is_executing(inode)) answer(inode, gates_[inode].blocked());
     if (kernel_.now() - began > cache_timeout_max && !std::exchange(is_reported, true)) {
       kernel_.report_slow(inode, absl::StrCat("replies (", gates_[inode].description(), ")"));

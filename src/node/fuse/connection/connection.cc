@@ -1,5 +1,6 @@
 #include "node/fuse/connection/connection.h"
 
+#include <absl/strings/str_cat.h>
 #include <fcntl.h>
 #include <sys/epoll.h>
 #include <sys/stat.h>
@@ -24,6 +25,7 @@ constexpr int nested_drains_max = 8;
 // A batch ends after either of these, so that the executor's other work gets its turn.
 constexpr std::size_t batch_requests_max = 64;
 constexpr Duration batch_time_max = 250us;
+constexpr Duration drain_time_max = 50ms, drain_pause = 1ms;  // of drain_waiting()
 
 // Fills in the members that only requests about a handle have.
 void describe_handle(Request& request, Arguments arguments) {
@@ -170,38 +172,60 @@ bool Connection::drain() {
 }
 
 // A caller that is answered may be back at once, and with many of them the device is never empty.
-// So this ends after as many requests as can have been there. No lease is renewed meanwhile.
-void Connection::drain_waiting() {
-  for (const std::uint64_t before = requests_; requests_ - before < batch_requests_max;) {
-    if (!drain()) return;
-  }
-  const std::uint64_t left = device_->unanswered().value_or(batch_requests_max);
-  for (const std::uint64_t before = requests_; requests_ - before < left;) {
-    if (!drain()) return;
+// So this ends after as many requests as can have been there. Those can be gigabytes of WRITEs, so
+// all who drain share one allowance of time, after which the executor's other work gets its turn.
+Task<void> Connection::drain_waiting() {
+  for (const bool is_first : {true, false}) {
+    const std::uint64_t count =
+        is_first ? batch_requests_max : device_->unanswered().value_or(batch_requests_max);
+    for (const std::uint64_t before = requests_; requests_ - before < count;) {
+      while (drained_for_ > drain_time_max) {
+        const std::uint64_t turn = drain_turn_;
+        co_await sleep_until(executor_, now() + drain_pause);
+        if (turn != drain_turn_) continue;
+        ++drain_turn_;
+        drained_for_ = {};
+      }
+      const TimePoint began = now();
+      const bool had_any = drain();
+      drained_for_ = had_any ? drained_for_ + (now() - began) : Duration();
+      if (!had_any) co_return;
+    }
   }
 }
 
-// Shortens a direct WRITE to one page if its user holds too much memory already (HeldData). Other
-// WRITEs are left alone, because their bytes are in the page cache, which the kernel bounds.
-// Nothing is shortened under FUSE_ASYNC_DIO, where the kernel would turn a short write into EIO.
-void Connection::cut_unless_room(MutableByteView& request, SharedBytes& data) {
-  auto header = load<fuse_in_header>(request.data());
-  auto in = load<fuse_write_in>(request.data() + sizeof header);
-  if ((in.write_flags & FUSE_WRITE_LOCKOWNER) == 0) return;
-  if ((device_->init().flags & FUSE_ASYNC_DIO) != 0) return;
-  if (held_data_.has_room_to_write(header.uid, data.size())) return;
-  request = request.first(request.size() - data.size() + page_size);
-  data = SharedBytes::copy_of(data.view().first(page_size));
-  header.len = static_cast<std::uint32_t>(request.size());
-  in.size = static_cast<std::uint32_t>(page_size);
-  store(request.data(), header);
-  store(request.data() + sizeof header, in);
+// Returns false if the request is a direct READ or WRITE that must be refused (HeldData). Otherwise
+// it may move the `data` of a WRITE to the spill file. Other WRITEs are left alone, because their
+// bytes are in the page cache, which the kernel bounds.
+bool Connection::make_room(const Request& request, Arguments arguments, SharedBytes& data) {
+  const bool is_write = request.opcode == FUSE_WRITE;
+  if (!is_direct(request.opcode, arguments)) return true;
+  SpillFile& spill = replies_.spill();
+  const std::uint32_t uid = request.caller.uid;
+  const auto refuse = [&](const std::string& why) {
+    log_.warn(now(), [&] { return absl::StrCat("a call of user ", uid, " is refused: ", why); });
+    return false;
+  };
+  const bool appends = is_write && (arguments.get<fuse_write_in>().flags & O_APPEND) != 0;
+  if (!spill.contains(request.unique)) {
+    if (!held_data_.has_room_for_request(uid))
+      return refuse("too many reads and writes are queued");
+    if (!is_write || data.size() <= page_size) return true;
+    // The parts of an append wait for each other, so none may hold memory that the first needs.
+    const bool must_follow = appends && spill.has_append_to(raw(request.inode));
+    if (!must_follow && held_data_.has_room_to_write(uid, data.size())) return true;
+    const Status spilled = spill.put(request.unique, data.view());
+    if (!spilled) return refuse("its data cannot wait in " + spilled.error().message());
+    data = {};
+  }
+  if (appends) spill.mark_as_append(request.unique, raw(request.inode));
+  return true;
 }
 
 void Connection::handle(MutableByteView bytes) {
   SharedBytes data = write_buffer_.take(bytes);
-  if (data.size() > page_size) cut_unless_room(bytes, data);
-  Arguments arguments(bytes.first(bytes.size() - data.size()), &data);
+  bytes = bytes.first(bytes.size() - data.size());
+  Arguments arguments(bytes, &data);
   auto header = arguments.get<fuse_in_header>();
   if (!arguments.ok()) return log_error("the kernel has sent a request without a header");
   const os::RealExecutor::Step step(executor_, stats::operation_name(operation_of(header.opcode)));
@@ -224,13 +248,14 @@ void Connection::handle(MutableByteView bytes) {
   describe_handle(request, arguments);
   if (needs_reply(header.opcode)) {
     ++requests_;
-    replies_.expect(request, bytes.first(bytes.size() - data.size()));
+    replies_.expect(request, bytes);
   }
   if (header.opcode == FUSE_LOOKUP && !is_whole_name(arguments)) {
     return replies_.failed(request, ENOENT);  // The kernel then looks the name up afresh.
   }
+  request.is_refused = !make_room(request, arguments, data);
   listener_.on_request(std::move(request), arguments);
-  replies_.describe(header.unique, bytes.first(bytes.size() - data.size()), data);
+  replies_.describe(header.unique, bytes, data);
 }
 
 Task<void> Connection::pause(TimePoint since, Event* event) {

@@ -57,8 +57,8 @@ class Connection {
 
   // Handles a batch of requests. Returns whether there was any.
   bool drain();
-  // Handles every request that is waiting in the device now.
-  void drain_waiting();
+  // Handles every request that is waiting in the device now. It suspends only in a flood.
+  Task<void> drain_waiting();
 
   // Sleeps once between two looks of a polling loop. `since` is when the loop last saw progress;
   // the longer ago that is, the longer is the sleep. It ends early when `event` is notified.
@@ -93,7 +93,7 @@ class Connection {
 
  private:
   void handle(MutableByteView bytes);
-  void cut_unless_room(MutableByteView& request, SharedBytes& data);
+  bool make_room(const Request& request, Arguments arguments, SharedBytes& data);
   void end();
   void watch();
 
@@ -103,11 +103,16 @@ class Connection {
   ThreadPool threads_, reply_threads_;
   Replies replies_;
   HeldData held_data_{executor_};
+  ThrottledLog log_;
   Listener listener_;
   bool is_served_ = false, polls_ = false, has_ended_ = false, is_frozen_ = false;
   bool is_purging_ = false;  // purge_and_close() runs, and keeps the connection frozen.
   Event thawed_{executor_};
   int nested_drains_ = 0;
+  // How long drain_waiting() has worked since the device was empty, or since its last pause, and
+  // how often it has paused.
+  Duration drained_for_{};
+  std::uint64_t drain_turn_ = 0;
   std::vector<Bytes> spare_buffers_;
   WriteBuffer write_buffer_;
   std::uint64_t requests_ = 0;  // without FORGETs and INTERRUPTs, which overtake the others

@@ -17,9 +17,16 @@ bool HeldData::has_room_to_write(std::uint32_t uid, std::uint64_t bytes) const {
   return own <= (written_ + bytes <= written_max ? written_by_user_max : written_min);
 }
 
+bool HeldData::has_room_for_request(std::uint32_t uid) const {
+  const auto user = users_.find(uid);
+  return user == users_.end() ||
+         user->second.requests < (requests_ < requests_max ? requests_of_user_max : requests_min);
+}
+
 HeldData::User& HeldData::add_request(std::uint32_t uid) {
   User& user = users_.try_emplace(uid, executor_).first->second;
   ++user.requests;
+  ++requests_;
   return user;
 }
 
@@ -27,6 +34,13 @@ HeldData::Share HeldData::hold_written(std::uint32_t uid, std::uint64_t bytes) {
   add_request(uid).written += bytes;
   written_ += bytes;
   return {*this, uid, 0, bytes};
+}
+
+Task<HeldData::Share> HeldData::wait_to_write(std::uint32_t uid, std::uint64_t bytes) {
+  const Share counted = hold_written(uid, 0);
+  const Mutex::Guard is_first = co_await users_.at(uid).waiting.lock();
+  while (!has_room_to_write(uid, bytes)) co_await given_back_.next();
+  co_return hold_written(uid, bytes);
 }
 
 Task<HeldData::Share> HeldData::hold_read(std::uint32_t uid, std::uint64_t bytes) {
@@ -45,6 +59,8 @@ void HeldData::give_back(std::uint32_t uid, std::uint64_t read, std::uint64_t wr
   user.readable.release(read);
   user.written -= written;
   written_ -= written;
+  --requests_;
+  if (written > 0) given_back_.notify_all();
   if (--user.requests == 0 && users_.size() > idle_users_max) users_.erase(uid);
 }
 

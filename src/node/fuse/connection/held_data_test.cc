@@ -51,5 +51,29 @@ TEST(HeldData, OnlyTheUserWhoHasTooManyReadsWaits) {
   EXPECT_EQ(tasks.running(), 0u);
 }
 
+Task<void> write_one(HeldData* held, std::uint32_t uid, std::list<HeldData::Share>* shares) {
+  HeldData::Share share = co_await held->wait_to_write(uid, request_size);
+  shares->push_back(std::move(share));
+}
+
+TEST(HeldData, EachWriteThatEndsAdmitsOneThatWaitsAndTheirNumberIsBounded) {
+  os::RealExecutor executor;
+  HeldData held(executor);
+  std::list<HeldData::Share> shares;
+  TaskScope tasks;
+  write_all(held, 1, shares);
+  while (held.has_room_for_request(1)) tasks.spawn(write_one(&held, 1, &shares));
+  const std::size_t waiting = tasks.running();
+  EXPECT_EQ(shares.size() + waiting, HeldData::requests_of_user_max);
+  EXPECT_TRUE(held.has_room_for_request(2));
+  for (std::size_t ended = 1; ended <= waiting; ++ended) {
+    shares.pop_front();
+    for (int turn = 0; turn < 4; ++turn) {
+      executor.run_until_done(sleep_until(executor, executor.now()));
+    }
+    ASSERT_EQ(tasks.running(), waiting - ended);
+  }
+}
+
 }  // namespace
 }  // namespace plumeria::fuse

@@ -10,6 +10,7 @@
 
 #include "node/fuse/protocol/call_kinds.h"
 #include "node/fuse/protocol/errno.h"
+#include "runtime/base/buffer_pool.h"
 #include "runtime/base/log/log.h"
 #include "runtime/base/number.h"
 
@@ -138,6 +139,7 @@ void Replies::finish(std::uint64_t unique, int error, ByteView body) {
   meters_.calls.finished(call_of(found->second), now(), outcome_of(error), bytes);
   ++sent_;
   unanswered_.erase(found);
+  spill_.erase(unique);
 }
 
 bool Replies::has_name_request_since(TimePoint then, const std::set<std::uint64_t>& except) const {
@@ -163,11 +165,17 @@ const Replies::Unanswered* Replies::find_killable(std::uint64_t unique) const {
 }
 
 void Replies::kill(std::uint64_t unique) {
-  CHECK(find_killable(unique) != nullptr);
-  const int error = errno_for_killed(find_killable(unique)->opcode);
+  const Unanswered* const request = find_killable(unique);
+  CHECK(request != nullptr);
+  const int error = errno_for_killed(request->opcode);
+  const bool may_block = request->opcode == FUSE_READ && is_direct(FUSE_READ, request->arguments());
   finish(unique, EINTR, {});
   killed_.insert(unique);
-  write_reply(device_, unique, error, {});
+  if (may_block) {
+    write_in_pool(unique, error, {});
+  } else {
+    write_reply(device_, unique, error, {});
+  }
 }
 
 bool Replies::may_take_effect(std::uint64_t unique) {
@@ -233,16 +241,22 @@ void Replies::status(const Request& request, const Status& status) {
   }
 }
 
-void Replies::send_from_pool(const Request& request, Result<Bytes> bytes) {
-  if (is_killed(request.unique)) return done(request);
-  const int error = bytes ? 0 : errno_for(request, bytes.error());
-  finish(request.unique, error, bytes ? ByteView(*bytes) : ByteView());
-  if (error != 0) ++errors_;
-  threads_.start([&device = device_, unique = request.unique, error,
-                  body = std::move(bytes).value_or(Bytes())] {
-    return write_reply(device, unique, error, body);
-  });
+std::shared_ptr<BlockingCall> Replies::write_in_pool(std::uint64_t unique, int error,
+                                                     SharedBytes body) {
   executor_.expect_work();
+  return threads_.start([&device = device_, unique, error, body = std::move(body)] {
+    return write_reply(device, unique, error, body.view());
+  });
+}
+
+Task<void> Replies::send_from_pool(const Request& request, Result<Bytes> bytes) {
+  if (is_killed(request.unique)) co_return done(request);
+  const int error = bytes ? 0 : errno_for(request, bytes.error());
+  // This copy lives longest, so that the buffer is reused by this thread.
+  const SharedBytes body = share_and_recycle(std::move(bytes).value_or(Bytes()));
+  finish(request.unique, error, body.view());
+  if (error != 0) ++errors_;
+  (void)co_await ThreadPool::finish(write_in_pool(request.unique, error, body));
 }
 
 }  // namespace plumeria::fuse

@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "node/fuse/connection/device.h"
+#include "node/fuse/connection/spill_file.h"
 #include "node/fuse/connection/thread_pool.h"
 #include "node/fuse/protocol/request.h"
 #include "node/fuse/watchdog/cache_register.h"
@@ -87,7 +88,10 @@ class Replies {
   void interrupted(std::uint64_t unique);
   bool is_interrupted(std::uint64_t unique) const;  // also true once it is killed
   const absl::flat_hash_map<std::uint64_t, Unanswered>& unanswered() const { return unanswered_; }
-  // For a take-over: those requests as the kernel has sent them, with their INTERRUPTs.
+  // The data of a WRITE stay there until it is answered.
+  SpillFile& spill() { return spill_; }
+  // For a take-over: those requests as the kernel has sent them, with their INTERRUPTs, but without
+  // the data that are in spill().
   std::vector<Bytes> save() const;
   // For a take-over: leaves all unanswered requests to the successor. For their handlers in this
   // daemon they count as killed.
@@ -129,8 +133,8 @@ class Replies {
   void failed(const Request& request, const Error& error);
   void status(const Request& request, const Status& status);
   // For a direct READ whose reply may block until other requests are answered
-  // (docs/design/kernel.md, "Direct handles"): another thread sends it.
-  void send_from_pool(const Request& request, Result<Bytes> bytes);
+  // (docs/design/kernel.md, "Direct handles"): another thread sends it. Returns when it has.
+  Task<void> send_from_pool(const Request& request, Result<Bytes> bytes);
 
   std::uint64_t sent() const { return sent_; }
   std::uint64_t errors() const { return errors_; }
@@ -139,6 +143,7 @@ class Replies {
 
  private:
   void finish(std::uint64_t unique, int error, ByteView body);
+  std::shared_ptr<BlockingCall> write_in_pool(std::uint64_t unique, int error, SharedBytes body);
   CacheRegister::Asked for_register(const Request& request) const;
   int transmit(const Request& request, int error, ByteView body);
   int errno_for(const Request& request, const Error& error);
@@ -151,6 +156,7 @@ class Replies {
   Filter filter_;
   absl::flat_hash_map<std::uint64_t, Unanswered> unanswered_;  // by Request::unique
   absl::flat_hash_set<std::uint64_t> killed_;
+  SpillFile spill_;
   std::uint64_t sent_ = 0, errors_ = 0;
   ThrottledLog log_;
   stats::Meters meters_;

@@ -46,11 +46,12 @@ os::FileDescriptor open_by_handle(const os::FileDescriptor& mount, const Route& 
 
 // The request by which a reload (fuse/cache/reloader.h) gives the kernel an inode's attributes.
 enum class ReloadBy : std::uint8_t {
-  lookup,   // A LOOKUP. Writers are not kept out while the kernel takes its attributes.
-  getattr,  // A GETATTR. Writers are not kept out either.
-  setattr,  // A SETATTR that changes nothing. The kernel first waits until nobody is writing.
-  peek,     // None. The thread only reads the attributes that the kernel has.
-  barrier,  // A SETATTR that the daemon refuses. It only shows that the inode could be locked.
+  lookup,      // A LOOKUP. Writers are not kept out while the kernel takes its attributes.
+  getattr,     // A GETATTR. Writers are not kept out either.
+  setattr,     // A SETATTR that changes nothing. The kernel first waits until nobody is writing.
+  peek,        // None. The thread only reads the attributes that the kernel has.
+  barrier,     // A SETATTR that the daemon refuses. It only shows that the inode could be locked.
+  write_back,  // None. The thread opens the file, and has the kernel send its dirty pages.
 };
 
 // What the thread of a reload tells the executor's thread.

@@ -154,12 +154,9 @@ Task<void> EchoGate::answer(Request& request, Arguments arguments, const EchoCal
     case FUSE_GETXATTR:
       replies_.failed(request, ENODATA);
       break;
-    case FUSE_OPEN: {
-      // With these flags the kernel leaves the file's pages alone, and sends no FLUSH.
-      const fuse_open_out out{echo_handle, FOPEN_KEEP_CACHE | FOPEN_NOFLUSH | FOPEN_DIRECT_IO};
-      replies_.with(request, out);
+    case FUSE_OPEN:
+      replies_.with(request, echo_open);
       break;
-    }
     case FUSE_REMOVEXATTR:
       replies_.done(request);
       break;

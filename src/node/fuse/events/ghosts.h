@@ -5,6 +5,7 @@
 #include <cstdint>
 
 #include "node/fuse/mounting/outer_root.h"
+#include "node/fuse/protocol/wire.h"
 
 namespace plumeria::fuse::events {
 
@@ -15,7 +16,9 @@ constexpr bool is_ghost(std::uint64_t node) {
   return node >= first_ghost && node != inner_root_node;
 }
 
-// The handle of every OPEN by an echo.
+// The handle of every OPEN by an echo, or by another thread of the daemon, and the reply to it.
+// With these flags the kernel leaves the file's pages alone, and sends no FLUSH.
 constexpr std::uint64_t echo_handle = UINT64_MAX;
+constexpr fuse_open_out echo_open{echo_handle, FOPEN_KEEP_CACHE | FOPEN_NOFLUSH | FOPEN_DIRECT_IO};
 
 }  // namespace plumeria::fuse::events

@@ -1,5 +1,7 @@
 #include "node/fuse/handlers/attribute_requests.h"
 
+#include <absl/strings/str_cat.h>
+
 #include <cerrno>
 
 #include "node/fuse/connection/thread_state.h"
@@ -123,7 +125,7 @@ Task<void> AttributeRequests::correct(Request request, fs::InodeNumber inode) {
   Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
   const Found found = co_await get_corrected(turn);
   if (found && covers(found->pins, inode) && cache_.sizes.is_exact(inode, found->value.size)) {
-    cache_.sizes.is_up_to_date(inode);
+    cache_.sizes.is_up_to_date(request, inode);
   }
 }
 
@@ -160,7 +162,7 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
 
     const bool is_covered = covers(found->pins, inode);
     const bool is_exact = cache_.sizes.is_exact(inode, attributes.size);
-    if (is_exact && is_covered) cache_.sizes.is_up_to_date(inode);
+    if (is_exact && is_covered) cache_.sizes.is_up_to_date(request, inode);
     if (cache_.must_be_ignored(attributes)) kernel_.invalidate_attributes(inode);
     // If the permissions still differ, their correction has failed, and only this reply can bring
     // them. Should the kernel ignore it, the caller would be checked against the former ones. In
@@ -185,42 +187,55 @@ Task<void> AttributeRequests::getattr_in_snapshots(Request request) {
 }
 
 void AttributeRequests::direct_write_failed(const Request& request, const fuse_write_in& in) {
-  const TimePoint now = kernel_.now();
-  std::erase_if(failed_writes_,
-                [now](const auto& entry) { return now - entry.second.when > history_timeout; });
-  failed_writes_[request.thread] = {in.fh, now};
+  failed_writes_.add(in.fh, request.thread);
 }
 
 // A thread's next request shows that the kernel is not going to undo its failed write. A WRITE does
-// not show that, because it may be another part of the same asynchronous write.
+// not show that, because it may be another part of the same call, and a READ may be for its buffer.
 void AttributeRequests::heard_from(const Request& request) {
-  if (request.thread != 0 && request.opcode != FUSE_WRITE && request.opcode != FUSE_SETATTR) {
-    failed_writes_.erase(request.thread);
+  const std::uint32_t opcode = request.opcode;
+  if (opcode == FUSE_RELEASE) failed_writes_.remove_handle(raw(request.handle));
+  if (opcode != FUSE_WRITE && opcode != FUSE_READ && opcode != FUSE_SETATTR) {
+    failed_writes_.remove_thread(request.thread);
   }
 }
 
-// Whether this SETATTR looks like the kernel's undoing of a failed direct write. The request is the
-// same as for ftruncate(2). truncate() leaves it out only where it could do harm, which is if
-// another mount may have made the file longer than the kernel knows.
-bool AttributeRequests::undoes_failed_write(const Request& request, const fuse_setattr_in& in) {
-  const auto failed = failed_writes_.find(request.thread);
-  return failed != failed_writes_.end() && (in.valid & FATTR_FH) != 0 &&
-         in.fh == failed->second.handle && kernel_.now() - failed->second.when <= history_timeout &&
-         cache_.sizes.may_be_believed(request.inode, in.size);
+// Whether this SETATTR may be the kernel's undoing of a failed direct write, which is the same
+// request as for ftruncate(2).
+bool AttributeRequests::may_undo_write(const Request& request, const fuse_setattr_in& in) {
+  if ((in.valid & FATTR_FH) == 0 || (in.valid & FATTR_SIZE) == 0) return false;
+  return failed_writes_.remove_handle(in.fh) &&
+         (in.size == 0 || cache_.sizes.may_be_more(request.inode, in.size - 1));
 }
 
+// An undo would cut off what other mounts have written. So if one may have used the file, the
+// truncation is not made, and fails unless the file has that size already. The kernel ignores that
+// error, and a caller of ftruncate(2) can try again.
 Task<AttributeRequests::Found> AttributeRequests::truncate(Turn& turn, Request request,
-                                                           fs::Changes changes, bool undoes_write) {
-  cache_.pages.new_files().forget(request.inode);
+                                                           fs::Changes changes, bool may_undo) {
+  const fs::InodeNumber inode = request.inode;
+  cache_.pages.new_files().forget(inode);
+  bool is_left_out = false;
   const auto call = [&](fs::Access access) {
-    if (undoes_write && cache_.sizes.may_be_outdated(request.inode)) {
-      return access == fs::Access::under_revoke
-                 ? operations_.getattr_under_revoke(request.inode)
-                 : operations_.getattr_unless_revoked(request.inode, lock::Mode::exclusive);
-    }
-    return operations_.setattr(request.inode, changes, request.caller, access);
+    is_left_out = may_undo && cache_.sizes.may_be_outdated(inode);
+    if (!is_left_out) return operations_.setattr(inode, changes, request.caller, access);
+    return access == fs::Access::under_revoke
+               ? operations_.getattr_under_revoke(inode)
+               : operations_.getattr_unless_revoked(inode, lock::Mode::exclusive);
   };
-  co_return co_await turn.run(call);
+  if (may_undo) {
+    cache_.sizes.size_replied(inode,
+                              *changes.size);  // The parts that succeeded have not raised it.
+    cache_.sizes.begin_possible_undo(request);
+  }
+  Found done = co_await turn.run(call);
+  cache_.sizes.end_possible_undo(request);
+  if (!is_left_out || !done || done->value.size == *changes.size) co_return done;
+  co_return fail_because(
+      Errc::io,
+      absl::StrCat(
+          "inode ", raw(inode),
+          " is not truncated after a failed write, because another mount may have written to it"));
 }
 
 Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
@@ -234,7 +249,7 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   if (changes.kill_suid) identify(request.caller);
   if (changes.kill_suid && request.caller.uid != 0)
     request.caller.groups = groups_of(request.thread);
-  const bool undoes_write = undoes_failed_write(request, in);
+  const bool may_undo = may_undo_write(request, in);
   Turn turn(cache_.gates, inode, {request.unique, DataKind::truncate, {in.size, Range::no_end}});
   // Dirty pages of mappings are written back first. Their stores came before this call, but a later
   // write-back would overwrite the time that is set now.
@@ -242,7 +257,7 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
     co_await cache_.pages.flush(inode, Range());
   }
   Task<Found> call = changes.size
-                         ? truncate(turn, request, changes, undoes_write)
+                         ? truncate(turn, request, changes, may_undo)
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
   Found done = co_await call;
   co_await reply_to_setattr(turn, std::move(request), std::move(done), changes.size.has_value());
@@ -260,14 +275,13 @@ Task<void> AttributeRequests::reply_to_setattr(Turn& turn, Request request, Foun
   if (would_mislead_reader(done)) {
     done = co_await wait_and_get_again(turn, lock::Mode::exclusive, std::move(done));
   }
-  failed_writes_.erase(request.thread);
   if (!done && !is_truncation) co_return co_await refuse(request, inode, done.error());
   if (!done) co_return replies_.failed(request, done.error());
   if (is_truncation) co_await cache_.sizes.wait_for_raises_beyond(inode, done->value.size);
   if (cache_.sizes.may_be_outdated(inode)) {
     co_await cache_.sizes.make_at_least(inode, done->value.size);
   }
-  if (covers(done->pins, inode)) cache_.sizes.is_up_to_date(inode);
+  if (covers(done->pins, inode)) cache_.sizes.is_up_to_date(request, inode);
   cache_.permissions.will_take(request, done->value);
   cache_.sizes.will_be(request, done->value);
   // The kernel takes these attributes even if they are invalidated before the caller runs again. So
@@ -276,14 +290,14 @@ Task<void> AttributeRequests::reply_to_setattr(Turn& turn, Request request, Foun
 }
 
 void AttributeRequests::save(SavedSession& saved) const {
-  for (const auto& [thread, write] : failed_writes_) {
-    saved.failed_writes.push_back({thread, write.handle, kernel_.now() - write.when});
+  for (const auto& [handle, thread] : failed_writes_.all()) {
+    saved.failed_writes.push_back({thread, handle});
   }
 }
 
 void AttributeRequests::restore(const SavedSession& saved) {
   for (const SavedFailedWrite& write : saved.failed_writes) {
-    failed_writes_[write.thread] = {write.handle, kernel_.now() - write.age};
+    failed_writes_.add(write.handle, write.thread);
   }
 }
 

@@ -6,8 +6,7 @@
 // The methods that take one send no reply. Threads and ownership are as in handler.h.
 #pragma once
 
-#include <map>
-
+#include "node/fuse/handlers/failed_writes.h"
 #include "node/fuse/handlers/handler.h"
 #include "node/fuse/takeover/saved_session.h"
 
@@ -56,8 +55,8 @@ class AttributeRequests : public Handler {
   // Records that a direct WRITE has failed. The kernel may try to undo it by a truncation to the
   // size that it knows, which must not remove what other mounts have appended.
   void direct_write_failed(const Request& request, const fuse_write_in& in);
-  // To be called when a request arrives. Unless it is a WRITE or a SETATTR, it shows that the
-  // kernel will not undo a failed WRITE of the same thread, so that record is dropped.
+  // To be called when a request arrives. Most show that the kernel will not undo a failed WRITE
+  // of the same thread, so that record is dropped.
   void heard_from(const Request& request);
 
   // For a take-over. The only state is the records of direct_write_failed().
@@ -65,18 +64,13 @@ class AttributeRequests : public Handler {
   void restore(const SavedSession& saved);
 
  private:
-  struct FailedWrite {
-    std::uint64_t handle = 0;
-    TimePoint when{};
-  };
-
   bool would_mislead_reader(const Found& found);
   Task<Found> wait_and_get_again(Turn& turn, lock::Mode mode, Found found);
-  bool undoes_failed_write(const Request& request, const fuse_setattr_in& in);
-  Task<Found> truncate(Turn& turn, Request request, fs::Changes changes, bool undoes_write);
+  bool may_undo_write(const Request& request, const fuse_setattr_in& in);
+  Task<Found> truncate(Turn& turn, Request request, fs::Changes changes, bool may_undo);
   Task<void> reply_to_setattr(Turn& turn, Request request, Found done, bool is_truncation);
 
-  std::map<std::uint32_t, FailedWrite> failed_writes_;  // by thread
+  FailedWrites failed_writes_;
 };
 
 }  // namespace plumeria::fuse

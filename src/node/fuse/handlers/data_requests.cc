@@ -9,6 +9,7 @@
 
 #include "node/fuse/connection/thread_state.h"
 #include "runtime/base/buffer_pool.h"
+#include "runtime/base/log/log.h"
 #include "runtime/base/testing/fault.h"
 
 namespace plumeria::fuse {
@@ -104,13 +105,18 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
 }
 
 Task<void> DataRequests::read(Request request, fuse_read_in in) {
+  if (request.is_refused) {
+    replies_.failed(request, ENOMEM);
+    return {};
+  }
   const bool needs_gate = !is_direct(in) && !is_in_snapshots(request.inode);
   return needs_gate ? read_pages(std::move(request), in) : read_directly(std::move(request), in);
 }
 
 // The thread that sends the reply to an asynchronous READ locks the pages of the caller's buffer.
-// If that buffer is a mapping of this mount, the holder of such a page may be waiting for another
-// reply. So the executor's thread must not send it then.
+// If that buffer is a mapping, the holder of such a page may be waiting for another reply, or for
+// another file system. A READ does not tell whether it is asynchronous. So the executor's thread
+// sends no reply for O_DIRECT, and none at all while this mount may have mapped pages.
 Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   const HeldData::Share held =
       co_await kernel_.connection.held_data().hold_read(request.caller.uid, in.size);
@@ -118,8 +124,8 @@ Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   bytes = unless_lost(request, in.fh, std::move(bytes));
   // The reader may conclude from these bytes that the file has grown, so the kernel must know too.
   if (bytes && cache_.sizes.may_have_grown(request.inode)) co_await follow_growth(request);
-  if (is_direct(in) && kernel_.handles.may_have_mapped_pages()) {
-    replies_.send_from_pool(request, std::move(bytes));
+  if (is_direct(in) && ((in.flags & O_DIRECT) != 0 || kernel_.handles.may_have_mapped_pages())) {
+    co_await replies_.send_from_pool(request, std::move(bytes));
   } else if (bytes) {
     replies_.send(request, bytes->data(), bytes->size());
     recycle(*std::move(bytes));
@@ -218,8 +224,64 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
 Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes bytes) {
   cache_.pages.written(request.inode);
   if (request.is_page) return write_pages_back(std::move(request), in, std::move(bytes));
+  if (is_direct(in) && appends(in)) return append(std::move(request), in, std::move(bytes));
+  return write_now(std::move(request), in, std::move(bytes));
+}
+
+// The kernel sends all parts of an asynchronous call at once, and each goes to the file's end. So
+// they take turns. A part that waits counts against its user's bounds like one that runs.
+Task<void> DataRequests::append(Request request, fuse_write_in in, SharedBytes bytes) {
+  const fs::InodeNumber inode = request.inode;
+  Mutex& order = appends_.try_emplace(inode, kernel_.connection.executor()).first->second;
+  {
+    std::optional<HeldData::Share> waiting =
+        kernel_.connection.held_data().hold_written(request.caller.uid, bytes.size());
+    const Mutex::Guard turn = co_await order.lock();
+    waiting.reset();
+    if (is_killed(request)) {
+      replies_.done(request);
+    } else {
+      co_await write_now(std::move(request), in, std::move(bytes));
+    }
+  }
+  if (!order.is_locked()) appends_.erase(inode);
+}
+
+Task<void> DataRequests::write_now(Request request, fuse_write_in in, SharedBytes bytes) {
+  if (request.is_refused) {
+    fail_write(request, in, ENOMEM);
+    return {};
+  }
+  if (replies_.spill().contains(request.unique)) return write_spilled(std::move(request), in);
   HeldData::Share held = kernel_.connection.held_data().hold_written(request.caller.uid, in.size);
   return write_for_caller(std::move(request), in, std::move(bytes), std::move(held));
+}
+
+// If a WRITE fails, the earlier ones of its call end at its offset. The upper bound of the kernel's
+// size includes that.
+std::uint64_t DataRequests::end_of_earlier_writes(fs::InodeNumber inode, const fuse_write_in& in) {
+  return in.offset > 0 && cache_.sizes.may_be_more(inode, in.offset - 1) ? in.offset : 0;
+}
+
+// For a direct WRITE that has not reached its gate.
+void DataRequests::fail_write(const Request& request, const fuse_write_in& in, int error) {
+  attributes_.direct_write_failed(request, in);
+  cache_.sizes.write_failed(request.inode, request.thread,
+                            end_of_earlier_writes(request.inode, in));
+  replies_.failed(request, error);
+}
+
+// It waits before its gate. No revoke needs it, because a direct WRITE has no page locked.
+Task<void> DataRequests::write_spilled(Request request, fuse_write_in in) {
+  HeldData::Share held =
+      co_await kernel_.connection.held_data().wait_to_write(request.caller.uid, in.size);
+  if (is_killed(request)) co_return replies_.done(request);
+  Result<SharedBytes> bytes = replies_.spill().get(request.unique);
+  if (!bytes) {
+    log_error(bytes.error().message());
+    co_return fail_write(request, in, EIO);
+  }
+  co_await write_for_caller(std::move(request), in, *std::move(bytes), std::move(held));
 }
 
 Task<void> DataRequests::write_pages_back(Request request, fuse_write_in in, SharedBytes bytes) {
@@ -316,9 +378,7 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   const fs::InodeNumber inode = request.inode;
   const DataKind kind = is_direct(in) ? DataKind::direct_write : DataKind::write;
   Turn turn(cache_.gates, inode, {request.unique, kind, Range::of(in.offset, in.size)});
-  // If this WRITE fails, the call's earlier ones end at its offset. The upper bound includes that.
-  const bool may_continue = in.offset > 0 && cache_.sizes.may_be_more(inode, in.offset - 1);
-  const std::uint64_t earlier_end = may_continue ? in.offset : 0;
+  const std::uint64_t earlier_end = end_of_earlier_writes(inode, in);
   cache_.sizes.is_settled(inode);
   // The bytes of a cached WRITE are in the kernel's pages already, so it cannot be killed.
   if (!is_direct(in)) (void)replies_.may_take_effect(request.unique);
@@ -354,9 +414,10 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
     if (is_direct(in)) attributes_.direct_write_failed(request, in);
     cache_.sizes.write_failed(inode, request.thread, earlier_end);
     const char* const why = "the system refuses the daemon a thread to invalidate written pages";
-    co_return replies_.failed(request, fail_because(Errc::io, why).value());
+    co_return replies_.failed(request, fail_because(Errc::io, why).error());
   }
   cache_.sizes.will_be_at_least(request, end);
+  if (is_direct(in)) cache_.attributes.written_directly(inode);
   replies_.with(request, fuse_write_out{.size = static_cast<std::uint32_t>(written->written)});
 }
 

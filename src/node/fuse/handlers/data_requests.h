@@ -2,6 +2,8 @@
 // "Revoking pages").
 #pragma once
 
+#include <map>
+
 #include "node/fuse/handlers/attribute_requests.h"
 #include "node/fuse/handlers/handler.h"
 #include "node/fuse/handlers/lock_requests.h"
@@ -35,6 +37,11 @@ class DataRequests : public Handler {
   Task<void> read_directly(Request request, fuse_read_in in);
   Task<void> follow_growth(Request request);
   Task<void> read_pages(Request request, fuse_read_in in);
+  std::uint64_t end_of_earlier_writes(fs::InodeNumber inode, const fuse_write_in& in);
+  void fail_write(const Request& request, const fuse_write_in& in, int error);
+  Task<void> append(Request request, fuse_write_in in, SharedBytes bytes);
+  Task<void> write_now(Request request, fuse_write_in in, SharedBytes bytes);
+  Task<void> write_spilled(Request request, fuse_write_in in);
   Task<void> write_pages_back(Request request, fuse_write_in in, SharedBytes bytes);
   Task<void> write_for_caller(Request request, fuse_write_in in, SharedBytes bytes,
                               HeldData::Share held);
@@ -49,6 +56,7 @@ class DataRequests : public Handler {
   AttributeRequests& attributes_;
   LockRequests& locks_;
   const mount::LockHolders& holders_;
+  std::map<fs::InodeNumber, Mutex> appends_;  // of the files that have direct appends under way
 };
 
 }  // namespace plumeria::fuse

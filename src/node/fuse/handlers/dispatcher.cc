@@ -54,7 +54,7 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
   Task<void> handler =
       node ? placeholders_.answer(request, *node) : handle_names(request, arguments);
   if (!arguments.ok()) {
-    return replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").value());
+    return replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").error());
   }
   handler = echo_gate_.after_echoes(request, std::move(handler));
   if (holds_back_ && holds_back_(request, unread)) {
@@ -184,7 +184,8 @@ Task<void> Dispatcher::handle_data(Request& request, Arguments& arguments) {
       return data_.read(request, arguments.get<fuse_read_in>());
     case FUSE_WRITE: {
       const auto in = arguments.get<fuse_write_in>();
-      return data_.write(request, in, arguments.data(in.size));
+      const bool is_spilled = replies_.spill().contains(request.unique);
+      return data_.write(request, in, is_spilled ? SharedBytes() : arguments.data(in.size));
     }
     case FUSE_FALLOCATE:
       return data_.fallocate(request, arguments.get<fuse_fallocate_in>());

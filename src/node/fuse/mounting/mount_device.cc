@@ -117,7 +117,6 @@ class MountAttempt {
     }
     device_.init = encode_init(in, kernel_keeps_locks_,
                                device_.syncfs_route == SyncfsRoute::init_flag, where_.wants_idmap);
-    // With FUSE_ASYNC_DIO, one thread can queue 65,535 requests of 1 MiB ahead of all other users.
     if (!where_.wants_async_dio) device_.init.flags &= ~std::uint32_t{FUSE_ASYNC_DIO};
     if (planted(Fault::fuse_writers_cached)) device_.init.flags2 &= ~direct_io_allow_mmap_2;
     const struct {
@@ -162,7 +161,7 @@ Error system_error(const std::string& what, int error) {
                     : error == ENOENT                 ? Errc::no_entry
                     : error == EBUSY                  ? Errc::busy
                                                       : Errc::io;
-  return fail_because(code, absl::StrCat(what, ": ", std::strerror(error))).value();
+  return fail_because(code, absl::StrCat(what, ": ", std::strerror(error))).error();
 }
 
 }  // namespace plumeria::fuse

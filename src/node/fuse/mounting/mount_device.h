@@ -21,7 +21,7 @@ struct MountPoint {
   // If the kernel cannot send SYNCFS, or has no idmapped FUSE mounts, these two are ignored.
   bool wants_syncfs = false;
   bool wants_idmap = false;
-  bool wants_async_dio = false;  // One thread may have many direct requests under way.
+  bool wants_async_dio = true;  // One thread may have many direct requests under way.
   // The mount table is to show the root "/", without which GLib refuses to move files to the trash.
   bool wants_plain_root = false;
   // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.

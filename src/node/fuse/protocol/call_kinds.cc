@@ -144,4 +144,10 @@ int errno_for_killed(std::uint32_t opcode) {
   return removes_name ? EIO : EINTR;
 }
 
+bool is_direct(std::uint32_t opcode, Arguments arguments) {
+  return opcode == FUSE_READ ? (arguments.get<fuse_read_in>().read_flags & FUSE_READ_LOCKOWNER) != 0
+                             : opcode == FUSE_WRITE && (arguments.get<fuse_write_in>().write_flags &
+                                                        FUSE_WRITE_LOCKOWNER) != 0;
+}
+
 }  // namespace plumeria::fuse

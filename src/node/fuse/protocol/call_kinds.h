@@ -29,4 +29,8 @@ bool makes_durable(std::uint32_t opcode);
 // The errno with which to answer a request whose caller is being killed.
 int errno_for_killed(std::uint32_t opcode);
 
+// Whether this is a READ or WRITE that bypasses the page cache. Only in those does the kernel name
+// the lock owner.
+bool is_direct(std::uint32_t opcode, Arguments arguments);
+
 }  // namespace plumeria::fuse

@@ -23,6 +23,7 @@ struct Request {
   std::uint64_t lock_owner = 0;  // of a FLUSH or a direct WRITE
   // Of a WRITE: it brings pages that a mapping has changed; it is durable when it is answered.
   bool is_page = false, is_durable = false;
+  bool is_refused = false;  // of a direct READ or WRITE for which the daemon has no room
 };
 
 // The bytes of a request behind its header, taken apart from the front without reading past their

@@ -36,9 +36,10 @@ bool asks_before_effect(const Replies::Unanswered& request) {
 }  // namespace
 
 Task<Status> Pause::until(std::function<bool()> is_done) {
-  while (!is_resumed_ && !connection_.has_ended()) {
+  for (;; co_await connection_.pause(kernel_.now())) {
+    co_await connection_.drain_waiting();
+    if (is_resumed_ || connection_.has_ended()) break;
     if (is_done()) co_return Status();
-    co_await connection_.pause(kernel_.now());
   }
   co_return fail_because(Errc::shut_down, "the mount has ended");
 }
@@ -180,7 +181,6 @@ std::uint64_t Pause::activity() const {
 
 // Takes one step towards the standstill, and returns whether the standstill has been reached.
 bool Pause::advance() {
-  connection_.drain_waiting();
   const TimePoint now = kernel_.now();
   if (std::exchange(last_activity_, activity()) != activity()) still_since_ = now;
   std::size_t waiting = 0, running = 0;

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "node/fuse/cache/policy/saved_records.h"
+#include "node/fuse/connection/spill_file.h"
 #include "node/mount/inheritance.h"
 #include "node/mount/losses/lock_holders.h"
 #include "node/mount/losses/loss_notices.h"
@@ -51,7 +52,7 @@ struct SavedPlaceholder {
 struct SavedFailedWrite {
   std::uint32_t thread = 0;
   std::uint64_t handle = 0;
-  Duration age{};
+  Duration age{};  // Only version 1.2 reads it.
   void fields(auto& wire) { wire(thread, handle, age); }
 };
 
@@ -69,6 +70,8 @@ struct SavedSession {
   // The requests that the old daemon has read but not answered, byte for byte as the kernel sent
   // them. The oldest comes first.
   std::vector<Bytes> requests;
+  // The WRITEs among them that lack their data, which are in the attached SpillFile.
+  std::vector<SpilledWrite> spilled;
 
   fs::Attributes root;  // those of the mount's root as the kernel has them, without size and times
   std::string private_directory;  // the name of the directory that Reloader uses
@@ -125,6 +128,7 @@ struct SavedSession {
     if (lost || codec::is_decoding(section)) section(52, lost, missing_inodes);
     if (events_complete_until || codec::is_decoding(section)) section(55, events_complete_until);
     if (!echo_threads.empty() || codec::is_decoding(section)) section(56, echo_threads);
+    if (!spilled.empty() || codec::is_decoding(section)) section(60, spilled);
     // A daemon that does not know the holders must not take over locks that are lost or may be.
     const bool are_needed = lost || std::ranges::any_of(lock_holders, &mount::LockHolder::is_lost);
     if (codec::is_decoding(section)) section(57, lock_holders), section(58, lock_holders);

@@ -18,7 +18,7 @@ namespace {
 
 // A purge may take longer if the lease lasts, because each dirty page costs a round trip.
 constexpr Duration purge_timeout_min = 5s, purge_timeout_max = 60s;
-// Beyond this, a WRITE is kept with its first page only, and its caller gets a short count.
+// Beyond this, the data of a WRITE go to the spill file.
 constexpr std::size_t kept_bytes_max = 64 << 20;
 // Until the purge has ended, only so many READs of pages are kept for each user, and none beyond so
 // many requests in all. Nobody notices that read-ahead fails. Without the bound, the kernel would
@@ -87,6 +87,7 @@ SavedSession KeptConnection::pause() {
   executor_.unwatch(fd());
   SavedSession saved = state_;
   saved.lock_holders = holders_.save();
+  saved.spilled = spill_.save();
   for (const auto& [number, request] : kept_) {
     saved.requests.push_back(request.bytes);
     if (!request.interrupt.empty()) saved.requests.push_back(request.interrupt);
@@ -186,22 +187,16 @@ void KeptConnection::take(ByteView request) {
   keep(header, request);
 }
 
-// No limit of a user covers the watchdog's memory, so WRITEs are shortened as the daemon shortens
-// them (Connection::cut_unless_room).
+// No limit of a user covers the watchdog's memory, so it spills the data of WRITEs like the daemon.
 void KeptConnection::keep(const fuse_in_header& header, ByteView request) {
-  Kept& kept = kept_[header.unique & ~resend_bit] = {header};
   constexpr std::size_t head_size = sizeof header + sizeof(fuse_write_in);
-  const bool is_cut = header.opcode == FUSE_WRITE && kept_bytes_ > kept_bytes_max &&
-                      request.size() > head_size + page_size &&
-                      (saved_device_.flags & FUSE_ASYNC_DIO) == 0;
-  kept.bytes = to_bytes(is_cut ? request.first(head_size + page_size) : request);
-  kept_bytes_ += kept.bytes.size();
-  if (!is_cut) return;
-  auto in = kept.arguments().get<fuse_write_in>();
-  in.size = static_cast<std::uint32_t>(page_size);
-  kept.header.len = static_cast<std::uint32_t>(kept.bytes.size());
-  store(kept.bytes.data(), kept.header);
-  store(kept.bytes.data() + sizeof header, in);
+  if (header.opcode == FUSE_WRITE && kept_bytes_ > kept_bytes_max &&
+      request.size() > head_size + page_size) {
+    if (!spill_.put(header.unique, request.subspan(head_size))) return refuse(header, ENOMEM);
+    request = request.first(head_size);
+  }
+  kept_[header.unique & ~resend_bit] = {header, to_bytes(request)};
+  kept_bytes_ += request.size();
 }
 
 // A file counts as lost once a WRITE of it has failed. That tells whoever has mapped it. It also
@@ -264,6 +259,7 @@ void KeptConnection::release_killed_callers() {
     ++looks;
     if (!is_being_killed(request.header.pid)) continue;
     refuse(request.header, errno_for_killed(request.header.opcode));
+    spill_.erase(request.header.unique);
     kept_.erase(std::prev(at));
   }
   next_to_check_ = is_paused_ || at == kept_.end() ? 0 : at->first;

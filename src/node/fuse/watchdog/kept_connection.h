@@ -41,6 +41,7 @@ class KeptConnection : private PurgeUses {
   os::RealExecutor& executor() { return executor_; }
   TimePoint died_at() const { return died_at_; }
   int fd() const { return device_.get(); }
+  const SpillFile& spill() const { return spill_; }
 
  private:
   struct Kept {
@@ -66,6 +67,7 @@ class KeptConnection : private PurgeUses {
   mount::LockHolders holders_;
   std::map<std::uint64_t, Kept> kept_;  // by the number of the request, without resend_bit
   std::size_t kept_bytes_ = 0;          // of all requests that were ever kept
+  SpillFile spill_;
   // The handles that can write, and those that have been closed.
   absl::flat_hash_set<std::uint64_t> writers_, released_;
   absl::flat_hash_set<fs::InodeNumber> with_refused_write_, with_lost_changes_;

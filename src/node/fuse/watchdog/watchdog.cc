@@ -57,7 +57,7 @@ void detach_from_daemon(std::vector<int> kept) {
 }
 
 Error watchdog_error(const char* what) {
-  return fail_because(Errc::io, std::string(what) + ": " + std::strerror(errno)).value();
+  return fail_because(Errc::io, std::string(what) + ": " + std::strerror(errno)).error();
 }
 
 // What the watchdog holds of a connection.

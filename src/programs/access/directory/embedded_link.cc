@@ -33,7 +33,7 @@ class EmbeddedLink final : public Link {
         loopback_(runtime.executor),
         server_(runtime.world(), disk_, loopback_.server(),
                 options_of_embedded(store_->superblock())) {
-    disk_.keep_ballast();
+    disk_.prepare_to_serve();
     disk_.on_broken([this](const Error&) {
       if (!is_ending_) reopening_.spawn(reopen());
     });

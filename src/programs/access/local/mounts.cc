@@ -188,7 +188,7 @@ Error no_answer_of_mount(const std::string& point) {
   const bool is_dead = fuse::is_dead_mount(point);
   if (!is_dead && !hint.empty() && !may_ask(admin_address(mount->connection))) {
     const char* const refusal = ": this user is not permitted to ask its daemon";
-    return fail_because(Errc::not_permitted, absl::StrCat(point, refusal, hint)).value();
+    return fail_because(Errc::not_permitted, absl::StrCat(point, refusal, hint)).error();
   }
   const char* why = is_dead ? "has died (mount it again)" : "does not answer";
   return {Errc::unavailable, absl::StrCat(point, ": its daemon ", why, hint)};

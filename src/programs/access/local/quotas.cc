@@ -26,7 +26,8 @@ Result<fuse::MountedFile> find_changeable_directory(int directory, const std::st
 
 template <class Question>
 admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::string& name,
-                                    Question question, Duration timeout) {
+                                    Question question, Duration timeout,
+                                    std::function<void()> meanwhile = {}) {
   const std::string address = admin_address(file.mount.connection);
   if (!may_ask(address)) {
     const std::string hint = other_owner_hint(file.mount);
@@ -36,6 +37,7 @@ admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::st
                              "; run the command where the daemon runs"));
   }
   Asker asker;
+  asker.while_waiting(250ms, std::move(meanwhile));
   auto answer = asker.ask(address, question, timeout);
   if (answer) return answer;
   const Errc code = answer.error().code;
@@ -49,11 +51,21 @@ admin::AnswerTo<Question> ask_about(const fuse::MountedFile& file, const std::st
 template <class Question>
 admin::AnswerTo<Question> ask_until_walked(int directory, const fuse::MountedFile& file,
                                            const std::string& name, Question question,
-                                           Duration timeout, bool& is_repeated) {
+                                           Duration timeout, const WalkProgress& progress,
+                                           bool& is_repeated) {
   constexpr int repeats_max = 300;
   constexpr Duration pause = 100ms;
+  std::function<void()> follow;
+  if (progress) {
+    if (!progress(0)) return fail(Errc::interrupted, name);
+    follow = [&] {
+      const auto walk = ask_about(file, name, admin::AskWalk{file.inode}, 1s);
+      if (progress(walk ? walk->visited : 0)) return;
+      (void)ask_about(file, name, admin::AskStopWalk{file.inode}, 1s);
+    };
+  }
   for (int repeats = 0;; ++repeats) {
-    auto answer = ask_about(file, name, question, timeout);
+    auto answer = ask_about(file, name, question, timeout, follow);
     const bool has_daemon_ended =
         !answer && (answer.error().code == Errc::shut_down ||
                     (answer.error().code == Errc::unavailable && timeout == quota_timeout));
@@ -70,23 +82,25 @@ admin::AnswerTo<Question> ask_until_walked(int directory, const fuse::MountedFil
 }  // namespace
 
 Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
-                               const Context& context, Duration timeout) {
+                               const Context& context, Duration timeout,
+                               const WalkProgress& progress) {
   TRY(const fuse::MountedFile found, find_changeable_directory(directory, name));
   const admin::AskSetQuota question{found.inode, limits};
   bool is_repeated = false;
-  TRY(const auto answer, ask_until_walked(directory, found, name, question, timeout, is_repeated));
+  TRY(const auto answer,
+      ask_until_walked(directory, found, name, question, timeout, progress, is_repeated));
   if (answer.has_upgraded) {
     context.tell("the store is upgraded for quotas");
   }
   return answer.quota;
 }
 
-Status remove_quota(int directory, const std::string& name) {
+Status remove_quota(int directory, const std::string& name, const WalkProgress& progress) {
   TRY(const fuse::MountedFile found, find_changeable_directory(directory, name));
   const admin::AskRemoveQuota question{found.inode};
   bool is_repeated = false;
   const auto answer =
-      ask_until_walked(directory, found, name, question, quota_timeout, is_repeated);
+      ask_until_walked(directory, found, name, question, quota_timeout, progress, is_repeated);
   // The former daemon may have finished without answering.
   if (answer || (is_repeated && answer.error().code == Errc::no_data)) return {};
   return fail(answer.error());

@@ -8,6 +8,7 @@
 //          time. It may still carry a change out, and every call can be repeated.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -22,12 +23,17 @@ namespace plumeria::access {
 // In effect no timeout, because counting the usage of a tree takes time in proportion to its size.
 constexpr Duration quota_timeout = 365 * 24h;
 
+// Is called before a walk and four times a second during it, with the names visited so far. If it
+// returns false, the walk is stopped, and the call fails with Errc::interrupted. May be empty.
+using WalkProgress = std::function<bool(std::uint64_t visited)>;
+
 // Returns when the tree is counted, and its limits are durable and hold on all mounts.
 // The first quota of a store that version 1.2 has made may need `plumeria upgrade`.
 Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
-                               const Context& context, Duration timeout = quota_timeout);
+                               const Context& context, Duration timeout = quota_timeout,
+                               const WalkProgress& progress = {});
 // Errc::no_data: the directory has no quota of its own.
-Status remove_quota(int directory, const std::string& name);
+Status remove_quota(int directory, const std::string& name, const WalkProgress& progress = {});
 
 // The quota that applies to a file or directory, or Errc::no_data. A caller who cannot reach the
 // daemon gets the figures of df(1), without id, inode and path.

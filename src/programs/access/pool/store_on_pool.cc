@@ -73,7 +73,7 @@ class StoreOnPool final : public Store {
       return look.approach;
     };
     return make_inquiry(name(), find, [](const Error& error) {
-      return fail_because(Errc::again, error.message()).value();
+      return fail_because(Errc::again, error.message()).error();
     });
   }
 

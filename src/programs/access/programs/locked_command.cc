@@ -71,7 +71,7 @@ class Holder final : public clerk::RevokeHandler {
     return options;
   }
 
-  tl::unexpected<Error> told(const Error& error) const {
+  std::unexpected<Error> told(const Error& error) const {
     store_.context().tell(error.message());
     return fail(error);
   }

@@ -31,7 +31,7 @@ bool is_plausible_host(const std::string& host) {
 int rank_of_host(const std::string& host) {
   if (host.starts_with("fe80:")) return 3;
   if (is_loopback_host(host)) return 2;
-  return host.find(':') == std::string::npos ? 0 : 1;
+  return host.contains(':') ? 1 : 0;
 }
 
 std::string value_in_text(const os::FoundService& service, const char* key) {

@@ -45,7 +45,7 @@ Result<std::string> address_that_answers(const AnnouncedStore& store, const Tls&
                       absl::StrCat("store ", store.label, ": ", first_error->message()));
 }
 
-tl::unexpected<Error> fail_as_ambiguous(const std::vector<AnnouncedStore>& all) {
+std::unexpected<Error> fail_as_ambiguous(const std::vector<AnnouncedStore>& all) {
   std::string text = absl::StrCat(all.size(), " stores have the label ", all.front().label, ":");
   for (const AnnouncedStore& store : all) absl::StrAppend(&text, " ", store.addresses.front(), ",");
   text.back() = ';';

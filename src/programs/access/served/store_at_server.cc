@@ -129,6 +129,10 @@ class StoreAtServer : public Store {
   }
 
   Status record_scrub(const admin::ScrubResult& result) override {
+    if (result.unfinished) {
+      TRY_STATUS(ask_holder(admin::AskRecordScrubPosition{result}, context_.server_timeout));
+      return {};
+    }
     TRY_STATUS(ask_holder(admin::AskRecordScrub{result}, context_.server_timeout));
     return {};
   }
@@ -182,13 +186,14 @@ class StoreInMount final : public StoreAtServer {
     return ask_holder(admin::AskCreateSnapshot{{snapshot}}, context_.server_timeout);
   }
   Status delete_snapshot(const std::string& snapshot) override {
-    TRY_STATUS(ask_holder(admin::AskDeleteSnapshot{{snapshot}}, context_.server_timeout));
+    // The answer comes when the snapshot's files are merged or removed.
+    TRY_STATUS(ask_holder(admin::AskDeleteSnapshot{{snapshot}}, 365 * 24h));
     return {};
   }
   Result<Revoked> revoke(const std::string&) override { return in_use(); }
 
  private:
-  tl::unexpected<Error> in_use() const {
+  std::unexpected<Error> in_use() const {
     return fail_because(Errc::in_use, name() + " is mounted directly; unmount it first");
   }
 };

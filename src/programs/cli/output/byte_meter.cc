@@ -33,6 +33,13 @@ void ByteMeter::show(std::uint64_t bytes) {
   print();
 }
 
+void ByteMeter::count_answer() {
+  if (bytes_ > 0) return;
+  ++answers_;
+  begun_ = clock_.now();
+  show(0);
+}
+
 void ByteMeter::finish() {
   if (!std::exchange(is_on_screen_, false)) return;
   print();
@@ -40,6 +47,12 @@ void ByteMeter::finish() {
 }
 
 void ByteMeter::print() const {
+  if (bytes_ == 0 && answers_ > 0) {
+    std::fputs(
+        absl::StrFormat("\r%s: examining the store, %d reads\033[K", what_, answers_).c_str(),
+        stderr);
+    return;
+  }
   const std::chrono::duration<double> taken = std::max<Duration>(clock_.now() - begun_, 1ms);
   const auto rate = static_cast<std::uint64_t>(static_cast<double>(bytes_) / taken.count());
   std::fprintf(stderr, "\r%s: %s, %s/s\033[K", what_.c_str(), in_mebibytes(bytes_).c_str(),

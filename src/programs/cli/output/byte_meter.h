@@ -23,6 +23,8 @@ class ByteMeter {
   ~ByteMeter() { finish(); }
 
   void show(std::uint64_t bytes);
+  // Counts an answer of the store. The count is shown until there are bytes.
+  void count_answer();
   // Shows the last figure, and ends the line so that other output may follow.
   void finish();
 
@@ -32,9 +34,9 @@ class ByteMeter {
   const Clock& clock_;
   const std::string what_;
   const bool is_shown_;
-  const TimePoint begun_;
+  TimePoint begun_;  // of the bytes
   TimePoint next_{};
-  std::uint64_t bytes_ = 0;
+  std::uint64_t bytes_ = 0, answers_ = 0;
   bool is_on_screen_ = false;
 };
 

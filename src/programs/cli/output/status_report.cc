@@ -46,7 +46,11 @@ class StatusText {
     if (report.store) add(*report.store);
     if (const auto& space = report.space) {
       line("space", size(space->available), " of ", size(space->total), " available",
-           space->is_nearly_full() ? "; nearly full" : "");
+           space->lacks_bytes() ? "; nearly full" : "");
+      if (const auto& inodes = space->inodes) {
+        line("host inodes", inodes->available, " of ", inodes->total,
+             " available for files over 64 KiB", space->lacks_inodes() ? "; nearly full" : "");
+      }
     }
     if (report.scrub) add(*report.scrub);
     if (report.member) add(*report.member);
@@ -108,6 +112,9 @@ class StatusText {
          " of data, ", mount.dirty_blocks, " blocks");
     line("files", mount.open_files, " open, ", mount.lost_files, " lost with a lease",
          mount.losses_of_changes > 0 ? "; changes were lost, the log says whose" : "");
+    if (mount.pending_removals > 0) {
+      line("removals", mount.pending_removals, " pending; their space is not free yet");
+    }
     for (const std::string& path : mount.lost_paths) line("lost", path);
     line("fence", mount.fenced_writes, " writes refused, ", mount.rejoins, " leases lost");
     if (mount.rolled_back) line("ERROR", lock::rolled_back_text, "; ", mount::rolled_back_advice);
@@ -167,9 +174,22 @@ class StatusText {
   }
 
   void add(const admin::ScrubResult& scrub) {
-    const absl::Time finished = absl::FromUnixNanos(raw(scrub.finished));
-    line("scrub", absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", finished, absl::UTCTimeZone()),
-         scrub.bytes ? ": " : ", of metadata: ", scrub.verdict());
+    const auto text_of = [](WallTime time) {
+      return absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", absl::FromUnixNanos(raw(time)),
+                              absl::UTCTimeZone());
+    };
+    if (scrub.finished != WallTime{}) {
+      line("scrub", text_of(scrub.finished),
+           scrub.bytes ? ": " : ", of metadata: ", scrub.verdict());
+    }
+    if (const auto& later = scrub.unfinished) {
+      line("scrub", text_of(later->updated), ": unfinished, at inode ", later->inode,
+           later->reads_data
+               ? absl::StrCat(", ", size(later->bytes), " of ", size(later->bytes_total), " read")
+               : "",
+           later->unreadable.empty() ? ""
+                                     : absl::StrCat(", ", later->unreadable.size(), " unreadable"));
+    }
   }
 
   void add(const lockd::MemberStatus& member) {

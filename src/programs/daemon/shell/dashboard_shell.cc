@@ -29,7 +29,7 @@ class DashboardShell {
     poller_->on_store_gone(on_other_store);
     if (lock::SeenPosition* seen = reader_->seen_position()) {
       seen->on_rolled_back([on_other_store] {
-        on_other_store(fail_because(Errc::mismatch, lock::rolled_back_text).value());
+        on_other_store(fail_because(Errc::mismatch, lock::rolled_back_text).error());
       });
     }
     TRY_STATUS(runtime_.run(poller_->start(store_.traits().elects_coordinator)));
@@ -49,7 +49,7 @@ class DashboardShell {
  private:
   Task<void> follow_server(std::function<void(const Error&)> on_other_store) {
     while (!reader_->is_replaced()) co_await sleep_for(runtime_.world(), 1s);
-    on_other_store(fail_because(Errc::mismatch, store_.name() + " is another store now").value());
+    on_other_store(fail_because(Errc::mismatch, store_.name() + " is another store now").error());
   }
 
   access::Runtime& runtime_;

@@ -96,7 +96,7 @@ Task<Status> Predecessor::offer_state(std::shared_ptr<Attempt> attempt) {
   session_.check_register(state);
   attempt->deadline += std::ssize(state.names) * pause_timeout_per_name;
   attempt->awaited = "the new daemon";
-  co_return send(attempt->socket, state);
+  co_return send(attempt->socket, state, session_.spill().fd());
 }
 
 Task<void> Predecessor::run_offer(std::shared_ptr<Attempt> attempt) {

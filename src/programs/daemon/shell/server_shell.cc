@@ -42,7 +42,7 @@ class ServerShell final : public ServerHost {
     disk_.emplace(*store_executor_, store_.disk());
     transport_.emplace(runtime.executor, runtime.random, transport_options());
     daemon_.emplace(process_, *this, server_options());
-    store_.disk().keep_ballast();
+    store_.disk().prepare_to_serve();
     store_.disk().on_broken([this](const Error& error) { disk_has_broken(error); });
     process_.on_stop([this](int) { daemon_->stop(); });
     return runtime.run(daemon_->run());

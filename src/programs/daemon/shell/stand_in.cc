@@ -161,7 +161,7 @@ class StandIn {
   Task<Status> pass_device(os::PacketSocket* socket) {
     State state{kept_.pause()};
     state.mount.is_read_only = true;  // A successor with any rights is better than none.
-    CO_TRY_STATUS(send(*socket, state));
+    CO_TRY_STATUS(send(*socket, state, kept_.spill().fd()));
     CO_TRY_STATUS(expect<Ready>(co_await socket->receive(executor_, preparation_timeout)));
     CO_TRY_STATUS(send(*socket, Go(), kept_.fd()));
     log_info(absl::StrCat("another daemon has the mount; calls were paused for ",

@@ -16,7 +16,7 @@ namespace {
 // For the old daemon to leave. The command need not wait for that, but scripts like it to.
 constexpr Duration exit_timeout = 3s;
 
-tl::unexpected<Error> cannot_take_over(const std::string& directory, const Error& why) {
+std::unexpected<Error> cannot_take_over(const std::string& directory, const Error& why) {
   return fail_because(why.code, absl::StrCat(directory, " is not taken over: ", why.message()));
 }
 
@@ -52,7 +52,7 @@ Status check_unchanged(const MountSettings& given, const fuse::MountEntry& mount
       {"nosnapdir", !given.has_snapshot_directory && old.has_snapshot_directory},
       {"nosyncfs", !point.wants_syncfs && old.device.syncfs_route() != fuse::SyncfsRoute::none},
       {"idmap", point.wants_idmap && !old.wants_idmap},
-      {"asyncdio", point.wants_async_dio && (old.device.flags & FUSE_ASYNC_DIO) == 0},
+      {"noasyncdio", !point.wants_async_dio && (old.device.flags & FUSE_ASYNC_DIO) != 0},
       {"trash", point.wants_plain_root && old.device.root_node != FUSE_ROOT_ID},
       {"allow_other", point.allows_others && !old.allows_others && os::user_id() != 0},
       {"context",
@@ -151,7 +151,10 @@ Task<Status> Successor::negotiate(mount::Mount& mount, Duration lease_margin) {
   CO_TRY(const Offer offer, expect<Offer>(co_await socket_->receive(executor_, answer_timeout)));
   if (offer.pid != offer_.pid) co_return fail_because(Errc::busy, "another take-over came first");
   CO_TRY_STATUS(send(*socket_, Hello{settings_.mount.label, settings_.mount.daemon_id}));
-  CO_TRY(State state, expect<State>(co_await socket_->receive(executor_, 2 * preparation_timeout)));
+  Result<os::Packet> packet = co_await socket_->receive(executor_, 2 * preparation_timeout);
+  CO_TRY(State state, expect<State>(packet));
+  packet->body = Bytes();
+  session_.spill().inherit(std::move(packet->attached), state.spilled);
   co_await session_.restore(mount.operations(), lease_margin, &state);
   CO_TRY_STATUS(co_await mount.inherit(state.mount));
   if (state.lost) CO_TRY_STATUS(mount.suffer(*state.lost, state.mount.predecessor));

@@ -70,7 +70,8 @@ struct Hello {
   void sections(auto&& section) { section(2, label, daemon_id); }
 };
 
-// From the old daemon, once it has paused the calls: all that the new one needs to go on.
+// From the old daemon, once it has paused the calls: all that the new one needs to go on. The
+// descriptor of its fuse::SpillFile is attached, if that has data.
 struct State : fuse::SavedSession {
   static constexpr char letter = 's';
 };

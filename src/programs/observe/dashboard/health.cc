@@ -26,7 +26,13 @@ void check_space(const disk::Space& space, Findings& findings) {
                                                   static_cast<double>(space.total));
   if (space.available < full_below) {
     findings.push_back({Level::critical, "The store is full"});
-  } else if (space.is_nearly_full()) {
+  } else if (space.inodes && space.inodes->available == 0) {
+    findings.push_back({Level::critical, "The store is full: its host has no free inodes"});
+  } else if (space.lacks_inodes()) {
+    findings.push_back(
+        {Level::warning, absl::StrCat("The store is nearly full: its host has ",
+                                      counted(space.inodes->available, "free inode"))});
+  } else if (space.lacks_bytes()) {
     findings.push_back(
         {Level::warning, absl::StrCat("The store is nearly full: ", percent, " % is available")});
   }

@@ -40,7 +40,7 @@ class Overview {
   void saw_snapshots(Result<std::vector<disk::Snapshot>> snapshots);
   // `scrub` is empty if there has been none. After an error the result before stays.
   void saw_scrub(const Result<std::optional<admin::ScrubResult>>& scrub) {
-    if (scrub) scrub_ = *scrub;
+    if (scrub && (!*scrub || (*scrub)->finished != WallTime{})) scrub_ = *scrub;
   }
 
   Health health(TimePoint now) const;

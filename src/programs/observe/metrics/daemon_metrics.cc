@@ -247,6 +247,11 @@ std::string to_metrics_text(const DaemonSample& sample) {
               sample.space->total);
     all.gauge("space_available_bytes", "Space that files can still take, as df shows it.",
               sample.space->available);
+    const disk::HostInodes inodes = sample.space->inodes.value_or(disk::HostInodes());
+    all.gauge("host_inodes", "Inodes of the file system that has the store; 0 if it has no limit.",
+              inodes.total);
+    all.gauge("host_inodes_available", "Of those, how many new files over 64 KiB can still take.",
+              inodes.available);
     add_scrub(all, sample.scrub.value_or(admin::ScrubResult()));
   }
   for (const stats::Quota& quota : sample.quotas) add_quota(all, quota);

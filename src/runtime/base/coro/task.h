@@ -13,9 +13,7 @@
 // Threads    One executor's.
 // Errors     An exception must not leave a coroutine (std::terminate).
 //
-// GCC 12 destroys some temporaries of a co_await expression twice, so: never build an aggregate
-// with braces, a lambda coroutine, or a conditional operator inside a co_await expression; name it
-// first. A coroutine takes what it keeps by value, and a lambda coroutine must not have captures.
+// A coroutine takes what it keeps by value, and a lambda coroutine must not have captures.
 #pragma once
 
 #include <coroutine>

@@ -102,6 +102,8 @@ enum class Fault {
   log_end_not_rewritten,
   // A snapshot of a pool is cut while writers go on.
   snapshot_without_freeze,
+  // A writer of a pool changes an object that exists without stamping its span.
+  pool_change_without_stamp,
   // What holds without fsync (docs/guide/durability.md), shown by
   // sim/scenarios/names/order_test.cc.
   //
@@ -142,6 +144,9 @@ enum class Fault {
   // only then.
   fuse_writers_cached,
   fuse_readers_cached,  // breaks no rule: no file counts as changing
+  // Breaks no rule: each event of an executor, and each job of a thread pool, begins with a call of
+  // getppid(2), by which a trace of system calls can be cut into turns.
+  turns_marked,
 };
 
 bool planted(Fault fault);

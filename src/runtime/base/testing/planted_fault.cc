@@ -81,6 +81,7 @@ bool plant_named(std::string_view names) {
       {"recovery_not_announced", Fault::recovery_not_announced},
       {"log_end_not_rewritten", Fault::log_end_not_rewritten},
       {"snapshot_without_freeze", Fault::snapshot_without_freeze},
+      {"pool_change_without_stamp", Fault::pool_change_without_stamp},
       {"order_without_data", Fault::order_without_data},
       {"order_without_overwrites", Fault::order_without_overwrites},
       {"order_not_sealed", Fault::order_not_sealed},
@@ -111,6 +112,7 @@ bool plant_named(std::string_view names) {
       {"fuse_all_files_old", Fault::fuse_all_files_old},
       {"fuse_writers_cached", Fault::fuse_writers_cached},
       {"fuse_readers_cached", Fault::fuse_readers_cached},
+      {"turns_marked", Fault::turns_marked},
   };
   current.reset();
   for (;;) {

@@ -37,7 +37,7 @@ Error cannot_listen(const std::string& address, int error_number) {
   const char* const why = error_number == EADDRNOTAVAIL ? "it is no address of this machine"
                           : error_number == EADDRINUSE  ? "the port is in use; choose another"
                                                         : std::strerror(error_number);
-  return fail_because(code, absl::StrCat("cannot listen at ", address, ": ", why)).value();
+  return fail_because(code, absl::StrCat("cannot listen at ", address, ": ", why)).error();
 }
 
 // Returns 0 or an errno.

@@ -19,6 +19,7 @@
 
 #include "runtime/base/check.h"
 #include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
 #include "runtime/os/loop/blocked_signals.h"
 
 namespace plumeria::os {
@@ -192,6 +193,7 @@ RealExecutor::Step::~Step() {
 void RealExecutor::run_next() {
   Item item = std::move(batch_[batch_at_++]);
   const Step step(*this, item.coroutine ? "task" : "callback");
+  if (planted(Fault::turns_marked)) (void)::getppid();
   if (item.coroutine) {
     item.coroutine.resume();
   } else {
@@ -417,6 +419,7 @@ void ThreadPool::serve() {
     jobs_.pop_front();
     ++working_;
     lock.unlock();
+    if (planted(Fault::turns_marked)) (void)::getppid();
     job.work();
     job.work = nullptr;
     if (job.done) executor_.post_from_any_thread(std::move(job.done));

@@ -77,7 +77,7 @@ Result<std::string> absolute_address(std::string_view address) {
 }
 
 std::string join_address(const std::string& host, const std::string& port) {
-  const bool is_v6 = host.find(':') != std::string::npos;
+  const bool is_v6 = host.contains(':');
   return is_v6 ? absl::StrCat("[", host, "]:", port) : absl::StrCat(host, ":", port);
 }
 

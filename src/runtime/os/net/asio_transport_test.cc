@@ -243,9 +243,7 @@ TEST_P(AsioTransportTest, AServerOfAnotherStoreIsWaitedOut) {
   {
     Node other(executor, {.identity = 8});
     ASSERT_TRUE(other.transport->listen(address));
-    until([&] {
-      return client.transport->last_error(peer).find("another store") != std::string::npos;
-    });
+    until([&] { return client.transport->last_error(peer).contains("another store"); });
     run_for(50ms);
     EXPECT_EQ(client.seen, (std::vector<std::string>{"+", "-"}));
   }

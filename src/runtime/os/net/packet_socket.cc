@@ -49,7 +49,7 @@ std::uint64_t inode_of_socket_file(const std::string& path) {
   return ::lstat(path.c_str(), &status) == 0 ? status.st_ino : 0;
 }
 
-tl::unexpected<Error> peer_is_gone() {
+std::unexpected<Error> peer_is_gone() {
   return fail(Errc::unavailable, "the other process has gone");
 }
 

@@ -482,7 +482,7 @@ bool Daemon::take_signal(int signal) {
 void Daemon::end_if_starting(int signal) {
   if (is_ready_) return;
   const std::string why = absl::StrCat("ended by signal ", signal, " before it was ready");
-  die(fail_because(Errc::interrupted, why).value(), EXIT_FAILURE);
+  die(fail_because(Errc::interrupted, why).error(), EXIT_FAILURE);
 }
 
 void Daemon::die(const Error& error, int exit_code) {

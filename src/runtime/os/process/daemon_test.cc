@@ -41,7 +41,7 @@ TEST(DaemonDeathTest, OtherThreadsCanStartThreadsWhileItBeginsAnew) {
     std::promise<void> is_running;
     std::thread([&is_running] {
       is_running.set_value();
-      while (try_thread([] {}).map(&std::thread::join)) continue;
+      while (try_thread([] {}).transform(&std::thread::join)) continue;
       std::_Exit(EXIT_FAILURE);
     }).detach();
     is_running.get_future().wait();

@@ -4,6 +4,7 @@
 
 #include <utility>
 
+#include "schema/lock/view.h"
 #include "virtual_disk/disk/keeps_index.h"
 #include "virtual_disk/disk/object/control/control_object.h"
 #include "virtual_disk/disk/object/control/lease_records.h"
@@ -158,7 +159,12 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
     CHECK(limit > 0 && limit <= changes_listed_max);
     CO_TRY(const SnapshotIds before, co_await snapshots_.ids_of(older));
     CO_TRY(const SnapshotIds after, co_await snapshots_.ids_of(newer));
-    const ChangeFinder finder(world_.executor, *store_, before, after);
+    // Once the view has the feature, no program that lacks it can write any more.
+    const std::string name(lock::view_register);
+    CO_TRY(const Register stored, co_await read_snapshot_register(older, name));
+    const Result<lock::View> view = lock::decode_view(stored.value);
+    const bool has_stamps = view && has_all(view->features, feature_large_stores);
+    const ChangeFinder finder(world_.executor, *store_, before, after, has_stamps);
     auto ranges = co_await unless_deleted(older, finder.list_changes(from, limit));
     if (newer != SnapshotId::none) CO_TRY_STATUS(co_await snapshots_.check_exists(newer));
     co_return ranges;
@@ -167,6 +173,13 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
   Task<Result<std::vector<Segment>>> find_unindexed(SnapshotId id) override {
     CO_TRY(const SegmentReader reader, co_await reader_of(id));
     CO_TRY(const std::vector<ObjectId> objects, co_await reader.find_unindexed());
+    if (id != SnapshotId::none) CO_TRY_STATUS(co_await snapshots_.check_exists(id));
+    co_return segments_of(objects);
+  }
+  Task<Result<std::vector<Segment>>> find_unindexed_in(SnapshotId id,
+                                                       std::vector<SegmentRange> ranges) override {
+    CO_TRY(const SegmentReader reader, co_await reader_of(id));
+    CO_TRY(const std::vector<ObjectId> objects, co_await reader.find_unindexed(std::move(ranges)));
     if (id != SnapshotId::none) CO_TRY_STATUS(co_await snapshots_.check_exists(id));
     co_return segments_of(objects);
   }

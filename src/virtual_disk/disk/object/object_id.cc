@@ -88,6 +88,15 @@ bool is_data_or_index_name(std::string_view name) {
   return name.front() == '.' && (parse_sortable(key) || parse_pair(ObjectId::Level::span, key));
 }
 
+Bytes encode_stamp(PoolSnapshot stamp) {
+  return stamp == PoolSnapshot{} ? Bytes() : to_bytes(as_bytes(sortable(raw(stamp))));
+}
+
+PoolSnapshot decode_stamp(ByteView value) {
+  if (value.empty()) return {};
+  return PoolSnapshot{parse_sortable(as_text(value)).value_or(~std::uint64_t{0})};
+}
+
 std::vector<ObjectRange> split_at_objects(Address from, std::uint64_t length) {
   std::vector<ObjectRange> parts;
   while (length > 0) {

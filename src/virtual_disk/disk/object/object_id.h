@@ -7,6 +7,10 @@
 //
 //   root ─► group ─► data object 0 of a segment
 //              └───► span ─► every other data object
+//
+// The value of a span's key is its *stamp*: the newest snapshot when the key was last written. The
+// key is written before the first change of a data segment's span after each snapshot. So a span
+// whose stamp is below a snapshot has not changed since (docs/design/pool.md, "Finding changes").
 #pragma once
 
 #include <compare>
@@ -53,6 +57,8 @@ struct ObjectId {
   // do. Data object 0 and span 0 of a segment share their key. Requires: it is not the root.
   ObjectId parent() const;
   std::string key() const;
+  // The span of a data object.
+  ObjectId its_span() const { return span(segment, number / objects_per_span); }
   // The span, group or data object that `key` of this index stands for; nothing if it is damaged.
   std::optional<ObjectId> child(std::string_view key) const;
 
@@ -69,6 +75,10 @@ struct ObjectId {
 
 // Whether a data object or an index object could have this name.
 bool is_data_or_index_name(std::string_view name);
+
+// The value of a key with this stamp, and back. A damaged value gives the highest stamp.
+Bytes encode_stamp(PoolSnapshot stamp);
+PoolSnapshot decode_stamp(ByteView value);
 
 // The part of a range that lies in one data object.
 struct ObjectRange {

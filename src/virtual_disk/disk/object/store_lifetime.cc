@@ -20,7 +20,7 @@ constexpr std::size_t destroyed_together = 64;
 
 ObjectName owner_mark() { return {std::string(control_name), Pool::data}; }
 
-tl::unexpected<Error> namespace_is_taken(Pool pool, const std::string& name) {
+std::unexpected<Error> namespace_is_taken(Pool pool, const std::string& name) {
   if (pool == Pool::main) return fail(Errc::exist, name);
   return fail_because(Errc::not_empty, name +
                                            ": the data pool already has objects in a namespace of "

@@ -170,7 +170,7 @@ Status ControlFiles::make(const std::string& path) {
   const bool made = ::mkdir(path.c_str(), 0700) == 0;
   if (!made && errno != EEXIST) return fail(os::host_error(errno, "make directory", path));
   TRY(const std::vector<std::string> names, os::names_in(path));
-  if (std::find(names.begin(), names.end(), "store") != names.end()) {
+  if (std::ranges::contains(names, "store")) {
     return fail(Errc::exist, absl::StrCat(path, ": a Plumeria store"));
   }
   for (const std::string& name : names) {

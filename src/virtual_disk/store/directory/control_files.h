@@ -38,7 +38,10 @@ constexpr std::uint32_t store_format_overflow = 3;
 // Set before a snapshot first records an extent as unreadable, and kept for ever. A store of this
 // format may also have snapshots and overflow files.
 constexpr std::uint32_t store_format_unreadable = 4;
-constexpr std::uint32_t store_format = store_format_unreadable;  // the latest
+// Set with the first snapshot of a store that has feature_large_stores, and kept for ever. Its
+// snapshots may record runs of absent segments, and spread their files over directories.
+constexpr std::uint32_t store_format_large = 5;
+constexpr std::uint32_t store_format = store_format_large;  // the latest
 constexpr int regions_directory = 256;  // after the 256 directories of data segments
 constexpr int segment_directories = 257;
 
@@ -79,6 +82,7 @@ class ControlFiles {
   std::uint64_t identity() const { return identity_; }
   std::uint64_t incarnation() const { return incarnation_; }
   bool was_clean() const { return was_clean_; }
+  std::uint32_t format() const { return format_; }
   // The path of a file that has one torn or damaged slot and one good one; or empty.
   const std::string& half_damaged() const { return half_damaged_; }
   // Errc::io if the store's directory was removed, moved or unmounted, so that writes would be

@@ -37,6 +37,8 @@ constexpr std::uint64_t inline_discard_max = 16u << 20;
 constexpr std::uint32_t syncs_to_fill = 4;
 constexpr std::uint64_t fill_step = 256u << 10;
 constexpr std::uint64_t write_behind_step = 4u << 20, write_behind_least = 64u << 10;
+// So many inodes of the host are left for new logs and the store's own files.
+constexpr fsfilcnt_t inodes_kept_back = 32;
 
 std::size_t choose_open_files_max(std::size_t asked) {
   if (asked > 0) return asked;
@@ -201,6 +203,16 @@ Result<SegmentFilePointer> DirectoryStore::State::find_or_make(Segment segment) 
   return file;
 }
 
+Status DirectoryStore::State::check_inode_for(Segment segment) {
+  if (directory_of(segment) == regions_directory) return {};
+  // Other errors are left to find_or_make(), which breaks the store down for some.
+  const Result<SegmentFilePointer> there = files.find(segment);
+  if (!there || *there) return {};
+  const Result<disk::Usage> left = usage();
+  if (!left || !left->inodes || left->inodes->available > 0) return {};
+  return fail(Errc::no_space, path + ": its file system has no free inodes");
+}
+
 DirectoryStore::DirectoryStore(std::unique_ptr<State> state) : state_(std::move(state)) {}
 DirectoryStore::~DirectoryStore() { state_->pool.wait_until_idle(); }
 
@@ -209,7 +221,10 @@ std::uint64_t DirectoryStore::incarnation() const { return state_->directory.inc
 std::uint64_t DirectoryStore::identity() const { return state_->directory.identity(); }
 const std::string& DirectoryStore::path() const { return state_->path; }
 const std::string& DirectoryStore::half_damaged() const { return state_->directory.half_damaged(); }
-void DirectoryStore::keep_ballast() { state_->ballast.open(state_->path); }
+void DirectoryStore::prepare_to_serve() {
+  state_->ballast.open(state_->path);
+  state_->is_served = true;
+}
 void DirectoryStore::on_broken(std::function<void(const Error&)> handler) {
   state_->broken_handler = std::move(handler);
 }
@@ -220,14 +235,20 @@ std::map<LeaseNumber, disk::LateChanges> DirectoryStore::late_changes() const {
   return state_->directory.admission.late();
 }
 
-void DirectoryStore::ending() { state_->directory.say_ending(); }
+void DirectoryStore::ending() {
+  state_->is_ending = true;
+  state_->directory.say_ending();
+}
 
 Task<Status> DirectoryStore::close() {
   State& state = *state_;
   if (state.options.read_only) co_return Status();
+  state.is_ending = true;
+  const Mutex::Guard deletions_have_stopped = co_await state.deletions_mutex.lock();
   CO_TRY_STATUS(co_await flush());
   CHECK(state.under_way.empty());
   const Status marked = co_await state.pool.run([at = &state]() -> Status {
+    for (const SavedSpace& space : at->snapshots.take_unsaved_space()) save_space(space);
     TRY_STATUS(at->snapshots.write_both_slots());
     return at->directory.mark_clean();
   });
@@ -254,7 +275,7 @@ Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
     TRY_STATUS(os::read_at(file->file.get(), file->path, from.offset + done, rest));
     return std::move(bytes);
   };
-  Task<Result<Bytes>> reading = state_->pool.run(std::move(read_rest));
+  Task<Result<Bytes>> reading = state_->readers.run(std::move(read_rest));
   co_return co_await reading;
 }
 
@@ -282,10 +303,9 @@ Result<std::uint64_t> DirectoryStore::State::stored_length(disk::SnapshotId id, 
     std::uint64_t file_length = source.is_beyond_file ? 0 : source.place + wanted;
     if (source.kind == Kind::present) {
       file_length = static_cast<std::uint64_t>(present.st_size);
-    } else if (source.kind == Kind::whole) {
-      TRY(file_length, os::length_of(source.snapshot->whole_path(from.segment)));
-    } else if (source.kind == Kind::data && at + wanted > from.offset) {
-      TRY(file_length, os::length_of(source.snapshot->data_path()));
+    } else if (source.kind == Kind::whole ||
+               (source.kind == Kind::data && at + wanted > from.offset)) {
+      TRY(file_length, os::length_of(source.path));
     }
     const std::uint64_t there = std::max(file_length, source.place) - source.place;
     if (there < wanted) return std::max(at + there, from.offset) - from.offset;
@@ -315,11 +335,12 @@ Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lea
   }
   if (end > state.overflow.reach()) co_return co_await state.write_overflow(*this, to, data, lease);
   const bool is_region = directory_of(to.segment) == regions_directory;
+  const bool is_promised = is_region || durability == disk::Durability::logged;
+  if (!is_promised) CO_TRY_STATUS(state.check_inode_for(to.segment));
   std::optional<State::UnderWay> guard;
   while (state.snapshots.needs(to.segment, {to.offset, end})) {
     if (!guard) guard.emplace(state, lease);
     const Status kept = co_await state.keep(to.segment, {to.offset, end});
-    const bool is_promised = is_region || durability == disk::Durability::logged;
     if (!is_promised || !state.ballast.makes_room_for(kept)) CO_TRY_STATUS(kept);
   }
   CO_TRY(const SegmentFilePointer file, state.find_or_make(to.segment));
@@ -408,6 +429,7 @@ Task<Status> DirectoryStore::preallocate(Address from, std::uint64_t length, Lea
   }
   // Check the free space first. Otherwise the host would fill the disk before it fails, and starve
   // other writers.
+  CO_TRY_STATUS(state.check_inode_for(from.segment));
   CO_TRY(const disk::Usage capacity, state.usage());
   if (capacity.available < length) {
     CO_TRY(const std::uint64_t has, co_await allocated(from.segment));
@@ -472,10 +494,14 @@ Task<Status> DirectoryStore::flush_segments(std::vector<Segment> segments) {
   State& state = *state_;
   if (state.options.read_only) co_return Status();
   if (state.broken) co_return fail(*state.broken);
+  std::size_t moves = 0;
   for (const Segment segment : segments) {
     // A segment with overflow files has more than one file to sync.
     if (state.overflow.has(segment)) co_return co_await state.flush();
+    moves += state.moved_from.count(directory_of(segment));
   }
+  // Each file that has moved to a snapshot has two directories to sync.
+  if (2 * moves > files_synced_singly) co_return co_await state.flush();
   const Status synced = co_await state.sync_segments(std::move(segments));
   if (!synced) co_return state.break_down(synced.error());
   if (state.broken) co_return fail(*state.broken);  // The changes to be flushed may have been lost.
@@ -487,10 +513,13 @@ Task<Status> DirectoryStore::State::sync_dirty() {
   const auto synced_files = std::exchange(dirty_files, {});
   const auto synced_directories = dirty_directories;
   const bool all = std::exchange(too_many_dirty, false);
-  if (all || synced_files.size() + synced_directories.size() > files_synced_singly) {
+  if (all ||
+      synced_files.size() + synced_directories.size() + dirty_heirs.size() > files_synced_singly) {
+    const std::uint64_t synced_version = segments_version;
     Task<Status> syncing = run_and_count([at = &directory] { return at->sync_host_file_system(); });
     CO_TRY_STATUS(co_await std::move(syncing));
     for (const auto& [dir, version] : synced_directories) directory_is_durable(dir, version);
+    heirs_are_durable(synced_version);
     co_return Status();
   }
   std::vector<Task<Status>> syncs;
@@ -500,6 +529,7 @@ Task<Status> DirectoryStore::State::sync_dirty() {
   for (const auto& [dir, version] : synced_directories) {
     syncs.push_back(directory_syncs.sync(dir));
   }
+  if (!dirty_heirs.empty()) syncs.push_back(heir_syncs.sync());
   co_return co_await run_all(executor, std::move(syncs));
 }
 
@@ -533,11 +563,29 @@ Task<Status> DirectoryStore::State::sync_segment_directory(int dir) {
   const auto changed = dirty_directories.find(dir);
   if (changed == dirty_directories.end()) co_return Status();
   const std::uint64_t version = changed->second;
+  // A file that has moved to a snapshot must be durably there before it is durably gone here.
+  if (moved_from.contains(dir)) CO_TRY_STATUS(co_await heir_syncs.sync());
   Task<Status> syncing = run_and_count([directory_path = segment_directory(path, dir)] {
     return os::sync_directory(directory_path);
   });
   CO_TRY_STATUS(co_await std::move(syncing));
   directory_is_durable(dir, version);
+  co_return Status();
+}
+
+Task<Status> DirectoryStore::State::sync_heirs() {
+  if (dirty_heirs.empty()) co_return Status();
+  const std::uint64_t version = segments_version;
+  Task<Status> syncing = run_and_count([heirs = dirty_heirs, at = &directory]() -> Status {
+    if (heirs.size() > files_synced_singly) return at->sync_host_file_system();
+    for (const auto& heir : heirs) {
+      const Status synced = os::sync_directory(heir.first);
+      if (!synced && synced.error().code != Errc::no_entry) return synced;  // It may be deleted.
+    }
+    return {};
+  });
+  CO_TRY_STATUS(co_await std::move(syncing));
+  heirs_are_durable(version);
   co_return Status();
 }
 
@@ -585,11 +633,9 @@ Result<disk::Usage> DirectoryStore::State::usage() const {
   disk::Usage space;
   space.total = static_cast<std::uint64_t>(status.f_blocks) * status.f_frsize;
   space.available = static_cast<std::uint64_t>(status.f_bavail) * status.f_frsize;
-  // Each file beyond 64 KiB takes an inode of the host. When few are left, each stands for so
-  // little space that mounts refuse writes before a write-back finds none.
-  constexpr std::uint64_t few_inodes = 16'384, bytes_per_inode = 256u << 10;
-  if (status.f_files != 0 && status.f_favail < few_inodes) {
-    space.available = std::min<std::uint64_t>(space.available, status.f_favail * bytes_per_inode);
+  // Btrfs has no fixed number of inodes, and reports 0.
+  if (status.f_files != 0) {
+    space.inodes = {status.f_files, status.f_favail - std::min(status.f_favail, inodes_kept_back)};
   }
   if (snapshots.any()) space.available -= std::min(space.available, snapshot_reserve());
   return space;

@@ -83,11 +83,13 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
   ~DirectoryStore() override;  // Without a close(), the next open() finds the store unclean.
 
   // Announces to processes that find the store in use that its holder is writing back and will soon
-  // release it.
+  // release it. The deletion of a snapshot stops at its next step, and leaves the rest for later.
   void ending();
 
-  // For a store that mounts use: holds space back for metadata (ballast.h), from the next usage().
-  void keep_ballast();
+  // For a store that mounts use. From the next usage() on, it holds space back for metadata
+  // (ballast.h). From the next admit() on, it finishes interrupted deletions of snapshots in the
+  // background. The executor must not run again once such a store is destroyed without a close().
+  void prepare_to_serve();
 
   // `handler` is called once when the store breaks, from inside the first call that fails.
   void on_broken(std::function<void(const Error&)> handler);
@@ -141,6 +143,8 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
   Task<Result<disk::SnapshotId>> create_snapshot(std::string name, WallTime created,
                                                  disk::LeaseNumber lease) override;
   Task<Status> delete_snapshot(disk::SnapshotId id, disk::LeaseNumber lease) override;
+  // Answers from memory. After an unclean end, a served store reports too few bytes until it has
+  // measured the files that its newest snapshot keeps.
   Task<Result<std::vector<disk::Snapshot>>> list_snapshots() override;
   Task<Result<Bytes>> read_snapshot(disk::SnapshotId id, disk::Address from,
                                     std::uint64_t length) override;
@@ -152,7 +156,6 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
                                                                   std::size_t limit) override;
   Task<Result<disk::Register>> read_snapshot_register(disk::SnapshotId id,
                                                       std::string name) override;
-  // Reads nothing from the host: the snapshots' indexes are in memory.
   Task<Result<std::vector<disk::SegmentRange>>> list_changes(disk::SnapshotId older,
                                                              disk::SnapshotId newer,
                                                              disk::Address from,

@@ -63,17 +63,16 @@ void add_kept_overflow(const Keepers& keepers, const OverflowFiles& table, Segme
   }
 }
 
-// `overflow` ascends, but its ranges may overlap each other and those of the keepers.
-std::vector<SegmentRange> list_kept(const Keepers& keepers,
-                                    const std::vector<SegmentRange>& overflow, Address from,
-                                    std::size_t limit) {
+// `others` ascends, but its ranges may overlap each other and those of the keepers.
+std::vector<SegmentRange> list_kept(const Keepers& keepers, const std::vector<SegmentRange>& others,
+                                    Address from, std::size_t limit) {
   std::vector<SegmentRange> ranges;
-  for (auto far = overflow.begin(); ranges.size() < limit;) {
+  for (auto other = others.begin(); ranges.size() < limit;) {
     std::optional<SegmentRange> next = next_kept(keepers, from);
     if (next && is_stand_in(next->segment)) next = next_kept(keepers, behind_stand_ins);
-    while (far != overflow.end() && Address{far->segment, far->end} <= from) ++far;
-    if (far != overflow.end() && (!next || *far < *next)) {
-      next = SegmentRange{far->segment, std::max(far->start(), from).offset, far->end};
+    while (other != others.end() && Address{other->segment, other->end} <= from) ++other;
+    if (other != others.end() && (!next || *other < *next)) {
+      next = SegmentRange{other->segment, std::max(other->start(), from).offset, other->end};
     }
     if (!next) break;
     ranges.push_back(*next);
@@ -82,29 +81,72 @@ std::vector<SegmentRange> list_kept(const Keepers& keepers,
   return ranges;
 }
 
+Keepers between(const SnapshotFiles& snapshots, disk::SnapshotId older, disk::SnapshotId newer) {
+  Keepers keepers;
+  for (const StoredSnapshotPointer& snapshot : snapshots.chain()) {
+    const bool is_before = newer == disk::SnapshotId::none || snapshot->id < newer;
+    if (snapshot->id >= older && is_before) keepers.push_back(snapshot);
+  }
+  return keepers;
+}
+
+// The first run of absent segments that any of the keepers has from `first` on, or an empty range.
+Range next_run(const Keepers& keepers, std::uint64_t first) {
+  Range found{no_end, no_end};
+  for (const StoredSnapshotPointer& snapshot : keepers) {
+    const CowExtents::Found here = snapshot->absent.find(first);
+    const std::uint64_t from = here.is_kept ? first : here.end;
+    if (from < found.from) found = {from, snapshot->absent.find(from).end};
+  }
+  return found;
+}
+
 }  // namespace
+
+Task<Result<std::vector<SegmentRange>>> DirectoryStore::State::list_new_segments(
+    disk::SnapshotId older, disk::SnapshotId newer, Segment first, std::size_t limit) {
+  constexpr std::size_t segments_per_turn = 256;
+  std::vector<SegmentRange> found;
+  while (found.size() < limit) {
+    const Range run = next_run(between(snapshots, older, newer), raw(first));
+    if (run.from == run.end) break;
+    CO_TRY_STATUS(co_await index.load());
+    const std::vector<Segment> some =
+        snapshots.segments_since(newer, index.candidates(), Segment{run.from}, segments_per_turn);
+    first = Segment{run.end};
+    if (some.size() == segments_per_turn && some.back() < first)
+      first = Segment{raw(some.back()) + 1};
+    for (const Segment segment : some) {
+      if (segment >= first) break;
+      if (newer != disk::SnapshotId::none && snapshots.where(newer, segment, 0).is_absent())
+        continue;
+      found.push_back({segment, 0, disk::segment_limit});
+    }
+    co_await yield_to(executor);
+  }
+  co_return found;
+}
 
 Task<Result<std::vector<disk::SegmentRange>>> DirectoryStore::list_changes(disk::SnapshotId older,
                                                                            disk::SnapshotId newer,
                                                                            Address from,
                                                                            std::size_t limit) {
   CHECK(limit > 0 && limit <= disk::changes_listed_max);
-  const State& state = *state_;
+  State& state = *state_;
+  // The first of them may end at `from`, so one more is needed.
+  CO_TRY(std::vector<SegmentRange> others,
+         co_await state.list_new_segments(older, newer, from.segment, limit + 1));
   const bool is_live = newer == disk::SnapshotId::none;
   CO_TRY(const OverflowFiles older_table, state.overflow_files_of(older));
   OverflowFiles newer_table = state.overflow;
   if (!is_live) {
     CO_TRY(newer_table, state.overflow_files_of(newer));
   }
-  Keepers keepers;
-  for (const StoredSnapshotPointer& snapshot : state.snapshots.chain()) {
-    if (snapshot->id >= older && (is_live || snapshot->id < newer)) keepers.push_back(snapshot);
-  }
-  std::vector<SegmentRange> overflow;
-  add_kept_overflow(keepers, older_table, from.segment, overflow);
-  add_kept_overflow(keepers, newer_table, from.segment, overflow);
-  std::sort(overflow.begin(), overflow.end());
-  co_return list_kept(keepers, overflow, from, limit);
+  const Keepers keepers = between(state.snapshots, older, newer);
+  add_kept_overflow(keepers, older_table, from.segment, others);
+  add_kept_overflow(keepers, newer_table, from.segment, others);
+  std::sort(others.begin(), others.end());
+  co_return list_kept(keepers, others, from, limit);
 }
 
 }  // namespace plumeria::stores

@@ -91,6 +91,7 @@ Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
   if (!directory.was_clean()) TRY_STATUS(sync_and_drop_cache(path, directory, options));
   TRY(SnapshotFiles snapshots,
       SnapshotFiles::open(path, options.read_only, directory.was_clean(), options.salvage));
+  std::vector<StoredSnapshotPointer> unlisted;
   if (!options.read_only) {
     // Mark the store unclean only after all checks have passed. Otherwise the next open() would
     // mistake damage in a cleanly closed store for writes torn by a power cut.
@@ -102,7 +103,11 @@ Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
     for (int dir = 0; options.had_broken && dir < regions_directory; ++dir) {
       (void)drop_cached_in(segment_directory(path, dir), options);
     }
-    TRY_STATUS(snapshots.tidy(directory.was_clean()));
+    TRY(unlisted, snapshots.tidy(directory.was_clean()));
+    // What a repair has deleted may be damaged, and so does not wait for a server.
+    for (; options.salvage && !unlisted.empty(); unlisted.pop_back()) {
+      (void)SnapshotRemoval(unlisted.back()).step(no_end);
+    }
     if (!snapshots.any()) TRY_STATUS(directory.set_format(store_format_plain));
   }
   options.salvage = nullptr;  // reopen() never salvages.
@@ -110,6 +115,7 @@ Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
   auto state = std::make_unique<State>(executor, pool, std::move(path), options,
                                        std::move(directory), std::move(snapshots));
   state->history = std::move(history);
+  state->unlisted = std::move(unlisted);
   const auto& registers = state->directory.registers;
   if (const auto table = registers.find(overflow_register); table != registers.end()) {
     TRY(state->overflow, OverflowFiles::decode(table->second.content.value));
@@ -128,6 +134,7 @@ Task<Status> DirectoryStore::reopen() {
   CHECK(old.broken && !old.options.read_only);
   // Wait for the changes still running in the pool, which belong to the old incarnation.
   const Mutex::Guard leases_are_written = co_await old.leases_mutex.lock();
+  const Mutex::Guard deletions_have_stopped = co_await old.deletions_mutex.lock();
   while (!old.under_way.empty()) co_await old.change_ended.next();
   while (old.keeping) co_await old.keep_ended.next();
   // Flushes come last, because one may start meanwhile, and it uses the lock file's descriptor.
@@ -137,6 +144,7 @@ Task<Status> DirectoryStore::reopen() {
          open_state(old.executor, old.pool, old.path, old.options, &old));
   fresh->broken_handler = std::move(old.broken_handler);
   fresh->ballast = std::move(old.ballast);
+  fresh->is_served = old.is_served;
   // Close the old files. Otherwise a file that is removed later would keep its space, and
   // descriptors would run out.
   old.dirty_files.clear();

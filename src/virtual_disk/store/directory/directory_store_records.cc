@@ -104,6 +104,9 @@ Task<Status> DirectoryStore::State::rewrite_damaged_control_files(LeaseNumber le
 Task<Status> DirectoryStore::admit(LeaseNumber lease) {
   State& state = *state_;
   if (state.options.read_only) co_return fail(Errc::read_only, state.path);
+  if (state.is_served && !std::exchange(state.has_resumed_deletions, true)) {
+    state.background.spawn(state.finish_deletions_in_background());
+  }
   disk::Admission& admission = state.directory.admission;
   if (!admission.is_admitted(lease)) state.to_admit.push_back(lease);
   const Mutex::Guard guard = co_await state.leases_mutex.lock();

@@ -1,5 +1,4 @@
 // What DirectoryStore does for snapshots.
-#include <absl/container/btree_set.h>
 #include <absl/strings/str_cat.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -12,6 +11,7 @@
 #include "runtime/base/buffer_pool.h"
 #include "runtime/base/check.h"
 #include "runtime/base/log/log.h"
+#include "schema/lock/view.h"
 #include "virtual_disk/disk/snapshot_name.h"
 #include "virtual_disk/disk/space.h"
 #include "virtual_disk/store/directory/directory_store_state.h"
@@ -25,10 +25,12 @@ constexpr std::uint64_t discard_step = 4u << 20;
 // A sequential writer is likely to continue, so up to this many bytes are copied ahead of it.
 constexpr std::uint64_t keep_ahead_max = 1u << 20;
 constexpr std::uint64_t new_segments_ahead = 64;
+// A listing opens so many files before it lets other requests run.
+constexpr std::size_t files_per_turn = 32;
 
-// Data segments are allocated in ascending order. So when one is new, the same sync records that
-// the following ones were empty too. Errors are ignored here: a write to that segment meets them
-// again.
+// For a store that cannot record runs of absent segments. Data segments are allocated in ascending
+// order. So when one is new, the same sync records that the following ones were empty too. Errors
+// are ignored here: a write to that segment meets them again.
 void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, Range>>& wanted) {
   const auto is_new = [&files](Segment segment) {
     if (directory_of(segment) == regions_directory || is_stand_in(segment)) return false;
@@ -40,6 +42,14 @@ void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, R
   for (std::uint64_t i = 1; i < new_segments_ahead && is_new(Segment{raw(last) + i}); ++i) {
     wanted.emplace_back(Segment{raw(last) + i}, Range{0, no_end});
   }
+}
+
+// Until `plumeria upgrade`, the operator may go back to a version that lacks the format.
+bool allows_large_format(const ControlFiles& directory) {
+  const auto stored = directory.registers.find(lock::view_register);
+  if (stored == directory.registers.end()) return false;
+  const Result<lock::View> view = lock::decode_view(stored->second.content.value);
+  return view && has_all(view->features, feature_large_stores);
 }
 
 }  // namespace
@@ -97,14 +107,36 @@ std::uint64_t DirectoryStore::State::look_ahead(Segment segment, Range range) {
 
 Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Range>> wanted,
                                                bool looks_ahead) {
+  // The round may record that a segment has no file. A power cut must not then undo the move of
+  // that file to the previous snapshot, which the new one's flush has not covered yet.
+  if (!snapshots.newest()->is_made && !dirty_heirs.empty()) {
+    const Status synced = co_await heir_syncs.sync();
+    if (!synced) co_return break_down(synced.error());
+  }
+  bool records_runs = has_large_format;
+  if (records_runs) {
+    const Status loaded = co_await index.load();
+    records_runs = loaded.has_value();
+  }
   CO_TRY_STATUS(check_path());
-  if (looks_ahead) add_next_new_segments(files, wanted);
+  const StoredSnapshotPointer to = snapshots.newest();
+  if (looks_ahead && !records_runs) add_next_new_segments(files, wanted);
   std::vector<ToKeep> round;
   std::uint64_t bytes = 0;
   std::map<Segment, CowExtents> planned;
+  CowExtents planned_runs;
   for (const auto& [segment, range] : wanted) {
     CO_TRY(const SegmentFilePointer file, files.find(segment));
     const std::uint64_t length = file ? file->length : 0;
+    const Range run =
+        records_runs && !file ? snapshots.absent_around(segment, index.candidates()) : Range{};
+    for (const Range& gap : to->absent.gaps(run.from, run.end)) {
+      for (const Range& part : planned_runs.gaps(gap.from, gap.end)) {
+        planned_runs.insert(part, CowExtents::absent);
+        round.push_back({Segment{}, part, nullptr, 0, CowExtents::absent});
+      }
+    }
+    if (run.from < run.end) continue;
     Range whole{range.from / os::host_block * os::host_block,
                 range.end > no_end - os::host_block ? no_end : range.end};
     if (whole.end < no_end)
@@ -128,22 +160,27 @@ Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Ra
       }
     }
   }
+  // Recording a live page as unreadable is final, so that is done only in a retry. A retry does not
+  // look ahead, and so copies only pages that are really about to change.
+  const UnreadablePages pages = looks_ahead ? UnreadablePages::fail : UnreadablePages::record;
+  co_return co_await keep_in(to, std::move(round), pages);
+}
+
+Task<Status> DirectoryStore::State::keep_in(StoredSnapshotPointer to, std::vector<ToKeep> round,
+                                            UnreadablePages pages) {
   if (round.empty()) co_return Status();
-  const StoredSnapshotPointer to = snapshots.newest();
   const auto copy = [this, to, &round](UnreadablePages unreadable) {
     return pool.run([to, round, unreadable] { return copy_away(*to, round, unreadable); });
   };
   Result<std::vector<NowKept>> done = co_await copy(UnreadablePages::fail);
-  // A live page could not be read. Recording it as unreadable is final, so that is done only in a
-  // retry. A retry does not look ahead, and so copies only pages that are really about to change.
-  if (!done && done.error().code == Errc::corrupt && !looks_ahead) {
+  if (!done && done.error().code == Errc::corrupt && pages == UnreadablePages::record) {
     CO_TRY_STATUS(co_await set_format(store_format_unreadable));
     done = co_await copy(UnreadablePages::record);
   }
   if (!done && done.error().code == Errc::io) co_return break_down(done.error());
   if (!done && done.error().code == Errc::corrupt) co_return fail(Errc::io, done.error().what);
   if (!done) co_return fail(done.error());
-  for (const NowKept& one : *done) to->kept[one.segment].insert(one.range, one.place);
+  for (const NowKept& one : *done) to->add(one);
   co_return Status();
 }
 
@@ -187,25 +224,62 @@ Task<Status> DirectoryStore::State::move_to_snapshot(Segment segment) {
     file_gone(segment);
     co_return Status();
   }
-  const StoredSnapshotPointer to = snapshots.newest();
-  CO_TRY(const SegmentFilePointer file, files.move_to(segment, to->whole_path(segment)));
+  const StoredSnapshotPointer heir = snapshots.heir_of(segment);
+  CO_TRY(const SegmentFilePointer file, files.find(segment));
   if (!file) co_return Status();
-  // Ranges that were copied earlier are punched out of the moved file.
-  const std::vector<Range> had = snapshots.covered(segment, {0, file->length});
-  to->whole.insert(segment);
+  CO_TRY_STATUS(give_file_to(*heir, segment, file->path));
+  files.forget(segment);
+  moved_from[directory_of(segment)] = segments_version;
+  // A snapshot that is being made still needs the file's data to be flushed.
+  if (!heir->is_made && dirty_files.contains(segment)) too_many_dirty = true;
   file_gone(segment);
-  const std::string old_directory = segment_directory(path, directory_of(segment));
-  // The file is not in dirty_files, so the flush of a new snapshot has to wait for it this way.
-  const ChangeInPool moving(*this);
-  Task<Status> syncing = pool.run([file, to, had, old_directory]() -> Status {
-    for (const Range& range : had) (void)punch(*file, range.from, range.end);
-    TRY_STATUS(sync_segment(*file, to->whole_path(file->segment)));
-    TRY_STATUS(os::sync_directory(to->dir + "/segments"));
-    return os::sync_directory(old_directory);
-  });
-  const Status synced = co_await syncing;
-  if (!synced) co_return break_down(synced.error());
+  std::vector<Segment> moved(1, segment);
+  co_await measure(heir, std::move(moved));
   co_return Status();
+}
+
+Status DirectoryStore::State::give_file_to(StoredSnapshot& heir, Segment segment,
+                                           const std::string& from) {
+  // A subdirectory must not take one of the inodes that are kept back.
+  TRY(const disk::Usage left, usage());
+  const bool may_spread = has_large_format && (!left.inodes || left.inodes->available > 0);
+  TRY(const std::vector<std::string> changed, heir.take_file(segment, from, may_spread));
+  for (const std::string& dir : changed) dirty_heirs[dir] = ++segments_version;
+  return {};
+}
+
+Task<void> DirectoryStore::State::measure(StoredSnapshotPointer snapshot,
+                                          std::vector<Segment> segments) {
+  if (segments.empty()) co_return;
+  std::vector<std::pair<std::string, std::vector<Range>>> holes;
+  for (const Segment segment : segments) {
+    const auto extents = snapshot->kept.find(segment);
+    const bool has_holes = extents != snapshot->kept.end() && !options.read_only;
+    holes.emplace_back(snapshot->whole_path(segment),
+                       has_holes ? extents->second.covered(0, no_end) : std::vector<Range>());
+  }
+  Task<std::vector<std::uint64_t>> measuring = pool.run([holes = std::move(holes)] {
+    std::vector<std::uint64_t> sizes;
+    for (const auto& [file, ranges] : holes) sizes.push_back(punch_and_measure(file, ranges));
+    return sizes;
+  });
+  const std::vector<std::uint64_t> sizes = co_await measuring;
+  for (std::size_t i = 0; i < segments.size(); ++i) {
+    if (snapshot->unmeasured.erase(segments[i]) > 0) snapshot->whole_bytes += sizes[i];
+  }
+}
+
+Task<void> DirectoryStore::State::measure_all() {
+  constexpr std::size_t files_per_job = 256;
+  const std::vector<StoredSnapshotPointer> all = snapshots.chain();
+  for (const StoredSnapshotPointer& snapshot : all) {
+    const absl::btree_set<Segment>& left = snapshot->unmeasured;
+    while (!left.empty() && !is_ending && !broken) {
+      std::vector<Segment> some;
+      std::copy_n(left.begin(), std::min(left.size(), files_per_job), std::back_inserter(some));
+      co_await measure(snapshot, std::move(some));
+    }
+  }
 }
 
 // After an error the disk may hold the old list or the new one. The store breaks, so that nothing
@@ -251,7 +325,9 @@ Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name,
                                 " MiB of its disk to begin with"));
   }
   // Lock out older programs, which would change data without copying them.
-  CO_TRY_STATUS(co_await state.set_format(store_format_snapshots));
+  const bool is_large = state.has_large_format || allows_large_format(state.directory);
+  CO_TRY_STATUS(co_await state.set_format(is_large ? store_format_large : store_format_snapshots));
+  state.has_large_format = is_large;
   CO_TRY_STATUS(co_await state.make_snapshot(std::move(name), created));
   co_return state.snapshots.newest()->id;
 }
@@ -280,81 +356,24 @@ Task<Status> DirectoryStore::State::make_snapshot(std::string name, WallTime cre
   snapshots.add(made);
   resume_changes();
   const Status flushed = co_await flush();
-  while (changing_in_pool > 0) co_await pool_changed.next();
   if (!flushed) co_return flushed;  // The store has broken down, and the next open finds a rest.
   made->is_made = true;
+  pool.submit([all = snapshots.take_unsaved_space()] { std::ranges::for_each(all, save_space); },
+              {});
   Bytes whole = snapshots.encode_list();
   co_return co_await write_snapshot_list(std::move(whole));
 }
 
-Task<Status> DirectoryStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) {
-  State& state = *state_;
-  // A scrub reads only its snapshot, which does not include the control files. So they are checked
-  // when the scrub deletes its snapshot. Doing so at the snapshot's creation would keep writers
-  // waiting.
-  const StoredSnapshotPointer named = state.snapshots.find(id);
-  if (named && disk::series_of(named->name) == disk::scrub_series) {
-    const Status mended = co_await state.rewrite_damaged_control_files(lease);
-    if (!mended)
-      log_error("the store's control files were not checked: " + mended.error().message());
-  }
-  CO_TRY_STATUS(state.may_change(lease));
-  const State::UnderWay guard(state, lease);
-  const Mutex::Guard locked = co_await state.snapshots_mutex.lock();
-  CO_TRY_STATUS(state.check_path());
-  const StoredSnapshotPointer snapshot = state.snapshots.find(id);
-  if (!snapshot) co_return fail(state.no_snapshot(id));
-  // Write the list first. While a crash could bring the snapshot back, copying for it must go on.
-  Bytes list = state.snapshots.encode_list({}, snapshot);
-  CO_TRY_STATUS(co_await state.write_snapshot_list(std::move(list)));
-  snapshot->is_rest = true;
-  co_return co_await state.free_unneeded(snapshot);
-}
-
-// Frees the data that no snapshot needs any more. Requires: snapshots_mutex.
-Task<Status> DirectoryStore::State::free_unneeded(StoredSnapshotPointer deleted) {
-  co_await quiesce();
-  std::vector<StoredSnapshotPointer> gone = snapshots.take_unneeded();
-  std::vector<Unneeded> parts = snapshots.trim_rests(deleted);
-  for (const StoredSnapshotPointer& empty : snapshots.take_empty_rests()) gone.push_back(empty);
-  resume_changes();
-  if (!gone.empty()) {
-    Bytes list = snapshots.encode_list();
-    CO_TRY_STATUS(co_await write_snapshot_list(std::move(list)));
-  }
-  Task<Status> freeing = pool.run([gone, parts] {
-    for (const StoredSnapshotPointer& one : gone) remove_snapshot_files(*one);
-    for (const Unneeded& one : parts) give_back(one);
-    return Status();
-  });
-  gone.clear();
-  CO_TRY_STATUS(co_await freeing);
-  if (!snapshots.any()) CO_TRY_STATUS(co_await set_format(store_format_plain));
-  co_return Status();
-}
-
 Task<Result<std::vector<disk::Snapshot>>> DirectoryStore::list_snapshots() {
-  struct Entry {
-    StoredSnapshotPointer files;
-    bool is_rest = false;  // a copy, because the pool's thread must not read what may change
-  };
-  std::vector<Entry> shown;
-  for (const StoredSnapshotPointer& snapshot : state_->snapshots.chain()) {
-    const bool counts = snapshot->is_rest ? !shown.empty() : snapshot->is_made;
-    if (counts) shown.push_back({snapshot, snapshot->is_rest});
-  }
+  State& state = *state_;
+  if (!state.has_resumed_deletions) co_await state.measure_all();
   std::vector<disk::Snapshot> all;
-  if (shown.empty()) co_return all;
-  Task<std::vector<disk::Snapshot>> measuring = state_->pool.run([shown] {
-    std::vector<disk::Snapshot> found;
-    // What is left of a deleted snapshot is kept for the snapshot before it.
-    for (const auto& [one, is_rest] : shown) {
-      if (!is_rest) found.push_back({one->id, one->name, one->created, 0});
-      found.back().bytes += space_of(*one);
-    }
-    return found;
-  });
-  all = co_await measuring;
+  for (const StoredSnapshotPointer& one : state.snapshots.chain()) {
+    if (!one->is_made) continue;
+    // A block holds its registers. What is left of a deleted snapshot counts for the one before it.
+    if (!one->is_rest) all.push_back({one->id, one->name, one->created, os::host_block});
+    all.back().bytes += one->kept_bytes + one->whole_bytes;
+  }
   co_return all;
 }
 
@@ -398,7 +417,7 @@ Task<Result<Bytes>> DirectoryStore::read_snapshot(disk::SnapshotId id, Address f
     if (parts.empty()) co_return Bytes(length);
     const std::vector<State::Part> before = parts;
     Bytes buffer = parts.front().length == length ? uncleared_buffer(length) : Bytes(length);
-    auto read_parts = [segment = from.segment, bytes = std::move(buffer),
+    auto read_parts = [bytes = std::move(buffer),
                        parts = std::move(parts)]() mutable -> Result<Bytes> {
       using Kind = SnapshotFiles::Source::Kind;
       for (const State::Part& part : parts) {
@@ -407,15 +426,13 @@ Task<Result<Bytes>> DirectoryStore::read_snapshot(disk::SnapshotId id, Address f
         if (source.kind == Kind::present) {
           TRY_STATUS(os::read_at(part.present->file.get(), part.present->path, source.place, into));
         } else {
-          const std::string path = source.kind == Kind::data ? source.snapshot->data_path()
-                                                             : source.snapshot->whole_path(segment);
-          TRY(const os::FileDescriptor file, os::open_file(path, O_RDONLY));
-          TRY_STATUS(os::read_at(file.get(), path, source.place, into));
+          TRY(const os::FileDescriptor file, os::open_file(source.path, O_RDONLY));
+          TRY_STATUS(os::read_at(file.get(), source.path, source.place, into));
         }
       }
       return std::move(bytes);
     };
-    Task<Result<Bytes>> reading = state_->pool.run(std::move(read_parts));
+    Task<Result<Bytes>> reading = state_->readers.run(std::move(read_parts));
     Result<Bytes> bytes = co_await reading;
     // Live data may have been copied and overwritten during the read. If so, read again.
     CO_TRY(const std::vector<State::Part> after, state_->parts_of(id, from, length));
@@ -442,7 +459,7 @@ Task<Result<std::optional<Extent>>> DirectoryStore::next_snapshot_extent(disk::S
       SegmentFilePointer present;
       std::string where;
       if (source.kind == Kind::whole) {
-        where = source.snapshot->whole_path(segment);
+        where = source.path;
         CO_TRY(whole, os::open_file(where, O_RDONLY));
       } else {
         CO_TRY(present, state.find(segment));
@@ -476,13 +493,9 @@ Task<Result<std::vector<Segment>>> DirectoryStore::list_snapshot_segments(disk::
   CO_TRY_STATUS(co_await state.index.load());
   std::vector<Segment> found;
   while (found.size() < limit) {
-    // Consult the snapshots and the live index at the same moment, because files move from one to
-    // the other. Many live segments may be newer than the snapshot, hence the large steps.
-    const std::size_t step = std::max<std::size_t>(limit, 1024);
-    absl::btree_set<Segment> with_files = state.snapshots.segments_since(id);
-    for (const Segment one : state.index.candidates(first, step)) with_files.insert(one);
-    const std::vector<Segment> next =
-        overflow.visible({with_files.begin(), with_files.end()}, first, step);
+    const std::vector<Segment> next = overflow.visible(
+        state.snapshots.segments_since(id, state.index.candidates(), first, files_per_turn), first,
+        files_per_turn);
     for (auto it = next.begin(); it != next.end() && found.size() < limit; ++it) {
       const Result<std::optional<Extent>> sought = co_await next_snapshot_extent(id, *it, 0);
       if (!sought && sought.error().code == Errc::io) {
@@ -492,16 +505,19 @@ Task<Result<std::vector<Segment>>> DirectoryStore::list_snapshot_segments(disk::
       CO_TRY(const std::optional<Extent> extent, sought);
       // A file with only preallocated space counts too, or fsck would take it for missing.
       const SnapshotFiles::Source start = state.snapshots.where(id, *it, 0);
-      bool had_file = start.kind != SnapshotFiles::Source::Kind::zeros || start.end != no_end;
+      bool had_file = !start.is_absent();
       if (!extent && start.kind == SnapshotFiles::Source::Kind::present) {
         CO_TRY(const SegmentFilePointer file, state.find(*it));
         had_file = file && file->length > 0;
       }
       if (extent || had_file) found.push_back(*it);
     }
-    if (next.size() < step || raw(next.back()) == no_end) break;
+    if (next.size() < files_per_turn || raw(next.back()) == no_end) break;
     first = Segment{raw(next.back()) + 1};
+    co_await yield_to(state.executor);
   }
+  // A snapshot that was deleted meanwhile may have taken segments along.
+  if (!state.snapshots.find(id)) co_return fail(state.no_snapshot(id));
   co_return found;
 }
 

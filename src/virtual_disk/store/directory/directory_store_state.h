@@ -110,6 +110,11 @@ struct DirectoryStore::State {
     if (found != dirty_directories.end() && found->second <= version)
       dirty_directories.erase(found);
   }
+  void heirs_are_durable(std::uint64_t version) {
+    const auto is_covered = [version](const auto& one) { return one.second <= version; };
+    std::erase_if(dirty_heirs, is_covered);
+    std::erase_if(moved_from, is_covered);
+  }
 
   // Marks the store as broken. After a failed sync it is unknown which acknowledged data the host
   // has dropped.
@@ -121,6 +126,8 @@ struct DirectoryStore::State {
   // Null means that the segment was never written. Fails if the store's directory has gone.
   Result<SegmentFilePointer> find(Segment segment);
   Result<SegmentFilePointer> find_or_make(Segment segment);
+  // Errc::no_space if this data segment would take one of the host's inodes that are kept back.
+  Status check_inode_for(Segment segment);
 
   // Runs `make_durable` in the pool and, if it succeeds, advances the history on the same thread.
   template <class Function>
@@ -137,6 +144,7 @@ struct DirectoryStore::State {
   Task<Status> sync_segments(std::vector<Segment> segments);
   Task<Status> sync_file(Segment segment);
   Task<Status> sync_segment_directory(int dir);
+  Task<Status> sync_heirs();
   Task<Status> persist_fences();
   Task<Status> set_format(std::uint32_t format);
   // Writes anew the control files that have been damaged since the store was opened. Nothing reads
@@ -152,12 +160,19 @@ struct DirectoryStore::State {
   Task<Status> keep_end(Segment segment);
   Task<Status> keep_round(std::vector<std::pair<Segment, Range>> wanted, bool looks_ahead);
   std::uint64_t look_ahead(Segment segment, Range range);
+  // Copies a round into the snapshot. With UnreadablePages::record it first tries without.
+  Task<Status> keep_in(StoredSnapshotPointer to, std::vector<ToKeep> round, UnreadablePages pages);
   // Keeps and discards the first part of the range. Returns the offset at which that part ends.
   Task<Result<std::uint64_t>> keep_and_discard_some(Segment segment, Range range,
                                                     LeaseNumber lease);
   Task<Status> move_to_snapshot(Segment segment);
   Task<Status> write_snapshot_list(Bytes list);
-  Task<Status> free_unneeded(StoredSnapshotPointer deleted);
+  // Renames the host file `from` to be the snapshot's file of the segment. The next flush makes
+  // that durable. The caller then calls measure().
+  Status give_file_to(StoredSnapshot& heir, Segment segment, const std::string& from);
+  // Frees what the snapshot's extents cover of these files of its own, and counts their space.
+  Task<void> measure(StoredSnapshotPointer snapshot, std::vector<Segment> segments);
+  Task<void> measure_all();
   Task<Status> make_snapshot(std::string name, WallTime created);
   // Bytes that stay free for copies of logs and metadata while there are snapshots.
   std::uint64_t snapshot_reserve() const;
@@ -173,6 +188,19 @@ struct DirectoryStore::State {
   Error no_snapshot(disk::SnapshotId id) const {
     return Error{Errc::stale, absl::StrCat(path, ": snapshot ", raw(id))};
   }
+
+  // Deleted snapshots (directory_store_deletion.cc).
+  class Merge;
+  // Merges all rests and removes the files of all deleted snapshots, unless the store is ending.
+  Task<Status> finish_deletions();
+  Task<void> finish_deletions_in_background();
+  // Writes the list without snapshots that have left the chain, and queues their removal.
+  // Requires: snapshots_mutex.
+  Task<Status> unlist(std::vector<StoredSnapshotPointer> gone);
+  // The segments that were made between two snapshots, as far as runs of absent segments show that.
+  Task<Result<std::vector<disk::SegmentRange>>> list_new_segments(disk::SnapshotId older,
+                                                                  disk::SnapshotId newer,
+                                                                  Segment first, std::size_t limit);
 
   // Overflow files (overflow_files.h). SnapshotId::none means the live disk.
   using Runs = std::vector<OverflowFiles::Run>;
@@ -197,6 +225,9 @@ struct DirectoryStore::State {
 
   os::RealExecutor& executor;
   os::ThreadPool& pool;
+  // Reads of data have threads of their own, so that they neither wait for syncs nor hold those up.
+  // A disk needs many reads at once to reach its speed.
+  os::ThreadPool readers{executor, 16};
   const std::string path;
   const Options options;
   ControlFiles directory;
@@ -205,6 +236,7 @@ struct DirectoryStore::State {
   SharedSyncs<Segment> segment_syncs{executor, [this](Segment one) { return sync_file(one); }};
   SharedSyncs<int> directory_syncs{executor,
                                    [this](int one) { return sync_segment_directory(one); }};
+  SharedSync heir_syncs{executor, [this] { return sync_heirs(); }};
   SegmentFiles files;
   Ballast ballast;
   std::optional<Error> broken;
@@ -214,7 +246,9 @@ struct DirectoryStore::State {
   bool too_many_dirty = false;  // if so, the next flush syncs the host's whole file system
   // True while a job in the pool asks the host to start writing a file out. The job shares it.
   const std::shared_ptr<bool> writes_behind = std::make_shared<bool>(false);
-  std::map<int, std::uint64_t> dirty_directories;  // → segments_version of the last change
+  std::map<int, std::uint64_t> dirty_directories;    // → segments_version of the last change
+  std::map<std::string, std::uint64_t> dirty_heirs;  // directories of snapshots; → the same
+  std::map<int, std::uint64_t> moved_from;  // the directories that have given files to those
   OverflowFiles overflow;
   std::uint64_t flushes_begun = 0, flushes_ended = 0;
   bool flushing = false;
@@ -229,8 +263,13 @@ struct DirectoryStore::State {
   Mutex registers_mutex{executor};
   Mutex identity_mutex{executor};  // for the files `store` and `state`
 
-  Mutex snapshots_mutex{executor};  // one is made or deleted at a time
-  Mutex discard_mutex{executor};    // one step of keep_and_discard_some() at a time
+  // Whether the snapshots may use what store_format_large allows.
+  bool has_large_format = directory.format() >= store_format_large;
+  Mutex snapshots_mutex{executor};  // one is made or deleted, or one step is merged, at a time
+  Mutex deletions_mutex{executor};  // one call of finish_deletions() at a time
+  std::vector<StoredSnapshotPointer> unlisted;  // whose files are still to be removed
+  bool is_served = false, has_resumed_deletions = false, is_ending = false;
+  Mutex discard_mutex{executor};  // one step of keep_and_discard_some() at a time
   std::vector<std::pair<Segment, Range>> to_keep;
   bool keeping = false;
   Event keep_ended{executor};
@@ -245,6 +284,7 @@ struct DirectoryStore::State {
 
   std::uint64_t segments_version = 0;  // counts files made and removed
   SegmentIndex index{executor, pool, path, /*skips_missing=*/options.snapshots_only};
+  TaskScope background;
 };
 
 }  // namespace plumeria::stores

@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <fstream>
 #include <functional>
+#include <latch>
 #include <map>
 #include <set>
 #include <sstream>
@@ -153,6 +154,23 @@ TEST_F(DirectoryStoreTest, AReusedBufferShowsNothingOfItsEarlierRead) {
   ASSERT_TRUE(write(*store, tiny, Bytes(1)));
   recycle(wait(store->read(full, pooled_size_min)).value());
   EXPECT_TRUE(all_zero(wait(store->read(tiny, pooled_size_min)).value()));
+}
+
+TEST_F(DirectoryStoreTest, ReadsGoOnWhileAllThreadsForSyncsAreBusy) {
+  const Address place{Segment{1ull << 63}, 0};
+  const Bytes data(1u << 20, std::byte{1});
+  auto store = create_with_me();
+  ASSERT_TRUE(write(*store, place, data));
+  const auto snapshot = wait(store->create_snapshot("s", WallTime{}, me));
+  ASSERT_TRUE(snapshot);
+  ASSERT_TRUE(wait(store->flush()));
+  os::drop_cached(segment_path(path, place.segment));
+  std::latch may_end(1);
+  for (int thread = 0; thread < 2; ++thread) pool.submit([&may_end] { may_end.wait(); }, {});
+  EXPECT_TRUE(wait(store->read(place, data.size())) == data);
+  EXPECT_TRUE(wait(store->read_snapshot(*snapshot, place, data.size())) == data);
+  may_end.count_down();
+  pool.wait_until_idle();
 }
 
 TEST_F(DirectoryStoreTest, ADirectoryThatCouldNotBeListedIsReadTheNextTime) {

@@ -3,7 +3,6 @@
 #include <absl/strings/str_cat.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -74,16 +73,6 @@ Result<SegmentFilePointer> SegmentFiles::unlink(disk::Segment segment) {
   TRY(SegmentFilePointer file, find(segment));
   if (!file) return file;
   if (::unlink(file->path.c_str()) != 0) return fail(os::host_error(errno, "remove", file->path));
-  forget(segment);
-  return file;
-}
-
-Result<SegmentFilePointer> SegmentFiles::move_to(disk::Segment segment, const std::string& path) {
-  TRY(SegmentFilePointer file, find(segment));
-  if (!file) return file;
-  if (::rename(file->path.c_str(), path.c_str()) != 0) {
-    return fail(os::host_error(errno, "rename", file->path));
-  }
   forget(segment);
   return file;
 }

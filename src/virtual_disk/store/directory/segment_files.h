@@ -60,8 +60,8 @@ class SegmentFiles {
   // Unlinks the file and returns it, or null if there was none. Dropping the last pointer frees its
   // blocks, which can take long and is best done in the pool.
   Result<SegmentFilePointer> unlink(disk::Segment segment);
-  // Moves the file to `path` on the same host file system. Returns null if there is no file.
-  Result<SegmentFilePointer> move_to(disk::Segment segment, const std::string& path);
+  // Drops a file that find() has just returned from the cache, because it has been renamed.
+  void forget(disk::Segment segment);
   // Empties the cache. Each file closes with its last pointer. Requires: no change follows.
   void forget_all();
   // Calls os::drop_cached() for every open file.
@@ -74,7 +74,6 @@ class SegmentFiles {
   };
   Result<SegmentFilePointer> open(disk::Segment segment, int flags);
   SegmentFilePointer cached(disk::Segment segment);
-  void forget(disk::Segment segment);
   void evict_unused();
 
   const std::string store_;

@@ -2,6 +2,8 @@
 
 #include <absl/strings/numbers.h>
 
+#include <algorithm>
+
 #include "runtime/base/check.h"
 #include "runtime/os/file/host_file.h"
 #include "virtual_disk/store/directory/control_files.h"
@@ -12,6 +14,8 @@ namespace plumeria::stores {
 using disk::Segment;
 
 namespace {
+
+constexpr std::size_t files_per_look = 256;
 
 Result<std::vector<Segment>> segments_in(const std::string& dir) {
   TRY(const std::vector<std::string> names, os::names_in(dir));
@@ -45,26 +49,29 @@ Task<Status> SegmentIndex::load() {
     const Result<std::vector<Segment>> found = co_await reading;
     if (!found && skips_missing_ && found.error().code == Errc::no_entry) continue;
     if (!found) co_return fail(found.error());
-    segments_.insert(found->begin(), found->end());
+    for (std::size_t i = 0; i < found->size(); ++i) {
+      segments_.insert((*found)[i]);
+      if ((i + 1) % files_per_look == 0) co_await yield_to(executor_);
+    }
   }
   co_return Status();
 }
 
-std::vector<Segment> SegmentIndex::candidates(Segment first, std::size_t limit) const {
+const absl::btree_set<Segment>& SegmentIndex::candidates() const {
   CHECK(directories_read_ == segment_directories);
-  std::vector<Segment> found;
-  for (auto at = segments_.lower_bound(first); at != segments_.end() && found.size() < limit;
-       ++at) {
-    if (!is_stand_in(*at)) found.push_back(*at);
-  }
-  return found;
+  return segments_;
 }
 
 Task<Result<std::vector<Segment>>> SegmentIndex::stored(Segment first, std::size_t limit) {
   CO_TRY_STATUS(co_await load());
   std::vector<Segment> found;
   do {
-    const std::vector<Segment> some = candidates(first, limit - found.size());
+    const std::size_t wanted = std::min(limit - found.size(), files_per_look);
+    std::vector<Segment> some;
+    for (auto at = segments_.lower_bound(first); at != segments_.end() && some.size() < wanted;
+         ++at) {
+      if (!is_stand_in(*at)) some.push_back(*at);
+    }
     if (some.empty()) break;
     Task<Result<std::vector<Segment>>> looking =
         pool_.run([store = store_, some] { return not_empty(store, some); });

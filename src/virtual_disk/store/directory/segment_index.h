@@ -22,7 +22,11 @@ class SegmentIndex {
   // With `skips_missing`, a missing directory of segments counts as empty. Otherwise it is an
   // error.
   SegmentIndex(Executor& executor, os::ThreadPool& pool, std::string store, bool skips_missing)
-      : pool_(pool), store_(std::move(store)), skips_missing_(skips_missing), loading_(executor) {}
+      : executor_(executor),
+        pool_(pool),
+        store_(std::move(store)),
+        skips_missing_(skips_missing),
+        loading_(executor) {}
 
   // The store calls these two whenever it creates or removes a segment's file.
   void made(disk::Segment segment) { segments_.insert(segment); }
@@ -30,14 +34,15 @@ class SegmentIndex {
 
   // Reads the directories that have not been read.
   Task<Status> load();
-  // Returns up to `limit` segments from `first` on, ascending, without stand-ins
-  // (overflow_files.h). A candidate's file may be empty, or may have been removed while its
+  // The segments that may have a file. Such a file may be empty, or may have been removed while its
   // directory was read. Requires: load() has succeeded.
-  std::vector<disk::Segment> candidates(disk::Segment first, std::size_t limit) const;
-  // Like candidates(), but only segments whose file exists and is not empty. Calls load() itself.
+  const absl::btree_set<disk::Segment>& candidates() const;
+  // Returns up to `limit` segments from `first` on whose file exists and is not empty, ascending,
+  // without stand-ins (overflow_files.h). Calls load() itself.
   Task<Result<std::vector<disk::Segment>>> stored(disk::Segment first, std::size_t limit);
 
  private:
+  Executor& executor_;
   os::ThreadPool& pool_;
   const std::string store_;
   const bool skips_missing_;

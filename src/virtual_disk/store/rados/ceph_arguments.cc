@@ -20,7 +20,7 @@ std::vector<std::string> words_of(const std::string& text) {
 }
 
 bool is_one_of(std::string_view word, std::initializer_list<std::string_view> options) {
-  return std::ranges::find(options, word) != options.end();
+  return std::ranges::contains(options, word);
 }
 
 // Calls `visit(option, value)` for each "OPTION=VALUE" and "OPTION VALUE". It may change the value.
@@ -85,9 +85,7 @@ std::string key_in_keyring(const std::string& text, const std::string& user) {
   std::string section, key;
   for (const auto& whole_line : absl::StrSplit(text, '\n')) {
     std::string line(whole_line.substr(0, whole_line.find_first_of("#;")));
-    std::erase_if(line, [](char c) {
-      return std::string_view(" \t\r\"'").find(c) != std::string_view::npos;
-    });
+    std::erase_if(line, [](char c) { return std::string_view(" \t\r\"'").contains(c); });
     if (line.starts_with('[')) section = line;
     if (section == "[" + user + "]" && line.starts_with("key=")) key = line.substr(4);
   }

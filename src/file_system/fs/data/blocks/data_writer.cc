@@ -200,12 +200,12 @@ bool DataWriter::may_be_stuck(InodeNumber inode) const {
 
 // ---- The segment and the tail ----
 
-Task<Status> DataWriter::take_segment(File& file, Waiter waiter) {
+Task<Status> DataWriter::take_segment(File& file, Waiter waiter,
+                                      std::optional<std::uint64_t> first_page) {
   if (file.changes().segment != 0) co_return Status();
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
-  const Needs needs{};
-  CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));
+  CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin_for_segment());
   CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
   Transaction transaction(cache_);
   const std::uint64_t segment = allocator_.take_segment(transaction, alloc_group);
@@ -223,12 +223,46 @@ Task<Status> DataWriter::take_segment(File& file, Waiter waiter) {
     file.begin_unflushed_write();
     emptied = co_await disk_.discard(whole, ~std::uint64_t{0}, lease_.number());
   }
+  if (emptied && first_page) {
+    emptied = co_await disk_.preallocate({whole.segment, *first_page}, 1, lease_.number());
+  }
   if (emptied) {
     file.segment_taken(segment);
   } else {
     orphans_.abandon(segment);
   }
   co_return emptied;
+}
+
+bool DataWriter::may_lack_host_inode(const BlockRef& block, std::uint64_t size) const {
+  return size > small_limit && budget_.are_host_inodes_scarce() && disk_.traits().reserves_space &&
+         files_.view(block.bytes()).segment() == 0;
+}
+
+// The page that is allocated is one that write-back will fill, so the file takes no more space. A
+// file that is only extended may be mapped next, and a store cannot be refused. So it gets its
+// inode too, and the page is freed again.
+Task<Status> DataWriter::reserve_host_inode(File& file, BlockRef block, std::uint64_t size,
+                                            disk::Extent written) {
+  if (!may_lack_host_inode(block, size)) co_return Status();
+  const InodeView view(block.bytes());
+  std::optional<std::uint64_t> page;
+  if (view.inline_length() > 0) page = 0;
+  for (const std::size_t unplaced : unplaced_pages(view, file)) page = unplaced * block_size;
+  if (file.data().end() > small_limit) page = page_down(file.data().end() - 1);
+  for (std::uint64_t at = page_down(written.offset); !page && at < written.offset + written.length;
+       at += block_size) {
+    if (at >= small_limit || view.small(at / block_size) == 0) page = at;
+  }
+  if (!page && written.length > 0) co_return Status();
+  rarely<"fs: a host inode is reserved">();
+  file.touch(view);
+  CO_TRY_STATUS(co_await take_segment(file, Waiter::none, page.value_or(small_limit)));
+  file.leave_inline(view);
+  file.begin_early_write();  // The next commit tells whose segment it is.
+  if (page) co_return Status();
+  const disk::Address hole{disk::Segment{FileView(block.bytes(), file).segment()}, small_limit};
+  co_return co_await disk_.discard(hole, block_size, lease_.number());
 }
 
 Task<Status> DataWriter::make_end_durable(BlockRef block) {

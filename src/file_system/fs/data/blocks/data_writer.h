@@ -114,8 +114,18 @@ class DataWriter : private DataWriterUses {
   // `size` bytes without holes.
   static bool is_dense(const BlockRef& block, std::uint64_t size, std::uint64_t space);
   // Gives the file a data segment, which the next commit records in the inode. No effect if it has
-  // been given one since its last commit. Requires: the inode names no segment.
-  Task<Status> take_segment(File& file, Waiter waiter = Waiter::none);
+  // been given one since its last commit. With `first_page`, the page at that offset is allocated
+  // too, and with it the segment's host inode; or else the file gets no segment. Requires: the
+  // inode names no segment.
+  Task<Status> take_segment(File& file, Waiter waiter = Waiter::none,
+                            std::optional<std::uint64_t> first_page = {});
+  // To be called before a change that leaves the file with `size` bytes and makes `written` dirty,
+  // which may be empty. If write-back will need a new segment, and the host may have no inode for
+  // it by then, the file gets its segment now. Requires: clear_tail() was called if the file grows.
+  Task<Status> reserve_host_inode(File& file, BlockRef block, std::uint64_t size,
+                                  disk::Extent written);
+  // Whether reserve_host_inode() may have anything to do.
+  bool may_lack_host_inode(const BlockRef& block, std::uint64_t size) const;
   // To be called before bytes past the file's end are changed in place. Otherwise a crash could
   // undo the truncation that set this end after those bytes are gone.
   Task<Status> make_end_durable(BlockRef block);

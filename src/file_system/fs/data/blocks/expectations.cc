@@ -6,6 +6,7 @@
 
 #include "file_system/fs/data/file/data_cache.h"
 #include "file_system/fs/data/file/file_view.h"
+#include "runtime/base/coro/run_all.h"
 #include "runtime/base/testing/rare.h"
 
 namespace plumeria::fs {
@@ -16,6 +17,8 @@ using format::small_limit;
 
 // The most entries of `known_ends_`. They take 2 MiB of memory, and cover 256 GiB of a pool.
 constexpr std::size_t known_ends_max = 1u << 16;
+// What one call of complete() looks at: objects all at once, and extents one after the other.
+constexpr std::size_t objects_in_step_max = 64, extents_in_step_max = 4;
 constexpr disk::SnapshotId live = disk::SnapshotId::none;
 
 }  // namespace
@@ -55,7 +58,11 @@ Task<bool> Expectations::complete(ExpectedData& expected, BlockRef block, std::u
   if (file.state() != File::State::ranged) found = co_await find_sentinels(expected, block, size);
   if (found && raw(segment) != 0 && is_dense) {
     rarely<"fs: the expected data of a dense file are completed">();
-    found = co_await find_ranges(expected, segment, size);
+    Result<bool> has_more = false;
+    if (disk_.traits().is_write_through) has_more = co_await find_objects(expected, segment, size);
+    if (has_more && !*has_more) has_more = co_await find_ranges(expected, segment, size);
+    if (!has_more) found = fail(has_more.error());
+    if (has_more && *has_more && expected != before) unfinished_.insert(number_of(block.bytes()));
   }
   const bool has_found = expected != before;
   expected.set_incomplete(!found || (raw(segment) != 0 && !expected.covers(0, size)));
@@ -82,17 +89,41 @@ Task<Status> Expectations::find_sentinels(ExpectedData& expected, BlockRef block
   co_return Status();
 }
 
+// Adds the first objects that are not expected to their end yet, if they have their last byte. It
+// stops at one that has not. Returns true if it has stopped at the bound of a step instead.
+Task<Result<bool>> Expectations::find_objects(ExpectedData& expected, disk::Segment segment,
+                                              std::uint64_t size) {
+  std::vector<std::uint64_t> ends;
+  std::vector<Task<Result<Bytes>>> reads;
+  for (std::uint64_t at = 0, length; at < size && ends.size() < objects_in_step_max; at += length) {
+    length = size - at;
+    if (expected.find(at, length)) continue;
+    ends.push_back(std::min(place_around(at).end, size));
+    reads.push_back(disk_.read_stored(live, {segment, ends.back() - 1}, 1));
+    length = ends.back() - at;
+  }
+  const std::vector<Result<Bytes>> last_bytes = co_await gather(executor_, std::move(reads));
+  for (std::size_t i = 0; i < ends.size(); ++i) {
+    if (!last_bytes[i]) co_return fail(last_bytes[i].error());
+    if (last_bytes[i]->empty()) co_return false;
+    expected.add_range(ends[i] - 1, ends[i]);
+  }
+  co_return ends.size() == objects_in_step_max && !expected.covers(0, size);
+}
+
 // Adds the extents that the disk has of `segment` as ranges, up to the first hole that would begin
 // a further range. A disk may round an extent up to whole blocks, so the last block of each extent
-// is read to learn where the stored bytes really end.
-Task<Status> Expectations::find_ranges(ExpectedData& expected, disk::Segment segment,
-                                       std::uint64_t size) {
-  for (std::uint64_t at = 0; at < size;) {
+// is read to learn where the stored bytes really end. Returns true if it has stopped at the bound
+// of a step.
+Task<Result<bool>> Expectations::find_ranges(ExpectedData& expected, disk::Segment segment,
+                                             std::uint64_t size) {
+  for (std::uint64_t at = 0, extents = 0; at < size;) {
     std::uint64_t length = size - at;
     if (expected.find(at, length)) {
       at += length;
       continue;
     }
+    if (++extents > extents_in_step_max) co_return true;
     CO_TRY(const std::optional<disk::Extent> extent, co_await disk_.next_extent(segment, at));
     if (!extent || extent->offset >= size) break;
     if (format::unit_start(extent->offset) > at) break;
@@ -101,7 +132,7 @@ Task<Status> Expectations::find_ranges(ExpectedData& expected, disk::Segment seg
     CO_TRY(const Bytes bytes, co_await disk_.read_stored(live, last, at - last.offset));
     if (!bytes.empty()) expected.add_range(extent->offset, last.offset + bytes.size());
   }
-  co_return Status();
+  co_return false;
 }
 
 // ---- Withdrawing ----

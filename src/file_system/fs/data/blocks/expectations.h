@@ -22,7 +22,9 @@
 
 #include <absl/container/flat_hash_map.h>
 
+#include <set>
 #include <tuple>
+#include <utility>
 
 #include "file_system/fs/data/file/file_table.h"
 #include "file_system/fs/data/file/inodes.h"
@@ -33,6 +35,7 @@ namespace plumeria::fs {
 using format::ExpectedData;
 
 struct ExpectationsUses {
+  Executor& executor_;
   disk::VirtualDisk& disk_;
   wal::Log& log_;
   cache::BlockCache& cache_;
@@ -50,10 +53,15 @@ class Expectations : private ExpectationsUses {
   // If `expected` is incomplete, reads the disk and adds the evidence that it finds for the first
   // `size` bytes. Ranges are looked for only if `is_dense`, which says that the file has no holes,
   // so that all its ranges merge into one. After an error of the disk, `expected` stays incomplete.
+  // One call makes a bounded number of round trips, because others may wait for the caller's lock.
+  // If that was not enough, the file joins those of take_unfinished().
   //
   // Returns whether evidence was added. The data that were found may not be durable yet, so the
   // caller must then flush the disk before it logs `expected`.
   Task<bool> complete(ExpectedData& expected, BlockRef block, std::uint64_t size, bool is_dense);
+  // Returns the files for which complete() should be called again, and forgets them.
+  std::set<InodeNumber> take_unfinished() { return std::exchange(unfinished_, {}); }
+  bool take_unfinished(InodeNumber inode) { return unfinished_.erase(inode) > 0; }
 
   // is_contradicted() tells whether writing `data` at `offset` would set a sentinel to zero. The
   // writer must then first call withdraw_for_write(), which durably withdraws those sentinels. That
@@ -96,13 +104,16 @@ class Expectations : private ExpectationsUses {
   std::uint64_t known_end(const InodeView& inode, std::uint64_t place) const;
   void raise_known_end(const InodeView& inode, std::uint64_t place, std::uint64_t end);
   Task<Status> find_sentinels(ExpectedData& expected, BlockRef block, std::uint64_t size);
-  Task<Status> find_ranges(ExpectedData& expected, disk::Segment segment, std::uint64_t size);
+  Task<Result<bool>> find_objects(ExpectedData& expected, disk::Segment segment,
+                                  std::uint64_t size);
+  Task<Result<bool>> find_ranges(ExpectedData& expected, disk::Segment segment, std::uint64_t size);
   Task<Status> log(BlockRef block, ExpectedData expected);
 
   // For each place, the offset up to which it needs no check, because a check has found it intact
   // or this mount has written up to there. A small block has an entry once its sentinel has been
   // checked. Forgetting an entry only costs another check. Never iterated.
   absl::flat_hash_map<Place, std::uint64_t> known_ends_;
+  std::set<InodeNumber> unfinished_;
 };
 
 }  // namespace plumeria::fs

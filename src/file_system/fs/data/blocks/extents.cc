@@ -80,6 +80,7 @@ Task<Status> Extents::resize(BlockRef block, std::uint64_t size) {
     }
   } else if (size > map.size()) {
     CO_TRY_STATUS(co_await writer_.clear_tail(*file, block));
+    CO_TRY_STATUS(co_await writer_.reserve_host_inode(*file, block, size, {}));
     file->extend(size);
   } else if (map.segment() != 0 && (file->changes().has_holes || map.space() != page_up(size))) {
     // Space preallocated past the end is freed, as on Linux's own file systems.
@@ -220,7 +221,9 @@ Task<Status> Extents::preallocate(EditableInode editable, std::uint64_t offset, 
   const bool behind_end = end > std::max(page_up(after), inline_capacity);
   if (map.segment() != 0 || std::max(end, before) > small_limit || behind_end) {
     if (map.segment() == 0) {
-      CO_TRY_STATUS(co_await writer_.take_segment(*file));
+      std::optional<std::uint64_t> first_page;
+      if (writer_.may_lack_host_inode(block, UINT64_MAX)) first_page = page_down(end - 1);
+      CO_TRY_STATUS(co_await writer_.take_segment(*file, Waiter::none, first_page));
       file->begin_early_write();  // The next commit tells whose segment it is.
     }
     CO_TRY_STATUS(co_await writer_.list_tail(block, std::max(end, view.size()) - view.size()));

@@ -35,6 +35,7 @@ Task<void> Flusher::background(Callback each_round) {
     if (lease_.is_stopping()) break;
     // The limit rises by itself if an expected snapshot does not come.
     if (!budget_.is_exceeded()) budget_.wake_throttled();
+    write_back_.complete_expected_data();
     tasks_.spawn(discarder_.discard_if_due());
     tasks_.spawn(inode_count_.publish());
     tasks_.spawn(cache_.record_versions());

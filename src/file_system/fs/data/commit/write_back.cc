@@ -39,6 +39,36 @@ Task<void> WriteBack::write_overdue(InodeNumber inode) {
   if (const FileRef file = files_.find(inode)) file->end_overdue();
 }
 
+bool WriteBack::complete_expected_data() {
+  for (const InodeNumber inode : expectations_.take_unfinished()) {
+    ++completing_;
+    tasks_.spawn(complete_expected_data(inode));
+  }
+  return completing_ > 0;
+}
+
+// Once anybody else wants the lock, the next step waits for the flusher's next round.
+Task<void> WriteBack::complete_expected_data(InodeNumber inode) {
+  rarely<"fs: expected data are completed in the background">();
+  for (bool goes_on = true; goes_on && !lease_.is_stopping();) {
+    const Status added = co_await add_expected_data(inode);
+    goes_on =
+        added && clerk_.is_undisputed(inode_lock(inode)) && expectations_.take_unfinished(inode);
+  }
+  --completing_;
+}
+
+// Any commit that nobody waits for calls Expectations::complete(), so a clean file is made dirty.
+Task<Status> WriteBack::add_expected_data(InodeNumber inode) {
+  CO_TRY(const ChangeGate::Change change, co_await change_gate_.begin_change());
+  CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY(const BlockRef block, co_await inodes_.load(inode));
+  const InodeView view(block.bytes());
+  if (!ExpectedData::of(view).is_incomplete() || lease_.is_stopping()) co_return Status();
+  if (!files_.needs_commit(inode)) files_.get(inode)->expect_later(view, {});
+  co_return co_await committer_.commit(inode, Reason::edit);
+}
+
 Task<void> WriteBack::free_cut_tails() {
   const auto has_one = [this](InodeNumber inode) { return files_[inode].changes().cut_tail; };
   if (std::ranges::any_of(files_.dirty_files(), has_one)) (void)co_await write_all(Reason::age);

@@ -19,6 +19,9 @@ struct WriteBackUses {
   LostData& lost_data_;
   Orphans& orphans_;
   Refusals& refusals_;
+  Inodes& inodes_;
+  Expectations& expectations_;
+  ChangeGate& change_gate_;
   Committer& committer_;
 };
 
@@ -34,11 +37,18 @@ class WriteBack : private WriteBackUses {
   // If a truncation has left space beyond the end of any file, commits the dirty files, which frees
   // that space. Waits for no lock.
   Task<void> free_cut_tails();
+  // Goes on, in the background, with the files of Expectations::take_unfinished(). Returns whether
+  // any of that work is under way.
+  bool complete_expected_data();
   Task<Status> make_durable();     // See FileSystem::commit_everything().
   Task<Status> sync_everything();  // See FileSystem::sync_everything().
 
  private:
   Task<void> write_overdue(InodeNumber inode);
+  Task<void> complete_expected_data(InodeNumber inode);
+  Task<Status> add_expected_data(InodeNumber inode);
+
+  std::size_t completing_ = 0;  // files
 };
 
 }  // namespace plumeria::fs

@@ -19,10 +19,12 @@ constexpr std::uint64_t read_window_min = 4u << 20, read_window_max = 16u << 20;
 // A kernel that asks for this much at once has had its own read-ahead enlarged, to suit the least
 // window of the disk.
 constexpr std::uint64_t large_page_read = 512u << 10;
+// A read or write of so many bytes counts as a part of a stream.
+constexpr std::uint64_t streamed_min = 128u << 10;
 
 }  // namespace
 
-tl::unexpected<Error> missing_data(std::uint64_t inode, std::uint64_t offset) {
+std::unexpected<Error> missing_data(std::uint64_t inode, std::uint64_t offset) {
   return fail_because(Errc::io, absl::StrCat("the store has lost data of inode ", inode,
                                              " at byte ", offset, "; see `plumeria scrub`"));
 }
@@ -80,8 +82,16 @@ bool DataCache::is_cached(InodeNumber inode, std::uint64_t offset, std::uint32_t
 
 void DataCache::written_back(const File& file, const cache::DirtyData& written) {
   const InodeNumber inode = file.inode();
-  if (file.handles().mappers > 0 && !upcalls_.caches_writes(inode)) return keep(inode, written);
-  for (const auto& [offset, data] : written.runs()) invalidate(inode, offset, offset + data.size());
+  const bool may_be_read = file.handles().mappers > 0 && !upcalls_.caches_writes(inode);
+  for (const auto& [offset, data] : written.runs()) {
+    // The final size of a growing file is not known, so its stream gets half of the cache.
+    const std::uint64_t end = offset + data.size();
+    if (may_be_read && (data.size() < streamed_min || end <= cache_size_ / 2)) {
+      clean_.insert(raw(inode), offset, data);
+    } else {
+      invalidate(inode, offset, end);
+    }
+  }
   trim();
 }
 
@@ -121,6 +131,12 @@ void DataCache::granted(InodeNumber inode, bool is_intact) {
 bool DataCache::keeps_copy_of_pages(const BlockRef& block) const {
   return clerk_.held(presence_lock) != Mode::exclusive &&
          files_.view(block.bytes()).size() <= capacity() / 2;
+}
+
+// To keep a stream through such a file would displace all else, and its end would displace its
+// beginning. So its data are dropped once they are read, like those for the page cache.
+bool DataCache::exceeds_cache(const BlockRef& block) const {
+  return files_.view(block.bytes()).size() > capacity();
 }
 
 std::uint64_t DataCache::capacity() const {
@@ -164,6 +180,7 @@ DataCache::Places DataCache::places_of(const BlockRef& block, FileRange range) c
 Bytes DataCache::read_memory(const BlockRef& block, FileRange range, Destination destination) {
   const File& file = file_of(range);
   const bool is_inline = FileView(block.bytes(), file).is_inline();
+  if (exceeds_cache(block)) destination = Destination::page_cache;
   Bytes bytes = is_inline ? Bytes(range.size()) : clean_.over_zeros(range, destination);
   const ByteView data = is_inline ? InodeView(block.bytes()).inline_data() : ByteView();
   if (range.begin < data.size()) {
@@ -199,7 +216,10 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
   const FileRange pages =
       within_file(block, page_down(range.begin), page_up(range.end) - page_down(range.begin));
   std::optional<FillId> fill;
-  if (destination == Destination::application) fill = begin_fill(pages, destination);
+  const bool is_streamed = range.size() >= streamed_min && exceeds_cache(block);
+  if (destination == Destination::application && !is_streamed) {
+    fill = begin_fill(pages, destination);
+  }
   // Small blocks are read as whole pages, so that their sentinels can be checked.
   const FileRange wanted = fill || range.begin < format::small_limit ? pages : range;
   Result<Bytes> bytes;
@@ -282,7 +302,8 @@ void DataCache::read_ahead(const BlockRef& block, FileRange range, bool is_miss,
     if (!may_cache(block->lock(), missing)) return;
     Places places = places_of(block, missing);
     if (places.parts.empty()) continue;
-    const std::optional<FillId> fill = begin_fill(missing, destination);
+    const std::optional<FillId> fill =
+        begin_fill(missing, exceeds_cache(block) ? Destination::page_cache : destination);
     if (!fill) return;
     rarely<"fs: file data are read ahead">();
     tasks_.spawn(fill_in_background(*fill, missing, std::move(places)));

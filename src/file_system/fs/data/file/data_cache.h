@@ -4,7 +4,8 @@
 // The kernel caches nothing for a direct handle, so what is read through one is kept here. So is
 // what has been written back while such a handle could read it. What is read for the kernel's page
 // cache is here only from its read-ahead until the kernel has asked for it, unless another mount
-// could make the kernel lose the pages, and the file takes at most half of the cache.
+// could make the kernel lose the pages, and the file takes at most half of the cache. A stream
+// through a file that the cache cannot hold is not kept.
 //
 // Invariant  A cached byte is the file's byte, unless the file's dirty data cover it. So a write
 //            need not look here, but whoever removes dirty data or changes the file in another way
@@ -35,7 +36,7 @@ namespace plumeria::fs {
 using cache::Destination;
 
 // Returns the Errc::io for a call that has found expected data to be lost at `offset` of the file.
-tl::unexpected<Error> missing_data(std::uint64_t inode, std::uint64_t offset);
+std::unexpected<Error> missing_data(std::uint64_t inode, std::uint64_t offset);
 
 struct DataCacheUses {
   World world_;
@@ -123,6 +124,7 @@ class DataCache : private DataCacheUses {
 
   std::uint64_t capacity() const;
   bool keeps_copy_of_pages(const BlockRef& block) const;
+  bool exceeds_cache(const BlockRef& block) const;
   const File& file_of(FileRange range) const { return files_[InodeNumber{range.file}]; }
   FileRange within_file(const BlockRef& block, std::uint64_t offset, std::uint64_t length) const;
   FileRange missing_of(const BlockRef& block, FileRange range) const;

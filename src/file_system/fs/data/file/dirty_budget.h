@@ -37,6 +37,15 @@ class DirtyBudget {
   bool is_disk_nearly_full() const { return is_disk_nearly_full_; }
   void set_disk_nearly_full(bool is_nearly_full) { is_disk_nearly_full_ = is_nearly_full; }
 
+  // Whether the host may run out of inodes before the dirty files are written back. All mounts
+  // together make fewer large files than the margin in that time. Each dirty file has a run, and
+  // sixteen times this mount's runs stand for those of all mounts.
+  bool are_host_inodes_scarce() const {
+    constexpr std::uint64_t margin = 100'000;
+    return host_inodes_ < margin + 16 * runs_;
+  }
+  void set_host_inodes(std::uint64_t available) { host_inodes_ = available; }
+
   // awaits_snapshot() is true from expect_snapshot() until end_snapshot(), for two seconds at most.
   void expect_snapshot() { snapshot_until_ = world_.clock.now() + 2s; }
   void end_snapshot() { snapshot_until_ = TimePoint{}; }
@@ -58,6 +67,7 @@ class DirtyBudget {
   const World world_;
   const std::uint64_t usual_limit_;
   std::uint64_t bytes_ = 0, runs_ = 0;
+  std::uint64_t host_inodes_ = 0;  // that were available at the last look
   TimePoint snapshot_until_{};
   bool is_disk_nearly_full_ = false;
   Event throttled_{world_.executor}, flusher_{world_.executor};

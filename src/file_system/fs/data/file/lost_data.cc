@@ -10,7 +10,7 @@ bool are_of_two_files(std::uint64_t one, std::uint64_t other) {
   return one != 0 && other != 0 && one != other;
 }
 
-tl::unexpected<Error> lacks_changes(const InodeView& view) {
+std::unexpected<Error> lacks_changes(const InodeView& view) {
   return fail(cause_of(view),
               absl::StrCat("inode ", view.number(), " lacks changes that the disk has refused"));
 }

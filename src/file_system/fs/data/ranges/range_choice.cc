@@ -18,12 +18,14 @@ constexpr std::uint32_t range_cost_per_second_max = 8 * cost_of_used_range;
 }  // namespace
 
 // The time between two revokes would not do: with many mounts it is spent in the queue.
-void RangeChoice::lock_revoked(TimePoint now, TimePoint granted_at) {
+void RangeChoice::lock_revoked(TimePoint now, TimePoint granted_at, bool is_first_sign_enough) {
   const std::optional<TimePoint> earlier = std::exchange(revoked_grant_, granted_at);
-  if (earlier && *earlier != granted_at && now < granted_at + short_tenure) {
-    contended_until_ = now + ranges_wanted_for;
-  }
+  if (now >= granted_at + short_tenure) return;
+  if (earlier && *earlier != granted_at) contended_until_ = now + ranges_wanted_for;
+  if (is_first_sign_enough) first_sign_until_ = now + ranges_wanted_for;
 }
+
+void RangeChoice::stream_disturbed(TimePoint now) { contended_until_ = now + ranges_wanted_for; }
 
 void RangeChoice::ranges_lost(TimePoint now, std::int64_t store_time, bool was_used) {
   contended_until_ = now + ranges_wanted_for;

@@ -18,20 +18,25 @@ class RangeChoice {
  public:
   // To be called when the whole lock, granted at `granted_at`, goes to another mount without a
   // delta. A second call for the same grant has no effect.
-  void lock_revoked(TimePoint now, TimePoint granted_at);
+  // `is_first_sign_enough`: the file is large, and has writers here and on that mount. That holds
+  // only for writes, because a read under a range drops the data that have outlasted the revoke.
+  void lock_revoked(TimePoint now, TimePoint granted_at, bool is_first_sign_enough = false);
+  // Ranges were taken away, and that has cost nothing: their data had to be written anyway.
+  void stream_disturbed(TimePoint now);
   // Ranges were taken away. `was_used`: this mount was working among those bytes.
   // `store_time` is the time on which all mounts agree, in nanoseconds.
   void ranges_lost(TimePoint now, std::int64_t store_time, bool was_used);
 
   // Whether the next read or write should lock a range. `has_ranges`: this mount holds some
   // already.
-  bool wants_ranges(TimePoint now, bool has_ranges) const {
-    return now >= paused_until_ && (has_ranges || now < contended_until_);
+  bool wants_ranges(TimePoint now, bool has_ranges, bool is_write = false) const {
+    return now >= paused_until_ &&
+           (has_ranges || now < contended_until_ || (is_write && now < first_sign_until_));
   }
 
  private:
   std::optional<TimePoint> revoked_grant_;  // when the last revoked grant was made
-  TimePoint contended_until_ = TimePoint::min();
+  TimePoint contended_until_ = TimePoint::min(), first_sign_until_ = TimePoint::min();
   TimePoint counted_until_ = TimePoint::min();  // the end of the second in which `cost_` arose
   std::uint32_t cost_ = 0;
   TimePoint paused_until_ = TimePoint::min();

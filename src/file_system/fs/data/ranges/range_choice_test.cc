@@ -39,6 +39,15 @@ TEST_F(RangeChoiceTest, TheSecondRevokeStartsRangesHoweverLongTheLockWasAway) {
   EXPECT_TRUE(wants());
 }
 
+TEST_F(RangeChoiceTest, WritersOfALargeFileStartRangesAtTheFirstRevoke) {
+  choice_.lock_revoked(now_, now_ - 1s, /*is_first_sign_enough=*/true);
+  EXPECT_FALSE(choice_.wants_ranges(now_, /*has_ranges=*/false, /*is_write=*/true));
+  choice_ = {};
+  choice_.lock_revoked(now_, now_ - 10ms, /*is_first_sign_enough=*/true);
+  EXPECT_TRUE(choice_.wants_ranges(now_, /*has_ranges=*/false, /*is_write=*/true));
+  EXPECT_FALSE(wants());
+}
+
 TEST_F(RangeChoiceTest, ALockThatStaysForASecondIsNotContended) {
   hold_lock_for(10ms);
   hold_lock_for(1s);

@@ -219,10 +219,14 @@ Task<Status> RangedFile::send(File& file, std::vector<lock::Range> leaving, bool
 // `fresh` is added to the inode's expected data. Requires: the data that it describes are flushed.
 Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t> new_size,
                                         Mark mark, ExpectedData fresh) {
+  // Under ranges the space only grows, so it can be measured before the lock. Each writer measures
+  // after its own flush, so the largest figure counts the data of all.
+  const std::uint64_t size = std::max(InodeView(inode_.bytes()).size(), new_size.value_or(0));
+  const std::uint64_t space = co_await writer_.space_of_segment(file, inode_, size);
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
   CO_TRY(const Pin pin, co_await clerk_.acquire(attribute_lock(number_), Mode::exclusive));
-  const Status logged = co_await log_locked(file, new_size, mark, fresh, &reservation);
+  const Status logged = co_await log_locked(file, new_size, space, mark, fresh, &reservation);
   reservation = {};
   // The next holder of either lock reads the block from its place. Its write syncs the log.
   while (cache_.is_dirty(inode_lock(number_))) {
@@ -237,13 +241,14 @@ Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t>
   co_return logged;
 }
 
-Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new_size, Mark mark,
-                                    const ExpectedData& fresh, wal::Reservation* reservation) {
+Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new_size,
+                                    std::uint64_t space, Mark mark, const ExpectedData& fresh,
+                                    wal::Reservation* reservation) {
   CO_TRY(const BlockRef block, co_await inodes_.read(number_));
   adopt(block);
   const InodeView view(block.bytes());
   const std::uint64_t logged_size = std::max(view.size(), new_size.value_or(0));
-  const std::uint64_t space = co_await writer_.space_of_segment(file, block, logged_size);
+  space = std::max(space, view.segment_bytes());
   ExpectedData expected = ExpectedData::of(view);
   expected.add(fresh, logged_size);
   const bool has_found = co_await expectations_.complete(

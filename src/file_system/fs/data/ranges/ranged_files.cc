@@ -6,6 +6,12 @@
 #include "runtime/base/testing/rare.h"
 
 namespace plumeria::fs {
+namespace {
+
+// In bytes: the least size of a large file, and the least dirty data of a stream.
+constexpr std::uint64_t large_size = 256u << 10, stream_bytes = 1u << 20;
+
+}  // namespace
 
 std::shared_ptr<RangedFiles::Contended> RangedFiles::find(InodeNumber inode) const {
   const auto found = contended_.find(inode);
@@ -25,8 +31,27 @@ bool RangedFiles::applies(InodeNumber inode, Mode mode) const {
   const bool lacks_lock =
       clerk_.held(name) == Mode::none || (mode == Mode::shared && clerk_.revoking(name));
   return lacks_lock && (!has_ranges || file.is_suited()) &&
-         found->second->choice.wants_ranges(world_.clock.now(), has_ranges) &&
+         found->second->choice.wants_ranges(world_.clock.now(), has_ranges,
+                                            mode == Mode::exclusive) &&
          !upcalls_.caches_writes(inode) && !files_.keeps_delta(inode);
+}
+
+bool RangedFiles::has_large_writer(InodeNumber inode, const BlockRef& block) const {
+  const InodeView view(block.bytes());
+  return files_[inode].handles().writers > 0 && suits_ranges(view) && view.size() >= large_size;
+}
+
+bool RangedFiles::should_pass_lock_on(InodeNumber inode, const BlockRef& block) const {
+  if (!has_large_writer(inode, block) || files_.needs_commit(inode)) return false;
+  if (!clerk_.is_revoked(inode_lock(inode)) || upcalls_.caches_writes(inode)) return false;
+  const std::optional<TimePoint> granted_at = clerk_.time_of_revoked_grant(inode_lock(inode));
+  const TimePoint now = world_.clock.now();
+  const std::shared_ptr<Contended> contended = find(inode);
+  RangeChoice choice = contended ? contended->choice : RangeChoice();
+  if (!granted_at || choice.wants_ranges(now, /*has_ranges=*/false, /*is_write=*/true))
+    return false;
+  choice.lock_revoked(now, *granted_at, /*is_first_sign_enough=*/true);
+  return choice.wants_ranges(now, /*has_ranges=*/false, /*is_write=*/true);
 }
 
 // Ranges consist of whole pages, as the data cache reads those. The first attempt leaves the end
@@ -124,8 +149,11 @@ Task<void> RangedFiles::write_closed(InodeNumber inode) { (void)co_await write_o
 
 RangedFiles::Leaving RangedFiles::begin_release(clerk::LeavingRanges bytes) {
   Leaving leaving;
-  leaving.contended_ = find(InodeNumber{bytes.name.number});
-  if (leaving.contended_) {
+  const InodeNumber inode{bytes.name.number};
+  leaving.contended_ = find(inode);
+  if (leaving.contended_ && files_[inode].data().bytes() >= stream_bytes) {
+    leaving.contended_->choice.stream_disturbed(world_.clock.now());
+  } else if (leaving.contended_) {
     leaving.contended_->choice.ranges_lost(world_.clock.now(), lease_.store_time(), bytes.was_used);
   }
   leaving.bytes_ = std::move(bytes);
@@ -157,7 +185,7 @@ void RangedFiles::release(Settled settled) {
 
 // ---- Which files are contended ----
 
-void RangedFiles::lock_released(InodeNumber inode) {
+void RangedFiles::lock_released(InodeNumber inode, Mode keep) {
   if (!files_[inode].is_open() || lease_.is_read_only()) return;
   const std::optional<TimePoint> granted_at = clerk_.time_of_revoked_grant(inode_lock(inode));
   if (!granted_at) return;
@@ -169,7 +197,8 @@ void RangedFiles::lock_released(InodeNumber inode) {
   }
   std::shared_ptr<Contended>& contended = contended_[inode];
   if (!contended) contended = std::make_shared<Contended>(for_each_file_, inode);
-  contended->choice.lock_revoked(world_.clock.now(), *granted_at);
+  contended->choice.lock_revoked(world_.clock.now(), *granted_at,
+                                 keep == Mode::none && has_large_writer(inode, block));
 }
 
 void RangedFiles::found_intact(InodeNumber inode) {

@@ -47,6 +47,9 @@ class RangedFiles : private RangedFilesUses {
 
   // Whether a direct read (shared) or a write (exclusive) should go through this class now.
   bool applies(InodeNumber inode, Mode mode) const;
+  // Whether a writer that has the whole lock should release it unused, because other writers wait
+  // for it. applies() is true afterwards, so this is not repeated for as long as ranges are wanted.
+  bool should_pass_lock_on(InodeNumber inode, const BlockRef& block) const;
   // read() and write() require that applies() has just been true, and at least one byte. A writer
   // has made sure that the disk has space, and has pinned the freeze lock. `request` is for
   // Upcalls::may_take_effect(). Errc::needs_share: the write would grow the file, and `demand`
@@ -79,8 +82,8 @@ class RangedFiles : private RangedFilesUses {
   Task<Result<Settled>> settle(Leaving& leaving);  // may be repeated after an error
   void release(Settled settled);
 
-  // The whole lock is being released or downgraded, and no delta goes with it.
-  void lock_released(InodeNumber inode);
+  // The whole lock is being lowered to `keep`, and no delta goes with it.
+  void lock_released(InodeNumber inode, Mode keep);
   // The lock is back, and nobody has written meanwhile. Ranges would not have spared that revoke.
   void found_intact(InodeNumber inode);
   // The file's last handle was closed.
@@ -99,6 +102,7 @@ class RangedFiles : private RangedFilesUses {
   };
 
   std::shared_ptr<Contended> find(InodeNumber inode) const;
+  bool has_large_writer(InodeNumber inode, const BlockRef& block) const;
   Task<Result<Hold>> hold(Contended* contended, std::uint64_t offset, std::uint64_t length,
                           Mode mode);
   Task<void> write_behind(std::shared_ptr<Contended> contended);

@@ -87,7 +87,7 @@ Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
 
 void HandOver::release(InodeLock lock, Transfers::Settled settled) {
   const InodeNumber inode{lock.name.number};
-  if (!files_.needs_commit(inode)) ranged_files_.lock_released(inode);
+  if (!files_.needs_commit(inode)) ranged_files_.lock_released(inode, lock.keep);
   if (!files_[inode].is_dirty()) images_.send(inode, lock.keep);  // A delta has its own image.
   if (lock.keep != Mode::none) return release_data(inode, lock.keep);
   transfers_.send(std::move(settled));

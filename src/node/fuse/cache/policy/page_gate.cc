@@ -312,6 +312,12 @@ void PageGate::invalidated(Range pages, std::uint32_t fills_before) {
   if (fills_ == fills_before && cached_.ranges().size() < RangeSet::limit) cached_.remove(pages);
 }
 
+std::uint64_t PageGate::cached_bytes() const {
+  std::uint64_t bytes = 0;
+  for (const Range range : cached_.ranges()) bytes += range.end - range.begin;
+  return bytes;
+}
+
 std::string PageGate::description() const {
   std::size_t reads = 0, writes = 0, truncates = 0;
   for (const DataRequest& request : kept_) {

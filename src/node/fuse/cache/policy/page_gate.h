@@ -191,6 +191,8 @@ class PageGate {
   bool reading() const { return !reads_.empty(); }
   const std::vector<DataRequest>& reads() const { return reads_; }  // kept or running
   bool may_have_cached(Range range = Range()) const { return cached_.overlaps(range); }
+  // An upper bound for the bytes of the cached pages.
+  std::uint64_t cached_bytes() const;
   // Whether pages may be cached, or be on their way to or from the kernel.
   bool may_have_pages() const { return !cached_.empty() || paged_under_way_ > 0; }
   // No request and no revoke is under way.

@@ -40,7 +40,7 @@ struct MountArguments {
   daemon::LaunchOptions launch;
 };
 
-tl::unexpected<Error> wrong_option(const std::string& why) {
+std::unexpected<Error> wrong_option(const std::string& why) {
   return fail(Errc::invalid, "-o: " + why);
 }
 
@@ -57,6 +57,7 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
       {"nosnapdir", &settings.has_snapshot_directory, false},
       {"idmap", &settings.point.wants_idmap, true},
       {"asyncdio", &settings.point.wants_async_dio, true},
+      {"noasyncdio", &settings.point.wants_async_dio, false},
       {"trash", &settings.point.wants_plain_root, true},
       {"allow_other", &settings.point.allows_others, true},
       {"nonempty", &settings.over_files, true}};
@@ -203,8 +204,7 @@ void add_mount(Command parent) {
       "  nosnapdir      leave out DIR/.snapshots, the hidden directory of snapshots\n"
       "  nosyncfs       keep sync(2) from reaching the daemon and waiting for it\n"
       "  idmap          allow idmapped mounts of it\n"
-      "  asyncdio       let one thread queue many direct reads and writes; this needs\n"
-      "                 trust in all users\n"
+      "  noasyncdio     let each thread have only one direct read or write under way\n"
       "  context=LABEL  give all files this SELinux context\n"
       "\n"
       "  plumeria mount /srv/store /mnt\n"

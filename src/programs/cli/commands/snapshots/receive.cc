@@ -60,6 +60,7 @@ Result<Exit> receive_snapshot(std::string& named, Invocation& invocation) {
   const auto job = [&](disk::VirtualDisk& disk, backup::RestoreOptions options) {
     ByteMeter meter(runtime.executor, "receiving " + header.snapshot.name);
     options.progress = [&meter, &stream](std::uint64_t) { meter.show(stream.size()); };
+    options.activity = [&meter] { meter.count_answer(); };
     return runtime.run(backup::receive(runtime.world(), disk, stream, std::move(options)));
   };
   TRY_STATUS(access::run_restore(runtime, *store, "snapshot receive", job));

@@ -22,6 +22,7 @@ Result<Exit> run_rollback(RollbackArguments& arguments, Invocation& invocation) 
   const auto job = [&](disk::VirtualDisk& disk, backup::RestoreOptions options) -> Status {
     ByteMeter meter(runtime.executor, "restoring " + arguments.name);
     options.progress = [&meter](std::uint64_t bytes) { meter.show(bytes); };
+    options.activity = [&meter] { meter.count_answer(); };
     TRY(written,
         runtime.run(backup::roll_back(runtime.world(), disk, arguments.name, std::move(options))));
     return {};

@@ -59,6 +59,7 @@ Result<Exit> send_snapshot(SendArguments& arguments, Invocation& invocation) {
   ByteMeter meter(runtime.executor, "sending " + arguments.name);
   backup::SendOptions options{.name = arguments.name, .since = arguments.since};
   options.progress = [&meter](std::uint64_t bytes) { meter.show(bytes); };
+  options.activity = [&meter] { meter.count_answer(); };
   options.is_forced = arguments.force;
   OutputSink sink(runtime.pool);
   const Status sent =

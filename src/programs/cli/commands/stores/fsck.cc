@@ -202,7 +202,7 @@ class Fsck {
     return repaired;
   }
 
-  tl::unexpected<Error> give_up(const Error& error) {
+  std::unexpected<Error> give_up(const Error& error) {
     (void)runtime_.run(open_->close(/*has_failed=*/true));
     if (error.code == Errc::in_use) return fail(open_->named(error));
     if (error.code != Errc::interrupted) return fail(access::beyond_repair(error, store_.name()));

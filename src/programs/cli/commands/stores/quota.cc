@@ -7,8 +7,10 @@
 
 #include "programs/access/local/mounts.h"
 #include "programs/access/local/quotas.h"
+#include "programs/access/runtime.h"
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
+#include "programs/cli/output/check_report.h"
 #include "programs/cli/output/status_report.h"
 #include "programs/observe/visible.h"
 #include "runtime/os/file/host_file.h"
@@ -63,13 +65,39 @@ std::string quota_table(const std::vector<stats::Quota>& quotas) {
   return quotas.empty() ? "" : text;
 }
 
+// Shows how far a walk is, and stops it at a signal. A daemon that does not stop it within two
+// seconds, such as one of version 1.2, goes on without the command.
+class WalkWatch {
+ public:
+  ~WalkWatch() { runtime_.signals.let_through(); }
+
+  // Until the first call a signal has its ordinary effect, which ends a wait in the mount itself.
+  bool operator()(std::uint64_t visited) {
+    if (!is_stopped_) runtime_.signals.hold();
+    if (visited > 0) shown_.progress("files visited", visited);
+    if (const std::optional<int> signal = runtime_.signals.take()) {
+      runtime_.end_soon(*signal);
+      is_stopped_ = true;
+    }
+    return !is_stopped_;
+  }
+
+ private:
+  access::Runtime runtime_;
+  CheckProgress shown_{runtime_.executor};
+  bool is_stopped_ = false;
+};
+
 Result<Exit> run_quota_set(QuotaArguments& arguments, Invocation& invocation) {
   if (!arguments.limits.bytes && !arguments.limits.inodes) {
     return fail(Errc::invalid, "--bytes or --inodes is required; `--bytes none` only counts");
   }
   TRY(const os::FileDescriptor directory, arguments.open_path());
+  std::optional<WalkWatch> watch(std::in_place);
   TRY(const stats::Quota quota,
-      access::set_quota(directory.get(), arguments.path, arguments.limits, invocation.context));
+      access::set_quota(directory.get(), arguments.path, arguments.limits, invocation.context,
+                        access::quota_timeout, std::ref(*watch)));
+  watch.reset();
   if (quota.fraction_used() > 1) {
     complain("warning: " + arguments.path +
              " is above its limit, and cannot grow until it is below");
@@ -95,7 +123,9 @@ Result<Exit> run_quota_list(QuotaArguments& arguments, Invocation& invocation) {
 
 Result<Exit> run_quota_remove(QuotaArguments& arguments, Invocation& invocation) {
   TRY(const os::FileDescriptor directory, arguments.open_path());
-  TRY_STATUS(access::remove_quota(directory.get(), arguments.path));
+  std::optional<WalkWatch> watch(std::in_place);
+  TRY_STATUS(access::remove_quota(directory.get(), arguments.path, std::ref(*watch)));
+  watch.reset();
   return invocation.show("", [&arguments](json::Coder to) { to.put("removed", arguments.path); });
 }
 

@@ -19,7 +19,7 @@ namespace {
 struct ScrubArguments {
   std::string store;
   std::uint64_t rate = 0;
-  bool data = false;
+  bool data = false, restart = false;
   Duration timeout = 60s;
 };
 
@@ -43,7 +43,8 @@ Result<Exit> run_scrub(ScrubArguments& arguments, Invocation& invocation) {
                                   .rate = arguments.rate};
   const os::RealExecutor clock;
   CheckProgress progress(clock);
-  TRY(const auto outcome, access::scrub(*store, {.observer = &progress, .scrub = wanted}));
+  TRY(const auto outcome,
+      access::scrub(*store, {.observer = &progress, .scrub = wanted}, arguments.restart));
   progress.clear();
   invocation.show(scrub_text(outcome, store->name()), [&outcome](json::Coder to) {
     to.put(outcome.result);
@@ -65,6 +66,7 @@ void add_scrub(Command parent) {
       "scrub", "Check a store while it is in use, and name each file that cannot be read",
       "It makes a snapshot, checks that as fsck does, reads every file, and deletes the snapshot.\n"
       "It repairs nothing. `plumeria status` and the metrics show the last result.\n"
+      "A scrub that was stopped is continued by the next one.\n"
       "  plumeria scrub /mnt --rate 100M\n"
       "  plumeria scrub rados://plumeria/home --data\n");
   auto& arguments = command.runs(run_scrub);
@@ -73,6 +75,8 @@ void add_scrub(Command parent) {
       .convert(size_between(1024, std::uint64_t{1} << 40, 1));
   command.flag("--data", arguments.data,
                "read the data of files on a pool too, although Ceph's deep scrub does that");
+  command.flag("--restart", arguments.restart,
+               "begin at the first file, even if the last scrub was stopped further on");
   command
       .option("--timeout", "DURATION", arguments.timeout,
               "how long to wait until a server or Ceph can be reached")

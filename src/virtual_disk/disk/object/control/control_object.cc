@@ -50,7 +50,7 @@ Bytes make_label(std::uint64_t identity, const std::optional<DataPoolRecord>& da
   return with_checksum(label_key, encode_label(identity, data_pool));
 }
 
-tl::unexpected<Error> has_been_removed(const std::string& name) {
+std::unexpected<Error> has_been_removed(const std::string& name) {
   return fail_because(Errc::not_a_store, absl::StrCat(name, " has been removed"));
 }
 
@@ -241,7 +241,7 @@ Task<Status> ControlObject::remove() const {
   co_return has_been_removed(name_);
 }
 
-tl::unexpected<Error> ControlObject::damaged(const std::string& key) const {
+std::unexpected<Error> ControlObject::damaged(const std::string& key) const {
   return fail(Errc::corrupt, absl::StrCat(name_, ": key ", key, " of the object control"));
 }
 

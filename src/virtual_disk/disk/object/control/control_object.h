@@ -74,7 +74,7 @@ class ControlObject {
   Task<Status> remove() const;
 
   // The error for a value that makes no sense.
-  tl::unexpected<Error> damaged(const std::string& key) const;
+  std::unexpected<Error> damaged(const std::string& key) const;
 
  private:
   ControlObject(ObjectStore& store, std::string name, Bytes label)

@@ -43,7 +43,7 @@ Bytes writer_record() {
 
 std::string lease_key(LeaseNumber lease) { return absl::StrCat("lease/", sortable(raw(lease))); }
 
-tl::unexpected<Error> refused(LeaseNumber lease) {
+std::unexpected<Error> refused(LeaseNumber lease) {
   return fail(Errc::fenced, absl::StrCat("lease ", raw(lease)));
 }
 
@@ -69,7 +69,7 @@ Task<Result<Standing>> standing_of(const ControlObject& control, std::vector<Lea
 
 }  // namespace
 
-tl::unexpected<Error> as_error_of_change(const Error& error) {
+std::unexpected<Error> as_error_of_change(const Error& error) {
   return fail(error.code == Errc::not_a_store ? Errc::fenced : error.code, error.what);
 }
 

@@ -20,7 +20,7 @@ namespace plumeria::disk::object {
 
 // Converts an error of reading `control` into the error that a change reports. Errc::not_a_store
 // becomes Errc::fenced, because the removal of a store ends its leases.
-tl::unexpected<Error> as_error_of_change(const Error& error);
+std::unexpected<Error> as_error_of_change(const Error& error);
 
 class LeaseRecords {
  public:

@@ -20,7 +20,7 @@ std::vector<PoolSnapshot> all_ids_in(const SnapshotList& list) {
 }  // namespace
 
 bool SnapshotList::has(SnapshotId id) const {
-  return std::ranges::find(snapshots, id, &Snapshot::id) != snapshots.end();
+  return std::ranges::contains(snapshots, id, &Snapshot::id);
 }
 
 SnapshotIds SnapshotList::ids_of(PoolSnapshot id) const {

@@ -187,7 +187,7 @@ Task<Result<std::vector<ObjectId>>> SegmentReader::find_unindexed() const {
     CO_TRY(const std::vector<std::string> names, co_await store_.list_objects(pool, all));
     for (const std::string& name : names) {
       const std::optional<ObjectId> id = ObjectId::data_named(name);
-      if (id) by_span[ObjectId::span(id->segment, id->number / objects_per_span)].push_back(*id);
+      if (id) by_span[id->its_span()].push_back(*id);
     }
   }
   CO_TRY(const std::vector<ObjectId> listed, co_await list_spans(ObjectId::span({}, 0), all));
@@ -202,6 +202,36 @@ Task<Result<std::vector<ObjectId>>> SegmentReader::find_unindexed() const {
   }
   std::ranges::sort(found);
   co_return found;
+}
+
+Task<Result<std::vector<ObjectId>>> SegmentReader::find_unindexed(
+    std::vector<SegmentRange> ranges) const {
+  std::map<ObjectId, std::vector<ObjectId>> by_span;
+  for (const SegmentRange& range : ranges) {
+    for (const ObjectRange& part : split_at_objects(range.start(), range.length())) {
+      by_span[part.object.its_span()].push_back(part.object);
+    }
+  }
+  std::vector<ObjectId> found;
+  for (auto next = by_span.begin(); next != by_span.end();) {
+    std::vector<Task<Status>> checks;
+    for (; next != by_span.end() && checks.size() < spans_checked_together; ++next) {
+      checks.push_back(check_span(next->first, std::move(next->second), &found));
+    }
+    CO_TRY_STATUS(co_await run_all(executor_, std::move(checks)));
+  }
+  std::ranges::sort(found);
+  co_return found;
+}
+
+Task<Status> SegmentReader::check_span(ObjectId span, std::vector<ObjectId> candidates,
+                                       std::vector<ObjectId>* found) const {
+  bool is_listed = true;
+  for (ObjectId id = span; is_listed && id != ObjectId::root(); id = id.parent()) {
+    CO_TRY(const Page page, co_await siblings_from(id, 1));
+    is_listed = !page.entries.empty() && page.entries.front() == id;
+  }
+  co_return co_await add_unindexed(span, is_listed, std::move(candidates), found);
 }
 
 // A pool lists the objects of the present and of all snapshots together, so each candidate without
@@ -241,7 +271,6 @@ Task<Result<std::vector<ObjectId>>> SegmentReader::objects_of(Segment segment, s
   }
 }
 
-// The entries of the index that would list `first`, from its key on.
 Task<Result<SegmentReader::Page>> SegmentReader::siblings_from(ObjectId first,
                                                                std::size_t limit) const {
   const ObjectId index = first.parent();
@@ -260,6 +289,7 @@ Task<Result<SegmentReader::Page>> SegmentReader::siblings_from(ObjectId first,
                        absl::StrCat("key ", absl::CHexEscape(key), " of object ", index.name()));
       }
       page.entries.push_back(*entry);
+      page.stamps.push_back(decode_stamp(value));
       after = key;
     }
     if (!content->has_more_keys) break;

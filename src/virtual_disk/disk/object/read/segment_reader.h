@@ -36,13 +36,14 @@ class SegmentReader {
 
   // Consecutive entries of one index object.
   struct Page {
-    std::vector<ObjectId> entries;  // fewer than the limit only at the end of the index
-    bool has_index = false;         // whether the index object exists
+    std::vector<ObjectId> entries;     // fewer than the limit only at the end of the index
+    bool has_index = false;            // whether the index object exists
+    std::vector<PoolSnapshot> stamps;  // from siblings_from(), one for each entry
   };
+  // The entries of the index that would list `first`, from its key on.
+  Task<Result<Page>> siblings_from(ObjectId first, std::size_t limit) const;
   // The spans of `segment`, from span `first` on.
   Task<Result<Page>> spans(Segment segment, std::uint64_t first, std::size_t limit) const;
-  // Up to `limit` spans of all segments, from the span `first` on.
-  Task<Result<std::vector<ObjectId>>> list_spans(ObjectId first, std::size_t limit) const;
   // The data objects of `span`, from number `first` on. They include object 0, which has no key
   // there.
   Task<Result<Page>> objects(ObjectId span, std::uint64_t first, std::size_t limit) const;
@@ -50,11 +51,17 @@ class SegmentReader {
   // The data objects that exist although the index does not lead to them, in ascending order. It
   // lists the pools, and needs about 100 bytes of memory for each object of the store.
   Task<Result<std::vector<ObjectId>>> find_unindexed() const;
+  // The same among the objects of these ranges. It takes a few requests for each span, and one for
+  // each of those objects that has no key.
+  Task<Result<std::vector<ObjectId>>> find_unindexed(std::vector<SegmentRange> ranges) const;
 
  private:
+  // Up to `limit` spans of all segments, from the span `first` on.
+  Task<Result<std::vector<ObjectId>>> list_spans(ObjectId first, std::size_t limit) const;
+  Task<Status> check_span(ObjectId span, std::vector<ObjectId> candidates,
+                          std::vector<ObjectId>* found) const;
   Task<Status> add_unindexed(ObjectId span, bool is_listed, std::vector<ObjectId> candidates,
                              std::vector<ObjectId>* found) const;
-  Task<Result<Page>> siblings_from(ObjectId first, std::size_t limit) const;
   Task<Result<std::vector<ObjectId>>> objects_of(Segment segment, std::uint64_t first,
                                                  std::size_t limit) const;
   Task<Result<Bytes>> read_parts(Address from, std::uint64_t length, bool pads) const;

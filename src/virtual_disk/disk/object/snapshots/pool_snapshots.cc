@@ -16,7 +16,7 @@ namespace {
 // After a freeze has failed, the writers may work for this long before the next attempt.
 constexpr Duration pause_between_attempts = 500ms;
 
-tl::unexpected<Error> no_such_snapshot(SnapshotId id) {
+std::unexpected<Error> no_such_snapshot(SnapshotId id) {
   return fail(Errc::stale, absl::StrCat("snapshot ", raw(id)));
 }
 
@@ -50,7 +50,7 @@ Task<Result<SnapshotId>> PoolSnapshots::create(std::string name, WallTime create
       co_await sleep_for(world_, SnapshotRecords::poll_interval);
       continue;
     }
-    if (std::ranges::find(list->snapshots, name, &Snapshot::name) != list->snapshots.end()) {
+    if (std::ranges::contains(list->snapshots, name, &Snapshot::name)) {
       co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
     }
     while (!list->can_add(ids)) {

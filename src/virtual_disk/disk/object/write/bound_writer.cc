@@ -7,13 +7,20 @@
 #include "runtime/base/log/log.h"
 #include "runtime/base/number.h"
 #include "runtime/base/testing/fault.h"
-#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::disk::object {
 namespace {
 
 // In less time no lease expires, is fenced, and has its blocklist entry removed.
 constexpr Duration late_answer = 2s;
+
+void set_stamps(ObjectChange& change, PoolSnapshot stamp) {
+  for (ObjectChange::Step& step : change.steps) {
+    if (auto* const set = std::get_if<ObjectChange::SetKeys>(&step)) {
+      for (auto& key : set->keys) key.second = encode_stamp(stamp);
+    }
+  }
+}
 
 }  // namespace
 
@@ -61,7 +68,9 @@ Task<Status> BoundWriter::unbind() {
   co_return removed;
 }
 
-Task<Status> BoundWriter::change(ObjectName object, ObjectChange change) {
+Task<Status> BoundWriter::change(ObjectId id, ObjectChange change,
+                                 std::optional<PoolSnapshot> stamped) {
+  const ObjectName object = id.full_name();
   change.checks_context = true;
   for (bool was_refused = false;;) {
     while (is_paused_) CO_TRY_STATUS(co_await resumption_.sync());
@@ -70,6 +79,9 @@ Task<Status> BoundWriter::change(ObjectName object, ObjectChange change) {
       co_return fail(Errc::io,
                      "object " + object.name + " has a higher snapshot sequence than its store");
     }
+    if (stamped && *stamped != stamp()) co_return fail(Errc::again);
+    // A stamp that was chosen before a pause could replace another writer's newer one.
+    if (id.level == ObjectId::Level::group) set_stamps(change, stamp());
     change.context = contexts_[object.pool];
     const TimePoint sent = world_.clock.now();
     const std::uint64_t blocklisted_before = blocklisted_addresses_;

@@ -20,6 +20,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "runtime/base/coro/alarm.h"
@@ -29,6 +30,7 @@
 #include "virtual_disk/disk/object/control/lease_records.h"
 #include "virtual_disk/disk/object/control/snapshot_records.h"
 #include "virtual_disk/disk/object/fence/sequence_raiser.h"
+#include "virtual_disk/disk/object/object_id.h"
 
 namespace plumeria::disk::object {
 
@@ -41,8 +43,15 @@ class BoundWriter {
   // Requires: no call is in flight, and none follows.
   Task<Status> unbind();
 
-  // Waits while the writer is paused, and supplies the snapshot context of the object's pool.
-  Task<Status> change(ObjectName object, ObjectChange change);
+  // Waits while the writer is paused, and supplies the snapshot context of the object's pool. The
+  // keys that it sets in the index of a group get stamp() as their value. With `stamped`, it fails
+  // with Errc::again instead of sending the change while stamp() is another one.
+  Task<Status> change(ObjectId object, ObjectChange change,
+                      std::optional<PoolSnapshot> stamped = {});
+  // The newest snapshot that this writer knows of, or 0. See object_id.h.
+  PoolSnapshot stamp() const {
+    return contexts_.main.snapshots.empty() ? PoolSnapshot{} : contexts_.main.snapshots.front();
+  }
   // Marks the snapshot context as out of date. No further change is sent until it has been read
   // again.
   void invalidate_context();

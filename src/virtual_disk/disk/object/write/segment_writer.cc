@@ -5,6 +5,7 @@
 
 #include "runtime/base/coro/run_all.h"
 #include "runtime/base/number.h"
+#include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/rare.h"
 #include "schema/format/layout.h"
 #include "virtual_disk/disk/object/write/fragments.h"
@@ -82,19 +83,46 @@ Task<Status> SegmentWriter::send_fragmented(ObjectId object, ObjectChange change
 // exists, or the key is written first. A failed assertion costs as much as a write.
 Task<Status> SegmentWriter::send(ObjectId object, ObjectChange change) {
   if (object.level == ObjectId::Level::root) {
-    co_return co_await writer_.change(object.full_name(), std::move(change));
+    co_return co_await writer_.change(object, std::move(change));
   }
   if (probably_exists(object)) {
     ObjectChange guarded = change;
     guarded.existence = ObjectChange::Existence::present;
-    const Status done = co_await writer_.change(object.full_name(), std::move(guarded));
+    const Status done = co_await stamp_and_change(object, std::move(guarded));
     if (done || done.error().code != Errc::no_entry) co_return done;
   }
-  ObjectChange::Step entry = ObjectChange::SetKeys{{{object.key(), Bytes()}}};
-  CO_TRY_STATUS(co_await joiner_.add(object.parent(), std::move(entry), /*even_if_full=*/true));
-  CO_TRY_STATUS(co_await writer_.change(object.full_name(), std::move(change)));
+  CO_TRY_STATUS(co_await write_key(object));
+  CO_TRY_STATUS(co_await stamp_and_change(object, std::move(change)));
   remember(object);
   co_return Status();
+}
+
+Task<Status> SegmentWriter::write_key(ObjectId object) {
+  const PoolSnapshot stamp = writer_.stamp();  // The key gets this one, or a later one.
+  ObjectChange::Step entry = ObjectChange::SetKeys{{{object.key(), Bytes()}}};
+  CO_TRY_STATUS(co_await joiner_.add(object.parent(), std::move(entry), /*even_if_full=*/true));
+  if (object.parent().level == ObjectId::Level::group && stamp != PoolSnapshot{}) {
+    if (stamps_.size() >= written_max) stamps_.clear();
+    stamps_[ObjectId::span(object.segment, object.number)] = stamp;
+  }
+  co_return Status();
+}
+
+bool SegmentWriter::lacks_stamp(ObjectId object) const {
+  if (object.pool() != Pool::data || writer_.stamp() == PoolSnapshot{}) return false;
+  const auto found = stamps_.find(object.its_span());
+  return found == stamps_.end() || found->second != writer_.stamp();
+}
+
+Task<Status> SegmentWriter::stamp_and_change(ObjectId object, ObjectChange change) {
+  if (object.pool() != Pool::data || planted(Fault::pool_change_without_stamp)) {
+    co_return co_await writer_.change(object, std::move(change));
+  }
+  for (;;) {
+    while (lacks_stamp(object)) CO_TRY_STATUS(co_await write_key(object.its_span()));
+    const Status done = co_await writer_.change(object, change, writer_.stamp());
+    if (done || done.error().code != Errc::again) co_return done;
+  }
 }
 
 void SegmentWriter::remember(ObjectId object) {
@@ -112,7 +140,7 @@ Task<Status> SegmentWriter::index(std::vector<ObjectId> objects) {
   for (auto& one : keys) {
     ObjectChange change{.even_if_full = true};
     change.steps.emplace_back(ObjectChange::SetKeys{std::move(one.second)});
-    CO_TRY_STATUS(co_await writer_.change(one.first.full_name(), std::move(change)));
+    CO_TRY_STATUS(co_await writer_.change(one.first, std::move(change)));
   }
   co_return Status();
 }
@@ -145,14 +173,16 @@ Task<Status> SegmentWriter::discard(Address from, std::uint64_t length) {
 
 Task<Status> SegmentWriter::clear(ObjectRange part) {
   ObjectChange::Step step = ObjectChange::Zero{part.extent};
-  if (part.extent.offset + part.extent.length == object_size) {
-    // The tail of a file is cleared before it grows, and is usually empty. A read tells that.
+  const bool is_tail = part.extent.offset + part.extent.length == object_size;
+  // The tail of a file is cleared before it grows, and is usually empty. A read tells that. It also
+  // keeps a stamp from making a key for a span that has no object.
+  if (is_tail || lacks_stamp(part.object)) {
     ObjectRead question{.size = true};
     const Result<ObjectContent> content =
         co_await writer_.instance().read(part.object.full_name(), std::move(question));
     if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
     if (!content || content->size <= part.extent.offset) co_return Status();
-    step = ObjectChange::Truncate{part.extent.offset};
+    if (is_tail) step = ObjectChange::Truncate{part.extent.offset};
   }
   co_return co_await shrink(part.object, std::move(step));
 }
@@ -223,7 +253,7 @@ Task<Status> SegmentWriter::remove_keys(std::vector<ObjectId> siblings) {
 Task<Status> SegmentWriter::shrink(ObjectId object, ObjectChange::Step step) {
   ObjectChange change{.existence = ObjectChange::Existence::present, .even_if_full = true};
   change.steps.push_back(std::move(step));
-  const Status done = co_await writer_.change(object.full_name(), std::move(change));
+  const Status done = co_await stamp_and_change(object, std::move(change));
   if (!done && done.error().code == Errc::no_entry) co_return Status();
   co_return done;
 }

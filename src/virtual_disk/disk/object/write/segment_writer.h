@@ -3,6 +3,7 @@
 // Invariant  An object that exists has its key in the index: the key is written before the object
 //            is created, and removed after the object is. That holds after any request, so it holds
 //            after a crash and in a snapshot. The same rule applies to index objects themselves.
+//            Likewise a span of a data segment is stamped before any of its objects changes.
 // Sharing    Other leases may change other ranges at the same time, also of the same object. A key
 //            is removed only by a discard that covers all it stands for, so they cannot need it.
 //            Their writes must not overlap a discard in flight here; their locks see to that.
@@ -10,6 +11,7 @@
 // Errors     Those of the writer. A change that failed may have been applied in part.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
 #include <cstdint>
@@ -50,6 +52,9 @@ class SegmentWriter {
   Task<Status> send_fragmented(ObjectId object, ObjectChange change);
   Task<Status> send(ObjectId object, ObjectChange change);
   void remember(ObjectId object);
+  Task<Status> write_key(ObjectId object);
+  bool lacks_stamp(ObjectId object) const;
+  Task<Status> stamp_and_change(ObjectId object, ObjectChange change);
   bool probably_exists(ObjectId object) const;
 
   Task<Status> clear(ObjectRange part);
@@ -70,6 +75,7 @@ class SegmentWriter {
   // Objects that existed when they were last written. Another lease may have removed them since,
   // so this only decides what is tried first.
   absl::flat_hash_set<ObjectId> written_;
+  absl::flat_hash_map<ObjectId, PoolSnapshot> stamps_;  // of spans, as this writer has set them
   std::map<Segment, Activity> activities_;
   Event activity_ended_;
 };

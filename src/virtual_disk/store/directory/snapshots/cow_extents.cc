@@ -30,6 +30,16 @@ std::vector<Range> CowExtents::gaps(std::uint64_t from, std::uint64_t end) const
   return found;
 }
 
+std::vector<Range> CowExtents::covered(std::uint64_t from, std::uint64_t end) const {
+  std::vector<Range> found;
+  for (const Range& gap : gaps(from, end)) {
+    if (from < gap.from) found.push_back({from, gap.from});
+    from = gap.end;
+  }
+  if (from < end) found.push_back({from, end});
+  return found;
+}
+
 void CowExtents::insert(Range range, std::uint64_t place) {
   CHECK(range.from < range.end);
   auto next = ranges_.lower_bound(range.from);
@@ -59,10 +69,6 @@ std::vector<std::pair<Range, std::uint64_t>> CowExtents::all() const {
   std::vector<std::pair<Range, std::uint64_t>> found;
   for (const auto& [from, kept] : ranges_) found.emplace_back(Range{from, kept.end}, kept.place);
   return found;
-}
-
-bool CowExtents::had_file() const {
-  return !ranges_.empty() && ranges_.begin()->second.end != no_end;
 }
 
 }  // namespace plumeria::stores

@@ -28,7 +28,9 @@ class CowExtents {
   static constexpr std::uint64_t zeros = no_end;
   // The place of bytes that have no copy because the host could not read them.
   static constexpr std::uint64_t unreadable = no_end - 1;
-  static constexpr bool is_in_data_file(std::uint64_t place) { return place < unreadable; }
+  // The place of a run of segments that had no files (StoredSnapshot::absent).
+  static constexpr std::uint64_t absent = no_end - 2;
+  static constexpr bool is_in_data_file(std::uint64_t place) { return place < absent; }
 
   struct Found {
     bool is_kept = false;
@@ -39,14 +41,12 @@ class CowExtents {
   Found find(std::uint64_t offset) const;
   // Returns the parts of [from, end) that no extent covers.
   std::vector<Range> gaps(std::uint64_t from, std::uint64_t end) const;
+  // Returns the parts of [from, end) that extents cover. Adjacent ones are joined.
+  std::vector<Range> covered(std::uint64_t from, std::uint64_t end) const;
   // Requires: `range` overlaps no extent.
   void insert(Range range, std::uint64_t place);
   // Returns every extent with its place.
   std::vector<std::pair<Range, std::uint64_t>> all() const;
-  // Whether the extents show that the segment had a host file, even one with nothing but
-  // preallocated space. An extent that ends at no_end does not show that: it stands for the bytes
-  // beyond the file's end.
-  bool had_file() const;
   std::size_t size() const { return ranges_.size(); }
 
  private:

@@ -9,6 +9,7 @@
 #include "runtime/base/check.h"
 #include "runtime/base/number.h"
 #include "virtual_disk/store/directory/control_files.h"
+#include "virtual_disk/store/directory/overflow_files.h"
 
 namespace plumeria::stores {
 
@@ -24,76 +25,25 @@ bool is_damage(const Error& error) {
   return error.code == Errc::corrupt || error.code == Errc::no_entry;
 }
 
-void remove_unlisted(const std::string& dir, const std::vector<StoredSnapshotPointer>& listed) {
-  absl::btree_set<SnapshotId> ids;
-  for (const StoredSnapshotPointer& snapshot : listed) ids.insert(snapshot->id);
-  for (const std::string& name : os::names_in(dir).value_or(std::vector<std::string>())) {
-    std::uint64_t number = 0;
-    if (name.size() != 16 || !absl::SimpleHexAtoi(name, &number)) continue;
-    if (ids.contains(SnapshotId{number})) continue;
-    std::error_code ignored;
-    std::filesystem::remove_all(absl::StrCat(dir, "/", name), ignored);
-  }
+Segment key_of(Segment segment) { return segment; }
+Segment key_of(const std::pair<const Segment, CowExtents>& entry) { return entry.first; }
+
+// Shortens `run` so that it ends at the neighbours that `segment` has among `taken`.
+void stop_at_neighbours(const auto& taken, Segment segment, Range& run) {
+  const auto next = taken.lower_bound(segment);
+  if (next != taken.end()) run.end = std::min(run.end, raw(key_of(*next)));
+  if (next != taken.begin()) run.from = std::max(run.from, raw(key_of(*std::prev(next))) + 1);
 }
 
-// Returns `range` without `parts`, which lie within it in ascending order.
-std::vector<Range> all_but(Range range, const std::vector<Range>& parts) {
-  std::vector<Range> found;
-  std::uint64_t at = range.from;
-  for (const Range& part : parts) {
-    if (at < part.from) found.push_back({at, part.from});
-    at = part.end;
+// Adds the segments of `more` from `first` on to `found`, which keeps the lowest `limit`.
+void add_lowest(const auto& more, Segment first, std::size_t limit,
+                absl::btree_set<Segment>& found) {
+  for (auto at = more.lower_bound(first); at != more.end(); ++at) {
+    const Segment segment = key_of(*at);
+    if (found.size() == limit && segment >= *found.rbegin()) return;
+    if (!is_stand_in(segment)) found.insert(segment);
+    if (found.size() > limit) found.erase(std::prev(found.end()));
   }
-  if (at < range.end) found.push_back({at, range.end});
-  return found;
-}
-
-// A walk through the rests that follow a snapshot, from the oldest on.
-struct RestWalk {
-  StoredSnapshotPointer shown;
-  absl::btree_map<Segment, CowExtents> passed;  // what the rests so far keep, without places
-
-  // Returns what the snapshot needs of a range that the next rest keeps.
-  std::vector<Range> pass(Segment segment, Range range) {
-    std::vector<Range> needed;
-    CowExtents& before = passed[segment];
-    for (const Range& part : before.gaps(range.from, range.end)) {
-      before.insert(part, CowExtents::zeros);
-      const std::vector<Range> missing = shown->gaps(segment, part);
-      needed.insert(needed.end(), missing.begin(), missing.end());
-    }
-    return needed;
-  }
-};
-
-Unneeded trim_rest(RestWalk& walk, const StoredSnapshotPointer& rest, bool forgets) {
-  Unneeded unneeded;
-  unneeded.rest = rest;
-  absl::btree_map<Segment, CowExtents> left;
-  for (const auto& [segment, ranges] : rest->kept) {
-    for (const auto& [range, place] : ranges.all()) {
-      const std::vector<Range> needed = walk.pass(segment, range);
-      if (!needed.empty()) left[segment].insert(range, place);
-      if (!CowExtents::is_in_data_file(place)) continue;
-      for (const Range& part : all_but(range, needed)) {
-        const std::uint64_t from = place + (part.from - range.from);
-        unneeded.of_data.push_back({from, from + (part.end - part.from)});
-      }
-    }
-  }
-  for (const Segment segment : rest->whole) {
-    const std::vector<Range> needed = walk.pass(segment, {0, no_end});
-    if (needed.empty()) {
-      unneeded.whole.push_back(segment);
-    } else {
-      unneeded.parts_of_whole[segment] = all_but({0, no_end}, needed);
-    }
-  }
-  if (forgets) {
-    rest->kept = std::move(left);
-    for (const Segment segment : unneeded.whole) rest->whole.erase(segment);
-  }
-  return unneeded;
 }
 
 }  // namespace
@@ -186,13 +136,26 @@ Status SnapshotFiles::write_decisions() {
   return list_is_behind_ ? write_list(encode_list()) : Status();
 }
 
-Status SnapshotFiles::tidy(bool was_clean) {
-  remove_unlisted(dir_, chain_);
-  const std::vector<Unneeded> parts = trim_rests();
-  if (was_clean && !list_is_behind_) return {};
-  for (const StoredSnapshotPointer& snapshot : chain_) TRY_STATUS(cut_off_unfinished(*snapshot));
-  for (const Unneeded& unneeded : parts) give_back(unneeded);
-  return {};
+Result<std::vector<StoredSnapshotPointer>> SnapshotFiles::tidy(bool was_clean) {
+  absl::btree_set<SnapshotId> listed;
+  for (const StoredSnapshotPointer& snapshot : chain_) {
+    listed.insert(snapshot->id);
+    if (!was_clean || list_is_behind_) TRY_STATUS(cut_off_unfinished(*snapshot));
+  }
+  std::vector<StoredSnapshotPointer> unlisted;
+  for (const std::string& name : os::names_in(dir_).value_or(std::vector<std::string>())) {
+    std::uint64_t number = 0;
+    if (name.size() != 16 || !absl::SimpleHexAtoi(name, &number)) continue;
+    if (listed.contains(SnapshotId{number})) continue;
+    if (number < next_id_) {
+      unlisted.push_back(std::make_shared<StoredSnapshot>());
+      unlisted.back()->dir = absl::StrCat(dir_, "/", name);
+    } else {  // A new snapshot will get this directory, so its removal cannot wait.
+      std::error_code ignored;
+      std::filesystem::remove_all(absl::StrCat(dir_, "/", name), ignored);
+    }
+  }
+  return unlisted;
 }
 
 Status SnapshotFiles::write_both_slots() {
@@ -203,37 +166,62 @@ Status SnapshotFiles::write_both_slots() {
 }
 
 StoredSnapshotPointer SnapshotFiles::find(SnapshotId id) const {
-  for (const StoredSnapshotPointer& snapshot : chain_) {
-    if (snapshot->id == id && snapshot->is_made && !snapshot->is_rest) return snapshot;
-  }
-  return nullptr;
+  const auto found = std::ranges::lower_bound(chain_, id, {}, &StoredSnapshot::id);
+  if (found == chain_.end() || (*found)->id != id) return nullptr;
+  return (*found)->is_made && !(*found)->is_rest ? *found : nullptr;
 }
 
-// A rest keeps data only for older snapshots, and those do not need a range that they keep
-// themselves. So the search continues through rests, up to the first real snapshot.
+std::span<const StoredSnapshotPointer> SnapshotFiles::newest_and_later() const {
+  CHECK(any() && !chain_.front()->is_rest);
+  auto newest = std::prev(chain_.end());
+  while ((*newest)->is_rest) --newest;
+  return {newest, chain_.end()};
+}
+
+const StoredSnapshotPointer& SnapshotFiles::heir_of(Segment segment) const {
+  auto heir = chain_.rbegin();
+  while ((*heir)->is_rest && !(*heir)->kept.contains(segment)) ++heir;
+  return *heir;
+}
+
+StoredSnapshotPointer SnapshotFiles::predecessor_of(const StoredSnapshotPointer& rest) const {
+  auto at = std::ranges::lower_bound(chain_, rest->id, {}, &StoredSnapshot::id);
+  if (at == chain_.end() || *at != rest) return nullptr;
+  while ((*at)->is_rest) --at;
+  return *at;
+}
+
 std::vector<Range> SnapshotFiles::gaps(Segment segment, Range range) const {
   std::vector<Range> left{range};
-  for (auto it = chain_.rbegin(); it != chain_.rend() && !left.empty(); ++it) {
+  if (!any()) return left;
+  for (const StoredSnapshotPointer& snapshot : newest_and_later()) {
     std::vector<Range> next;
     for (const Range& part : left) {
-      const std::vector<Range> missing = (*it)->gaps(segment, part);
+      const std::vector<Range> missing = snapshot->gaps(segment, part);
       next.insert(next.end(), missing.begin(), missing.end());
     }
     left = std::move(next);
-    if (!(*it)->is_rest) break;
   }
   return left;
 }
 
-std::vector<Range> SnapshotFiles::covered(Segment segment, Range range) const {
-  return all_but(range, gaps(segment, range));
+// The run must not hide what a later rest keeps. Nor may it cover a file that has moved into the
+// newest snapshot, because a power cut may undo that move.
+Range SnapshotFiles::absent_around(Segment segment, const absl::btree_set<Segment>& live) const {
+  Range run{std::uint64_t{1} << 63, no_end - 1};
+  stop_at_neighbours(live, segment, run);
+  for (const StoredSnapshotPointer& snapshot : newest_and_later()) {
+    stop_at_neighbours(snapshot->kept, segment, run);
+    stop_at_neighbours(snapshot->whole, segment, run);
+  }
+  return run.from <= raw(segment) && raw(segment) < run.end ? run : Range{};
 }
 
 SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
                                            std::uint64_t offset) const {
   Source source;
-  for (const StoredSnapshotPointer& snapshot : chain_) {
-    if (snapshot->id < id) continue;
+  const auto first = std::ranges::lower_bound(chain_, id, {}, &StoredSnapshot::id);
+  for (const StoredSnapshotPointer& snapshot : std::span(first, chain_.end())) {
     const auto ranges = snapshot->kept.find(segment);
     if (ranges != snapshot->kept.end()) {
       const CowExtents::Found found = ranges->second.find(offset);
@@ -244,14 +232,18 @@ SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
         if (!CowExtents::is_in_data_file(found.place)) return source;
         source.kind = Source::Kind::data;
         source.place = found.place;
-        source.snapshot = snapshot;
+        source.path = snapshot->data_path();
         return source;
       }
     }
     if (snapshot->whole.contains(segment)) {
       source.kind = Source::Kind::whole;
       source.place = offset;
-      source.snapshot = snapshot;
+      source.path = snapshot->whole_path(segment);
+      return source;
+    }
+    if (snapshot->is_absent(segment)) {
+      source.is_beyond_file = true;
       return source;
     }
   }
@@ -260,16 +252,17 @@ SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
   return source;
 }
 
-absl::btree_set<Segment> SnapshotFiles::segments_since(SnapshotId id) const {
+std::vector<Segment> SnapshotFiles::segments_since(SnapshotId id,
+                                                   const absl::btree_set<Segment>& live,
+                                                   Segment first, std::size_t limit) const {
   absl::btree_set<Segment> found;
+  add_lowest(live, first, limit, found);
   for (const StoredSnapshotPointer& snapshot : chain_) {
-    if (snapshot->id < id) continue;
-    for (const auto& [segment, ranges] : snapshot->kept) {
-      if (ranges.had_file()) found.insert(segment);
-    }
-    found.insert(snapshot->whole.begin(), snapshot->whole.end());
+    if (id == SnapshotId::none || snapshot->id < id) continue;
+    add_lowest(snapshot->kept, first, limit, found);
+    add_lowest(snapshot->whole, first, limit, found);
   }
-  return found;
+  return {found.begin(), found.end()};
 }
 
 std::vector<StoredSnapshotPointer> SnapshotFiles::take_unneeded() {
@@ -280,36 +273,14 @@ std::vector<StoredSnapshotPointer> SnapshotFiles::take_unneeded() {
   return gone;
 }
 
-std::vector<Unneeded> SnapshotFiles::trim_rests(const StoredSnapshotPointer& deleted) {
-  std::vector<Unneeded> all;
-  const auto first = deleted ? std::ranges::find(chain_, deleted) : chain_.begin();
-  if (first == chain_.end()) return all;
-  CHECK(!chain_.front()->is_rest);
-  auto it = first;
-  while ((*it)->is_rest) --it;
-  RestWalk walk{*it, {}};
-  while (++it != chain_.end()) {
-    if (!(*it)->is_rest) {
-      if (deleted) break;
-      walk = {*it, {}};
-      continue;
-    }
-    // The newest one remembers its ranges. Every change consults it first, and would otherwise have
-    // to search the older ones too.
-    Unneeded unneeded = trim_rest(walk, *it, /*forgets=*/*it != newest());
-    if (it >= first) all.push_back(std::move(unneeded));
+std::vector<SavedSpace> SnapshotFiles::take_unsaved_space() {
+  std::vector<SavedSpace> all;
+  for (const StoredSnapshotPointer& one : chain_) {
+    if (one->whole_saved == one->whole.size() || !one->unmeasured.empty()) continue;
+    one->whole_saved = one->whole.size();
+    all.push_back({one->dir, one->whole_saved, one->whole_bytes});
   }
   return all;
-}
-
-std::vector<StoredSnapshotPointer> SnapshotFiles::take_empty_rests() {
-  std::vector<StoredSnapshotPointer> gone, left;
-  for (const StoredSnapshotPointer& one : chain_) {
-    const bool is_empty = one->is_rest && one->kept.empty() && one->whole.empty();
-    (is_empty && one != newest() ? gone : left).push_back(one);
-  }
-  chain_ = std::move(left);
-  return gone;
 }
 
 Bytes SnapshotFiles::encode_list(const StoredSnapshotPointer& added,

@@ -15,9 +15,9 @@
 //   snapshots/list  slot file: the list of snapshots
 //   snapshots/ID/   see stored_snapshot.h
 //
-// Older snapshots may depend on one that is deleted. It then stays in the chain as a *rest*: a
-// remnant that cannot be read by itself. A rest frees each range that is also kept by an older
-// member of the chain, back to the nearest one that is not a rest. An empty rest is removed.
+// Older snapshots may depend on one that is deleted. It then stays in the chain as a *rest*, which
+// cannot be read by itself and gets no more copies, until it has been merged into the snapshot
+// before it (directory_store_deletion.cc).
 //
 // Invariant   The oldest snapshot is not a rest. While a change of live data is in progress, the
 //             range that it changes is kept.
@@ -30,6 +30,7 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -50,9 +51,10 @@ class SnapshotFiles {
   // Writes the list if open() has found it out of date or damaged. Call it before the store is
   // marked unclean, because afterwards damage could be mistaken for a torn write. Blocks.
   Status write_decisions();
-  // Frees the space of snapshots that open() has dropped, and what a crash has left behind. Call it
-  // after write_decisions() and before any change. Blocks.
-  Status tidy(bool was_clean);
+  // Cuts off what a crash has left in the snapshots' files. Returns the snapshots that are not in
+  // the list but still have files, for the caller to remove. Call it after write_decisions() and
+  // before any change. Blocks.
+  Result<std::vector<StoredSnapshotPointer>> tidy(bool was_clean);
   // Writes the list to both of its slots before a clean shutdown, so that either suffices. Blocks.
   Status write_both_slots();
 
@@ -60,7 +62,13 @@ class SnapshotFiles {
   // All snapshots including rests, oldest first.
   const std::vector<StoredSnapshotPointer>& chain() const { return chain_; }
   StoredSnapshotPointer find(disk::SnapshotId id) const;  // null: it was deleted, or never was
-  const StoredSnapshotPointer& newest() const { return chain_.back(); }
+  // The newest one that is no rest, which gets the copies. Requires: any().
+  const StoredSnapshotPointer& newest() const { return *newest_and_later().begin(); }
+  // Which one gets the segment's file when it is discarded. That is newest(), unless a later rest
+  // has extents of the segment, which the file would hide. Requires: any().
+  const StoredSnapshotPointer& heir_of(disk::Segment segment) const;
+  // The nearest older one that is no rest. Null if `rest` has left the chain.
+  StoredSnapshotPointer predecessor_of(const StoredSnapshotPointer& rest) const;
 
   // Whether part of the range must be copied before the range may change.
   bool needs(disk::Segment segment, Range range) const {
@@ -68,38 +76,41 @@ class SnapshotFiles {
   }
   // The parts of the range that some snapshot still reads from the live data.
   std::vector<Range> gaps(disk::Segment segment, Range range) const;
-  // The range without its gaps(): the parts that no snapshot reads from the live data.
-  std::vector<Range> covered(disk::Segment segment, Range range) const;
+  // Returns the longest run of data segments around `segment` that are neither in `live`, nor have
+  // extents or a file in newest() or a later rest. It is empty if `segment` is not such a one.
+  Range absent_around(disk::Segment segment, const absl::btree_set<disk::Segment>& live) const;
 
   // Where a snapshot's byte is stored, along with the bytes that follow it up to `end`.
   struct Source {
-    // `data` is the data file of `snapshot`, `whole` is the segment file that has moved into
-    // `snapshot`, and `present` is the live segment file. The other two kinds have no file.
+    // `data` is the data file of a snapshot, `whole` is a segment file that has moved into a
+    // snapshot, and `present` is the live segment file. The other two kinds have no file.
     enum class Kind : std::uint8_t { zeros, unreadable, data, whole, present };
     Kind kind = Kind::zeros;
-    StoredSnapshotPointer snapshot;  // of `data` and `whole`
-    std::uint64_t place = 0;         // the byte's offset in the file
+    std::string path;         // of `data` and `whole`
+    std::uint64_t place = 0;  // the byte's offset in the file
     std::uint64_t end = no_end;
     // For Kind::zeros: whether the byte lay beyond the end of the segment's host file, and not in a
     // hole.
     bool is_beyond_file = false;
+    // For the first byte of a segment: whether the segment had no host file.
+    bool is_absent() const { return kind == Kind::zeros && end == no_end; }
     friend bool operator==(const Source&, const Source&) = default;
   };
   Source where(disk::SnapshotId id, disk::Segment segment, std::uint64_t offset) const;
-  // The segments for which snapshot `id` may find data in itself or in a newer snapshot.
-  absl::btree_set<disk::Segment> segments_since(disk::SnapshotId id) const;
+  // Returns the first `limit` segments from `first` on for which snapshot `id` may find a file: in
+  // itself, in a newer snapshot, or in `live`. It leaves out stand-ins (overflow_files.h).
+  // SnapshotId::none finds only those in `live`.
+  std::vector<disk::Segment> segments_since(disk::SnapshotId id,
+                                            const absl::btree_set<disk::Segment>& live,
+                                            disk::Segment first, std::size_t limit) const;
 
   disk::SnapshotId take_id() { return disk::SnapshotId{next_id_++}; }
   void add(StoredSnapshotPointer snapshot) { chain_.push_back(std::move(snapshot)); }
   // Removes from the chain, and returns, the rests that no older snapshot needs.
   std::vector<StoredSnapshotPointer> take_unneeded();
-  // Drops from the rests, in memory, the ranges and files that no snapshot needs, and returns the
-  // space that can be freed. With `deleted`, which has just become a rest, the result covers only
-  // that one and the rests that directly follow it.
-  std::vector<Unneeded> trim_rests(const StoredSnapshotPointer& deleted = {});
-  // Removes from the chain, and returns, the rests that are empty after trim_rests(). The newest
-  // member of the chain stays.
-  std::vector<StoredSnapshotPointer> take_empty_rests();
+  void remove(const StoredSnapshotPointer& rest) { std::erase(chain_, rest); }
+  // Returns the figures that have changed since the last call, for save_space().
+  std::vector<SavedSpace> take_unsaved_space();
 
   // Encodes the list for write_list(), which blocks. The list includes `added` as the newest
   // snapshot, and shows `deleted` as a rest.
@@ -113,6 +124,7 @@ class SnapshotFiles {
   }
 
  private:
+  std::span<const StoredSnapshotPointer> newest_and_later() const;
   Status read_list(bool read_only, bool was_clean, const Salvage& salvage);
   Status read_snapshots(bool was_clean, const Salvage& salvage);
 

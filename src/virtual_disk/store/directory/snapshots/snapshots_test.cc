@@ -8,12 +8,14 @@
 
 #include <filesystem>
 #include <fstream>
+#include <functional>
 #include <map>
 #include <random>
 
 #include "runtime/base/check.h"
 #include "runtime/base/coro/async.h"
 #include "runtime/os/file/host_file.h"
+#include "schema/lock/view.h"
 #include "virtual_disk/store/directory/control_files.h"
 #include "virtual_disk/store/directory/directory_store.h"
 #include "virtual_disk/store/directory/snapshots/snapshot_files.h"
@@ -90,8 +92,25 @@ class SnapshotsTest : public testing::Test {
     return absl::StrCat(path, "/snapshots/",
                         absl::Hex(static_cast<std::uint64_t>(id), absl::kZeroPad16));
   }
-  std::uint64_t space_of(SnapshotId id) const {
-    return *os::space_in(directory_of(id)) + *os::space_in(directory_of(id) + "/segments");
+  // Of the files of all snapshots, in bytes.
+  std::uint64_t space() const {
+    std::uint64_t bytes = 0;
+    for (const auto& entry : std::filesystem::recursive_directory_iterator(path + "/snapshots")) {
+      if (entry.is_directory()) bytes += *os::space_in(entry.path());
+    }
+    return bytes;
+  }
+  std::uint64_t listed_bytes() { return wait(store->list_snapshots()).value().front().bytes; }
+  void upgrade() {
+    const Bytes view = lock::encode_view({.features = store_features});
+    CHECK(wait(store->write_register(lock::view_register, 0, view, me)));
+  }
+  // Lets a store that was just opened finish its deletions, as a served one does.
+  void serve_until(const std::function<bool()>& is_done) {
+    store->prepare_to_serve();
+    CHECK(wait(store->admit(me)));
+    while (!is_done()) executor.run_until_done(sleep_until(executor, executor.now() + 1ms));
+    CHECK(reopen(true));
   }
   std::string format() const {
     std::ifstream identity(path + "/store");
@@ -176,9 +195,7 @@ TEST_F(SnapshotsTest, TheOneInTheMiddleGivesBackWhatOnlyItNeeds) {
   const auto kept = [&](std::size_t i) { return (*wait(store->list_snapshots()))[i].bytes; };
   EXPECT_GE(kept(1), 2 * size);
   ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
-  struct stat data{};
-  ASSERT_EQ(::stat((directory_of(b) + "/data").c_str(), &data), 0);
-  EXPECT_LT(static_cast<std::uint64_t>(data.st_blocks) * 512, size + size / 2);
+  EXPECT_LT(space(), 2 * size + size / 2);
   EXPECT_EQ(read(a, {file, 0}, 2 * size), filled(2 * size, 1));
   EXPECT_EQ(read(c, {file, 0}, 2 * size), filled(2 * size, 3));
   ASSERT_TRUE(wait(store->delete_snapshot(a, me)));
@@ -200,7 +217,7 @@ TEST_F(SnapshotsTest, NeighboursThatAreDeletedGiveBackWhatNoOlderOneNeeds) {
   ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
   ASSERT_TRUE(wait(store->delete_snapshot(c, me)));
   for (int life = 0; life < 2; ++life) {
-    EXPECT_LT(space_of(c), size + size / 2);
+    EXPECT_LT(space(), 3 * size + size / 2);
     EXPECT_TRUE(read(first, {file, 0}, 2 * size) == filled(2 * size, 1));
     EXPECT_TRUE(read(a, {file, 0}, size) == filled(size, 1));
     EXPECT_TRUE(read(a, {file, size}, size) == filled(size, 2));
@@ -223,7 +240,7 @@ TEST_F(SnapshotsTest, WhatWasAppendedGoesWithItsFileAndTheSnapshotThatShowsIt) {
     if (file_goes_first) {
       ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
     }
-    EXPECT_LT(space_of(b), size + size / 2) << file_goes_first;
+    EXPECT_LT(space(), size + size / 2) << file_goes_first;
     ASSERT_TRUE(reopen(false));
     EXPECT_TRUE(read(a, {file, 0}, size) == filled(size, 1));
     EXPECT_TRUE(all_zero(read(a, {file, size}, size)));
@@ -238,25 +255,74 @@ TEST_F(SnapshotsTest, WhatWasPreallocatedSinceGoesWithItsFile) {
     const SnapshotId id = make(segment == gone ? "new" : "longer");
     ASSERT_TRUE(wait(store->preallocate({segment, 0}, size, me)));
     ASSERT_TRUE(wait(store->discard({segment, 0}, to_the_end, me)));
-    EXPECT_LT(space_of(id), size / 2);
+    EXPECT_LT(space(), size / 2);
     EXPECT_EQ(read(id, {file, 0}, 100), filled(100, 1));
   }
 }
 
-TEST_F(SnapshotsTest, RestsForgetWhatNobodyNeeds) {
-  write({file, 0}, filled(20 * 4096, 1));
-  make("old");
-  write({file, 0}, filled(4096, 2));
-  for (std::uint64_t i = 1; i <= 5; ++i) {
-    const SnapshotId id = make("hourly");
-    for (const std::uint64_t at : {0ul, i * 8192}) write({file, at}, filled(4096, 3));
-    ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
+// Each hour's files live for three hours, so a deleted snapshot still has some that exist.
+TEST_F(SnapshotsTest, DeletedOnesLeaveNothingBehindALastingOne) {
+  upgrade();
+  write({file, 0}, filled(4096, 1));
+  const SnapshotId lasting = make("lasting");
+  const auto scratch = [](std::uint64_t hour, std::uint64_t i) {
+    return disk::Address{Segment{raw(file) + 1 + 10 * hour + i}, 0};
+  };
+  std::uintmax_t at_first = 0;
+  SnapshotId last{};
+  for (std::uint64_t hour = 0; hour < 12; ++hour) {
+    for (std::uint64_t i = 0; i < 10; ++i) {
+      write(scratch(hour, i), filled(100, 2));
+      if (hour < 3) continue;
+      ASSERT_TRUE(wait(store->discard(scratch(hour - 3, i), to_the_end, me)));
+    }
+    write({file, 0}, filled(4096, 3));
+    const SnapshotId before = std::exchange(last, make(absl::StrCat("hourly", hour)));
+    if (hour == 0) at_first = std::filesystem::file_size(directory_of(lasting) + "/index");
+    if (hour == 0) continue;
+    ASSERT_TRUE(wait(store->delete_snapshot(before, me)));
   }
-  make("new");
-  ASSERT_TRUE(wait(store->close()));
-  SnapshotFiles files = SnapshotFiles::open(path, false, true, {}).value();
-  ASSERT_TRUE(files.tidy(true));
-  for (std::size_t i = 1; i <= 5; ++i) EXPECT_EQ(files.chain().at(i)->kept[file].size(), 1u);
+  EXPECT_EQ(directories(), 2u);
+  EXPECT_EQ(std::filesystem::file_size(directory_of(lasting) + "/index"), at_first);
+  EXPECT_EQ(wait(store->list_snapshot_segments(lasting, {}, 100)).value(), std::vector{file});
+}
+
+TEST_F(SnapshotsTest, BeforeAnUpgradeTheyKeepTheFormatOfTheLastRelease) {
+  make("a");
+  EXPECT_EQ(format(), "format 2");
+  upgrade();
+  make("b");
+  EXPECT_EQ(format(), "format 5");
+}
+
+TEST_F(SnapshotsTest, ManyKeptFilesAreSpreadAndCountedAcrossRestartsAndMerges) {
+  constexpr std::uint64_t count = 700;
+  upgrade();
+  const auto one = [](std::uint64_t i) { return disk::Address{Segment{raw(file) + i}, 0}; };
+  for (std::uint64_t i = 0; i < count; ++i) write(one(i), filled(4096, 1));
+  const SnapshotId older = make("older"), newer = make("newer");
+  for (std::uint64_t i = 0; i < count; ++i)
+    ASSERT_TRUE(wait(store->discard(one(i), to_the_end, me)));
+  ASSERT_TRUE(wait(store->delete_snapshot(newer, me)));
+  EXPECT_LT(os::names_in(directory_of(older) + "/segments")->size(), 520u);
+  for (const bool clean : {false, true, false}) {
+    EXPECT_EQ(listed_bytes(), (count + 1) * 4096);
+    ASSERT_TRUE(reopen(clean));
+  }
+  EXPECT_EQ(wait(store->list_snapshot_segments(older, {}, 1000))->size(), count);
+  EXPECT_EQ(read(older, one(count - 1), 4096), filled(4096, 1));
+}
+
+TEST_F(SnapshotsTest, AServerFinishesADeletionThatWasStopped) {
+  write({file, 0}, filled(4096, 1));
+  const SnapshotId older = make("older"), newer = make("newer");
+  write({file, 0}, filled(4096, 2));
+  store->ending();
+  ASSERT_TRUE(wait(store->delete_snapshot(newer, me)));
+  ASSERT_TRUE(reopen(true));
+  EXPECT_EQ(directories(), 2u);
+  serve_until([this] { return directories() == 1; });
+  EXPECT_EQ(read(older, {file, 0}, 4096), filled(4096, 1));
 }
 
 TEST_F(SnapshotsTest, RestsOfWhichNothingIsNeededDoNotPileUp) {
@@ -268,35 +334,100 @@ TEST_F(SnapshotsTest, RestsOfWhichNothingIsNeededDoNotPileUp) {
     write({file, 0}, filled(4096, 0));
     ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
   }
-  EXPECT_EQ(directories(), 2u);
+  EXPECT_EQ(directories(), 1u);
   ASSERT_TRUE(reopen(false));
   EXPECT_EQ(read(old, {file, 0}, 4096), filled(4096, 1));
 }
 
-TEST_F(SnapshotsTest, EachShowsItsMomentWhicheverOthersAreDeleted) {
-  constexpr std::uint64_t pages = 12, size = pages * 4096;
-  std::mt19937 random(1);
-  std::map<SnapshotId, Bytes> shown;
-  for (int step = 0; step < 400; ++step) {
-    const std::uint64_t choice = random() % 16, at = random() % pages * 4096;
-    if (choice < 7) {
-      write({file, at}, filled(1 + random() % 8192, step));
-    } else if (choice == 7) {
-      ASSERT_TRUE(wait(store->discard({file, random() % 2 * at}, to_the_end, me)));
-    } else if (choice == 8) {
-      ASSERT_TRUE(wait(store->preallocate({file, at}, 4096, me)));
-    } else if (choice == 9) {
+// The contents of six segments of twelve pages, and which of them exist.
+struct Moment {
+  std::vector<Bytes> contents;
+  std::vector<Segment> segments;
+  friend bool operator==(const Moment&, const Moment&) = default;
+};
+
+class RandomSnapshotsTest : public SnapshotsTest, public testing::WithParamInterface<int> {
+ protected:
+  static constexpr std::uint64_t segments = 6, pages = 12, size = (pages + 2) * 4096;
+
+  Moment moment_of(SnapshotId id) {
+    const bool is_live = id == SnapshotId::none;
+    Moment moment;
+    for (std::uint64_t i = 0; i < segments; ++i) {
+      const disk::Address at{Segment{raw(file) + i}, 0};
+      moment.contents.push_back(is_live ? *wait(store->read(at, size)) : read(id, at, size));
+    }
+    moment.segments =
+        *wait(is_live ? store->list_segments({}, 100) : store->list_snapshot_segments(id, {}, 100));
+    return moment;
+  }
+  Task<Status> change() {
+    const disk::Address at{Segment{raw(file) + random() % segments}, random() % pages * 4096};
+    const std::uint64_t choice = random() % 8;
+    if (choice < 2) return store->discard({at.segment, 0}, to_the_end, me);
+    if (choice == 2) return store->discard(at, to_the_end, me);
+    if (choice == 3) return store->preallocate(at, 4096, me);
+    const Bytes data = filled(1 + random() % 8192, static_cast<int>(1 + random() % 255));
+    return store->write(at, SharedBytes(Bytes(data)), me, disk::Durability::retain);
+  }
+  Task<Status> change_several() {
+    for (int i = 0; i < 12; ++i) CO_TRY_STATUS(co_await change());
+    co_return Status();
+  }
+  // Stops the deletions after a random number of changes, so that rests stay in any state.
+  Task<Status> change_and_end() {
+    for (std::uint64_t i = random() % 12; i > 0; --i) CO_TRY_STATUS(co_await change());
+    store->ending();
+    co_return Status();
+  }
+  void expect_changes_listed(SnapshotId older, const Moment& newer, SnapshotId newer_id) {
+    const auto changes = wait(store->list_changes(older, newer_id, {}, 1000)).value();
+    Moment patched = shown.at(older);
+    for (const disk::SegmentRange& range : changes) {
+      const std::uint64_t i = raw(range.segment) - raw(file);
+      for (auto at = range.offset; i < segments && at < std::min(range.end, size); ++at) {
+        patched.contents[i][at] = newer.contents[i][at];
+      }
+    }
+    EXPECT_TRUE(patched.contents == newer.contents);
+  }
+
+  std::mt19937_64 random{static_cast<std::uint64_t>(GetParam())};
+  std::map<SnapshotId, Moment> shown;
+};
+
+TEST_P(RandomSnapshotsTest, EachShowsItsMomentWhicheverOthersAreDeletedBesideChanges) {
+  for (int step = 0; step < 150; ++step) {
+    if (step == GetParam() % 3 * 75) upgrade();
+    const std::uint64_t choice = random() % 8;
+    if (choice < 3) {
+      ASSERT_TRUE(wait(change()));
+    } else if (choice == 3) {
       ASSERT_TRUE(reopen(random() % 2 == 0));
     } else if (shown.size() < 4) {
-      shown[make(absl::StrCat("s", step))] = *wait(store->read({file, 0}, size));
+      shown[make(absl::StrCat("s", step))] = moment_of(SnapshotId::none);
     } else {
-      const auto one = std::next(shown.begin(), static_cast<int>(random() % 4));
-      ASSERT_TRUE(wait(store->delete_snapshot(one->first, me)));
-      shown.erase(one);
+      std::vector<Task<Status>> all;
+      for (std::uint64_t i = 1 + random() % 2; i > 0; --i) {
+        const auto one = std::next(shown.begin(), static_cast<int>(random() % shown.size()));
+        all.push_back(store->delete_snapshot(one->first, me));
+        shown.erase(one);
+      }
+      all.push_back(random() % 3 == 0 ? change_and_end() : change_several());
+      for (const Status& done : wait(gather(executor, std::move(all)))) ASSERT_TRUE(done);
     }
-    for (const auto& [id, bytes] : shown) ASSERT_TRUE(read(id, {file, 0}, size) == bytes) << step;
+    const Moment now = moment_of(SnapshotId::none);
+    for (const auto& [id, moment] : shown) {
+      const Moment found = moment_of(id);
+      ASSERT_TRUE(found.contents == moment.contents) << step;
+      ASSERT_EQ(found.segments, moment.segments) << step;
+      expect_changes_listed(id, now, SnapshotId::none);
+      const auto next = shown.upper_bound(id);
+      if (next != shown.end()) expect_changes_listed(id, next->second, next->first);
+    }
   }
 }
+INSTANTIATE_TEST_SUITE_P(Seeds, RandomSnapshotsTest, testing::Range(0, 3));
 
 TEST_F(SnapshotsTest, NoneIsMadeThatDoesNotFitIntoTheList) {
   const SnapshotId old = make("old");

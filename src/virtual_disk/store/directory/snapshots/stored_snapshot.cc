@@ -4,11 +4,13 @@
 #include <absl/strings/str_cat.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
+#include <utility>
 
 #include "runtime/base/check.h"
 #include "runtime/base/checksum.h"
@@ -29,6 +31,8 @@ constexpr std::size_t record_size = 48;
 constexpr std::size_t copy_size = 1u << 20;
 constexpr std::size_t registers_size_max = 64u << 20;
 constexpr std::uint64_t index_size_max = 16ull << 30;
+// So many files of a snapshot lie in no subdirectory. Most snapshots then need none.
+constexpr std::size_t flat_files_max = 256;
 
 std::uint64_t seed_of(SnapshotId id, std::uint64_t position) {
   return index_magic ^ (raw(id) << 40) ^ position;
@@ -113,11 +117,10 @@ Status read_index(StoredSnapshot& snapshot, bool was_clean) {
     const auto record = record_at(at);
     if (!record) break;
     const NowKept& kept = record->kept;
-    if (snapshot.kept[kept.segment].gaps(kept.range.from, kept.range.end) !=
-        std::vector<Range>{kept.range}) {
-      return fail(Errc::corrupt, path);
-    }
-    snapshot.kept[kept.segment].insert(kept.range, kept.place);
+    const CowExtents& others =
+        kept.place == CowExtents::absent ? snapshot.absent : snapshot.kept[kept.segment];
+    if (!others.covered(kept.range.from, kept.range.end).empty()) return fail(Errc::corrupt, path);
+    snapshot.add(kept);
     if (CowExtents::is_in_data_file(kept.place)) {
       snapshot.data_length =
           std::max(snapshot.data_length, kept.place + (kept.range.end - kept.range.from));
@@ -155,16 +158,20 @@ struct DataFile {
   UnreadablePages pages{};
 };
 
-// Marks a failure to read live data, as opposed to one of the snapshot's files (see copy_away()).
+// Marks a failure to read the source, as opposed to one of the snapshot's files (see copy_away()).
 Error unreadable(Error error) { return Error{Errc::corrupt, std::move(error.what)}; }
 
-// Copies a run of a segment file that contains data.
+// Copies a run that contains data.
 Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t place) {
+  const std::uint64_t shift = from.place ? *from.place - from.range.from : 0;  // modulo 2^64
+  if (from.place && run.end + shift > from.file->length) {
+    return fail(Errc::corrupt, from.file->path + " has been cut short");
+  }
   Bytes buffer(std::min<std::uint64_t>(copy_size, run.end - run.from));
   for (std::uint64_t at = run.from; at < run.end;) {
     const std::uint64_t part = std::min<std::uint64_t>(buffer.size(), run.end - at);
     const MutableByteView bytes = MutableByteView(buffer).first(part);
-    const Status read = os::read_at(from.file->file.get(), from.file->path, at, bytes);
+    const Status read = os::read_at(from.file->file.get(), from.file->path, at + shift, bytes);
     if (!read) return fail(unreadable(read.error()));
     TRY_STATUS(os::write_at(to.file.get(), to.path, place + (at - run.from), bytes));
     at += part;
@@ -198,6 +205,11 @@ Status append_run(DataFile& data, const ToKeep& part, Range run, std::vector<Now
 
 // Copies one range. Holes are recorded as zeros and take no space.
 Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept) {
+  if (part.place) {
+    if (CowExtents::is_in_data_file(*part.place)) return append_run(data, part, part.range, kept);
+    kept.push_back({part.segment, part.range, *part.place});
+    return {};
+  }
   const std::uint64_t stored = std::clamp(part.stored, part.range.from, part.range.end);
   std::uint64_t at = part.range.from;
   const auto are_zeros = [&](std::uint64_t end) {
@@ -254,32 +266,108 @@ Result<std::vector<NowKept>> copy_round(StoredSnapshot& snapshot, const std::vec
   return kept;
 }
 
-void punch_if_possible(const std::string& path, const std::vector<Range>& ranges) {
-  if (ranges.empty()) return;
-  const auto file = os::open_file(path, O_RDWR);
-  const auto length = os::length_of(path);
-  if (!file || !length) return;
-  // A hole that ends beyond the host's longest file is refused as a whole (ext4: EFBIG).
-  const std::uint64_t page_end = (*length + os::host_block - 1) / os::host_block * os::host_block;
-  for (Range range : ranges) {
-    range.end = std::min(range.end, page_end);
-    if (range.from >= range.end) continue;
-    (void)!::fallocate(file->get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                       static_cast<off_t>(range.from), static_cast<off_t>(range.end - range.from));
+Bytes encode_space(std::uint64_t files, std::uint64_t bytes) {
+  Writer writer;
+  writer.put(files);
+  writer.put(bytes);
+  writer.put(checksum(writer.view()));
+  return writer.take();
+}
+
+// A snapshot only gains files, so their number tells whether the saved figure is up to date.
+void read_space(StoredSnapshot& snapshot) {
+  if (snapshot.whole.empty()) return;
+  const Bytes saved = os::read_file(snapshot.dir + "/space", 24).value_or(Bytes());
+  const std::uint64_t bytes = saved.size() == 24 ? load<std::uint64_t>(&saved[8]) : 0;
+  if (saved == encode_space(snapshot.whole.size(), bytes)) {
+    snapshot.whole_bytes = bytes;
+    snapshot.whole_saved = snapshot.whole.size();
+  } else {
+    snapshot.unmeasured = snapshot.whole;
   }
+}
+
+Status read_whole(StoredSnapshot& snapshot, const std::string& dir, bool is_flat) {
+  TRY(const std::vector<std::string> names, os::names_in(dir));
+  for (const std::string& name : names) {
+    std::uint64_t number = 0;
+    if (!absl::SimpleHexAtoi(name, &number)) continue;
+    if (name.size() == 2 && is_flat) {
+      TRY_STATUS(read_whole(snapshot, absl::StrCat(dir, "/", name), /*is_flat=*/false));
+      continue;
+    }
+    snapshot.whole.insert(Segment{number});
+    if (is_flat) snapshot.flat.insert(Segment{number});
+  }
+  return {};
+}
+
+std::string subdirectory_for(const StoredSnapshot& snapshot, Segment segment) {
+  return absl::StrCat(snapshot.dir, "/segments/", absl::Hex(raw(segment) & 255, absl::kZeroPad2));
 }
 
 }  // namespace
 
 std::string StoredSnapshot::whole_path(Segment segment) const {
-  return absl::StrCat(dir, "/segments/", absl::Hex(raw(segment), absl::kZeroPad16));
+  return absl::StrCat(flat.contains(segment) ? dir + "/segments" : subdirectory_for(*this, segment),
+                      "/", absl::Hex(raw(segment), absl::kZeroPad16));
 }
 
+bool StoredSnapshot::is_absent(Segment segment) const { return absent.find(raw(segment)).is_kept; }
+
 std::vector<Range> StoredSnapshot::gaps(Segment segment, Range range) const {
-  if (whole.contains(segment)) return {};
+  if (whole.contains(segment) || is_absent(segment)) return {};
   const auto found = kept.find(segment);
   if (found == kept.end()) return {range};
   return found->second.gaps(range.from, range.end);
+}
+
+std::vector<Range> StoredSnapshot::covered(Segment segment, Range range) const {
+  if (whole.contains(segment) || is_absent(segment)) return {range};
+  const auto found = kept.find(segment);
+  if (found == kept.end()) return {};
+  return found->second.covered(range.from, range.end);
+}
+
+void StoredSnapshot::add(const NowKept& record) {
+  CowExtents& extents = record.place == CowExtents::absent ? absent : kept[record.segment];
+  extents.insert(record.range, record.place);
+  kept_bytes += record_size;
+  if (CowExtents::is_in_data_file(record.place)) kept_bytes += record.range.end - record.range.from;
+}
+
+Result<std::vector<std::string>> StoredSnapshot::take_file(Segment segment, const std::string& from,
+                                                           bool may_spread) {
+  std::vector<std::string> changed;
+  if (may_spread && flat.size() >= flat_files_max) {
+    const std::string subdirectory = subdirectory_for(*this, segment);
+    const Status made = os::make_directory(subdirectory);
+    if (made) changed.push_back(dir + "/segments");
+    // A full disk cannot take the directory, but must still let files be removed.
+    if (made || made.error().code == Errc::exist) changed.push_back(subdirectory);
+  }
+  if (changed.empty()) {
+    flat.insert(segment);
+    changed.push_back(dir + "/segments");
+  }
+  if (::rename(from.c_str(), whole_path(segment).c_str()) != 0) {
+    const Error error = os::host_error(errno, "rename", from);
+    // The next call makes the subdirectory again, and so has its name synced.
+    if (changed.size() == 2) (void)::rmdir(changed.back().c_str());
+    flat.erase(segment);
+    return fail(error);
+  }
+  whole.insert(segment);
+  unmeasured.insert(segment);
+  return changed;
+}
+
+void StoredSnapshot::forget_file(Segment segment) {
+  // A rest's figure only has to fall as its files go, so the average will do.
+  if (unmeasured.erase(segment) == 0)
+    whole_bytes -= whole_bytes / (whole.size() - unmeasured.size());
+  whole.erase(segment);
+  flat.erase(segment);
 }
 
 std::string directory_of_snapshot(const std::string& dir, SnapshotId id) {
@@ -299,11 +387,8 @@ Status read_kept(StoredSnapshot& snapshot, bool was_clean) {
                 absl::StrCat(snapshot.data_path(), " (has ", length, " bytes, its index tells of ",
                              snapshot.data_length, ")"));
   }
-  TRY(const std::vector<std::string> names, os::names_in(snapshot.dir + "/segments"));
-  for (const std::string& name : names) {
-    std::uint64_t number = 0;
-    if (absl::SimpleHexAtoi(name, &number)) snapshot.whole.insert(Segment{number});
-  }
+  TRY_STATUS(read_whole(snapshot, snapshot.dir + "/segments", /*is_flat=*/true));
+  read_space(snapshot);
   return {};
 }
 
@@ -354,24 +439,49 @@ Result<StoredSnapshotPointer> make_snapshot_files(const std::string& store, Snap
   return made;
 }
 
-void remove_snapshot_files(const StoredSnapshot& snapshot) {
+void save_space(const SavedSpace& space) {
+  const std::string path = space.dir + "/space";
+  if (const auto file = os::open_file(path, O_WRONLY | O_CREAT)) {
+    (void)os::write_at(file->get(), path, 0, encode_space(space.files, space.bytes));
+  }
+}
+
+std::uint64_t punch_and_measure(const std::string& path, const std::vector<Range>& ranges) {
+  struct stat found{};
+  if (::stat(path.c_str(), &found) != 0) return 0;
+  if (!ranges.empty()) {
+    const auto file = os::open_file(path, O_RDWR);
+    if (!file) return 0;
+    // A hole that ends beyond the host's longest file is refused as a whole (ext4: EFBIG).
+    const auto length = static_cast<std::uint64_t>(found.st_size);
+    const std::uint64_t page_end = (length + os::host_block - 1) / os::host_block * os::host_block;
+    for (Range range : ranges) {
+      range.end = std::min(range.end, page_end);
+      if (range.from >= range.end) continue;
+      (void)!::fallocate(file->get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                         static_cast<off_t>(range.from),
+                         static_cast<off_t>(range.end - range.from));
+    }
+    (void)::fstat(file->get(), &found);
+  }
+  return static_cast<std::uint64_t>(found.st_blocks) * 512;
+}
+
+bool SnapshotRemoval::step(std::size_t files) {
   std::error_code ignored;
-  std::filesystem::remove_all(snapshot.dir, ignored);
-}
-
-std::uint64_t space_of(const StoredSnapshot& snapshot) {
-  return os::space_in(snapshot.dir).value_or(0) +
-         os::space_in(snapshot.dir + "/segments").value_or(0);
-}
-
-void give_back(const Unneeded& unneeded) {
-  punch_if_possible(unneeded.rest->data_path(), unneeded.of_data);
-  for (const Segment segment : unneeded.whole) {
-    (void)!::unlink(unneeded.rest->whole_path(segment).c_str());
+  if (snapshot_) {
+    dir_ = std::exchange(snapshot_, nullptr)->dir;
+    next_ = std::filesystem::recursive_directory_iterator(dir_, ignored);
   }
-  for (const auto& [segment, ranges] : unneeded.parts_of_whole) {
-    punch_if_possible(unneeded.rest->whole_path(segment), ranges);
+  const std::filesystem::recursive_directory_iterator end;
+  for (; files > 0 && next_ != end; --files, next_.increment(ignored)) {
+    if (next_->is_directory(ignored)) continue;
+    next_.disable_recursion_pending();
+    (void)::unlink(next_->path().c_str());
   }
+  if (next_ != end) return true;
+  std::filesystem::remove_all(dir_, ignored);
+  return false;
 }
 
 }  // namespace plumeria::stores

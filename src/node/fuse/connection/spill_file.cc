@@ -1,0 +1,86 @@
+#include "node/fuse/connection/spill_file.h"
+
+#include <fcntl.h>
+#include <sys/statvfs.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <memory>
+
+#include "file_system/fs/operations.h"
+#include "node/fuse/mounting/mount_table.h"
+#include "runtime/base/buffer_pool.h"
+#include "runtime/base/check.h"
+#include "runtime/os/loop/try_thread.h"
+
+namespace plumeria::fuse {
+
+// A directory on a Plumeria mount is passed over, because this thread may have to serve it.
+Status SpillFile::grow() {
+  Status opened = fail(Errc::invalid, "/var/tmp and /tmp both lie on a Plumeria mount");
+  for (const char* directory : {"/var/tmp", "/tmp"}) {
+    if (file_ || !mount_point_above(directory).empty()) continue;
+    directory_ = directory;
+    file_ = os::FileDescriptor(::open(directory, O_TMPFILE | O_EXCL | O_RDWR | O_CLOEXEC, 0600));
+    if (!file_) opened = fail(os::host_error(errno, "make a file", directory));
+  }
+  if (!file_) return opened;
+  struct statvfs host{};
+  if (::fstatvfs(fd(), &host) != 0 || host.f_bavail * host.f_frsize < end_ + fs::io_size_max) {
+    return fail(Errc::no_space, directory_);
+  }
+  free_slots_.push_back(end_);
+  end_ += fs::io_size_max;
+  return {};
+}
+
+Status SpillFile::put(std::uint64_t unique, ByteView data) {
+  CHECK(data.size() <= fs::io_size_max && !contains(unique));
+  if (free_slots_.empty()) TRY_STATUS(grow());
+  TRY_STATUS(os::write_at(fd(), directory_, free_slots_.back(), data));
+  writes_[unique] = {unique, free_slots_.back(), data.size()};
+  free_slots_.pop_back();
+  return {};
+}
+
+Result<SharedBytes> SpillFile::get(std::uint64_t unique) const {
+  const SpilledWrite& write = writes_.at(unique);
+  Bytes data = uncleared_buffer(write.size);
+  TRY_STATUS(os::read_at(fd(), directory_, write.offset, data));
+  return share_and_recycle(std::move(data));
+}
+
+void SpillFile::erase(std::uint64_t unique) {
+  const auto write = writes_.extract(unique);
+  if (write.empty()) return;
+  if (const auto append = appends_.extract(unique)) appended_.erase(append.mapped());
+  free_slots_.push_back(write.mapped().offset);
+  if (!writes_.empty()) return;
+  free_slots_.clear();
+  end_ = 0;
+  // To free gigabytes takes the host long, so another thread closes the file.
+  auto last = std::make_shared<os::FileDescriptor>(std::move(file_));
+  if (auto thread = os::try_thread([last = std::move(last)] { last->reset(); })) thread->detach();
+}
+
+void SpillFile::mark_as_append(std::uint64_t unique, std::uint64_t inode) {
+  CHECK(contains(unique));
+  if (!appends_.contains(unique)) appends_[unique] = appended_.insert(inode);
+}
+
+std::vector<SpilledWrite> SpillFile::save() const {
+  std::vector<SpilledWrite> all;
+  for (const auto& [unique, write] : writes_) all.push_back(write);
+  return all;
+}
+
+void SpillFile::inherit(os::FileDescriptor file, const std::vector<SpilledWrite>& writes) {
+  CHECK(writes_.empty());
+  file_ = std::move(file);
+  for (const SpilledWrite& write : writes) {
+    writes_[write.unique] = write;
+    end_ = std::max<std::uint64_t>(end_, write.offset + fs::io_size_max);
+  }
+}
+
+}  // namespace plumeria::fuse
