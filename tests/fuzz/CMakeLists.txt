@@ -5,6 +5,7 @@ if(PLUMERIA_VARIANT)
 endif()
 set(FUZZ_COMPILER clang++-22 ${PLUMERIA_CLANG_OPTION})  # ./run does without it, and installs none
 set(fuzz_command ${CMAKE_CXX_COMPILER_LAUNCHER} ${FUZZ_COMPILER} -std=c++23 -O1 -g1
+  -Wno-cpp -include cstdint
   -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -D${version_definition}
   -I${CMAKE_SOURCE_DIR}/src -I${CMAKE_CURRENT_SOURCE_DIR})
 

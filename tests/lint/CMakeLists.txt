@@ -16,7 +16,8 @@ endif()
 # The flags of the product, as far as they decide whether a header compiles.
 add_program_test(NAME lint.headers PART sources LABELS lint TIMEOUT 3600 COST 400 BUILDS ${generated}
   COMMAND ${CMAKE_COMMAND} -E chdir ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/headers.py
-    ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++23 -Wno-cpp -DASIO_STANDALONE -Isrc -I.)
+    ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++23 -Wno-cpp -include cstdint
+    -DASIO_STANDALONE -Isrc -I.)
 add_program_test(NAME lint.tidy PART tidy LABELS lint TIMEOUT 3600 COST 800 BUILDS ${generated}
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tidy.py ${CMAKE_BINARY_DIR} ${PLUMERIA_CLANG_OPTION})
 # Only the preset debug compiles each source by itself, and so shows a missing include.
