@@ -58,10 +58,11 @@ class PreviousRelease(harness.Case):
         cls.previous = earlier.program()
 
     def start(self, program):
-        """`program` makes, serves, mounts and fills a store."""
+        """The last release makes a store, and `program` serves, mounts and fills it."""
         self.maker = program
-        with earlier.running(program):
+        with earlier.running(self.previous):
             self.store = self.world.mkfs("store", "--log-size", "8M")
+        with earlier.running(program):
             self.server = self.world.serve(self.store)
             self.first = self.world.mount(self.server, "first")
         fill(self.first / "d")
@@ -116,8 +117,15 @@ class PreviousRelease(harness.Case):
     def test_its_store_with_an_unreplayed_log(self):
         self.check_unreplayed_log(self.previous, PLUMERIA)
 
-    def test_it_uses_a_new_store_that_has_no_feature_which_it_lacks(self):
+    def test_it_takes_its_store_back_with_an_unreplayed_log_of_this_program(self):
         self.check_unreplayed_log(PLUMERIA, self.previous)
+
+    def test_it_refuses_a_new_store(self):
+        store = self.world.mkfs()
+        done = run(self.previous, "fsck", store, check=False)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("upgrade this program", done.stdout + done.stderr)
+        self.world.fsck(store)
 
     def test_its_store_with_snapshots_before_and_after_an_upgrade(self):
         self.start(self.previous)
