@@ -71,6 +71,24 @@ TEST_P(Rollback, AStreamAcrossARollbackOfTheSenderIsRight) {
   EXPECT_THAT(copy.findings(), IsEmpty());
 }
 
+// The newer snapshot has lost the file's segment, and only its log says so. Its inode in place is
+// still that of the older snapshot.
+TEST_P(Rollback, BringsBackAFileOfZerosThatWasEmptiedJustBeforeANewerSnapshot) {
+  ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "zeros", filled(200'000, 0))));
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).sync()));
+  ASSERT_TRUE(cluster.stop_mount(1));
+  cluster.wait_until_all_up(60s);
+  const std::string wednesday = original.snapshot("wednesday");
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).truncate("zeros", 0)));
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).sync()));
+  cluster.simulation().run_for(200ms);
+  ASSERT_TRUE(cluster.run(1, cluster.mount(1).create_snapshot("thursday")));
+  kill_all();
+  ASSERT_EQ(complaint(roll_back("wednesday")), "");
+  cluster.start();
+  EXPECT_EQ(tree(), wednesday);
+}
+
 TEST_P(Rollback, AMountThatSleepsThroughItWritesNothingAndFailsItsCalls) {
   ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "large", filled(200'000, 66))));
   cluster.pause_mount(1);

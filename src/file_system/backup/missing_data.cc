@@ -201,16 +201,11 @@ Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDi
   const format::Geometry geometry = superblock.geometry;
   Image present(disk, disk::SnapshotId::none);
   present.tolerate(Image::Tolerance::segments);
-  CO_TRY(const std::vector<disk::Snapshot> snapshots, co_await disk.list_snapshots());
-  std::optional<Image> newest;
-  if (!snapshots.empty())
-    newest.emplace(disk, snapshots.back().id).tolerate(Image::Tolerance::segments);
-  CO_TRY(const Ranges inodes,
-         co_await inodes_to_examine(world, newest ? &*newest : nullptr, present, geometry));
+  CO_TRY(const Ranges inodes, co_await inodes_to_examine(world, origin, present, geometry));
   CO_TRY(const Ranges missing, co_await missing_in(world, present, geometry, inodes, false));
   Ranges lost;
-  if (Image* const base = origin != nullptr ? origin : newest ? &*newest : nullptr) {
-    CO_TRY(lost, co_await missing_in(world, *base, geometry, inodes, false));
+  if (origin != nullptr) {
+    CO_TRY(lost, co_await missing_in(world, *origin, geometry, inodes, false));
     lost = joined(std::move(lost));
   }
   CO_TRY(lost, co_await still_lost(world, present, geometry, inodes, std::move(lost)));

@@ -39,13 +39,17 @@ Task<Result<std::vector<disk::SegmentRange>>> find_short_files(World world, disk
                                                                Image& snapshot);
 
 // Returns the changes that complete a restore of the live disk. `origin` is the snapshot of a
-// rollback, or null after a receive. There are two kinds of changes:
+// rollback, or the one on which a stream builds, or null after a full stream. There are two kinds
+// of changes:
 //
 // - A write of one zero byte lengthens a host file or object that is too short only because the
 //   restore has left out zeros.
 // - A hole removes a whole host file or object. It is for data that were already missing in
-//   `origin`, or in the snapshot on which the stream builds. Those are really lost, and must go on
-//   giving EIO. If the restore has written behind them, they would read as zeros instead.
+//   `origin`. Those are really lost, and must go on giving EIO. If the restore has written behind
+//   them, they would read as zeros instead.
+//
+// Requires: recover() has been called on `origin`. Without its logs, a snapshot can have an inode
+// that expects a segment which is gone, and a file that equals it would pass for sound.
 Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDisk& disk,
                                                     Image* origin);
 

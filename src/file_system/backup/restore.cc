@@ -278,7 +278,15 @@ Task<Status> Restore::finish() {
 }
 
 Task<Status> Restore::write_missing_ends() {
-  CO_TRY(const std::vector<Change> ends, co_await find_missing_ends(world_, disk_, goal_.snapshot));
+  forget_changes();
+  Image* origin = goal_.snapshot;
+  std::optional<Image> base;
+  if (origin == nullptr && !mark_.base.empty()) {  // A rollback finishes an incremental receive.
+    CO_TRY(const disk::Snapshot snapshot, co_await snapshot_named(disk_, mark_.base));
+    origin = &base.emplace(disk_, snapshot.id, activity());
+    CO_TRY_STATUS(co_await origin->recover(world_));
+  }
+  CO_TRY(const std::vector<Change> ends, co_await find_missing_ends(world_, disk_, origin));
   Status status;
   for (auto end = ends.begin(); status && end != ends.end(); ++end) {
     status = co_await push(write_reserved(*end));
