@@ -97,6 +97,20 @@ TEST_F(Machines, Rule11_ALockdThatFewerMachinesReachLeavesAProvisionalCoordinato
   EXPECT_TRUE(moves_to("lockd", lease_time));
 }
 
+// `c` could not follow the winner. So its vote would count for whoever listens at the address that
+// it has last read, and for each challenger of that one, and the two would take turns for ever.
+TEST_F(Machines, Rule11_AMountThatCannotReadTheViewHasNoVote) {
+  Mount& c = add("c");
+  ASSERT_TRUE(cluster.simulation.run(c.node, c.clerk->leave()).has_value());
+  cluster.network.cut_both("lockd", "c");
+  cluster.start_lockd("lockd");
+  expect_calm_on("a");
+  cluster.gate.holds = [](const Call& call) { return call.by == "c"; };
+  cluster.network.break_connections(first.name, "c");  // That makes it read the view.
+  EXPECT_TRUE(moves_to("lockd", 2 * lease_time));
+  expect_calm_on("lockd");
+}
+
 TEST_F(Machines, TheLastUnmountOfAMachineHandsOverBeforeItReturns) {
   Mount& neighbour = add("a-second");
   unmount(a);

@@ -79,6 +79,7 @@ struct Candidate::State : lockd::Recoverer {
   Task<Status> run();
   Task<Result<bool>> stand();
   Task<Election::Verdict> judge(Election& election, const lockd::Sighting& seen);
+  bool has_clerks() const;
   void watch_purpose();
   Status tolerate(const Error& error);
   void follow(const lock::Coordinator& coordinator);
@@ -135,9 +136,16 @@ Task<Status> Candidate::State::run() {
   }
 }
 
+// A clerk that waits for the store does not vote, but it still needs its coordinator afterwards.
+bool Candidate::State::has_clerks() const {
+  const auto is_connected = [](const lockd::LeaseStatus& one) { return !one.version.empty(); };
+  return !electorate.electors().empty() ||
+         std::ranges::any_of(lock_server->status().leases, is_connected);
+}
+
 void Candidate::State::watch_purpose() {
   const Duration lease = options.lease_duration;
-  if (is_serving && (!electorate.electors().empty() || prober.age() < lease)) useful_at = now();
+  if (is_serving && (prober.age() < lease || has_clerks())) useful_at = now();
   if (now() - useful_at > std::max(2 * lease, stuck_after_min)) options.on_stuck();
   purpose.set(now() + lease / 2);
 }

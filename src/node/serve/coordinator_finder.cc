@@ -173,16 +173,23 @@ class Finder final : public CoordinatorFinder {
     const bool has_enough = voter_.challengers_reached() >= VacancyWatch::first_wave_size;
     if (!vacancy->challenged_term || is_invited || !has_enough) options_.on_vacancy(*vacancy);
   }
+  bool can_read_view() const {
+    return !unread_since_ || now() - *unread_since_ < view_.lease_duration / 2;
+  }
   void look_now() {
     if (!is_looking_ && !is_stopped_) tasks_.spawn(look());
   }
 
+  // A read that has failed is repeated even if the coordinator answers, to get the vote back.
+  TimePoint next_look(TimePoint time) const {
+    return watch_.next_look(time, is_connected_ && !unread_since_);
+  }
   void schedule() {
-    if (!is_looking_ && !is_stopped_) alarm_.set(watch_.next_look(now(), is_connected_));
+    if (!is_looking_ && !is_stopped_) alarm_.set(next_look(now()));
   }
   void ring() {
     const TimePoint time = now();
-    if (is_stopped_ || time < watch_.next_look(time, is_connected_)) return schedule();
+    if (is_stopped_ || time < next_look(time)) return schedule();
     look_now();
   }
 
@@ -205,7 +212,9 @@ class Finder final : public CoordinatorFinder {
   Task<void> look(bool is_for_history = false) {
     is_looking_ = true;
     look_begun_at_ = now();
+    if (!unread_since_) unread_since_ = now();
     const Result<lockd::Sighting> seen = co_await read_view();
+    if (seen) unread_since_.reset();
     if (!seen) {
       trouble_ = seen.error().message();
       watch_.could_not_read(now());
@@ -269,6 +278,7 @@ class Finder final : public CoordinatorFinder {
   std::string trouble_;         // why the last reading of the view gave no address
   bool is_connected_ = false, is_looking_ = false, is_stopped_ = false;
   TimePoint look_begun_at_{};
+  std::optional<TimePoint> unread_since_;  // when the first read began that has not succeeded
   Event looked_{world_.executor};
   Alarm alarm_{world_.executor, [this] { ring(); }};
   std::uint64_t newest_version_ = 0;  // of the view
@@ -282,7 +292,8 @@ class Finder final : public CoordinatorFinder {
                transport_,
                {options_.machine, options_.label},
                {.polled = [this](const lock::Poll& poll) { polled(poll); },
-                .challenger_has_won = [this] { look_now(); }}};
+                .challenger_has_won = [this] { look_now(); },
+                .can_read_view = [this] { return can_read_view(); }}};
   TaskScope tasks_;
 };
 

@@ -66,7 +66,13 @@ void Voter::introduce(net::PeerId to) {
   if (!unanswered_.contains(to)) return;
   lock::Vote vote = vote_;
   vote.wants_poll = true;
-  transport_.send(to, net::Channel::election, encode(vote));
+  send(to, vote);
+}
+
+void Voter::send(net::PeerId to, const lock::Vote& vote) {
+  if (vote.is_leaving || handlers_.can_read_view()) {
+    transport_.send(to, net::Channel::election, encode(vote));
+  }
 }
 
 void Voter::connection(net::PeerId peer, bool connected) {
@@ -81,7 +87,7 @@ void Voter::receive(net::PeerId from, ByteView bytes) {
   const std::optional<lock::Poll> poll = lock::decode_poll(bytes);
   if (!poll || !is_candidate(from)) return;
   unanswered_.erase(from);
-  transport_.send(from, net::Channel::election, encode(vote_));
+  send(from, vote_);
   if (from == coordinator_) {
     set_needed(poll->needs_machine);
     try_challengers(poll->challengers);

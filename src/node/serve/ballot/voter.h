@@ -3,7 +3,8 @@
 //
 // The *ballot* replaces a coordinator that still updates the view, if a *challenger* can fence
 // while it cannot, or is reached by the clerks of more machines. So a vote expresses no preference,
-// and goes to every candidate that the clerk reaches.
+// and goes to every candidate that the clerk reaches. A clerk that cannot read the view does not
+// vote, because it could not follow the winner.
 //
 // Ownership  Borrows the transport, and sets its handlers of net::Channel::election.
 // Threads    The executor's.
@@ -27,6 +28,7 @@ class Voter {
   struct Handlers {
     std::function<void(const lock::Poll&)> polled;  // by the coordinator
     std::function<void()> challenger_has_won;
+    std::function<bool()> can_read_view;
   };
 
   // `vote` is what it answers to every poll.
@@ -56,6 +58,7 @@ class Voter {
 
   bool is_candidate(net::PeerId peer) const;
   void introduce(net::PeerId to);
+  void send(net::PeerId to, const lock::Vote& vote);
   void receive(net::PeerId from, ByteView bytes);
   void connection(net::PeerId peer, bool connected);
   void set_needed(bool is_needed);
