@@ -16,6 +16,7 @@
 #include <asio/post.hpp>
 #include <bit>
 #include <cstring>
+#include <span>
 
 #include "runtime/base/check.h"
 #include "runtime/base/number.h"
@@ -363,12 +364,10 @@ void RealExecutor::expect_work() { expects_until_ = now() + spin_time; }
 asio::io_context& RealExecutor::io_context() { return reactor_->io; }
 
 RealRandom::RealRandom() {
-  auto* to = reinterpret_cast<char*>(state_);
-  std::size_t done = 0;
-  while (done < sizeof state_) {
-    const ssize_t got = getrandom(to + done, sizeof state_ - done, 0);
+  for (std::span<std::byte> left = std::as_writable_bytes(std::span(state_)); !left.empty();) {
+    const ssize_t got = getrandom(left.data(), left.size(), 0);
     CHECK(got > 0 || errno == EINTR);
-    if (got > 0) done += static_cast<std::size_t>(got);
+    if (got > 0) left = left.subspan(static_cast<std::size_t>(got));
   }
 }
 
