@@ -26,6 +26,7 @@ add_layer(fuse
   LINKS base fuse_policy json lock mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse
-  SOURCES connection/held_data_test.cc connection/kernel_locks_test.cc connection/thread_pool_test.cc
-    connection/write_buffer_test.cc mounting/syncfs_route_test.cc protocol/encode_test.cc
-    events/watches_test.cc protocol/request_test.cc watchdog/cache_register_test.cc)
+  SOURCES connection/held_data_test.cc connection/kernel_locks_test.cc connection/spill_file_test.cc
+    connection/thread_pool_test.cc connection/write_buffer_test.cc mounting/syncfs_route_test.cc
+    protocol/encode_test.cc events/watches_test.cc protocol/request_test.cc
+    watchdog/cache_register_test.cc)

@@ -15,20 +15,26 @@
 
 namespace plumeria::fuse {
 
-// A directory on a Plumeria mount is passed over, because this thread may have to serve it.
+bool SpillFile::has_room() const {
+  struct statvfs host{};
+  return ::fstatvfs(fd(), &host) == 0 && host.f_bavail * host.f_frsize >= end_ + fs::io_size_max;
+}
+
+// A directory on a Plumeria mount is passed over, because this thread may have to serve it. So is a
+// symbolic link, which may lead to one.
 Status SpillFile::grow() {
   Status opened = fail(Errc::invalid, "/var/tmp and /tmp both lie on a Plumeria mount");
-  for (const char* directory : {"/var/tmp", "/tmp"}) {
+  for (const std::string& directory : directories_) {
     if (file_ || !mount_point_above(directory).empty()) continue;
     directory_ = directory;
-    file_ = os::FileDescriptor(::open(directory, O_TMPFILE | O_EXCL | O_RDWR | O_CLOEXEC, 0600));
-    if (!file_) opened = fail(os::host_error(errno, "make a file", directory));
+    const int flags = O_TMPFILE | O_EXCL | O_NOFOLLOW | O_RDWR | O_CLOEXEC;
+    file_ = os::FileDescriptor(::open(directory.c_str(), flags, 0600));
+    opened = file_ ? fail(Errc::no_space, directory)
+                   : fail(os::host_error(errno, "make a file", directory));
+    if (file_ && !has_room()) file_.reset();
   }
   if (!file_) return opened;
-  struct statvfs host{};
-  if (::fstatvfs(fd(), &host) != 0 || host.f_bavail * host.f_frsize < end_ + fs::io_size_max) {
-    return fail(Errc::no_space, directory_);
-  }
+  if (!has_room()) return fail(Errc::no_space, directory_);
   free_slots_.push_back(end_);
   end_ += fs::io_size_max;
   return {};

@@ -13,6 +13,7 @@
 #include <map>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "runtime/base/bytes.h"
@@ -31,6 +32,10 @@ struct SpilledWrite {
 
 class SpillFile {
  public:
+  // The file is made in the first of these directories that can take it.
+  explicit SpillFile(std::vector<std::string> directories = {"/var/tmp", "/tmp"})
+      : directories_(std::move(directories)) {}
+
   // Requires: `data` has at most fs::io_size_max bytes, and the request has none here yet.
   Status put(std::uint64_t unique, ByteView data);
   bool contains(std::uint64_t unique) const { return writes_.contains(unique); }
@@ -47,8 +52,10 @@ class SpillFile {
   void inherit(os::FileDescriptor file, const std::vector<SpilledWrite>& writes);
 
  private:
+  bool has_room() const;
   Status grow();
 
+  std::vector<std::string> directories_;
   std::string directory_ = "the directory of temporary files";
   os::FileDescriptor file_;
   // Each WRITE gets a slot of fs::io_size_max bytes. These are offsets.
