@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 4.4)
-project(plumeria VERSION 1.2.0 LANGUAGES CXX)
+project(plumeria VERSION 1.3.0 LANGUAGES CXX)
 math(EXPR version_number
   "${PROJECT_VERSION_MAJOR} << 24 | ${PROJECT_VERSION_MINOR} << 16 | ${PROJECT_VERSION_PATCH}")
 set(version_definition PLUMERIA_VERSION_NUMBER=${version_number})  # for src/runtime/base/version.cc

@@ -2,7 +2,7 @@
 namespace: plumeria
 resources: [namespace.yaml, driver.yaml, lockd.yaml, mount.yaml, plugin.yaml, controller.yaml]
 images:
-  - {name: localhost/plumeria, newTag: 1.2.0}
+  - {name: localhost/plumeria, newTag: 1.3.0}
 configMapGenerator:
   - name: plumeria
     literals:

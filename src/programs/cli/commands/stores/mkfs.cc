@@ -67,7 +67,7 @@ void add_mkfs(Command parent) {
       .shows_default("4K");
   command
       .option("--lease", "DURATION", arguments.format.lease_duration,
-              "how long a mount may be silent before its lease expires, 1s to 1h")
+              "how long others wait for the locks of a silent mount, 1s to 1h")
       .convert(seconds_between(lease_seconds_min, lease_seconds_max))
       .shows_default();
   add_data_pool_option(command);
