@@ -134,8 +134,10 @@ class Scale(harness.Case):
                   f"{rounds[-1][0] >> 20} MiB", flush=True)
             self.assertLess(memory, MEMORY_MAX)
         # What the first round has taken, the others take again. One may find that the kernel has
-        # not forgotten some removed files yet, so both are counted together.
-        self.assertLess(rounds[2][0] - rounds[0][0], 2 * ((16 << 20) + rounds[0][0] // 10))
+        # not forgotten some removed files yet, so both are counted together. Free blocks go back to
+        # the host in the background, and the last round may have got less far with that.
+        used_max = rounds[0][0] + 2 * ((16 << 20) + rounds[0][0] // 10)
+        self.eventually(lambda: used_by(store) < used_max, 120, "the store has not grown")
         self.assertLess(rounds[2][3] - rounds[0][3], 2 * 30)
         mount.umount()
 
