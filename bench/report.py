@@ -182,10 +182,11 @@ def scaling_panels(found):
         if not (points := points_of(found, metric)):
             continue
         curves = [plot.Curve("Plumeria", False, points)]
-        if limit and (limits := points_of(found, limit.replace("hardware", "busiest OSD"))):
-            curves.append(plot.Curve("the busiest OSD's limit", True, limits))
-        elif limits := points_of(found, limit):
-            curves.append(plot.Curve("the hardware's limit", True, limits))
+        if limits := points_of(found, limit):
+            busiest = dict(points_of(found, limit.replace("hardware", "busiest OSD")))
+            lowest = [(mounts, min(rate, busiest.get(mounts, rate))) for mounts, rate in limits]
+            label = "the limit: links or busiest OSD" if busiest else "the hardware's limit"
+            curves.append(plot.Curve(label, True, lowest))
         elif not limit and points[0][0] == 1:
             curves.append(plot.Curve("the limit: one mount alone", True,
                                      [(mounts, points[0][1]) for mounts, _ in points]))

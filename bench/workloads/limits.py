@@ -5,6 +5,7 @@ import contextlib
 import copy
 import os
 import random
+import site
 import time
 import types
 
@@ -19,6 +20,7 @@ WRITE_WINDOW, READ_WINDOW = 32 * MIB, 16 * MIB
 @contextlib.contextmanager
 def bare_pool(trial):
     """Yields a Trial that reports for librados, and an Ioctx."""
+    site.main()  # measure.py starts without the directories of installed packages.
     import rados  # pylint: disable=import-outside-toplevel
     bare = copy.copy(trial)
     bare.peer = types.SimpleNamespace(name="librados", counts_requests=False)
