@@ -57,6 +57,19 @@ class PoolCostsTest : public testing::Test {
                     .pool = {.stragglers = 0}}};
 };
 
+TEST_F(PoolCostsTest, SmallFilesThatFollowEachOtherShareAWrite) {
+  write_and_sync("first", 8192);
+  const std::uint64_t before = pool().counts().changes;
+  for (int i = 0; i < 200; ++i) {
+    write(absl::StrCat(i), 8192);
+    cluster_.simulation().run_for(500us);
+  }
+  const std::uint64_t after = pool().counts().changes;
+  EXPECT_LT(after - before, 20u);
+  cluster_.simulation().run_for(20ms);
+  EXPECT_GT(pool().counts().changes, after) << "the rest is not sent after a pause";
+}
+
 TEST_F(PoolCostsTest, TheFsyncOfANewTinyFileIsOneWrite) {
   expect_requests(1, 0, [this](int i) { write_and_sync(absl::StrCat(i), 100); });
 }

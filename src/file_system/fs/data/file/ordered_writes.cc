@@ -9,8 +9,9 @@
 namespace plumeria::fs {
 namespace {
 
-// Writes are sent when they have waited this long, or when so many bytes have gathered.
-constexpr Duration gathering_time = 2ms;
+// Writes are sent when no further one has come for this long, when so many bytes have gathered, or
+// when a round of the log needs them. A request costs an OSD more than many small blocks do.
+constexpr Duration gathering_pause = 2ms;
 constexpr std::uint64_t gathered_bytes_max = 1u << 20;
 
 }  // namespace
@@ -48,7 +49,13 @@ void OrderedWrites::add(LogPosition record, Entry entry, wal::Reservation reserv
   bytes_ += data.size();
   gathered_bytes_ += data.size();
   batch.entries.push_back(std::move(entry));
-  gathered_.set(world_.clock.now() + (gathered_bytes_ < gathered_bytes_max ? gathering_time : 0ms));
+  due_ = world_.clock.now() + (gathered_bytes_ < gathered_bytes_max ? gathering_pause : 0ms);
+  gathered_.set(due_);
+}
+
+void OrderedWrites::send_if_due() {
+  if (world_.clock.now() < due_) return gathered_.set(due_);
+  send_gathered();
 }
 
 template <class Visit>

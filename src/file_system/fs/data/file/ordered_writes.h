@@ -92,13 +92,15 @@ class OrderedWrites : private OrderedWritesUses {
 
   template <class Visit>
   void for_each_in(disk::SegmentRange range, Visit visit) const;
+  void send_if_due();
   void send_gathered();
   Task<void> send(Batches::iterator at);
 
   Batches batches_;
   std::uint64_t bytes_ = 0, gathered_bytes_ = 0;
+  TimePoint due_{};               // when what has gathered is to be sent
   Event ended_{world_.executor};  // a write has ended
-  Alarm gathered_{world_.executor, [this] { send_gathered(); }};
+  Alarm gathered_{world_.executor, [this] { send_if_due(); }};
 };
 
 }  // namespace plumeria::fs
