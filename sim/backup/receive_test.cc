@@ -70,6 +70,23 @@ INSTANTIATE_TEST_SUITE_P(Kinds, SendAndReceive,
                                                name_of(std::get<1>(one.param)));
                          });
 
+// The block is unreadable in the base too, with which the end of the receive compares the copy.
+TEST(DamagedCopy, AnUnreadableInodeDoesNotLeaveItHalfRestored) {
+  Original original(StoreKind::disk);
+  TestStore sound(StoreKind::disk);
+  ASSERT_EQ(complaint(sound.receive(original.send("monday"))), "");
+  const Bytes stream = original.send("tuesday", "monday");
+  int received = 0;
+  for (std::uint64_t inode = 1; inode <= 8; ++inode) {
+    TestStore copy(sound, inode);
+    const format::BlockId id = format::inode_block(inode);
+    copy.medium->decay({disk::Segment{id.segment}, sound.superblock().geometry.offset(id)});
+    received += copy.receive(stream).has_value();
+    EXPECT_EQ(complaint(copy.check_whole()), "") << "inode " << inode;
+  }
+  EXPECT_GE(received, 7);  // A stream may be refused before it has changed anything.
+}
+
 class Send : public testing::TestWithParam<StoreKind> {};
 
 TEST_P(Send, AnIncrementalStreamHasOnlyTheBlocksThatDiffer) {

@@ -286,6 +286,8 @@ Task<Status> Restore::write_missing_ends() {
     origin = &base.emplace(disk_, snapshot.id, activity());
     CO_TRY_STATUS(co_await origin->recover(world_));
   }
+  // Nothing more is copied from the origin, so its damage must not keep the restore from ending.
+  if (origin != nullptr) origin->tolerate(Image::Tolerance::segments);
   CO_TRY(const std::vector<Change> ends, co_await find_missing_ends(world_, disk_, origin));
   Status status;
   for (auto end = ends.begin(); status && end != ends.end(); ++end) {
