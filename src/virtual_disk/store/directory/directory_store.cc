@@ -543,20 +543,38 @@ Task<Status> DirectoryStore::State::sync_segments(std::vector<Segment> segments)
     syncs.push_back(segment_syncs.sync(segment));
     directories.insert(directory_of(segment));
   }
+  Task<Status> of_files =
+      syncs.size() == 1 ? std::move(syncs.front()) : run_all(executor, std::move(syncs));
+  CO_TRY_STATUS(co_await of_files);
+  std::vector<Task<Status>> of_directories;
   for (const int dir : directories) {
-    if (dirty_directories.contains(dir)) syncs.push_back(directory_syncs.sync(dir));
+    if (dirty_directories.contains(dir)) of_directories.push_back(directory_syncs.sync(dir));
   }
-  if (syncs.size() == 1) co_return co_await std::move(syncs.front());
-  co_return co_await run_all(executor, std::move(syncs));
+  if (of_directories.empty()) co_return Status();
+  co_return co_await run_all(executor, std::move(of_directories));
 }
 
 // One sync serves all the callers that wait for this file.
+//
+// A changed directory is synced right after its file. On ext4 the file's sync has then committed
+// the name too, and the directory's costs no flush of the device. It would cost two if both ran
+// side by side, or if the history were written in between.
 Task<Status> DirectoryStore::State::sync_file(Segment segment) {
   CO_TRY_STATUS(directory.still_there());
   CO_TRY(const SegmentFilePointer file, files.find(segment));
   if (!file) co_return Status();
-  Task<Status> syncing = run_and_count([file] { return sync_segment(*file, file->path); });
-  co_return co_await std::move(syncing);
+  const int dir = directory_of(segment);
+  const auto changed = dirty_directories.find(dir);
+  if (changed == dirty_directories.end() || moved_from.contains(dir)) {
+    co_return co_await run_and_count([file] { return sync_segment(*file, file->path); });
+  }
+  const std::uint64_t version = changed->second;
+  Task<Status> syncing = run_and_count([file, at = segment_directory(path, dir)] {
+    return sync_segment(*file, file->path).and_then([&at] { return os::sync_directory(at); });
+  });
+  CO_TRY_STATUS(co_await std::move(syncing));
+  directory_is_durable(dir, version);
+  co_return Status();
 }
 
 Task<Status> DirectoryStore::State::sync_segment_directory(int dir) {
