@@ -117,6 +117,30 @@ TEST_P(CheckpointTest, TheWritersPassTheWholeLockOnAndLeaveAWholeFile) {
   EXPECT_GT(times_reached(mark), passed_before);
 }
 
+// A writer takes one round trip to pass the whole lock on, and three for its turn at the attribute
+// lock. All else goes on side by side.
+TEST(ServedCheckpointTest, EachFurtherWriterAddsFourRoundTripsWhateverItWrites) {
+  const auto trips = [](std::uint64_t mounts, std::uint64_t calls) {
+    constexpr Duration round_trip = 20ms;
+    constexpr std::uint64_t length = 256u << 10;
+    Checkpoint job({.mounts = mounts,
+                    .lease = 100s,
+                    .write_back_interval = 10s,
+                    .network = {.delay_min = round_trip / 2, .delay_max = round_trip / 2},
+                    .disk = {.read_time_max = 10us,
+                             .write_time_max = 10us,
+                             .flush_time_min = 1us,
+                             .flush_time_max = 10us}},
+                   {calls, length, length, /*sets_size=*/true});
+    const Duration begun = job.cluster.simulation().now();
+    job.wait_for(mounts);
+    return (job.cluster.simulation().now() - begun) / (1.0 * round_trip);
+  };
+  for (const std::uint64_t calls : {1, 6}) {
+    EXPECT_LT((trips(12, calls) - trips(4, calls)) / 8, 4.5) << calls;
+  }
+}
+
 // One writer dies after 1, 4, 7, ... changes of the store.
 TEST_P(CheckpointTest, TheDeathOfAWriterLosesOnlyWhatItHasNotSynced) {
   for (std::uint64_t moment = 1;; moment += 3) {
@@ -144,6 +168,7 @@ TEST_P(CheckpointTest, TheDeathOfAWriterLosesOnlyWhatItHasNotSynced) {
             << "moment " << moment << ", mount " << mount;
       }
     }
+    EXPECT_GT(job.stat(reader).blocks, 0u) << "moment " << moment;
   }
 }
 
@@ -151,8 +176,11 @@ TEST_P(CheckpointTest, TheDeathOfAWriterLosesOnlyWhatItHasNotSynced) {
 // simulate. They are too many for the ranges that an inode has room for.
 TEST(PoolCheckpointTest, TheLossOfAnyObjectIsFound) {
   constexpr std::uint64_t mounts = 40, calls = 12;
+  const char* const mark = "fs: a writer leaves the measurement of space to the next one";
+  const std::uint64_t left_before = times_reached(mark);
   Checkpoint job({.store = StoreKind::pool, .mounts = mounts}, {calls, 4096, object, true});
   job.wait_for(mounts);
+  EXPECT_GT(times_reached(mark), left_before + mounts / 2);
   EXPECT_EQ(job.stat(0).blocks * 512, job.size());
   job.cluster.simulation().run_for(20s);
   const disk::Segment segment{format::make_data_segment(0, 0)};

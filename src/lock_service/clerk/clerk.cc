@@ -333,6 +333,7 @@ void Clerk::end_prefetches() { state_->locks.end_prefetches(); }
 void Clerk::give_back(LockName name) { state_->locks.give_back(name); }
 void Clerk::downgrade(LockName name) { state_->locks.downgrade(name); }
 void Clerk::used_unseen(LockName name) { state_->locks.used_unseen(name); }
+void Clerk::left_unused(LockName name) { state_->locks.left_unused(name); }
 void Clerk::postpone_revoke(LockName name, Duration time) {
   state_->locks.postpone_revoke(name, time);
 }
@@ -470,6 +471,9 @@ std::uint64_t Clerk::fence(LockName name) const { return state_->locks.core().fe
 bool Clerk::is_full() const { return state_->locks.core().is_full(); }
 Mode Clerk::held(LockName name) const { return state_->locks.core().held(name); }
 bool Clerk::is_revoked(LockName name) const { return state_->locks.core().is_revoked(name); }
+bool Clerk::is_wanted_exclusively(LockName name) const {
+  return state_->locks.core().is_wanted_exclusively(name);
+}
 bool Clerk::revoking(LockName name) const { return state_->locks.core().revoking(name); }
 bool Clerk::releasing(LockName name) const { return state_->locks.core().releasing(name); }
 

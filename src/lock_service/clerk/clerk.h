@@ -280,6 +280,9 @@ class Clerk final : public PinOwner {
   // shared lock whose grant was slow has a *turn*, a short time for which it may linger. After this
   // call it stays for its whole turn, however idle it looks (docs/design/locks.md, "Linger").
   void used_unseen(LockName name);
+  // Tells the clerk that the exclusive pins since the grant have changed nothing. The lock's loss
+  // then does not make later readers ask for it exclusively (docs/design/locks.md, "Migration").
+  void left_unused(LockName name);
   // If the lock is revoked, it lingers until `time` from now has passed. It need not be held yet. A
   // `time` of zero cancels an earlier call. No revoke is postponed for more than half a second in
   // all.
@@ -315,6 +318,8 @@ class Clerk final : public PinOwner {
   Mode held(LockName name) const;
   // Whether another client has asked for the lock since it was granted.
   bool is_revoked(LockName name) const;
+  // Whether the revoke under way is for a client that wants the lock exclusively.
+  bool is_wanted_exclusively(LockName name) const;
   // True from revoke_begins to revoke_ended.
   bool revoking(LockName name) const;
   // True during prepare_release(), when no pin conflicts with the mode that will be kept.

@@ -132,6 +132,7 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
         ranged_files_.should_pass_lock_on(inode, block)) {
       rarely<"fs: a writer passes the whole lock on unused">();
       has_passed = true;
+      clerk_.left_unused(inode_lock(inode));
       hold.reset();
       clerk_.give_back(inode_lock(inode));
       continue;
@@ -518,8 +519,10 @@ Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
   CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
   // Another mount may have changed the file. It makes that durable before it releases the lock, or
   // the lock brings the changes here, or the inode says that they are lost.
+  // Times that are left under ranges are logged when this request revokes those. To commit them
+  // under the exclusive lock instead would make the writers of a file take turns.
   bool is_rewritten = false;
-  if (!files_[inode].is_dirty()) {
+  if (!files_[inode].is_dirty() || files_[inode].state() == File::State::ranged) {
     Pin pin;
     if (clerk_.held(inode_lock(inode)) == Mode::none || files_.keeps_delta(inode) ||
         !inodes_.find(inode)) {

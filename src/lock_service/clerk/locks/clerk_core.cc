@@ -410,6 +410,10 @@ void ClerkCore::used_unseen(LockName name) {
   if (Entry* entry = awake(name)) Linger::used_unseen(entry->use, entry->held);
 }
 
+void ClerkCore::left_unused(LockName name) {
+  if (Entry* entry = awake(name)) entry->written_since_grant = false;
+}
+
 void ClerkCore::give_back(TimePoint now, LockName name, Effects& out) {
   Entry* entry = find(name);
   if (entry == nullptr || lost_ || !entry->idle() || entry->held == Mode::none) return;
@@ -760,6 +764,12 @@ bool ClerkCore::releasing(LockName name) const {
 bool ClerkCore::is_revoked(LockName name) const {
   const Entry* entry = awake(name);
   return entry != nullptr && entry->taken;
+}
+
+bool ClerkCore::is_wanted_exclusively(LockName name) const {
+  const Entry* entry = awake(name);
+  return entry != nullptr && entry->taken && entry->stage != Entry::Stage::none &&
+         entry->keep == Mode::none && !entry->exceeds_revoke;
 }
 
 bool ClerkCore::may_transfer(LockName name) const {

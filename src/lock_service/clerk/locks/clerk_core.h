@@ -125,6 +125,7 @@ class ClerkCore {
   bool unpin_quietly(LockName name, Mode mode);
   void give_back(TimePoint now, LockName name, Effects& out);
   void used_unseen(LockName name);  // as in Clerk
+  void left_unused(LockName name);  // as in Clerk
   void postpone_revoke(TimePoint now, LockName name, Duration time) {
     linger_.postpone(now, name, time);
   }
@@ -167,6 +168,7 @@ class ClerkCore {
   bool is_revoked(LockName name) const;    // Another client has asked for it since it was granted.
   bool may_transfer(LockName name) const;  // as in Clerk
   bool is_awaited(LockName name) const;    // as in Clerk
+  bool is_wanted_exclusively(LockName name) const;                      // as in Clerk
   std::optional<TimePoint> time_of_revoked_grant(LockName name) const;  // as in Clerk
   std::vector<stats::PendingLock> pending_locks() const;                // as in Clerk
   std::uint64_t held_shared() const { return held_shared_; }

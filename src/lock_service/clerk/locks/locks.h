@@ -63,6 +63,7 @@ class Locks {
   void give_back(LockName name);
   void downgrade(LockName name);
   void used_unseen(LockName name) { core_.used_unseen(name); }
+  void left_unused(LockName name) { core_.left_unused(name); }
   void postpone_revoke(LockName name, Duration time) { core_.postpone_revoke(now(), name, time); }
   void will_be_missed(LockName name) { core_.will_be_missed(name); }
 

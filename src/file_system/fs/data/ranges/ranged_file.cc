@@ -220,9 +220,13 @@ Task<Status> RangedFile::send(File& file, std::vector<lock::Range> leaving, bool
 Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t> new_size,
                                         Mark mark, ExpectedData fresh) {
   // Under ranges the space only grows, so it can be measured before the lock. Each writer measures
-  // after its own flush, so the largest figure counts the data of all.
-  const std::uint64_t size = std::max(InodeView(inode_.bytes()).size(), new_size.value_or(0));
-  const std::uint64_t space = co_await writer_.space_of_segment(file, inode_, size);
+  // after its own flush, so the largest figure counts the data of all. On a pool, all of them would
+  // list the same index, so log_locked() leaves that to the last one in the queue.
+  std::optional<std::uint64_t> space;
+  if (!disk_.traits().is_write_through) {
+    const std::uint64_t size = std::max(InodeView(inode_.bytes()).size(), new_size.value_or(0));
+    space = co_await writer_.space_of_segment(file, inode_, size);
+  }
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
   CO_TRY(const Pin pin, co_await clerk_.acquire(attribute_lock(number_), Mode::exclusive));
@@ -242,13 +246,20 @@ Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t>
 }
 
 Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new_size,
-                                    std::uint64_t space, Mark mark, const ExpectedData& fresh,
-                                    wal::Reservation* reservation) {
+                                    std::optional<std::uint64_t> measured, Mark mark,
+                                    const ExpectedData& fresh, wal::Reservation* reservation) {
   CO_TRY(const BlockRef block, co_await inodes_.read(number_));
   adopt(block);
   const InodeView view(block.bytes());
   const std::uint64_t logged_size = std::max(view.size(), new_size.value_or(0));
-  space = std::max(space, view.segment_bytes());
+  // The next writer may die before its turn, and tar takes a file without space for a hole.
+  const bool is_left_to_next =
+      view.segment_bytes() > 0 && clerk_.is_wanted_exclusively(attribute_lock(number_));
+  if (!measured && !is_left_to_next) {
+    measured = co_await writer_.space_of_segment(file, block, logged_size);
+  }
+  if (!measured) rarely<"fs: a writer leaves the measurement of space to the next one">();
+  const std::uint64_t space = std::max(measured.value_or(0), view.segment_bytes());
   ExpectedData expected = ExpectedData::of(view);
   expected.add(fresh, logged_size);
   const bool has_found = co_await expectations_.complete(

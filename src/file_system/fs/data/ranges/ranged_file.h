@@ -119,8 +119,9 @@ class RangedFile : private RangedFileUses {
   Task<Status> send(File& file, std::vector<lock::Range> leaving, bool sends_all);
   Task<Status> log_attributes(File& file, std::optional<std::uint64_t> new_size, Mark mark,
                               ExpectedData fresh);
-  Task<Status> log_locked(File& file, std::optional<std::uint64_t> new_size, std::uint64_t space,
-                          Mark mark, const ExpectedData& fresh, wal::Reservation* reservation);
+  Task<Status> log_locked(File& file, std::optional<std::uint64_t> new_size,
+                          std::optional<std::uint64_t> measured, Mark mark,
+                          const ExpectedData& fresh, wal::Reservation* reservation);
   void evict_inode();
 
   const InodeNumber number_;
