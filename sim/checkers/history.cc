@@ -10,8 +10,6 @@
 namespace plumeria::sim {
 namespace {
 
-constexpr std::size_t chain_max = 64;
-
 using Mounts = std::set<std::uint32_t>;
 
 template <class T>
@@ -51,8 +49,6 @@ KeyState changed(KeyState state, std::uint32_t mount, std::uint64_t value, const
   state.owner = mount;
   state.value = value;
   state.chain.push_back(value);
-  // The oldest that a crash could bring back are forgotten only in absurdly long chains.
-  if (state.chain.size() > chain_max) state.chain.erase(state.chain.begin());
   return state;
 }
 

@@ -81,6 +81,14 @@ TEST(HistoryTest, ACrashMayLoseWhatNobodyElseSaw) {
       << "another mount's crash";
 }
 
+TEST(HistoryTest, ACrashMayLoseAnyNumberOfWrites) {
+  std::vector<Operation> all;
+  for (int i = 1; i <= 100; ++i) all.push_back(op(1, Action::write, i, 2 * i, 2 * i + 1));
+  all.push_back(op(1, Action::crash, 0, 300, unknown));
+  all.push_back(op(2, Action::read, 1, 310, 311));
+  EXPECT_TRUE(check_key(all).linearizable);
+}
+
 TEST(HistoryTest, WhatWasSyncedOrSeenSurvivesACrash) {
   const Operation written = op(1, Action::write, 7, 0, 1);
   const Operation crash = op(1, Action::crash, 0, 10, unknown);
