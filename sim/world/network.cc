@@ -329,6 +329,16 @@ void SimNetwork::heal() {
   }
 }
 
+void SimNetwork::reset_broken_connections() {
+  for (auto& [number, connection] : connections_) {
+    if (!connection.breaking) continue;
+    for (const End end : {End::client, End::server}) {
+      if (is_cut_to(connection, end)) continue;
+      simulation_.after(delay(), [this, number, end] { notice(number, end); });
+    }
+  }
+}
+
 void SimNetwork::break_connections(const std::string& a, const std::string& b) {
   std::vector<std::uint64_t> broken;
   for (auto& [number, connection] : connections_) {

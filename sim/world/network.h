@@ -71,6 +71,9 @@ class SimNetwork {
   void mute(const std::string& node, net::Channel channel) { muted_[node] = channel; }
   // Removes all cuts. Messages that they held up are delivered.
   void heal();
+  // Each end of a broken connection that the other end can reach notices the break now, as by a
+  // reset of TCP. Otherwise that can take as long as `keep_alive`.
+  void reset_broken_connections();
   bool is_cut(const std::string& from, const std::string& to) const {
     return !cuts_.empty() && cuts_.contains({from, to});
   }
