@@ -6,6 +6,7 @@ import errno
 import os
 import signal
 import time
+import unittest
 
 import harness
 from harness.posix_tree import AT_FDCWD
@@ -29,8 +30,12 @@ def keep_publishing(directory, name):
         os.rename(directory / "tmp" / name, directory / "out" / name)
 
 
+def parents_of(*directories):
+    return [os.stat("..", dir_fd=directory).st_ino for directory in directories]
+
+
 class FormerNames(harness.SharedCase):
-    mount_count = 3
+    mount_count = 4
     mount_options = ("-o", "nosyncfs")  # Daemons are stopped.
     seconds = 300
 
@@ -64,7 +69,7 @@ class FormerNames(harness.SharedCase):
 
     def race_with_a_slow_hand_over(self, case, make, flags):
         """b's rename queues behind an unrelated one, and then waits for a, which has won."""
-        a, b, c = (side / case for side in self.sides)
+        a, b, c = (side / case for side in self.sides[:3])
         for name in ("new", "run", "far/p", "far/q"):
             os.makedirs(b / name)
         os.mknod(b / "far/p/other")
@@ -94,6 +99,40 @@ class FormerNames(harness.SharedCase):
             for flags in (0, EXCHANGE):
                 with self.subTest(make=make.__name__, flags=flags):
                     self.race_with_a_slow_hand_over(f"{make.__name__}{flags}", make, flags)
+
+    def exchange_during_a_slow_rename(self, case):
+        """b's kernel has resolved from/x when a exchanges it, and looks the name up again before
+        the rename is answered. The next rename then keeps the daemon from correcting the kernel."""
+        a, b, c, d = (side / case for side in self.sides)
+        for name in ("from/x", "from/y", "to", "near/p/directory", "near/q", "far/p", "far/q"):
+            os.makedirs(b / name)
+        os.rename(c / "near/p/directory", c / "near/q/directory")  # c now has the rename lock.
+        os.mknod(d / "far/p/file")
+        x, y = (self.open(b / "from" / name, os.O_PATH) for name in "xy")
+        racer, follower, onlooker, asker = (self.hands() for _ in range(4))
+        os.stat(b / "far/p")
+        for mount in self.mounts[2:]:
+            mount.signal(signal.SIGSTOP)
+            self.addCleanup(mount.signal, signal.SIGCONT)
+        racer.begin(os.rename, b / "from/x", b / "to/z")
+        time.sleep(0.3)
+        follower.begin(os.rename, b / "far/p/file", b / "far/q/file")
+        self.assertTrue(is_renamed(a / "from/x", a / "from/y", EXCHANGE))
+        onlooker.begin(os.path.exists, b / "from/x")
+        self.assertFalse(racer.is_done(1.5))
+        self.mounts[2].signal(signal.SIGCONT)
+        racer.result()
+        asker.begin(parents_of, x, y)
+        self.assertFalse(follower.is_done(1.5))
+        self.mounts[3].signal(signal.SIGCONT)
+        follower.result()
+        self.assertEqual(asker.result(), [os.stat(a / name).st_ino for name in ("from", "to")])
+
+    @harness.slow
+    @unittest.skipIf(harness.WATCHED, "the watchers of the stopped mounts would hold `from`")
+    def test_a_directory_keeps_its_parent_if_a_slow_rename_has_taken_it_for_another(self):
+        for case in range(3):  # The daemon may get in between the two renames.
+            self.exchange_during_a_slow_rename(str(case))
 
     def test_a_moved_directory_has_its_new_parent_beside_unrelated_renames(self):
         for name in ("run", "done", "tmp", "out"):

@@ -306,6 +306,7 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
       kernel_.tasks.spawn(restart_ends_with_enoent(request.thread, dentry.parent));
     }
   }
+  if (is_lookup) displaced(dentry, inode);  // DirectoryMoves::doubt_sources() relies on this.
   const bool is_move = moves_.is_moved_by_reply(request.thread, inode);
   const Duration timeout =
       table_.replied(now, dentry, inode, is_covered && !is_move && !is_moving(inode),
@@ -368,7 +369,11 @@ void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
   const fs::InodeNumber target = exchanged == no_inode ? no_inode : replaced;
   const TimePoint now = kernel_.now();
   changes(from, moved);
-  if (exchanged != no_inode) changes(to, exchanged);
+  moves_.doubt_sources(from);
+  if (exchanged != no_inode) {
+    changes(to, exchanged);
+    moves_.doubt_sources(to);
+  }
   table_.renamed(now, from, to, moved, exchanged);
   kernel_.names.remove(TimePoint::max(), source, from);
   kernel_.names.remove(TimePoint::max(), replaced, to);

@@ -102,6 +102,11 @@ class DirectoryMoves {
   void locked(fs::InodeNumber directory, fs::InodeNumber other);
   // To be called for every RENAME when it arrives.
   void renamed(const Request& request);
+  // To be called before a rename from this name is recorded. A LOOKUP that revalidates the name
+  // needs no lock, so it may have displaced a directory after the rename had resolved the name. The
+  // kernel then moves that directory, and not the one that InodeNames has. Both count as misplaced
+  // until a mover has put them at their paths.
+  void doubt_sources(fs::Dentry from);
 
  private:
   struct Move {
@@ -113,6 +118,7 @@ class DirectoryMoves {
     bool is_outdated = false;   // The directory may have been renamed again.
     bool is_renaming = false;   // MoveByRename is running.
     bool is_uncertain = false;  // The kernel may have moved it since its last name was recorded.
+    bool is_doubted = false;    // A caller's rename may have moved it, see doubt_sources().
     // The threads that may have locked the old parent, and the number of other calls that were
     // failed because they seemed to be in the way. Both only decide how long a caller waits.
     std::set<std::uint32_t> suspects;
