@@ -11,7 +11,7 @@ import signal
 import subprocess
 
 import harness
-from harness import PLUMERIA, TREE, run
+from harness import TREE, run
 
 OUTSIDE, INSIDE = "192.0.2.1", "192.0.2.2"
 LOG = "/var/log/plumeria.log"
@@ -79,7 +79,10 @@ class Container:
         """With the libraries that the root lacks, so that one build serves later releases too."""
         shutil.copy(package, self.path(PACKAGE))
         run("chroot", self.root, "sh", "-c", INSTALL)
-        for library in re.findall(r"=> (/\S+)", run("ldd", PLUMERIA).stdout):
+        # What the installed program finds beside itself, or in a compiler's own directory, the
+        # package has to bring along.
+        loaded = run("ldd", self.path("/usr/bin/plumeria")).stdout
+        for library in re.findall(r"=> ((?:/usr)?/lib/\S+)", loaded):
             if not os.path.lexists(self.path(library)):
                 self.path(library).parent.mkdir(exist_ok=True)
                 shutil.copy(library, self.path(library))
