@@ -369,10 +369,10 @@ void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
   const fs::InodeNumber target = exchanged == no_inode ? no_inode : replaced;
   const TimePoint now = kernel_.now();
   changes(from, moved);
-  moves_.doubt_sources(from);
+  moves_.doubt_sources(from, to);
   if (exchanged != no_inode) {
     changes(to, exchanged);
-    moves_.doubt_sources(to);
+    moves_.doubt_sources(to, from);
   }
   table_.renamed(now, from, to, moved, exchanged);
   kernel_.names.remove(TimePoint::max(), source, from);

@@ -43,7 +43,8 @@ void DirectoryMoves::set_target(Move& move, fs::Dentry target) {
 bool DirectoryMoves::is_misplaced(const fs::Attributes& directory) const {
   if (!S_ISDIR(directory.mode) || kernel_.is_alone()) return false;
   const auto move = moves_.find(directory.inode);
-  if (move != moves_.end() && (move->second.is_uncertain || move->second.is_doubted)) return true;
+  if (move != moves_.end() && (move->second.is_uncertain || move->second.may_be_source))
+    return true;
   const std::optional<Name> place = kernel_.names.last_name(directory.inode);
   return place && place->parent != directory.parent && place->parent != no_parent;
 }
@@ -56,7 +57,7 @@ bool DirectoryMoves::may_give(std::uint32_t thread, fs::Dentry dentry,
     const Move& move = found->second;
     if (thread != 0 && move.call != nullptr && move.call->thread() == thread)
       return move.target.is(dentry);
-    if (move.is_uncertain || move.is_doubted) return false;
+    if (move.is_uncertain || move.may_be_source) return false;
   }
   const std::optional<Name> place = kernel_.names.last_name(directory);
   if (!place || place->parent == no_parent || place->parent == unknown_parent) return true;
@@ -122,7 +123,7 @@ void DirectoryMoves::renamed(const Request& request) {
   renamers_[request.thread] = {now, request.inode, request.new_parent};
 }
 
-void DirectoryMoves::doubt_sources(fs::Dentry from) {
+void DirectoryMoves::doubt_sources(fs::Dentry from, fs::Dentry to) {
   const fs::InodeNumber held = kernel_.names.inode_at(from);
   std::vector<fs::InodeNumber> sources;
   for (const auto& [directory, move] : moves_) {
@@ -131,12 +132,15 @@ void DirectoryMoves::doubt_sources(fs::Dentry from) {
   }
   if (sources.empty()) return;
   sources.push_back(held);
+  Connection& connection = kernel_.connection;
   for (const fs::InodeNumber directory : sources) {
     start(directory);
     if (!is_following(directory)) continue;
     Move& move = moves_.at(directory);
-    move.is_doubted = move.is_outdated = true;
+    move.may_be_source = move.is_outdated = true;
     kernel_.invalidate_attributes(directory);
+    connection.cache_register().add_former_name(connection.node_of(to.parent), to.name,
+                                                connection.node_of(directory));
   }
 }
 
@@ -334,7 +338,7 @@ Task<int> DirectoryMoves::try_to_move(fs::InodeNumber directory, Move* move) {
   }
   const bool was_uncertain = move->is_uncertain;
   bool is_renamed = false;
-  if (move_by_rename_ && !was_uncertain && !move->is_doubted) {
+  if (move_by_rename_ && !was_uncertain && !move->may_be_source) {
     move->is_renaming = true;
     is_renamed = co_await move_by_rename_(directory, move->target, &move->call);
     move->is_renaming = false;
@@ -355,7 +359,7 @@ Task<int> DirectoryMoves::try_to_move(fs::InodeNumber directory, Move* move) {
   if (names.is_given_since(began, directory, target)) co_return ESTALE;
   names.add(kernel_.now(), directory, /*is_directory=*/true, target, /*is_cached=*/false);
   move->is_uncertain = false;
-  if (!move->is_outdated) move->is_doubted = false;
+  if (!move->is_outdated) move->may_be_source = false;
   co_return 0;
 }
 

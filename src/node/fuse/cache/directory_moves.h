@@ -105,8 +105,8 @@ class DirectoryMoves {
   // To be called before a rename from this name is recorded. A LOOKUP that revalidates the name
   // needs no lock, so it may have displaced a directory after the rename had resolved the name. The
   // kernel then moves that directory, and not the one that InodeNames has. Both count as misplaced
-  // until a mover has put them at their paths.
-  void doubt_sources(fs::Dentry from);
+  // until a mover has put them at their paths, also for a successor after a crash.
+  void doubt_sources(fs::Dentry from, fs::Dentry to);
 
  private:
   struct Move {
@@ -114,11 +114,11 @@ class DirectoryMoves {
     Name target, hint;
     std::shared_ptr<BlockingCall> call;
     std::optional<TimePoint> refused_since;
-    TimePoint last_refused{};   // the start of the last attempt that the kernel refused
-    bool is_outdated = false;   // The directory may have been renamed again.
-    bool is_renaming = false;   // MoveByRename is running.
-    bool is_uncertain = false;  // The kernel may have moved it since its last name was recorded.
-    bool is_doubted = false;    // A caller's rename may have moved it, see doubt_sources().
+    TimePoint last_refused{};    // the start of the last attempt that the kernel refused
+    bool is_outdated = false;    // The directory may have been renamed again.
+    bool is_renaming = false;    // MoveByRename is running.
+    bool is_uncertain = false;   // The kernel may have moved it since its last name was recorded.
+    bool may_be_source = false;  // A caller's rename may have moved it, see doubt_sources().
     // The threads that may have locked the old parent, and the number of other calls that were
     // failed because they seemed to be in the way. Both only decide how long a caller waits.
     std::set<std::uint32_t> suspects;

@@ -81,6 +81,7 @@ class Connection {
   fs::InodeNumber inode_of_node(std::uint64_t node) const {
     return fs::InodeNumber{device_->swap_roots(node)};
   }
+  std::uint64_t node_of(fs::InodeNumber inode) const { return device_->swap_roots(raw(inode)); }
   ThreadPool& threads() { return threads_; }
   // The threads for Replies::send_from_pool(). Unlike those of threads(), they have the descriptor
   // on which replies must be written.

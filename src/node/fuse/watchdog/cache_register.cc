@@ -165,6 +165,11 @@ void CacheRegister::add_name(const NameRegister::Entry& name, bool is_last) {
   if (is_last) inode->last_name = tag_of(name);
 }
 
+void CacheRegister::add_former_name(std::uint64_t parent, std::string_view text,
+                                    std::uint64_t node) {
+  if (survival_) add_name({parent, text, node, /*is_current=*/false}, /*is_last=*/false);
+}
+
 // The kernel moves the dentries with their timeouts. The old name stays until it is pruned.
 void CacheRegister::rename(const Asked& request) {
   if (!survival_) return;

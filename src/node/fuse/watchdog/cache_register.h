@@ -70,6 +70,9 @@ class CacheRegister {
   void add_inode(std::uint64_t node, std::uint64_t lookups, std::uint64_t generation,
                  std::uint32_t mode);
   void inherit(const SavedSession& saved, const SavedDevice& device);
+  // Adds a name that the kernel may have given to the inode, although no reply says so. Only a
+  // complete register keeps it.
+  void add_former_name(std::uint64_t parent, std::string_view text, std::uint64_t node);
 
   // All inodes, in the order for a purge. Open files come first, because processes can read their
   // pages. But those that may have dirty pages come last, because a purge is slow at them.

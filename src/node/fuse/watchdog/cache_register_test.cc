@@ -189,6 +189,15 @@ TEST_F(CompleteRegisterTest, ADirectoryHasNoParentWhileItHasTwoNames) {
   EXPECT_THAT(names(), testing::ElementsAre("1/b 3", "3/a 2"));
 }
 
+TEST_F(CompleteRegisterTest, ADirectoryHasNoParentIfARenameMayHaveTakenItForAnother) {
+  look_up(root, "a", entry(2, S_IFDIR));
+  look_up(root, "a", entry(3, S_IFDIR));
+  look_up(root, "b", entry(4, S_IFDIR));
+  shared_.add_former_name(4, "c", 2);
+  rename("a", 4, "c");
+  EXPECT_THAT(names(), testing::ElementsAre("0/2 2 former", "0/3 3 former", "1/b 4"));
+}
+
 TEST_F(CompleteRegisterTest, PruningKeepsUpWithNewNames) {
   for (int round = 0; round < 50; ++round) {
     for (int i = 0; i < 1000; ++i) look_up(root, absl::StrCat(round, "-", i), entry(2));
