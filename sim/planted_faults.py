@@ -68,7 +68,7 @@ PLANTED = {
     "order_not_sealed": (DEATHS, 3),
     "order_pages_before_writes": (DEATHS, 3),
     "order_pages_not_published": (DEATHS, 3),
-    "order_delegation_returned_first": ([*DEATHS, "--store", "pool"], 1),
+    "order_delegation_returned_first": ([*DEATHS, "--store", "pool"], 2),
     "overwrite_before_log": (DEATHS, 2),
     "ordered_data_not_awaited": ([*DEATHS, "--store", "pool"], 2),
     "ordered_data_not_flushed": (DEATHS, 2),

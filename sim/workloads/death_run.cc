@@ -82,6 +82,7 @@ class Program {
         uses_wal_(uses_wal),
         directory_(std::move(directory)),
         random_(random),
+        mostly_stores_(random_.with_probability(1, 6)),
         calls_(durable),
         steps_(calls) {}
 
@@ -93,11 +94,21 @@ class Program {
   // The judge asks for nothing that becomes durable after this call.
   void end_promises() { has_promises_ended_ = true; }
   bool has_ended() const { return has_ended_; }
+  // Whether it stores into `mapped` in most steps, as a database does.
+  bool mostly_stores() const { return mostly_stores_; }
   const Status& result() const { return result_; }
   // Another mount has read this from `mapped`, under a lock.
   void seen(const Bytes& number) {
     if (!has_promises_ended_) seen_ = std::max(seen_, number);
   }
+  // Another mount has got the lock of `mapped`. Unless this program's mount has died, it has
+  // released that lock, and so has made its stores durable.
+  void lock_taken() {
+    if (uses_wal_ && !has_died_) seen(stored_);
+  }
+  // The highest number that another mount has read from `mapped`, or could have read.
+  const Bytes& seen() const { return seen_; }
+  void died() { has_died_ = true; }
 
   std::string judge(const CallPrefix::Directory& found) const {
     const std::optional<Bytes>&number = found.at("mapped").data, &wal = found.at("wal").data;
@@ -141,6 +152,7 @@ class Program {
   }
 
   Task<Status> step() {
+    if (mostly_stores_ && random_.with_probability(3, 4)) return store_under_lock();
     const std::uint64_t kind = random_.below(20);
     if (kind < 7) return write_file(any_name());
     if (kind < 12) return change_name(any_name());
@@ -266,6 +278,7 @@ class Program {
     const Bytes number = spell(uses_wal_ ? end + length : end + *steps_);
     calls_.change("mapped", [&number](Bytes& data) { data = number; });
     CO_TRY_STATUS(co_await kernel_.store(file, 0, number));
+    stored_ = number;
     if (random_.with_probability(1, 4)) co_await pause(world_, random_);
     if (random_.with_probability(1, 4)) {
       CO_TRY_STATUS(co_await kernel_.close(open_.extract("mapped").mapped()));
@@ -284,11 +297,12 @@ class Program {
   const bool syncs_close_, uses_wal_;
   const std::string directory_;
   RandomStream random_;
+  const bool mostly_stores_;
   CallPrefix calls_;
   std::uint64_t* const steps_;
   std::map<std::string, Descriptor> open_;  // by name; under "" the file of the present step
-  Bytes seen_;
-  bool has_promises_ended_ = false, has_ended_ = false;
+  Bytes stored_, seen_;
+  bool has_promises_ended_ = false, has_ended_ = false, has_died_ = false;
   Status result_;
 };
 
@@ -306,7 +320,8 @@ class Visitor {
 
   Task<void> run() {
     // With few kinds of visit in one round, the others' files keep their locks and delegations.
-    const std::uint64_t kinds[] = {random_.below(6), random_.below(6)};
+    const std::uint64_t kinds[] = {program_.mostly_stores() ? visit_of_mapped : random_.below(6),
+                                   random_.below(6)};
     const Duration pause_max = 2ms * (1 << random_.below(7));
     while (!is_stopping) {
       co_await sleep_for(world_, random_.between(Duration(), pause_max));
@@ -319,6 +334,8 @@ class Visitor {
   bool is_stopping = false, has_ended = false;
 
  private:
+  static constexpr std::uint64_t visit_of_mapped = 2;
+
   Task<Status> visit(std::uint64_t kind) {
     const std::string names[] = {"journal", "locked", "mapped",
                                  "ranged",  "wal",    absl::StrCat("f", random_.below(6))};
@@ -331,7 +348,21 @@ class Visitor {
     co_return co_await kernel_.close(file);
   }
 
+  // Takes nothing but the file lock from the program's mount, since the file is open already.
+  Task<Status> lock_repeatedly(Descriptor file) {
+    for (int i = 0; i < 10 && !is_stopping; ++i) {
+      co_await sleep_for(world_, random_.between(Duration(), Duration(300ms)));
+      CO_TRY_STATUS(co_await kernel_.flock(file, Mode::shared, true));
+      program_.lock_taken();
+      CO_TRY_STATUS(co_await kernel_.flock(file, Mode::none, false));
+    }
+    co_return Status();
+  }
+
   Task<Status> use(std::string name, Descriptor file) {
+    if (name == "mapped" && random_.with_probability(1, 2)) {
+      co_return co_await lock_repeatedly(file);
+    }
     if (name == "locked" || name == "mapped") {
       CO_TRY_STATUS(co_await kernel_.flock(file, Mode::exclusive, true));
     }
@@ -446,10 +477,15 @@ class Run {
     return takes_snapshot ? judge_snapshot() : judge_death();
   }
 
-  // Until some steps are done, and mostly until the store is being changed.
+  // Until some steps are done, and mostly until the store is being changed. A program that mostly
+  // stores goes on until another mount has seen a new number instead.
   void let_work() {
     const std::uint64_t steps = *calls_ + random_.below(steps_of_a_round * programs_.size());
     simulation_.run_until([&] { return *calls_ >= steps; }, 5s);
+    if (const Program& program = programs_.front(); program.mostly_stores()) {
+      const Bytes seen = program.seen();
+      if (simulation_.run_until([&] { return program.seen() != seen; }, 1s)) return;
+    }
     std::uint64_t changes = 0;
     const std::uint64_t wanted = random_.below(8);
     cluster_.backend().on_change([&changes](Place) { ++changes; });
@@ -507,6 +543,7 @@ class Run {
 
   std::string judge_death() {
     strike();
+    for (Program& program : programs_) program.died();
     if (!is_pool()) cluster_.disk().refuse_file_data(std::nullopt);
     if (!end_processes()) return "a call of another mount does not return";
     const std::size_t last = cluster_.mounts() - 1;
