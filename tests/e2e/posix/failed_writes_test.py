@@ -137,8 +137,12 @@ class FailedWrites(harness.Case):
             is_done.set()
             if reader:
                 reader.join()
-            self.assertEqual(results, {-errno.EDQUOT})
-            self.assertTrue((self.b / name).read_bytes().startswith(b"b" * 6000), cases[number])
+            data = (self.b / name).read_bytes()
+            if direct or min(results) < 0:
+                self.assertEqual(results, {-errno.EDQUOT}, cases[number])
+            else:  # Without O_DIRECT, older kernels send one part at a time, and count them.
+                self.assertEqual(results, {len(data) - (6000 if append else 64 * KIB)})
+            self.assertTrue(data.startswith(b"b" * 6000), cases[number])
             self.assertTrue(self.agree(name), cases[number])
 
         with concurrent.futures.ThreadPoolExecutor(len(cases)) as pool:

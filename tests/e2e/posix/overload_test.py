@@ -25,7 +25,7 @@ def spilled_bytes(pid):
     sizes = [0]
     for link in pathlib.Path(f"/proc/{pid}/fd").iterdir():
         try:
-            if os.readlink(link).startswith("/var/tmp/#"):
+            if re.fullmatch(r"/var/tmp/[^/]+ \(deleted\)", os.readlink(link)):
                 sizes.append(link.stat().st_size)
         except FileNotFoundError:
             pass

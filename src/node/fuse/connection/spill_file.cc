@@ -2,9 +2,11 @@
 
 #include <fcntl.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
+#include <cstdlib>
 #include <memory>
 
 #include "file_system/fs/operations.h"
@@ -14,6 +16,21 @@
 #include "runtime/os/loop/try_thread.h"
 
 namespace plumeria::fuse {
+namespace {
+
+// Returns a descriptor, or -1 with errno set. Not every file system has O_TMPFILE: overlayfs, the
+// root of most containers, lacks it in Linux 6.1.
+int open_without_a_name(const std::string& directory) {
+  const int fd =
+      ::open(directory.c_str(), O_TMPFILE | O_EXCL | O_NOFOLLOW | O_RDWR | O_CLOEXEC, 0600);
+  if (fd >= 0 || errno != EOPNOTSUPP) return fd;
+  std::string path = directory + "/plumeria-XXXXXX";
+  const int named = ::mkostemp(path.data(), O_CLOEXEC);
+  if (named >= 0) (void)::unlink(path.c_str());
+  return named;
+}
+
+}  // namespace
 
 bool SpillFile::has_room() const {
   struct statvfs host{};
@@ -27,8 +44,7 @@ Status SpillFile::grow() {
   for (const std::string& directory : directories_) {
     if (file_ || !mount_point_above(directory).empty()) continue;
     directory_ = directory;
-    const int flags = O_TMPFILE | O_EXCL | O_NOFOLLOW | O_RDWR | O_CLOEXEC;
-    file_ = os::FileDescriptor(::open(directory.c_str(), flags, 0600));
+    file_ = os::FileDescriptor(open_without_a_name(directory));
     opened = file_ ? fail(Errc::no_space, directory)
                    : fail(os::host_error(errno, "make a file", directory));
     if (file_ && !has_room()) file_.reset();
