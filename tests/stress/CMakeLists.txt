@@ -21,12 +21,12 @@ add_mount_test(NAME stress.survive SCRIPT real_mounts_test.py PART survive SAMPL
   ENVIRONMENT ${stress_program} PLUMERIA_SURVIVE=1 BUILDS plumeria-coherence-stress)
 
 # Each rule of the protocol left out on purpose must be noticed, and nothing be found without that.
+# One of them needs an old kernel, see tests/vm/CMakeLists.txt.
 add_executable(plumeria-planted ${CMAKE_SOURCE_DIR}/src/programs/cli/main.cc plant_from_environment.cc)
 target_link_libraries(plumeria-planted PRIVATE planted_faults cli)
 foreach(fault fuse_pages_under_shared_with_writer fuse_parked_request_blocks_revoke fuse_no_repeat
     fuse_dentries_not_checked fuse_attributes_uncovered fuse_unknown_not_told_again
-    fuse_append_not_invalidated fuse_write_range_not_invalidated kernel_invalidation_left_out
-    fuse_size_told_once busy_daemon)
+    fuse_append_not_invalidated kernel_invalidation_left_out fuse_size_told_once busy_daemon)
   add_mount_test(NAME planted.stress.${fault} SCRIPT planted_mounts_test.py PROGRAM plumeria-planted
     PART planted-faults ALONE ENVIRONMENT ${stress_program} PLUMERIA_STRESS_FAULT=${fault}
     LABELS planted BUILDS plumeria-coherence-stress)

@@ -23,6 +23,15 @@ foreach(kernel 6.1 6.12)
   add_vm_test(${kernel} watched 7200)
 endforeach()
 
+# This rule is for kernels before 6.6. On Linux 7.3 the stress finds nothing wrong without it.
+add_program_test(NAME vm.6.1.planted PART linux-6.1 TIMEOUT 4200 LABELS vm fuse planted
+  BUILDS plumeria-planted plumeria-coherence-stress
+  COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_VM_SECONDS=3600 PLUMERIA=$<TARGET_FILE:plumeria-planted>
+    PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>
+    PLUMERIA_STRESS_FAULT=fuse_write_range_not_invalidated
+    ${CMAKE_CURRENT_SOURCE_DIR}/boot 6.1 ${CMAKE_SOURCE_DIR}/tests/e2e/run
+    ${CMAKE_SOURCE_DIR}/tests/stress/planted_mounts_test.py)
+
 add_program_test(NAME vm.preempt PART preempt TIMEOUT 5400 LABELS vm fuse
   BUILDS plumeria plumeria-planted
   COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_VM_SECONDS=4800 PLUMERIA_VM_LINUX=preempt=full
