@@ -120,7 +120,7 @@ class FailedWrites(harness.Case):
             run(harness.PLUMERIA, "quota", "set", self.a / str(number), "--bytes", f"{quota}K")
 
         def work(number):
-            direct, append, _ = cases[number]
+            direct, append, quota = cases[number]
             name = f"{number}/f"
             fd = self.open(self.a / name, os.O_RDWR | os.O_CREAT | direct | append)
             write_synced(self.b / name, b"b" * 6000)
@@ -138,10 +138,11 @@ class FailedWrites(harness.Case):
             if reader:
                 reader.join()
             data = (self.b / name).read_bytes()
-            if direct or min(results) < 0:
+            if direct or harness.KERNEL >= (7, 0) or min(results) < 0:
                 self.assertEqual(results, {-errno.EDQUOT}, cases[number])
             else:  # Without O_DIRECT, older kernels send one part at a time, and count them.
                 self.assertEqual(results, {len(data) - (6000 if append else 64 * KIB)})
+                self.assertLessEqual(max(results), quota * KIB, cases[number])
             self.assertTrue(data.startswith(b"b" * 6000), cases[number])
             self.assertTrue(self.agree(name), cases[number])
 

@@ -26,8 +26,11 @@ int open_without_a_name(const std::string& directory) {
   if (fd >= 0 || errno != EOPNOTSUPP) return fd;
   std::string path = directory + "/plumeria-XXXXXX";
   const int named = ::mkostemp(path.data(), O_CLOEXEC);
-  if (named >= 0) (void)::unlink(path.c_str());
-  return named;
+  if (named < 0 || ::unlink(path.c_str()) == 0) return named;
+  const int error = errno;  // No data may go into a file that would stay.
+  ::close(named);
+  errno = error;
+  return -1;
 }
 
 }  // namespace
