@@ -674,7 +674,10 @@ Task<Status> Mount::start() {
   // Without its root directory the mount could only answer each call with EIO.
   auto root = co_await state_->scope->file_system->getattr(fs::root_inode);
   if (!root) {
-    const Error& why = root.error();
+    // The root is never removed, so its inode can be free only by damage.
+    const Error why = root.error().code == Errc::stale
+                          ? fail_because(Errc::corrupt, "inode 1 is not in use").error()
+                          : root.error();
     co_return fail(why.code, "the root directory can't be read, see `plumeria fsck`: " + why.what);
   }
   state_->begin_to_serve();
