@@ -59,6 +59,11 @@ struct ExtraWrites {
     Promise<Status> appended;
   };
 
+  // For a log that is sealed. Wakes the writer of the data, unless the round has answered it.
+  void abandon() const {
+    if (undo && !undo->is_needed.is_set()) undo->is_needed.set(false);
+  }
+
   disk::OrderedBatch batch;
   std::optional<Undo> undo;  // set exactly if there are data
   bool are_written = false;
@@ -122,7 +127,7 @@ struct Log::State : std::enable_shared_from_this<State> {
   Task<void> write_marker();
   SharedBytes close_chunk(ChunkBuilder builder);
   void put_writes(std::vector<Write>& writes);
-  Task<Status> write_and_flush();
+  Task<Status> write_and_flush(std::shared_ptr<ExtraWrites> along);
   Task<Result<bool>> wait_for_data();
   bool needs_flush_first() const { return flush_before > durable; }
   bool takes_writes_along() const { return remote != nullptr && remote->orders_writes(); }
@@ -308,10 +313,12 @@ Task<void> Log::State::round() {
   joined = std::exchange(joining_next, {});
   header_wanted = false;
   const LogPosition due = end;
-  const Status status = co_await write_and_flush();
+  const std::shared_ptr<ExtraWrites> along = std::exchange(extra, nullptr);
+  const Status status = co_await write_and_flush(along);
   joinable = false;
   if (!status) {
     seal(status.error());
+    if (along) along->abandon();
     co_return;
   }
   CHECK(durable >= due);  // Each waiter's records had been appended when the round began.
@@ -363,8 +370,7 @@ void Log::State::put_writes(std::vector<Write>& writes) {
   check_invariants();
 }
 
-Task<Status> Log::State::write_and_flush() {
-  std::shared_ptr<ExtraWrites> along = std::exchange(extra, nullptr);
+Task<Status> Log::State::write_and_flush(std::shared_ptr<ExtraWrites> along) {
   std::vector<Write> writes;
   put_writes(writes);
   CO_TRY(const bool lacks_data, co_await wait_for_data());
@@ -461,8 +467,7 @@ Task<Status> Log::State::write_durably(std::vector<Write> writes) {
 void Log::State::seal(Error error) {
   rarely<"log: sealed by an error">();
   sealed = std::move(error);
-  const std::shared_ptr<ExtraWrites> unsent = std::exchange(extra, nullptr);
-  if (unsent && unsent->undo) unsent->undo->is_needed.set(false);
+  if (const auto unsent = std::exchange(extra, nullptr)) unsent->abandon();
   for (auto* waiting : {&joined, &joining_next}) {
     for (const Promise<Status>& done : std::exchange(*waiting, {})) done.set(fail(*sealed));
   }

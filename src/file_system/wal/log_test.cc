@@ -7,6 +7,7 @@
 #include "runtime/base/testing/test_random.h"
 #include "sim/world/test_machine.h"
 #include "virtual_disk/disk/forwarding_disk.h"
+#include "virtual_disk/disk/write_and_flush.h"
 
 namespace plumeria::wal {
 namespace {
@@ -205,6 +206,30 @@ TEST_F(LogTest, DamageIsReportedBehindAHoleThatGoesRoundTheRing) {
   const auto recovered = read(left);
   ASSERT_FALSE(recovered);
   EXPECT_THAT(recovered.error().what, HasSubstr("has written on to position"));
+}
+
+TEST_F(LogTest, ARoundThatFailsBeforeItWritesEndsTheSyncWhoseDataItTookAlong) {
+  struct OrderingDisk final : disk::ForwardingDisk, disk::FlushesWrites {
+    using ForwardingDisk::ForwardingDisk;
+    Task<Result<std::uint64_t>> write_batch(disk::Batch batch, LeaseNumber by) override {
+      return disk::write_batch(below(), std::move(batch), by);
+    }
+    bool orders_writes() const override { return true; }
+  } ordering(disk);
+  log.emplace(world, ordering, slot, log_size_min, lease);
+  start_log();
+  log->on_round([](LogPosition) { return Task<Result<bool>>::ready(fail(Errc::fenced)); });
+  ASSERT_TRUE(log->takes_data_along());
+  append("exposes the data");
+  std::vector<disk::Write> data(1, {{segment, log_size_min}, SharedBytes(Bytes(4096))});
+  const Status synced = wait_for(log->sync_after(std::move(data), disk::DataOrder::accepted, [] {
+    ADD_FAILURE() << "a sealed log takes no undo record";
+    return Status{};
+  }));
+  ASSERT_FALSE(synced);
+  EXPECT_EQ(synced.error().code, Errc::fenced);
+  EXPECT_THAT(records_after_cut(), IsEmpty());
+  log.reset();
 }
 
 struct DiskWithoutExtents final : disk::ForwardingDisk {
