@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "runtime/base/testing/test_marks.h"
+#include "schema/format/alloc_group.h"
 #include "sim/scenarios/crashes/test_crash_script.h"
 #include "sim/scenarios/test_count_success.h"
 #include "virtual_disk/disk/object/object_id.h"

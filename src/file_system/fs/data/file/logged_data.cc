@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "file_system/fs/data/file/file_view.h"
 #include "runtime/base/check.h"
 #include "runtime/base/coro/alarm.h"
 #include "runtime/base/testing/fault.h"

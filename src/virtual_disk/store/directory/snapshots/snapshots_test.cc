@@ -14,6 +14,7 @@
 
 #include "runtime/base/check.h"
 #include "runtime/base/coro/async.h"
+#include "runtime/base/number.h"
 #include "runtime/os/file/host_file.h"
 #include "schema/lock/view.h"
 #include "virtual_disk/store/directory/control_files.h"
