@@ -51,7 +51,7 @@ endforeach()
 add_mount_test(NAME e2e.commands.size SCRIPT commands/size_test.py TIER full LABELS e2e
   PROGRAM plumeria-planted ENVIRONMENT PLUMERIA_FAULT=turns_marked)
 
-# They build the program of the last release.
+# They build the programs of earlier releases.
 set(last_release commands/previous_release commands/rolling_upgrade)
 foreach(name IN LISTS last_release)
   string(REPLACE / . test e2e/${name})

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""This program and the last release use each other's stores, logs and streams."""
+"""This program and earlier releases use each other's stores, logs and streams."""
 import hashlib
 import os
 import shutil
@@ -50,15 +50,16 @@ def tree(top):
     return {str(path.relative_to(top)): describe(path) for path in top.rglob("*")}
 
 
-class PreviousRelease(harness.Case):
+class LastRelease(harness.Case):
     seconds = 600
+    version = earlier.LAST
 
     @classmethod
     def setUpClass(cls):
-        cls.previous = earlier.program()
+        cls.previous = earlier.program(cls.version)
 
     def start(self, program):
-        """The last release makes a store, and `program` serves, mounts and fills it."""
+        """The earlier release makes a store, and `program` serves, mounts and fills it."""
         self.maker = program
         with earlier.running(self.previous):
             self.store = self.world.mkfs("store", "--log-size", "8M")
@@ -120,13 +121,6 @@ class PreviousRelease(harness.Case):
     def test_it_takes_its_store_back_with_an_unreplayed_log_of_this_program(self):
         self.check_unreplayed_log(PLUMERIA, self.previous)
 
-    def test_it_refuses_a_new_store(self):
-        store = self.world.mkfs()
-        done = run(self.previous, "fsck", store, check=False)
-        self.assertNotEqual(done.returncode, 0)
-        self.assertIn("upgrade this program", done.stdout + done.stderr)
-        self.world.fsck(store)
-
     def test_its_store_with_snapshots_before_and_after_an_upgrade(self):
         self.start(self.previous)
         trees = self.make_snapshots_and_stop()
@@ -155,6 +149,17 @@ class PreviousRelease(harness.Case):
 
     def test_a_copy_that_it_has_received(self):
         self.check_streams(PLUMERIA, self.previous)
+
+
+class OldestRelease(LastRelease):
+    version = earlier.OLDEST
+
+    def test_it_refuses_a_new_store(self):
+        store = self.world.mkfs()
+        done = run(self.previous, "fsck", store, check=False)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("upgrade this program", done.stdout + done.stderr)
+        self.world.fsck(store)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ class RollingUpgrade(harness.Case):
 
     @classmethod
     def setUpClass(cls):
-        cls.previous = earlier.program()
+        cls.previous = earlier.program(earlier.LAST)
 
     def setUp(self):
         super().setUp()
@@ -25,7 +25,7 @@ class RollingUpgrade(harness.Case):
             self.server = self.world.serve(self.store)
             self.mounts = [self.world.mount(self.server, name) for name in "abc"]
         self.a, self.b, self.c = self.mounts
-        self.assertEqual({mount.status()["version"] for mount in self.mounts}, {earlier.VERSION})
+        self.assertEqual({mount.status()["version"] for mount in self.mounts}, {earlier.LAST})
         self.loads = []
         for mount in self.mounts:
             self.loads += start_loads(mount, mount.path.name, PAUSE)

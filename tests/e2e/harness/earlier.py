@@ -1,14 +1,17 @@
-"""The program of the last release, built from the commit that the file RELEASES names."""
+"""The programs of earlier releases, built from the commits that the file RELEASES names."""
 import contextlib
 
 import harness
 
-VERSION, COMMIT = (harness.TREE / "RELEASES").read_text().splitlines()[-1].split()
+COMMITS = dict(line.split() for line in (harness.TREE / "RELEASES").read_text().splitlines()
+               if not line.startswith("#"))
+LAST = list(COMMITS)[-1]
+OLDEST = "1.2.0"  # Stores of this release and of later ones must keep working.
 
 
-def program():
+def program(version):
     """Its path. The first call takes minutes, so make it before a World's watchdog runs."""
-    built = harness.run(harness.TREE / "tools/build_commit", COMMIT, timeout=7200)
+    built = harness.run(harness.TREE / "tools/build_commit", COMMITS[version], timeout=7200)
     return built.stdout.strip()
 
 
