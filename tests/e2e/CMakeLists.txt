@@ -11,7 +11,7 @@ set(quick
   commands/take_over commands/versions
   crash/absence crash/crash crash/dead_daemon crash/durability crash/lease crash/lost_changes
   crash/power_cut crash/programs crash/survival crash/syncfs crash/watchdog
-  posix/basic posix/data_cache posix/posix posix/root posix/space posix/xattrs
+  posix/basic posix/data_cache posix/posix posix/ring posix/root posix/space posix/xattrs
   security/local_users security/unprivileged)
 # All others that can run side by side.
 set(full

@@ -38,7 +38,7 @@ class Fio(harness.Case):
 
     def test_every_engine_on_an_embedded_mount(self):
         store = self.world.mkfs()
-        mount = self.world.mount(store, "m")
+        mount = self.world.mount(store, "m", "-o", "asyncdio")
         for job in JOBS:
             with self.subTest(job):
                 run(command(mount / job, job))

@@ -224,7 +224,7 @@ class Surroundings(harness.Case):
 
     def test_the_reply_to_a_direct_read_is_not_sent_by_the_thread_that_answers(self):
         """The deadlock that this prevents is not tried: no abort ends it."""
-        mount = self.world.mount(self.world.mkfs(), "a")
+        mount = self.world.mount(self.world.mkfs(), "a", "-o", "asyncdio")
         (mount / "f").write_bytes(b"x" * MIB)
         fd, buffer = self.open(mount / "f", os.O_RDONLY | os.O_DIRECT), mmap.mmap(-1, MIB)
         (mount / "mapped").write_bytes(b"m" * PAGE)
@@ -238,7 +238,7 @@ class Surroundings(harness.Case):
 
     def test_an_asynchronous_direct_write_with_o_sync_is_durable(self):
         server = self.world.serve(self.world.mkfs("store", "--lease", 1.5))
-        a, b = self.world.mount(server, "a"), self.world.mount(server, "b")
+        a, b = self.world.mount(server, "a", "-o", "asyncdio"), self.world.mount(server, "b")
         (b / "f").write_bytes(b"o" * 2 * PAGE)
         run("fio", "--name=f", f"--filename={a / 'f'}", "--ioengine=libaio", "--direct=1",
             "--sync=1", "--rw=write", "--bs=4k", "--size=4k", "--buffer_pattern=0x6e")

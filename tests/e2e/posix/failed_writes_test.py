@@ -57,12 +57,12 @@ def append_until_refused(fd, record):
 
 @harness.stops_daemons
 class FailedWrites(harness.Case):
-    def pair(self, size):
+    def pair(self, size, *options):
         self.host = self.world.directory / "host"
         self.host.mkdir()
         run("mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", self.host)
         server = self.world.serve(self.world.mkfs("host/store", "--log-size", "4M"))
-        self.a, self.b = self.world.mount(server, "a"), self.world.mount(server, "b")
+        self.a, self.b = (self.world.mount(server, name, *options) for name in "ab")
 
     def fill_host(self, leave):
         """Behind the back of the mounts, which believe for a second what they were told."""
@@ -113,7 +113,7 @@ class FailedWrites(harness.Case):
 
     def test_nor_is_an_asynchronous_write_of_which_any_part_exceeds_a_quota(self):
         """Meanwhile a reader asks for the size, which lets the daemon compare it with its own."""
-        self.pair("900M")
+        self.pair("900M", "-o", "asyncdio")
         cases = list(itertools.product((0, os.O_DIRECT), (0, os.O_APPEND), (512, 2048, 6144)))
         for number, (_, _, quota) in enumerate(cases):
             os.mkdir(self.a / str(number))

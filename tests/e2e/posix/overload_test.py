@@ -38,8 +38,8 @@ class Overload(harness.Case):
 
     def start(self, survives=False, lease=60):
         self.server = self.world.serve(self.world.mkfs("store", "--lease", lease))
-        self.a = (SurvivingMount(self.world, self.server, "a") if survives
-                  else self.world.mount(self.server, "a"))
+        self.a = (SurvivingMount(self.world, self.server, "a", "-o", "asyncdio") if survives
+                  else self.world.mount(self.server, "a", "-o", "asyncdio"))
         self.b = self.world.mount(self.server, "b")
 
     def stop(self, process):

@@ -255,7 +255,7 @@ class Neighbours(harness.Case):
         self.assertEqual(set(re.findall(r"case FUSE_(\w+):", source)) - covered, {"DESTROY"})
 
     def test_queued_io_that_the_kernel_sends_one_by_one(self):
-        self.start("-o", "noasyncdio")
+        self.start()
         self.run_dimension("queued_io")
         self.judge()
 
@@ -457,13 +457,15 @@ class Neighbours(harness.Case):
 
 
 def add_tests(name):
+    options = ("-o", "asyncdio") if name == "queued_io" else ()
+
     def plain(self):
-        self.start()
+        self.start(*options)
         self.run_dimension(name)
         self.judge()
 
     def disturbed(self):
-        self.start()
+        self.start(*options)
         self.run_dimension(name, self.disturb)
         self.judge()
 

@@ -117,7 +117,7 @@ class MountAttempt {
     }
     device_.init = encode_init(in, kernel_keeps_locks_,
                                device_.syncfs_route == SyncfsRoute::init_flag, where_.wants_idmap);
-    if (!where_.wants_async_dio) device_.init.flags &= ~std::uint32_t{FUSE_ASYNC_DIO};
+    if (where_.wants_async_dio != true) device_.init.flags &= ~std::uint32_t{FUSE_ASYNC_DIO};
     if (planted(Fault::fuse_writers_cached)) device_.init.flags2 &= ~direct_io_allow_mmap_2;
     const struct {
       fuse_out_header header;

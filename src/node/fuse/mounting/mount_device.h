@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "node/fuse/mounting/syncfs_route.h"
@@ -21,7 +22,9 @@ struct MountPoint {
   // If the kernel cannot send SYNCFS, or has no idmapped FUSE mounts, these two are ignored.
   bool wants_syncfs = false;
   bool wants_idmap = false;
-  bool wants_async_dio = true;  // One thread may have many direct requests under way.
+  // Whether one thread may have many direct requests under way. Off unless it is asked for, because
+  // the kernel then does not advance the file position for io_uring (docs/guide/tuning.md).
+  std::optional<bool> wants_async_dio;
   // The mount table is to show the root "/", without which GLib refuses to move files to the trash.
   bool wants_plain_root = false;
   // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.

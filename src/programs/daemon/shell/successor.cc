@@ -52,7 +52,7 @@ Status check_unchanged(const MountSettings& given, const fuse::MountEntry& mount
       {"nosnapdir", !given.has_snapshot_directory && old.has_snapshot_directory},
       {"nosyncfs", !point.wants_syncfs && old.device.syncfs_route() != fuse::SyncfsRoute::none},
       {"idmap", point.wants_idmap && !old.wants_idmap},
-      {"noasyncdio", !point.wants_async_dio && (old.device.flags & FUSE_ASYNC_DIO) != 0},
+      {"noasyncdio", point.wants_async_dio == false && (old.device.flags & FUSE_ASYNC_DIO) != 0},
       {"trash", point.wants_plain_root && old.device.root_node != FUSE_ROOT_ID},
       {"allow_other", point.allows_others && !old.allows_others && os::user_id() != 0},
       {"context",

@@ -56,8 +56,6 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
       {"snapdir", &settings.has_snapshot_directory, true},
       {"nosnapdir", &settings.has_snapshot_directory, false},
       {"idmap", &settings.point.wants_idmap, true},
-      {"asyncdio", &settings.point.wants_async_dio, true},
-      {"noasyncdio", &settings.point.wants_async_dio, false},
       {"trash", &settings.point.wants_plain_root, true},
       {"allow_other", &settings.point.allows_others, true},
       {"nonempty", &settings.over_files, true}};
@@ -93,6 +91,8 @@ Status apply_option(const fuse::MountOption& option, MountArguments& arguments) 
     arguments.settings.survives = name == "survive";
   } else if (!option.value && (name == "events" || name == "noevents")) {
     arguments.settings.raises_events = name == "events";
+  } else if (!option.value && (name == "asyncdio" || name == "noasyncdio")) {
+    arguments.settings.point.wants_async_dio = name == "asyncdio";
   } else if (name == "snapshot") {
     if (value.empty()) return wrong_option("snapshot= needs the name of a snapshot");
     arguments.settings.snapshot = value;
@@ -204,7 +204,7 @@ void add_mount(Command parent) {
       "  nosnapdir      leave out DIR/.snapshots, the hidden directory of snapshots\n"
       "  nosyncfs       keep sync(2) from reaching the daemon and waiting for it\n"
       "  idmap          allow idmapped mounts of it\n"
-      "  noasyncdio     let each thread have only one direct read or write under way\n"
+      "  asyncdio       deep queues for libaio and io_uring; needs explicit offsets\n"
       "  context=LABEL  give all files this SELinux context\n"
       "\n"
       "  plumeria mount /srv/store /mnt\n"
