@@ -83,6 +83,9 @@ Status MachineIdentity::check_may_serve(const std::string& address, bool is_reac
   TRY(const os::Place place, os::parse_address(address));
   if (tls_ == nullptr || !place.unix_path.empty()) return {};
   if (tls_->may_serve(is_reached_there ? place.host : "")) return {};
+  if (tls_->facts().role == PeerRole::none) {
+    return fail(Errc::invalid, os::lacks_role(directory_ + "/node.crt"));
+  }
   return fail(Errc::invalid,
               "the certificate is not one of a server at " + address +
                   "; make an administrator's with `plumeria cert issue AUTHORITY DIRECTORY HOST "

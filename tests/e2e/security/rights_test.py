@@ -156,22 +156,47 @@ class Rights(Certified):
         self.client("reader", features=wire.FEATURES_TO_JOIN).say(join)
         self.eventually(lambda: "x?audit: forged" in self.server.messages(), 30, "it is logged")
 
-    def test_certificates_of_another_tool_and_of_earlier_versions(self):
-        for name, unit, rights in (("old", "", "administrator"),
-                                   ("team", "/OU=Operations", "administrator"),
-                                   ("own", "/OU=plumeria-read-only", "read-only"),
-                                   ("typo", "/OU=plumeria-readonly", "without rights")):
-            directory = self.path(name)
-            directory.mkdir()
-            shutil.copy(self.path("ca/ca.crt"), directory)
-            run("openssl", "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc",
-                "-subj", f"/CN={name}{unit}", "-CA", self.path("ca/ca.crt"), "-CAkey",
-                self.path("ca/ca.key"), "-addext", "basicConstraints=CA:FALSE",
-                "-keyout", directory / "node.key", "-out", directory / "node.crt")
+    def issue_with_openssl(self, name, unit):
+        directory = self.path(name)
+        directory.mkdir()
+        shutil.copy(self.path("ca/ca.crt"), directory)
+        run("openssl", "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc",
+            "-subj", f"/CN={name}{unit}", "-CA", self.path("ca/ca.crt"), "-CAkey",
+            self.path("ca/ca.key"), "-addext", "basicConstraints=CA:FALSE",
+            "-addext", "subjectAltName=IP:127.0.0.1",
+            "-keyout", directory / "node.key", "-out", directory / "node.crt")
+        return directory
+
+    def test_certificates_of_another_tool(self):
+        for name, unit, rights in (("own", "/OU=plumeria-read-only", "read-only"),
+                                   ("team", "/OU=Operations/OU=plumeria-administrator",
+                                    "administrator")):
+            directory = self.issue_with_openssl(name, unit)
             self.assertIn(rights, run(PLUMERIA, "cert", "list", directory).stdout)
             client = self.client(name)
-            self.assertEqual("denied" in client.ask("status"), rights == "without rights")
+            self.assertNotIn("denied", client.ask("status"))
             self.assertEqual("denied" in client.ask("cert revoke"), rights != "administrator")
+
+    def test_a_certificate_without_a_role_has_no_rights(self):
+        address, lockd, point = self.server.address, self.lockd(), self.path("point")
+        point.mkdir()
+        other = self.world.mkfs("other")
+        for name, unit in (("old", ""), ("printer", "/OU=Printers"),
+                           ("typo", "/OU=plumeria-readonly")):
+            directory = self.issue_with_openssl(name, unit)
+            self.assertIn("without rights", run(PLUMERIA, "cert", "list", directory).stdout)
+            self.assertRaisesRegex(AssertionError, "names no role", run,
+                                   PLUMERIA, "cert", "renew", self.path("ca"), directory)
+            for words, after in ((("status", address), ()), (("status", lockd), ()),
+                                 (("snapshot", "list", address), ()),
+                                 (("mount", address, point, "-o", "ro"), ()),
+                                 (("lock", "shared", "n", "--store", address), ("--", "true")),
+                                 (("serve", other, "--listen", "127.0.0.1:0"), ())):
+                with self.subTest(name=name, words=words):
+                    done = self.command(name, *words, after=after)
+                    self.assertNotEqual(done.returncode, 0)
+                    self.assertRegex(done.stderr + done.stdout, "names no role.*cert issue")
+        self.assertIn("the certificate of old names no role", self.server.messages())
 
     def test_a_command_uses_the_certificate_of_the_mount_that_it_is_given(self):
         point = self.mount("writer").path

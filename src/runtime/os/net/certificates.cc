@@ -78,9 +78,10 @@ std::vector<std::string> values_in_subject(const X509& certificate, int field) {
 std::string unit_of(PeerRole role) { return std::string(role_prefix) + role_name(role); }
 
 // The least of the roles that the subject names. A role that is misspelt, or that a later version
-// has added, gives no rights.
+// has added, gives no rights. Neither does a subject without one: a site's authority also signs for
+// machines that have nothing to do with the store.
 PeerRole role_in(const X509& certificate) {
-  PeerRole least = PeerRole::administrator;
+  std::optional<PeerRole> least;
   for (const std::string& value : values_in_subject(certificate, NID_organizationalUnitName)) {
     const std::string unit = absl::AsciiStrToLower(value);
     if (!unit.starts_with(role_prefix)) continue;
@@ -88,9 +89,9 @@ PeerRole role_in(const X509& certificate) {
     for (const PeerRole role : certificate_roles) {
       if (unit == unit_of(role)) named = role;
     }
-    least = std::min(least, named);
+    least = std::min(least.value_or(named), named);
   }
-  return least;
+  return least.value_or(PeerRole::none);
 }
 
 // A digest of the whole certificate would not do: its holder can change that, because an ECDSA
@@ -220,6 +221,13 @@ Authority finish_authority(X509& certificate, EVP_PKEY& key) {
 
 }  // namespace
 
+std::string lacks_role(const std::string& certificate) {
+  return certificate +
+         " names no role, and so has no rights; make a new one with `plumeria cert issue`, or have "
+         "your authority put OU=plumeria-read-only, OU=plumeria-read-write or (as a server needs) "
+         "OU=plumeria-administrator into its subject";
+}
+
 Authority new_authority(int days) {
   const Key key = make_key();
   return finish_authority(*begin_certificate("Plumeria authority", *key, days), *key);
@@ -292,6 +300,7 @@ Result<std::string> renew_file(const Authority& authority, const std::string& pa
                                    " is of another authority, or of a revoked Ceph user; `plumeria "
                                    "cert issue` makes a new one");
   }
+  if (role_in(*renewed) == PeerRole::none) return fail(Errc::invalid, lacks_role(path));
   CHECK(::X509_set_version(renewed, X509_VERSION_3) == 1);
   set_serial_and_validity(*renewed, days);
   for (const int which : {NID_subject_key_identifier, NID_authority_key_identifier}) {

@@ -2,8 +2,8 @@
 // on a pool. Certificates and keys are texts in PEM format.
 //
 // A certificate has its role in its subject, as an organizational unit such as
-// "plumeria-read-only", so that any other authority can give one too. Without such a unit it is an
-// administrator's.
+// "plumeria-read-only", so that any other authority can give one too. Without such a unit it has no
+// rights.
 //
 // Threads     All calls block.
 // Errors      The message names the file. No existing directory is overwritten (Errc::exist).
@@ -43,6 +43,10 @@ struct CertificateFacts {
   bool has_hosts = false;  // It has subject alternative names, which a server needs.
 };
 
+// Why `certificate`, such as "the server's certificate", is refused if its role is PeerRole::none,
+// and what to do about it.
+std::string lacks_role(const std::string& certificate);
+
 Authority new_authority(int days);
 // The same arguments always give the same authority, byte for byte, and it is valid at all times.
 // Its certificate tells nothing about `secret`, which must be too long to guess.
@@ -60,7 +64,7 @@ Result<Credentials> issue_credentials(const Authority& authority, const std::str
                                       PeerRole role = PeerRole::administrator);
 // Signs the certificate in this file again, to be valid for `days` from now, and replaces the file
 // in one step. Key, ID, name, hosts and role stay. Returns the new text. Errc::invalid unless one
-// of the authority's certificates has signed the old one.
+// of the authority's certificates has signed the old one, and that has a role.
 Result<std::string> renew_file(const Authority& authority, const std::string& path, int days);
 // The single certificates in a text that has any number of them.
 std::vector<std::string> split_certificates(const std::string& text);

@@ -306,15 +306,16 @@ struct TlsSession::State {
       self.peer.role = PeerRole::read_only;
     }
     const bool is_revoked = self.revoked->contains(self.peer.id);
-    const bool is_false_server =
-        ::SSL_is_server(ssl) == 0 && !allows(self.peer.role, Right::administer);
-    if (!is_revoked && !is_false_server) return 1;
+    const Right needed = ::SSL_is_server(ssl) == 1 ? Right::inquire : Right::administer;
+    if (!is_revoked && allows(self.peer.role, needed)) return 1;
+    self.peer_lacks_role = !is_revoked && self.peer.role == PeerRole::none;
     ::X509_STORE_CTX_set_error(check,
                                is_revoked ? X509_V_ERR_CERT_REVOKED : X509_V_ERR_INVALID_PURPOSE);
     return 0;
   }
 
   CertificateFacts peer;
+  bool peer_lacks_role = false;
   std::shared_ptr<TlsIdentity::State> identity;
   std::shared_ptr<const RevokedCertificates> revoked;
   Records records;
@@ -373,6 +374,9 @@ Status TlsSession::proceed() {
   const std::string why =
       verified != X509_V_OK ? ::X509_verify_cert_error_string(verified) : ssl_error();
   ::ERR_clear_error();
+  if (state_->peer_lacks_role) {
+    return fail(failure(lacks_role("the certificate of " + state_->peer.name)));
+  }
   const bool is_foreign = verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
                           verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
   return fail(failure(why + (is_foreign ? "; the two sides have different authorities" : "")));
@@ -395,10 +399,14 @@ Result<std::size_t> TlsSession::read(MutableByteView into) {
   if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_ZERO_RETURN) return std::size_t{0};
   // A client's half of the handshake ends before the server looks at its certificate. So the alert
   // comes here, encrypted, and nobody on the way can forge it.
-  const bool is_revoked =
-      ::ERR_GET_REASON(::ERR_peek_last_error()) == SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED;
-  const Error failed = failure(ssl_error());
-  if (!is_revoked) return fail(failed);
+  const int reason = ::ERR_GET_REASON(::ERR_peek_last_error());
+  std::string why = ssl_error();
+  if (reason == SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE &&
+      facts_of(*::SSL_get_certificate(session)).role == PeerRole::none) {
+    why = lacks_role("this machine's certificate");
+  }
+  const Error failed = failure(why);
+  if (reason != SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED) return fail(failed);
   return fail(Errc::not_permitted, "TLS: this machine's certificate has been revoked");
 }
 

@@ -5,9 +5,9 @@
 // the daemons would have to be set up correctly on every machine before the first mount.
 //
 // A machine's identity is a directory with `ca.crt` (the authority that it trusts), `node.crt` and
-// `node.key`, made by certificates.h or by any other tool. Both sides present a certificate. A
-// client also checks that the server's certificate is an administrator's, and is for the address
-// that it connected to.
+// `node.key`, made by certificates.h or by any other tool. Both sides present a certificate, which
+// must name a role. A client also checks that the server's certificate is an administrator's, and
+// is for the address that it connected to.
 //
 // Renewal     The files can be replaced under a running process. facts() looks at them, and so does
 //             a new session, at most once a second. A valid certificate of the same name, role and

@@ -15,6 +15,7 @@
 #include "runtime/base/log/log.h"
 #include "runtime/os/net/asio_transport.h"
 #include "runtime/os/net/certificates.h"
+#include "runtime/os/net/pem.h"
 
 namespace plumeria::os::tls_test {
 namespace {
@@ -227,6 +228,28 @@ TEST_F(TlsTest, TlsOnOneSideOnlyIsReported) {
   EXPECT_THAT(talk(nullptr), HasSubstr("speaks TLS, and this side has no certificate"));
   server_identity = nullptr;
   EXPECT_THAT(talk(issue("client", {})), HasSubstr("speaks without TLS"));
+}
+
+TEST_F(TlsTest, ACertificateWithoutARoleMakesNeitherAClientNorAServer) {
+  const Authority issuer = read_authority(directory + "/ca").value();
+  Credentials printer = issue_credentials(issuer, "printer", {"127.0.0.1"}, 10).value();
+  const Certificate certificate = certificate_in(printer.certificate);
+  X509_NAME* const subject = ::X509_get_subject_name(certificate.get());
+  const int unit = ::X509_NAME_get_index_by_NID(subject, NID_organizationalUnitName, -1);
+  ::X509_NAME_ENTRY_free(::X509_NAME_delete_entry(subject, unit));
+  ASSERT_GT(::X509_sign(certificate.get(), key_in(issuer.key).get(), ::EVP_sha256()), 0);
+  const Buffer buffer(::BIO_new(::BIO_s_mem()));
+  ASSERT_EQ(::PEM_write_bio_X509(buffer.get(), certificate.get()), 1);
+  const char* text = nullptr;
+  const long size = ::BIO_get_mem_data(buffer.get(), &text);
+  printer.certificate.assign(text, static_cast<std::size_t>(size));
+  const auto identity = TlsIdentity::of(printer).value();
+
+  EXPECT_THAT(talk(identity), HasSubstr("this machine's certificate names no role"));
+  EXPECT_THAT(warnings, testing::Contains(HasSubstr("the certificate of printer names no role")));
+  EXPECT_FALSE(identity->may_serve(""));
+  server_identity = identity;
+  EXPECT_THAT(talk(issue("client", {})), HasSubstr("the certificate of printer names no role"));
 }
 
 TEST_F(TlsTest, AClientKnowsItsServer) {
