@@ -129,6 +129,8 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/sharing/take_over_test.cc scenarios/sharing/transfer_test.cc
     scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
   COST 100)
+add_unit_tests(sim_cluster NAME sim_full_pool
+  SOURCES scenarios/space/full_pool_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_checkpoint
   SOURCES scenarios/sharing/checkpoint_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_events

@@ -88,5 +88,15 @@ TEST(PoolSpace, WithoutFiguresThereIsPlentyOrWhatThereWasLast) {
   }
 }
 
+TEST(PoolSpace, APoolThatWasOnlyKnownToBeFullDoesNotStayFull) {
+  PoolWithStore store;
+  store.pool.set_quota(0);
+  Process& process = store.add_process();
+  EXPECT_EQ(available_for(process), 0u);
+  store.pool.set_has_figures(false);
+  store.simulation.run_for(60s);
+  EXPECT_EQ(available_for(process), UsageCache::plenty);
+}
+
 }  // namespace
 }  // namespace plumeria::sim

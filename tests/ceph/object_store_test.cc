@@ -323,6 +323,43 @@ TEST_F(Objects, PoolOverItsQuotaRefusesOnlyUnforcedGrowth) {
   must(change({.steps = {Change::Remove{}}}));
 }
 
+// The first OSD acts as if it had reached a limit, "full" or "failsafe", until this is called with
+// "none". It must be the only one.
+void inject_full(const std::string& limit) {
+  const std::string request = R"({"prefix": "injectfull", "type": ")" + limit + "\"}";
+  EXPECT_EQ(admin_client()->cluster().osd_command(0, request, {}, nullptr, nullptr), 0);
+}
+
+Task<void> keep_result(Task<Status> task, std::optional<Status>* result) {
+  *result = co_await task;
+}
+
+TEST_F(Objects, AtItsFailsafeLimitAnOsdTakesNoForcedWriteAndLosesNone) {
+  const auto available = [&] { return wait(store->usage()).value_or(disk::Usage{1, 1}).available; };
+  must(change({.steps = {writing(0, "old")}}));
+  must(change({.steps = {writing(0, "old")}}, "other"));
+  inject_full("failsafe");
+  EXPECT_TRUE(eventually([&] { return available() == 0; }));  // The figures still show space.
+
+  std::optional<Status> forced;
+  TaskScope writer;
+  const Change growth{.steps = {writing(0, "longer")}, .even_if_full = true};
+  writer.spawn(keep_result(store->change("o", growth), &forced));
+  // These are sent later, and the OSD keeps the order of an object's changes.
+  constexpr auto present = Change::Existence::present;
+  const Change::SetKeys keys{{{"key", bytes_of("value")}}};
+  must(change({.existence = present, .steps = {keys}, .even_if_full = true}));
+  must(change({.existence = present, .steps = {Change::Remove{}}, .even_if_full = true}, "other"));
+  EXPECT_EQ(text(), "old");
+  EXPECT_FALSE(forced);
+
+  inject_full("none");
+  // The reads keep the connection busy, so that no reconnection repeats the write.
+  ASSERT_TRUE(eventually([&] { return text() == "longer" && forced; }));
+  must(*forced);
+  EXPECT_TRUE(eventually([&] { return available() > 0; }));
+}
+
 TEST_F(Objects, DeletedPoolDoesNotReadAsHoles) {
   const ExtraPool doomed;
   move_to(doomed);

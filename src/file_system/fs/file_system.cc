@@ -102,7 +102,8 @@ struct FileSystem::Parts {
   FileLocks file_locks{{world, clerk, lost_data, order}};
   OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
   InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
-      holds, xattr_store, loader, extents, change_gate, committer, shares, related_locks}};
+      holds, xattr_store, loader, extents, change_gate, committer, free_space, shares,
+      related_locks}};
   ExtendedAttributes xattrs{{cache, clerk, upcalls, lease, files, lost_data, holds, allocator,
       xattr_store, loader, change_gate, committer, free_space, shares}};
   FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
@@ -118,7 +119,7 @@ struct FileSystem::Parts {
       loader, orphans, change_gate, committer, free_space, related_locks, lookup, shares,
       xattr_store}};
   QuotaWalk quota_walk{{world, cache, clerk, inodes, directories, look_ahead, change_gate,
-      committer, shares, lease, tasks}};
+      committer, free_space, shares, lease, tasks}};
   Rename rename{{cache, clerk, upcalls, lease, files, inodes, lost_data, allocator, directories,
       loader, orphans, change_gate, committer, free_space, related_locks, directory_renames,
       creation, links, shares, quota_walk}};

@@ -2,7 +2,7 @@
 
 file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *_test.py)
 list(TRANSFORM programs REPLACE "_test.py$" "")
-list(REMOVE_ITEM programs erasure many_mounts)
+list(REMOVE_ITEM programs erasure full_osd many_mounts)
 foreach(name IN LISTS programs)
   set(tier full)
   if(name STREQUAL "faults")
@@ -57,7 +57,7 @@ add_on_a_pool(bluestore commands/previous_release PART last-release ALONE)
 # OSD. These programs depend on that, or have slow tests that no sample above runs on a pool.
 foreach(program coherence/data commands/quota commands/scrub crash/crash crash/durability
     crash/lease crash/lost_files crash/programs crash/sound_files crash/survival pool/faults
-    pool/outages pool/snapshot posix/space)
+    pool/full_osd pool/outages pool/snapshot posix/space)
   add_on_a_pool(bluestore ${program} PART bluestore ALONE)
 endforeach()
 foreach(name faults outages)

@@ -157,6 +157,13 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   if (growth != nullptr && std::exchange(*growth, Growth::covered) == Growth::refused) {
     co_return fail(Errc::io);
   }
+  if (access == Access::normal) {
+    const bool shrinks = changes.size.value_or(before) < before;
+    const auto purpose = shrinks ? FreeSpace::Purpose::removal : FreeSpace::Purpose::change;
+    const Status has_space = co_await free_space_.take_space_for_copy(block, purpose);
+    // A truncation that has been answered meanwhile must go on.
+    if (!files_[inode].anticipated_size()) CO_TRY_STATUS(has_space);
+  }
   // Programs such as make and rsync judge a file by that time, so it must not outlive the data.
   if ((changes.mtime || changes.mtime_now) && !changes.size) {
     CO_TRY_STATUS(co_await committer_.commit(inode, Reason::order));

@@ -12,6 +12,7 @@
 #include "file_system/fs/data/commit/committer.h"
 #include "file_system/fs/data/file/data_holds.h"
 #include "file_system/fs/data/sharing/related_locks.h"
+#include "file_system/fs/space/free_space.h"
 #include "file_system/fs/space/shares.h"
 
 namespace plumeria::fs {
@@ -32,6 +33,7 @@ struct InodeAttributesUses {
   Extents& extents_;
   ChangeGate& change_gate_;
   Committer& committer_;
+  FreeSpace& free_space_;
   Shares& shares_;
   RelatedLocks& related_locks_;
 };

@@ -421,6 +421,10 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
     const std::uint64_t wanted = disk::lacking({offset, length}, has, now.size);
     if (wanted > 0) CO_TRY_STATUS(co_await free_space_.take_space(wanted));
   }
+  if (access == Access::normal) {
+    const auto purpose = preallocates ? FreeSpace::Purpose::change : FreeSpace::Purpose::removal;
+    CO_TRY_STATUS(co_await free_space_.take_space_for_copy(block, purpose));
+  }
   if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
   CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by));

@@ -124,6 +124,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
       !demand.cover_blocks(view, needs.directory_blocks)) {
     co_return needs.directory_blocks;
   }
+  CO_TRY_STATUS(co_await free_space_.take_space_for_copy(block, FreeSpace::Purpose::change));
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
   CO_TRY_STATUS(co_await xattr_store_.reserve_log_to_save(&all, &reservation));
   std::optional<PinnedAllocGroup> alloc_group;

@@ -86,6 +86,7 @@ Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory,
   if (directory && !view.is_directory()) co_return fail(Errc::not_directory);
   if (!directory && view.is_directory()) co_return fail(Errc::is_directory);
   if (directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
+  CO_TRY_STATUS(co_await free_space_.take_space_for_copy(child.child, FreeSpace::Purpose::removal));
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(child.child));
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(view.quota_id()));
   CO_TRY_STATUS(co_await orphans_.reserve_entries(1));

@@ -165,6 +165,7 @@ Task<Result<bool>> QuotaWalk::visit(InodeNumber directory, const ListedName& ent
   const format::QuotaTag tag = parent.quota_tag();
   if (child.quota_tag() == tag) co_return awaits_walk(child);
 
+  CO_TRY_STATUS(co_await free_space_.take_space_for_copy(step.child, FreeSpace::Purpose::change));
   CO_TRY(const EditableInode editable, co_await committer_.make_movable(step.child, tag));
   if (!demand.cover(tag.id, editable.charge_of_move(tag))) co_return fail(Errc::needs_share);
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(child.quota_id()));

@@ -25,6 +25,7 @@
 
 #include "file_system/fs/data/commit/committer.h"
 #include "file_system/fs/lease.h"
+#include "file_system/fs/space/free_space.h"
 #include "file_system/fs/space/shares.h"
 
 namespace plumeria::fs {
@@ -42,6 +43,7 @@ struct QuotaWalkUses {
   LookAhead& look_ahead_;
   ChangeGate& change_gate_;
   Committer& committer_;
+  FreeSpace& free_space_;
   Shares& shares_;
   Lease& lease_;
   TaskScope& tasks_;

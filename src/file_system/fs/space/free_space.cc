@@ -21,6 +21,10 @@ constexpr Duration space_lasts = 1s, space_ages = 700ms;
 // write-back for this long, and then fails with Errc::no_space.
 constexpr Duration write_back_timeout = 4s;
 
+// Ceph has 2 % of an OSD between "full" and its failsafe limit. Removals on one mount may take an
+// eighth of that, or `overdraft_min` if that is more.
+constexpr std::uint64_t overdraft_divisor = 400, overdraft_min = 2u << 20;
+
 std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std::min(has, needs); }
 
 }  // namespace
@@ -65,6 +69,7 @@ Task<Result<FreeSpace::Fit>> FreeSpace::ask(std::uint64_t bytes, Reserve reserve
                                  logged_data_.unplaced_bytes();
   const std::uint64_t left = beyond(usage.available, budget_.bytes() + space_under_way_);
   space_ = beyond(beyond(left, disk::metadata_reserve + in_doubt), bytes) / space_divisor;
+  if (space_ > 0) overdrawn_ = 0;
   budget_.set_disk_nearly_full(beyond(left, in_doubt) < 2 * disk::metadata_reserve);
   const std::uint64_t free =
       beyond(left, reserve == Reserve::kept ? disk::metadata_reserve : disk::metadata_reserve / 2);
@@ -89,6 +94,26 @@ Task<Status> FreeSpace::try_for_space_in_reserve() {
   const bool is_needed = co_await has_snapshots(disk_);
   if (is_needed) co_return fail(Errc::no_space);
   co_return co_await ask_until_sure(format::block_size, Reserve::half_used);
+}
+
+Task<Status> FreeSpace::take_space_for_copy(const cache::BlockRef& inode, Purpose purpose) {
+  if (disk_.traits().reserves_space || fits_without_asking(format::block_size)) {
+    return Task<Status>::ready();
+  }
+  return ask_for_copy(WallTime{format::InodeView(inode.bytes()).ctime()}, purpose);
+}
+
+// Fit::perhaps is not enough, because under a snapshot most dirty blocks do take new space.
+Task<Status> FreeSpace::ask_for_copy(WallTime changed, Purpose purpose) {
+  CO_TRY(const Fit fits, co_await ask(format::block_size, Reserve::kept));
+  if (fits == Fit::surely) co_return Status();
+  CO_TRY(const std::vector<disk::Snapshot> snapshots, co_await disk_.list_snapshots());
+  const auto has_it = [changed](const disk::Snapshot& one) { return one.created >= changed; };
+  if (std::ranges::none_of(snapshots, has_it)) co_return Status();
+  const std::uint64_t overdraft = std::max(overdraft_min, capacity_ / overdraft_divisor);
+  if (purpose == Purpose::change || overdrawn_ >= overdraft) co_return fail(Errc::no_space);
+  overdrawn_ += format::block_size;
+  co_return Status();
 }
 
 Task<Status> FreeSpace::ask_and_search(std::uint64_t bytes) {

@@ -58,6 +58,12 @@ class FreeSpace : private FreeSpaceUses {
   // Reserves `bytes` for a caller that can wait for the disk's figure, but not for a write-back. If
   // it is unclear whether the bytes fit, it succeeds.
   Task<Status> take_space(std::uint64_t bytes);
+  // To be called before `inode` is changed in place. If a snapshot has its present state, that must
+  // be copied, which takes a block. A directory store keeps space back for such copies, but a pool
+  // cannot, so this reserves it there. A call that removes something may overdraw a full pool by a
+  // little. Never waits for a lock or a write-back.
+  enum class Purpose : std::uint8_t { change, removal };
+  Task<Status> take_space_for_copy(const cache::BlockRef& inode, Purpose purpose);
   // For a caller that has found the host without a free inode. Has all mounts free what was
   // removed, and fails if that frees none. Requires: no lock is pinned.
   Task<Status> wait_for_host_inode();
@@ -92,6 +98,7 @@ class FreeSpace : private FreeSpaceUses {
   Task<Result<Fit>> ask(std::uint64_t bytes, Reserve reserve);
   bool fits_without_asking(std::uint64_t bytes);
   Task<void> ask_ahead();
+  Task<Status> ask_for_copy(WallTime changed, Purpose purpose);
   Task<Status> ask_for_host_inode();
   Task<Status> ask_until_sure(std::uint64_t bytes, Reserve reserve);
   Task<Status> ask_and_search(std::uint64_t bytes);
@@ -104,6 +111,7 @@ class FreeSpace : private FreeSpaceUses {
   std::uint64_t space_under_way_ = 0;  // bytes that count_write() is counting
   std::uint64_t segment_max_ = disk::segment_limit;
   std::uint64_t capacity_ = 0;     // the disk's size in bytes, as of the last query
+  std::uint64_t overdrawn_ = 0;    // bytes that removals have taken since there last was space
   std::uint64_t write_backs_ = 0;  // calls of write_back() that have ended
   bool is_writing_back_ = false, is_asking_ahead_ = false;
   Event write_back_ended_{world_.executor};

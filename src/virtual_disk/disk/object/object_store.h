@@ -139,7 +139,9 @@ struct ObjectChange {
   std::vector<Write> expected_bytes;
   SnapshotContext context;
   bool checks_context = false;  // whether to fail with Errc::stale; otherwise the OSD goes on
-  bool even_if_full = false;    // Otherwise only a change that needs no space works on a full pool.
+  // Otherwise only a change that needs no space works on a full pool. One that does need space
+  // still waits while its OSD is at the failsafe limit.
+  bool even_if_full = false;
 };
 
 // The space of a store with a data pool. The pools may share their OSDs, so their figures cannot be
@@ -224,7 +226,8 @@ class ObjectStore {
   virtual Task<Status> remove_snapshot_id(Pool which, PoolSnapshot id) = 0;
 
   // The capacity and free space of the pool, within its quota; some seconds late. Errc::unavailable
-  // if the cluster has no figures. Waits while the monitors are away. See also usage_of_both().
+  // if the cluster has no figures, unless the pool is full: both are 0 then. Waits while the
+  // monitors are away. See also usage_of_both().
   virtual Task<Result<Usage>> usage() = 0;
 };
 

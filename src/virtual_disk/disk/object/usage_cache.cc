@@ -23,7 +23,11 @@ Task<Result<Usage>> UsageCache::get() {
 
 Task<void> UsageCache::refresh() {
   const Result<Usage> fresh = co_await store_.usage();
-  if (fresh) usage_ = *fresh;
+  if (fresh) {
+    usage_ = *fresh;
+  } else if (fresh.error().code == Errc::unavailable && usage_.total == 0) {
+    usage_ = {plenty, plenty};  // All that was known is that it was full, and that is over.
+  }
   refresh_at_ = world_.clock.now() + refresh_interval;
   alarm_.cancel();
   woken_.notify_all();

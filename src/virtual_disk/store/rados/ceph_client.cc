@@ -370,7 +370,7 @@ Status CephClient::open_pool() {
     return fail_because(Errc::not_a_store, url_.text() + ": the pool has been deleted");
   }
   if (code < 0) return fail(monitor_error(code, "open the pool"));
-  confine(pool_);
+  confine(pool_, disk::Pool::main);
   address_ = cluster_.get_addrs();
   had_own_address_ = is_own_address(ip_address());
   clock_offset_max_ = wall_clock_offset();
@@ -384,7 +384,7 @@ Status CephClient::open_data_pool(DataPool described) {
   if (code >= 0)
     code = cluster_.ioctx_create2(static_cast<std::int64_t>(described.id), data_objects_);
   if (code < 0) return fail(monitor_error(code, "open the data pool " + described.name));
-  confine(data_objects_);
+  confine(data_objects_, disk::Pool::data);
   data_pool_ = std::move(described);
   has_data_pool_ = true;
   return {};
@@ -395,8 +395,9 @@ Status CephClient::open_pools_of(const CephClient& other) {
   return other.has_data_pool_ ? open_data_pool(other.data_pool_) : Status();
 }
 
-void CephClient::confine(librados::IoCtx& objects) const {
+void CephClient::confine(librados::IoCtx& objects, disk::Pool which) {
   objects.set_namespace(url_.name);
+  forcing_[which].dup(objects);
   objects.set_pool_full_try();  // Otherwise a change waits for as long as the pool is full.
 }
 

@@ -66,6 +66,11 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   librados::IoCtx& pool(disk::Pool which = disk::Pool::main) {
     return is_data_pool(which) ? data_objects_ : pool_;
   }
+  // For requests with OPERATION_FULL_FORCE. Unlike pool() it does not add FULL_TRY: together they
+  // pass an OSD's failsafe limit, beyond which the OSD aborts and cannot start again.
+  librados::IoCtx& pool_for_forcing(disk::Pool which) {
+    return forcing_[is_data_pool(which) ? which : disk::Pool::main];
+  }
   const std::string& pool_name(disk::Pool which) const {
     return is_data_pool(which) ? data_pool_.name : url_.pool;
   }
@@ -115,7 +120,7 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
 
   bool is_data_pool(disk::Pool which) const { return which == disk::Pool::data && has_data_pool_; }
   Status open_pools_of(const CephClient& other);
-  void confine(librados::IoCtx& objects) const;
+  void confine(librados::IoCtx& objects, disk::Pool which);
   Status read_configuration(const std::string& named_file);
   void apply(const CephOptions& options);
   std::shared_future<void> refresh_monitors();
@@ -154,6 +159,7 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   std::atomic<bool> has_data_pool_ = false;  // Once it is set, the next two no longer change.
   DataPool data_pool_;
   librados::IoCtx data_objects_;
+  disk::PerPool<librados::IoCtx> forcing_;  // Each is opened with its pool.
 };
 
 }  // namespace plumeria::stores

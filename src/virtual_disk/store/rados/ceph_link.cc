@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "runtime/base/log/log.h"
@@ -43,15 +44,16 @@ CephLink::CephLink(os::RealExecutor& executor, SharedClient client, const CephLi
 
 CephLink::~CephLink() { family_->erase(this); }
 
-Promise<int> CephLink::add_call(disk::ObjectName object) {
+Promise<int> CephLink::add_call(disk::ObjectName object, bool is_forced) {
   while (!calls_.empty() && calls_.front().promise.is_set()) calls_.pop_front();
-  calls_.push_back({Promise<int>(bridge_.executor()), std::move(object), now()});
+  calls_.push_back({Promise<int>(bridge_.executor()), std::move(object), now(), is_forced});
   return calls_.back().promise;
 }
 
 Future<int> CephLink::submit(disk::ObjectName object, std::shared_ptr<void> owned,
-                             absl::FunctionRef<int(librados::AioCompletion*)> start) {
-  const Promise<int> promise = add_call(std::move(object));
+                             absl::FunctionRef<int(librados::AioCompletion*)> start,
+                             bool is_forced) {
+  const Promise<int> promise = add_call(std::move(object), is_forced);
   bridge_.submit(promise, std::move(owned), start);
   return promise.future();
 }
@@ -81,6 +83,7 @@ void CephLink::tick() {
   } else if (!findings_.asked_at && now() >= findings_.next_question) {
     ask_monitors();
   }
+  if (now() >= findings_.next_probe) look_for_lost_change();
   if (!is_examining_ && now() >= findings_.next_trial) examine();
   allow_slow_uploads();
 }
@@ -128,6 +131,34 @@ std::string CephLink::awaited_daemons() const {
   return absl::StrJoin(names, " and ");
 }
 
+// An OSD at its failsafe limit drops forced changes without an answer, and librados does not send
+// them again when there is room (do_op() in Ceph's PrimaryLogPG.cc, Objecter::_scan_requests()).
+void CephLink::look_for_lost_change() {
+  const auto oldest = std::ranges::find_if(calls_, &Call::is_forced);
+  if (oldest == calls_.end() || now() - oldest->began < stuck_call) return;
+  findings_.next_probe = now() + question_interval;
+  probes_.spawn(probe_behind(*oldest));
+}
+
+// The probe is a read that an OSD treats like a forced change: it drops it at the limit, and
+// otherwise answers it after all earlier changes of the object.
+Task<void> CephLink::probe_behind(Call change) {
+  const SharedClient client = client_;
+  const Promise<int> answered(bridge_.executor());
+  bridge_.submit(answered, client, [&](librados::AioCompletion* completion) {
+    librados::ObjectReadOperation operation;
+    operation.assert_exists();
+    constexpr int flags = librados::OPERATION_ORDER_READS_WRITES | librados::OPERATION_FULL_FORCE;
+    return client->pool_for_forcing(change.object.pool)
+        .aio_operate(change.object.name, completion, &operation, flags, nullptr);
+  });
+  Future<int> answer = answered.future();
+  (void)co_await answer;
+  if (client != client_ || change.promise.is_set()) co_return;
+  findings_.has_lost_change = true;
+  findings_.next_trial = now();
+}
+
 // librados does not tell why a request waits. The attempt to connect a new instance does.
 void CephLink::examine() {
   is_examining_ = true;
@@ -152,6 +183,8 @@ void CephLink::consider(const Result<SharedClient>& fresh, std::string reason) {
   if ((*fresh)->data_pool() != client_->data_pool()) return;  // That was opened meanwhile.
   if ((*fresh)->key().secret != client_->key().secret) {
     reason = CephClient::key_has_changed;
+  } else if (findings_.has_lost_change) {
+    reason = "an OSD has dropped a change while it was full";
   } else if (findings_.is_overtaken) {
     reason = "the monitors no longer answer the former connection";
   } else if (reason == CephClient::key_has_changed) {

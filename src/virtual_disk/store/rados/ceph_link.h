@@ -36,8 +36,10 @@ class CephLink {
   const SharedClient& client() const { return client_; }
 
   // Bridge::submit() for a request of client() that concerns `object`. May yield `abandoned`.
+  // `is_forced`: it is a change that goes through CephClient::pool_for_forcing().
   Future<int> submit(disk::ObjectName object, std::shared_ptr<void> owned,
-                     absl::FunctionRef<int(librados::AioCompletion*)> start);
+                     absl::FunctionRef<int(librados::AioCompletion*)> start,
+                     bool is_forced = false);
   // Runs `work`, which blocks, on a thread of its own, and again whenever it is abandoned.
   template <class Work, class T = std::invoke_result_t<Work&, CephClient&>>
   Task<T> run(Work work) {
@@ -62,23 +64,27 @@ class CephLink {
     Promise<int> promise;
     disk::ObjectName object;  // empty if it concerns no single one
     TimePoint began;
+    bool is_forced = false;
   };
   // What the link has found out about the current instance.
   struct Findings {
     std::optional<TimePoint> asked_at;  // The monitors have not answered a question since then.
     bool is_overtaken = false;          // Meanwhile they have answered a new instance.
     std::string awaited;                // their last answer
-    TimePoint next_question{}, next_trial{};
+    bool has_lost_change = false;       // An OSD has dropped one, and takes changes again.
+    TimePoint next_question{}, next_trial{}, next_probe{};
     std::string complaint;
   };
 
   TimePoint now() const { return bridge_.executor().now(); }
-  Promise<int> add_call(disk::ObjectName object);
+  Promise<int> add_call(disk::ObjectName object, bool is_forced = false);
   Future<int> start(std::function<void(CephClient&)> work);
   Duration longest_wait() const;
   void tick();
   void allow_slow_uploads();
   void ask_monitors();
+  void look_for_lost_change();
+  Task<void> probe_behind(Call change);
   void examine();
   void consider(const Result<SharedClient>& fresh, std::string reason);
 
@@ -92,6 +98,7 @@ class CephLink {
   SharedClient uploads_slowly_;  // the instance whose idle timeout is raised, if any
   bool is_examining_ = false;
   Alarm alarm_;
+  TaskScope probes_;
 };
 
 }  // namespace plumeria::stores

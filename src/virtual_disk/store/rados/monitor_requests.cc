@@ -70,7 +70,7 @@ Result<Json> describe_pool(CephClient& client, const std::string& name) {
 }
 
 bool has_flag(const Json& pool, const char* flag) {
-  return absl::StrContains(text(pool, "flags_names"), flag);
+  return absl::StrContains("," + text(pool, "flags_names") + ",", absl::StrCat(",", flag, ","));
 }
 
 bool is_erasure_coded(const Json& pool) { return number(pool, "type") != replicated_pool_type; }
@@ -104,14 +104,16 @@ Result<disk::Usage> usage_in(const Json& answer, CephClient& client, disk::Pool 
   const std::uint64_t stored = number(figures, "stored"), quota = number(figures, "quota_bytes");
   std::uint64_t available = number(figures, "max_avail");  // which ignores quotas
   if (quota > 0) available = std::min(available, quota - std::min(quota, stored));
-  disk::Usage usage{.total = quota > 0 ? std::min(quota, stored + available) : stored + available,
-                    .available = available};
-  // A quota also counts the holes inside objects, so it can be reached before `stored` shows that.
-  if (quota > 0 || number(figures, "quota_objects") > 0) {
-    TRY(const Json described, describe_pool(client, text(*pool, "name")));
-    if (has_flag(described, "full_quota")) usage.available = 0;
-  }
-  return usage;
+  return disk::Usage{.total = quota > 0 ? std::min(quota, stored + available) : stored + available,
+                     .available = available};
+}
+
+Result<disk::Usage> ask_figures(CephClient& client) {
+  TRY(const Json answer, ask_in_detail(client, "df"));
+  TRY(const disk::Usage main, usage_in(answer, client, disk::Pool::main));
+  if (!client.data_pool()) return main;
+  TRY(const disk::Usage data, usage_in(answer, client, disk::Pool::data));
+  return disk::usage_of_both(main, data);
 }
 
 }  // namespace
@@ -156,12 +158,19 @@ Result<DataPool> check_data_pool(CephClient& client, disk::PoolId id) {
   return found;
 }
 
+// The figures come from a manager, and stand still or are missing without one. The monitors set the
+// flag by themselves when an OSD is full. It also tells of a quota, which counts the holes inside
+// objects, and so can be reached before the figures show that.
 Result<disk::Usage> ask_usage(CephClient& client) {
-  TRY(const Json answer, ask_in_detail(client, "df"));
-  TRY(const disk::Usage main, usage_in(answer, client, disk::Pool::main));
-  if (!client.data_pool()) return main;
-  TRY(const disk::Usage data, usage_in(answer, client, disk::Pool::data));
-  return disk::usage_of_both(main, data);
+  TRY(const Json pools, ask_in_detail(client, "osd pool ls"));
+  const bool is_full = std::any_of(pools.begin(), pools.end(), [&](const Json& pool) {
+    const Json& id = member(pool, "pool_id");
+    return (id == client.pool().get_id() || id == client.pool(disk::Pool::data).get_id()) &&
+           has_flag(pool, "full");
+  });
+  const Result<disk::Usage> figures = ask_figures(client);
+  if (!is_full) return figures;
+  return disk::Usage{.total = figures ? figures->total : 0, .available = 0};
 }
 
 Status add_to_blocklist(CephClient& client, const std::string& address) {

@@ -1,5 +1,6 @@
 #include "virtual_disk/store/rados/operations.h"
 
+#include <algorithm>
 #include <set>
 #include <utility>
 #include <variant>
@@ -99,10 +100,21 @@ librados::ObjectWriteOperation operation_for(const ObjectChange& change, LentBuf
   return operation;
 }
 
+// Ceph's check of a full pool counts only bytes and objects, and no keys (prepare_transaction() in
+// its PrimaryLogPG.cc).
+bool needs_force(const ObjectChange& change) {
+  const auto may_extend = [](const ObjectChange::Step& step) {
+    return std::holds_alternative<ObjectChange::Write>(step) ||
+           std::holds_alternative<ObjectChange::Truncate>(step);
+  };
+  return change.even_if_full && (change.existence != ObjectChange::Existence::present ||
+                                 std::ranges::any_of(change.steps, may_extend));
+}
+
 int flags_for(const ObjectChange& change) {
   int flags = 0;
   if (change.checks_context) flags |= librados::OPERATION_ORDERSNAP;
-  if (change.even_if_full) flags |= librados::OPERATION_FULL_FORCE;
+  if (needs_force(change)) flags |= librados::OPERATION_FULL_FORCE;
   return flags;
 }
 

@@ -32,6 +32,9 @@ class ReadAnswers {
 
 librados::ObjectWriteOperation operation_for(const disk::ObjectChange& change,
                                              LentBuffers& buffers);
+// Whether the change must work on a full pool, and Ceph could refuse it there. It must then be
+// submitted through CephClient::pool_for_forcing().
+bool needs_force(const disk::ObjectChange& change);
 // The librados::OPERATION_* flags with which that operation must be submitted.
 int flags_for(const disk::ObjectChange& change);
 

@@ -340,17 +340,20 @@ class RadosStore final : public disk::ObjectStore {
   }
 
   Future<int> send(const ObjectName& object, const disk::ObjectChange& change) {
-    return link_.submit(object, client_, [&](librados::AioCompletion* completion) {
+    const bool is_forced = needs_force(change);
+    librados::IoCtx& pool =
+        is_forced ? client_->pool_for_forcing(object.pool) : client_->pool(object.pool);
+    const auto start = [&](librados::AioCompletion* completion) {
       librados::ObjectWriteOperation operation = operation_for(change, client_->lent_buffers());
       std::vector<librados::snap_t> snapshots;
       for (const PoolSnapshot id : change.context.snapshots) {
         snapshots.push_back(static_cast<librados::snap_t>(id));
       }
-      return client_->pool(object.pool)
-          .aio_operate(object.name, completion, &operation,
-                       static_cast<librados::snap_t>(change.context.sequence), snapshots,
-                       flags_for(change), nullptr);
-    });
+      return pool.aio_operate(object.name, completion, &operation,
+                              static_cast<librados::snap_t>(change.context.sequence), snapshots,
+                              flags_for(change), nullptr);
+    };
+    return link_.submit(object, client_, start, is_forced);
   }
 
   // Lets the link's current instance make changes, once those of the former one cannot land.
