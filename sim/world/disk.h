@@ -119,8 +119,8 @@ class SimDisk {
   void flip(Address at, std::byte bits);  // likewise, by inverting these bits of one byte
   // Makes the block unreadable, as on a host with checksums. The snapshots that share the block
   // cannot read it either. A write of the whole block makes it readable again on the live disk. A
-  // write of a part of it fails, unless the block is in a log and the write covers the block's
-  // beginning, because a directory store replaces such a page.
+  // write or a discard of a part of it fails, unless the block is in a log and the write covers the
+  // block's beginning, because a directory store replaces such a page.
   void decay(Address in_block);
   const DiskImage& image() const { return current_; }
   void set_image(DiskImage image);  // Replaces all blocks durably; registers and leases stay.

@@ -81,6 +81,8 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     Operation<Status> operation(*this);
     operation.may_end([lease, from, length](SimDisk& disk, std::uint64_t number) -> Status {
       TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::discard));
+      const bool has_end = length <= disk::segment_limit - from.offset;
+      TRY_STATUS(disk.check_partial_blocks(from, has_end ? length : -from.offset % block_size));
       return disk.admission(number, lease, from, length, std::nullopt);
     });
     operation.then([lease, from, length](SimDisk& disk) {

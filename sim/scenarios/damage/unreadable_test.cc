@@ -3,6 +3,7 @@
 // fail. A backup has all the rest. Removing those files, and a repair, give a clean store.
 #include "virtual_disk/disk/unreadable.h"
 
+#include <fcntl.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -11,6 +12,7 @@
 #include "schema/format/log_record.h"
 #include "sim/backup/lone_store.h"
 #include "sim/scenarios/damage/test_damaged_store.h"
+#include "sim/scenarios/test_write_file.h"
 #include "sim/world/by_tier.h"
 
 namespace plumeria::sim::unreadable_test {
@@ -355,6 +357,132 @@ TEST_F(UnreadableBackupTest, AForcedStreamWithALossIsNoBaseForTheNext) {
   EXPECT_EQ(next_complaint, "");
   EXPECT_FALSE(copy_.receive(next));
 }
+
+// A file whose last page is partly used, and has a bad one: that one, or the one before it. The
+// parameters are its count of whole pages, whether the last is the bad one, and whether a snapshot
+// has the file.
+class BadPageTest : public testing::TestWithParam<std::tuple<std::size_t, bool, bool>> {
+ protected:
+  static constexpr std::size_t page = format::block_size;
+
+  BadPageTest() {
+    for (std::size_t at = 0; at < content_.size(); ++at) content_[at] = std::byte(1 + at / page);
+    cluster_.start();
+    EXPECT_TRUE(run(write_file(&kernel(), "file", content_)));
+    if (std::get<2>(GetParam())) run(cluster_.mount(0).create_snapshot("old")).value();
+    EXPECT_TRUE(cluster_.stop_mount(0));
+    const Bytes mark(content_.begin() + bad_, content_.begin() + bad_ + 100);
+    for (const disk::Segment segment : cluster_.disk().segments()) {
+      if (!format::holds_file_data(raw(segment))) continue;
+      for (const std::uint64_t block : cluster_.disk().blocks(segment)) {
+        const disk::Address at{segment, block * page};
+        if (cluster_.disk().peek(at, mark.size()) == mark) cluster_.disk().decay(at);
+      }
+    }
+    cluster_.start();
+    file_ = run(kernel().open("file", {.writable = true, .write_only = true}, 0)).value();
+    EXPECT_FALSE(read(bad_, 1));
+  }
+
+  Kernel& kernel() { return cluster_.kernel(0); }
+  template <class T>
+  T run(Task<T> task) {
+    return cluster_.run(0, std::move(task));
+  }
+  Result<Bytes> read(std::size_t offset, std::size_t length) {
+    const Descriptor file = run(kernel().open("file", {}, 0)).value();
+    Result<Bytes> bytes = run(kernel().pread(file, offset, static_cast<std::uint32_t>(length)));
+    EXPECT_TRUE(run(kernel().close(file)));
+    return bytes;
+  }
+  void write(std::size_t from, std::size_t end) {
+    content_.resize(std::max(content_.size(), end));
+    std::fill(content_.begin() + from, content_.begin() + end, std::byte{0xff});
+    EXPECT_EQ(error_of(run(kernel().pwrite(file_, from, Bytes(end - from, std::byte{0xff})))), "");
+  }
+  void truncate(std::size_t size) {
+    content_.resize(size);
+    EXPECT_EQ(error_of(run(kernel().ftruncate(file_, size))), "");
+  }
+  // Also checks that nothing of the old contents is left behind the end.
+  void expect_whole(bool data_only = false) {
+    EXPECT_EQ(error_of(run(kernel().fsync(file_, data_only))), "");
+    truncate(content_.size() + page);
+    EXPECT_TRUE(run(kernel().close(file_)));
+    EXPECT_TRUE(cluster_.stop_mount(0));
+    EXPECT_THAT(cluster_.check(), IsEmpty());
+    cluster_.start();
+    EXPECT_TRUE(read(0, content_.size() + 1) == content_);
+  }
+
+  const MutedLog muted_;
+  const std::size_t size_ = std::get<0>(GetParam()) * page + 3000;
+  const std::size_t bad_ = (std::get<0>(GetParam()) - (std::get<1>(GetParam()) ? 0 : 1)) * page;
+  Bytes content_ = Bytes(size_);
+  Cluster cluster_{{.mounts = 1}};
+  Descriptor file_{};
+};
+
+TEST_P(BadPageTest, ALongerCopyReplacesIt) {
+  write(0, size_ + 3 * page);
+  expect_whole();
+}
+
+TEST_P(BadPageTest, ACopyThatIsLongerByAByteReplacesIt) {
+  write(bad_, size_ + 1);
+  expect_whole();
+}
+
+TEST_P(BadPageTest, ACopyOfTheSameSizeReplacesIt) {
+  write(0, size_);
+  expect_whole();
+}
+
+TEST_P(BadPageTest, SoDoesOneThatSyncsOnlyItsData) {
+  write(bad_, size_);
+  expect_whole(/*data_only=*/true);
+}
+
+// A small block is read before a part of it is changed, so only one write can replace it.
+class BadLargePageTest : public BadPageTest {};
+
+TEST_P(BadLargePageTest, SmallWritesReplaceIt) {
+  for (std::size_t at = bad_; at < size_ + page; at += 700) write(at, at + 700);
+  expect_whole();
+}
+
+TEST_P(BadPageTest, ATruncationCutsItOff) {
+  truncate(bad_);
+  expect_whole();
+}
+
+TEST_P(BadLargePageTest, ATruncationIntoItLeavesItToBeReplaced) {
+  truncate(bad_ + 100);
+  EXPECT_EQ(error_of(run(kernel().fsync(file_))), "");
+  EXPECT_FALSE(read(bad_, 1));
+  write(bad_, bad_ + 100);
+  expect_whole();
+}
+
+TEST_P(BadPageTest, AHoleReplacesIt) {
+  const std::size_t end = std::min(bad_ + page, size_);
+  constexpr std::uint32_t punch = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
+  EXPECT_EQ(error_of(run(kernel().fallocate(file_, bad_, end - bad_, punch))), "");
+  std::fill(content_.begin() + bad_, content_.begin() + end, std::byte{0});
+  expect_whole();
+}
+
+TEST_P(BadPageTest, AWriteThatLeavesAByteOfItDoesNotHideTheDamage) {
+  const bool is_written = run(kernel().pwrite(file_, bad_ + 1, Bytes(2 * page))).has_value();
+  EXPECT_FALSE(is_written && run(kernel().fsync(file_)));
+  EXPECT_FALSE(read(bad_, 1));
+}
+
+INSTANTIATE_TEST_SUITE_P(InLargeFiles, BadLargePageTest,
+                         testing::Combine(testing::Values(40), testing::Bool(), testing::Bool()));
+INSTANTIATE_TEST_SUITE_P(InSmallAndLargeFiles, BadPageTest,
+                         testing::Combine(testing::Values(2, 40), testing::Bool(),
+                                          testing::Bool()));
 
 }  // namespace
 }  // namespace plumeria::sim::unreadable_test

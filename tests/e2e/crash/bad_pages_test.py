@@ -37,16 +37,17 @@ class BadPages(harness.Case):
         self.files[name] = os.urandom(size)
         write_synced(self.mount / name, self.files[name])
 
-    def decay(self, page):
-        """Changes a bit in each page of the device that has this content. Needs no mount."""
+    def decay(self, *pages):
+        """Changes a bit in each page of the device that begins like one of these, which are of one
+        length. Needs no mount."""
         run("umount", self.host)
+        changed = set()
         with open(self.image, "r+b") as file, mmap.mmap(file.fileno(), 0) as device:
-            at, changed = -1, 0
-            while (at := device.find(page, at + 1)) >= 0:
-                if at % PAGE == 0:
+            for at in range(0, len(device), PAGE):
+                if (start := device[at:at + len(pages[0])]) in pages:
                     device[at] ^= 1
-                    changed += 1
-        self.assertGreater(changed, 0)
+                    changed.add(start)
+        self.assertEqual(changed, set(pages))
         run("mount", "-o", "loop", self.image, self.host)
 
     def decay_in(self, name, offset):
@@ -190,6 +191,62 @@ class BadPages(harness.Case):
         os.fsync(file)
         self.files["large"] = self.files["large"][:298 * PAGE + 5]
         self.assert_has_files(self.mount.path)
+
+    def check_pages_are_replaced(self, has_snapshot):
+        def overwrite(file, old, start, end, step=None):
+            new = os.urandom(end - start)
+            for at in range(0, len(new), step or len(new)):
+                os.pwrite(file, new[at:at + (step or len(new))], start + at)
+            return old[:start] + new + old[end:]
+
+        def cut(file, old, size):
+            os.ftruncate(file, size)
+            os.fsync(file)
+            return old[:size]
+
+        def punch(file, old, start):
+            length = min(PAGE, len(old) - start)
+            run("fallocate", "--punch-hole", "-o", start, "-l", length,
+                f"/proc/{os.getpid()}/fd/{file}")
+            return old[:start] + bytes(length) + old[start + length:]
+
+        ways = {
+            "longer": lambda file, old, bad: overwrite(file, old, 0, len(old) + 5 * PAGE),
+            "same": lambda file, old, bad: overwrite(file, old, 0, len(old)),
+            "bits": lambda file, old, bad: overwrite(file, old, bad, len(old) + 50, step=700),
+            "cut": cut,
+            "into": lambda file, old, bad: overwrite(file, cut(file, old, bad + 9), bad, bad + 9),
+            "hole": punch}
+        # A small block is read before a part of it is changed, so only one write can replace it.
+        cases = {f"{way}-{pages}-{bad}": (way, pages, bad)
+                 for way in ways for pages in ((70,) if way in ("bits", "into") else (2, 70))
+                 for bad in (pages - 1, pages)}
+        for name, (_, pages, _) in cases.items():
+            self.write(name, (pages + 1) * PAGE)
+            with open(self.mount / name, "r+b") as file:  # The host's file stays longer.
+                self.files[name] = cut(file.fileno(), self.files[name], pages * PAGE + 3000)
+        self.mount.umount()
+        if has_snapshot:
+            run(PLUMERIA, "snapshot", "create", self.store, "old")
+        self.decay(*(self.files[name][bad * PAGE:][:100] for name, (_, _, bad) in cases.items()))
+
+        self.mount = self.world.mount(self.store, "m")
+        self.assert_has_files(self.mount.path, *cases)
+        for name, (way, _, bad) in cases.items():
+            with self.subTest(name), open(self.mount / name, "r+b", buffering=0) as file:
+                self.files[name] = ways[way](file.fileno(), self.files[name], bad * PAGE)
+                os.fdatasync(file)
+        self.mount.umount()
+        self.mount = self.world.mount(self.store, "m")
+        self.assert_has_files(self.mount.path)
+        if has_snapshot:
+            self.assert_has_files(self.mount / ".snapshots/old", *cases)
+
+    def test_a_page_is_overwritten_cut_off_or_punched(self):
+        self.check_pages_are_replaced(has_snapshot=False)
+
+    def test_a_page_is_overwritten_cut_off_or_punched_under_a_snapshot(self):
+        self.check_pages_are_replaced(has_snapshot=True)
 
     def test_a_repair_gives_up_an_inode(self):
         for name in ("before", "victim", "after"):

@@ -155,6 +155,20 @@ std::uint64_t unlogged_growth(const InodeView& view, const File& file) {
   return std::min(size - view.size(), file.data().bytes() + file.changes().early_bytes);
 }
 
+// A host cannot change a part of a page that it cannot read, but it can replace the whole page.
+bool may_be_unreadable(const Status& changed) {
+  return !changed && changed.error().code == Errc::io;
+}
+
+// Whether the file ends inside a page, and no byte of it there is needed from the disk any more:
+// each is dirty, or in `written`.
+bool replaces_last_page(const File& file, std::uint64_t size, disk::Extent written = {}) {
+  const std::uint64_t page = page_down(size);
+  const bool reaches_end = written.offset + written.length >= size;
+  const std::uint64_t rest_end = reaches_end ? std::min(written.offset, size) : size;
+  return page < size && (rest_end <= page || file.data().covers(page, rest_end));
+}
+
 // What every record of a commit does to the inode, wherever the data are.
 void show_changes(MutableByteView inode, const File& file) {
   InodeEditor editor(inode);
@@ -178,7 +192,8 @@ Task<Status> DataWriter::write(File& file, BlockRef block, std::uint64_t offset,
     CO_TRY_STATUS(co_await expectations_.check_write(block, offset, offset + data.size()));
   }
   const bool grows = offset + data.size() > FileView(block.bytes(), file).size();
-  if (grows) CO_TRY_STATUS(co_await clear_tail(file, block));
+  const disk::Extent written{offset, data.size()};
+  if (grows) CO_TRY_STATUS(co_await clear_tail(file, block, written));
   expectations_.note_write(block, offset, data.size());
   file.write(InodeView(block.bytes()), offset, std::move(data));
   data_cache_.trim();
@@ -270,7 +285,7 @@ Task<Status> DataWriter::make_end_durable(BlockRef block) {
   co_return Status();
 }
 
-Task<Status> DataWriter::clear_tail(File& file, BlockRef block) {
+Task<Status> DataWriter::clear_tail(File& file, BlockRef block, disk::Extent written) {
   if (files_.has_clean_tail(file.inode()) || planted(Fault::stale_end_ignored)) {
     co_return Status();
   }
@@ -279,10 +294,13 @@ Task<Status> DataWriter::clear_tail(File& file, BlockRef block) {
   const bool in_small_block = size % block_size != 0 && map.small(size) != 0;
   if (in_small_block || map.segment() != 0) CO_TRY_STATUS(co_await make_end_durable(block));
   if (map.segment() != 0) {
-    const disk::Address behind{disk::Segment{map.segment()}, size};
     rarely<"fs: the tail of a segment is cleared">();
-    file.begin_unflushed_write();
-    CO_TRY_STATUS(co_await disk_.discard(behind, ~std::uint64_t{0} - size, lease_.number()));
+    Status cleared = co_await discard_from(file, block, size);
+    if (may_be_unreadable(cleared) && replaces_last_page(file, size, written)) {
+      cleared = co_await discard_from(file, block, page_up(size));
+      if (cleared) file.zero(size, page_up(size));
+    }
+    CO_TRY_STATUS(cleared);
   }
   if (in_small_block) {
     rarely<"fs: the tail of a small block is cleared">();
@@ -292,9 +310,31 @@ Task<Status> DataWriter::clear_tail(File& file, BlockRef block) {
   co_return Status();
 }
 
+Task<Status> DataWriter::discard_from(File& file, const BlockRef& block, std::uint64_t offset) {
+  const disk::Address from{disk::Segment{FileView(block.bytes(), file).segment()}, offset};
+  file.begin_unflushed_write();
+  return disk_.discard(from, ~std::uint64_t{0} - offset, lease_.number());
+}
+
+Task<Status> DataWriter::free_tail(File& file, BlockRef block) {
+  const Status cleared = co_await clear_tail(file, block);
+  const std::uint64_t size = FileView(block.bytes(), file).size();
+  if (!may_be_unreadable(cleared) || size == page_up(size)) co_return cleared;
+  CO_TRY_STATUS(co_await make_end_durable(block));
+  co_return co_await discard_from(file, block, page_up(size));
+}
+
+Task<bool> DataWriter::pad_last_page(File& file, BlockRef block) {
+  const std::uint64_t size = FileView(block.bytes(), file).size();
+  if (!replaces_last_page(file, size) || file.data().covers(size, page_up(size))) co_return false;
+  const Status is_durable = co_await make_end_durable(block);
+  if (is_durable) file.zero(size, page_up(size));
+  co_return is_durable.has_value();
+}
+
 Task<Status> DataWriter::give_back_tail(File& file, BlockRef block) {
   if (file.take_cut_tail() && FileView(block.bytes(), file).segment() != 0) {
-    const Status cleared = co_await clear_tail(file, block);
+    const Status cleared = co_await free_tail(file, block);
     // Mark the tail as still to be freed, so that the next commit tries again.
     if (!cleared) file.end_preallocation(InodeView(block.bytes()));
     CO_TRY_STATUS(cleared);
@@ -420,13 +460,18 @@ Task<Result<bool>> DataWriter::write_placed_data(InodeNumber inode) {
   // or if a sync of the log flushes anyway.
   const bool has_readers = file->take_was_read();
   const bool flushes = is_write_through || (disk_is_remote_ && !has_readers && !syncs_log);
+  Status written;
   if (flushes && !sent.empty() && disk::fits_in_batch(batch.writes)) {
-    CO_TRY_STATUS(co_await disk::write_batch(disk_, std::move(batch), lease_.number()));
+    const auto done = co_await disk::write_batch(disk_, std::move(batch), lease_.number());
+    if (!done) written = fail(done.error());
   } else {
-    CO_TRY_STATUS(co_await disk::write_all(world_.executor, disk_, std::move(batch.writes),
-                                           lease_.number(), disk::Durability::retain));
-    unflushed_overwrites_.note(inode, log_.end(), log_.durable());
+    written = co_await disk::write_all(world_.executor, disk_, std::move(batch.writes),
+                                       lease_.number(), disk::Durability::retain);
+    if (written) unflushed_overwrites_.note(inode, log_.end(), log_.durable());
   }
+  // The commit that follows can pad that page.
+  if (may_be_unreadable(written) && replaces_last_page(*file, map.size())) co_return false;
+  CO_TRY_STATUS(written);
   went_out(*file, block, sent);
   co_return true;
 }
@@ -516,6 +561,10 @@ Task<Status> DataWriter::write_out(InodeNumber inode, Waiter waiter) {
     // them. If they cannot be retired now, they are later, like all logged data.
     (void)co_await logged_data_.retire(LoggedData::small_blocks);
     written = co_await write_to_places(*file, block, waiter, /*may_undo=*/false);
+  }
+  if (may_be_unreadable(written)) {
+    const bool is_padded = co_await pad_last_page(*file, block);
+    if (is_padded) written = co_await write_to_places(*file, block, waiter, /*may_undo=*/false);
   }
   if (written || written.error().code != Errc::no_space || !logged_data_.holds_any())
     co_return written;

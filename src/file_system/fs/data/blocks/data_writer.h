@@ -130,8 +130,12 @@ class DataWriter : private DataWriterUses {
   // undo the truncation that set this end after those bytes are gone.
   Task<Status> make_end_durable(BlockRef block);
   // To be called before the file grows. Zeroes what lies past its end; the zeros become durable
-  // before the record that shows them (docs/design/log.md, "The tail").
-  Task<Status> clear_tail(File& file, BlockRef block);
+  // before the record that shows them (docs/design/log.md, "The tail"). It fails on an unreadable
+  // last page, unless that is replaced by the dirty data and by `written`, which the caller adds.
+  Task<Status> clear_tail(File& file, BlockRef block, disk::Extent written = {});
+  // Like clear_tail(), for a caller that only wants the space. It leaves an unreadable last page as
+  // it is. Requires: the file has a segment.
+  Task<Status> free_tail(File& file, BlockRef block);
   // Frees the space that a truncation has cut off the file's segment, if any.
   Task<Status> give_back_tail(File& file, BlockRef block);
   // Puts the file's tail, which is the space beyond the size in its inode, on the orphan list if
@@ -147,6 +151,10 @@ class DataWriter : private DataWriterUses {
   struct Undo;
   struct Plan;
   Task<Status> log_tail(InodeNumber inode);
+  Task<Status> discard_from(File& file, const BlockRef& block, std::uint64_t offset);
+  // If all that the file has of its last page is dirty, adds zeros up to the end of that page, so
+  // that a write replaces it whole. Returns whether it has added any.
+  Task<bool> pad_last_page(File& file, BlockRef block);
 
   std::optional<std::uint64_t> known_space(const File& file, const BlockRef& block,
                                            std::uint64_t size) const;

@@ -86,7 +86,7 @@ Task<Status> Extents::resize(BlockRef block, std::uint64_t size) {
     // Space preallocated past the end is freed, as on Linux's own file systems.
     files_.forget_tail(file->inode());
     file->begin_space_change();
-    CO_TRY_STATUS(co_await writer_.clear_tail(*file, block));
+    CO_TRY_STATUS(co_await writer_.free_tail(*file, block));
     co_await ask_for_space(*file, map.segment());
   }
   co_return Status();
