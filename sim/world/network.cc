@@ -111,7 +111,7 @@ void SimNetwork::establish(SimTransport& client, net::PeerId peer, SimTransport&
     Node* node = connection.at(end).node;
     const std::uint64_t life = connection.at(end).life;
     const net::PeerId called = connection.at(end).peer;
-    node->deliver(life, [this, node, life, called, number] {
+    node->deliver_from_network(life, [this, node, life, called, number] {
       if (SimTransport* transport = transport_of(*node, life)) {
         transport->now_connected(called, number);
       }
@@ -187,9 +187,10 @@ void SimNetwork::arrive(std::uint64_t number, End to, Message message) {
   if (!side.up) return;
   ++count_.delivered;
   simulation_.mix(checksum(message.bytes.view(), raw(message.channel)));
-  side.node->deliver(side.life, [this, number, to, message = std::move(message)]() mutable {
-    hand_over(number, to, std::move(message));
-  });
+  side.node->deliver_from_network(side.life,
+                                  [this, number, to, message = std::move(message)]() mutable {
+                                    hand_over(number, to, std::move(message));
+                                  });
 }
 
 void garble(MutableByteView bytes, RandomStream& random) {
@@ -262,7 +263,7 @@ void SimNetwork::notice(std::uint64_t number, End end) {
     Node* node = side.node;
     const std::uint64_t life = side.life;
     const net::PeerId peer = side.peer;
-    node->deliver(life, [this, node, life, peer, number, end] {
+    node->deliver_from_network(life, [this, node, life, peer, number, end] {
       // What arrived before is handled by now; nothing is any more.
       const auto still = connections_.find(number);
       if (still != connections_.end()) {

@@ -101,6 +101,7 @@ WallTime Node::NodeClock::wall() const {
 }
 
 void Node::NodeExecutor::post(Callback callback) {
+  node_.draw_long_queue();
   node_.enqueue(Ready{std::move(callback), nullptr});
 }
 void Node::NodeExecutor::resume(std::coroutine_handle<> coroutine) {
@@ -138,7 +139,7 @@ Callback Node::take(TimerId timer) {
 
 // The timer stays cancellable until it really runs: its turn in the queue looks it up again.
 void Node::timer_due(TimerId timer) {
-  if (is_set(timer)) enqueue(Ready{.timer = timer});
+  if (is_set(timer)) enqueue_overtaking(Ready{.timer = timer});
 }
 
 void Node::deliver(std::uint64_t life, Callback callback) {
@@ -151,17 +152,41 @@ void Node::enqueue(Ready&& ready) {
   schedule_wake();
 }
 
+void Node::deliver_from_network(std::uint64_t life, Callback callback) {
+  if (life == life_) enqueue_overtaking(Ready{std::move(callback), nullptr});
+}
+
+void Node::enqueue_overtaking(Ready&& ready) {
+  if (!alive_) return;
+  (has_long_queue() || !overtaking_.empty() ? overtaking_ : ready_).push_back(std::move(ready));
+  schedule_wake();
+}
+
+// A long queue begins only at an empty one, which has no earlier event of the network in it.
+void Node::draw_long_queue() {
+  const Duration longest = simulation_.options_.long_queue_max, now = simulation_.now();
+  if (longest == Duration() || now < next_long_queue_ || !ready_.empty()) return;
+  long_queue_until_ = now + cost_.between(Duration(), longest);
+  next_long_queue_ = long_queue_until_ + cost_.between(Duration(), 40 * longest);
+  simulation_.trace(name_, "has a long queue");
+  simulation_.at(long_queue_until_, [this] { schedule_wake(); });
+}
+
+bool Node::has_long_queue() const { return simulation_.now() < long_queue_until_; }
+
 void Node::schedule_wake() {
-  if (wake_scheduled_ || paused_ || ready_.empty()) return;
+  if (wake_scheduled_ || paused_) return;
+  if (overtaking_.empty() && (ready_.empty() || has_long_queue())) return;
   wake_scheduled_ = true;
   simulation_.schedule(std::max(simulation_.now(), busy_until_), this, 0);
 }
 
 void Node::wake() {
   wake_scheduled_ = false;
-  if (!alive_ || paused_ || ready_.empty()) return;
-  Ready ready = std::move(ready_.front());
-  ready_.pop_front();
+  std::deque<Ready>& queue = has_long_queue() || !overtaking_.empty() ? overtaking_ : ready_;
+  if (!alive_ || paused_ || queue.empty()) return;
+  Ready ready = std::move(queue.front());
+  queue.pop_front();
   simulation_.mix(index_);
   const auto cost_max = simulation_.options_.callback_cost_max;
   busy_until_ = simulation_.now() + cost_.between(Duration{0}, cost_max);
@@ -197,7 +222,7 @@ void Node::crash() {
   alive_ = false;
   paused_ = false;
   // Destroyed only after the queue is empty: a callback's destructor may post (which does nothing).
-  std::deque<Ready> dropped = std::exchange(ready_, {});
+  const std::array dropped{std::exchange(ready_, {}), std::exchange(overtaking_, {})};
   auto timers = std::exchange(timers_, {});
   free_timers_.clear();
   for (auto& hook : crash_hooks_) hook();

@@ -2,7 +2,9 @@
 //
 // A Node is one machine with one process. It has an executor, a clock with its own speed and
 // offset, and a random stream. Its callbacks run one at a time in the order in which they were
-// posted. Each takes some virtual time, so time advances even in a loop of yields.
+// posted. Each takes some virtual time, so time advances even in a loop of yields. With
+// `long_queue_max` a node now and then has a *long queue*, as a busy daemon has: what it has posted
+// waits, while its timers and its network go on.
 //
 // Invariant  The seed determines everything in a run. There is one queue of events, ordered by
 //            virtual time and then by the order of scheduling. Each purpose has its own random
@@ -100,6 +102,8 @@ class Node {
 
   // From outside: runs `callback` on the node, unless life `life` is over by then.
   void deliver(std::uint64_t life, Callback callback);
+  // Like deliver(), for an event of the network. Those keep their order, but overtake a long queue.
+  void deliver_from_network(std::uint64_t life, Callback callback);
   // Makes the running callback take this much longer. Requires: it has posted nothing yet.
   void spend(Duration work) { busy_until_ += work; }
 
@@ -139,6 +143,9 @@ class Node {
   Node(Simulation& simulation, std::string name, std::uint64_t index, Skew skew,
        std::uint64_t seed);
   void enqueue(Ready&& ready);
+  void enqueue_overtaking(Ready&& ready);
+  void draw_long_queue();
+  bool has_long_queue() const;
   void schedule_wake();
   void wake();
   void timer_due(TimerId timer);
@@ -155,7 +162,8 @@ class Node {
   NodeExecutor executor_{*this};
   RandomStream random_;
   RandomStream cost_;
-  std::deque<Ready> ready_;
+  std::deque<Ready> ready_, overtaking_;
+  Duration long_queue_until_{}, next_long_queue_{};
   std::vector<Timer> timers_;
   std::vector<std::size_t> free_timers_;
   std::uint64_t last_timer_ = 0;
@@ -173,6 +181,7 @@ struct SimulationOptions {
   std::int64_t drift_ppm_max = 4000;         // of any node, either way
   Duration wall_offset_max = 3600s;          // of any node, either way
   Duration callback_cost_max = 1us;          // virtual time that one callback takes
+  Duration long_queue_max{};                 // how long a long queue lasts; 0: there are none
   std::uint64_t event_budget = 500'000'000;  // more events than this are an endless loop
 };
 

@@ -44,6 +44,22 @@ TEST(SimulationTest, RunsATaskInVirtualTime) {
   EXPECT_LT(simulation.now(), 101s);
 }
 
+TEST(SimulationTest, TimersAndTheNetworkOvertakeALongQueueInTheirOrder) {
+  Simulation simulation({.long_queue_max = 1h});
+  Node& node = simulation.add_node("a", Skew{});
+  const World world = node.world();
+  std::vector<std::string> notes;
+  for (const char* name : {"posted 1", "posted 2"}) {
+    world.executor.post([&notes, name] { notes.emplace_back(name); });
+  }
+  for (const char* name : {"message 1", "message 2"}) {
+    node.deliver_from_network(node.life(), [&notes, name] { notes.emplace_back(name); });
+  }
+  world.executor.at(world.clock.now() + 1ms, [&] { notes.emplace_back("timer"); });
+  simulation.run_for(2h);
+  EXPECT_THAT(notes, ElementsAre("message 1", "message 2", "timer", "posted 1", "posted 2"));
+}
+
 TEST(SimulationTest, TheSameSeedGivesTheSameTrace) {
   const auto run = [](std::uint64_t seed) {
     Simulation simulation(seed);

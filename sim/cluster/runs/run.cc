@@ -54,6 +54,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.pool.has_data_pool = options.seed % 3 == 0;
   // So few that mounts reserve each one when they accept a write, but more than a run needs.
   if (options.seed % 7 == 6) cluster.disk.host_inodes = 50'000;
+  if (options.seed % 4 == 1) cluster.simulation.long_queue_max = cluster.lease / 20;
   cluster.kernel.reads_changing_directly = options.seed % 5 >= 3;
   cluster.kernel.direct_may_map = options.embedded || random.with_probability(2, 3);
   if (options.seed % 2 == 0)

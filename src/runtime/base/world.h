@@ -35,8 +35,8 @@ class Random {
 enum class TimerId : std::uint64_t { none = 0 };
 using Callback = absl::AnyInvocable<void()>;
 
-// Runs callbacks and resumes coroutines, one at a time, in the order they were posted. Each mount
-// has one executor.
+// Runs callbacks and resumes coroutines, one at a time, in the order they were posted. Timers and
+// the network's handlers may overtake what has been posted. Each mount has one executor.
 class Executor {
  public:
   virtual ~Executor() = default;

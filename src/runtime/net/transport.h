@@ -55,6 +55,7 @@ class Transport {
   // separately, it is in `payload`. Otherwise `payload` is empty, and `head` is the whole message.
   using SplitHandler = absl::AnyInvocable<void(PeerId from, ByteView head, Bytes payload)>;
   // If `connected` is false, unanswered messages may be lost. If true, a new connection is up.
+  // A peer's events arrive in order: true, that connection's messages, false, and then the next true.
   using ConnectionHandler = absl::AnyInvocable<void(PeerId peer, bool connected)>;
   // `why` names the client and both versions.
   using IncompatibleHandler = absl::AnyInvocable<void(const std::string& why)>;

@@ -91,6 +91,7 @@ struct AsioTransport::State final : public ConnectionOwner,
     std::shared_ptr<Connection> connection;  // null while there is none
     std::uint64_t attempts = 0;  // counts attempts to connect; identifies the current one
     Duration retry{};
+    bool is_reported_up = false;  // to the connection handlers
     std::string last_error;
     std::string last_end;  // the message about the end of its previous connection
     TimePoint last_end_at{};
@@ -585,18 +586,26 @@ void AsioTransport::State::ended(Connection& connection, const Error& reason) {
     pending.remove(id);
     peers.erase(id);
     --accepted_count;
-  } else {
+  } else if (!connection.is_established()) {
     retry_later(id);
   }
   if (!connection.is_established()) return;
   // Report it in a later event: the caller of disconnect() does not expect its own handlers to run.
+  // The next attempt begins only then. Timers and sockets overtake a long queue, so the news of the
+  // next connection could otherwise arrive before the news of this end.
   executor.post([weak = weak_from_this(), id] {
-    if (const auto state = weak.lock()) state->report(id, false);
+    const auto state = weak.lock();
+    if (!state) return;
+    if (state->peers.contains(id)) state->retry_later(id);
+    state->report(id, false);
   });
 }
 
 void AsioTransport::State::report(PeerId peer, bool connected) {
   const auto self = shared_from_this();  // A handler may end the transport.
+  if (const auto found = peers.find(peer); found != peers.end()) {
+    CHECK(std::exchange(found->second.is_reported_up, connected) != connected);
+  }
   for (std::size_t channel = 0; channel < net::channels; ++channel) {
     const auto handler = connection_handlers.at(channel);
     if (handler && *handler) (*handler)(peer, connected);

@@ -203,6 +203,16 @@ TEST_P(AsioTransportTest, EitherSideMayDisconnect) {
   EXPECT_EQ(client.seen, (std::vector<std::string>{"+", "-", "+", "-", "+"}));
 }
 
+TEST_P(AsioTransportTest, TheEndOfAConnectionIsReportedBeforeTheNextOneBehindALongQueue) {
+  Node server(executor), client(executor);
+  const PeerId peer = client.transport->connect(*server.transport->listen(wanted_address()));
+  until([&] { return client.seen.size() == 1; });
+  for (int i = 0; i < 20'000; ++i) executor.post([] { ::usleep(1); });
+  client.transport->disconnect(peer, "test");
+  until([&] { return client.seen.size() == 3; });
+  EXPECT_EQ(client.seen, (std::vector<std::string>{"+", "-", "+"}));
+}
+
 TEST_P(AsioTransportTest, APeerOfAnotherVersionIsRefusedAndBothVersionsAreNamed) {
   Node server(executor);
   Node client(executor, {.protocol_version = 99, .retry_min = 1ms, .retry_max = 20ms});
