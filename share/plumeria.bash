@@ -4,23 +4,24 @@
 _plumeria_options() {
   local daemon="--foreground -f --log --pid-file --nice"
   local ceph="--ceph-conf --ceph-user --ceph-keyring --timeout"
+  local trust="--tls --server-user"
   case $1 in
     "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
       "top dashboard evict coordinator fsck logdump bench scrub discover upgrade version help" \
       "quota --version" ;;
     mkfs) echo "--label --log-size --inode-size --lease --data-pool --json $ceph" ;;
     discover) echo "--json --timeout" ;;
-    upgrade) echo "--tls --json $ceph" ;;
+    upgrade) echo "$trust --json $ceph" ;;
     destroy) echo "--yes -y $ceph" ;;
-    mount) echo "--tls -o --fake --cache-size --no-transfer --coordinator-listen --metrics" \
+    mount) echo "$trust -o --fake --cache-size --no-transfer --coordinator-listen --metrics" \
       "--take-over $ceph $daemon" ;;
-    dashboard) echo "--tls --listen --json $ceph $daemon" ;;
+    dashboard) echo "$trust --listen --json $ceph $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --no-announce --listen --lease --revoke-deadline --metrics" \
       "--silence-limit $daemon" ;;
-    lockd) echo "--tls --insecure --store --listen --address --revoke-deadline --metrics" \
+    lockd) echo "$trust --insecure --store --listen --address --revoke-deadline --metrics" \
       "--silence-limit $ceph $daemon" ;;
-    snapshot) echo "--tls" ;;
+    snapshot) echo "$trust" ;;
     cert | coordinator | quota | sync) ;;
     "quota set") echo "--bytes --inodes --detach --json" ;;
     "quota show" | "quota list" | "quota remove") echo "--json" ;;
@@ -28,25 +29,25 @@ _plumeria_options() {
     "cert init") echo "--days" ;;
     "cert issue") echo "--rights --name --days --json $ceph" ;;
     "cert renew") echo "--days --json $ceph" ;;
-    "cert list") echo "--store --tls --json" ;;
-    "cert revoke") echo "--authority --tls --json $ceph" ;;
-    "snapshot create") echo "--tls --keep --json $ceph" ;;
-    "snapshot send") echo "--tls --since --force $ceph" ;;
-    "snapshot receive") echo "--tls --json --data-pool $ceph" ;;
-    "snapshot list" | "snapshot rollback") echo "--tls --json $ceph" ;;
-    "snapshot delete") echo "--tls $ceph" ;;
-    "snapshot mount") echo "--tls -o --fake --cache-size $ceph $daemon" ;;
-    status) echo "--tls --json $ceph" ;;
-    lock) echo "--tls --store --table --range --try $ceph" ;;
-    locks) echo "--tls --store --table --json $ceph" ;;
-    who) echo "--tls --store --table --name --json $ceph" ;;
-    top) echo "--tls --json --interval --count -n $ceph" ;;
-    evict) echo "--tls --store --now --json $ceph" ;;
-    fsck) echo "--tls --findings --repair --snapshot --json $ceph" ;;
-    scrub) echo "--tls --rate --data --restart --json $ceph" ;;
+    "cert list") echo "--store $trust --json" ;;
+    "cert revoke") echo "--authority $trust --json $ceph" ;;
+    "snapshot create") echo "$trust --keep --json $ceph" ;;
+    "snapshot send") echo "$trust --since --force $ceph" ;;
+    "snapshot receive") echo "$trust --json --data-pool $ceph" ;;
+    "snapshot list" | "snapshot rollback") echo "$trust --json $ceph" ;;
+    "snapshot delete") echo "$trust $ceph" ;;
+    "snapshot mount") echo "$trust -o --fake --cache-size $ceph $daemon" ;;
+    status) echo "$trust --json $ceph" ;;
+    lock) echo "$trust --store --table --range --try $ceph" ;;
+    locks) echo "$trust --store --table --json $ceph" ;;
+    who) echo "$trust --store --table --name --json $ceph" ;;
+    top) echo "$trust --json --interval --count -n $ceph" ;;
+    evict) echo "$trust --store --now --json $ceph" ;;
+    fsck) echo "$trust --findings --repair --snapshot --json $ceph" ;;
+    scrub) echo "$trust --rate --data --restart --json $ceph" ;;
     logdump) echo "--slot --block --verbose -v --json $ceph" ;;
     bench) echo "--files --size --threads --quick --json" ;;
-    "bench lock") echo "--tls --count --json" ;;
+    "bench lock") echo "$trust --count --json" ;;
   esac
   echo "--help -h"
 }
@@ -62,7 +63,8 @@ _plumeria_value() {
         -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot= dirsync
           syncclose nosnapdir idmap asyncdio noasyncdio allow_other onloss= subdir= ceph_conf=
           ceph_user= ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
-          coordinator-listen= no-transfer survive nosurvive events noevents trash" -- "${current##*,}")
+          server-user= coordinator-listen= no-transfer survive nosurvive events noevents trash" \
+        -- "${current##*,}")
       ;;
     --log)
       compopt -o filenames
@@ -72,6 +74,7 @@ _plumeria_value() {
       compopt -o filenames
       mapfile -t COMPREPLY < <(compgen -f -- "$current")
       ;;
+    --server-user) mapfile -t COMPREPLY < <(compgen -u -- "$current") ;;
     --block)
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -W "inode: alloc-group: directory: orphans:" -- "$current")

@@ -3,7 +3,8 @@
 set(own_sources c_api.cc client.cc)
 set(sources file/host_file.cc file/host_path.cc loop/library_threads.cc loop/monitor.cc
   loop/real_world.cc net/address.cc net/asio_transport.cc net/certificates.cc net/connection.cc
-  net/frame.cc net/peer_user.cc net/pending_connections.cc net/tls.cc process/this_process.cc)
+  net/frame.cc net/local_sockets.cc net/peer_user.cc net/pending_connections.cc net/tls.cc
+  process/this_process.cc process/users.cc)
 get_target_property(directory os SOURCE_DIR)
 list(TRANSFORM sources PREPEND ${directory}/)
 list(PREPEND sources ${own_sources})

@@ -6,6 +6,7 @@
 #include "runtime/os/file/host_path.h"
 #include "runtime/os/net/address.h"
 #include "runtime/os/process/this_process.h"
+#include "runtime/os/process/users.h"
 
 namespace plumeria::access {
 namespace {
@@ -90,6 +91,18 @@ Status MachineIdentity::check_may_serve(const std::string& address, bool is_reac
               "the certificate is not one of a server at " + address +
                   "; make an administrator's with `plumeria cert issue AUTHORITY DIRECTORY HOST "
                   "--rights administrator`");
+}
+
+Status trust_server_of(const std::string& user) {
+  const std::optional<std::uint32_t> uid = os::find_user(user);
+  if (!uid) return fail(Errc::invalid, "this machine has no user \"" + user + "\"");
+  os::pass_on_variable(os::server_user_variable, std::to_string(*uid));
+  return {};
+}
+
+void adopt_server_user(std::optional<std::uint32_t> of_mount) {
+  if (!of_mount || os::named_server_user() || !os::is_socket_directory_trusted()) return;
+  os::pass_on_variable(os::server_user_variable, std::to_string(*of_mount));
 }
 
 }  // namespace plumeria::access

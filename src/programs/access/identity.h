@@ -59,6 +59,12 @@ class MachineIdentity {
   bool is_named_ = false;
 };
 
+// Makes this process and its children trust the servers that `user`, a name or a uid, runs on this
+// machine. Errc::invalid if there is no such user.
+Status trust_server_of(const std::string& user);
+// Trusts the user whom a mount of this machine trusts, unless one has been named.
+void adopt_server_user(std::optional<std::uint32_t> of_mount);
+
 // For a transport that connects to lock servers. A restarted one waits one lease for its clerks, so
 // the pause between attempts must be shorter than the shortest lease.
 inline os::AsioTransport::Options client_options(Tls tls) {

@@ -68,6 +68,7 @@ Result<Location> source_of(const fuse::MountEntry& mount, const admin::StatusRep
   // The source comes from the mount table, because JSON cannot carry a path that is not UTF-8.
   const std::string& source = mount.source;
   if (status.snapshot) return fail(Errc::invalid, mount.directory + " is a snapshot itself");
+  adopt_server_user(status.server_user);
   if (is_url(source)) {
     // Ceph's options can name files to write and code to load, so no stranger's are taken.
     if (os::is_socket_directory_trusted()) {

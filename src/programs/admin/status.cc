@@ -270,6 +270,7 @@ void StatusReport::json_fields(json::Coder coder) {
   coder.sparse("events", events);
   coder.sparse("snapshot", snapshot);
   coder.sparse("disk", disk);
+  coder.sparse("server_user", server_user);
   coder.sparse("certificate", certificate);
   coder.sparse("address", address);
   coder.sparse("role", role);

@@ -107,6 +107,7 @@ struct StatusReport {
   std::optional<Events> events;  // with -o events
   std::optional<Snapshot> snapshot;
   std::optional<disk::RemoteDisk::Counters> disk;
+  std::optional<std::uint32_t> server_user;      // of -o server-user
   std::optional<CertificateReport> certificate;  // also of a server
 
   // Of a store and its lock servers:

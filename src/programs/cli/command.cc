@@ -110,6 +110,14 @@ void add_data_pool_option(Command command) {
       .not_empty();
 }
 
+void add_server_user_option(Command command) {
+  command
+      .setting("--server-user", "USER", {},
+               "without TLS, also trust this user's server on this machine, besides root's and "
+               "your own")
+      .check([](const std::string& user) { return what_is_wrong(access::trust_server_of(user)); });
+}
+
 void add_tls_option(Command command) {
   access::Context& context = command.invocation().context;
   // If the variable is set but unusable, the command fails rather than connect without TLS.
@@ -127,6 +135,7 @@ void add_tls_option(Command command) {
 void add_access_options(Command command) {
   add_ceph_options(command);
   add_tls_option(command);
+  add_server_user_option(command);
 }
 
 void add_launch_options(Command command, daemon::LaunchOptions& options, bool raises_priority) {

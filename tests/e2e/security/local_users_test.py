@@ -135,8 +135,53 @@ class LocalUsers(harness.Case):
                                      "--listen", server.address], stderr=subprocess.DEVNULL)
         self.addCleanup(impostor.wait, 20)
         self.addCleanup(impostor.kill)
-        self.eventually(lambda: "another user than before" in mount.messages(), 20, "it refuses")
+        self.eventually(lambda: "belongs to another user" in mount.messages(), 20, "it refuses")
         run(*self.user_plumeria, "snapshot", "list", server.address)  # The user's server allows it.
+
+    def serve_as_user(self, home, listen, *options):
+        """Returns the path of a store that the user nobody serves at this address."""
+        run("install", "-d", "-o", NOBODY, home)
+        environment = {**os.environ, "PLUMERIA_RUN": str(home / "run")}
+        run(*self.user_plumeria, "mkfs", home / "store", "--log-size", "1M", env=environment)
+        server = subprocess.Popen([*self.user_plumeria, "serve", home / "store", "--foreground",
+                                   "--listen", listen, *options],
+                                  stderr=subprocess.DEVNULL, env=environment)
+        self.addCleanup(server.wait, 20)
+        self.addCleanup(server.kill)
+        run(*self.user_plumeria, "snapshot", "list", listen, env=environment)  # It waits.
+        return home / "store"
+
+    def test_root_uses_the_server_of_a_user_only_if_it_names_that_user(self):
+        point, port = self.world.directory / "point", harness.free_port()
+        point.mkdir()
+        run("ip", "address", "add", "192.0.2.7/32", "dev", "lo")  # in this program's namespace
+        self.addCleanup(run, "ip", "address", "delete", "192.0.2.7/32", "dev", "lo")
+        homes = [self.world.directory / f"home{number}" for number in range(4)]
+        for home, address in zip(homes, (f"127.0.0.1:{port}", f"[::1]:{port}",
+                                         f"unix:{homes[2]}/socket", f"192.0.2.7:{port}")):
+            self.serve_as_user(home, address, *["--insecure"] * address.startswith("192"))
+            for command in (["mount", address, point, "-f"], ["status", address],
+                            ["snapshot", "create", address, "s"],
+                            ["lock", "exclusive", "n", "--store", address, "--", "true"],
+                            ["mount", address, point, "-f", "-o", "server-user=1"]):
+                done = run(PLUMERIA, *command, check=False, timeout=20)
+                self.assertNotEqual(done.returncode, 0, command)
+                self.assertIn(f"--server-user {NOBODY}", done.stderr, command)
+            run(PLUMERIA, "status", address, env={**os.environ, "PLUMERIA_SERVER_USER": "nobody"})
+            mount = self.world.mount(address, f"{home.name}.m", "-o", "server-user=nobody")
+            (mount / "f").write_text("trusted")
+            mount.take_over()
+            run(PLUMERIA, "snapshot", "create", mount.path, "s")
+            self.assertEqual((mount / ".snapshots/s/f").read_text(), "trusted")
+            mount.umount()
+        done = run(PLUMERIA, "status", address, "--server-user", "no such", check=False)
+        self.assertIn('no user "no such"', done.stderr)
+
+    def test_root_asks_the_daemons_in_the_directory_of_a_user_that_it_names(self):
+        home = self.world.directory / "home"
+        store = self.serve_as_user(home, f"unix:{home}/socket")
+        told = run(PLUMERIA, "status", store, env={**os.environ, "PLUMERIA_RUN": str(home / "run")})
+        self.assertIn(f"unix:{home}/socket", told.stdout)
 
     def test_the_sticky_bit_protects_a_file_that_another_mount_has_just_made(self):
         _, a, b = self.world.served_pair()

@@ -21,7 +21,9 @@ Error unreachable_at(const std::string& address, const os::AsioTransport::Failur
   if (failure.cause == os::AsioTransport::Failure::Cause::other && !is_socket_address(address)) {
     why += "; is `plumeria serve` running there, at this port?";
   }
-  return Error{Errc::unavailable, absl::StrCat(address, ": ", why)};
+  const bool is_refused = failure.cause == os::AsioTransport::Failure::Cause::user;
+  return Error{is_refused ? Errc::not_permitted : Errc::unavailable,
+               absl::StrCat(address, ": ", why)};
 }
 
 Task<Status> meet(World world, const os::AsioTransport& transport, net::PeerId server,

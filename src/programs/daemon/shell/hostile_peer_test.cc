@@ -84,7 +84,9 @@ class HostilePeerTest : public testing::Test {
 
   // Connects the hostile peer, again after each disconnection. It reuses values from replies.
   void connect() {
-    hostile_.emplace(executor_, random_, os::AsioTransport::Options{.retry_min = 1ms});
+    // A test that becomes user nobody is that for the server too, which runs in this process.
+    hostile_.emplace(executor_, random_,
+                     os::AsioTransport::Options{.retry_min = 1ms, .server_user = 65534});
     hostile_->on_connection(Channel::disk, [this](PeerId, bool connected) {
       connected_ = connected;
       connections_ += connected;

@@ -265,7 +265,8 @@ class MountShell final : public MountHost {
             .deaths = offer_ ? offer_->deaths : 0,
             .failures = offer_ ? offer_->failures : std::vector<TimePoint>(),
             .raises_events = raises_events_,
-            .syncs_close = settings_.mount.syncs_close};
+            .syncs_close = settings_.mount.syncs_close,
+            .server_user = server_user_};
   }
 
   Task<Status> take_device(Duration lease_margin) override {
@@ -378,6 +379,7 @@ class MountShell final : public MountHost {
   void report_to(admin::StatusReport& report) override {
     const fuse::SessionStatistics all = session_->statistics();
     report.receives_syncfs = session_->receives_syncfs();
+    report.server_user = server_user_;
     report.open_snapshots = all.open_snapshots;
     report.kernel =
         admin::StatusReport::Kernel{all.cache.failed_invalidations, all.cache.expired_waits};
@@ -390,6 +392,7 @@ class MountShell final : public MountHost {
   access::Store& store_;
   const MountSettings& settings_;
   const std::optional<take_over::Offer>& offer_;
+  const std::optional<std::uint32_t> server_user_ = os::named_server_user();
   bool awaits_metrics_port_ = false;  // The old daemon has it.
   bool raises_events_ = false;
   bool is_link_stopped_ = false, are_open_files_protected_ = false;

@@ -119,6 +119,7 @@ Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, Laun
   TRY(Offer offer, ask_for_offer(*mount));
   TRY_STATUS(check_unchanged(settings, *mount, offer));
   fill_in(offer, settings, launch);
+  access::adopt_server_user(offer.server_user);
   const std::string daemon = access::admin_address(mount->connection);
   if (!has_target || !context.identity.tls()) {
     TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));

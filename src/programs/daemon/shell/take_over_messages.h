@@ -46,6 +46,7 @@ struct Offer {
   std::vector<TimePoint> failures;
   std::optional<Death> death;  // Only a watchdog sets it.
   bool raises_events = false, syncs_close = false;
+  std::optional<std::uint32_t> server_user;
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -59,6 +60,7 @@ struct Offer {
     if (death || codec::is_decoding(section)) section(54, death);
     if (raises_events || codec::is_decoding(section)) section(55, raises_events);
     if (syncs_close || codec::is_decoding(section)) section(58, syncs_close);
+    if (server_user || codec::is_decoding(section)) section(61, server_user);
   }
 };
 

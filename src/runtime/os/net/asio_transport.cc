@@ -25,7 +25,7 @@
 #include "runtime/base/number.h"
 #include "runtime/os/loop/blocked_signals.h"
 #include "runtime/os/net/connection.h"
-#include "runtime/os/net/peer_user.h"
+#include "runtime/os/net/local_sockets.h"
 #include "runtime/os/net/pending_connections.h"
 
 namespace plumeria::os {
@@ -64,6 +64,11 @@ std::string source_of(const Endpoint& endpoint) {
           IN6_IS_ADDR_V4MAPPED(&v6) ? sizeof v6 : sizeof v6 / 2};
 }
 
+bool have_same_host(const Endpoint& one, const Endpoint& other) {
+  const auto host_of = [](const std::string& text) { return text.substr(0, text.rfind(':')); };
+  return host_of(describe_endpoint(one)) == host_of(describe_endpoint(other));
+}
+
 ino_t inode_at(const std::string& path) {
   struct stat status{};
   return ::lstat(path.c_str(), &status) == 0 ? status.st_ino : 0;
@@ -100,7 +105,6 @@ struct AsioTransport::State final : public ConnectionOwner,
     std::uint64_t identity = 0;  // of the store that it served at first contact
     Identity who = Identity::unknown();
     bool has_refused_as_revoked = false;
-    bool was_trusted = false;  // a local server that was run by root or by this user
   };
   struct Listener {
     Acceptor acceptor;
@@ -120,7 +124,8 @@ struct AsioTransport::State final : public ConnectionOwner,
 
   Status accepts(Connection& connection) override;
   Result<Identity> authenticate(Peer& peer, Connection& connection);
-  Result<Identity> look_at_user(Peer& peer, Socket& socket);
+  Result<Identity> look_at_client(const Peer& client, Socket& socket);
+  Status check_server(const Peer& server, Socket& socket) const;
   void established(Connection& connection) override;
   void message(Connection& connection, Channel channel, ByteView head, Bytes payload) override;
   void ended(Connection& connection, const Error& reason) override;
@@ -474,43 +479,71 @@ Result<Identity> AsioTransport::State::authenticate(Peer& peer, Connection& conn
     if (revoked->contains(shown->id)) return fail(Errc::access, "TLS: certificate revoked");
     return Identity::of(shown->role, shown->name, shown->id, peer.description);
   }
-  if (!is_unix(connection.socket())) return look_at_user(peer, connection.socket());
+  if (!peer.address.empty()) {
+    TRY_STATUS(check_server(peer, connection.socket()));
+    return Identity::of(PeerRole::administrator, "anonymous", {}, peer.description);
+  }
+  if (!is_unix(connection.socket())) return look_at_client(peer, connection.socket());
   // The mode of the socket's file lets in only root and the user who listens.
   TRY(const LocalPeer local, local_peer_of(connection.socket().native_handle()));
   return Identity::of(PeerRole::administrator, absl::StrCat("user ", local.user), {},
                       absl::StrCat("process ", local.process));
 }
 
-// Checks which user runs the peer. Unlike a socket file, a loopback port is open to all users: any
-// of them can connect to it, or listen on it while the server is down.
-Result<Identity> AsioTransport::State::look_at_user(Peer& peer, Socket& socket) {
+// Unlike a socket file, a loopback port lets all users of the machine connect.
+Result<Identity> AsioTransport::State::look_at_client(const Peer& client, Socket& socket) {
   asio::error_code error;
   const Endpoint ours = socket.local_endpoint(error);
   if (error) return fail(Errc::unavailable, error.message());
-  const Identity anybody = Identity::of(PeerRole::administrator, "anonymous", {}, peer.description);
+  const Identity anybody =
+      Identity::of(PeerRole::administrator, "anonymous", {}, client.description);
   if (options.listens_in_the_clear || !is_of_this_machine(ours)) return anybody;
-  const bool is_server = !peer.address.empty();
   const Result<std::uint32_t> user = user_of_peer(socket.native_handle());
   if (!user && user.error().code == Errc::not_supported) {
-    if (is_server || std::exchange(has_warned_of_users, true)) return anybody;
+    if (std::exchange(has_warned_of_users, true)) return anybody;
     log_warning(absl::StrCat("without the kernel's ", user.error().what, " all users of this ",
                              "machine can change the store; use a Unix socket, or --tls"));
     return anybody;
   }
-  const bool is_trusted = user && (*user == 0 || *user == ::geteuid());
-  if (is_server && !peer.was_trusted) {
-    peer.was_trusted = is_trusted;
-    return anybody;
-  }
-  if (!user && (is_server || user.error().code != Errc::no_entry)) {
+  if (!user && user.error().code != Errc::no_entry) {
     return fail(Errc::unavailable, "cannot tell whose it is: " + user.error().message());
   }
-  if (is_server && !is_trusted) {
-    return fail(Errc::corrupt, absl::StrCat("is run by another user than before (", *user, ")"));
-  }
+  const bool is_trusted = user && (*user == 0 || *user == ::geteuid());
   return Identity::of(is_trusted ? PeerRole::administrator : PeerRole::unprivileged,
                       user ? absl::StrCat("user ", *user) : "an unknown user", {},
-                      peer.description);
+                      client.description);
+}
+
+// Any user can listen at a free port, or at a socket in a directory that it may write to. It would
+// read what this side stores, and give it set-uid programs and devices.
+Status AsioTransport::State::check_server(const Peer& server, Socket& socket) const {
+  const auto check_user = [&](std::uint32_t user) -> Status {
+    if (user == 0 || user == ::geteuid() || user == options.server_user) return {};
+    return fail(Errc::access,
+                absl::StrCat("the server belongs to another user (", user,
+                             "); if you trust that user with your files, give --server-user ", user,
+                             ", or set ", server_user_variable));
+  };
+  if (is_unix(socket)) {
+    TRY(const LocalPeer local, local_peer_of(socket.native_handle()));
+    const std::string path = parse_address(server.address)->unix_path;
+    return is_in_named_directory_of(path, local.user) ? Status() : check_user(local.user);
+  }
+  const Result<std::uint32_t> user = user_of_peer(socket.native_handle());
+  if (user) return check_user(*user);
+  asio::error_code error;
+  const Endpoint ours = socket.local_endpoint(error), theirs = socket.remote_endpoint(error);
+  if (error) return fail(Errc::unavailable, error.message());
+  // What is sent to another address of this machine than loopback may be passed on to a container.
+  const bool is_not_here = user.error().code == Errc::no_entry;
+  if (!is_of_this_machine(theirs) && (is_not_here || !have_same_host(ours, theirs))) return {};
+  if (user.error().code != Errc::not_supported) {
+    return fail(Errc::unavailable, "cannot tell whose the server is: " + user.error().message());
+  }
+  if (options.server_user) return {};
+  return fail(Errc::access, absl::StrCat("without the kernel's ", user.error().what,
+                                         " nobody can tell whose the server is; use a Unix socket "
+                                         "or --tls, or vouch for it with --server-user"));
 }
 
 void AsioTransport::State::established(Connection& connection) {
@@ -574,6 +607,9 @@ void AsioTransport::State::ended(Connection& connection, const Error& reason) {
   if (connection.ending() == Connection::Ending::by_tls)
     peer.last_failure.cause = Failure::Cause::tls;
   if (reason.code == Errc::version) peer.last_failure.cause = Failure::Cause::version;
+  if (reason.code == Errc::access && !connection.has_tls()) {
+    peer.last_failure.cause = Failure::Cause::user;
+  }
   peer.is_foreign = !connection.is_established() && reason.code != Errc::unavailable;
   if (reason.code == Errc::not_permitted) peer.has_refused_as_revoked = true;
   if (first_time) log_end(peer, connection, reason);

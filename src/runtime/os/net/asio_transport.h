@@ -11,7 +11,8 @@
 // Security    With a TLS identity (tls.h) everything but Unix sockets is encrypted, and both sides
 //             present a certificate before the handshake. Without one, the transport by default
 //             listens only on addresses that other machines cannot reach, and all local users
-//             except root and its own are unprivileged clients. Peers that have not
+//             except root and its own are unprivileged clients. A server on this machine without
+//             TLS must be root's, this user's or Options::server_user's. Peers that have not
 //             authenticated get few lines in the log, and give way to new connections.
 // Threads     Every call comes from the executor's thread, whose loop also serves the sockets.
 // Ownership   Borrows the executor and `random`. No handler is called after destruction.
@@ -24,6 +25,7 @@
 #include "runtime/net/transport.h"
 #include "runtime/os/loop/real_world.h"
 #include "runtime/os/net/address.h"
+#include "runtime/os/net/peer_user.h"
 #include "runtime/os/net/tls.h"
 
 namespace plumeria::os {
@@ -46,6 +48,7 @@ class AsioTransport final : public net::Transport {
     Duration retry_min = 100ms, retry_max = 2s;
     std::shared_ptr<const TlsIdentity> tls;
     bool listens_in_the_clear = false;  // accept other machines even without `tls`
+    std::optional<std::uint32_t> server_user = named_server_user();
   };
 
   AsioTransport(RealExecutor& executor, Random& random, Options options);
@@ -80,12 +83,12 @@ class AsioTransport final : public net::Transport {
   enum class Contact {
     none,      // nobody has answered yet, or the connection broke
     standing,  // the handshake is complete
-    foreign,   // the peer has another protocol, version or certificate authority
+    foreign,   // the peer has another protocol, version, certificate authority or user
   };
   Contact contact(net::PeerId peer) const;
   // What last_error() is about.
   struct Failure {
-    enum class Cause { other, unknown_host, tls, version };
+    enum class Cause { other, unknown_host, tls, version, user };
     Cause cause = Cause::other;
     std::string reason;  // without the address; empty if nothing has failed
   };

@@ -91,6 +91,12 @@ bool is_socket_directory_trusted() {
          (found.st_mode & (S_IWGRP | S_IWOTH)) == 0;
 }
 
+bool is_in_named_directory_of(const std::string& path, std::uint32_t user) {
+  struct stat found{};
+  return std::getenv("PLUMERIA_RUN") != nullptr && path.starts_with(socket_directory() + "/") &&
+         ::stat(socket_directory().c_str(), &found) == 0 && found.st_uid == user;
+}
+
 void remove_socket(const std::string& path) { ::unlink(path.c_str()); }
 
 Status probe_socket(const std::string& path) {

@@ -19,6 +19,9 @@ void make_socket_directory();
 // Whether only this user and root can have made the sockets in that directory. Anybody can create a
 // directory in /tmp.
 bool is_socket_directory_trusted();
+// Whether `path` lies in the directory that PLUMERIA_RUN names, and that directory is this user's.
+// So root asks the daemons of a user.
+bool is_in_named_directory_of(const std::string& path, std::uint32_t user);
 // Unlinks the socket's file. The listener keeps the connections that it has.
 void remove_socket(const std::string& path);
 // Errc::unavailable: no process listens at this socket. Errc::access: this user may not connect.

@@ -8,9 +8,11 @@
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
+#include <cstdlib>
 #include <cstring>
 
 #include "runtime/os/file/host_file.h"
+#include "runtime/os/process/users.h"
 
 namespace plumeria::os {
 namespace {
@@ -95,6 +97,11 @@ Result<LocalPeer> local_peer_of(int socket) {
     return fail(Errc::unavailable, "cannot tell whose the socket is");
   }
   return LocalPeer{peer.uid, peer.pid};
+}
+
+std::optional<std::uint32_t> named_server_user() {
+  const char* const named = std::getenv(server_user_variable);
+  return named == nullptr ? std::nullopt : find_user(named);
 }
 
 }  // namespace plumeria::os

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
 #include "runtime/base/result.h"
 
@@ -20,5 +21,11 @@ struct LocalPeer {
 };
 // For a Unix socket: returns the peer's uid and pid as of its connect() or listen() (SO_PEERCRED).
 Result<LocalPeer> local_peer_of(int socket);
+
+// Names one user, besides root and this process's own, whose servers on this machine are trusted.
+constexpr const char* server_user_variable = "PLUMERIA_SERVER_USER";
+// That user; nothing if the variable is not set, or names no user. Unlike the calls above, it waits
+// for a directory service if the variable has a name instead of a number.
+std::optional<std::uint32_t> named_server_user();
 
 }  // namespace plumeria::os

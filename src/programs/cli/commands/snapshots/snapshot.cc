@@ -161,6 +161,7 @@ void add_snapshot(Command parent) {
     add(group);
   }
   add_tls_option(group);
+  add_server_user_option(group);
 }
 
 }  // namespace plumeria::cli

@@ -193,6 +193,7 @@ void add_cert_list(Command parent) {
       .not_empty();
   add_json_flag(command);
   add_tls_option(command);
+  add_server_user_option(command);
 }
 
 void add_cert_revoke(Command parent) {
