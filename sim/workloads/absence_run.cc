@@ -259,8 +259,6 @@ class Run {
         }
       }
     }
-    // A connection that stayed half open would be a second absence, which nobody has prepared for.
-    cluster_.network().reset_broken_connections();
   }
 
   // Afterwards the second mount has every lock that it needs to remove these files.

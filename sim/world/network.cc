@@ -184,7 +184,7 @@ void SimNetwork::arrive(std::uint64_t number, End to, Message message) {
     return;
   }
   side.under_way -= message.bytes.size();
-  if (!side.up) return;
+  if (!side.up || found->second.is_silenced) return;
   ++count_.delivered;
   simulation_.mix(checksum(message.bytes.view(), raw(message.channel)));
   side.node->deliver_from_network(side.life,
@@ -330,13 +330,9 @@ void SimNetwork::heal() {
   }
 }
 
-void SimNetwork::reset_broken_connections() {
+void SimNetwork::silence_connections(const std::string& client) {
   for (auto& [number, connection] : connections_) {
-    if (!connection.breaking) continue;
-    for (const End end : {End::client, End::server}) {
-      if (is_cut_to(connection, end)) continue;
-      simulation_.after(delay(), [this, number, end] { notice(number, end); });
-    }
+    connection.is_silenced |= connection.at(End::client).node->name() == client;
   }
 }
 

@@ -71,12 +71,12 @@ class SimNetwork {
   void mute(const std::string& node, net::Channel channel) { muted_[node] = channel; }
   // Removes all cuts. Messages that they held up are delivered.
   void heal();
-  // Each end of a broken connection that the other end can reach notices the break now, as by a
-  // reset of TCP. Otherwise that can take as long as `keep_alive`.
-  void reset_broken_connections();
   bool is_cut(const std::string& from, const std::string& to) const {
     return !cuts_.empty() && cuts_.contains({from, to});
   }
+  // The present connections of this client swallow all messages from now on, and neither end is
+  // told, as when a firewall forgets them.
+  void silence_connections(const std::string& client);
   // Breaks every connection between the two, as a reset would.
   void break_connections(const std::string& a, const std::string& b);
 
@@ -117,7 +117,7 @@ class SimNetwork {
   };
   struct Connection {
     std::array<Side, 2> sides;
-    bool breaking = false;
+    bool breaking = false, is_silenced = false;
     Side& at(End end) { return sides[static_cast<std::size_t>(end)]; }
   };
   static End other(End end) { return end == End::client ? End::server : End::client; }

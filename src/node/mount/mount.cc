@@ -204,6 +204,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   fresh->clerk->set_handler(this);
   CO_TRY(const auto member, co_await fresh->clerk->join(timeout));
   const lock::LeaseNumber lease = member.lease;
+  disk.set_silence_max(member.lease_duration / 4);
   if (disk.is_remote()) disk.watch().start(member.lease_duration, options.is_transferring);
   fresh->log = std::make_unique<wal::Log>(world, disk, member.slot, superblock.log_size, lease,
                                           options.trim_log_above);

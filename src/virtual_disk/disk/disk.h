@@ -229,6 +229,8 @@ class VirtualDisk {
   // fenced lease cannot overwrite any change that is made from now on (docs/design/pool.md, "If the
   // blocklist is cleared"). Never waits.
   virtual void note_fence() {}
+  // A disk behind a connection replaces that when its server has said nothing for so long.
+  virtual void set_silence_max(Duration) {}
 
   // Announces that the caller has finished changing segments under `lease`, and waits for its
   // changes in flight. That makes a later fence() cheap. The lease stays admitted, and may write

@@ -59,6 +59,7 @@ class ForwardingDisk : public VirtualDisk {
   Task<Status> admit(LeaseNumber lease) override { return below_.admit(lease); }
   Task<Status> fence(LeaseNumber lease) override { return below_.fence(lease); }
   void note_fence() override { below_.note_fence(); }
+  void set_silence_max(Duration limit) override { below_.set_silence_max(limit); }
   Task<Status> unbind(LeaseNumber lease) override { return below_.unbind(lease); }
   Task<Status> probe() override { return below_.probe(); }
   Task<Status> probe_fence() override { return below_.probe_fence(); }

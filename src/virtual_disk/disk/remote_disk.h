@@ -5,6 +5,9 @@
 //             refuses those of unknown sessions, so a late duplicate of an old write never
 //             overwrites a newer one. An unanswered request is resent after a timeout, and at once
 //             on a new connection.
+// Silence     While calls wait, a server that says nothing is probed, and after `silence_max` the
+//             connection is replaced. That limit doubles until all calls are answered, so a link or
+//             a server that is merely slow gets its time.
 // Restarts    Every reply carries the store's incarnation. Acknowledged discards, preallocations
 //             and writes of Durability::retain are kept until a later flush succeeds in the same
 //             incarnation. A new incarnation receives them again first, in their original order,
@@ -27,6 +30,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 
@@ -48,6 +52,9 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
     Duration resend_max = 16s;              // longest timeout
     // Calls fail with Errc::unavailable after this time without an answer. 0: never.
     Duration timeout = 0s;
+    Duration silence_max = 2500ms;
+    // Whether data are flowing (os::TransferMeter), which counts as an answer. May be empty.
+    std::function<bool(TimePoint now)> is_transferring;
   };
   struct Counters {
     // Totals since construction. `resent` counts repetitions of unanswered requests, `restarts` new
@@ -71,6 +78,7 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
   // Abandons the changes made under `lease`: they are no longer resent, and their loss no longer
   // makes flushes fail.
   void forget(LeaseNumber lease) override;
+  void set_silence_max(Duration limit) override;
   Counters counters() const;
   net::PeerId server() const;
   // The newest store position seen, to be shared with the clerk that uses the same server. The

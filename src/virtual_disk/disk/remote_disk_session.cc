@@ -11,6 +11,9 @@ namespace plumeria::disk {
 using net::Channel;
 using wire::Operation;
 
+// The first tick only begins a silence, and each later one sends a probe.
+constexpr int ticks_per_silence = 5;
+
 bool RemoteDisk::State::is_kept(const Request& request) {
   return (request.operation == Operation::write && request.durability == Durability::retain) ||
          request.operation == Operation::discard || request.operation == Operation::preallocate;
@@ -20,6 +23,7 @@ bool RemoteDisk::State::is_kept(const Request& request) {
 
 void RemoteDisk::State::connection(bool connected) {
   connection_incarnation = seen.get().incarnation;
+  silent_ticks = 0;
   if (connected) return ask_for_session();
   phase = Phase::disconnected;
 }
@@ -61,13 +65,16 @@ void RemoteDisk::State::opened(const wire::Opened& message) {
 }
 
 // The server answers a repeated request for the session without its disk.
+void RemoteDisk::State::send_probe() {
+  if (phase != Phase::disconnected && transport.queued(server) == 0) send_open();
+}
+
 Task<Status> RemoteDisk::probe() {
   constexpr Duration look_again = 50ms;
   State& state = *state_;
   for (const std::uint64_t before = state.answers; state.answers == before;) {
     if (state.seen.is_rolled_back()) co_return fail(*state.rollback_answer().reply.error);
-    const bool is_connected = state.phase != State::Phase::disconnected;
-    if (is_connected && state.transport.queued(state.server) == 0) state.send_open();
+    state.send_probe();
     co_await sleep_for(state.world, look_again);
   }
   co_return Status();
@@ -173,6 +180,7 @@ void RemoteDisk::State::end_after_rollback() {
 // ---- messages
 
 void RemoteDisk::State::receive(ByteView message, Bytes payload) {
+  silent_ticks = 0;
   const auto type = wire::type_of(message);
   if (type == wire::MessageType::rolled_back && message.size() == 1) seen.set_rolled_back();
   if (seen.is_rolled_back()) return end_after_rollback();
@@ -269,7 +277,26 @@ void RemoteDisk::State::transmit(Call& call) {
 void RemoteDisk::State::arm_timer() {
   if (timer_armed) return;
   timer_armed = true;
-  timer = world.executor.at(world.clock.now() + options.resend_min / 2, [this] { tick(); });
+  const Duration pause = std::min(options.resend_min / 2, options.silence_max / ticks_per_silence);
+  timer = world.executor.at(world.clock.now() + pause, [this] { tick(); });
+}
+
+void RemoteDisk::set_silence_max(Duration limit) { state_->options.silence_max = limit; }
+
+// After a partition TCP may wait longer than a lease before it sends again, and behind a proxy or a
+// firewall that has forgotten the connection it may never notice. Ticks are counted instead of time,
+// so that the server is not blamed for a pause of this process.
+void RemoteDisk::State::watch_silence() {
+  constexpr int doublings_max = 10;
+  if (phase == Phase::disconnected || ++silent_ticks == 1) return;
+  if (options.is_transferring && options.is_transferring(world.clock.now())) silent_ticks = 1;
+  if (silent_ticks <= ticks_per_silence << std::min(replacements, doublings_max)) {
+    return send_probe();
+  }
+  rarely<"remote disk: a silent connection is replaced">();
+  silent_ticks = 0;
+  ++replacements;
+  transport.disconnect(server, "disk: the server does not answer");
 }
 
 void RemoteDisk::State::tick() {
@@ -302,7 +329,12 @@ void RemoteDisk::State::tick() {
       transmit(*call);
     }
   }
-  if (!calls.empty() || !replays.empty() || phase == Phase::opening) arm_timer();
+  if (calls.empty() && replays.empty() && phase != Phase::opening) {
+    silent_ticks = replacements = 0;
+    return;
+  }
+  watch_silence();
+  arm_timer();
 }
 
 void RemoteDisk::State::fail_expired_calls() {

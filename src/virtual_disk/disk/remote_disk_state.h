@@ -93,12 +93,14 @@ struct RemoteDisk::State {
   void transmit(Call& call);
   void tick();
   void arm_timer();
+  void watch_silence();
+  void send_probe();
   void fail_expired_calls();
 
   const World world;
   net::Transport& transport;
   const std::string address;
-  const Options options;
+  Options options;
   net::PeerId server{};
 
   Phase phase = Phase::disconnected;
@@ -111,6 +113,8 @@ struct RemoteDisk::State {
   std::uint64_t last_number = 0;  // of this session
   std::uint64_t answers = 0;      // replies, and confirmations of a session that was open already
   TimePoint last_reply{};
+  int silent_ticks = 0;  // since the server's last message, while something has waited for one
+  int replacements = 0;  // of a silent connection, since nothing waited last
   TimePoint answered_up_to{};  // the latest Call::sent of those that were answered
 
   std::uint64_t last_order = 0;

@@ -493,6 +493,32 @@ TEST_P(FactTest, ReadsAreNotRepeatedWhileTheirAnswersQueueOnASlowLink) {
   EXPECT_EQ(server->status().bytes_read, count * size);
 }
 
+TEST_P(FactTest, AConnectionThatHasGoneSilentIsReplacedEachTimeAsQuickly) {
+  auto remote = connect();
+  ASSERT_TRUE(wait(direct->admit(me)));
+  for (std::uint8_t round = 1; round <= 4; ++round) {
+    network.silence_connections("client0");
+    const Duration begun = simulation.now();
+    ASSERT_TRUE(write(*remote, {segment, 0}, bytes(round)));
+    EXPECT_LT(simulation.now() - begun, RemoteDisk::Options().silence_max + 1s);
+    EXPECT_EQ(network.count().breaks, round);
+    EXPECT_EQ(wait(direct->read({segment, 0}, 512)).value(), bytes(round));
+    simulation.run_for(1s);
+  }
+  wait(remote->stop());
+}
+
+TEST_P(FactTest, AMessageThatTakesLongerThanTheSilenceArrivesAllTheSame) {
+  for (const bool is_measured : {true, false}) {
+    auto remote = connect({.is_transferring = [is_measured](TimePoint) { return is_measured; }});
+    network.set_options({.byte_time = 20us});
+    EXPECT_TRUE(wait(remote->read({segment, 0}, 1u << 20)));
+    EXPECT_EQ(network.count().breaks == 0, is_measured);
+    network.set_options(reordering);
+    wait(remote->stop());
+  }
+}
+
 TEST_P(FactTest, ALostRequestIsRepeatedAlsoWhileOthersAreAnswered) {
   auto remote = connect();
   const auto read = [](RemoteDisk* from, bool* done) -> Task<void> {

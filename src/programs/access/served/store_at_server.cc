@@ -2,10 +2,12 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
+#include <functional>
 
 #include "programs/access/asker.h"
 #include "programs/access/kinds.h"
 #include "programs/access/served/contact.h"
+#include "runtime/os/net/transfer_meter.h"
 
 namespace plumeria::access {
 namespace {
@@ -20,7 +22,8 @@ class OpenRemote final : public OpenStore {
         context_(context),
         is_in_mount_(location.kind == Location::Kind::mounted),
         transport_(runtime.executor, runtime.random, client_options(context.identity.tls())),
-        disk_(runtime.world(), transport_, location.address, {}) {
+        disk_(runtime.world(), transport_, location.address,
+              {.is_transferring = std::bind_front(&os::TransferMeter::is_transferring, &meter_)}) {
     disk_.seen_position().update(context.known_position);
   }
 
@@ -49,6 +52,7 @@ class OpenRemote final : public OpenStore {
   const Context context_;
   const bool is_in_mount_;
   os::AsioTransport transport_;
+  os::TransferMeter meter_;
   disk::RemoteDisk disk_;
 };
 
