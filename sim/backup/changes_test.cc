@@ -16,7 +16,7 @@ int missed_changes(std::uint64_t seed) {
   PoolWithStore store(seed, {.has_data_pool = seed % 2 == 0});
   Process& judge = store.add_process();
   CHECK(judge.run(judge.disk->write_register(
-      lock::view_register, 0, lock::encode_view({.features = store_features}), judge.lease)));
+      lock::view_register, 0, lock::encode_view({.release = own_release}), judge.lease)));
   Process* writers[] = {&store.add_process(), &store.add_process()};
   RandomStream random(seed);
   std::vector<SnapshotId> states;

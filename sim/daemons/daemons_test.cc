@@ -269,35 +269,21 @@ TEST_P(ServedDaemons, WithoutItsServerAMountEndsByItselfOnlyIfAllIsDurable) {
   EXPECT_THAT(outcome_of(a).error().what, HasSubstr("not everything was written"));
 }
 
-TEST_P(ServedDaemons, AServerOfAnotherProtocolLetsNoLeaseRunOut) {
-  network.protocol_of("server") = network.protocol_of("desk") = 1;
-  restart_server();
-  simulation.run_for(5 * lease);
-  EXPECT_THAT(status_of("server").warnings, testing::Contains(HasSubstr("cannot talk to")));
-  EXPECT_EQ(leases(), 2u);
-  a.node.crash();
-  b.node.crash();
-  simulation.run_for(2 * lease);
-  const auto after = status_of("server").server.value();
-  for (const auto& one : after.locks.leases) EXPECT_EQ(one.left, Duration());
-}
-
 TEST_P(ServedDaemons, AnUpgradeNamesWhoIsTooOldAndThenKeepsThemOut) {
-  const auto too_old_for = [this](FeatureBits features) {
-    const lockd::UpgradeReport report = ask("server", admin::AskUpgrade{features}).value();
+  const auto too_old_for = [this](ReleaseNumber release) {
+    const lockd::UpgradeReport report = ask("server", admin::AskUpgrade{release}).value();
     std::string names;
     for (const auto& one : report.too_old) absl::StrAppend(&names, one.role, " ", one.name, ";");
     EXPECT_EQ(report.has_changed, names.empty());
     return names;
   };
-  // The store is as version 1.2 makes it, and its features stand for those of a later upgrade.
-  const FeatureBits later = own_features + 1;
-  network.set_features("a", own_features | later);
-  network.set_features("member", own_features & ~feature_quotas);
+  const ReleaseNumber later{raw(own_release) + 1};
+  network.set_release("a", later);
+  network.set_release("member", previous_release);
   server_node.crash();
   const auto direct = disk.open(desk, Attachment::outside);
   lockd::Sighting seen = simulation.run(desk, lockd::read_view(*direct)).value();
-  seen.view.features = 0;
+  seen.view.release = previous_release;
   ASSERT_TRUE(simulation.run(
       desk, direct->write_register(lock::view_register, seen.version, lock::encode_view(seen.view),
                                    lock::LeaseNumber{~0ull})));
@@ -305,10 +291,10 @@ TEST_P(ServedDaemons, AnUpgradeNamesWhoIsTooOldAndThenKeepsThemOut) {
   member.emplace(network, add_node("member"));
   until([this] { return member->is_ready; });
   EXPECT_EQ(too_old_for(later), "coordinator ;lock server member;mount b:/mnt;");
-  EXPECT_EQ(too_old_for(store_features), "lock server member;");
+  EXPECT_EQ(too_old_for(own_release), "lock server member;");
   network.cut_both("member", "server");
   simulation.run_for(lease);
-  EXPECT_EQ(too_old_for(store_features), "");
+  EXPECT_EQ(too_old_for(own_release), "");
   network.heal();
   simulation.run_for(lease);
   EXPECT_THAT(status_of("member").member.value().why_not, HasSubstr("too old"));

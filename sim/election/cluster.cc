@@ -125,7 +125,6 @@ void Cluster::start_provisional(const std::string& starter, const serve::Vacancy
       sim::Node& node = std::ranges::find(lockds, name, &Lockd::name)->node;
       simulation.after(1ms, [&node] { node.crash(); });
     };
-    network.protocol_of(options.address) = network.protocol_of(starter);
     // It is on the starter's machine, so the same mounts cannot reach it.
     for (const Mount& mount : mounts) {
       if (network.is_cut(mount.name, starter)) network.cut(mount.name, options.address);

@@ -6,24 +6,12 @@
 
 #include "runtime/base/checksum.h"
 #include "runtime/base/number.h"
-#include "schema/lock/messages.h"
 #include "sim/world/hardware.h"
 
 namespace plumeria::sim {
 namespace {
 
 constexpr std::uint64_t per_million = 1'000'000;
-constexpr const char* other_protocol = " speaks another protocol version";
-
-void check_understood(ByteView lock_message, FeatureBits of_receiver) {
-  if (has_all(of_receiver, own_features)) return;
-  for (const auto direction : {lock::Direction::from_clerk, lock::Direction::from_server}) {
-    const auto message = lock::decode_message(lock_message, direction);
-    if (!message) continue;
-    for (const lock::Item& item : message->items)
-      CHECK(has_all(of_receiver, type_of(item).feature));
-  }
-}
 
 }  // namespace
 
@@ -61,27 +49,11 @@ void SimNetwork::attempt(Node& client, std::uint64_t life, net::PeerId peer) {
     const bool cut = is_cut(client.name(), wanted.address) || is_cut(wanted.address, client.name());
     const bool answers = !cut && found != transports_.end() &&
                          transport_of(found->second->node_, found->second->life_) != nullptr;
-    wanted.is_incompatible = answers && protocol_of(client.name()) != protocol_of(wanted.address);
-    if (wanted.is_incompatible) {
-      wanted.last_error = wanted.address + other_protocol;
-      refuse(client, *found->second);
-    } else if (answers) {
-      return establish(*from, peer, *found->second);
-    } else {
-      wanted.last_error = wanted.address + (cut ? ": timed out" : ": connection refused");
-    }
+    if (answers) return establish(*from, peer, *found->second);
+    wanted.last_error = wanted.address + (cut ? ": timed out" : ": connection refused");
     simulation_.after(options_.connect_retry, [this, &client, life, peer] {
       if (client.alive() && client.life() == life) attempt(client, life, peer);
     });
-  });
-}
-
-void SimNetwork::refuse(const Node& client, SimTransport& server) {
-  server.node_.deliver(server.life_, [this, &client, &node = server.node_, life = server.life_] {
-    SimTransport* const still = transport_of(node, life);
-    if (still != nullptr && still->on_incompatible_) {
-      still->on_incompatible_(client.name() + other_protocol);
-    }
   });
 }
 
@@ -102,8 +74,8 @@ void SimNetwork::establish(SimTransport& client, net::PeerId peer, SimTransport&
   client.peers_.at(peer).own_end = End::client;
   SimTransport::Peer& accepted = server.peers_[at_server.peer];
   accepted.own_end = End::server;
-  accepted.features = features_.at(client.node_.name());
-  client.peers_.at(peer).features = features_.at(server.node_.name());
+  accepted.release = releases_.at(client.node_.name());
+  client.peers_.at(peer).release = releases_.at(server.node_.name());
   const auto identity = identities_.find(client.node_.name());
   if (identity != identities_.end()) accepted.who = identity->second;
   simulation_.trace(client.node_.name(), absl::StrCat("connects to ", server.node_.name()));
@@ -351,11 +323,7 @@ void SimNetwork::break_connections(const std::string& a, const std::string& b) {
 SimTransport::SimTransport(SimNetwork& network, Node& node)
     : network_(network), node_(node), life_(node.life()) {
   network_.transports_[node.name()] = this;
-  network_.features_.try_emplace(node.name(), own_features);
-  if (auto& random = network_.feature_random_) {
-    network_.set_features(node.name(),
-                          own_features & ~(network_.optional_features_ & random->next()));
-  }
+  network_.releases_.try_emplace(node.name(), own_release);
   if (!network_.sides_of_.try_emplace(node.index()).second) return;
   node.on_crash([&network, &node] {
     const bool silently = network.random_.with_probability(1, 4);
@@ -386,7 +354,6 @@ void SimTransport::send(net::PeerId to, net::Channel channel, Bytes head, Shared
   if (!connected(to)) return;
   const Peer& peer = peers_.at(to);
   head.insert(head.end(), payload.view().begin(), payload.view().end());
-  if (channel == net::Channel::lock) check_understood(head, peer.features);
   network_.transmit(peer.connection, SimNetwork::other(peer.own_end),
                     SimNetwork::Message{channel, SharedBytes(std::move(head))});
 }
@@ -423,13 +390,9 @@ const Identity& SimTransport::identity(net::PeerId peer) const {
   return found == peers_.end() ? Identity::unknown() : found->second.who;
 }
 
-std::optional<FeatureBits> SimTransport::features(net::PeerId peer) const {
+std::optional<ReleaseNumber> SimTransport::release(net::PeerId peer) const {
   if (!connected(peer)) return std::nullopt;
-  return peers_.at(peer).features;
-}
-
-bool SimTransport::is_incompatible(net::PeerId server) const {
-  return peers_.contains(server) && peers_.at(server).is_incompatible;
+  return peers_.at(peer).release;
 }
 
 void SimTransport::disconnect(net::PeerId peer, std::string_view reason) {

@@ -85,17 +85,9 @@ class SimNetwork {
     identities_.insert_or_assign(node, std::move(identity));
   }
 
-  // The bits that the node shows on its later connections; by default those of this program. A run
-  // fails if a node is sent a lock item whose bit it lacks.
-  void set_features(const std::string& node, FeatureBits bits) { features_[node] = bits; }
-  // From now on each new process lacks a random part of these bits, as an earlier version would.
-  void draw_features(FeatureBits optional) {
-    optional_features_ = optional;
-    feature_random_ = simulation_.stream("features of processes");
-  }
-  FeatureBits features_of(const std::string& node) const { return features_.at(node); }
-  // Nodes connect only if they have the same protocol version, which is 0 by default.
-  int& protocol_of(const std::string& node) { return protocols_[node]; }
+  // The release that the node shows on its later connections; by default that of this program.
+  void set_release(const std::string& node, ReleaseNumber release) { releases_[node] = release; }
+  ReleaseNumber release_of(const std::string& node) const { return releases_.at(node); }
 
   const NetworkCount& count() const { return count_; }
 
@@ -127,7 +119,6 @@ class SimNetwork {
   SimTransport* transport_of(const Node& node, std::uint64_t life) const;
   bool is_cut_to(Connection& connection, End end) const;
   void attempt(Node& client, std::uint64_t life, net::PeerId peer);
-  void refuse(const Node& client, SimTransport& server);
   void establish(SimTransport& client, net::PeerId peer, SimTransport& server);
   void transmit(std::uint64_t connection, End to, Message message);
   void double_late(Connection& connection, End to, Message message);
@@ -149,10 +140,7 @@ class SimNetwork {
   std::map<std::string, net::Channel> muted_;
   std::uint64_t last_cut_ = 0;
   std::map<std::string, Identity> identities_;
-  std::map<std::string, FeatureBits> features_;
-  FeatureBits optional_features_ = 0;
-  std::optional<RandomStream> feature_random_;
-  std::map<std::string, int> protocols_;
+  std::map<std::string, ReleaseNumber> releases_;
   std::map<std::uint64_t, Connection> connections_;
   // By the index of each node that has had a transport: its connections since the last one went.
   std::map<std::uint64_t, std::vector<std::pair<std::uint64_t, End>>> sides_of_;
@@ -171,11 +159,7 @@ class SimTransport final : public net::Transport {
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override;
   const Identity& identity(net::PeerId peer) const override;
-  std::optional<FeatureBits> features(net::PeerId peer) const override;
-  bool is_incompatible(net::PeerId server) const override;
-  void on_incompatible(IncompatibleHandler handler) override {
-    on_incompatible_ = std::move(handler);
-  }
+  std::optional<ReleaseNumber> release(net::PeerId peer) const override;
   void disconnect(net::PeerId peer, std::string_view reason) override;
   void forget(net::PeerId peer) override;
   std::string last_error(net::PeerId peer) const override;
@@ -191,8 +175,7 @@ class SimTransport final : public net::Transport {
     bool is_up = false;            // told to the handlers
     std::string last_error;
     Identity who = Identity::trusted();
-    FeatureBits features = 0;
-    bool is_incompatible = false;
+    ReleaseNumber release{};
   };
   void now_connected(net::PeerId peer, std::uint64_t connection);
   void now_disconnected(net::PeerId peer);
@@ -204,7 +187,6 @@ class SimTransport final : public net::Transport {
   const std::uint64_t life_;
   std::map<net::PeerId, Peer> peers_;
   std::uint64_t last_peer_ = 0;
-  IncompatibleHandler on_incompatible_;
   // Shared, because a handler may replace itself while it runs.
   std::map<net::Channel, std::shared_ptr<MessageHandler>> message_handlers_;
   std::map<net::Channel, std::shared_ptr<ConnectionHandler>> connection_handlers_;

@@ -57,6 +57,10 @@ class StoredBytes : public testing::Test {
     expect(name, bytes);
     EXPECT_EQ(encode(std::optional(decode(bytes)).value()), bytes) << name;
   }
+  // For an entry that earlier releases have stored, and that is only read.
+  Bytes take(const std::string& name) {
+    return to_bytes(as_bytes(absl::HexStringToBytes(stored_.extract(name).mapped())));
+  }
   void TearDown() override {
     for (const auto& entry : stored_) ADD_FAILURE() << entry.first << " is no longer spoken";
   }
@@ -68,8 +72,8 @@ class StoredBytes : public testing::Test {
 
 TEST_F(StoredBytes, Connections) {
   const os::HandshakeFields ours{.protocol_version = net::protocol_version,
-                                 .features = 3,
-                                 .features_needed = 1,
+                                 .release = ReleaseNumber{3},
+                                 .oldest_peer = ReleaseNumber{1},
                                  .identity = 7,
                                  .version = ProgramVersion{0x01020003}};
   const os::Handshake handshake = os::encode_handshake(ours);
@@ -167,7 +171,7 @@ TEST_F(StoredBytes, Election) {
 TEST_F(StoredBytes, View) {
   lock::View view{.epoch = lock::Epoch{7}, .lease_duration = 10s};
   const auto expect_view = [&](const char* name) {
-    expect(name, encode_view(view));
+    EXPECT_TRUE(lock::decode_view(take(name)).value() == view) << name;
     EXPECT_TRUE(lock::decode_view(encode_view(view)).value() == view) << name;
   };
   const lock::LeaseNumber server = view.add({.is_server = true, .label = "server"}).lease;
@@ -183,8 +187,11 @@ TEST_F(StoredBytes, View) {
   view.coordinator.misses_disk = true;
   view.revoked = {CertificateId{10}};
   expect_view("with a revoked certificate");
-  view.features = 2;
   expect_view("upgraded");
+  view.release = ReleaseNumber::v1_3;
+  expect("of release 1.3", encode_view(view));
+  view.release = ReleaseNumber::v1_4;
+  expect("of release 1.4", encode_view(view));
 }
 
 TEST_F(StoredBytes, Numbers) {

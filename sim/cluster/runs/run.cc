@@ -314,11 +314,6 @@ RunReport conclude(Cluster& cluster, RunReport report) {
 
 RunReport run_at_pace(const RunOptions& options, int slowness) {
   Cluster cluster(cluster_options(options));
-  // In one seed of ten, processes lack bits that an older program may lack on this store. Such a
-  // coordinator does not keep what the workload "absences" asks for.
-  if (options.seed % 10 == 0 && options.workload != "absences") {
-    cluster.network().draw_features(own_features & ~oldest_features & ~store_features);
-  }
   Simulation& simulation = cluster.simulation();
   if (options.trace) simulation.trace_to(options.trace);
   RunReport report;

@@ -130,10 +130,11 @@ Task<Status> Restore::fill_reserve() {
 }
 
 Task<Status> Restore::end_other_leases() {
-  // A first receive makes a new store, which gets the features that mkfs would give it.
-  const FeatureBits features = mark_.base.empty() && !mark_.arrival ? store_features : 0;
-  std::function<void(lock::View&)> keep_own = [own = claim_.lease(), features](lock::View& view) {
-    view.features |= features;
+  // A first receive makes a new store, which gets the release that mkfs would give it.
+  const ReleaseNumber release =
+      mark_.base.empty() && !mark_.arrival ? own_release : ReleaseNumber::older;
+  std::function<void(lock::View&)> keep_own = [own = claim_.lease(), release](lock::View& view) {
+    view.release = std::max(view.release, release);
     std::erase_if(view.leases, [own](const lock::LeaseRecord& one) { return one.lease != own; });
   };
   return claim_.change(std::move(keep_own));

@@ -445,7 +445,7 @@ Task<Status> Clerk::reclaim_file_locks(LeaseNumber former, std::vector<FileLock>
 }
 
 void Clerk::end_silent_leases() {
-  if (usable()) state_->servers.send_if_known(lock::EndSilentLeases{});
+  if (usable()) state_->servers.send_now(lock::EndSilentLeases{});
 }
 
 Task<Status> Clerk::drop_all_file_locks() {
@@ -537,7 +537,7 @@ Task<Result<std::uint64_t>> Clerk::count_inodes(std::vector<std::uint64_t> left_
   question.left_out = std::move(left_out);
   Alarm timeout(s->world.executor, [s] { s->count_ends.notify_all(); });
   for (int tries = 0; tries < tries_max && usable(); ++tries) {
-    if (!s->servers.send_if_known(question)) break;
+    if (!s->servers.send_now(question)) break;
     timeout.set(s->now() + try_timeout);
     if (s->counted.serial != question.serial) co_await s->count_ends.next();
     if (s->counted.serial == question.serial) co_return s->counted.used;

@@ -154,9 +154,6 @@ struct ClerkOptions {
   // Called, perhaps repeatedly, when an administrator has evicted the lease, which then runs out.
   // May be empty.
   std::function<void(const std::string& why)> on_evicted;
-  // Called, perhaps repeatedly, with the features that the store has been upgraded to. May be
-  // empty.
-  std::function<void(FeatureBits)> on_store_features;
   // Called when another lease may have been fenced, before any lock of that lease is granted to
   // this clerk. A mount passes that on to disk::VirtualDisk::note_fence(), which a pool needs. May
   // be empty.
@@ -200,7 +197,7 @@ class Clerk final : public PinOwner {
 
   // Gets a lease. Retries until the server answers, or returns Errc::unavailable with the last
   // error when `timeout` has passed. Errc::not_permitted, at once: the certificate does not allow
-  // such a lease, or has been revoked. Errc::version: the server cannot talk to this program.
+  // such a lease, or has been revoked.
   Task<Result<JoinResult>> join(Duration timeout);
   // Releases all locks without calling the handler, and ends the lease cleanly. Requires: the mount
   // has written everything back and has stopped.

@@ -7,7 +7,7 @@ add_layer(lockd
     members/report_table.cc rights/peer_bounds.cc rights/revocations.cc
     table/attached_deltas.cc table/attached_images.cc
     table/listing.cc table/lock_table.cc table/lock_table_deltas.cc table/lock_table_proofs.cc
-    table/range_holders.cc table/retainers.cc versions/mismatch_watch.cc versions/upgrader.cc
+    table/range_holders.cc table/retainers.cc versions/upgrader.cc
   LINKS base disk lock net stats absl::btree absl::flat_hash_map absl::strings)
 add_unit_tests(lockd
   SOURCES file_locks/ended_leases_test.cc file_locks/file_lock_table_test.cc

@@ -30,7 +30,7 @@ void ChangeRelay::heard(LeaseNumber lease) {
 
 void ChangeRelay::ask(LeaseNumber lease, Writer& writer) {
   const net::PeerId peer = groups_.peer_of(lease);
-  if (peer == net::PeerId::none || !transport_.features(peer)) return;
+  if (peer == net::PeerId::none || !transport_.is_connected(peer)) return;
   writer.ask_again_at = world_.clock.now() + writer_silence_max;
   send(lease, lock::ChangesWanted{true});
 }

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "runtime/base/features.h"
-
 namespace plumeria::lockd {
 namespace {
 

@@ -13,7 +13,6 @@
 #include "lock_service/lockd/members/groups.h"
 #include "lock_service/lockd/members/members.h"
 #include "lock_service/lockd/rights/revocations.h"
-#include "lock_service/lockd/versions/mismatch_watch.h"
 #include "lock_service/lockd/versions/upgrader.h"
 #include "runtime/base/check.h"
 #include "runtime/base/coro/alarm.h"
@@ -67,7 +66,6 @@ struct LockServer::State {
   Leases leases;
   InodeCounter inode_counter;
   ChangeRelay change_relay{world, transport, term, groups};
-  MismatchWatch mismatch_watch{world, transport, term, leases, groups};
   Upgrader upgrader{world, transport, term, leases, groups, members};
   struct Reported {
     Bytes encoded;
@@ -87,7 +85,6 @@ void LockServer::State::serve() {
   groups.set_program_deadline(options.program_deadline);
   groups.set_history(options.history);
   leases.inherit();
-  mismatch_watch.start();
   transport.on_message(net::Channel::lock,
                        [this](PeerId from, ByteView message) { receive(from, message); });
   transport.on_connection(net::Channel::lock, [this](PeerId peer, bool connected) {
@@ -128,10 +125,7 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
   }
   groups.reached_at(header.lease, from);
   // Epoch 0 is that of lock::Abandon, which another program than the holder may send.
-  if (header.epoch != lock::Epoch::none) {
-    mismatch_watch.heard(header.lease);
-    leases.heard(header.lease);
-  }
+  if (header.epoch != lock::Epoch::none) leases.heard(header.lease);
   // The message is from a former coordinator's term, or merely precedes the last change of the
   // layout. In the second case the clerk is told of the change.
   if (header.epoch < groups.layout().groups[0].since) {
@@ -154,11 +148,9 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
 void LockServer::State::receive_from_stranger(PeerId from, const lock::Message& message) {
   for (const lock::Item& item : message.items) {
     if (const auto* request = std::get_if<lock::Join>(&item)) {
-      const std::string why_not = mismatch_watch.mismatch();
-      if (!why_not.empty()) return groups.send_to_peer(from, {}, lock::Denied{why_not});
       leases.join(from, *request);
     } else if (const auto* serve = std::get_if<lock::Serve>(&item)) {
-      if (!transport.has_feature(from, term.view().features)) {
+      if (transport.release(from) < term.view().release) {
         return groups.send_to_peer(from, {}, lock::Removed{serve->instance, too_old_text});
       }
       members.heard(from, *serve);
@@ -309,7 +301,7 @@ Task<Result<std::vector<LeaseNumber>>> LockServer::revoke_certificate(Certificat
   co_return ended;
 }
 
-Task<Result<UpgradeReport>> LockServer::upgrade(FeatureBits wanted) {
+Task<Result<UpgradeReport>> LockServer::upgrade(ReleaseNumber wanted) {
   return state_->upgrader.upgrade(wanted, state_->serving() ? upgrade_wait_max : Duration());
 }
 
@@ -318,7 +310,6 @@ const View& LockServer::view() const { return state_->term.view(); }
 bool LockServer::is_over() const { return state_->term.is_over(); }
 bool LockServer::is_idle() const { return state_->leases.is_idle(); }
 bool LockServer::cannot_fence() const { return state_->leases.cannot_fence(); }
-std::string LockServer::mismatch() const { return state_->mismatch_watch.mismatch(); }
 void LockServer::delay_expiries() { state_->leases.delay_expiries(); }
 
 std::vector<std::uint32_t> LockServer::slots_in_use() const {

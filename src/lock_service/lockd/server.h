@@ -166,11 +166,11 @@ class LockServer {
   // Requires: prepare() or claim() has succeeded.
   Task<Result<std::vector<LeaseNumber>>> revoke_certificate(CertificateId certificate);
 
-  // Turns these store features on for good, and returns when that is durable. If a mount or a lock
-  // server, including this one, is not known to have them, nothing changes and the report names it.
-  // The server may be stopped and destroyed meanwhile. Requires: prepare() or claim() has
+  // Raises the store's release for good, and returns when that is durable. If a mount or a lock
+  // server, including this one, is not known to be that new, nothing changes and the report names
+  // it. The server may be stopped and destroyed meanwhile. Requires: prepare() or claim() has
   // succeeded.
-  Task<Result<UpgradeReport>> upgrade(FeatureBits wanted);
+  Task<Result<UpgradeReport>> upgrade(ReleaseNumber wanted);
 
   // Whether it has been stopped, or has noticed that another coordinator has taken over.
   bool is_over() const;
@@ -178,9 +178,6 @@ class LockServer {
   bool is_idle() const;
   // Whether the store has refused the last fence that this server has tried.
   bool cannot_fence() const;
-  // Empty, unless the holders of the inherited leases are of a version that this server cannot talk
-  // to; then it says so, for people. Meanwhile their leases do not run out, and nobody can join.
-  std::string mismatch() const;
   // For a third of a lease duration, leases expire that much later. Their clerks may be about to
   // elect a coordinator that they reach.
   void delay_expiries();

@@ -62,7 +62,7 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
       co_await write_block(disk, format::alloc_group_block(0), std::move(alloc_group), options));
   CO_TRY_STATUS(co_await write_block(disk, format::inode_block(raw(fs::root_inode)),
                                      root_directory(options), options));
-  Bytes view = lock::encode_view({.features = store_features});
+  Bytes view = lock::encode_view({.release = own_release});
   CO_TRY_STATUS(
       co_await disk.write_register(lock::view_register, 0, std::move(view), options.lease));
   CO_TRY_STATUS(co_await disk.flush());

@@ -107,7 +107,6 @@ struct Mount::State : clerk::RevokeHandler {
   // The ended lease from which the locks of `holders` have yet to be reclaimed, if any.
   lock::LeaseNumber former_lease{};
   format::Superblock superblock;
-  FeatureBits heard_features = 0;  // the store features that a coordinator has told of
   std::unique_ptr<LeaseScope> scope;
   // Declared after `scope`, because its writes of mapped pages use the file system until they are
   // destroyed.
@@ -198,7 +197,6 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   clerk_options.monitor = options.monitor;
   clerk_options.on_evicted = [this](const std::string& why) { evicted(why); };
   clerk_options.on_fence = [this] { disk.note_fence(); };
-  clerk_options.on_store_features = [this](FeatureBits features) { heard_features |= features; };
   fresh->clerk =
       std::make_unique<clerk::Clerk>(world, transport, lock_server, std::move(clerk_options));
   fresh->clerk->set_handler(this);
@@ -1024,8 +1022,6 @@ MountStatus Mount::status() const {
   status.store_label = state_->superblock.label;
   status.cache_size = state_->options.cache_size;
   status.is_read_only = state_->options.is_read_only;
-  status.has_quotas = (state_->superblock.features & format::feature_accounts) != 0 ||
-                      has_all(state_->heard_features, feature_quotas);
   status.rejoins = state_->rejoins;
   status.losses_of_changes = state_->earlier_losses_of_changes;
   status.lost_paths = state_->lost_paths.last();

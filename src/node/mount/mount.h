@@ -100,7 +100,6 @@ struct MountStatus {
   bool rolled_back = false;  // the store has gone back in time, and nothing is served any more
   bool failed_after_loss = false;  // see MountOptions::fails_after_loss
   bool is_read_only = false;
-  bool has_quotas = false;   // The mount has heard that the store may have them.
   Duration store_silence{};  // for which the store, or a part of it, has not been answering
   // On a pool: the time since it last answered a request. An outage that has not been noticed yet
   // can have lasted that long.

@@ -51,11 +51,8 @@ class Membership {
   bool is_under(const lock::Coordinator& coordinator) const { return term_ == coordinator.lease; }
   // A member gets lock groups only when every clerk has reported to it.
   bool has_groups() const { return member_.status().groups > 0; }
-  std::string error() const { return transport_.last_error(peer_); }
-  bool is_cut_off() const { return !error().empty(); }
-  bool is_connected() const { return transport_.features(peer_).has_value(); }
-  bool is_incompatible() const { return transport_.is_incompatible(peer_); }
-  lock::LeaseNumber term() const { return term_; }
+  bool is_cut_off() const { return !transport_.last_error(peer_).empty(); }
+  bool is_connected() const { return transport_.is_connected(peer_); }
   lockd::Member& member() { return member_; }
 
  private:
@@ -83,8 +80,6 @@ struct Candidate::State : lockd::Recoverer {
   void watch_purpose();
   Status tolerate(const Error& error);
   void follow(const lock::Coordinator& coordinator);
-  void note_compatibility();
-  void abstain(std::string why);
   Task<Status> claim(std::uint64_t version);
   Task<Status> coordinate();
   Task<void> serve_while_needed();
@@ -109,10 +104,6 @@ struct Candidate::State : lockd::Recoverer {
   bool is_serving = false, is_stopping = false, is_eligible = true;
   // It was asked to hand over, or could not fence. So it replaces no coordinator that it reaches.
   bool has_stepped_aside = false;
-  // See docs/design/versions.md, "Programs that cannot talk".
-  bool has_served_clerks = false;
-  lock::LeaseNumber incompatible_term{};
-  std::string mismatch;
   TimePoint useful_at = now();
   Alarm purpose{world.executor, [this] { watch_purpose(); }};
   std::string last_complaint;
@@ -161,7 +152,6 @@ Task<Result<bool>> Candidate::State::stand() {
     if (is_stopping) break;
     if (seen) {
       lease_duration = seen->lease_duration_or(options.lease_duration);
-      if (membership) note_compatibility();
       follow(seen->view.coordinator);
       const auto verdict = co_await judge(election, *seen);
       if (verdict == Election::Verdict::withdraw) break;
@@ -183,11 +173,6 @@ Task<Election::Verdict> Candidate::State::judge(Election& election, const lockd:
   useful_at = now();
   const Election::Verdict verdict = election.saw(now(), seen);
   if (!is_eligible) co_return Election::Verdict::wait;
-  // A mount that lives starts a coordinator of its own version well within its lease.
-  if (!mismatch.empty() && seen.view.has_live_clerk() &&
-      election.stillness() < seen.view.lease_duration) {
-    co_return Election::Verdict::wait;
-  }
   if (verdict != Election::Verdict::wait || !(membership || options.challenged_term)) {
     co_return verdict;
   }
@@ -219,27 +204,8 @@ void Candidate::State::follow(const lock::Coordinator& coordinator) {
   membership.reset();
   // The view has this process's own address if a former process listened there.
   if (coordinator.address.empty() || coordinator.address == options.address) return;
-  if (coordinator.lease == incompatible_term) return;
   log_info(absl::StrCat("candidate: the coordinator is at ", coordinator.address));
   membership.emplace(world, transport, coordinator, options.address);
-}
-
-// If the clerks have talked to this process, an incompatible coordinator is the newcomer.
-void Candidate::State::note_compatibility() {
-  if (membership->is_incompatible()) {
-    if (!has_served_clerks) abstain("the coordinator at " + membership->error());
-    incompatible_term = membership->term();
-    membership.reset();
-  } else if (!has_served_clerks && membership->has_groups()) {
-    has_served_clerks = true;
-    mismatch.clear();
-  }
-}
-
-void Candidate::State::abstain(std::string why) {
-  has_served_clerks = false;
-  mismatch = "it does not stand for election while the store is in use, because " + std::move(why);
-  log_error("candidate: " + mismatch);
 }
 
 Task<Status> Candidate::State::claim(std::uint64_t version) {
@@ -264,8 +230,7 @@ Task<Status> Candidate::State::coordinate() {
   if (planted(Fault::live_logs_replayed)) co_await replay_living_logs();
   lock_server->serve();
   incumbent.emplace(world, disk, *lock_server, electorate, options);
-  is_serving = has_served_clerks = true;
-  mismatch.clear();
+  is_serving = true;
   electorate.poll();
   co_await serve_while_needed();
   is_serving = false;
@@ -285,7 +250,6 @@ Task<void> Candidate::State::serve_while_needed() {
   lock::LeaseNumber next_lease = lock_server->view().next_lease;
   bool is_leaving = false;
   while (!lock_server->is_over()) {
-    if (std::string why = lock_server->mismatch(); !why.empty()) co_return abstain(std::move(why));
     incumbent->tick();
     if (is_stopping && !std::exchange(is_leaving, true)) incumbent->leave_machine();
     if (is_stopping && !incumbent->is_handing_over()) break;
@@ -344,12 +308,9 @@ Candidate::Role Candidate::role() const {
   return state_->membership ? Role::member : Role::waiting;
 }
 
-const std::string& Candidate::mismatch() const { return state_->mismatch; }
-
 bool Candidate::has_settled() const {
   const std::optional<Membership>& under = state_->membership;
-  if (!under) return state_->is_serving || !mismatch().empty();
-  return under->is_connected() || (under->is_cut_off() && !under->is_incompatible());
+  return under ? under->is_connected() || under->is_cut_off() : state_->is_serving;
 }
 
 ServerStatus Candidate::status() const {

@@ -80,10 +80,8 @@ class Candidate {
   Status hand_over(const std::string& to);
 
   Role role() const;
-  // Why it does not stand for election, if it cannot talk to the holders of leases; else empty.
-  const std::string& mismatch() const;
-  // Whether its start has come to an outcome: it serves as the coordinator, it has a mismatch(), or
-  // it is a member that is connected, or cut off for another reason than its version.
+  // Whether its start has come to an outcome: it serves as the coordinator, or it is a member that
+  // is connected or cut off.
   bool has_settled() const;
   // Requires for both: role() == Role::coordinator. The reference is valid until the next wait.
   ServerStatus status() const;

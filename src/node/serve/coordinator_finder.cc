@@ -79,13 +79,8 @@ class Finder final : public CoordinatorFinder {
     return is_there(peer) ? transport_.queued(inner(peer)) : 0;
   }
   const Identity& identity(PeerId peer) const override { return transport_.identity(inner(peer)); }
-  std::optional<FeatureBits> features(PeerId peer) const override {
-    return transport_.features(inner(peer));
-  }
-  // A provisional coordinator without clerks does not count, because it is about to end.
-  bool is_incompatible(PeerId peer) const override {
-    const bool stays = !followed_.is_provisional || view_.has_live_clerk();
-    return transport_.is_incompatible(inner(peer)) && (stays || peer != any_coordinator);
+  std::optional<ReleaseNumber> release(PeerId peer) const override {
+    return transport_.release(inner(peer));
   }
   void disconnect(PeerId peer, std::string_view reason) override {
     if (is_there(peer)) transport_.disconnect(inner(peer), reason);
@@ -99,8 +94,6 @@ class Finder final : public CoordinatorFinder {
     if (is_looking_ && now() - look_begun_at_ > 1s) return "the store does not answer";
     if (!trouble_.empty() || peer_ == PeerId::none) return trouble_;
     const std::string why = transport_.last_error(peer_);
-    if (transport_.is_incompatible(peer_))
-      return "the coordinator at " + why;  // It has the address.
     return why.empty() ? why : absl::StrCat("the coordinator at ", followed_.address, ": ", why);
   }
 
@@ -225,11 +218,8 @@ class Finder final : public CoordinatorFinder {
       view_ = seen->view;
       follow(*seen);
       const std::optional<Vacancy> vacancy = watch_.saw(now(), *seen, is_connected_);
-      // Newcomers of another version must not vote the holders' coordinator out.
-      if (watch_.has_lease() || !transport_.is_incompatible(peer_)) {
-        report(vacancy);
-        if (watch_.is_out_of_reach()) co_await read_ballot();
-      }
+      report(vacancy);
+      if (watch_.is_out_of_reach()) co_await read_ballot();
     }
     is_looking_ = false;
     looked_.notify_all();

@@ -71,7 +71,7 @@ class Link {
   // The lease of its lock server, which may write whatever becomes of the mount's.
   virtual lock::LeaseNumber server_lease() { return {}; }
   // As lockd::LockServer::upgrade().
-  virtual Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits) {
+  virtual Task<Result<lockd::UpgradeReport>> upgrade(ReleaseNumber) {
     co_return fail(Errc::not_supported);
   }
 };

@@ -76,10 +76,8 @@ Task<Result<format::Superblock>> OpenStore::read_accepted_superblock() {
   CO_TRY(format::Superblock superblock, co_await fsck::read_superblock(disk()));
   if (!superblock.is_before_1_2()) co_return superblock;
   CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(disk()));
-  if (has_all(seen.view.features, oldest_store_features)) co_return superblock;
-  co_return fail_because(Errc::version,
-                         "the store has the format of version 1.0 or 1.1; run `plumeria upgrade` "
-                         "of version 1.2 on it first");
+  if (seen.view.release >= previous_release) co_return superblock;
+  co_return fail_because(Errc::version, "the store is older than version 1.3");
 }
 
 Status OpenStore::check_not_half_restored() {

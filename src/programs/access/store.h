@@ -102,7 +102,7 @@ class Store {
   // Makes an empty file system. Only the options that a user chooses need to be set.
   virtual Status create(const mount::FormatOptions& options);
   virtual Status destroy(const Confirm& confirm);
-  // Turns on all store features of this program, or reports who is in the way.
+  // Raises the store to the release of this program, or reports who is in the way.
   virtual Result<Upgrade> upgrade() = 0;
   // Returns the successor when it has taken over. `to` is as in serve::Candidate::hand_over().
   virtual Result<admin::CoordinatorReport> move_coordinator(const std::string& to);

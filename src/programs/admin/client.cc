@@ -50,14 +50,11 @@ Task<Result<std::string>> Client::exchange(std::string address, Request request,
     co_await wait_for_news(next);
   }
   std::optional<Received> answer;
-  const bool is_too_old =
-      !has_all(transport_.features(line.peer).value_or(own_features), request.feature);
-  if (line.is_up && !line.has_closed && !is_too_old) {
+  if (line.is_up && !line.has_closed) {
     send_message(transport_, line.peer, envelope, request.body);
     answer = co_await take_answer(line, id, until);
   }
   if (options_.is_daemon) line.answers.erase(id);
-  if (is_too_old) co_return fail_because(Errc::version, address + " is too old for this command");
   if (!answer) co_return fail(no_answer(address, line));
   // The member "error" of a status is a part of the report.
   co_return outcome_of(address, request.name != AskStatus::kind.name, *std::move(answer));

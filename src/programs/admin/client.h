@@ -5,7 +5,7 @@
 //            unless the executor was stopped.
 // Threads    The executor's.
 // Errors     Errc::unavailable: no answer. Errc::not_permitted: the right is lacking.
-//            Errc::version: the daemon is too old. Any other is its own (see AnswerForm).
+//            Errc::version: its answer is not understood. Any other is its own (see AnswerForm).
 #pragma once
 
 #include <cstdint>

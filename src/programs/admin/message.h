@@ -29,7 +29,6 @@ struct QuestionKind {
   const char* name;
   Right needed;
   AnswerForm form = AnswerForm::plain;
-  FeatureBits feature = 0;  // It is put only to a daemon that has this bit.
 };
 
 struct Envelope {
@@ -52,12 +51,11 @@ Body body_of(T value) {
 struct Request {
   template <class Question>
   static Request of(Question question) {
-    return {Question::kind.name, body_of(std::move(question)), Question::kind.feature};
+    return {Question::kind.name, body_of(std::move(question))};
   }
 
   std::string name;
   Body body;
-  FeatureBits feature = 0;
 };
 
 template <class Question>

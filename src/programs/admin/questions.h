@@ -3,7 +3,7 @@
 // A question has its name and the right that it needs (base/rights.h) in `kind`, and the type of
 // its answer in `Answer`. One that needs Right::write or more is an act, which the daemon logs with
 // its arguments(). A new question is a structure here and one call of admin::Server::answer().
-// It needs a new feature bit, and a sample in tests/protocol.
+// It needs a sample in tests/protocol. A daemon of the previous release hangs up on it.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -128,9 +128,11 @@ struct AskRevoke {
 struct AskUpgrade {
   static constexpr QuestionKind kind{"upgrade", Right::administer, AnswerForm::numbered};
   using Answer = lockd::UpgradeReport;
-  FeatureBits features = 0;  // those of the asker, which may be newer than the daemon
-  std::string arguments() const { return absl::StrCat("features=", absl::Hex(features)); }
-  void json_fields(json::Coder coder) { coder.field("features", features); }
+  ReleaseNumber release{};  // the asker's, which may be later than the daemon's
+  std::string arguments() const {
+    return absl::StrCat("release=", absl::Hex(std::to_underlying(release)));
+  }
+  void json_fields(json::Coder coder) { coder.field("features", release); }
 };
 
 // Only an elected coordinator answers this; see serve::Candidate::hand_over().
@@ -225,14 +227,7 @@ struct QuotaLimits {
 // Answered when the tree is counted, and the limits are durable.
 struct AskSetQuota {
   static constexpr QuestionKind kind{"quota set", Right::write, AnswerForm::coded};
-  struct Answer {
-    stats::Quota quota;
-    bool has_upgraded = false;  // the store, for its first quota
-    void json_fields(json::Coder coder) {
-      coder.value(quota);
-      coder.sparse("upgraded", has_upgraded);
-    }
-  };
+  using Answer = stats::Quota;
   std::uint64_t inode = 0;
   QuotaLimits limits;
   std::string arguments() const { return json::encode(*this); }
@@ -254,8 +249,7 @@ struct AskRemoveQuota {
 
 // How many inodes the walks for `quota set` and `quota remove` of this directory have visited.
 struct AskWalk {
-  static constexpr QuestionKind kind{"quota walk", Right::read, AnswerForm::coded,
-                                     feature_large_stores};
+  static constexpr QuestionKind kind{"quota walk", Right::read, AnswerForm::coded};
   struct Answer {
     std::uint64_t visited = 0;
     void json_fields(json::Coder coder) { coder.field("visited", visited); }
@@ -266,8 +260,7 @@ struct AskWalk {
 
 // Makes those walks fail with Errc::interrupted at their next step.
 struct AskStopWalk {
-  static constexpr QuestionKind kind{"quota stop", Right::write, AnswerForm::coded,
-                                     feature_large_stores};
+  static constexpr QuestionKind kind{"quota stop", Right::write, AnswerForm::coded};
   using Answer = Nothing;
   std::uint64_t inode = 0;
   std::string arguments() const { return json::encode(*this); }
@@ -337,8 +330,7 @@ struct AskRecordScrub : ScrubResult {
 
 // The same, for a result whose only news is ScrubResult::unfinished.
 struct AskRecordScrubPosition : ScrubResult {
-  static constexpr QuestionKind kind{"scrub position", Right::administer, AnswerForm::coded,
-                                     feature_large_stores};
+  static constexpr QuestionKind kind{"scrub position", Right::administer, AnswerForm::coded};
   using Answer = Nothing;
   std::string arguments() const {
     return absl::StrCat("inode ", unfinished ? unfinished->inode : 0);

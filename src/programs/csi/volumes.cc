@@ -39,7 +39,7 @@ Result<std::int64_t> capacity_of(const Directory& volume) {
 }
 
 Status set_capacity(const Directory& volume, std::int64_t bytes) {
-  TRY_STATUS(access::set_quota(volume.fd(), volume.path(), {.bytes = bytes}, {.tell = log_info}));
+  TRY_STATUS(access::set_quota(volume.fd(), volume.path(), {.bytes = bytes}));
   return {};
 }
 

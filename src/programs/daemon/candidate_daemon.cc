@@ -146,10 +146,9 @@ Result<admin::Nothing> CandidateDaemon::hand_over(const std::string& to) {
 
 std::string CandidateDaemon::description() const {
   const Role role = candidate_.role();
-  const std::string& mismatch = candidate_.mismatch();
-  return absl::StrCat(
-      is_provisional() ? "provisional " : "", role == Role::waiting ? "candidate" : role_name(role),
-      " at ", seat_.address(), " for ", options_.store, mismatch.empty() ? "" : "; ", mismatch);
+  return absl::StrCat(is_provisional() ? "provisional " : "",
+                      role == Role::waiting ? "candidate" : role_name(role), " at ",
+                      seat_.address(), " for ", options_.store);
 }
 
 admin::StatusReport CandidateDaemon::status() {

@@ -97,10 +97,10 @@ void MountDaemon::answer_questions() {
   admin_.answer_later<admin::AskSync>([this](auto) { return answer_sync(); });
   admin_.answer_later<admin::AskSyncfs>(
       [this](auto asked) { return as_answer(host_.sync(asked.is_root)); });
-  quota_answers_.emplace(world_, *mount_, link_, observer_.lock_service(), admin_);
+  quota_answers_.emplace(*mount_, admin_);
   if (!link_.traits().holds_store) return;
   admin_.answer_later<admin::AskUpgrade>(
-      [this](auto asked) { return link_.upgrade(asked.features); });
+      [this](auto asked) { return link_.upgrade(asked.release); });
   // The process that holds the store also creates, deletes and serves its snapshots.
   admin_.answer_later<admin::AskCreateSnapshot>(
       [this](const auto& asked) { return create_snapshot(asked.name); });

@@ -135,10 +135,10 @@ Result<admin::Nothing> answer_evict(const LockServerRole& role, admin::AskEvict 
   return {};
 }
 
-Task<Result<lockd::UpgradeReport>> answer_upgrade(RoleNow role, FeatureBits features) {
+Task<Result<lockd::UpgradeReport>> answer_upgrade(RoleNow role, ReleaseNumber wanted) {
   lockd::LockServer* const coordinator = role().coordinator;
   if (coordinator == nullptr) co_return fail(Errc::unavailable, not_the_coordinator);
-  co_return co_await coordinator->upgrade(features);
+  co_return co_await coordinator->upgrade(wanted);
 }
 
 }  // namespace
@@ -154,7 +154,7 @@ void answer_about_cluster(admin::Server& server, World world,
   });
   server.answer<admin::AskEvict>([role](auto asked) { return answer_evict(role(), asked); });
   server.answer_later<admin::AskUpgrade>(
-      [role](auto asked) { return answer_upgrade(role, asked.features); });
+      [role](auto asked) { return answer_upgrade(role, asked.release); });
 }
 
 void report_role(const LockServerRole& role, admin::StatusReport& report) {
@@ -162,8 +162,6 @@ void report_role(const LockServerRole& role, admin::StatusReport& report) {
   if (role.coordinator == nullptr) return;
   report.server = role.status();
   report.warnings = stats::outage_warnings(view_without_figures(*role.coordinator, {}));
-  const std::string mismatch = role.coordinator->mismatch();
-  if (!mismatch.empty()) report.warnings.push_back(mismatch);
 }
 
 DaemonSample sample_of(const LockServerRole& role) {

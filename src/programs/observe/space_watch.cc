@@ -39,14 +39,10 @@ Task<void> SpaceWatch::ask() {
   alarm_.set(world_.clock.now() + space_watch_interval);
 }
 
-// A server of version 1.2 measures the files of its snapshots to list them. Where that takes long,
-// it is asked less often.
 Task<void> SpaceWatch::list_snapshots() {
-  const TimePoint began = world_.clock.now();
   const Result<std::vector<disk::Snapshot>> all = co_await disk_.list_snapshots();
   if (is_stopped_) co_return;
-  const TimePoint now = world_.clock.now();
-  next_listing_.set(now + std::clamp<Duration>(100 * (now - began), 2s, 1min));
+  next_listing_.set(world_.clock.now() + 2s);
   if (!all) co_return;
   last_snapshot_.reset();
   for (const disk::Snapshot& one : *all) {

@@ -1,5 +1,5 @@
-// The release of a program, which is shown to people. What a peer understands is decided by its
-// feature bits, and never by this.
+// The version of a program, which is shown to people. What programs say to each other is decided by
+// base/release.h, and never by this.
 #pragma once
 
 #include <cstdint>

@@ -23,7 +23,7 @@
 
 #include "runtime/base/bytes.h"
 #include "runtime/base/coro/task.h"
-#include "runtime/base/features.h"
+#include "runtime/base/release.h"
 #include "runtime/base/result.h"
 #include "runtime/base/rights.h"
 
@@ -43,8 +43,8 @@ constexpr std::size_t message_size_max = (4u << 20) + 4096;
 // writes to the disk need more. The server closes the connection of a peer that exceeds it.
 constexpr std::size_t message_without_data_max = (64u << 10) + 4096;
 
-// The protocol is frozen: a change is a feature bit (base/features.h). Peers with another protocol
-// version are refused in the handshake, with a message that names both versions.
+// The protocol is frozen: it grows only with a store's release (base/release.h). Peers with another
+// protocol version are refused in the handshake, with a message that names both versions.
 constexpr std::uint32_t protocol_version = 12;
 
 class Transport {
@@ -55,10 +55,8 @@ class Transport {
   // separately, it is in `payload`. Otherwise `payload` is empty, and `head` is the whole message.
   using SplitHandler = absl::AnyInvocable<void(PeerId from, ByteView head, Bytes payload)>;
   // If `connected` is false, unanswered messages may be lost. If true, a new connection is up.
-  // A peer's events arrive in order: true, that connection's messages, false, and then the next true.
+  // A peer's events arrive in order: true, that connection's messages, false, the next true.
   using ConnectionHandler = absl::AnyInvocable<void(PeerId peer, bool connected)>;
-  // `why` names the client and both versions.
-  using IncompatibleHandler = absl::AnyInvocable<void(const std::string& why)>;
 
   virtual ~Transport() = default;
 
@@ -89,19 +87,10 @@ class Transport {
   // so a coroutine keeps a copy.
   virtual const Identity& identity(PeerId /*peer*/) const { return Identity::trusted(); }
 
-  // The feature bits that the peer has announced on the present connection; nothing while there is
-  // no connection. The next connection may lead to an older program.
-  virtual std::optional<FeatureBits> features(PeerId /*peer*/) const { return own_features; }
-  // False while there is no connection.
-  bool has_feature(PeerId peer, FeatureBits wanted) const {
-    const std::optional<FeatureBits> shown = features(peer);
-    return shown && has_all(*shown, wanted);
-  }
-  // Client side: whether the last handshake has failed for the server's version or features.
-  virtual bool is_incompatible(PeerId /*server*/) const { return false; }
-  // Server side: `handler` is called whenever the handshake of a client which has Right::write
-  // fails for its version or features. The handler must not replace itself.
-  virtual void on_incompatible(IncompatibleHandler /*handler*/) {}
+  // The release that the peer has announced on the present connection; nothing while there is no
+  // connection. It decides only who may join a store, and whether a store can be upgraded.
+  virtual std::optional<ReleaseNumber> release(PeerId /*peer*/) const { return own_release; }
+  bool is_connected(PeerId peer) const { return release(peer).has_value(); }
 
   // Server side: ends the connections of these certificates, and refuses new ones. What is queued
   // for them is sent first, as far as that needs no wait. The list replaces an earlier one.

@@ -75,35 +75,22 @@ TEST(ViewTest, SurvivesEncoding) {
   EXPECT_EQ(*decoded, view);
 }
 
-TEST(ViewTest, OnlyAnElectedCoordinatorChangesTheLayout) {
+TEST(ViewTest, KeepsItsCoordinatorOwnersAndRevokedCertificates) {
   View view = example_view();
-  const Bytes plain = encode_view(view);
-  EXPECT_EQ(load<std::uint16_t>(plain.data() + 4), 1u);
-  EXPECT_EQ(plain.size(),
-            44 + 3 * 34 + view.leases[0].label.size() + view.leases[1].label.size() + 8);
   view.coordinator = {
       .address = "host:7", .beat = WallTime{99}, .is_provisional = true, .lease = LeaseNumber{4}};
-  const Bytes elected = encode_view(view);
-  EXPECT_EQ(load<std::uint16_t>(elected.data() + 4), 2u);
-  EXPECT_EQ(decode_view(elected).value(), view);
-}
-
-TEST(ViewTest, OwnersNeedNoNewLayoutButRevokedCertificatesDo) {
-  View view = example_view();
   view.add({.owner = Principal{5}, .is_read_only = true});
-  EXPECT_EQ(load<std::uint16_t>(encode_view(view).data() + 4), 1u);
-  EXPECT_EQ(decode_view(encode_view(view)).value(), view);
   view.revoked = {CertificateId{9}, CertificateId{3}};
-  EXPECT_EQ(load<std::uint16_t>(encode_view(view).data() + 4), 3u);
   EXPECT_EQ(decode_view(encode_view(view)).value(), view);
 }
 
-TEST(ViewTest, AStoreFeatureKeepsOutEveryProgramThatLacksIt) {
+TEST(ViewTest, ALaterReleaseKeepsThisProgramOut) {
   View view = example_view();
-  view.features = store_features;
-  EXPECT_EQ(load<std::uint16_t>(encode_view(view).data() + 4), 4u);
-  EXPECT_EQ(decode_view(encode_view(view)).value(), view);
-  view.features |= own_features + 1;
+  for (const ReleaseNumber release : {ReleaseNumber::older, previous_release, own_release}) {
+    view.release = release;
+    EXPECT_EQ(decode_view(encode_view(view)).value(), view);
+  }
+  view.release = ReleaseNumber{static_cast<std::uint64_t>(own_release) + 1};
   EXPECT_EQ(decode_view(encode_view(view)).error().code, Errc::version);
 }
 

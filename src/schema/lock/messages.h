@@ -9,7 +9,8 @@
 //
 // A new item is a struct here, with its `type` and its fields() (base/codec.h), and an entry in
 // `Item`. If clerks send it, lockd/rights/item_rights.h must say who may. Programs refuse items
-// that they do not know, so it also needs a new feature bit. An existing item never changes.
+// that they do not know, so it is sent only once the store has the release that has introduced it.
+// An existing item never changes.
 //
 // Invariant   An encoded message has at most lock_message_max bytes.
 // Errors      The decoder accepts untrusted bytes and never reads beyond them. It returns
@@ -24,7 +25,7 @@
 #include <vector>
 
 #include "runtime/base/bytes.h"
-#include "runtime/base/features.h"
+#include "runtime/base/release.h"
 #include "runtime/base/result.h"
 #include "schema/lock/change_record.h"
 #include "schema/lock/delta.h"
@@ -56,9 +57,8 @@ enum class CallNumber : std::uint64_t { none = 0 };
 enum class Direction : std::uint16_t { from_clerk = 1, from_server = 2 };
 
 struct ItemType {
-  std::uint8_t number;      // precedes the item on the wire
-  const char* name;         // for to_string()
-  FeatureBits feature = 0;  // It is sent only to a peer that has this bit.
+  std::uint8_t number;  // precedes the item on the wire
+  const char* name;     // for to_string()
   constexpr Direction direction() const {
     return number > 64 ? Direction::from_server : Direction::from_clerk;
   }
@@ -374,12 +374,12 @@ struct FileLockCopy {
 // (docs/design/application-locks.md, "Reclaims"). The answer comes when that lease is gone: ok, or
 // again if another owner may have had a conflicting lock since.
 struct FileLockReclaim : FileLockCopy {
-  static constexpr ItemType type{34, "file lock reclaim", feature_silent_leases};
+  static constexpr ItemType type{34, "file lock reclaim"};
 };
 // Asks the coordinator to end all silent leases, because the sender waits for every writer of a
 // pool. It is not acknowledged.
 struct EndSilentLeases {
-  static constexpr ItemType type{35, "end silent leases", feature_silent_leases};
+  static constexpr ItemType type{35, "end silent leases"};
   friend bool operator==(const EndSilentLeases&, const EndSilentLeases&) = default;
 };
 
@@ -451,12 +451,12 @@ struct Renewed {
   void fields(auto& wire) { wire(sent, terms, wall); }
   friend bool operator==(const Renewed&, const Renewed&) = default;
 };
-// View::features, if there are any. It is sent when they grow, and before Joined and Renewed.
-struct StoreFeatures {
-  static constexpr ItemType type{99, "store features"};
-  FeatureBits features = 0;
-  void fields(auto& wire) { wire(features); }
-  friend bool operator==(const StoreFeatures&, const StoreFeatures&) = default;
+// View::release. It is sent when it is raised, and before Joined and Renewed.
+struct StoreRelease {
+  static constexpr ItemType type{99, "store release"};
+  ReleaseNumber release{};
+  void fields(auto& wire) { wire(release); }
+  friend bool operator==(const StoreRelease&, const StoreRelease&) = default;
 };
 // The answer to a stalled mount's renewal, if the store answers the coordinator. It renews nothing.
 struct Withheld {
@@ -586,7 +586,7 @@ struct MembershipList {
 };
 // The coordinator tells a member which leases are silent, at each change and each heartbeat.
 struct SilentLeases {
-  static constexpr ItemType type{103, "silent leases", feature_silent_leases};
+  static constexpr ItemType type{103, "silent leases"};
   std::vector<LeaseNumber> leases;
   void fields(auto& wire) {
     wire(leases);
@@ -682,16 +682,14 @@ struct FileLockAnswer {
   friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
 };
 
-using Item =
-    std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined,
-                 JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived,
-                 Ready, FileLockAnswer, Named, Ping, Unreachable, Serve, Evict, Pong,
-                 MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
-                 Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
-                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact,
-                 StoreFeatures, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
-                 Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases,
-                 SilentLeases>;
+using Item = std::variant<
+    Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined, JoinRefused,
+    Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived, Ready, FileLockAnswer,
+    Named, Ping, Unreachable, Serve, Evict, Pong, MembershipList, Removed, RolledBack, Working,
+    Denied, Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld,
+    DelegationRequest, DelegationReturn, DelegationRecall, ReleaseImages, ImagesWanted, GrantImages,
+    Unchanged, Intact, StoreRelease, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
+    Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases, SilentLeases>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

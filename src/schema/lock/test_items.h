@@ -110,7 +110,7 @@ inline std::vector<Item> server_items() {
           ChangesWanted{true},
           ChangesForwarded{3, WallTime{4}, some_change_records(), {"old"}},
           Evicted{"by order"},
-          StoreFeatures{2},
+          StoreRelease{ReleaseNumber{2}},
           RolledBack{9}};
 }
 

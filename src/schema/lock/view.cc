@@ -14,11 +14,11 @@ namespace plumeria::lock {
 namespace {
 
 constexpr std::uint32_t view_magic = 0x57564c50;  // "PLVW"
-// A view without an elected coordinator keeps the first layout, which older programs can read.
-// They must not read one with revoked certificates, which they would let in. Nor must they read one
-// with store features, which they would ignore.
+// Only the last layout is written. The first lacks the coordinator, and the second the revocations.
 constexpr std::uint16_t view_version_plain = 1, view_version_elected = 2, view_version_revoked = 3,
-                        view_version_features = 4;
+                        view_version = 4;
+// Views of 1.3 have this number for their release, and earlier ones have smaller numbers.
+constexpr ReleaseNumber stored_1_3{0x1036};
 constexpr std::uint64_t checksum_seed = view_magic;
 constexpr std::size_t checksum_size = 8;
 constexpr std::uint8_t flag_server = 1;
@@ -51,12 +51,6 @@ Status check(const View& view) {
   }
   if (view.revoked.size() > revoked_max) return fail(corrupt("too many revoked certificates"));
   return {};
-}
-
-std::uint16_t layout_of(const View& view) {
-  if (view.features != 0) return view_version_features;
-  if (!view.revoked.empty()) return view_version_revoked;
-  return view.coordinator != Coordinator{} ? view_version_elected : view_version_plain;
 }
 
 }  // namespace
@@ -126,13 +120,12 @@ Bytes encode_view(const View& view) {
   CHECK(check(view).has_value());
   Writer writer;
   writer.put(view_magic);
-  const std::uint16_t version = layout_of(view);
-  writer.put(version);
+  writer.put(view_version);
   writer.put(std::uint16_t{0});
   writer.put(view.epoch);
   writer.put(view.next_lease);
   writer.put(static_cast<std::int64_t>(view.lease_duration.count()));
-  writer.put(view.features);
+  writer.put(view.release == ReleaseNumber::v1_3 ? stored_1_3 : view.release);
   writer.put(static_cast<std::uint32_t>(view.leases.size()));
   for (const LeaseRecord& record : view.leases) {
     writer.put(record.lease);
@@ -147,18 +140,13 @@ Bytes encode_view(const View& view) {
     writer.put(record.state == LeaseState::recovering ? raw(record.recoverer) : raw(record.owner));
     writer.put_text(record.label);
   }
-  if (version >= view_version_elected) {
-    writer.put(view.coordinator.lease);
-    writer.put(view.coordinator.beat);
-    writer.put(static_cast<std::uint8_t>((view.coordinator.is_provisional ? flag_provisional : 0) |
-
-                                         (view.coordinator.misses_disk ? flag_misses_disk : 0)));
-    writer.put_text(view.coordinator.address);
-  }
-  if (version >= view_version_revoked) {
-    writer.put(static_cast<std::uint32_t>(view.revoked.size()));
-    for (const CertificateId certificate : view.revoked) writer.put(certificate);
-  }
+  writer.put(view.coordinator.lease);
+  writer.put(view.coordinator.beat);
+  writer.put(static_cast<std::uint8_t>((view.coordinator.is_provisional ? flag_provisional : 0) |
+                                       (view.coordinator.misses_disk ? flag_misses_disk : 0)));
+  writer.put_text(view.coordinator.address);
+  writer.put(static_cast<std::uint32_t>(view.revoked.size()));
+  for (const CertificateId certificate : view.revoked) writer.put(certificate);
   writer.put(checksum(writer.view(), checksum_seed));
   return writer.take();
 }
@@ -172,9 +160,9 @@ Result<View> decode_view(ByteView bytes) {
   if (load<std::uint64_t>(bytes.data() + body.size()) != checksum(body, checksum_seed)) {
     return fail(corrupt("wrong checksum"));
   }
-  if (version < view_version_plain || version > view_version_features) {
+  if (version < view_version_plain || version > view_version) {
     return fail(Errc::version, absl::StrCat("register view has layout ", version,
-                                            ", this program knows ", view_version_features));
+                                            ", this program knows ", view_version));
   }
   reader = Reader(body);
   reader.get_raw(8);
@@ -182,12 +170,12 @@ Result<View> decode_view(ByteView bytes) {
   view.epoch = reader.get<Epoch>();
   view.next_lease = reader.get<LeaseNumber>();
   view.lease_duration = Duration(reader.get<std::int64_t>());
-  view.features = reader.get<FeatureBits>();
-  if (const FeatureBits unknown = view.features & ~store_features; unknown != 0) {
-    return fail_because(
-        Errc::version,
-        absl::StrCat("a later version has upgraded the store, which now needs features ",
-                     absl::Hex(unknown), "; upgrade this program"));
+  view.release = reader.get<ReleaseNumber>();
+  if (view.release < stored_1_3) view.release = ReleaseNumber::older;
+  if (view.release == stored_1_3) view.release = ReleaseNumber::v1_3;
+  if (view.release > own_release) {
+    return fail_because(Errc::version,
+                        "a later version has upgraded the store; upgrade this program");
   }
   const auto count = reader.get<std::uint32_t>();
   for (std::uint32_t i = 0; i < count && reader.ok(); ++i) {

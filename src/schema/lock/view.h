@@ -3,8 +3,8 @@
 //
 // Invariant   The leases are sorted by number, and all are below next_lease. No two have the same
 //             slot.
-// Errors      Errc::corrupt for bytes that do not decode, Errc::version for a newer encoding or an
-//             unknown store feature.
+// Errors      Errc::corrupt for bytes that do not decode, Errc::version for a newer encoding or a
+//             later release.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "runtime/base/bytes.h"
-#include "runtime/base/features.h"
+#include "runtime/base/release.h"
 #include "runtime/base/result.h"
 #include "runtime/base/rights.h"
 #include "runtime/base/time.h"
@@ -80,7 +80,7 @@ struct View {
   Epoch epoch{};
   LeaseNumber next_lease{1};
   Duration lease_duration{};  // the longest duration of any lease that may still be running
-  FeatureBits features = 0;   // that every mount and lock server must have; they only grow
+  ReleaseNumber release{};    // of the store: no mount or lock server is older, and it never falls
   std::vector<LeaseRecord> leases;
   Coordinator coordinator;
   std::vector<CertificateId> revoked;  // in the order of their revocation

@@ -348,9 +348,7 @@ Task<Result<std::uint64_t>> RemoteDisk::write_batch(Batch batch, LeaseNumber lea
   return state_->make_durable(std::move(request), std::move(payload));
 }
 
-bool RemoteDisk::orders_writes() const {
-  return state_->transport.features(state_->server).has_value();
-}
+bool RemoteDisk::orders_writes() const { return state_->transport.is_connected(state_->server); }
 
 Task<Status> RemoteDisk::write_in_order(OrderedBatch batch, LeaseNumber lease) {
   const std::vector<Write> writes = batch.writes();
@@ -395,9 +393,7 @@ Task<Result<std::vector<Segment>>> RemoteDisk::list_segments(Segment first, std:
 Task<Result<Usage>> RemoteDisk::usage() {
   Request request;
   request.operation = Operation::usage;
-  // A server that turns out to lack the feature ignores the length.
-  const std::optional<FeatureBits> shown = state_->transport.features(state_->server);
-  request.length = has_all(shown.value_or(own_features), feature_host_inodes) ? 1 : 0;
+  request.length = 1;  // For programs of 1.3, which otherwise leave out the host's inodes.
   const auto answer = co_await state_->call(std::move(request));
   if (answer.reply.error) co_return error_of<Usage>(answer);
   const std::optional<Usage> usage = wire::decode_usage(answer.reply, answer.payload);

@@ -284,8 +284,8 @@ void RemoteDisk::State::arm_timer() {
 void RemoteDisk::set_silence_max(Duration limit) { state_->options.silence_max = limit; }
 
 // After a partition TCP may wait longer than a lease before it sends again, and behind a proxy or a
-// firewall that has forgotten the connection it may never notice. Ticks are counted instead of time,
-// so that the server is not blamed for a pause of this process.
+// firewall that has forgotten the connection it may never notice. Ticks are counted instead of
+// time, so that the server is not blamed for a pause of this process.
 void RemoteDisk::State::watch_silence() {
   constexpr int doublings_max = 10;
   if (phase == Phase::disconnected || ++silent_ticks == 1) return;

@@ -72,18 +72,6 @@ Task<Answer> answer_to(Task<Result<T>> call) {
   co_return answer_of(std::move(result));
 }
 
-// For a client without feature_host_inodes. When few inodes are left, each stands for so little
-// space that the client usually refuses writes before a write-back finds none.
-Task<Result<disk::Usage>> usage_without_inodes(disk::VirtualDisk& disk) {
-  constexpr std::uint64_t few_inodes = 16'384, bytes_per_inode = 256u << 10;
-  CO_TRY(disk::Usage usage, co_await disk.usage());
-  if (usage.inodes && usage.inodes->available < few_inodes) {
-    usage.available = std::min(usage.available, usage.inodes->available * bytes_per_inode);
-  }
-  usage.inodes.reset();
-  co_return usage;
-}
-
 Task<Answer> refusal(Errc code, std::string what) {
   return Task<Answer>::ready(answer_of(Error{code, std::move(what)}));
 }
@@ -429,7 +417,7 @@ Task<Answer> DiskServer::State::perform(const Request& request, SharedBytes payl
     case Operation::list_segments:
       return answer_to(disk.list_segments(at.segment, listed_max));
     case Operation::usage:
-      return answer_to(length == 0 ? usage_without_inodes(disk) : disk.usage());
+      return answer_to(disk.usage());
     case Operation::read_register:
       return answer_to(disk.read_register(request.name));
     case Operation::write_register:

@@ -23,9 +23,9 @@ fork = multiprocessing.get_context("fork")
 VERSION = wire.PROTOCOL_VERSION
 
 
-def greeting(version=VERSION, features=wire.FEATURES):
+def greeting(version=VERSION, release=wire.PREVIOUS_RELEASE):
     """The handshake of docs/reference/wire.md, "Connections"."""
-    said = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, features, features, 0)
+    said = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, release, release, 0)
     if version == VERSION:
         return said + struct.pack("<Q", wire.checksum(said))
     return said + bytes(8)
@@ -367,7 +367,7 @@ class Errors(harness.Case):
                 (b"SSH-2.0-OpenSSH_9.2\r\n", "does not speak|at this port", True),
                 (newer, f"version {VERSION + 1}|version {VERSION}", True),
                 (b"", "sent no handshake|at this port", False),
-                (greeting(features=7), "earlier version|upgrade it to version 1.2", True),
+                (greeting(release=0x3ff), "earlier version|upgrade it", True),
                 (greeting() + b"\xff" * 1000, "not a message", False)):
             with socket.socket() as ear:
                 ear.bind(("127.0.0.1", 0))
@@ -465,7 +465,7 @@ class Errors(harness.Case):
         # A good beginning, then noise: what a client of ours says first, and each byte changed,
         # or cut off there.
         spoken = self.record_greeting()
-        # Bytes 12 to 23 have the program's version and features, which grow.
+        # Bytes 12 to 23 have the program's version and release, which grow.
         expected = greeting()[:12] + spoken[12:24] + greeting()[24:40]
         self.assertEqual(spoken[:48], expected + struct.pack("<Q", wire.checksum(expected)))
         for at in range(0, len(spoken), max(1, len(spoken) // 50)):

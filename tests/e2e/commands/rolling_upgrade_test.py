@@ -69,8 +69,23 @@ class RollingUpgrade(harness.Case):
             self.take_over(mount)
             self.assertRuns(mount, PLUMERIA)
         self.replace_server()
-        run(PLUMERIA, "upgrade", self.a.path)
+        self.assertIn("is upgraded", run(PLUMERIA, "upgrade", self.a.path).stdout)
         go_on(*self.loads)
+        done = run(self.previous, "mount", "--take-over", self.a.path, check=False)
+        self.assertIn("upgrade this program", done.stderr)
+        self.check_that_nothing_is_lost()
+        self.assertIn("upgrade this program",
+                      run(self.previous, "fsck", self.store, check=False).stderr)
+
+    def test_an_upgrade_waits_for_every_daemon(self):
+        def refusal():
+            return run(PLUMERIA, "upgrade", self.a.path, check=False).stderr
+
+        self.take_over(self.a)
+        self.take_over(self.b)
+        self.assertIn("too old: the coordinator", refusal())
+        self.replace_server()
+        self.assertRegex(refusal(), f"too old: the mount [^,]*{self.c.path.name} ")
         self.check_that_nothing_is_lost()
 
     def test_the_server_first_and_with_events(self):
@@ -82,7 +97,7 @@ class RollingUpgrade(harness.Case):
             watcher.until(lambda events, prefix=f"{name}-files/":
                           any(one.path.startswith(prefix) for one in events))
         self.take_over(self.c)
-        run(PLUMERIA, "upgrade", self.a.path)
+        self.assertIn("is upgraded", run(PLUMERIA, "upgrade", self.a.path).stdout)
         self.check_that_nothing_is_lost()
 
     def test_forth_and_back(self):

@@ -9,9 +9,8 @@ import struct
 LOCK, DISK, ADMIN = 1, 2, 3
 PROTOCOL_VERSION, LOCK_VERSION = 12, 9
 LIST_CHANGES, WRITE_BATCH, WRITE_IN_ORDER, NOT_PERMITTED = 22, 23, 25, 11  # of the disk
-FEATURES = 0x3ff  # that the program requires of others; this client claims none
-FEATURES_TO_JOIN = 0x13ff  # that a new store requires of whoever takes a lease
-DENIED = 85  # of the lock service
+PREVIOUS_RELEASE, RELEASE = 0x1fff, 0x01041fff  # By default this client claims none.
+DENIED, STORE_RELEASE = 85, 99  # of the lock service
 XXHASH = ctypes.CDLL("libxxhash.so.0")
 XXHASH.XXH3_64bits_withSeed.restype = ctypes.c_uint64
 
@@ -32,7 +31,7 @@ def blob(value):
 class Client:
     """Raises OSError when the server refuses it, or has closed the connection."""
 
-    def __init__(self, address, directory, version=PROTOCOL_VERSION, features=0):
+    def __init__(self, address, directory, version=PROTOCOL_VERSION, release=0):
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout=30)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -42,7 +41,7 @@ class Client:
             self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.session, self.requests = None, 0
         try:
-            handshake = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, features, 0, 0)
+            handshake = struct.pack("<8sIIQQQ", b"PLUMERIA", version, 0, release, 0, 0)
             self.socket.sendall(handshake + struct.pack("<Q", checksum(handshake)))
             self.read(48)
         except OSError:
@@ -66,6 +65,9 @@ class Client:
         head = struct.pack("<IIB7x", len(body), len(body), channel)
         sums = struct.pack("<II", checksum(head) & 0xffffffff, checksum(body) & 0xffffffff)
         self.socket.sendall(head + sums + body)
+        return self.receive()
+
+    def receive(self):
         return self.read(struct.unpack_from("<I", self.read(24))[0])
 
     def ask(self, question, **arguments):
@@ -74,7 +76,8 @@ class Client:
     def say(self, item, lease=0):
         """Sends one encoded item to a lock server. Returns the number of the item that answers."""
         header = struct.pack("<4sHHQQQ32x", b"PLK1", LOCK_VERSION, 1, 0, lease, 0)
-        return self.exchange(LOCK, header + item)[64]
+        answer = self.exchange(LOCK, header + item)[64]
+        return self.receive()[64] if answer == STORE_RELEASE else answer
 
     def disk(self, operation, lease=0, length=0, snapshot=0, payload=b"", name=b""):
         """Asks for an operation at the start of the disk. Returns the error's number, or 0."""

@@ -91,7 +91,7 @@ class Table(KeyCase):
     def test_messages(self):
         self.world.mount(self.store, "m")
         victim = self.client(self.issue("victim", "--rights", "read-only"),
-                             features=wire.FEATURES_TO_JOIN)
+                             release=wire.RELEASE)
         victim.say(struct.pack("<BQq", 1, 5, 0) + wire.text(b"victim") + b"\0")
         lease, = (one["lease"] for one in self.world.status(self.store)["leases"]
                   if one["label"] == "victim")

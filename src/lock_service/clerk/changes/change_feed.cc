@@ -63,7 +63,7 @@ void ChangeFeed::send_records(bool is_last) {
 bool ChangeFeed::send(const lock::Item& item) {
   if (lease_client_.is_over()) return false;
   if (servers_.queued_for_coordinator() <= feed_backlog_max) {
-    servers_.send_if_known(item);
+    servers_.send_now(item);
   }
   return true;
 }

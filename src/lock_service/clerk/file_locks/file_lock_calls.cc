@@ -22,10 +22,9 @@ FileLockCalls::FileLockCalls(World world, LockServers& servers, std::function<bo
 
 void FileLockCalls::carry_out(const FileLockClient::Step& step) {
   for (const FileLockSession::Message& message : step.messages) {
-    // A coordinator that knows no reclaims refuses a copy, unless the former lease is still there.
     const auto* copy = std::get_if<lock::FileLockCopy>(&message);
-    if (copy && copy->holder == former_ && !servers_.coordinator_lacks(feature_silent_leases)) {
-      servers_.send_if_known(lock::FileLockReclaim{*copy});
+    if (copy && copy->holder == former_) {
+      servers_.send_now(lock::FileLockReclaim{*copy});
     } else {
       std::visit([this](const auto& item) { servers_.send(item); }, message);
     }

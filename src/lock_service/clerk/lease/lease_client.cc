@@ -64,10 +64,6 @@ Task<Result<JoinResult>> LeaseClient::join(Duration timeout) {
   if (is_joined_) co_return join_result_;
   if (is_denied_)
     co_return fail_because(Errc::not_permitted, "the lock service refuses: " + join_error_);
-  if (servers_.is_coordinator_incompatible()) {
-    co_return fail_because(Errc::version, servers_.coordinator_error() +
-                                              "; use the version of the store's other users");
-  }
   std::string why = join_error_;
   if (why.empty()) why = servers_.coordinator_error();
   if (why.empty()) why = "it does not answer";
@@ -115,10 +111,8 @@ bool LeaseClient::receive(const lock::Header& header, const lock::Item& item) {
     if (header.lease == join_result_.lease) denied(denial->why);
     return true;
   }
-  if (const auto* upgraded = std::get_if<lock::StoreFeatures>(&item)) {
-    if (options_.on_store_features) options_.on_store_features(upgraded->features);
-    return true;
-  }
+  // This release speaks the same protocol as the previous one, so nothing depends on it.
+  if (std::holds_alternative<lock::StoreRelease>(item)) return true;
   const bool ours = has(header.lease) && header.epoch >= servers_.epoch();
   if (const auto* change = std::get_if<lock::Rejoin>(&item)) {
     if (ours && header.epoch > servers_.epoch()) rejoin(header.epoch, change->layout);
@@ -234,10 +228,7 @@ void LeaseClient::note_wanted(LockName name, lock::Sequence sequence) {
 void LeaseClient::repeat() {
   if (now() < again_at_) return;
   again_at_ = TimePoint::max();
-  if (joining_ && servers_.is_coordinator_incompatible()) {
-    joining_ = false;
-    changed_.notify_all();
-  } else if (joining_) {
+  if (joining_) {
     send_join();
   } else if (leaving_) {
     send_leave();

@@ -38,8 +38,8 @@ class CoordinatorList final : public net::Transport {
   void on_message(net::Channel channel, MessageHandler handler) override;
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override { return transport_.queued(inner(peer)); }
-  std::optional<FeatureBits> features(net::PeerId peer) const override {
-    return transport_.features(inner(peer));
+  std::optional<ReleaseNumber> release(net::PeerId peer) const override {
+    return transport_.release(inner(peer));
   }
   bool is_revoked_at(net::PeerId server) const override {
     return transport_.is_revoked_at(inner(server));

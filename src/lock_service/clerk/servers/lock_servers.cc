@@ -98,13 +98,12 @@ LockServers::~LockServers() {
 
 void LockServers::send(LockName about, const lock::Item& item) { send_to(place_of(about), item); }
 
-// The item is not batched, because the next connection may lead to an older program.
-bool LockServers::send_if_known(const lock::Item& item) {
+bool LockServers::send_now(const lock::Item& item) {
+  if (!transport_.is_connected(servers_[coordinator].peer)) return false;
   flush();
-  const bool is_known = transport_.has_feature(servers_[coordinator].peer, type_of(item).feature);
-  if (is_known) send(item);
+  send(item);
   flush();
-  return is_known;
+  return true;
 }
 
 void LockServers::request(const lock::Request& request) {

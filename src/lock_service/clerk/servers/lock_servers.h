@@ -46,13 +46,9 @@ class LockServers {
 
   // Sends to the coordinator.
   void send(const lock::Item& item) { send_to(coordinator, item); }
-  // Sends to the coordinator at once if it is connected and has the item's feature bit, and else
-  // drops the item. Returns whether it has sent it.
-  bool send_if_known(const lock::Item& item);
-  // Whether the coordinator is connected, and lacks this feature bit.
-  bool coordinator_lacks(FeatureBits bit) const {
-    return !has_all(transport_.features(servers_[coordinator].peer).value_or(bit), bit);
-  }
+  // Sends to the coordinator at once if it is connected, and else drops the item. Returns whether
+  // it has sent it.
+  bool send_now(const lock::Item& item);
   // Sends to the server that has this lock. request() also sends the name of a program's lock.
   void send(lock::LockName about, const lock::Item& item);
   void request(const lock::Request& request);
@@ -93,9 +89,6 @@ class LockServers {
   // coordinator_error() tells why there is no connection.
   void reconnect_coordinator(const std::string& why);
   std::string coordinator_error() const;
-  bool is_coordinator_incompatible() const {
-    return transport_.is_incompatible(servers_[coordinator].peer);
-  }
   std::size_t queued_for_coordinator() const {  // bytes
     return transport_.queued(servers_[coordinator].peer);
   }

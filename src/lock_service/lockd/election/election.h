@@ -31,7 +31,7 @@ constexpr int last_wave = 8;
 // A running candidate wins before any mount starts another, however their readings fall.
 static_assert(stillness_to_claim(10s) + 2 * look_interval(10s) < stillness_to_start_candidate(10s));
 // Every living mount starts a candidate within a lease duration, even if it notices the vacancy
-// only at its next renewal (docs/design/versions.md, "Programs that cannot talk").
+// only at its next renewal. A repair relies on that.
 static_assert(Duration(10s) / 4 + stillness_to_start_candidate(10s) +
                   last_wave * wave_interval(10s) + 2 * beat_interval(10s) <=
               10s);
@@ -88,7 +88,6 @@ class Election {
   // Takes a reading of the view, and says what the candidate is to do. A coordinator that still
   // beats is replaced only by the ballot (node/serve/ballot/challenger.h).
   Verdict saw(TimePoint now, const Sighting& sighting);
-  Duration stillness() const { return watch_.stillness(); }
 
  private:
   Options options_;

@@ -30,8 +30,8 @@ constexpr std::size_t joining_max = 256;
 constexpr Duration probe_interval = 10s;
 
 // Errc::no_space if `who` cannot have another lease, and Errc::version if it is too old for one.
-Status check_may_join(const View& view, const Identity& who, FeatureBits features) {
-  if (!has_all(features, view.features)) return fail_because(Errc::version, too_old_text);
+Status check_may_join(const View& view, const Identity& who, ReleaseNumber release) {
+  if (release < view.release) return fail_because(Errc::version, too_old_text);
   if (view.leases.size() >= lock::leases_max) {
     return fail_because(Errc::no_space,
                         absl::StrCat("the store has ", lock::leases_max,
@@ -125,19 +125,16 @@ Task<void> Leases::shorten_recorded_duration(Duration wait) {
 void Leases::join(PeerId from, const lock::Join& join) {
   const Identity& who = transport_.identity(from);
   if (!who.may(Right::write) && joining_.size() >= joining_max) return;
-  // A program that only takes locks need not understand the store. A tool, which shows no bits,
-  // counts as the oldest version.
+  // A program that only takes locks need not understand the store.
   const bool may_be_mount = join.has_log || who.role == PeerRole::read_only;
-  const std::optional<FeatureBits> shown = transport_.features(from);
-  FeatureBits features = shown == 0u ? oldest_features : shown.value_or(0);
-  if (!may_be_mount) features = own_features;
-  term_.spawn(take_in(from, join, who, features));
+  const ReleaseNumber shown = transport_.release(from).value_or(ReleaseNumber::older);
+  term_.spawn(take_in(from, join, who, may_be_mount ? shown : own_release));
 }
 
-Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who, FeatureBits features) {
+Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who, ReleaseNumber release) {
   // Ignore a retry while the first join is in progress. The clerk will retry again.
   if (!joining_.insert(join.instance).second) co_return;
-  Task<Status> admitting = record_and_admit(join, std::move(who), features);
+  Task<Status> admitting = record_and_admit(join, std::move(who), release);
   Status admitted = co_await admitting;
   joining_.erase(join.instance);
   if (term_.is_over()) co_return;
@@ -153,7 +150,8 @@ Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who, FeatureBi
   }
   const LeaseRecord& record = *term_.view().find_instance(join.instance);
   groups_.reached_at(record.lease, from);
-  if (tell_features(record.lease)) groups_.flush();  // They must arrive before Joined.
+  tell_release(record.lease);
+  groups_.flush();  // It must arrive before Joined.
   lock::Joined joined;
   joined.instance = join.instance;
   joined.sent = join.sent;
@@ -168,7 +166,7 @@ Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who, FeatureBi
 
 // Records the lease as live, admits it at the disk, and enters it into the table. It is entered
 // even if the disk refuses, so that it expires unless its clerk asks again. Idempotent.
-Task<Status> Leases::record_and_admit(lock::Join join, Identity who, FeatureBits features) {
+Task<Status> Leases::record_and_admit(lock::Join join, Identity who, ReleaseNumber release) {
   // If no lease is live, the predecessor may be a repair, which writes without any lock.
   if (term_.is_elected() && !table_.has_live()) {
     CO_TRY_STATUS(co_await term_.fence_predecessors());
@@ -176,8 +174,8 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who, FeatureBits
   const bool in_process =
       options_.in_process || (term_.is_elected() && planted(Fault::neighbour_expired_at_once));
   // An elected term writes the view even if the lease is already there, which confirms the join.
-  Term::Change record_live = [join, who, features, in_process](View& next) {
-    if (!check_may_join(next, who, features)) return;
+  Term::Change record_live = [join, who, release, in_process](View& next) {
+    if (!check_may_join(next, who, release)) return;
     if (next.find_instance(join.instance) != nullptr) return;
     LeaseRecord record;
     record.in_process = in_process;
@@ -192,8 +190,7 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who, FeatureBits
   Status recorded = co_await recording;
   if (!recorded) co_return recorded;
   const LeaseRecord* record = term_.view().find_instance(join.instance);
-  const Status may_join =
-      record != nullptr ? Status() : check_may_join(term_.view(), who, features);
+  const Status may_join = record != nullptr ? Status() : check_may_join(term_.view(), who, release);
   if (!may_join && may_join.error().code == Errc::no_space) {
     const bool is_full = term_.view().leases.size() >= lock::leases_max;
     end_silent("it has not renewed its lease in time, and another client needs its place",
@@ -259,7 +256,7 @@ void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
 
 void Leases::answer_renewal(LeaseNumber lease, TimePoint sent) {
   if (!live(lease)) return;
-  tell_features(lease);
+  tell_release(lease);
   lock::Renewed renewed;
   renewed.sent = sent;
   renewed.terms = terms();
@@ -267,11 +264,11 @@ void Leases::answer_renewal(LeaseNumber lease, TimePoint sent) {
   groups_.send(lease, renewed);
 }
 
-bool Leases::tell_features(LeaseNumber lease) {
-  const FeatureBits features = term_.view().features;
-  if (features == 0 || !transport_.has_feature(groups_.peer_of(lease), features)) return false;
-  groups_.send(lease, lock::StoreFeatures{features});
-  return true;
+void Leases::tell_release(LeaseNumber lease) {
+  const ReleaseNumber release = term_.view().release;
+  if (release != ReleaseNumber::older && transport_.release(groups_.peer_of(lease)) >= release) {
+    groups_.send(lease, lock::StoreRelease{release});
+  }
 }
 
 void Leases::beat_resumed() {
@@ -435,7 +432,7 @@ void Leases::tick() {
       if (now < late_[due.lease].catches_up_until || !is_to_blame(due.lease)) continue;
       rarely<"lock server: a mount that has lost the store loses its lease">();
       end(due.lease, "it cannot reach the store, and keeps others waiting");
-    } else if (silence(due.lease) >= options_.silence_limit || !members_.all_know_silent_leases() ||
+    } else if (silence(due.lease) >= options_.silence_limit ||
                silent.size() >= lock::silent_leases_max || planted(Fault::silent_lease_ended)) {
       end(due.lease, due.why);
     } else {

@@ -75,8 +75,8 @@ class Leases {
   bool is_awaited_for_reclaim(LeaseNumber former);
   // Answers a clerk whose lease is not live with what became of that lease.
   void tell_ending(net::PeerId to, LeaseNumber lease);
-  // Queues lock::StoreFeatures if there are any and the clerk has them, and returns whether it has.
-  bool tell_features(LeaseNumber lease);
+  // Queues lock::StoreRelease, unless the clerk is a program of an older release.
+  void tell_release(LeaseNumber lease);
 
   // Ends the leases that have run out, or makes them silent.
   void tick();
@@ -106,8 +106,8 @@ class Leases {
 
  private:
   lock::LeaseTerms terms() const { return {options_.lease_duration, options_.clock_ratio_milli}; }
-  Task<void> take_in(net::PeerId from, lock::Join join, Identity who, FeatureBits features);
-  Task<Status> record_and_admit(lock::Join join, Identity who, FeatureBits features);
+  Task<void> take_in(net::PeerId from, lock::Join join, Identity who, ReleaseNumber release);
+  Task<Status> record_and_admit(lock::Join join, Identity who, ReleaseNumber release);
   Task<void> shorten_recorded_duration(Duration wait);
   Task<void> fence_predecessors();
   void answer_renewal(LeaseNumber lease, TimePoint sent);

@@ -53,7 +53,7 @@ void Members::heard(PeerId from, const lock::Serve& serve) {
     return;
   }
   if (serve.epoch == groups_.epoch() && serve.version == membership_version_) {
-    if (!send_silent_leases(from)) answer(lock::Pong{});
+    send_silent_leases(from);
   } else {
     send_membership_list(from);
   }
@@ -112,22 +112,13 @@ void Members::send_membership_lists() {
   for (const auto& [instance, member] : table_.members()) send_membership_list(member.peer);
 }
 
-bool Members::send_silent_leases(PeerId to) {
-  if (!transport_.has_feature(to, feature_silent_leases)) return false;
+void Members::send_silent_leases(PeerId to) {
   const Groups::LeaseSet& silent = groups_.silent_leases();
   groups_.send_to_peer(to, LeaseNumber::none, lock::SilentLeases{{silent.begin(), silent.end()}});
-  return true;
 }
 
 void Members::send_silent_leases() {
   for (const auto& [instance, member] : table_.members()) send_silent_leases(member.peer);
-}
-
-bool Members::all_know_silent_leases() const {
-  return std::ranges::all_of(table_.members(), [this](const auto& one) {
-    return has_all(transport_.features(one.second.peer).value_or(own_features),
-                   feature_silent_leases);
-  });
 }
 
 // ---- The layout ----

@@ -38,10 +38,8 @@ class Members {
   // Sends the membership list to all members, after a lease has joined, started dying or gone, or
   // a certificate has been revoked.
   void send_membership_lists();
-  // Tells the members Groups::silent_leases(). A member of version 1.2 cannot be told, and would
-  // let its requests wait for such a lease until the revoke deadline.
+  // Tells the members Groups::silent_leases().
   void send_silent_leases();
-  bool all_know_silent_leases() const;
 
   // Takes the groups away from members that were silent for too long.
   void tick();
@@ -52,7 +50,7 @@ class Members {
 
  private:
   void send_membership_list(net::PeerId to);
-  bool send_silent_leases(net::PeerId to);
+  void send_silent_leases(net::PeerId to);
   bool layout_is_as_wanted() const;
   void change_layout_if_needed();
   Task<void> change_layout();

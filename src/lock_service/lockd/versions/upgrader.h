@@ -1,8 +1,6 @@
-// Turns store features on, for `plumeria upgrade`. A *store feature* is a bit of base/features.h
-// that the store then requires of all its mounts and lock servers (docs/design/versions.md, "Store
-// features").
+// Raises the release of a store that is in use (docs/design/versions.md).
 //
-// Invariant   Every live mount has all of View::features. Both an upgrade and a join check that
+// Invariant   No live mount is older than View::release. Both an upgrade and a join check that
 //             within their change of the view, so no old mount slips between them.
 // Ownership   Borrows all constructor arguments, which outlive the term's tasks.
 // Threads     Every call comes from the executor.
@@ -14,7 +12,7 @@
 #include "lock_service/lockd/members/members.h"
 #include "lock_service/lockd/versions/upgrade_report.h"
 #include "runtime/base/coro/async.h"
-#include "runtime/base/features.h"
+#include "runtime/base/release.h"
 #include "runtime/net/transport.h"
 
 namespace plumeria::lockd {
@@ -31,11 +29,11 @@ class Upgrader {
         members_(members) {}
 
   // As LockServer::upgrade(). It waits up to `timeout` for silent parties to connect or to go.
-  Task<Result<UpgradeReport>> upgrade(FeatureBits wanted, Duration timeout);
+  Task<Result<UpgradeReport>> upgrade(ReleaseNumber wanted, Duration timeout);
 
  private:
-  Task<Result<UpgradeReport>> turn_on(FeatureBits wanted, TimePoint until);
-  UpgradeReport obstacles(const lock::View& view, FeatureBits wanted) const;
+  Task<Result<UpgradeReport>> raise_to(ReleaseNumber wanted, TimePoint until);
+  UpgradeReport obstacles(const lock::View& view, ReleaseNumber wanted) const;
 
   World world_;
   const net::Transport& transport_;

@@ -230,16 +230,12 @@ void LockRequests::save(SavedSession& saved) const {
   }
 }
 
-// A watchdog sends only the holders, and a daemon of version 1.2 only the rest.
+// A watchdog sends only the holders.
 void LockRequests::restore(const SavedSession& saved) {
   stats::FileLockOwners& metered = replies_.meters().file_locks;
   for (const SavedLockOwner& one : saved.lock_owners) note_owner(one.inode, one.owner, one.handle);
   for (const auto& [lock, uid, age] : saved.lock_users) {
     metered.changed(replies_.now() - age, lock, uid);
-    const auto owner = owners_.find(std::pair(fs::InodeNumber{lock.inode}, lock.owner));
-    if (!saved.lock_holders.empty() || (!lock.is_flock && owner == owners_.end())) continue;
-    const fs::HandleId handle{lock.is_flock ? lock.owner : owner->second};
-    holders_.apply({LockHolders::granted, lock, handle, losses_.author_of(lock.pid, uid, 0), uid});
   }
   if (!saved.lost) return;
   for (const mount::LockHolder& one : saved.lock_holders) {

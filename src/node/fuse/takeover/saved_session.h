@@ -47,13 +47,13 @@ struct SavedPlaceholder {
   void fields(auto& wire) { wire(node, former_parent, link, generation, mode); }
 };
 
-// A direct write that failed `age` ago. The kernel may yet try to undo it by a truncation from the
-// same thread, which the daemon has to recognize.
+// A direct write that has failed. The kernel may yet try to undo it by a truncation from the same
+// thread, which the daemon has to recognize.
 struct SavedFailedWrite {
   std::uint32_t thread = 0;
   std::uint64_t handle = 0;
-  Duration age{};  // Only version 1.2 reads it.
-  void fields(auto& wire) { wire(thread, handle, age); }
+  std::uint64_t unused = 0;  // The layout of a section never changes.
+  void fields(auto& wire) { wire(thread, handle, unused); }
 };
 
 // The process that has opened an O_RDWR handle. It may have mapped the file, so it is told if the

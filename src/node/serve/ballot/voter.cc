@@ -40,7 +40,7 @@ void Voter::try_challengers(const std::vector<std::string>& addresses) {
 
 std::size_t Voter::challengers_reached() const {
   const auto is_reached = [this](const auto& one) {
-    return transport_.features(one.second.peer).has_value();
+    return transport_.is_connected(one.second.peer);
   };
   return static_cast<std::size_t>(std::ranges::count_if(challengers_, is_reached));
 }

@@ -61,7 +61,7 @@ class EmbeddedLink final : public Link {
     return mount::remove_snapshot(disk_, std::move(name), server_.locks().own_lease());
   }
   lock::LeaseNumber server_lease() override { return server_.locks().own_lease(); }
-  Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits wanted) override {
+  Task<Result<lockd::UpgradeReport>> upgrade(ReleaseNumber wanted) override {
     return server_.locks().upgrade(wanted);
   }
   void ending() override {

@@ -68,7 +68,7 @@ class StoreInDirectory final : public Store {
     TRY_STATUS(status_of_unused());  // amend() does without a superblock.
     lockd::UpgradeReport report;
     const Change change = [&report](Runtime& runtime, lockd::LockServer& locks, auto&) -> Status {
-      TRY(report, runtime.run(locks.upgrade(store_features)));
+      TRY(report, runtime.run(locks.upgrade(own_release)));
       return {};
     };
     TRY_STATUS(amend(change));

@@ -82,17 +82,11 @@ admin::AnswerTo<Question> ask_until_walked(int directory, const fuse::MountedFil
 }  // namespace
 
 Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
-                               const Context& context, Duration timeout,
-                               const WalkProgress& progress) {
+                               Duration timeout, const WalkProgress& progress) {
   TRY(const fuse::MountedFile found, find_changeable_directory(directory, name));
   const admin::AskSetQuota question{found.inode, limits};
   bool is_repeated = false;
-  TRY(const auto answer,
-      ask_until_walked(directory, found, name, question, timeout, progress, is_repeated));
-  if (answer.has_upgraded) {
-    context.tell("the store is upgraded for quotas");
-  }
-  return answer.quota;
+  return ask_until_walked(directory, found, name, question, timeout, progress, is_repeated);
 }
 
 Status remove_quota(int directory, const std::string& name, const WalkProgress& progress) {

@@ -28,10 +28,8 @@ constexpr Duration quota_timeout = 365 * 24h;
 using WalkProgress = std::function<bool(std::uint64_t visited)>;
 
 // Returns when the tree is counted, and its limits are durable and hold on all mounts.
-// The first quota of a store that version 1.2 has made may need `plumeria upgrade`.
 Result<stats::Quota> set_quota(int directory, const std::string& name, admin::QuotaLimits limits,
-                               const Context& context, Duration timeout = quota_timeout,
-                               const WalkProgress& progress = {});
+                               Duration timeout = quota_timeout, const WalkProgress& progress = {});
 // Errc::no_data: the directory has no quota of its own.
 Status remove_quota(int directory, const std::string& name, const WalkProgress& progress = {});
 

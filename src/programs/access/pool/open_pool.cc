@@ -126,7 +126,7 @@ Result<format::Superblock> OpenPool::read_superblock() {
   Result<format::Superblock> found = run_in_time(read_accepted_superblock());
   worth_telling_.cancel();
   if (found) {
-    const Result<lock::View> view = read_view();  // It has the features of later upgrades.
+    const Result<lock::View> view = read_view();  // It has the store's release.
     if (view || view.error().code == Errc::corrupt) return found;
     return fail(named(view.error()));
   }

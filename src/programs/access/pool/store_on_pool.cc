@@ -109,7 +109,7 @@ class StoreOnPool final : public Store {
     TRY_STATUS(runtime.run(visit.begin(context_.server_timeout)));
     const std::string coordinator = link->coordinator_address();
     admin::Client client(runtime.world(), *link->admin_transport(), {});
-    const admin::Request request = admin::Request::of(admin::AskUpgrade{store_features});
+    const admin::Request request = admin::Request::of(admin::AskUpgrade{own_release});
     const auto answer = runtime.run(client.exchange(coordinator, request, upgrade_timeout()));
     (void)runtime.run(visit.end());  // The lease runs out otherwise.
     (void)runtime.run(link->stop());

@@ -148,10 +148,7 @@ class StoreAtServer : public Store {
   }
 
   Result<Upgrade> upgrade() override {
-    // A server of version 1.2 would mark a store of 1.1 as upgraded, though its files are not.
-    Runtime runtime;
-    TRY_STATUS(open(runtime, Purpose::read_snapshots));
-    return ask_holder(admin::AskUpgrade{store_features}, upgrade_timeout());
+    return ask_holder(admin::AskUpgrade{own_release}, upgrade_timeout());
   }
 
   Result<Revoked> revoke(const std::string& whom) override {

@@ -42,7 +42,7 @@ State sample_state() {
   state.lock_users = {{held, 30, Duration(31)}};
   state.placeholders = {{fs::InodeNumber{32}, directory, link, 33, 34}};
   state.placeholders_given = 35;
-  state.failed_writes = {{36, 37, Duration(38)}};
+  state.failed_writes = {{36, 37, 38}};
   state.sync_loss = Errc::io;
   state.users_told = {39};
   state.permissions = {{file, 40, 41, 42, 43, true, false}};
@@ -51,7 +51,7 @@ State sample_state() {
   return state;
 }
 
-// Daemons of version 1.2 send these bytes. Only new sections may be appended to them.
+// Daemons of earlier versions send these bytes. Only new sections may be appended to them.
 TEST(TakeOverMessages, KeepTheirBytes) {
   const Offer offer{1,    {2, 3, 4, 5, 6, true, 7, 8, "a", "b"},
                     "c",  "d",

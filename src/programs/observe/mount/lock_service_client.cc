@@ -2,9 +2,6 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "lock_service/lockd/server.h"
-#include "programs/admin/questions.h"
-
 namespace plumeria::observe {
 
 LockServiceClient::LockServiceClient(World world, access::Link& link) : link_(link) {
@@ -20,15 +17,6 @@ Task<Result<std::string>> LockServiceClient::exchange(std::string address, admin
   if (answer) co_return answer;
   co_return fail(Errc::unavailable,
                  absl::StrCat("the lock server at ", address, ": ", answer.error().message()));
-}
-
-Task<Result<lockd::UpgradeReport>> LockServiceClient::upgrade(FeatureBits wanted) {
-  constexpr Duration timeout = 2 * lockd::upgrade_wait_max;
-  const std::string address = link_.coordinator_address();
-  if (address.empty()) co_return fail(Errc::unavailable, "the store has no coordinator");
-  const admin::Request request = admin::Request::of(admin::AskUpgrade{wanted});
-  const Result<std::string> answer = co_await client_->exchange(address, request, timeout);
-  co_return admin::decode_answer<admin::AskUpgrade>(answer);
 }
 
 }  // namespace plumeria::observe

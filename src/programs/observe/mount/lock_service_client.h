@@ -8,7 +8,6 @@
 #include <optional>
 #include <string>
 
-#include "lock_service/lockd/versions/upgrade_report.h"
 #include "programs/access/link.h"
 #include "programs/admin/client.h"
 #include "programs/admin/message.h"
@@ -28,9 +27,6 @@ class LockServiceClient {
     const Result<std::string> text = co_await asking;
     co_return admin::decode_answer<Question>(text);
   }
-  // As lockd::LockServer::upgrade(). Unlike ask() it may take long, and keeps the code of an error.
-  // Requires: is_remote().
-  Task<Result<lockd::UpgradeReport>> upgrade(FeatureBits wanted);
 
  private:
   Task<Result<std::string>> exchange(std::string address, admin::Request request);

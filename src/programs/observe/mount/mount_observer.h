@@ -42,9 +42,6 @@ class MountObserver final : public clerk::Monitor {
   std::optional<stats::Outage> outage() const;
   // Announces that the mount has ended its lease. Requires: start().
   void mount_has_left() { outage_watch_->stop(); }
-  // Others borrow this client, because the link has only one transport for questions to lock
-  // servers.
-  LockServiceClient& lock_service() { return lock_service_; }
 
   void revoked(lock::LockName name) override;
   void waited(lock::LockName name, Duration duration) override;

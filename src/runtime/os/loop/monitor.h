@@ -86,8 +86,8 @@ class GuardedTransport final : public net::Transport {
   void on_split_message(net::Channel channel, SplitHandler handler) override;
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override { return inner_.queued(peer); }
-  std::optional<FeatureBits> features(net::PeerId peer) const override {
-    return inner_.features(peer);
+  std::optional<ReleaseNumber> release(net::PeerId peer) const override {
+    return inner_.release(peer);
   }
   bool is_revoked_at(net::PeerId server) const override { return inner_.is_revoked_at(server); }
   void disconnect(net::PeerId peer, std::string_view reason) override {

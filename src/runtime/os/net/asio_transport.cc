@@ -116,8 +116,8 @@ struct AsioTransport::State final : public ConnectionOwner,
   State(RealExecutor& e, Random& r, Options o)
       : executor(e), random(r), options(o), io(e.io_context()), resolver(io) {
     own_fields.protocol_version = o.protocol_version;
-    own_fields.features = o.features;
-    own_fields.features_needed = o.features_needed;
+    own_fields.release = own_release;
+    own_fields.oldest_peer = previous_release;
     own_fields.identity = o.identity;
     own_fields.version = program_version();
   }
@@ -136,7 +136,6 @@ struct AsioTransport::State final : public ConnectionOwner,
   void accepted(Socket socket);
   std::shared_ptr<Connection> new_connection(PeerId peer, Socket socket, const std::string& server);
   void disconnect(PeerId peer, std::string_view reason);
-  void report_incompatible(Peer& client, Connection& connection);
   void log_end(Peer& peer, const Connection& connection, const Error& reason);
 
   void begin_attempt(PeerId peer);
@@ -160,7 +159,6 @@ struct AsioTransport::State final : public ConnectionOwner,
   HandshakeFields own_fields;
   std::array<std::shared_ptr<SplitHandler>, net::channels> message_handlers;
   std::array<std::shared_ptr<ConnectionHandler>, net::channels> connection_handlers;
-  IncompatibleHandler incompatible_handler;
   std::map<PeerId, Peer> peers;
   std::uint64_t last_peer = 0;
   std::size_t accepted_count = 0;
@@ -196,7 +194,6 @@ void AsioTransport::State::shut_down() {
   resolver.cancel();
   message_handlers = {};
   connection_handlers = {};
-  incompatible_handler = {};
 }
 
 // ---- listening
@@ -322,10 +319,6 @@ void AsioTransport::State::accepted(Socket socket) {
   peer.description = describe_endpoint(remote);
   pending.add(id, source_of(remote));
   peer.connection = new_connection(id, std::move(socket), "");
-  // An incompatible client hangs up at our handshake, and a closed socket does not tell its user.
-  if (incompatible_handler && !peer.connection->has_tls()) {
-    peer.who = authenticate(peer, *peer.connection).value_or(peer.who);
-  }
   peer.connection->start(options.handshake_timeout);
 }
 
@@ -585,16 +578,6 @@ void AsioTransport::State::log_end(Peer& peer, const Connection& connection, con
   (was_established ? clients_log : strangers_log).line(executor.now(), severity, std::move(text));
 }
 
-void AsioTransport::State::report_incompatible(Peer& client, Connection& connection) {
-  if (!incompatible_handler) return;
-  if (connection.has_tls()) client.who = authenticate(client, connection).value_or(client.who);
-  if (!client.who.may(Right::write)) return;
-  executor.post([weak = weak_from_this(), why = client.last_error] {
-    const auto state = weak.lock();
-    if (state && state->incompatible_handler) state->incompatible_handler(why);
-  });
-}
-
 void AsioTransport::State::ended(Connection& connection, const Error& reason) {
   const PeerId id = connection.peer();
   Peer& peer = peers.at(id);
@@ -615,7 +598,6 @@ void AsioTransport::State::ended(Connection& connection, const Error& reason) {
   if (first_time) log_end(peer, connection, reason);
   peer.connection = nullptr;
   if (peer.address.empty()) {
-    if (reason.code == Errc::version) report_incompatible(peer, connection);
     if (connection.is_established() && --established_by.at(peer.who.principal) == 0) {
       established_by.erase(peer.who.principal);
     }
@@ -687,17 +669,9 @@ const Identity& AsioTransport::identity(PeerId peer) const {
   return found == state_->peers.end() ? Identity::unknown() : found->second.who;
 }
 
-std::optional<FeatureBits> AsioTransport::features(PeerId peer) const {
+std::optional<ReleaseNumber> AsioTransport::release(PeerId peer) const {
   if (contact(peer) != Contact::standing) return std::nullopt;
-  return state_->peers.at(peer).connection->theirs().features;
-}
-
-bool AsioTransport::is_incompatible(PeerId server) const {
-  return last_failure(server).cause == Failure::Cause::version;
-}
-
-void AsioTransport::on_incompatible(IncompatibleHandler handler) {
-  state_->incompatible_handler = std::move(handler);
+  return state_->peers.at(peer).connection->theirs().release;
 }
 
 void AsioTransport::set_revoked(const std::vector<CertificateId>& certificates) {

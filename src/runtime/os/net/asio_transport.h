@@ -33,8 +33,6 @@ namespace plumeria::os {
 class AsioTransport final : public net::Transport {
  public:
   struct Options {
-    FeatureBits features = own_features;
-    FeatureBits features_needed = oldest_features;  // a peer that lacks one of these is refused
     // The identity of the store that is served; 0: none. A client remembers the first identity that
     // it meets at an address, and treats a server of another store there as if it were down.
     std::uint64_t identity = 0;
@@ -67,9 +65,7 @@ class AsioTransport final : public net::Transport {
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override;
   const Identity& identity(net::PeerId peer) const override;
-  std::optional<FeatureBits> features(net::PeerId peer) const override;
-  bool is_incompatible(net::PeerId server) const override;
-  void on_incompatible(IncompatibleHandler handler) override;
+  std::optional<ReleaseNumber> release(net::PeerId peer) const override;
   void set_revoked(const std::vector<CertificateId>& certificates) override;
   bool is_revoked_at(net::PeerId server) const override;
   void disconnect(net::PeerId peer, std::string_view reason) override;

@@ -16,6 +16,7 @@
 
 #include "runtime/base/log/limited_log.h"
 #include "runtime/base/log/log.h"
+#include "runtime/base/number.h"
 #include "runtime/os/net/frame.h"
 
 namespace plumeria::os {
@@ -263,18 +264,22 @@ TEST_P(AsioTransportTest, AServerOfAnotherStoreIsWaitedOut) {
   EXPECT_EQ(client.seen.back(), "+");
 }
 
-TEST_P(AsioTransportTest, AProgramOfVersionOnePointOneIsRefusedOnEitherSide) {
-  const AsioTransport::Options of_1_1{.features = 7, .features_needed = 1};
-  for (const bool is_server_old : {false, true}) {
-    Node server(executor, is_server_old ? of_1_1 : AsioTransport::Options());
-    Node client(executor, is_server_old ? AsioTransport::Options() : of_1_1);
-    std::string why;
-    server.transport->on_incompatible([&why](const std::string& reason) { why = reason; });
-    const PeerId peer = client.transport->connect(*server.transport->listen(wanted_address()));
-    until([&] { return client.transport->is_incompatible(peer) && !why.empty(); });
-    if (is_server_old) why = client.transport->last_error(peer);
-    EXPECT_THAT(why, HasSubstr("upgrade it to version 1.2 first"));
-    EXPECT_TRUE(client.seen.empty() && server.seen.empty());
+TEST(HandshakeTest, NeighbouringReleasesTalkAndOthersAreToldWhoIsTooOld) {
+  const auto program = [](ReleaseNumber release, ReleaseNumber oldest_peer) {
+    return HandshakeFields{net::protocol_version, release, oldest_peer};
+  };
+  const ReleaseNumber v1_2{0x3ff}, next{raw(own_release) + 1}, after_next{raw(own_release) + 2};
+  const auto refusal_of = [&](const HandshakeFields& theirs, bool is_of_client) {
+    const auto decoded = decode_handshake(encode_handshake(theirs),
+                                          program(own_release, previous_release), is_of_client);
+    return decoded ? "" : decoded.error().what;
+  };
+  for (const bool is_of_client : {false, true}) {
+    EXPECT_EQ(refusal_of(program(previous_release, v1_2), is_of_client), "");
+    EXPECT_EQ(refusal_of(program(next, own_release), is_of_client), "");
+    EXPECT_THAT(refusal_of(program(v1_2, {}), is_of_client), HasSubstr("upgrade it"));
+    EXPECT_THAT(refusal_of(program(after_next, next), is_of_client), HasSubstr("upgrade this"));
+    EXPECT_EQ(refusal_of(program({}, {}), is_of_client).empty(), is_of_client);
   }
 }
 

@@ -61,15 +61,17 @@ Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& 
   if (its_checksum != checksum(bytes.first(handshake_checksum_at))) {
     return fail(Errc::corrupt, "sent a damaged handshake");
   }
-  const bool is_tool = is_of_client && theirs.features == 0;
-  if (!is_tool && (ours.features_needed & ~theirs.features) != 0) {
-    return fail(Errc::version,
-                absl::StrCat("is an earlier version (", to_string(theirs.version),
-                             ") than this program works with; upgrade it to version 1.2 first"));
+  const bool is_tool = is_of_client && theirs.release == ReleaseNumber{};
+  if (!is_tool && theirs.release < ours.oldest_peer) {
+    return fail(
+        Errc::version,
+        absl::StrCat("is an earlier version (", to_string(theirs.version),
+                     ") than this program works with; upgrade it (see plumeria-upgrade(1))"));
   }
-  if (const std::uint64_t lacking = theirs.features_needed & ~ours.features; lacking != 0) {
-    return fail(Errc::version, absl::StrCat("is a later version, which needs protocol features ",
-                                            absl::Hex(lacking), "; upgrade this program"));
+  if (ours.release < theirs.oldest_peer) {
+    return fail(Errc::version,
+                absl::StrCat("is a later version (", to_string(theirs.version),
+                             ") than this program works with; upgrade this program"));
   }
   return theirs;
 }

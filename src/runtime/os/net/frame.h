@@ -1,9 +1,9 @@
 // The wire format of a connection (docs/reference/wire.md, "Connections"): one handshake each way,
 // then frames. This file only encodes and checks. Integers are little-endian.
 //
-//   handshake  magic "PLUMERIA", u32 protocol version, u32 program version, u64 features, u64
-//              features needed, u64 identity of what is served (0: nothing), u64 checksum of all
-//              before. Magic and protocol version keep their place for ever.
+//   handshake  magic "PLUMERIA", u32 protocol version, u32 program version, u64 release, u64
+//              oldest release of a peer, u64 identity of what is served (0: nothing), u64 checksum
+//              of all before. Magic and protocol version keep their place for ever.
 //   frame      u32 length of the body, u32 length of its head, u8 channel, 7 zero bytes,
 //              u32 checksum of these 16 bytes, u32 checksum of the head; then the body.
 //
@@ -34,11 +34,10 @@ constexpr std::array<std::byte, 7> tls_alert = {std::byte{21}, std::byte{3}, std
 
 struct HandshakeFields {
   std::uint32_t protocol_version = 0;
-  std::uint64_t features = 0;
-  std::uint64_t features_needed = 0;
+  ReleaseNumber release{}, oldest_peer{};
   std::uint64_t identity = 0;
   ProgramVersion version{};
-  void fields(auto& wire) { wire(protocol_version, version, features, features_needed, identity); }
+  void fields(auto& wire) { wire(protocol_version, version, release, oldest_peer, identity); }
 };
 
 Handshake encode_handshake(const HandshakeFields& ours);
@@ -48,7 +47,7 @@ bool begins_handshake(ByteView bytes);
 bool begins_tls(ByteView bytes);
 // check_handshake_start() accepts a prefix of any length. decode_handshake() requires bytes.size()
 // >= handshake_size. Errc::version names both versions. Errc::corrupt: the bytes are not a
-// handshake. A client that shows no feature bit at all is not refused. It is no release of this
+// handshake. A client that shows the release 0 is not refused. It is no version of this
 // program, but a tool that was written after docs/reference/wire.md.
 Status check_handshake_start(ByteView bytes, const HandshakeFields& ours);
 Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours,

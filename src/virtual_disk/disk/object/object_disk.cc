@@ -159,11 +159,11 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
     CHECK(limit > 0 && limit <= changes_listed_max);
     CO_TRY(const SnapshotIds before, co_await snapshots_.ids_of(older));
     CO_TRY(const SnapshotIds after, co_await snapshots_.ids_of(newer));
-    // Once the view has the feature, no program that lacks it can write any more.
+    // Programs before 1.3 set no stamps, and cannot write once the store has that release.
     const std::string name(lock::view_register);
     CO_TRY(const Register stored, co_await read_snapshot_register(older, name));
     const Result<lock::View> view = lock::decode_view(stored.value);
-    const bool has_stamps = view && has_all(view->features, feature_large_stores);
+    const bool has_stamps = view && view->release >= ReleaseNumber::v1_3;
     const ChangeFinder finder(world_.executor, *store_, before, after, has_stamps);
     auto ranges = co_await unless_deleted(older, finder.list_changes(from, limit));
     if (newer != SnapshotId::none) CO_TRY_STATUS(co_await snapshots_.check_exists(newer));

@@ -285,7 +285,7 @@ Status ControlFiles::read_identity() {
 }
 
 Status ControlFiles::set_format(std::uint32_t format) {
-  if (format == format_ || (format < format_ && format_ >= store_format_overflow)) return {};
+  if (format <= format_) return {};
   TRY_STATUS(os::replace_file(path_, "store", as_bytes(identity_text(identity_, format))));
   format_ = format;
   return {};

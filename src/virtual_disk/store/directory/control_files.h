@@ -29,17 +29,15 @@
 
 namespace plumeria::stores {
 
-// A store has the plain format while it has no snapshots. The snapshot format locks out older
-// programs, which would damage the snapshots.
+// A store's format never falls. Format 2 is that of a store with snapshots from before 1.3.
 constexpr std::uint32_t store_format_plain = 1;
-constexpr std::uint32_t store_format_snapshots = 2;
 // Set with the first overflow file (overflow_files.h) and kept for ever, with or without snapshots.
 constexpr std::uint32_t store_format_overflow = 3;
 // Set before a snapshot first records an extent as unreadable, and kept for ever. A store of this
 // format may also have snapshots and overflow files.
 constexpr std::uint32_t store_format_unreadable = 4;
-// Set with the first snapshot of a store that has feature_large_stores, and kept for ever. Its
-// snapshots may record runs of absent segments, and spread their files over directories.
+// Set with each new snapshot. The store's snapshots may record runs of absent segments, and spread
+// their files over directories.
 constexpr std::uint32_t store_format_large = 5;
 constexpr std::uint32_t store_format = store_format_large;  // the latest
 constexpr int regions_directory = 256;  // after the 256 directories of data segments

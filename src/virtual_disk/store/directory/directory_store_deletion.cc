@@ -278,8 +278,6 @@ Task<Status> DirectoryStore::State::unlist(std::vector<StoredSnapshotPointer> go
   Bytes list = snapshots.encode_list();
   CO_TRY_STATUS(co_await write_snapshot_list(std::move(list)));
   unlisted.insert(unlisted.end(), gone.begin(), gone.end());
-  // This fails on a full host, which must not stop the removal. The higher number does no harm.
-  if (!snapshots.any()) (void)co_await set_format(store_format_plain);
   co_return Status();
 }
 

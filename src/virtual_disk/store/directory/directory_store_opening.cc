@@ -108,7 +108,6 @@ Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
     for (; options.salvage && !unlisted.empty(); unlisted.pop_back()) {
       (void)SnapshotRemoval(unlisted.back()).step(no_end);
     }
-    if (!snapshots.any()) TRY_STATUS(directory.set_format(store_format_plain));
   }
   options.salvage = nullptr;  // reopen() never salvages.
   options.had_broken = true;  // reopen() only follows a breakdown.

@@ -44,14 +44,6 @@ void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, R
   }
 }
 
-// Until `plumeria upgrade`, the operator may go back to a version that lacks the format.
-bool allows_large_format(const ControlFiles& directory) {
-  const auto stored = directory.registers.find(lock::view_register);
-  if (stored == directory.registers.end()) return false;
-  const Result<lock::View> view = lock::decode_view(stored->second.content.value);
-  return view && has_all(view->features, feature_large_stores);
-}
-
 }  // namespace
 
 // Logs and metadata may have to be copied in full before they can be overwritten.
@@ -324,10 +316,8 @@ Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name,
                    absl::StrCat("a snapshot of ", state.path, " needs ", (needed >> 20) + 1,
                                 " MiB of its disk to begin with"));
   }
-  // Lock out older programs, which would change data without copying them.
-  const bool is_large = state.has_large_format || allows_large_format(state.directory);
-  CO_TRY_STATUS(co_await state.set_format(is_large ? store_format_large : store_format_snapshots));
-  state.has_large_format = is_large;
+  CO_TRY_STATUS(co_await state.set_format(store_format_large));
+  state.has_large_format = true;
   CO_TRY_STATUS(co_await state.make_snapshot(std::move(name), created));
   co_return state.snapshots.newest()->id;
 }

@@ -66,7 +66,7 @@ std::string quota_table(const std::vector<stats::Quota>& quotas) {
 }
 
 // Shows how far a walk is, and stops it at a signal. A daemon that does not stop it within two
-// seconds, such as one of version 1.2, goes on without the command.
+// seconds goes on without the command.
 class WalkWatch {
  public:
   ~WalkWatch() { runtime_.signals.let_through(); }
@@ -94,9 +94,8 @@ Result<Exit> run_quota_set(QuotaArguments& arguments, Invocation& invocation) {
   }
   TRY(const os::FileDescriptor directory, arguments.open_path());
   std::optional<WalkWatch> watch(std::in_place);
-  TRY(const stats::Quota quota,
-      access::set_quota(directory.get(), arguments.path, arguments.limits, invocation.context,
-                        access::quota_timeout, std::ref(*watch)));
+  TRY(const stats::Quota quota, access::set_quota(directory.get(), arguments.path, arguments.limits,
+                                                  access::quota_timeout, std::ref(*watch)));
   watch.reset();
   if (quota.fraction_used() > 1) {
     complain("warning: " + arguments.path +

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "runtime/base/coro/run_all.h"
-#include "runtime/base/features.h"
 #include "runtime/base/number.h"
 #include "virtual_disk/disk/admission.h"
 #include "virtual_disk/disk/object/object_id.h"
@@ -31,14 +30,6 @@ std::uint64_t number_in(const std::string& key) {
   std::uint64_t number = 0;
   std::from_chars(key.data() + key.find('/') + 1, key.data() + key.size(), number, 16);
   return number;
-}
-
-// The value of a writer's key has the feature bits of its program. A fence of version 1.2 pauses
-// each writer that shows none.
-Bytes writer_record() {
-  Writer writer;
-  writer.put(own_features);
-  return writer.take();
 }
 
 std::string lease_key(LeaseNumber lease) { return absl::StrCat("lease/", sortable(raw(lease))); }
@@ -201,7 +192,7 @@ std::string LeaseRecords::writer_key(LeaseNumber lease, const std::string& addre
 
 Task<Status> LeaseRecords::add_writer(LeaseNumber lease, std::string address) const {
   ControlUpdate update;
-  update.desired[writer_key(lease, address)] = writer_record();
+  update.desired[writer_key(lease, address)] = Bytes();
   CO_TRY(const bool is_done, co_await update_as(lease, std::move(update)));
   if (!is_done) co_return refused(lease);  // It was admitted only afterwards.
   co_return Status();
@@ -215,7 +206,7 @@ Task<Status> LeaseRecords::move_writer(LeaseNumber lease, std::string key, std::
     CO_TRY(update, co_await retirement_of(std::move(only_this)));
   }
   update.desired[key] = std::nullopt;
-  update.desired[writer_key(lease, address)] = writer_record();
+  update.desired[writer_key(lease, address)] = Bytes();
   CO_TRY(const bool is_done, co_await update_as(lease, std::move(update)));
   if (!is_done) co_return refused(lease);
   co_return Status();

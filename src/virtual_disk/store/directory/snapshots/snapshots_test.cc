@@ -102,10 +102,6 @@ class SnapshotsTest : public testing::Test {
     return bytes;
   }
   std::uint64_t listed_bytes() { return wait(store->list_snapshots()).value().front().bytes; }
-  void upgrade() {
-    const Bytes view = lock::encode_view({.features = store_features});
-    CHECK(wait(store->write_register(lock::view_register, 0, view, me)));
-  }
   // Lets a store that was just opened finish its deletions, as a served one does.
   void serve_until(const std::function<bool()>& is_done) {
     store->prepare_to_serve();
@@ -171,15 +167,15 @@ TEST_F(SnapshotsTest, SurviveTheEndOfTheProcess) {
   }
 }
 
-TEST_F(SnapshotsTest, OlderProgramsRefuseTheStoreWhileThereAreAny) {
+TEST_F(SnapshotsTest, TheFirstOneRaisesTheFormatForGood) {
   EXPECT_EQ(format(), "format 1");
   const SnapshotId a = make("a"), b = make("b");
-  EXPECT_EQ(format(), "format 2");
+  EXPECT_EQ(format(), "format 5");
   ASSERT_TRUE(reopen(true));
   ASSERT_TRUE(wait(store->delete_snapshot(a, me)));
-  EXPECT_EQ(format(), "format 2");
+  EXPECT_EQ(format(), "format 5");
   ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
-  EXPECT_EQ(format(), "format 1");
+  EXPECT_EQ(format(), "format 5");
   EXPECT_EQ(directories(), 0u);
   ASSERT_TRUE(reopen(false));
 }
@@ -263,7 +259,6 @@ TEST_F(SnapshotsTest, WhatWasPreallocatedSinceGoesWithItsFile) {
 
 // Each hour's files live for three hours, so a deleted snapshot still has some that exist.
 TEST_F(SnapshotsTest, DeletedOnesLeaveNothingBehindALastingOne) {
-  upgrade();
   write({file, 0}, filled(4096, 1));
   const SnapshotId lasting = make("lasting");
   const auto scratch = [](std::uint64_t hour, std::uint64_t i) {
@@ -288,17 +283,8 @@ TEST_F(SnapshotsTest, DeletedOnesLeaveNothingBehindALastingOne) {
   EXPECT_EQ(wait(store->list_snapshot_segments(lasting, {}, 100)).value(), std::vector{file});
 }
 
-TEST_F(SnapshotsTest, BeforeAnUpgradeTheyKeepTheFormatOfTheLastRelease) {
-  make("a");
-  EXPECT_EQ(format(), "format 2");
-  upgrade();
-  make("b");
-  EXPECT_EQ(format(), "format 5");
-}
-
 TEST_F(SnapshotsTest, ManyKeptFilesAreSpreadAndCountedAcrossRestartsAndMerges) {
   constexpr std::uint64_t count = 700;
-  upgrade();
   const auto one = [](std::uint64_t i) { return disk::Address{Segment{raw(file) + i}, 0}; };
   for (std::uint64_t i = 0; i < count; ++i) write(one(i), filled(4096, 1));
   const SnapshotId older = make("older"), newer = make("newer");
@@ -399,7 +385,6 @@ class RandomSnapshotsTest : public SnapshotsTest, public testing::WithParamInter
 
 TEST_P(RandomSnapshotsTest, EachShowsItsMomentWhicheverOthersAreDeletedBesideChanges) {
   for (int step = 0; step < 150; ++step) {
-    if (step == GetParam() % 3 * 75) upgrade();
     const std::uint64_t choice = random() % 8;
     if (choice < 3) {
       ASSERT_TRUE(wait(change()));
@@ -532,7 +517,7 @@ TEST_F(DamagedSnapshotsTest, RegistersAreOfOneAlone) {
 TEST_F(DamagedSnapshotsTest, AnEmptiedIndexDoesNotShowThePresent) {
   std::filesystem::resize_file(directory_of(c) + "/index", 0);
   EXPECT_THAT(salvage(), testing::SizeIs(3));
-  EXPECT_EQ(format(), "format 1");
+  EXPECT_THAT(wait(store->list_snapshots()).value(), testing::IsEmpty());
 }
 
 TEST_F(DamagedSnapshotsTest, ADirectoryIsMissed) {
