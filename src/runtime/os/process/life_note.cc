@@ -6,8 +6,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <fstream>
 #include <utility>
+
+#include "runtime/os/process/this_process.h"
 
 namespace plumeria::os {
 
@@ -18,8 +19,8 @@ LifeNote::LifeNote(std::string path, const std::string& text) : path_(std::move(
     return;
   }
   file_ = std::move(file);
-  std::string boot;
-  if (!(std::ifstream("/proc/sys/kernel/random/boot_id") >> boot)) return;
+  const std::string boot = boot_id();
+  if (boot.empty()) return;
   const std::string origin = absl::StrCat(boot, " ", status.st_dev, " ", status.st_ino, " ");
   std::string found(host_block, '\0');
   const ssize_t size = ::read(file_.get(), found.data(), found.size());

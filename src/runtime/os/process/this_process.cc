@@ -27,9 +27,15 @@ std::string host_name() {
   return name;
 }
 
+std::string boot_id() {
+  std::string id;
+  std::ifstream("/proc/sys/kernel/random/boot_id") >> id;
+  return id;
+}
+
 std::uint64_t network_stack_id() {
-  std::string boot = host_name();
-  std::ifstream("/proc/sys/kernel/random/boot_id") >> boot;
+  std::string boot = boot_id();
+  if (boot.empty()) boot = host_name();
   struct stat space{};
   (void)::stat("/proc/self/ns/net", &space);
   return checksum(as_bytes(boot), space.st_ino);

@@ -16,6 +16,8 @@ int process_id();
 std::uint32_t user_id();
 std::uint32_t group_id();
 std::string host_name();
+// The random text that the kernel draws at each boot; empty if it cannot be read.
+std::string boot_id();
 // A number that is the same for all processes of one network namespace, until the machine is
 // restarted.
 std::uint64_t network_stack_id();

@@ -12,6 +12,7 @@
 #include "runtime/base/checksum.h"
 #include "runtime/base/log/log.h"
 #include "runtime/os/loop/real_world.h"
+#include "runtime/os/process/this_process.h"
 
 namespace plumeria::stores {
 namespace {
@@ -21,13 +22,10 @@ constexpr std::size_t history_record_size = 64;
 constexpr std::size_t history_file_size = HistoryFile::incarnations_max * history_record_size;
 constexpr auto history_sync_interval = std::chrono::seconds(1);
 
-// A hash of the kernel's random boot id; 0 if that cannot be read.
+// A hash of the kernel's boot id; 0 if that cannot be read. Stored records have hashed the newline.
 std::uint64_t boot_of_host() {
-  const auto file = os::open_file("/proc/sys/kernel/random/boot_id", O_RDONLY);
-  char text[64];
-  const ssize_t length = file ? ::read(file->get(), text, sizeof text) : 0;
-  if (length <= 0) return 0;
-  return checksum(as_bytes(std::string_view(text, static_cast<std::size_t>(length))));
+  const std::string id = os::boot_id();
+  return id.empty() ? 0 : checksum(as_bytes(id + '\n'));
 }
 
 std::uint64_t nanoseconds_of(const statx_timestamp& time) {
