@@ -1,7 +1,8 @@
 # The lock service for programs: libplumeria-lock. What it needs of the layers below is compiled once
 # more, for a shared library whose symbols are its own: the product itself does not pay for that.
 set(own_sources c_api.cc client.cc)
-set(sources file/host_file.cc file/host_path.cc loop/library_threads.cc loop/monitor.cc
+set(sources file/host_file.cc file/host_path.cc file/mountinfo.cc
+  loop/library_threads.cc loop/monitor.cc
   loop/real_world.cc net/address.cc net/asio_transport.cc net/certificates.cc net/connection.cc
   net/frame.cc net/local_sockets.cc net/peer_user.cc net/pending_connections.cc net/tls.cc
   process/this_process.cc process/users.cc)

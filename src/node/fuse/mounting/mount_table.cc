@@ -1,10 +1,8 @@
 #include "node/fuse/mounting/mount_table.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/match.h>
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
-#include <absl/strings/str_split.h>
 #include <absl/strings/strip.h>
 #include <fcntl.h>
 #include <linux/limits.h>
@@ -19,12 +17,10 @@
 
 #include <cerrno>
 #include <csignal>
-#include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <deque>
 #include <filesystem>
-#include <fstream>
 #include <vector>
 
 #include "node/fuse/mounting/control_files.h"
@@ -32,6 +28,7 @@
 #include "node/fuse/mounting/outer_root.h"
 #include "node/fuse/protocol/wire.h"
 #include "runtime/os/file/host_path.h"
+#include "runtime/os/file/mountinfo.h"
 #include "runtime/os/net/local_sockets.h"
 #include "runtime/os/process/child_call.h"
 #include "runtime/os/process/pidfd.h"
@@ -45,12 +42,6 @@ struct MountLine {
   MountEntry entry;
 };
 
-// The table has blanks and backslashes as octal escapes.
-std::string unescaped(const std::string& field) {
-  std::string text;
-  return absl::CUnescape(field, &text, nullptr) ? text : std::string();
-}
-
 std::uint32_t owner_in(const std::string& options) {
   constexpr std::string_view key = ",user_id=";
   const std::size_t at = options.find(key);
@@ -59,24 +50,18 @@ std::uint32_t owner_in(const std::string& options) {
 
 // All mounts of this namespace, in the order in which they were made.
 std::vector<MountLine> mount_table() {
-  std::ifstream table("/proc/self/mountinfo");
   std::vector<MountLine> all;
-  for (std::string line; std::getline(table, line);) {
-    // The fields: id, parent, device, root, mount point, flags, …, "-", type, source, options.
-    const std::vector<std::string> fields = absl::StrSplit(line, ' ');
-    unsigned major = 0, minor = 0;
-    if (fields.size() < 10 || std::sscanf(fields[2].c_str(), "%u:%u", &major, &minor) != 2)
-      continue;
-    const bool is_synchronous = absl::StrContains(fields.back(), ",sync,");
-    all.push_back({absl::StrContains(line, " - fuse.plumeria ") ||
-                       absl::StrContains(line, " - fuseblk.plumeria "),
-                   {.directory = unescaped(fields[4]),
-                    .connection = (major << 20) | minor,
-                    .is_whole = fields[3] == "/" || fields[3] == absl::StrCat("/", inner_root_name),
-                    .options = fields[5] + (is_synchronous ? ",sync" : ""),
-                    .source = unescaped(fields[fields.size() - 2]),
-                    .owner = owner_in(fields.back()),
-                    .root = unescaped(std::string(absl::StripSuffix(fields[3], "//deleted")))}});
+  for (const os::MountInfo& mount : os::read_mountinfo()) {
+    const bool is_synchronous = absl::StrContains(mount.superblock_options, ",sync,");
+    all.push_back(
+        {mount.is_plumeria(),
+         {.directory = mount.directory,
+          .connection = (mount.device_major << 20) | mount.device_minor,
+          .is_whole = mount.root == "/" || mount.root == absl::StrCat("/", inner_root_name),
+          .options = mount.mount_options + (is_synchronous ? ",sync" : ""),
+          .source = mount.source,
+          .owner = owner_in(mount.superblock_options),
+          .root = std::string(absl::StripSuffix(mount.root, "//deleted"))}});
   }
   return all;
 }

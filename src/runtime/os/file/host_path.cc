@@ -1,15 +1,13 @@
 #include "runtime/os/file/host_path.h"
 
-#include <limits.h>
-#include <mntent.h>
 #include <sys/stat.h>
 
-#include <array>
 #include <cerrno>
 #include <cstdlib>
 #include <filesystem>
 
 #include "runtime/os/file/host_file.h"
+#include "runtime/os/file/mountinfo.h"
 
 namespace plumeria::os {
 namespace {
@@ -67,17 +65,12 @@ PathToReopen::PathToReopen(const std::string& path) {
 }
 
 Status PathToReopen::check() const {
-  std::FILE* const table = ::setmntent("/proc/self/mounts", "re");
-  if (table == nullptr) return {};
   bool is_covered = false;
-  std::array<char, 2 * PATH_MAX> line;
-  for (mntent mount{}; ::getmntent_r(table, &mount, line.data(), line.size()) != nullptr;) {
-    const std::string_view type = mount.mnt_type;
-    if (type != "fuse.plumeria" && type != "fuseblk.plumeria") continue;
-    const std::string point = std::filesystem::path(mount.mnt_dir) / "";
+  for (const MountInfo& mount : read_mountinfo()) {
+    if (!mount.is_plumeria()) continue;
+    const std::string point = std::filesystem::path(mount.directory) / "";
     is_covered |= (name_ + '/').starts_with(point) || (real_at_first_ + '/').starts_with(point);
   }
-  ::endmntent(table);
   if (!is_covered) return {};
   return fail_because(Errc::not_permitted, name_ + " lies on a Plumeria mount");
 }
