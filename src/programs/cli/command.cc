@@ -8,6 +8,7 @@
 #include <cstdio>
 
 #include "programs/access/pool/ceph_access.h"
+#include "programs/cli/output/short_bytes.h"
 #include "runtime/base/number.h"
 #include "runtime/os/http/http_server.h"
 #include "runtime/os/net/address.h"
@@ -55,11 +56,10 @@ std::optional<std::uint64_t> parse_size(const std::string& text) {
   return parse_amount(bare, 1024);
 }
 
-// In the largest unit that needs no fraction.
-std::string size_text(std::uint64_t size) {
-  std::size_t power = 0;
-  for (; size > 0 && size % 1024 == 0; size /= 1024) ++power;
-  return absl::StrCat(size, power == 0 ? " bytes" : std::string(1, unit_letters[power - 1]));
+// A limit that is no round number is not rounded either, or a refused size could seem to be allowed.
+std::string limit_text(std::uint64_t limit) {
+  return limit % 1024 == 0 ? short_bytes(static_cast<double>(limit))
+                           : absl::StrCat(limit, " bytes");
 }
 
 std::string what_is_wrong(const Status& status) { return status ? "" : status.error().what; }
@@ -235,8 +235,8 @@ Conversion size_between(std::uint64_t low, std::uint64_t high, std::uint64_t mul
     const std::optional<std::uint64_t> size = parse_size(text);
     const std::string it_is = absl::StrCat("\"", text, "\" is ");
     if (!size) return it_is + "not a size (such as 4096, 512K, 64M, 1.5G, 2T or 1P)";
-    if (*size < low) return it_is + "too small; the least is " + size_text(low);
-    if (*size > high) return it_is + "too large; the most is " + size_text(high);
+    if (*size < low) return it_is + "too small; the least is " + limit_text(low);
+    if (*size > high) return it_is + "too large; the most is " + limit_text(high);
     if (*size % multiple_of != 0) {
       return absl::StrCat(it_is, "not a multiple of ", multiple_of, " bytes");
     }

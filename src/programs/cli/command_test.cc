@@ -58,10 +58,10 @@ TEST(Sizes, AreRefusedWithTheReason) {
     EXPECT_THAT(convert(text), HasSubstr("is not a size")) << text;
   }
   for (std::string text : {"1.1P", "16E", "16384.5P", "18446744073709551616"}) {
-    EXPECT_THAT(convert(text), HasSubstr("too large; the most is 1P")) << text;
+    EXPECT_THAT(convert(text), HasSubstr("too large; the most is 1.0 PiB")) << text;
   }
   std::string small = "4K", odd = "1.1M";
-  EXPECT_THAT(convert(small), HasSubstr("too small; the least is 8K"));
+  EXPECT_THAT(convert(small), HasSubstr("too small; the least is 8.0 KiB"));
   EXPECT_THAT(convert(odd), HasSubstr("not a multiple of 4096"));
 }
 

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <cstdio>
 
+#include "programs/cli/output/short_bytes.h"
 #include "runtime/os/process/this_process.h"
 
 namespace plumeria::cli {
@@ -14,10 +15,6 @@ namespace {
 constexpr Duration meter_interval = 250ms;
 
 }  // namespace
-
-std::string in_mebibytes(std::uint64_t bytes) {
-  return absl::StrFormat("%.1f MiB", static_cast<double>(bytes) / (1 << 20));
-}
 
 ByteMeter::ByteMeter(const Clock& clock, std::string what)
     : clock_(clock),
@@ -54,9 +51,9 @@ void ByteMeter::print() const {
     return;
   }
   const std::chrono::duration<double> taken = std::max<Duration>(clock_.now() - begun_, 1ms);
-  const auto rate = static_cast<std::uint64_t>(static_cast<double>(bytes_) / taken.count());
-  std::fprintf(stderr, "\r%s: %s, %s/s\033[K", what_.c_str(), in_mebibytes(bytes_).c_str(),
-               in_mebibytes(rate).c_str());
+  const auto rate = static_cast<double>(bytes_) / taken.count();
+  std::fprintf(stderr, "\r%s: %s, %s/s\033[K", what_.c_str(),
+               short_bytes(static_cast<double>(bytes_)).c_str(), short_bytes(rate).c_str());
 }
 
 }  // namespace plumeria::cli

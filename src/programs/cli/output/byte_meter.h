@@ -13,9 +13,6 @@
 
 namespace plumeria::cli {
 
-// "12.3 MiB"
-std::string in_mebibytes(std::uint64_t bytes);
-
 class ByteMeter {
  public:
   // `what` begins the line, as in "sending monday".

@@ -8,7 +8,7 @@
 #include <chrono>
 #include <cstdio>
 
-#include "programs/cli/output/status_report.h"
+#include "programs/cli/output/short_bytes.h"
 #include "runtime/os/process/this_process.h"
 
 namespace plumeria::cli {

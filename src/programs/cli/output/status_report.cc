@@ -13,6 +13,7 @@
 #include "lock_service/lockd/server.h"
 #include "node/mount/mount.h"
 #include "node/serve/server.h"
+#include "programs/cli/output/short_bytes.h"
 #include "runtime/base/number.h"
 #include "runtime/base/rights.h"
 #include "schema/format/superblock.h"
@@ -222,12 +223,5 @@ class StatusText {
 }  // namespace
 
 std::string status_text(const admin::StatusReport& report) { return StatusText().of(report); }
-
-std::string short_bytes(double bytes) {
-  constexpr const char* units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};
-  std::size_t unit = 0;
-  for (; bytes >= 1024 && unit + 1 < std::size(units); ++unit) bytes /= 1024;
-  return absl::StrFormat("%.*f %s", unit == 0 ? 0 : 1, bytes, units[unit]);
-}
 
 }  // namespace plumeria::cli

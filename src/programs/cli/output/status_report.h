@@ -9,7 +9,4 @@ namespace plumeria::cli {
 
 std::string status_text(const admin::StatusReport& report);
 
-// "512 B", "1.5 GiB"
-std::string short_bytes(double bytes);
-
 }  // namespace plumeria::cli

@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "programs/admin/stats_json.h"
-#include "programs/cli/output/status_report.h"
+#include "programs/cli/output/short_bytes.h"
 #include "programs/observe/visible.h"
 #include "runtime/base/number.h"
 

@@ -6,6 +6,7 @@
 #include "programs/access/restore.h"
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/output/byte_meter.h"
+#include "programs/cli/output/short_bytes.h"
 
 namespace plumeria::cli {
 namespace {
@@ -28,8 +29,9 @@ Result<Exit> run_rollback(RollbackArguments& arguments, Invocation& invocation) 
     return {};
   };
   TRY_STATUS(access::run_restore(runtime, *store, "snapshot rollback", job));
-  const std::string text = absl::StrFormat("snapshot %s: %s is restored, with %s written\n",
-                                           arguments.name, arguments.store, in_mebibytes(written));
+  const std::string text =
+      absl::StrFormat("snapshot %s: %s is restored, with %s written\n", arguments.name,
+                      arguments.store, short_bytes(static_cast<double>(written)));
   return invocation.show(text, [&](json::Coder to) {
     to.put("name", arguments.name);
     to.put("bytes", written);

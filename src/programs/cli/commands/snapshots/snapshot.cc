@@ -4,8 +4,9 @@
 #include <absl/time/time.h>
 
 #include "programs/access/snapshot_series.h"
+#include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
-#include "programs/cli/output/byte_meter.h"
+#include "programs/cli/output/short_bytes.h"
 #include "virtual_disk/disk/snapshot_name.h"
 
 namespace plumeria::cli {
@@ -92,7 +93,7 @@ Result<Exit> run_list(SnapshotArguments& arguments, Invocation& invocation) {
                        snapshot.id};
     if (store->traits().measures_snapshots) one.kept = snapshot.bytes;
     absl::StrAppendFormat(&text, "%s  %14s  %s\n", one.created,
-                          one.kept ? in_mebibytes(*one.kept) : "-", one.name);
+                          one.kept ? short_bytes(static_cast<double>(*one.kept)) : "-", one.name);
     listed.push_back(std::move(one));
   }
   return invocation.show_value(text, listed);

@@ -11,7 +11,7 @@
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/output/check_report.h"
-#include "programs/cli/output/status_report.h"
+#include "programs/cli/output/short_bytes.h"
 
 namespace plumeria::cli {
 namespace {
