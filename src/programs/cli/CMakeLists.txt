@@ -12,7 +12,7 @@ add_layer(cli
     commands/stores/fsck.cc commands/stores/logdump.cc commands/stores/mkfs.cc
     commands/stores/quota.cc commands/stores/scrub.cc commands/stores/upgrade.cc
     output/bench_report.cc output/byte_meter.cc output/chain_report.cc output/check_report.cc
-    output/lock_report.cc output/log_report.cc output/short_bytes.cc
+    output/lock_report.cc output/log_report.cc output/progress_line.cc output/short_bytes.cc
     output/status_report.cc output/top_report.cc
   LINKS access admin backup base bench fsck json observe os shell wal absl::str_format absl::strings
     absl::time CLI11::CLI11)

@@ -56,7 +56,7 @@ std::optional<std::uint64_t> parse_size(const std::string& text) {
   return parse_amount(bare, 1024);
 }
 
-// A limit that is no round number is not rounded either, or a refused size could seem to be allowed.
+// An odd limit is not rounded, or a size that is refused could seem to be within it.
 std::string limit_text(std::uint64_t limit) {
   return limit % 1024 == 0 ? short_bytes(static_cast<double>(limit))
                            : absl::StrCat(limit, " bytes");

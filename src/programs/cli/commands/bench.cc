@@ -2,16 +2,15 @@
 #include <absl/strings/str_format.h>
 
 #include <csignal>
-#include <cstdio>
 #include <functional>
 
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/help.h"
 #include "programs/cli/output/bench_report.h"
+#include "programs/cli/output/progress_line.h"
 #include "runtime/os/loop/real_world.h"
 #include "runtime/os/process/signals.h"
-#include "runtime/os/process/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -33,13 +32,10 @@ struct BenchArguments {
 // blocked from construction on, and are polled.
 class Watch {
  public:
-  Watch() : on_terminal_(os::is_terminal(stderr)) { signals_.hold(); }
-  ~Watch() { clear(); }
-  Watch(const Watch&) = delete;
-  Watch& operator=(const Watch&) = delete;
+  Watch() { signals_.hold(); }
 
   bool operator()(const bench::BenchProgress& progress) {
-    if (on_terminal_) show(progress);
+    show(progress);
     if (std::exchange(done_, progress.done) != progress.done) last_progress_ = clock_.now();
     if (signal_) {
       if (clock_.now() - last_progress_ > stuck_after) give_up();
@@ -53,25 +49,23 @@ class Watch {
     signals_.let_through();
     return false;
   }
-  void clear() const {
-    if (on_terminal_) std::fputs("\r\033[K", stderr);
-  }
+  void clear() { line_.erase(); }
 
  private:
-  static void show(const bench::BenchProgress& progress) {
+  void show(const bench::BenchProgress& progress) {
     std::string line = absl::StrFormat("%s: %s", progress.group, progress.name);
     if (progress.all > 0)
       absl::StrAppendFormat(&line, ", %d %%", progress.done * 100 / progress.all);
-    std::fprintf(stderr, "\r\033[K%s", line.c_str());
+    line_.show(line);
   }
-  void give_up() const {
+  void give_up() {
     clear();
     complain("the file system does not answer; a directory plumeria-bench-… may be left");
     os::raise_after(*signal_ == SIGHUP ? SIGTERM : *signal_, 0s);
   }
 
-  const bool on_terminal_;
   const os::RealExecutor clock_;
+  ProgressLine line_{clock_};
   os::EndingSignals signals_;
   std::optional<int> signal_;
   std::uint64_t done_ = 0;

@@ -4,30 +4,17 @@
 
 #include <algorithm>
 #include <chrono>
-#include <cstdio>
 
 #include "programs/cli/output/short_bytes.h"
-#include "runtime/os/process/this_process.h"
 
 namespace plumeria::cli {
-namespace {
-
-constexpr Duration meter_interval = 250ms;
-
-}  // namespace
 
 ByteMeter::ByteMeter(const Clock& clock, std::string what)
-    : clock_(clock),
-      what_(std::move(what)),
-      is_shown_(os::is_terminal(stderr)),
-      begun_(clock.now()) {}
+    : clock_(clock), what_(std::move(what)), line_(clock), begun_(clock.now()) {}
 
 void ByteMeter::show(std::uint64_t bytes) {
   bytes_ = bytes;
-  if (!is_shown_ || clock_.now() < next_) return;
-  next_ = clock_.now() + meter_interval;
-  is_on_screen_ = true;
-  print();
+  if (line_.is_due()) line_.show(text());
 }
 
 void ByteMeter::count_answer() {
@@ -37,23 +24,14 @@ void ByteMeter::count_answer() {
   show(0);
 }
 
-void ByteMeter::finish() {
-  if (!std::exchange(is_on_screen_, false)) return;
-  print();
-  std::fputs("\n", stderr);
-}
-
-void ByteMeter::print() const {
+std::string ByteMeter::text() const {
   if (bytes_ == 0 && answers_ > 0) {
-    std::fputs(
-        absl::StrFormat("\r%s: examining the store, %d reads\033[K", what_, answers_).c_str(),
-        stderr);
-    return;
+    return absl::StrFormat("%s: examining the store, %d reads", what_, answers_);
   }
   const std::chrono::duration<double> taken = std::max<Duration>(clock_.now() - begun_, 1ms);
-  const auto rate = static_cast<double>(bytes_) / taken.count();
-  std::fprintf(stderr, "\r%s: %s, %s/s\033[K", what_.c_str(),
-               short_bytes(static_cast<double>(bytes_)).c_str(), short_bytes(rate).c_str());
+  const auto bytes = static_cast<double>(bytes_);
+  return absl::StrFormat("%s: %s, %s/s", what_, short_bytes(bytes),
+                         short_bytes(bytes / taken.count()));
 }
 
 }  // namespace plumeria::cli

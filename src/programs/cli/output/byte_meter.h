@@ -1,5 +1,4 @@
-// Shows on a terminal how many bytes a command has dealt with, and how fast. It is one line of
-// standard error, which is overwritten. Without a terminal it shows nothing.
+// Shows on a terminal how many bytes a command has dealt with, and how fast, in a ProgressLine.
 //
 // Ownership  Borrows the clock.
 #pragma once
@@ -8,6 +7,7 @@
 #include <string>
 
 #include "programs/cli/command.h"
+#include "programs/cli/output/progress_line.h"
 #include "runtime/base/time.h"
 #include "runtime/base/world.h"
 
@@ -23,18 +23,16 @@ class ByteMeter {
   // Counts an answer of the store. The count is shown until there are bytes.
   void count_answer();
   // Shows the last figure, and ends the line so that other output may follow.
-  void finish();
+  void finish() { line_.end_with(text()); }
 
  private:
-  void print() const;
+  std::string text() const;
 
   const Clock& clock_;
   const std::string what_;
-  const bool is_shown_;
+  ProgressLine line_;
   TimePoint begun_;  // of the bytes
-  TimePoint next_{};
   std::uint64_t bytes_ = 0, answers_ = 0;
-  bool is_on_screen_ = false;
 };
 
 }  // namespace plumeria::cli

@@ -6,32 +6,28 @@
 #include <absl/strings/str_join.h>
 
 #include <chrono>
-#include <cstdio>
 
 #include "programs/cli/output/short_bytes.h"
-#include "runtime/os/process/this_process.h"
 
 namespace plumeria::cli {
 namespace {
 
-constexpr Duration progress_interval = 250ms;
 constexpr std::uint64_t progress_bar_width = 20;
 
 }  // namespace
 
-CheckProgress::CheckProgress(const Clock& clock)
-    : clock_(clock), is_shown_(os::is_terminal(stderr)) {}
-
 void CheckProgress::progress(std::string_view phase, std::uint64_t done) {
-  if (is_due()) show(absl::StrCat(std::string(phase), ": ", done));
+  if (line_.is_due()) line_.show(absl::StrCat(std::string(phase), ": ", done));
 }
 
 void CheckProgress::data_progress(std::uint64_t done, std::uint64_t total) {
+  if (total == 0) return;
   if (!data_begun_) {
-    data_begun_ = next_ = clock_.now();
+    data_begun_ = clock_.now();
     done_at_first_ = done;
+  } else if (!line_.is_due()) {
+    return;
   }
-  if (!is_due()) return;
   std::string bar(progress_bar_width * done / total, '#');
   bar.resize(progress_bar_width, '.');
   std::string line = absl::StrFormat("[%s] %3d%% of %s", bar, 100 * done / total,
@@ -43,18 +39,7 @@ void CheckProgress::data_progress(std::uint64_t done, std::uint64_t total) {
     absl::StrAppendFormat(&line, ", %s/s, %d:%02d:%02d left", short_bytes(rate), left / 3600,
                           left / 60 % 60, left % 60);
   }
-  show(line);
-}
-
-void CheckProgress::show(const std::string& line) {
-  next_ = clock_.now() + progress_interval;
-  std::fprintf(stderr, "\r%s\033[K", line.c_str());
-  is_on_screen_ = true;
-}
-
-void CheckProgress::clear() {
-  if (is_on_screen_) std::fputs("\r\033[K", stderr);
-  is_on_screen_ = false;
+  line_.show(line);
 }
 
 std::string findings_text(const char* kind, const std::vector<std::string>& findings,

@@ -9,6 +9,7 @@
 
 #include "file_system/fsck/scan/check.h"
 #include "file_system/fsck/scan/observer.h"
+#include "programs/cli/output/progress_line.h"
 #include "runtime/base/world.h"
 #include "runtime/json/json.h"
 
@@ -18,25 +19,20 @@ namespace plumeria::cli {
 // Borrows the clock.
 class CheckProgress final : public fsck::Observer {
  public:
-  explicit CheckProgress(const Clock& clock);
-  ~CheckProgress() override { clear(); }
+  explicit CheckProgress(const Clock& clock) : clock_(clock), line_(clock) {}
 
   void progress(std::string_view phase, std::uint64_t done) override;
   void data_progress(std::uint64_t done, std::uint64_t total) override;
   bool wants_end() override { return wants_end_; }
   void end() { wants_end_ = true; }
-  void clear();
+  void clear() { line_.erase(); }
 
  private:
-  bool is_due() const { return is_shown_ && clock_.now() >= next_; }
-  void show(const std::string& line);
-
   const Clock& clock_;
-  const bool is_shown_;
-  TimePoint next_{};
+  ProgressLine line_;
   std::optional<TimePoint> data_begun_;
   std::uint64_t done_at_first_ = 0;  // bytes, by `data_begun_`
-  bool is_on_screen_ = false, wants_end_ = false;
+  bool wants_end_ = false;
 };
 
 // A line "KIND: …" for each finding, and one for those that were only counted.
