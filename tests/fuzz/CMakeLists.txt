@@ -46,7 +46,7 @@ foreach(name blocks connections disk_messages lock_lists lock_messages log_recor
     COMMAND ${CMAKE_COMMAND} -E make_directory ${CMAKE_BINARY_DIR}/fuzz
     COMMAND ${FUZZ_COMPILER} -fsanitize=fuzzer,address,undefined ${object} ${fuzz_archive} -o ${program}
       -labsl_str_format_internal -labsl_strings -labsl_base -labsl_throw_delegate -labsl_int128 -lxxhash
-      ${PLUMERIA_RPATH_OPTION}
+      -lstdc++exp ${PLUMERIA_RPATH_OPTION}
     VERBATIM)
   add_custom_target(fuzz_${name} ALL DEPENDS ${program})
   add_program_test(NAME fuzz.${name} PART fuzzers LABELS fuzz TIMEOUT 900 BUILDS fuzz_${name}

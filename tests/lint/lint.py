@@ -88,6 +88,7 @@ CONFINED = {
     "nlohmann/json_fwd.hpp": "json/",
     "prometheus/metric_family.h": "observe/metrics/",
     "prometheus/text_serializer.h": "observe/metrics/",
+    "unistd.h": "base/check.cc",  # for the alarm that ends a stack trace which hangs
     "absl/time/time.h": ("access/", "cli/"),
     "plumeria/lock.h": "library/",
 }

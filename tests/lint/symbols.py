@@ -32,6 +32,8 @@ ALLOWED = [
     ("library/", r"__tls_get_addr"),
     # How plumeria-scale measures the coordinator's memory (base/testing/heap_size.h).
     ("sim/", r"mallinfo2"),
+    # A failed CHECK formats its stack trace in memory, under an alarm.
+    ("base/check.cc", r"alarm|signal|__ehdr_start|.*std::basic_ostream<.*"),
     # How nlohmann-json reads and writes numbers.
     ("json/", r"__errno_location|localeconv|snprintf"),
     # They read the environment, and exit at a signal.

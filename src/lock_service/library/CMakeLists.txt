@@ -19,7 +19,7 @@ add_library(plumeria-lock SHARED ${sources})
 # tests/lint/symbols.py looks at the library's own sources apart from those of `os`.
 set_source_files_properties(${own_sources} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(plumeria-lock PRIVATE plumeria_options absl::any_invocable absl::btree
-  absl::flat_hash_map absl::strings OpenSSL::SSL PkgConfig::XXHASH Threads::Threads)
+  absl::flat_hash_map absl::strings OpenSSL::SSL PkgConfig::XXHASH Threads::Threads stdc++exp)
 target_include_directories(plumeria-lock PUBLIC ${CMAKE_SOURCE_DIR}/include)
 target_compile_definitions(plumeria-lock PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED
   ASIO_DISABLE_STD_ALIGNED_ALLOC ${version_definition})

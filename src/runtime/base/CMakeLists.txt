@@ -1,7 +1,9 @@
 add_layer(base
   SOURCES buffer_pool.cc bytes.cc check.cc checksum.cc result.cc rights.cc coro/frame_pool.cc
     coro/task.cc log/limited_log.cc log/log.cc testing/no_fault.cc testing/rare.cc version.cc
-  LINKS absl::any_invocable absl::strings PkgConfig::XXHASH)
+  LINKS absl::any_invocable absl::strings PkgConfig::XXHASH stdc++exp)  # for <stacktrace>
+# tests/lint/symbols.py allows it more than the other sources, and knows it by its name.
+set_source_files_properties(check.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_compile_definitions(base PRIVATE ${version_definition})
 # Linked to programs of the tests (fault.h): its objects come before those of a library, and take
 # the place of testing/no_fault.cc, which therefore is an object of its own.

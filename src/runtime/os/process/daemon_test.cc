@@ -2,7 +2,10 @@
 
 #include <gtest/gtest.h>
 #include <syslog.h>
+#include <unistd.h>
 
+#include <csignal>
+#include <cstdio>
 #include <cstdlib>
 #include <future>
 #include <thread>
@@ -15,16 +18,41 @@
 namespace plumeria::os {
 namespace {
 
-TEST(DaemonDeathTest, FailedCheckReachesSyslog) {
+[[gnu::noinline]] void break_a_promise() { CHECK(false); }
+constexpr int line_of_broken_promise = __LINE__ - 1;
+
+TEST(DaemonDeathTest, FailedCheckReachesSyslogWithItsStackTrace) {
   const auto fail_as_daemon = [] {
     ::setenv("PLUMERIA_ATTEMPTS", "1", 1);  // A next life neither forks nor closes descriptors.
     DaemonOptions options;
     options.log = "syslog";
     const Daemon daemon(options, [](std::string_view) {});
     ::openlog("daemon_test", LOG_PERROR, LOG_USER);  // Shows us what syslog gets.
-    CHECK(false);
+    break_a_promise();
   };
-  EXPECT_DEATH(fail_as_daemon(), "daemon_test: plumeria: CHECK failed");
+  // Each frame is a message of its own: the function with the CHECK, and then its caller.
+  EXPECT_EXIT(fail_as_daemon(), testing::KilledBySignal(SIGABRT),
+              "daemon_test: plumeria: CHECK failed.*\n"
+              "daemon_test: [^\n]*break_a_promise[^\n]*daemon_test.cc:" +
+                  std::to_string(line_of_broken_promise) +
+                  "[^\n]*\ndaemon_test: [^\n]*daemon_test.cc:[0-9]+");
+}
+
+TEST(DaemonDeathTest, FailedCheckEndsTheProcessAlthoughItsStackTraceHangs) {
+  const auto fail_and_hang = [] {
+    cookie_io_functions_t functions{};
+    functions.write = [](void*, const char* text, std::size_t size) {
+      if (std::string_view(text, size).contains("break_a_promise")) {
+        if (::alarm(1) == 0) std::_Exit(EXIT_SUCCESS);  // It only shortens an alarm that is set.
+        ::pause();
+      }
+      return static_cast<ssize_t>(size);
+    };
+    stderr = ::fopencookie(nullptr, "w", functions);
+    std::signal(SIGALRM, SIG_IGN);
+    break_a_promise();
+  };
+  EXPECT_EXIT(fail_and_hang(), testing::KilledBySignal(SIGALRM), "");
 }
 
 // The test below begins this program anew, which then has nothing to do.
