@@ -1,7 +1,7 @@
 # Real processes and real mounts. Each test has a watchdog of its own.
 
-# What README.md promises: coherence, durability, that the others go on, and the features that it
-# names. Single tests of these programs are marked as slow or timed (see harness/).
+# docs/guide/promises.md: coherence, durability, that the others go on; and the features that the
+# README names. Single tests of these programs are marked as slow or timed (see harness/).
 set(quick
   applications/git applications/sqlite applications/tools
   coherence/data coherence/delegations coherence/dentries coherence/ext4 coherence/former_names

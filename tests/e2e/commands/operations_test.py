@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks the statements of docs/guide and README.md that no other test covers."""
+"""Checks the statements of docs/guide that no other test covers."""
 import ctypes
 import errno
 import json

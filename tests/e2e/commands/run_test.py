@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs ./run and the tour of README.md on a throwaway machine."""
+"""Runs ./run, the commands of README.md and docs/guide/tour.md on a throwaway machine."""
 import re
 
 import harness
@@ -32,6 +32,16 @@ class Run(harness.Case):
         return self.machine.sh(f"exec 3<>/dev/tcp/127.0.0.1/{port}\n"
                                r"printf 'GET / HTTP/1.0\r\n\r\n' >&3; cat <&3")
 
+    def test_the_commands_of_the_readme(self):
+        """All but those that run these tests and build the packages (tests/install)."""
+        script = "".join(blocks((TREE / "README.md").read_text(encoding="utf-8")))
+        script, left_out = re.subn(r"(?m)^(\./test|tools/deb) .*\n", "", script)
+        self.assertEqual(left_out, 2)
+        said = self.machine.sh(f"cd {TREE}\n{script}", timeout=400)
+        self.assertRegex(said, r"(?m)^hello$")
+        self.assertNotIn(".plumeria ", self.machine.sh("cat /proc/mounts"))
+        self.assertIn("clean", self.machine.sh("plumeria fsck ~/store"))
+
     def test_run_the_tour_stop_clean(self):
         said = self.run_it()
         for words in (f"{DEMO}/a\n", f"{DEMO}/b\n", "./run --stop", "./run --clean"):
@@ -42,7 +52,7 @@ class Run(harness.Case):
         self.run_it()
         self.assertEqual(self.machine.sh("pgrep -a plumeria"), daemons, "left alone")
 
-        self.take_the_tour_of_the_readme()
+        self.take_the_tour()
         self.assertEqual(sorted(self.mounts()), ["a", "b"])
         self.machine.sh(f"""
             cd {DEMO}; plumeria umount a; plumeria umount b; kill $(cat dashboard.pid serve.pid)
@@ -170,8 +180,8 @@ END
         self.run_it("--clean", place=place)
         self.assertEqual(self.machine.sh("pgrep -a plumeria"), daemons)
 
-    def take_the_tour_of_the_readme(self):
-        tour = section("README.md", "A tour")
+    def take_the_tour(self):
+        tour = section("docs/guide/tour.md", "Two mounts")
         path = re.search(r"`(PATH=.*?)`", tour)[1]
         said = self.machine.sh("".join((f"cd {TREE}; {path}\n", *blocks(tour))), timeout=120)
         self.assertRegex(said, r"(?ms)\Ahello\nhello\nagain\nb waited for the lock\n"
