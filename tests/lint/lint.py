@@ -81,7 +81,7 @@ WORLDLY = {"os", "store", "fuse", "bench", "csi", "tests"}
 # system call themselves. Their unit tests run in the real world.
 PROGRAMS = {"access", "shell", "cli", "library"}
 # Headers from outside that only some files of src/ may include, by the beginning of their paths.
-# The first two take long to compile.
+# The first two take long to compile. Only the command line prints, and a CHECK that fails.
 CONFINED = {
     "CLI/CLI.hpp": "cli/parser.cc",
     "nlohmann/json.hpp": ("json/json.cc", "observe/dashboard/overview_test.cc"),
@@ -91,6 +91,7 @@ CONFINED = {
     "unistd.h": "base/check.cc",  # for the alarm that ends a stack trace which hangs
     "absl/time/time.h": ("access/", "cli/"),
     "plumeria/lock.h": "library/",
+    "print": ("cli/", "base/check.cc"),
 }
 
 # What the others may include from outside: headers that only compute, or have constants that they
@@ -100,6 +101,7 @@ HARMLESS = re.compile(
     r"expected|functional|initializer_list|iterator|limits|list|map|memory|memory_resource|new|"
     r"numeric|optional|ranges|queue|random|regex|set|source_location|span|stdexcept|string|"
     r"string_view|tuple|type_traits|unordered_map|unordered_set|utility|variant|vector|version|"
+    r"any|flat_map|flat_set|format|generator|mdspan|numbers|ratio|stack|stacktrace|stdfloat|"
     r"c(assert|errno|inttypes|limits|math|signal|stdarg|stddef|stdint|stdio|stdlib|string)|"
     r"(errno|fcntl|malloc|xxhash|linux/falloc|linux/fs|linux/fuse|sys/stat|sys/xattr)\.h|"
     r"g(test|mock)/.*|absl/(?!synchronization/|time/|random/).*")
@@ -267,6 +269,8 @@ def check_seams(root, files):
         for number, line in code_lines(path.read_text()):
             header = re.match(r"\s*#\s*include\s*<([^>]+)>", line)
             if header and name.startswith(CONFINED.get(header[1], ())):
+                continue
+            if header and header[1] == "print" and directory == "sim":  # It prints its reports.
                 continue
             if header and not HARMLESS.fullmatch(header[1]) and own_include(root, line) is None:
                 yield (f"{path.relative_to(root)}:{number}: header in {directory}: "

@@ -54,7 +54,7 @@ BREACHES = [
     *(("seams", "src/file_system/fs/a.cc", text) for text in (
         "#include <asio.hpp>", "#include <thread>", "#include <iostream>", "#include <unistd.h>",
         "#include <sys/socket.h>", "#include <absl/synchronization/mutex.h>",
-        "#include <absl/time/clock.h>", "#include <random>",
+        "#include <absl/time/clock.h>", "#include <random>", "#include <print>",
         "int f = open(path, O_RDONLY);", "return openat(directory, path, flags);",
         "::connect(s, a, n);", "if (::send(s, p, n, 0) < 0) return;", "::unlink(path);",
         "::read(f, p, n);", "FILE* f = fopen(path, mode);", "std::remove(path.c_str());",
@@ -144,6 +144,10 @@ CLEAN = {
 #include <fcntl.h>
 
 #include <chrono>
+#include <flat_map>
+#include <format>
+#include <generator>
+#include <stacktrace>
 #include <string>
 
 #include "file_system/fs/inode.h"
@@ -164,6 +168,7 @@ Task<Status> FileSystem::open(Inode inode, int flags) {
                          '#include "runtime/os/loop/real_world.h"\n',
     "src/programs/daemon/a.cc": '#include "programs/access/link.h"\n',
     "src/programs/cli/parser.cc": '#include <CLI/CLI.hpp>\n\nint n = std::puts("done");\n',
+    "src/programs/cli/report.cc": "#include <print>\n",
     "src/programs/cli/real_test.cc": "#include <thread>\n",
     "src/lock_service/library/client.cc": '#include "runtime/os/loop/real_world.h"\n',
     "src/runtime/os/loop/real_world.h": "// The real world.\n#pragma once\n",
@@ -218,6 +223,8 @@ class Lint(unittest.TestCase):
     def test_calls_that_the_text_does_not_show_are_seen_when_compiled(self):
         for text, breach in (
                 ("", None),
+                ('#include <format>\nauto f(int i) { return std::format("{}", i); }', None),
+                ('#include <print>\nvoid f(int i) { std::println("{}", i); }', "stdout"),
                 ("int f(const char* p) { return open(p, 0); }", "open"),
                 ("int f(const char* p) { return remove(p); }", "remove"),
                 ("using namespace std::chrono; auto f() { return steady_clock::now(); }",

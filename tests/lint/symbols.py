@@ -16,13 +16,14 @@ import lint
 HARMLESS = re.compile(
     r"__cxa_\w+|__gxx_personality_v0|_Unwind_Resume|__dso_handle|_GLOBAL_OFFSET_TABLE_|"
     r"__dynamic_cast|__libc_single_threaded|__stack_chk_fail|__(u?div|u?mod|popcount)\w+|"
+    r"__extend[bh]fsf2|__(gt|unord)tf2|frexp[fl]?|toupper|"  # for std::format
     r"mem(cpy|move|set|cmp|chr)|"
     r"(__isoc23_)?str(len|cmp|ncmp|chr|tod|tol|toul|toll|toull)|XXH3_\w+|"
     r"__assert_fail|abort|stderr|fprintf|fflush|plumeria_\w+")
 # Of C++, what is known to do more.
 WORLDLY = re.compile(
     r"std::(\w+::)*(\w*_clock|\w*thread|\w*mutex|condition_variable\w*|random_device|filesystem|"
-    r"basic_[io]?f\w+|basic_[io]?ostream|cout|cin|cerr|__future_base)\b|"
+    r"basic_[io]?f(?!ormat)\w+|basic_[io]?ostream|cout|cin|cerr|__future_base)\b|"
     r"absl::(\w+::)*(Mutex|CondVar|Notification|Now|GetCurrentTimeNanos|SleepFor|BitGen\w*)\b|"
     r"\b(asio|spdlog|CLI)::")
 # What programs may use besides, by the beginning of DIRECTORY/FILE.
@@ -42,6 +43,11 @@ ALLOWED = [
     ("cli/", r"getenv|__errno_location|strerror|is(space|print)|localeconv|strtold|v?snprintf|"
              r"stdin|stdout|printf|f?puts|fputc|putchar|fwrite|ferror|setvbuf|_Exit|"
              r"std::basic_ostream<.*|std::basic_iostream<.*|std::cout|std::cerr|plumeria::cli::.*"),
+    # How std::print writes.
+    (("cli/", "sim/", "base/"), r"stdout|__errno_location|__f(bufsize|lbf|writable)|__overflow|"
+                                r"f(un)?lockfile|f(flush|write)_unlocked"),
+    # How std::to_string makes text of a std::stacktrace, in memory.
+    ("base/", r".* std::__ostream_insert<.*"),
     # CLI11 brings checks of paths and a reader of configuration files. lint.py sees to it that our
     # own text names neither.
     ("cli/parser.cc", r"std::filesystem::(status\(|__cxx11::path::).*"),
