@@ -17,6 +17,7 @@ width      no line of code or prose over 100 columns, no trailing space, no tab
 shell      shellcheck finds nothing in any shell script, and each suppression gives its reason
 python     pyflakes finds nothing in any Python file
 versions   the changelogs, RELEASES and every tag of the image agree with CMakeLists.txt's version
+releases   code for other releases' programs is only for the previous one, which release.h names
 """
 import argparse
 import pathlib
@@ -25,6 +26,7 @@ import subprocess
 import sys
 
 import citations
+import releases
 import scripts
 import versions
 
@@ -357,7 +359,8 @@ def check_layout(root, files):
 RULES = {"levels": check_levels, "seams": check_seams, "contracts": check_contracts,
          "names": check_names, "words": check_words, "citations": citations.check,
          "width": check_width, "layout": check_layout,
-         "shell": scripts.check_shell, "python": scripts.check_python, "versions": versions.check}
+         "shell": scripts.check_shell, "python": scripts.check_python, "versions": versions.check,
+         "releases": releases.check}
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__,

@@ -113,8 +113,16 @@ BREACHES = [
     ("versions", "CHANGELOG.md", "## 1.2.0\n## 1.1.0\n## 1.0.0"),
     ("versions", "RELEASES", f"1.1.0 {'b' * 40}"),
     ("versions", "RELEASES", f"1.0.0 {'a' * 40}\n1.1.0 {'b' * 40}\n1.2.0 {'c' * 40}"),
+    ("releases", "src/node/mount/a.cc", "// For programs of 1.0, which send no lease."),
+    ("releases", "src/node/mount/a.cc", "// This branch is for\n  // programs of 1.0."),
+    *(("releases", "src/runtime/base/release.h", text) for text in (
+        "own_release = ReleaseNumber::v1_1; previous_release = ReleaseNumber::v1_1;",
+        "own_release = ReleaseNumber::v1_2; previous_release = ReleaseNumber::v1_0;", "")),
 ]
 CLEAN = {
+    "src/runtime/base/release.h": "constexpr Release previous_release = ReleaseNumber::v1_1;\n"
+                                  "constexpr Release own_release = ReleaseNumber::v1_2;\n",
+    "src/node/mount/older.cc": "// For programs of 1.1.\n",
     "src/file_system/fs/inode.h": "// An inode.\n#pragma once\n",
     "src/file_system/fs/data/user.cc": '#include "file_system/fs/inode.h"\n',
     "src/file_system/fs/data/user_test.cc":
@@ -206,6 +214,18 @@ class Lint(unittest.TestCase):
                     tree(CLEAN | {name: text + "\n"}) as root:
                 said = list(lint.RULES[rule](root, lint.tree(root)))
                 self.assertEqual({line.split(":")[0] for line in said}, {name}, said)
+
+    def test_code_for_the_previous_release_lasts_until_work_on_the_next_one_begins(self):
+        listed = {"RELEASES": f"1.1.0 {'b' * 40}\n1.2.0 {'c' * 40}\n"}
+        for headings, has_moved_on in (
+                ("## 1.2.0", False), ("## 1.2.1 (unreleased)\n## 1.2.0", False),
+                ("## 1.3.0 (unreleased)\n## 1.2.0", True), ("## (unreleased)\n## 1.2.0", True),
+                ("## 1.2.0 (unreleased)", True)):
+            with self.subTest(headings=headings), \
+                    tree(CLEAN | listed | {"CHANGELOG.md": f"{headings}\n## 1.1.0\n"}) as root:
+                said = lint.RULES["releases"](root, lint.tree(root))
+                self.assertEqual([line.split(":")[0] for line in said], has_moved_on * [
+                    *2 * ["src/runtime/base/release.h"], "src/node/mount/older.cc"])
 
     def test_the_formatter_leaves_the_table_of_a_contract_alone(self):
         table = f"// Threads   {'word ' * 20}end\n// Errors    None.\n"
