@@ -59,7 +59,7 @@ foreach(name IN LISTS last_release)
 endforeach()
 
 # add_variant(VARIANT PROGRAM argument…): runs a program of coherence/ under other conditions. The
-# arguments are those of add_mount_test().
+# arguments are those of add_mount_test(). These are samples; the soak draws from all programs.
 function(add_variant variant program)
   add_mount_test(NAME e2e.${variant}.${program} SCRIPT coherence/${program}_test.py LABELS e2e
     ${ARGN})
@@ -76,14 +76,6 @@ add_mount_test(NAME e2e.contained.failed_writes SCRIPT posix/failed_writes_test.
     FailedWrites.test_a_program_takes_its_failed_append_back_or_is_told_that_it_has_not)
 add_mount_test(NAME e2e.contained.absence SCRIPT crash/absence_test.py TIER full LABELS e2e
   ENVIRONMENT PLUMERIA_CONTAINED=1 SAMPLE)
-foreach(name logs old_files order starved)
-  add_variant(harsh ${name} PART harsh ${harsh})
-endforeach()
-# The same conditions, with every file cached as an old one.
-foreach(name claims data dentries former_names held model moved_trees names serial)
-  add_variant(old ${name} PART harsh PROGRAM plumeria-planted
-    ${harsh} PLUMERIA_FAULT=fuse_all_files_old,fuse_readers_cached)
-endforeach()
 
 # Nearly all files of a test are changing, and so are read through direct handles. These runs read
 # them through the page cache.
@@ -91,35 +83,11 @@ set(cached PROGRAM plumeria-planted ENVIRONMENT PLUMERIA_FAULT=fuse_readers_cach
 foreach(name data logs model)
   add_variant(cached ${name} TIER full SAMPLE ${cached})
 endforeach()
-foreach(name ext4 held locks old_files order races serial share transfer)
-  add_variant(cached ${name} PART cached SAMPLE ${cached})
-endforeach()
-add_variant(cached sizes PART cached ALONE ${cached})
-foreach(name commands/take_over crash/dead_daemon crash/lease crash/survival crash/watchdog)
-  string(REPLACE / . test e2e/cached/${name})
-  add_mount_test(NAME ${test} SCRIPT ${name}_test.py PART cached SAMPLE LABELS e2e ${cached})
-endforeach()
-
-# With -o events and a recursive watcher on every mount, beside processes that spin.
-set(watched PART watched ALONE ENVIRONMENT PLUMERIA_WATCHED=1)
-foreach(name claims data dentries ext4 former_names links model moved_trees names order serial
-    trees)
-  add_variant(watched ${name} ${watched} PLUMERIA_BUSY=4 PLUMERIA_QUICK=1)
-endforeach()
-# Two mounts rename one directory for thousands of rounds. In some of them a watcher blocks the
-# directory's move while a rename makes its second try.
-add_mount_test(NAME e2e.watched.second_tries SCRIPT coherence/claims_test.py LABELS e2e
-  ${watched} PLUMERIA_LONG=1 SAMPLE -k to_and_fro)
 
 # With -o survive,idmap, which the manifests for Kubernetes give to every mount.
 foreach(name data names)
   add_variant(survive ${name} TIER full SAMPLE ENVIRONMENT PLUMERIA_SURVIVE=1)
 endforeach()
-foreach(name claims delegations dentries events ext4 former_names handle_kinds held links locks logs
-    model moved_trees old_files order races serial share transfer trees)
-  add_variant(survive ${name} PART survive SAMPLE ENVIRONMENT PLUMERIA_SURVIVE=1)
-endforeach()
-add_variant(survive sizes PART survive ALONE ENVIRONMENT PLUMERIA_SURVIVE=1)
 
 # No unit test has a kernel, and with it the threads that invalidate its caches.
 add_variant(coherence data ALONE VARIANTS asan tsan)

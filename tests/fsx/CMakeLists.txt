@@ -8,7 +8,6 @@ set(survival SCRIPT survival_test.py ${common})
 add_mount_program(NAME fsx ${fsx})
 add_mount_program(NAME fsx.take_over ${take_over})
 add_mount_program(NAME fsx.survival ${survival} TIER full)
-add_mount_test(NAME fsx.survive ${fsx} PLUMERIA_SURVIVE=1 PART survive)
 if(PLUMERIA_HAS_RADOS)
   add_mount_test(NAME fsx.memstore ${fsx} PLUMERIA_POOL=memstore
     SAMPLE Fsx.test_two_mounts_that_take_turns)

@@ -18,6 +18,7 @@ class Campaign:
     command: Callable[[str, int], list[str]]  # of the build directory and a seed
     seeds: int = 1  # how many one run tries
     timeout: float = 900  # seconds, after which a run counts as hung
+    is_alone: bool = False  # No other run is under way beside one of its runs.
 
 
 def simulated(name, weight, arguments, stores=("disk", "pool")):
@@ -52,22 +53,42 @@ POOL = "PLUMERIA_POOL=memstore"
 CONTAINED = "PLUMERIA_CONTAINED=1"
 WATCHED = "PLUMERIA_WATCHED=1"
 SURVIVE = "PLUMERIA_SURVIVE=1"
+HARSH = f"{CONTAINED} PLUMERIA_BUSY=16"
+# Nearly all files of a test are changing, and so are read through direct handles. These switches of
+# plumeria-planted have them read through the page cache, and also treated as old files.
+CACHED = "PLUMERIA_FAULT=fuse_readers_cached"
+OLD = f"{CACHED},fuse_all_files_old"
 
 
-def mounted(name, weight, script, tests, variants, settings="", needs=()):
-    """A campaign on real mounts. The seed also picks one of the tests, and one of the variants.
-    The machine is busy, so the tests run as in the first tier, where time limits only catch hangs.
-    """
-    variables = ("PLUMERIA", *needs)
+def on_mounts(name, weight, choices, variants, settings="", needs=(), is_alone=False):
+    """A campaign on real mounts. The seed also picks one of the variants, and one of the choices,
+    which are the arguments of tests/e2e/run. The machine is busy, so the tests run as in the first
+    tier, where time limits only catch hangs."""
+    programs = {one: PROGRAMS[one] for one in ("PLUMERIA", *needs)}
+    if any("PLUMERIA_FAULT" in variant for variant in variants):
+        programs["PLUMERIA"] = "tests/stress/plumeria-planted"
 
     def command(build, seed):
-        choices = random.Random(seed)
-        return ["env", *(f"{one}={os.path.abspath(build)}/{PROGRAMS[one]}" for one in variables),
-                "PLUMERIA_QUICK=1", *settings.split(), *choices.choice(variants).split(),
-                f"PLUMERIA_SEED={seed}", "tests/e2e/run", f"tests/{script}_test.py",
-                choices.choice(tests.split())]
-    return [Campaign(f"mounts.{name}", weight, tuple(PROGRAMS[one] for one in variables), command,
-                     timeout=1800)]
+        draw = random.Random(seed).choice
+        return ["env", *(f"{one}={os.path.abspath(build)}/{at}" for one, at in programs.items()),
+                "PLUMERIA_QUICK=1", *settings.split(), *draw(variants).split(),
+                f"PLUMERIA_SEED={seed}", "tests/e2e/run", *draw(choices)]
+    return [Campaign(f"mounts.{name}", weight, tuple(programs.values()), command, timeout=1800,
+                     is_alone=is_alone)]
+
+
+def mounted(name, weight, script, tests, *arguments, **options):
+    """Each run is one of the tests of a script."""
+    choices = [(f"tests/{script}_test.py", test) for test in tests.split()]
+    return on_mounts(name, weight, choices, *arguments, **options)
+
+
+def varied(name, weight, variant, scripts, **options):
+    """Each run is a whole script of tests/e2e in one variant. Its directory defaults to coherence.
+    """
+    paths = [one if "/" in one else f"coherence/{one}" for one in scripts.split()]
+    return on_mounts(name, weight, [(f"tests/e2e/{path}_test.py",) for path in paths], [variant],
+                     **options)
 
 
 CAMPAIGNS = [
@@ -145,4 +166,26 @@ CAMPAIGNS = [
     *mounted("absence", 2, "e2e/crash/absence", "Absences.test_absences_of_every_kind",
              [PLAIN, PLAIN, CONTAINED, POOL], "PLUMERIA_ABSENCES=3"),
     *mounted("lease", 0.5, "e2e/crash/lease", "Lease.test_nothing_of_a_lost_lease_lands", [PLAIN]),
+    # Processes that spin would starve other runs, and `sizes` lines calls up by time.
+    *varied("harsh", 1.5, HARSH, "logs old_files order starved", is_alone=True),
+    *varied("harsh.old", 3, f"{HARSH} {OLD}",
+            "claims data dentries former_names held model moved_trees names serial", is_alone=True),
+    *mounted("harsh.stress", 0.5, "stress/real_mounts", "RealMounts", [HARSH],
+             needs=["PLUMERIA_COHERENCE_STRESS"], is_alone=True),
+    *varied("cached", 4, CACHED,
+            """data ext4 held locks logs model old_files order races serial share transfer
+            commands/take_over crash/dead_daemon crash/lease crash/survival crash/watchdog"""),
+    *varied("cached.sizes", 0.25, CACHED, "sizes", is_alone=True),
+    *varied("watched", 3, f"{WATCHED} PLUMERIA_BUSY=4",
+            """claims data dentries ext4 former_names links model moved_trees names order serial
+            trees""", is_alone=True),
+    # Two mounts rename one directory for thousands of rounds. In some of them a watcher blocks the
+    # directory's move while a rename makes its second try.
+    *on_mounts("watched.second_tries", 0.5,
+               [("tests/e2e/coherence/claims_test.py", "-k", "to_and_fro")], [WATCHED],
+               "PLUMERIA_LONG=1", is_alone=True),
+    *varied("survive", 4, SURVIVE,
+            """claims data delegations dentries events ext4 former_names handle_kinds held links
+            locks logs model moved_trees names old_files order races serial share transfer trees"""),
+    *varied("survive.sizes", 0.25, SURVIVE, "sizes", is_alone=True),
 ]

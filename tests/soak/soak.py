@@ -106,7 +106,10 @@ def keep_busy(tallies, seconds, jobs, build, logs):
         while True:
             elapsed = time.monotonic() - began
             while len(runs) < jobs and elapsed < seconds:
-                runs.append(Run(furthest_behind(tallies, runs), build, logs))
+                tally = furthest_behind(tallies, runs)
+                if runs and (tally.campaign.is_alone or runs[0].tally.campaign.is_alone):
+                    break
+                runs.append(Run(tally, build, logs))
             if not runs:
                 return
             if elapsed // SECONDS_BETWEEN_REPORTS > reports:

@@ -40,6 +40,15 @@ class Soak(unittest.TestCase):
         self.assertEqual(code, 1)
         self.assertIn("FAILED hung: it has not ended within 1 s", said)
 
+    def test_nothing_runs_beside_a_campaign_that_must_be_alone(self):
+        with tempfile.NamedTemporaryFile() as lock:
+            def locking(name, mode, **options):
+                return shell(name, f"flock --nonblock {mode} {lock.name} sleep 0.1", **options)
+            alone, beside = locking("alone", "-x", is_alone=True), locking("beside", "-s")
+            for campaigns in ((alone, beside), (beside, alone)):
+                code, said, _ = self.soak(*campaigns)
+                self.assertEqual(code, 0, said)
+
     def test_the_time_is_shared_out_by_weight(self):
         light, heavy = soak.Tally(shell("light", "")), soak.Tally(shell("heavy", "", weight=3))
         for _ in range(40):
@@ -52,11 +61,15 @@ class Soak(unittest.TestCase):
             self.assertIn("4711", " ".join(campaign.command("build", 4711)))
 
     def test_the_tests_that_campaigns_name_exist(self):
-        commands = {tuple(campaign.command("build", seed)[-2:]) for campaign in CAMPAIGNS
-                    for seed in range(100) if campaign.name.startswith("mounts.")}
-        for script, test in commands:
-            for name in test.split("."):
-                self.assertRegex((soak.TREE / script).read_text(), rf"(class|def) {name}\(")
+        commands = [campaign.command("build", seed) for campaign in CAMPAIGNS
+                    for seed in range(100) if campaign.name.startswith("mounts.")]
+        for script, *tests in {tuple(one[one.index("tests/e2e/run") + 1:]) for one in commands}:
+            text = (soak.TREE / script).read_text()
+            if tests[:1] == ["-k"]:
+                self.assertRegex(text, rf"def test_\w*{tests[1]}")
+            elif tests:
+                for name in tests[0].split("."):
+                    self.assertRegex(text, rf"(class|def) {name}\(")
 
 
 if __name__ == "__main__":

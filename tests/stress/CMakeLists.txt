@@ -14,11 +14,6 @@ add_program_test(NAME stress.history COMMAND stress_history_test LABELS stress
 set(stress_program PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>)
 add_mount_program(NAME stress.real_mounts SCRIPT real_mounts_test.py ENVIRONMENT ${stress_program}
   LABELS stress fuse BUILDS plumeria-coherence-stress)
-add_mount_test(NAME stress.harsh SCRIPT real_mounts_test.py PART harsh ALONE LABELS stress fuse
-  ENVIRONMENT ${stress_program} PLUMERIA_CONTAINED=1 PLUMERIA_BUSY=16 PLUMERIA_QUICK=1
-  BUILDS plumeria-coherence-stress)
-add_mount_test(NAME stress.survive SCRIPT real_mounts_test.py PART survive SAMPLE LABELS stress fuse
-  ENVIRONMENT ${stress_program} PLUMERIA_SURVIVE=1 BUILDS plumeria-coherence-stress)
 
 # Each rule of the protocol left out on purpose must be noticed, and nothing be found without that.
 # One of them needs an old kernel, see tests/vm/CMakeLists.txt.

@@ -17,10 +17,8 @@ function(add_vm_test kernel suite seconds)
 endfunction()
 
 # On 6.1 handles that read and write stay cached, which runs code that no newer kernel does.
-add_vm_test(6.1 short 1800)
 foreach(kernel 6.1 6.12)
-  add_vm_test(${kernel} all 14400)
-  add_vm_test(${kernel} watched 7200)
+  add_vm_test(${kernel} short 1800)
 endforeach()
 
 # This rule is for kernels before 6.6. On Linux 7.3 the stress finds nothing wrong without it.

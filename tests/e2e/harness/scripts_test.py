@@ -41,7 +41,7 @@ class Test(harness.Case):
         install(tree / "bin", PROGRAMS)
         shutil.copy(TREE / "test", tree)
         shutil.copytree(TREE / "tools", tree / "tools")
-        (tree / "tests").mkdir()
+        install(tree / "tests/lint", {"new_code.py": ""})
         shutil.copy(TREE / "tests/release_parts", tree / "tests")
         for directory in (tree, tree.parent, tree.parent.parent):
             directory.chmod(0o711)
@@ -64,10 +64,10 @@ class Test(harness.Case):
             self.assertEqual("PLUMERIA_QUICK" in told, not arguments)
 
     def test_a_part_installs_builds_and_runs_only_its_own(self):
-        said = self.start("--release", "models", "harsh").stdout
+        said = self.start("--release", "models", "fuzzers").stdout
         self.assertEqual(re.findall(r"(?m)^cmake --build .*", said), [
-            "cmake --build --preset release --target part_models_programs part_harsh_programs"])
-        self.assertIn(" -L ^(part_models|part_harsh)$", said)
+            "cmake --build --preset release --target part_models_programs part_fuzzers_programs"])
+        self.assertIn(" -L ^(part_models|part_fuzzers)$", said)
         asked = (self.tree / "asked").read_text().split()
         self.assertIn("spin", asked)
         self.assertNotIn("ceph-osd", asked)
