@@ -11,6 +11,8 @@ packages_test="clang-format-19 dpkg-dev e2fsprogs file gcc inotify-tools iproute
   libsqlite3-dev make man-db mount openssl psmisc pyflakes3 python3 rsync shellcheck sqlite3 strace
   tar time util-linux xz-utils"
 
+# For the lints of new code. Debian 12 has it among its security updates.
+packages_lint="clang-tidy-22"
 # For plumeria-csi, and for the client of its tests.
 packages_csi="libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc"
 packages_csi_client="python3-grpcio python3-protobuf"

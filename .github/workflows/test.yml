@@ -45,7 +45,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0  # tools/build_commit builds earlier releases.
+          fetch-depth: 0  # for tools/build_commit, and to tell renamed files from new ones
           persist-credentials: false
 
       - id: ccache
@@ -78,6 +78,7 @@ jobs:
             --volume "$RUNNER_TEMP/tmp:/tmp" \
             --volume "$RUNNER_TEMP/ccache:/ccache" \
             --volume "$RUNNER_TEMP/plumeria:/plumeria" --workdir /plumeria \
+            --volume "$RUNNER_TEMP/ccache/lint-results:/plumeria/build/lint-results" \
             --env CCACHE_DIR=/ccache --env CCACHE_MAXSIZE=1G --env LANG=C.UTF-8 \
             "debian:$DEBIAN" ./test "${arguments[@]}"
 

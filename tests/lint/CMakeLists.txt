@@ -1,5 +1,6 @@
 # Rules about the source.
-foreach(rule levels seams contracts names words citations width layout shell python versions)
+foreach(rule levels seams contracts names words citations width layout shell python versions
+    releases)
   add_program_test(NAME lint.${rule} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lint.py ${rule} LABELS lint)
 endforeach()
 add_program_test(NAME lint.lint TIER full LABELS lint
@@ -13,6 +14,21 @@ set(generated sim_commit)
 if(TARGET csi_generated)
   list(APPEND generated csi_generated)
 endif()
+# The files that have been added since the baseline. Only those of the driver need gRPC's code.
+execute_process(COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/new_code.py list
+  OUTPUT_VARIABLE new_files ERROR_QUIET)
+if(new_files MATCHES src/programs/csi/)
+  set(needed ${generated})
+endif()
+set(new_code ${CMAKE_CURRENT_SOURCE_DIR}/new_code.py)
+add_program_test(NAME lint.new.tidy LABELS lint TIMEOUT 3600 COST 1000 BUILDS ${needed}
+  COMMAND ${new_code} tidy ${CMAKE_BINARY_DIR} ${PLUMERIA_CLANG_OPTION})
+foreach(linter ruff mypy)
+  add_program_test(NAME lint.new.${linter} WAITS LABELS lint TIMEOUT 900
+    COMMAND ${new_code} ${linter})
+endforeach()
+add_program_test(NAME lint.new.itself WAITS LABELS lint TIMEOUT 900
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/new_code_test.py)
 # The flags of the product, as far as they decide whether a header compiles.
 add_program_test(NAME lint.headers PART sources LABELS lint TIMEOUT 3600 COST 400 BUILDS ${generated}
   COMMAND ${CMAKE_COMMAND} -E chdir ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/headers.py

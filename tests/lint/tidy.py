@@ -16,6 +16,11 @@ import tempfile
 
 TREE = pathlib.Path(__file__).resolve().parents[2]
 TIDY = "clang-tidy-22"
+# Older files were not written for these checks. new_code.py holds the new ones to them.
+NEWER_CHECKS = ("-bugprone-derived-method-shadowing-base-method,"
+                "-bugprone-invalid-enum-default-initialization,"
+                "-bugprone-throwing-static-initialization,"
+                "-bugprone-unchecked-string-to-number-conversion")
 GCC_ONLY = re.compile(r" -W\S+")
 
 
@@ -29,7 +34,8 @@ def product_commands(build):
 
 def findings_in(database, source):
     done = subprocess.run([TIDY, "--quiet", f"--config-file={TREE}/.clang-tidy", "-p", database,
-                           source], capture_output=True, text=True, check=False)
+                           f"--checks={NEWER_CHECKS}", source],
+                          capture_output=True, text=True, check=False)
     return f"{source}:\n{done.stdout}{done.stderr}" if done.returncode != 0 else ""
 
 
