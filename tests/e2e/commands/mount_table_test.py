@@ -44,12 +44,34 @@ class MountTable(harness.Case):
         past.umount()
         mount.umount()
 
+    @harness.stops_daemons
     def test_a_repair_waits_for_a_daemon_that_still_writes_back(self):
+        """The daemon is stopped as it notes in the store's lock file that it is ending."""
         mount = self.world.mount(self.store, "m")
-        for number in range(1000):
-            (mount / str(number)).write_bytes(bytes(70_000))
+        lock, looks = self.store / "lock", self.world.directory / "looks"
+        stopper = self.enterContext(subprocess.Popen(
+            ["strace", "-f", "-o/dev/null", "-P", lock, "--inject=pwrite64:signal=STOP", "-p",
+             str(mount.popen.pid)], stderr=subprocess.PIPE))
+        self.addCleanup(stopper.kill)
+        self.assertIn(b"attached", stopper.stderr.readline())
+        (mount / "f").write_text("data")
+        holder = lock.read_text()
         run("umount", "--internal-only", mount.path)
-        run(PLUMERIA, "fsck", "--repair", self.store)
+        self.eventually(lambda: lock.read_text() != holder, 30, "the daemon is ending")
+
+        looks.touch()
+        repair = self.enterContext(subprocess.Popen(
+            ["strace", "-f", "-o", looks, "-P", lock, "--trace=flock", "--failed-only", PLUMERIA,
+             "fsck", "--repair", self.store]))
+        self.addCleanup(repair.kill)
+        # They are 10 ms apart, and a holder that is not ending is waited for only 300 ms.
+        self.eventually(lambda: repair.poll() is not None or looks.read_text().count("flock") > 60,
+                        30, "the repair has found the store in use many times")
+        self.assertEqual((repair.poll(), mount.alive()), (None, True))
+
+        mount.signal(signal.SIGCONT)
+        self.assertEqual((mount.wait(), repair.wait(60)), (0, 0))
+        self.assertEqual((self.world.mount(self.store, "again") / "f").read_text(), "data")
 
     def test_a_daemon_does_not_keep_the_lock_of_the_job_that_started_it(self):
         job = ["flock", "--nonblock", self.world.directory / "job.lock", PLUMERIA]
