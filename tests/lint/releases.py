@@ -8,7 +8,7 @@ import re
 
 HEADER = "src/runtime/base/release.h"
 # The comment may be wrapped between any two words.
-BRANCH = re.compile(r"[\s/#]+".join(("[Ff]or", "programs", "of", r"(\d+\.\d+)")))
+BRANCH = re.compile(r"[Ff]or[\s/#]+programs[\s/#]+of[\s/#]+(\d+\.\d+)")
 CODE = {".cc", ".h", ".py"}
 EXEMPT = {"tests/lint/lint_test.py"}
 
