@@ -8,6 +8,7 @@
 #include "sim/cluster/cluster.h"
 #include "sim/scenarios/test_count_success.h"
 #include "sim/scenarios/test_write_file.h"
+#include "sim/world/by_tier.h"
 
 namespace plumeria::sim::write_back_test {
 namespace {
@@ -307,18 +308,23 @@ TEST(WriteBackTest, FilesThatAreDirtyWhenTheirMountEndsShareFlushes) {
   EXPECT_LT(cluster.disk().flushes() - before, count / 4);
 }
 
-// To take it apart needs more of the log than there is.
+// At its full size, to take it apart needs more of the log than there is. A smaller directory takes
+// as long, because the cache is smaller and the disk slower by the same factor.
 TEST(WriteBackTest, AMountEndsWhileALargeDirectoryIsReclaimed) {
+  static const int factor = static_cast<int>(by_tier({.brief = 20, .usual = 1}));
+  static const int entries = 100'000 / factor;
   const auto come_and_go = [](Kernel* kernel) -> Task<Status> {
     const auto name = [](int i) { return absl::StrCat("large/", std::string(245, 'n'), i); };
     CO_TRY_STATUS(co_await kernel->mkdir("large", 0755));
     const auto file = [](int i) { return absl::StrCat("file", i % 2); };
     for (int i = 0; i < 2; ++i) CO_TRY_STATUS(co_await write_file(kernel, file(i), Bytes(1)));
-    for (int i = 0; i < 100000; ++i) CO_TRY_STATUS(co_await kernel->link(file(i), name(i)));
-    for (int i = 0; i < 100000; ++i) CO_TRY_STATUS(co_await kernel->unlink(name(i)));
+    for (int i = 0; i < entries; ++i) CO_TRY_STATUS(co_await kernel->link(file(i), name(i)));
+    for (int i = 0; i < entries; ++i) CO_TRY_STATUS(co_await kernel->unlink(name(i)));
     co_return Status();
   };
-  Cluster cluster({.mounts = 1, .embedded = true, .disk = {.read_time_max = 2ms}});
+  ClusterOptions options{.mounts = 1, .embedded = true, .disk = {.read_time_max = 2ms * factor}};
+  options.cache_size /= factor;
+  Cluster cluster(options);
   cluster.start();
   ASSERT_TRUE(cluster.run(0, come_and_go(&cluster.kernel(0))));
   ASSERT_TRUE(cluster.run(0, cluster.kernel(0).rmdir("large")));
