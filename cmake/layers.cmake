@@ -49,16 +49,18 @@ function(runs_briefly)
 endfunction()
 
 # add_program_test(NAME name COMMAND … [TIER quick|full | PART part] [VARIANTS variant…] [LABELS …]
-#                  [TIMEOUT s] [ALONE | WAITS] [COST n] [BUILDS target…]): a test that ctest runs in
-# the variants named (release: the product's own).
+#                  [TIMEOUT s] [ALONE | QUIET | WAITS] [COST n] [BUILDS target…]): a test that ctest
+# runs in the variants named (release: the product's own).
 #   TIER   quick, the default: ./test and ./test --full run it. full: only the latter does. With a
 #          sanitizer it is never quick.
 #   PART   only ./test --release runs it, in this part of tests/release_parts.
 #   ALONE  it measures time or needs a quiet machine, so nothing else runs beside it.
+#   QUIET  it measures time as a test that is ALONE does, but it mostly waits. So it runs beside
+#          other such tests, after all that keep the machine busy have ended.
 #   WAITS  it waits more than it computes. ./test has two of ctest's slots for each CPU, and
 #          such a test takes one of them, any other both.
 function(add_program_test)
-  cmake_parse_arguments(ARG "ALONE;WAITS" "NAME;TIER;PART;TIMEOUT;COST"
+  cmake_parse_arguments(ARG "ALONE;QUIET;WAITS" "NAME;TIER;PART;TIMEOUT;COST"
     "COMMAND;VARIANTS;LABELS;BUILDS" ${ARGN})
   set(variant ${PLUMERIA_VARIANT})
   if(NOT variant)
@@ -67,6 +69,15 @@ function(add_program_test)
   if(NOT ARG_VARIANTS)
     set(ARG_VARIANTS release)
   endif()
+  set(kind computes)
+  foreach(option ALONE QUIET WAITS)
+    if(ARG_${option})
+      string(TOLOWER ${option} kind)
+    endif()
+  endforeach()
+  # For run_after_busy_tests(). ./test runs the tests of all variants from one list.
+  set_property(GLOBAL APPEND PROPERTY PLUMERIA_TESTS_${kind}
+    ${ARG_NAME} asan.${ARG_NAME} tsan.${ARG_NAME})
   if(NOT variant IN_LIST ARG_VARIANTS)
     return()
   endif()
@@ -88,15 +99,20 @@ function(add_program_test)
       "tests/release_parts")
   elseif(PLUMERIA_VARIANT OR "${ARG_TIER}" STREQUAL "full")
     set(label full)
-  elseif(ARG_ALONE)
+  elseif(ARG_ALONE OR ARG_QUIET)
     message(FATAL_ERROR "${name} can fail on a busy machine: give it TIER full")
   else()
     set(label quick)
   endif()
   add_test(NAME ${name} COMMAND ${ARG_COMMAND})
-  set_tests_properties(${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${label};${ARG_LABELS}")
+  set_tests_properties(${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT}
+    LABELS "${label};${kind};${ARG_LABELS}")
   if(ARG_ALONE)
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON ENVIRONMENT PLUMERIA_ALONE=1)
+  elseif(ARG_QUIET)
+    set_tests_properties(${name} PROPERTIES ENVIRONMENT PLUMERIA_ALONE=1)
+    cmake_language(EVAL CODE "cmake_language(DEFER DIRECTORY [[${CMAKE_SOURCE_DIR}]]
+      CALL run_after_busy_tests ${name} [[${CMAKE_CURRENT_BINARY_DIR}]])")
   elseif(NOT ARG_WAITS)
     set_tests_properties(${name} PROPERTIES PROCESSORS 2)
   endif()
@@ -116,14 +132,23 @@ function(add_program_test)
   endif()
 endfunction()
 
+# run_after_busy_tests(TEST DIRECTORY): called when all tests are known. ctest ignores those names
+# that are not among the tests of its run.
+function(run_after_busy_tests test directory)
+  get_property(computing GLOBAL PROPERTY PLUMERIA_TESTS_computes)
+  get_property(waiting GLOBAL PROPERTY PLUMERIA_TESTS_waits)
+  set_property(TEST ${test} DIRECTORY ${directory} PROPERTY DEPENDS ${computing} ${waiting})
+endfunction()
+
 # add_mount_test(NAME name SCRIPT file [ENVIRONMENT name=value…] [PROGRAM target]
-#                [ALONE] [SAMPLE [test…]] argument…): one run of a Python program on
+#                [ALONE | QUIET] [SAMPLE [test…]] argument…): one run of a Python program on
 # tests/e2e/harness. Other arguments are as for add_program_test().
 #   ALONE   it runs alone. Otherwise only the first tier has its tests that are marked `timed`.
+#   QUIET   the same, but other such programs may run beside it.
 #   SAMPLE  it runs the tests named, or else all that are not slow. Unless it runs alone, it has the
 #           short loads and the wide time limits of the first tier.
 function(add_mount_test)
-  cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;PROGRAM;TIER;PART;COST"
+  cmake_parse_arguments(ARG "ALONE;QUIET" "NAME;SCRIPT;PROGRAM;TIER;PART;COST"
     "ENVIRONMENT;SAMPLE;BUILDS;LABELS;VARIANTS" ${ARGN})
   if(NOT ARG_PROGRAM)
     set(ARG_PROGRAM plumeria)
@@ -135,6 +160,8 @@ function(add_mount_test)
   endif()
   if(ARG_ALONE)
     set(options ALONE)
+  elseif(ARG_QUIET)
+    set(options QUIET)
   elseif(ARG_SAMPLE OR "SAMPLE" IN_LIST ARG_KEYWORDS_MISSING_VALUES)
     set(options WAITS)
     list(APPEND ARG_ENVIRONMENT PLUMERIA_QUICK=1)
@@ -152,37 +179,46 @@ function(add_mount_test)
       python3 ${ARG_SCRIPT} ${ARG_SAMPLE})
 endfunction()
 
-# add_mount_program(NAME name SCRIPT file argument…): runs each test of a program once, in the tier
-# that its marks ask for. The arguments are those of add_mount_test().
+# add_mount_program(NAME name SCRIPT file [TIMED_QUIET] argument…): runs each test of a program
+# once, in the tier that its marks ask for. The arguments are those of add_mount_test().
 #   NAME          has the tests that belong to neither of the following
-#   NAME.timed    has those marked `timed` or `alone`, and runs alone in ./test --full
+#   NAME.timed    has those marked `timed` or `alone`, and is ALONE in ./test --full, or with
+#                 TIMED_QUIET only QUIET
 #   NAME.release  has those marked `release_only`, and runs alone in the part `slowest`
 # A mark that is added to the script takes effect at the next configuration, as by ./test.
 function(add_mount_program)
+  cmake_parse_arguments(ARG "ALONE;QUIET;TIMED_QUIET" "NAME;SCRIPT;TIER;PART;COST"
+    "ENVIRONMENT;BUILDS;LABELS" ${ARGN})
+  list(REMOVE_ITEM ARGN TIMED_QUIET)
   add_mount_test(${ARGN})
-  cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;TIER;PART;COST" "ENVIRONMENT;BUILDS;LABELS"
-    ${ARGN})
-  set(common SCRIPT ${ARG_SCRIPT} ALONE BUILDS ${ARG_BUILDS} LABELS ${ARG_LABELS}
+  set(common SCRIPT ${ARG_SCRIPT} BUILDS ${ARG_BUILDS} LABELS ${ARG_LABELS}
     ENVIRONMENT ${ARG_ENVIRONMENT})
   file(READ ${ARG_SCRIPT} text)
-  if(NOT ARG_ALONE AND text MATCHES "@harness\\.(timed|alone)\n")
-    add_mount_test(NAME ${ARG_NAME}.timed TIER full ${common} PLUMERIA_TIMED=1)
+  if(NOT ARG_ALONE AND NOT ARG_QUIET AND text MATCHES "@harness\\.(timed|alone)\n")
+    set(company ALONE)
+    if(ARG_TIMED_QUIET)
+      set(company QUIET)
+    endif()
+    add_mount_test(NAME ${ARG_NAME}.timed TIER full ${company} ${common} PLUMERIA_TIMED=1)
   endif()
   if(text MATCHES "harness\\.release_only")
-    add_mount_test(NAME ${ARG_NAME}.release PART slowest ${common} PLUMERIA_RELEASE_ONLY=1)
+    add_mount_test(NAME ${ARG_NAME}.release PART slowest ALONE ${common}
+      PLUMERIA_RELEASE_ONLY=1)
   endif()
 endfunction()
 
-# add_unit_tests(LAYER SOURCES file… [NAME name] [LINKS library…] [COST n] [TIER tier]):
-# one GoogleTest program `NAME_test`, run by ctest. There is none if BUILD_TESTING is off.
-#   NAME  default: LAYER
-#   COST  it takes long
-#   TIER  as for add_program_test()
+# add_unit_tests(LAYER SOURCES file… [NAME name] [LINKS library…] [COST n] [TIER tier]
+#                [SHARDS n]): one GoogleTest program `NAME_test`, run by ctest. There is none if
+# BUILD_TESTING is off.
+#   NAME    default: LAYER
+#   COST    it takes long
+#   TIER    as for add_program_test()
+#   SHARDS  so many processes share its tests, as unit.NAME.0 and so on
 function(add_unit_tests layer)
   if(NOT BUILD_TESTING)
     return()
   endif()
-  cmake_parse_arguments(ARG "" "NAME;COST;TIER" "SOURCES;LINKS" ${ARGN})
+  cmake_parse_arguments(ARG "" "NAME;COST;TIER;SHARDS" "SOURCES;LINKS" ${ARGN})
   if(NOT ARG_NAME)
     set(ARG_NAME ${layer})
   endif()
@@ -198,6 +234,15 @@ function(add_unit_tests layer)
   if(layer IN_LIST PLUMERIA_LAYERS_WITH_THREADS)
     list(APPEND variants tsan)
   endif()
-  add_program_test(NAME unit.${ARG_NAME} COMMAND ${ARG_NAME}_test VARIANTS ${variants} LABELS unit
-    TIER ${ARG_TIER} TIMEOUT 3600 COST ${ARG_COST} BUILDS ${ARG_NAME}_test)
+  set(common VARIANTS ${variants} LABELS unit TIER ${ARG_TIER} TIMEOUT 3600 COST ${ARG_COST}
+    BUILDS ${ARG_NAME}_test)
+  if(NOT ARG_SHARDS)
+    add_program_test(NAME unit.${ARG_NAME} COMMAND ${ARG_NAME}_test ${common})
+    return()
+  endif()
+  math(EXPR last "${ARG_SHARDS} - 1")
+  foreach(shard RANGE ${last})
+    add_program_test(NAME unit.${ARG_NAME}.${shard} ${common} COMMAND env
+      GTEST_TOTAL_SHARDS=${ARG_SHARDS} GTEST_SHARD_INDEX=${shard} $<TARGET_FILE:${ARG_NAME}_test>)
+  endforeach()
 endfunction()

@@ -118,7 +118,7 @@ add_unit_tests(sim_cluster
     scenarios/space/reuse_test.cc scenarios/space/space_back_test.cc
     scenarios/stores/pool_costs_test.cc scenarios/stores/pool_test.cc
     scenarios/stores/snapshot_test.cc world/tell_run.cc
-  COST 900)
+  COST 900 SHARDS 4)
 # The scenarios of mounts that share files are a program of their own, which runs beside that one.
 add_unit_tests(sim_cluster NAME sim_sharing
   SOURCES scenarios/crashes/rebuild_test.cc scenarios/data/streaming_test.cc
@@ -128,7 +128,7 @@ add_unit_tests(sim_cluster NAME sim_sharing
     scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/retained_data_test.cc
     scenarios/sharing/take_over_test.cc scenarios/sharing/transfer_test.cc
     scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
-  COST 100)
+  COST 100 SHARDS 2)
 add_unit_tests(sim_cluster NAME sim_full_pool
   SOURCES scenarios/space/full_pool_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_checkpoint

@@ -32,6 +32,9 @@ set(full
 # They measure time, line calls up by it, or drop the caches of the whole machine.
 set(alone applications/renamed_directory coherence/sizes crash/network crash/replay posix/handles
   posix/scale security/neighbours)
+# Their tests that measure time mostly wait, for a lease or a timeout, and have light loads.
+set(quiet coherence/data coherence/locks commands/lock_command commands/manners crash/killed_calls
+  crash/network crash/standby crash/watchdog security/security)
 # ./run builds in build/release: where that is this directory there is nothing left to build.
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
   list(APPEND full commands/run)
@@ -43,6 +46,10 @@ foreach(name IN LISTS quick full alone)
     set(options TIER full ALONE)
   elseif(name IN_LIST full)
     set(options TIER full)
+  endif()
+  if(name IN_LIST quiet)
+    list(TRANSFORM options REPLACE ALONE QUIET)
+    list(APPEND options TIMED_QUIET)
   endif()
   string(REPLACE / . test e2e/${name})
   add_mount_program(NAME ${test} SCRIPT ${name}_test.py ${options} LABELS e2e)
@@ -90,7 +97,7 @@ foreach(name data names)
 endforeach()
 
 # No unit test has a kernel, and with it the threads that invalidate its caches.
-add_variant(coherence data ALONE VARIANTS asan tsan)
+add_variant(coherence data SAMPLE VARIANTS asan tsan)
 
 # Programs whose longer loads show more than further rounds would. Those are left to the soak.
 set(large PART large-loads LABELS e2e ENVIRONMENT PLUMERIA_LONG=1)

@@ -104,9 +104,8 @@ MODELS = {
             ("request_not_sent_to_gainer", STUCK),
         ]),
         Search("2 clerks, 2 servers, 3 epochs", "-DALWAYS_MOVES", long=True),
-        *faults("-DALWAYS_MOVES", [
-            ("epoch_not_looked_at", "holds|holder"),
-        ], "-O1"),
+        Search("epoch_not_looked_at", "-DALWAYS_MOVES -DFAULT_EPOCH_NOT_LOOKED_AT", "holds|holder",
+               long=True, optimize="-O1"),
         *faults("", [
             ("old_server_believed", "holds|holder"),
             ("grants_during_rebuild", "holds|holder"),

@@ -186,6 +186,7 @@ CAMPAIGNS = [
                "PLUMERIA_LONG=1", is_alone=True),
     *varied("survive", 4, SURVIVE,
             """claims data delegations dentries events ext4 former_names handle_kinds held links
-            locks logs model moved_trees names old_files order races serial share transfer trees"""),
+            locks logs model moved_trees names old_files order races serial share transfer
+            trees"""),
     *varied("survive.sizes", 0.25, SURVIVE, "sizes", is_alone=True),
 ]
