@@ -21,10 +21,13 @@ from harness import PLUMERIA, run, web
 from harness.command_list import commands
 
 FILES, DELETED_SNAPSHOTS, FACTOR = 300, 3, 10
+# A walk over fewer files costs less for each, because their changes are written back together.
+WALKED_FILES = 3000
 IDLE_SECONDS = 60
 TRACED = "%file,%fstat,getdents64,pread64,preadv2,pwrite64,lseek,fallocate,fsync,fdatasync,getppid"
 # How much more the larger store may cost than twice the smaller one. Memory is in KiB.
 SLACK = {"requests": 100, "calls": 300, "memory": 8 << 10, "server memory": 4 << 10}
+MEMORY_NOISE = 300  # A smaller growth of the peak is not told from none.
 # The most system calls in one turn: a bounded step has up to 256 files, with a few calls for each.
 # A mount that walks a tree also writes back up to 2,048 blocks at once. Both are below the number
 # of files in the larger store.
@@ -69,8 +72,8 @@ def allowed(what, kind, small):
     """The highest cost on the larger store, given that on the smaller one."""
     if kind == "turn":
         return TURN_OF_A_WALK_MAX if what in MAY_GROW else TURN_MAX
-    if what in MAY_GROW:  # The smaller store fits into caches that the larger one exceeds.
-        return 3 * FACTOR * (small + FILES) + SLACK[kind]
+    if what in MAY_GROW:  # A cost that grew with the square would be FACTOR * FACTOR times as high.
+        return 3 * FACTOR * max(small, MEMORY_NOISE if "memory" in kind else 0) + SLACK[kind]
     return 2 * small + SLACK[kind]
 
 
@@ -187,13 +190,14 @@ class Store:
                                "the lock server has joined")
             lockd.signal(signal.SIGTERM)
             lockd.wait()
+        run(PLUMERIA, "quota", "set", path / "files", "--bytes", "1T", timeout=600)
         for what, *arguments in (
                 ("sync", path), ("status", path), ("top", path, "--json"), ("upgrade", path),
                 ("who", path / "files/7"), ("locks", address), ("scrub", address, "--data"),
                 ("lock", "exclusive", "name", "--store", address, "--", "true"),
-                ("quota set", path / "files", "--bytes", "1T"), ("quota show", path / "files"),
-                ("quota list", path), ("quota remove", path / "files")):
+                ("quota show", path / "files"), ("quota list", path)):
             self.command(what, *arguments)
+        run(PLUMERIA, "quota", "remove", path / "files", timeout=600)
         self.command("umount", path)
         with self.measured("mount"):
             self.mount = world.mount(self.server, f"{self.name}-m")
@@ -229,6 +233,23 @@ class Store:
         self.command("mkfs", new())
         run("rm", "-rf", self.world.directory / "new")
 
+    def measure_walks(self, count):
+        """In a store of their own. Each has a new mount and includes its unmount, so that no cache
+        spares the smaller tree any reading or writing."""
+        self.server = self.world.serve(self.world.mkfs(f"{self.name}-walked", "--log-size", "1M",
+                                                       "--lease", "60s"))
+        mount = self.world.mount(self.server, f"{self.name}-w")
+        (mount / "tree").mkdir()
+        for number in range(count):
+            (mount / "tree" / str(number)).touch()
+        mount.umount(300)
+        for verb, *limits in (("set", "--bytes", "1T"), ("remove",)):
+            mount = self.world.mount(self.server, f"{self.name}-w")
+            with self.measured(f"quota {verb}"):
+                run(PLUMERIA, "quota", verb, mount / "tree", *limits, timeout=600)
+                mount.umount(300)
+        self.server.stop()
+
 
 class Size(harness.Case):
     seconds = 1800
@@ -240,6 +261,7 @@ class Size(harness.Case):
             store = Store(self.world, name, factor)
             store.measure_in_use(*streams)
             store.measure_unused(*streams)
+            store.measure_walks(WALKED_FILES * factor)
             costs.update(store.costs)
         self.assertEqual(set(commands()) - WITHOUT_A_STORE - LEFT_OUT - set(small),
                          {"bench lock" if harness.ON_A_POOL else "destroy"})
