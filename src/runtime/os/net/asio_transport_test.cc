@@ -582,7 +582,7 @@ TEST_P(GarbageTest, WrongAddressesAreExplained) {
 TEST_P(GarbageTest, IpVersion6Works) {
   Node server(executor), client(executor);
   const auto address = server.transport->listen("[::1]:0");
-  if (!address) return;  // This machine has none.
+  ASSERT_TRUE(address) << "this test needs IPv6 on loopback";
   client.transport->connect(*address);
   until([&] { return server.seen.size() == 1; });
 }
