@@ -5,12 +5,13 @@ import errno
 import os
 import pathlib
 import shutil
+import socket
 import struct
 import subprocess
 import time
 
 import harness
-from harness import NOBODY, PLUMERIA, nobody, run
+from harness import NOBODY, PLUMERIA, nobody, run, wire
 
 AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
 
@@ -176,6 +177,21 @@ class LocalUsers(harness.Case):
             mount.umount()
         done = run(PLUMERIA, "status", address, "--server-user", "no such", check=False)
         self.assertIn('no user "no such"', done.stderr)
+
+    def test_a_user_does_not_hide_its_server_by_binding_it_to_a_device(self):
+        hello = struct.pack("<8sIIQQQ", b"PLUMERIA", wire.PROTOCOL_VERSION, 0, wire.RELEASE, 0, 0)
+        with nobody():
+            ear = self.enterContext(socket.socket())
+            ear.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")
+        ear.bind(("127.0.0.1", 0))
+        ear.listen()
+        ear.settimeout(20)
+        with subprocess.Popen([PLUMERIA, "status", f"127.0.0.1:{ear.getsockname()[1]}"],
+                              stderr=subprocess.PIPE, text=True) as command:
+            with nobody():
+                peer = self.enterContext(ear.accept()[0])
+            peer.sendall(hello + struct.pack("<Q", wire.checksum(hello)))
+            self.assertIn(f"another user ({NOBODY})", command.communicate(timeout=20)[1])
 
     def test_root_asks_the_daemons_in_the_directory_of_a_user_that_it_names(self):
         home = self.world.directory / "home"

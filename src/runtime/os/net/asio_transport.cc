@@ -105,6 +105,7 @@ struct AsioTransport::State final : public ConnectionOwner,
     std::uint64_t identity = 0;  // of the store that it served at first contact
     Identity who = Identity::unknown();
     bool has_refused_as_revoked = false;
+    bool was_here = false;  // a trusted server's socket has been found in this network namespace
   };
   struct Listener {
     Acceptor acceptor;
@@ -125,7 +126,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   Status accepts(Connection& connection) override;
   Result<Identity> authenticate(Peer& peer, Connection& connection);
   Result<Identity> look_at_client(const Peer& client, Socket& socket);
-  Status check_server(const Peer& server, Socket& socket) const;
+  Status check_server(Peer& server, Socket& socket) const;
   void established(Connection& connection) override;
   void message(Connection& connection, Channel channel, ByteView head, Bytes payload) override;
   void ended(Connection& connection, const Error& reason) override;
@@ -498,7 +499,7 @@ Result<Identity> AsioTransport::State::look_at_client(const Peer& client, Socket
                              "machine can change the store; use a Unix socket, or --tls"));
     return anybody;
   }
-  if (!user && user.error().code != Errc::no_entry) {
+  if (!user && user.error().code != Errc::no_entry && user.error().code != Errc::unavailable) {
     return fail(Errc::unavailable, "cannot tell whose it is: " + user.error().message());
   }
   const bool is_trusted = user && (*user == 0 || *user == ::geteuid());
@@ -509,7 +510,7 @@ Result<Identity> AsioTransport::State::look_at_client(const Peer& client, Socket
 
 // Any user can listen at a free port, or at a socket in a directory that it may write to. It would
 // read what this side stores, and give it set-uid programs and devices.
-Status AsioTransport::State::check_server(const Peer& server, Socket& socket) const {
+Status AsioTransport::State::check_server(Peer& server, Socket& socket) const {
   const auto check_user = [&](std::uint32_t user) -> Status {
     if (user == 0 || user == ::geteuid() || user == options.server_user) return {};
     return fail(Errc::access,
@@ -523,16 +524,18 @@ Status AsioTransport::State::check_server(const Peer& server, Socket& socket) co
     return is_in_named_directory_of(path, local.user) ? Status() : check_user(local.user);
   }
   const Result<std::uint32_t> user = user_of_peer(socket.native_handle());
-  if (user) return check_user(*user);
+  if (user) return check_user(*user).transform([&server] { server.was_here = true; });
   asio::error_code error;
   const Endpoint ours = socket.local_endpoint(error), theirs = socket.remote_endpoint(error);
   if (error) return fail(Errc::unavailable, error.message());
-  // What is sent to another address of this machine than loopback may be passed on to a container.
-  const bool is_not_here = user.error().code == Errc::no_entry;
-  if (!is_of_this_machine(theirs) && (is_not_here || !have_same_host(ours, theirs))) return {};
+  // A server whose socket is not here is on another machine, or root passes its port on to a
+  // container. But a loopback server that was here has not moved, and its successor is hiding.
+  const bool is_loopback = is_of_this_machine(theirs);
+  if (user.error().code == Errc::no_entry && !(is_loopback && server.was_here)) return {};
   if (user.error().code != Errc::not_supported) {
     return fail(Errc::unavailable, "cannot tell whose the server is: " + user.error().message());
   }
+  if (!is_loopback && !have_same_host(ours, theirs)) return {};
   if (options.server_user) return {};
   return fail(Errc::access, absl::StrCat("without the kernel's ", user.error().what,
                                          " nobody can tell whose the server is; use a Unix socket "

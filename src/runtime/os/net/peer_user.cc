@@ -4,12 +4,14 @@
 #include <linux/inet_diag.h>
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
+#include <net/if.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
 #include <cstdlib>
 #include <cstring>
+#include <memory>
 
 #include "runtime/os/file/host_file.h"
 #include "runtime/os/process/users.h"
@@ -39,8 +41,9 @@ Error netlink_error(int number) {
   return lasts ? Error{Errc::not_supported, "sock_diag"} : host_error(number, "ask", "sock_diag");
 }
 
-// Looks up the socket at `from` that is connected to `to`, or else one that listens at `from`.
-Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& to) {
+// Looks up the socket at `from` that is connected to `to`, if it is bound to `device` or to none.
+Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& to,
+                                       unsigned device) {
   const FileDescriptor kernel(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
   if (kernel.get() < 0) return fail(netlink_error(errno));
   struct {
@@ -52,6 +55,7 @@ Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& t
   inet_diag_sockid& id = question.about.id;
   put_end(from, id.idiag_src, id.idiag_sport);
   put_end(to, id.idiag_dst, id.idiag_dport);
+  id.idiag_if = device;
   id.idiag_cookie[0] = id.idiag_cookie[1] = INET_DIAG_NOCOOKIE;
   struct {
     nlmsghdr header;
@@ -61,8 +65,24 @@ Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& t
       ::recv(kernel.get(), &answer, sizeof answer, MSG_DONTWAIT) < 0) {
     return fail(netlink_error(errno));
   }
-  if (answer.header.nlmsg_type != SOCK_DIAG_BY_FAMILY) return fail(Errc::no_entry, "its socket");
+  if (answer.header.nlmsg_type != SOCK_DIAG_BY_FAMILY || answer.found.idiag_state == TCP_LISTEN) {
+    return fail(Errc::no_entry, "its socket");
+  }
   return answer.found;
+}
+
+// Any user may bind a socket to a device, and the kernel then finds it only by that device.
+Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& to) {
+  Result<inet_diag_msg> found = ask_about_socket(from, to, 0);
+  if (found || found.error().code != Errc::no_entry) return found;
+  const std::unique_ptr<struct if_nameindex, decltype(&::if_freenameindex)> devices(
+      ::if_nameindex(), ::if_freenameindex);
+  if (!devices) return fail(netlink_error(errno));
+  for (const auto* device = devices.get(); device->if_index != 0; ++device) {
+    found = ask_about_socket(from, to, device->if_index);
+    if (found || found.error().code != Errc::no_entry) break;
+  }
+  return found;
 }
 
 bool find_ends(int socket, SocketEnd& ours, SocketEnd& theirs) {
@@ -75,18 +95,18 @@ bool find_ends(int socket, SocketEnd& ours, SocketEnd& theirs) {
 
 Result<std::uint32_t> user_of_peer(int socket) {
   SocketEnd ours{}, theirs{};
-  if (!find_ends(socket, ours, theirs)) return fail(Errc::no_entry, "its socket");
+  const Error closed{Errc::unavailable, "its socket has been closed"};
+  if (!find_ends(socket, ours, theirs)) return fail(closed);
   const Result<inet_diag_msg> other = ask_about_socket(theirs, ours);
   if (other) {
     // A closed socket may be reported as root's, while the data that it sent can still be read.
-    if (other->idiag_inode != 0 && other->idiag_state != TCP_LISTEN) return other->idiag_uid;
-    return fail(Errc::no_entry, "its socket");
+    if (other->idiag_inode != 0) return other->idiag_uid;
+    return fail(closed);
   }
   // A kernel without the module tcp_diag finds no socket at all, not even this connected one.
   const Result<inet_diag_msg> own = ask_about_socket(ours, theirs);
-  if (!own && own.error().code == Errc::no_entry && find_ends(socket, ours, theirs)) {
-    return fail(Errc::not_supported, "tcp_diag");
-  }
+  if (!find_ends(socket, ours, theirs)) return fail(closed);
+  if (!own && own.error().code == Errc::no_entry) return fail(Errc::not_supported, "tcp_diag");
   return fail(other.error());
 }
 

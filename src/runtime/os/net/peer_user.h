@@ -11,8 +11,8 @@
 namespace plumeria::os {
 
 // For TCP (sock_diag(7)): returns the uid that created the peer's socket. Errc::no_entry: that
-// socket is not in this network namespace, or has been closed. Errc::not_supported: the kernel
-// cannot report it.
+// socket is not in this network namespace. Errc::unavailable: it has been closed.
+// Errc::not_supported: the kernel cannot report it.
 Result<std::uint32_t> user_of_peer(int socket);
 
 struct LocalPeer {
