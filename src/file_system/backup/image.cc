@@ -44,8 +44,9 @@ Image::Image(disk::VirtualDisk& disk, disk::SnapshotId id, Activity activity)
 
 Task<Status> Image::recover(World world) {
   CO_TRY(superblock_, co_await fsck::read_superblock(stored_));
-  // An upgrade is recorded in the view, which a copy does not get. So its superblock must tell.
-  superblock_.features |= format::basic_features;
+  // An upgrade may be recorded only in the view, which a copy does not get. So its superblock must
+  // tell. The feature that is left out says that no file is old (fsck::may_have_old_files()).
+  superblock_.features |= format::basic_features & ~format::feature_charged_blocks;
   CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(stored_));
   std::vector<std::uint32_t> slots;
   for (const lock::LeaseRecord& lease : seen.view.leases) {

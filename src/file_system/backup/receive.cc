@@ -8,17 +8,21 @@
 
 #include "file_system/backup/compare.h"
 #include "runtime/base/log/log.h"
+#include "schema/format/expected_data.h"
 #include "schema/format/inode.h"
 #include "schema/format/quota.h"
 
 namespace plumeria::backup {
 namespace {
 
-// The inode without its header, and without its count of blocks, which a mount corrects when it
-// discards a tail.
+// The inode without its header, without its count of blocks, which a mount corrects when it
+// discards a tail, and without what an upgrade adds.
 Bytes changeable_by_users(ByteView inode) {
   Bytes bytes = to_bytes(inode);
   format::InodeEditor(bytes).segment_bytes(0);
+  const format::InodeView view(inode);
+  format::InodeEditor(bytes).quota_tag({view.quota_id(), /*charges_blocks=*/false});
+  if (view.is_regular()) format::ExpectedData().store(bytes);
   std::fill_n(bytes.begin(), format::block_header_size, std::byte{0});
   return bytes;
 }
@@ -96,7 +100,8 @@ class Receiver {
     CO_TRY_STATUS(co_await restore_.check_unused());
     CO_TRY_STATUS(co_await check_stream_fits());
     Goal goal = base_ ? Goal{&*base_, base_->superblock()} : Goal{nullptr, own_superblock()};
-    // The sender may have been upgraded since the base.
+    // Since the base, the sender may have been upgraded, or rolled back to old files.
+    goal.superblock.features &= ~format::feature_charged_blocks;
     goal.superblock.features |= header_.superblock.features & ~format::feature_small_inodes;
     goal.incoming = header_.data;
     CO_TRY_STATUS(co_await restore_.plan(goal, /*is_repair=*/false));

@@ -36,11 +36,6 @@ Result<StreamHeader> decode_stream_header(ByteView payload) {
     return fail(Errc::corrupt);
   }
   TRY(header.superblock, format::decode_superblock(superblock));
-  if (header.superblock.is_before_1_2()) {
-    return fail_because(Errc::version,
-                        "the stream has the format of version 1.0 or 1.1; receive it with version "
-                        "1.2, and then run `plumeria upgrade` of version 1.2 on the copy");
-  }
   return header;
 }
 

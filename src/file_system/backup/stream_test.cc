@@ -130,14 +130,12 @@ TEST(Stream, AnIntactRecordThatNoSenderWritesIsRefused) {
   }
 }
 
-TEST(Stream, AHeaderWithABadNameOrOfAnotherVersionIsRefused) {
-  StreamHeader bad_name = some_header(), newer = some_header(), older = some_header();
+TEST(Stream, AHeaderWithABadNameOrAnUnknownFeatureIsRefused) {
+  StreamHeader bad_name = some_header(), newer = some_header();
   bad_name.snapshot.name = "../\033[2J";
   newer.superblock.features = std::uint64_t{1} << 60;
-  older.superblock.features = 1 | 2 | 8 | 16 | 32;
   for (const auto& [header, code] :
-       {std::pair(bad_name, Errc::corrupt), std::pair(newer, Errc::version),
-        std::pair(older, Errc::version)}) {
+       {std::pair(bad_name, Errc::corrupt), std::pair(newer, Errc::version)}) {
     StreamEncoder encoder;
     encoder.begin(header);
     encoder.end();

@@ -10,10 +10,11 @@ namespace plumeria::access {
 namespace {
 
 struct Checks {
-  bool superblock = false, rights = false, restore_mark = false, unused = false;
+  bool superblock = false, release = false, rights = false, restore_mark = false, unused = false;
 };
 
-// A mount and a server look at the restore mark themselves, whenever they join or start.
+// A mount and a server look at the restore mark themselves, whenever they join or start. A store of
+// any release can be read, repaired and restored, because its upgrade may depend on that.
 Checks checks_for(Purpose purpose) {
   switch (purpose) {
     case Purpose::inspect:
@@ -21,8 +22,10 @@ Checks checks_for(Purpose purpose) {
     case Purpose::read:
       return {.superblock = true, .unused = true};
     case Purpose::join:
-      return {.superblock = true, .rights = true};
+      return {.superblock = true, .release = true, .rights = true};
     case Purpose::coordinate:
+      return {.superblock = true, .release = true, .rights = true, .restore_mark = true};
+    case Purpose::upgrade:
       return {.superblock = true, .rights = true, .restore_mark = true};
     case Purpose::repair:
       return {.rights = true, .restore_mark = true};
@@ -47,6 +50,7 @@ Status OpenStore::open(bool checks_version) {
   } else if (checks_version && purpose_ != Purpose::create) {
     TRY_STATUS(check_version());
   }
+  if (checks.release) TRY_STATUS(check_release());
   if (checks.rights) TRY_STATUS(check_rights());
   if (checks.restore_mark) TRY_STATUS(check_not_half_restored());
   return checks.unused ? check_unused() : Status();
@@ -59,7 +63,7 @@ Error OpenStore::named(Error error) const {
 }
 
 Result<format::Superblock> OpenStore::read_superblock() {
-  Result<format::Superblock> found = runtime_.run(read_accepted_superblock());
+  Result<format::Superblock> found = runtime_.run(fsck::read_superblock(disk()));
   if (!found) return fail(named(found.error()));
   return found;
 }
@@ -71,13 +75,20 @@ Status OpenStore::check_version() {
   return code == Errc::version || code == Errc::unavailable ? fail(found.error()) : Status();
 }
 
-// An upgrade leaves the superblock as it is, so only the view tells of it.
-Task<Result<format::Superblock>> OpenStore::read_accepted_superblock() {
-  CO_TRY(format::Superblock superblock, co_await fsck::read_superblock(disk()));
-  if (!superblock.is_before_1_2()) co_return superblock;
-  CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(disk()));
-  if (seen.view.release >= previous_release) co_return superblock;
-  co_return fail_because(Errc::version, "the store is older than version 1.3");
+Result<lock::View> OpenStore::read_view() {
+  TRY(lockd::Sighting seen, runtime_.run(lockd::read_view(disk())));
+  return std::move(seen.view);
+}
+
+Status OpenStore::check_release() {
+  const Result<lock::View> view = read_view();
+  return view && view->release < previous_release ? needs_upgrade() : Status();
+}
+
+std::unexpected<Error> OpenStore::needs_upgrade() const {
+  return fail_because(Errc::version,
+                      absl::StrCat(name_, ": the store is older than release 1.3; run `plumeria ",
+                                   "upgrade ", name_for_upgrade(), "` while nobody uses it"));
 }
 
 Status OpenStore::check_not_half_restored() {

@@ -14,6 +14,7 @@
 #include "runtime/base/result.h"
 #include "schema/format/superblock.h"
 #include "schema/lock/store_history.h"
+#include "schema/lock/view.h"
 #include "virtual_disk/disk/disk.h"
 #include "virtual_disk/store/directory/salvage.h"
 
@@ -31,6 +32,7 @@ enum class Purpose {
   amend,
   create,  // an empty disk
   repair,
+  upgrade,
   rewrite,  // in whatever state it is
   receive,  // `create` if there is no such store, and otherwise `rewrite`
 };
@@ -55,7 +57,7 @@ class OpenStore {
   virtual Task<Status> close(bool /*has_failed*/) { return Task<Status>::ready(); }
 
   virtual disk::VirtualDisk& disk() = 0;
-  // Requires: the purpose is `inspect`, `read`, `join` or `coordinate`.
+  // Requires: the purpose is `inspect`, `read`, `join`, `coordinate` or `upgrade`.
   const format::Superblock& superblock() const { return superblock_; }
   const std::string& name() const { return name_; }
   // Puts the name of the store before the message, unless it is there.
@@ -75,6 +77,9 @@ class OpenStore {
   virtual lock::SeenPosition* seen_position() { return nullptr; }
   // Whether the server's address is now served by another store, or by an incompatible program.
   virtual bool is_replaced() { return false; }
+  // Gives a store that has the shared authority of a build before release 1.0 keys of today's kind.
+  // Returns whether it had one. Requires: nobody else uses the store.
+  virtual Result<bool> replace_shared_authority() { return false; }
   // Fills in those fields of a mount's status that describe the store.
   virtual void report_to(admin::StatusReport&) {}
 
@@ -88,8 +93,11 @@ class OpenStore {
   virtual Status check_rights() { return {}; }  // to fence leases
   virtual Status check_not_half_restored();
 
-  // Like fsck::read_superblock(), but Errc::version for a store that is older than version 1.2.
-  Task<Result<format::Superblock>> read_accepted_superblock();
+  // Errc::version if the store needs an offline upgrade. Other errors are left to its user.
+  Status check_release();
+  virtual Result<lock::View> read_view();  // A store that was never used has an empty one.
+  std::unexpected<Error> needs_upgrade() const;
+  virtual std::string name_for_upgrade() const { return name_; }
 
   Runtime& runtime_;
   const std::string name_;

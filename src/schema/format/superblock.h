@@ -1,4 +1,4 @@
-// The superblock: the parameters of a store, written once by mkfs (docs/reference/format.md,
+// The superblock: the parameters of a store, written by mkfs (docs/reference/format.md,
 // "Superblock").
 //
 //  32  u32 format_version        readers refuse another one
@@ -42,7 +42,7 @@ constexpr std::uint64_t feature_accounts = 32;
 // updating those would make sound files look damaged.
 constexpr std::uint64_t feature_expected_data = 64;
 // Inodes may be charged for their blocks of metadata, the sums of quotas may exceed 64 bits, and
-// orphan lists may name tails.
+// orphan lists may name tails. Without it, inodes may lack what an offline upgrade adds.
 constexpr std::uint64_t feature_charged_blocks = 128;
 // What this program may write into any store that it accepts, whatever the superblock says.
 constexpr std::uint64_t basic_features =
@@ -62,9 +62,6 @@ struct Superblock {
   Geometry geometry;
   bool has_spare = false;
   bool upgrades_on_demand = false;
-
-  // Whether version 1.0 or 1.1 could have written it. An upgrade does not change that.
-  bool is_before_1_2() const { return (features & feature_expected_data) == 0; }
 };
 
 constexpr BlockId superblock_id{superblock_segment, 0};

@@ -6,12 +6,8 @@
 #include "schema/format/log_record.h"
 
 namespace plumeria::fsck {
-namespace {
 
-constexpr std::size_t changes_max = 60;  // in one record
-static_assert(format::record_size_bound(changes_max) <= wal::record_size_max);
-
-}  // namespace
+static_assert(format::record_size_bound(BlockWriter::changes_max) <= wal::record_size_max);
 
 Status BlockWriter::go_on() const {
   if (observer_ != nullptr && observer_->wants_end()) return fail(Errc::interrupted);

@@ -25,6 +25,9 @@ namespace plumeria::fsck {
 
 class BlockWriter {
  public:
+  // Up to so many changes between two calls of sync() are one record, and so are atomic.
+  static constexpr std::size_t changes_max = 60;
+
   BlockWriter(disk::VirtualDisk& disk, format::Geometry geometry, wal::Log& log,
               lock::LeaseNumber lease, Observer* observer)
       : disk_(disk), geometry_(geometry), log_(log), lease_(lease), observer_(observer) {}

@@ -24,8 +24,6 @@ using format::BlockId;
 using lock::LeaseRecord;
 using lock::LeaseState;
 
-constexpr const char* repair_label = "fsck --repair";
-
 }  // namespace
 
 // ---- Lease ----
@@ -34,6 +32,7 @@ Task<Status> ExclusiveAccess::write_view() {
   if (shared_) {
     std::function<void(lock::View&)> set_leases = [this](lock::View& next) {
       next.leases = view_.leases;
+      next.release = view_.release;
     };
     co_return co_await shared_->change(std::move(set_leases));
   }
@@ -41,6 +40,11 @@ Task<Status> ExclusiveAccess::write_view() {
   CO_TRY(view_version_, co_await disk_.write_register(lock::view_register, view_version_,
                                                       std::move(bytes), lease_));
   co_return Status{};
+}
+
+Task<Status> ExclusiveAccess::record_release(ReleaseNumber release) {
+  view_.release = release;
+  return write_view();
 }
 
 Task<Status> ExclusiveAccess::mark(bool open) {
@@ -62,7 +66,7 @@ void ExclusiveAccess::report_ended_leases(const lock::View& view) {
 
 Task<Status> ExclusiveAccess::claim_shared() {
   CO_TRY(const StoreUse use, co_await observe_use(world_, disk_));
-  CO_TRY_STATUS(co_await shared_->take(use, repair_label));
+  CO_TRY_STATUS(co_await shared_->take(use, label_));
   report_ended_leases(use.view);
   view_ = shared_->view();
   lease_ = shared_->lease();
@@ -87,7 +91,7 @@ Task<Status> ExclusiveAccess::claim_alone() {
   // The lease has no log slot yet. It looks like a lock server's, which the next server drops.
   LeaseRecord self;
   self.is_server = true;
-  self.label = repair_label;
+  self.label = label_;
   lease_ = view_.add(self).lease;
   CO_TRY_STATUS(co_await disk_.admit(lease_));
   CO_TRY_STATUS(co_await write_view());
@@ -243,8 +247,23 @@ Task<Status> ExclusiveAccess::take_over_logs(std::uint64_t log_size) {
   CO_TRY(std::vector<std::uint32_t> counting, co_await logs_that_count(slots, log_size));
   CO_TRY_STATUS(co_await replay(std::move(counting), log_size));
   CO_TRY_STATUS(co_await discard_damaged(slots));
-  // Everything is in place, so the other leases can go. The repair's lease gets a slot, so that its
-  // log is replayed after a crash.
+  co_return co_await start_own_log(log_size);
+}
+
+Task<Status> ExclusiveAccess::take_over_intact_logs(std::uint64_t log_size) {
+  recovery::ReplayOptions options{
+      .log_size = log_size, .geometry = geometry_, .lease = lease_, .all_logs = true};
+  options.part_size = log_size;
+  for (const LeaseRecord& record : view_.leases) {
+    if (record.slot != lock::no_slot) options.trim.push_back(record.slot);
+  }
+  CO_TRY_STATUS(co_await recovery::replay(world_, disk_, options.trim, options));
+  co_return co_await start_own_log(log_size);
+}
+
+// Everything is in place, so the other leases can go. The own lease gets a slot, so that its log is
+// replayed after a crash.
+Task<Status> ExclusiveAccess::start_own_log(std::uint64_t log_size) {
   std::erase_if(view_.leases, [this](const LeaseRecord& r) { return r.lease != lease_; });
   LeaseRecord* self = view_.find(lease_);
   CHECK(self != nullptr);

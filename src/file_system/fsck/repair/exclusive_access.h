@@ -1,5 +1,5 @@
-// Makes a repair the only writer of a store. It takes a lease, ends all other leases, replays and
-// empties their logs, and opens a log of its own.
+// Makes a repair or an upgrade the only writer of a store. It takes a lease, ends all other leases,
+// replays and empties their logs, and opens a log of its own.
 //
 // Order       claim() comes before any change, then take_over_logs(), and leave() at the end.
 // Crash       The view lists the repair's lease and log slot, and the store is marked as not shut
@@ -32,8 +32,8 @@ namespace plumeria::fsck {
 class ExclusiveAccess {
  public:
   ExclusiveAccess(World world, disk::VirtualDisk& disk, format::Geometry geometry,
-                  ReportWriter& reporter, bool is_shared)
-      : world_(world), disk_(disk), geometry_(geometry), reporter_(reporter) {
+                  ReportWriter& reporter, bool is_shared, const char* label = "fsck --repair")
+      : world_(world), disk_(disk), geometry_(geometry), reporter_(reporter), label_(label) {
     if (is_shared) shared_.emplace(world, disk);
   }
 
@@ -44,6 +44,9 @@ class ExclusiveAccess {
   // all logs. Damaged parts are skipped and reported. A block with one flipped bit is corrected on
   // the way if a log has changes for it.
   Task<Status> take_over_logs(std::uint64_t log_size);
+  // Instead of take_over_logs(), for a caller that may give up nothing: damage is an error.
+  Task<Status> take_over_intact_logs(std::uint64_t log_size);
+  Task<Status> record_release(ReleaseNumber release);  // durably, in the view
   // Leaves the store as a clean shutdown would: everything is in place and the log is trimmed.
   Task<Status> leave();
   // Await this before destruction, in case leave() did not complete.
@@ -62,6 +65,7 @@ class ExclusiveAccess {
   Task<Status> claim_shared();
   void report_ended_leases(const lock::View& view);
   Task<Status> write_view();
+  Task<Status> start_own_log(std::uint64_t log_size);
   Task<Status> mark(bool open);
   Task<Status> put_headers_right(std::uint32_t slot, std::uint64_t log_size);
   Task<Result<std::vector<std::uint32_t>>> logs_that_count(const std::vector<std::uint32_t>& slots,
@@ -77,6 +81,7 @@ class ExclusiveAccess {
   disk::VirtualDisk& disk_;
   const format::Geometry geometry_;
   ReportWriter& reporter_;
+  const char* const label_;  // of the lease
   std::optional<StoreClaim> shared_;
   lock::View view_;
   std::uint64_t view_version_ = 0, end_version_ = 0;

@@ -69,6 +69,10 @@ Status OpenDirectory::open_disk(const std::string& path) {
     const Status looked = open_when_free(path, {.read_only = true});
     if (!looked && looked.error().code == Errc::in_use) return looked;
     if (looked) TRY_STATUS(OpenStore::check_version());
+    // A superblock or a view that is lost is damage, and no sign of age.
+    if (looked && purpose_ == Purpose::join && read_superblock()) {
+      TRY_STATUS(check_view(/*is_look=*/true).and_then([this] { return check_release(); }));
+    }
     is_version_checked_ = looked || snapshots_only;
     disk_.reset();
   }
@@ -102,14 +106,15 @@ Status OpenDirectory::open_when_free(const std::string& path,
 // The first lease is recorded in the view before it writes anything and before it is fenced. So a
 // store that shows signs of use must have a view. A store that is too new is refused here, before
 // anything has been written.
-Status OpenDirectory::check_view() {
+Status OpenDirectory::check_view(bool is_look) {
   TRY(const disk::Register view, runtime_.run(disk_->read_register(lock::view_register)));
   TRY(const disk::Register end, runtime_.run(disk_->read_register(lock::server_end_register)));
   const bool was_used = end.version > 0 || disk_->is_fenced(lock::LeaseNumber{1});
   const Result<lock::View> decoded = lock::decode_view(view.value);
   const bool is_too_new = !decoded && decoded.error().code == Errc::version;
   if (!is_too_new && (view.version > 0 || !was_used)) return {};
-  if (disk_->was_clean()) (void)runtime_.run(disk_->close());  // It stays as it was found.
+  if (disk_->was_clean() && !is_look)
+    (void)runtime_.run(disk_->close());  // It stays as it was found.
   if (is_too_new) return fail(named(decoded.error()));
   return fail(Errc::corrupt, disk_->path() + "/registers/view (missing)");
 }

@@ -40,7 +40,7 @@ class OpenDirectory final : public OpenStore {
   Status create();
   Status open_disk(const std::string& path);
   Status open_when_free(const std::string& path, const stores::DirectoryStore::Options& options);
-  Status check_view();
+  Status check_view(bool is_look = false);
   bool is_read_only() const { return purpose_ <= Purpose::read; }
 
   const OpenOptions options_;

@@ -29,9 +29,10 @@ class StoreInDirectory final : public Store {
     const Status opened = store->open();
     if (opened) return start_embedded_link(runtime, std::move(store));
     store.reset();
-    if (opened.error().code != Errc::read_only) return fail(opened.error());
+    const Errc code = opened.error().code;
+    if (code != Errc::read_only && code != Errc::version) return fail(opened.error());
     if (options.as == JoinOptions::As::read_only_mount) return join_snapshot(runtime, "");
-    if (options.as != JoinOptions::As::mount) return fail(opened.error());
+    if (options.as != JoinOptions::As::mount || code == Errc::version) return fail(opened.error());
     return fail(Errc::read_only, opened.error().what + " (-o ro mounts it as it is)");
   }
 

@@ -4,6 +4,7 @@
 
 #include <chrono>
 
+#include "file_system/fsck/scan/superblocks.h"
 #include "runtime/base/log/log.h"
 #include "schema/lock/lease.h"
 #include "virtual_disk/disk/restore_mark.h"
@@ -12,6 +13,8 @@ namespace plumeria::access {
 namespace {
 
 constexpr const char* secret_setting = "secret";
+// What a store from before release 1.0 has instead. Every reader of the pool knows its key.
+constexpr const char* authority_setting = "authority";
 
 // Does nothing if the store has one. Requires: the disk's connection is encrypted.
 Task<Result<bool>> add_secret(disk::ObjectDisk& disk) {
@@ -123,7 +126,7 @@ Status OpenPool::create() {
 }
 
 Result<format::Superblock> OpenPool::read_superblock() {
-  Result<format::Superblock> found = run_in_time(read_accepted_superblock());
+  Result<format::Superblock> found = run_in_time(fsck::read_superblock(*disk_));
   worth_telling_.cancel();
   if (found) {
     const Result<lock::View> view = read_view();  // It has the store's release.
@@ -200,9 +203,14 @@ Task<Result<OpenPool::Secrets>> OpenPool::read_secrets(Connection connection) {
   CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
          co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), name_));
   const Result<Bytes> secret = co_await encrypted->setting(secret_setting);
+  const bool lacks_secret = secret && secret->empty();
+  Result<Bytes> authority;
+  if (lacks_secret) authority = co_await encrypted->setting(authority_setting);
   (void)co_await encrypted->close();  // It has written nothing.
   CO_TRY_STATUS(secret);
-  if (secret->empty()) {
+  CO_TRY_STATUS(authority);
+  if (!authority->empty()) co_return needs_upgrade();
+  if (lacks_secret) {
     co_return fail_because(Errc::corrupt, name_ +
                                               " lacks the secret of its certificates. "
                                               "If its creation was interrupted, "
@@ -217,6 +225,24 @@ Task<Result<OpenPool::Secrets>> OpenPool::read_secrets(Connection connection) {
 Result<OpenPool::Secrets> OpenPool::secrets() {
   TRY(Connection connection, connect(/*encrypts=*/true));
   return run_in_time(read_secrets(std::move(connection)));
+}
+
+Task<Status> OpenPool::write_secret(Connection connection) {
+  CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
+         co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), name_));
+  const Result<bool> added = co_await add_secret(*encrypted);
+  (void)co_await encrypted->close();  // It has no lease.
+  CO_TRY_STATUS(added);
+  co_return Status();
+}
+
+// The authority goes last, so that an interrupted call can be repeated.
+Result<bool> OpenPool::replace_shared_authority() {
+  TRY(Bytes authority, run_in_time(disk_->setting(authority_setting)));
+  if (authority.empty()) return false;
+  TRY(Connection connection, connect(/*encrypts=*/true));
+  TRY_STATUS(run_in_time(write_secret(std::move(connection))));
+  return run_in_time(disk_->replace_setting(authority_setting, std::move(authority), Bytes()));
 }
 
 }  // namespace plumeria::access

@@ -50,11 +50,11 @@ class OpenPool final : public OpenStore {
   Status check_unused() override;
   // Errc::access unless the user has the capabilities that a coordinator needs.
   Status check_rights() override;
+  Result<bool> replace_shared_authority() override;
 
   Duration timeout() const { return context_.ceph.timeout; }
   Duration lease_duration() const { return serve::options_for(superblock()).lease_duration; }
-  // A store that was never used has an empty view.
-  Result<lock::View> read_view();
+  Result<lock::View> read_view() override;
   // Errc::in_use if somebody uses the store. See fsck::observe_use() for how long that takes.
   Result<fsck::StoreUse> observe_unused();
   // Reads them over an encrypted connection of its own. Errc::corrupt: the store has no secret.
@@ -87,6 +87,7 @@ class OpenPool final : public OpenStore {
   Status open_disk();
   Status create();
   Task<Result<Secrets>> read_secrets(Connection connection);
+  Task<Status> write_secret(Connection connection);
   Error no_answer(Duration timeout) const;
   void tell_of_wait() const;
 

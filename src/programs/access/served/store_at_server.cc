@@ -47,6 +47,8 @@ class OpenRemote final : public OpenStore {
   }
   // An embedded mount shows only its snapshots.
   Status check_version() override { return is_in_mount_ ? Status() : OpenStore::check_version(); }
+  using OpenStore::check_release;
+  std::string name_for_upgrade() const override { return "DIRECTORY"; }
 
  private:
   const Context context_;
@@ -116,7 +118,10 @@ class StoreAtServer : public Store {
     if (has_disk) {
       store = std::make_unique<OpenRemote>(runtime, location_, context_, Purpose::join);
       TRY_STATUS(store->attach());
-      if (options.as != JoinOptions::As::watchdog) TRY_STATUS(store->check_version());
+      if (options.as != JoinOptions::As::watchdog) {
+        TRY_STATUS(store->check_version());
+        TRY_STATUS(store->check_release());
+      }
     }
     auto link = std::make_unique<ServedLink>(runtime, location_.address, context_.identity.tls(),
                                              std::move(store));
