@@ -7,8 +7,8 @@ set(quick
   coherence/data coherence/delegations coherence/dentries coherence/ext4 coherence/former_names
   coherence/handle_kinds coherence/held coherence/locks coherence/logs coherence/model
   coherence/names coherence/old_files coherence/order coherence/starved coherence/transfer
-  commands/backup commands/manuals commands/quota commands/scrub commands/snapshot
-  commands/take_over commands/versions
+  commands/backup commands/manuals commands/old_stores commands/quota commands/scrub
+  commands/snapshot commands/take_over commands/versions
   crash/absence crash/crash crash/dead_daemon crash/durability crash/lease crash/lost_changes
   crash/power_cut crash/programs crash/survival crash/syncfs crash/watchdog
   posix/basic posix/data_cache posix/posix posix/ring posix/root posix/space posix/xattrs

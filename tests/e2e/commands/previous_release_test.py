@@ -1,53 +1,14 @@
 #!/usr/bin/env python3
-"""This program and earlier releases use each other's stores, logs and streams."""
-import hashlib
+"""This program and the last release use each other's stores, logs and streams. And the stores of
+all earlier programs open, also those on a pool, which no archive can keep."""
 import os
 import shutil
-import stat
 
 import harness
-from harness import PLUMERIA, earlier, run
-from harness.loads import write_synced
+from harness import PLUMERIA, earlier, run, samples
 from harness.quotas import counted, usage
-
-
-def fill(top):
-    """One of everything that has a form of its own on the disk."""
-    (top / "many").mkdir(parents=True)
-    for number in range(150):
-        (top / f"many/a rather long name {number}").touch()
-    for name, size in (("inline", 100), ("small", 30_000), ("large", 5_000_000)):
-        write_synced(top / name, os.urandom(size))
-    with open(top / "sparse", "wb") as file:
-        file.seek(20_000_000)
-        file.write(b"end")
-    os.link(top / "small", top / "many/link")
-    os.symlink("many/link", top / "symlink")
-    os.symlink("x" * 4095, top / "long symlink")
-    os.mkfifo(top / "fifo")
-    os.chown(top / "inline", 12, 34)
-    os.setxattr(top / "large", "user.long", os.urandom(3000))
-    os.setxattr(top / "small", "user.chain", os.urandom(20_000))
-
-
-def change(top):
-    write_synced(top / "large", os.urandom(5000), 0)
-    write_synced(top / "small", os.urandom(5000), os.O_APPEND)
-    os.truncate(top / "sparse", 100_000)
-    os.rename(top / "inline", top / "many/moved")
-    os.unlink(top / "fifo")
-
-
-def tree(top):
-    def describe(path):
-        found, content = path.lstat(), None
-        if stat.S_ISREG(found.st_mode):
-            content = (hashlib.md5(path.read_bytes()).hexdigest(),
-                       {name: os.getxattr(path, name) for name in os.listxattr(path)})
-        elif stat.S_ISLNK(found.st_mode):
-            content = os.readlink(path)
-        return found.st_mode, found.st_nlink, found.st_uid, found.st_gid, found.st_mtime_ns, content
-    return {str(path.relative_to(top)): describe(path) for path in top.rglob("*")}
+from harness.sample_case import SampleCase, needs_offline_upgrade, upgrade
+from harness.samples import change, fill, tree
 
 
 class LastRelease(harness.Case):
@@ -73,7 +34,7 @@ class LastRelease(harness.Case):
         trees = {}
         for name in ("monday", "tuesday"):
             if trees:
-                change(self.first / "d")
+                change(self.first / "d", 1)
             run(self.maker, "snapshot", "create", self.first.path, name)
             trees[name] = tree(self.first.path)
         with earlier.running(self.maker):
@@ -97,7 +58,7 @@ class LastRelease(harness.Case):
 
     def check_unreplayed_log(self, writer, reader):
         self.start(writer)
-        change(self.first / "d")
+        change(self.first / "d", 1)
         run(writer, "sync", self.first.path)
         expected = tree(self.first.path)
         self.first.kill()
@@ -137,8 +98,9 @@ class LastRelease(harness.Case):
         self.server.stop()
         mount = self.world.mount(self.store, "second")
         self.assertEqual(usage(mount / "d"), before)
-        change(mount / "d")
-        for name in ("large", "small", "many/link"):  # counted() knows no extended attributes.
+        change(mount / "d", 1)
+        # counted() knows no extended attributes of files.
+        for name in ("large", "small", "many/link", "shared/heir"):
             os.unlink(mount / "d" / name)
         self.assertEqual(usage(mount / "d"), counted(mount / "d"))
         mount.umount()
@@ -150,10 +112,6 @@ class LastRelease(harness.Case):
     def test_a_copy_that_it_has_received(self):
         self.check_streams(PLUMERIA, self.previous)
 
-
-class OldestRelease(LastRelease):
-    version = earlier.OLDEST
-
     def test_it_refuses_a_new_store(self):
         store = self.world.mkfs()
         done = run(self.previous, "fsck", store, check=False)
@@ -161,6 +119,63 @@ class OldestRelease(LastRelease):
         self.assertIn("upgrade this program", done.stdout + done.stderr)
         self.world.fsck(store)
 
+
+class EarlierPrograms(SampleCase):
+    """Those that have written the samples."""
+    seconds = 600
+
+    def program_of(self, commit):
+        self.world.watch(7200)
+        program = earlier.program(commit)
+        self.world.watch(self.seconds)
+        if harness.ON_A_POOL and "rados://" not in run(program, "mkfs", "--help").stdout:
+            self.skipTest("it knows no pools")
+        return program
+
+    def check_pool(self, archive):
+        if not harness.ON_A_POOL:
+            self.skipTest("old_stores_test.py has the directories")
+        commit = samples.manifest_in(archive)["commit"]
+        with earlier.running(self.program_of(commit)):
+            store, manifest = samples.write(self.world, self.world.directory)
+        report = self.check_sample(store, self.world.directory, manifest)
+        self.assertEqual(report["new_authority"], manifest["version"] == "0.1.0")
+
+    def check_store_in_use(self, archive):
+        manifest = samples.manifest_in(archive)
+        if not needs_offline_upgrade(manifest):
+            self.skipTest("it is upgraded while it is mounted")
+        program = self.program_of(manifest["commit"])
+        with earlier.running(program):
+            store = self.world.mkfs("store", "--log-size", "1M")
+            mount = self.world.mount(store, "old")
+        done = run(PLUMERIA, "upgrade", store, check=False)
+        self.assertEqual(done.returncode, 3, done.stderr)
+        self.assertIn("unmount", done.stderr)
+        fill(mount / "d")
+        expected = tree(mount.path)
+        with earlier.running(program):
+            mount.umount()
+        self.assertTrue(upgrade(store)["changed"])
+        self.assertNotEqual(run(program, "fsck", store, check=False).returncode, 0)
+        self.check_unused(store, expected, {})
+
+    def test_a_store_of_1_2_that_1_3_has_used_without_upgrading_it(self):
+        with earlier.running(self.program_of("bc5b82bc")):
+            store, manifest = samples.write(self.world, self.world.directory)
+        with earlier.running(self.program_of("1.3.0")):
+            mount = self.world.mount(store, "used")
+            change(mount / "tree", 10)
+            manifest["quotas"]["/tree"]["inodes_used"] += 1
+            samples.put(mount / "last", 6000)
+            manifest["tree"] = tree(mount.path)
+            mount.kill()
+        self.world.end_processes()
+        self.check_sample(store, self.world.directory, manifest)
+
+
+samples.add_tests(EarlierPrograms, EarlierPrograms.check_pool)
+samples.add_tests(EarlierPrograms, EarlierPrograms.check_store_in_use)
 
 if __name__ == "__main__":
     harness.main()

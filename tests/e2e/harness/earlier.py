@@ -6,12 +6,13 @@ import harness
 COMMITS = dict(line.split() for line in (harness.TREE / "RELEASES").read_text().splitlines()
                if not line.startswith("#"))
 LAST = list(COMMITS)[-1]
-OLDEST = "1.2.0"  # Stores of this release and of later ones must keep working.
 
 
 def program(version):
-    """Its path. The first call takes minutes, so make it before a World's watchdog runs."""
-    built = harness.run(harness.TREE / "tools/build_commit", COMMITS[version], timeout=7200)
+    """The path of the program of a version, or of any commit. The first call takes minutes, so make
+    it before a World's watchdog runs."""
+    commit = COMMITS.get(version, version)
+    built = harness.run(harness.TREE / "tools/build_commit", commit, timeout=7200)
     return built.stdout.strip()
 
 
