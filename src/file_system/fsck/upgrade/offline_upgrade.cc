@@ -13,6 +13,7 @@
 #include "runtime/base/log/log.h"
 #include "schema/format/expected_data.h"
 #include "schema/format/quota.h"
+#include "virtual_disk/disk/space.h"
 
 namespace plumeria::fsck {
 namespace {
@@ -52,6 +53,15 @@ Task<Result<format::ExpectedData>> find_expected_data(disk::VirtualDisk& disk,
     if (!stored.empty()) expected.add_range(extent->offset, last.offset + stored.size());
   }
   co_return expected;
+}
+
+// Under a snapshot each changed inode is copied, and a pool does not refuse such writes in time.
+Task<Status> check_space_for_copies(disk::VirtualDisk& disk) {
+  if (disk.traits().reserves_space) co_return Status();
+  CO_TRY(const disk::Usage usage, co_await disk.usage());
+  if (usage.available >= disk::metadata_reserve) co_return Status();
+  CO_TRY(const std::vector<disk::Snapshot> snapshots, co_await disk.list_snapshots());
+  co_return snapshots.empty() ? Status() : fail(Errc::no_space);
 }
 
 // Makes the inode's blocks count for its quota. `account` is the block of that quota.
@@ -94,9 +104,18 @@ Task<Status> OfflineUpgrade::begin() {
     if (good && !format::InodeView(block).is_free()) waiting_.push_back(to_bytes(block));
   };
   StoreReader::Pause catch_up = [&](format::BlockId) { return upgrade_waiting(writer); };
-  CO_TRY_STATUS(
-      co_await reader_.each_block(format::inode_segment, std::move(collect), std::move(catch_up)));
-  CO_TRY_STATUS(co_await upgrade_waiting(writer));
+  Status walked =
+      co_await reader_.each_block(format::inode_segment, std::move(collect), std::move(catch_up));
+  if (walked) walked = co_await upgrade_waiting(writer);
+  if (!walked) {
+    const Errc code = walked.error().code;
+    if (is_writing_ || (code != Errc::io && code != Errc::no_space)) co_return walked;
+    log_warning(absl::StrCat(
+        "the store can be used, but some files are left as they were: ", walked.error().message(),
+        code == Errc::io ? "; run `plumeria fsck --repair`" : "; delete snapshots",
+        ", and then this command again"));
+    co_return Status();
+  }
 
   superblock_.features |= format::basic_features;
   co_return co_await put_superblock(writer);
@@ -157,8 +176,13 @@ Task<Status> OfflineUpgrade::upgrade_together(std::span<Bytes> inodes, BlockWrit
     }
     if (block != inodes[i]) changes[format::inode_block(inode.number())] = block;
   }
+  if (changes.empty()) co_return Status();
+  CO_TRY_STATUS(co_await check_space_for_copies(disk_));
+  is_writing_ = true;
   for (auto& [id, block] : changes) CO_TRY_STATUS(co_await writer.change(id, std::move(block)));
-  co_return co_await writer.sync();
+  CO_TRY_STATUS(co_await writer.sync());
+  is_writing_ = false;
+  co_return Status();
 }
 
 }  // namespace plumeria::fsck

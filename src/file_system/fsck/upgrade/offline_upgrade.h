@@ -9,7 +9,9 @@
 // Ownership   Borrows the disk. Unless `is_shared`, no other process has it open.
 // Threads     Every call comes from the executor's thread.
 // Errors      Errc::in_use if a shared store is in use, Errc::corrupt for a damaged log, and those
-//             of the disk. A file that is damaged or unreadable is skipped with a warning.
+//             of the disk. A file that is damaged or unreadable is skipped with a warning. An
+//             unreadable inode or a full pool ends the walk with a warning, and leaves
+//             may_have_old_files() true.
 #pragma once
 
 #include <span>
@@ -50,6 +52,7 @@ class OfflineUpgrade {
   ExclusiveAccess owner_;
   StoreReader reader_;
   std::vector<Bytes> waiting_;  // inodes that have been read, and not been upgraded yet
+  bool is_writing_ = false;     // It stays set after a write has failed.
 };
 
 }  // namespace plumeria::fsck

@@ -179,6 +179,14 @@ TEST(OfflineUpgrade, ADamagedLogIsLeftToARepair) {
   EXPECT_EQ(store.superblock().features & format::feature_expected_data, 0U);
 }
 
+TEST(OfflineUpgrade, AnUnreadableInodeDoesNotKeepTheStoreClosed) {
+  OldStore store;
+  store.medium.decay({disk::Segment{format::inode_segment}, OldStore::first_added * block_size});
+  ASSERT_TRUE(store.upgrade().value());
+  EXPECT_EQ(store.release(), own_release);
+  EXPECT_TRUE(may_have_old_files(store.superblock()));
+}
+
 TEST(OfflineUpgrade, DamageOfSomeFilesDoesNotKeepTheOthersBack) {
   OldStore store;
   store.fill_with_noise(format::inode_block(OldStore::first_added));
