@@ -187,6 +187,7 @@ TEST_F(StoredBytes, View) {
   view.coordinator.misses_disk = true;
   view.revoked = {CertificateId{10}};
   expect_view("with a revoked certificate");
+  view.release = ReleaseNumber{2};
   expect_view("upgraded");
   view.release = ReleaseNumber::v1_3;
   expect("of release 1.3", encode_view(view));

@@ -23,7 +23,7 @@ Result<UpgradeNeed> need_of(Store& store) {
   const Result<lockd::Sighting> seen = runtime.run(lockd::read_view(open->disk()));
   TRY_STATUS(runtime.run(open->close(/*has_failed=*/false)));
   if (!seen) return fail(open->named(seen.error()));
-  if (seen->view.release == ReleaseNumber::older) return UpgradeNeed::of_old_release;
+  if (seen->view.release < previous_release) return UpgradeNeed::of_old_release;
   if (!fsck::may_have_old_files(open->superblock())) return UpgradeNeed::none;
   // Old files are no reason to end the lease of a mount that waits for its server.
   const bool is_used = std::ranges::any_of(seen->view.leases, [](const lock::LeaseRecord& record) {

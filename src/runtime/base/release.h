@@ -13,7 +13,7 @@ namespace plumeria {
 // The values are sent in handshakes and stored in views. From 1.4 on they are major << 24 |
 // minor << 16. For programs of 1.3, which take them for sets of bits, they also have those of v1_3.
 enum class ReleaseNumber : std::uint64_t {
-  older = 0,  // any before 1.3
+  older = 0,  // and any other number below v1_3
   v1_3 = 0x1fff,
   v1_4 = 0x0104'1fff,
 };

@@ -86,7 +86,7 @@ TEST(ViewTest, KeepsItsCoordinatorOwnersAndRevokedCertificates) {
 
 TEST(ViewTest, ALaterReleaseKeepsThisProgramOut) {
   View view = example_view();
-  for (const ReleaseNumber release : {ReleaseNumber::older, previous_release, own_release}) {
+  for (const ReleaseNumber release : {ReleaseNumber{0x36}, previous_release, own_release}) {
     view.release = release;
     EXPECT_EQ(decode_view(encode_view(view)).value(), view);
   }

@@ -171,7 +171,6 @@ Result<View> decode_view(ByteView bytes) {
   view.next_lease = reader.get<LeaseNumber>();
   view.lease_duration = Duration(reader.get<std::int64_t>());
   view.release = reader.get<ReleaseNumber>();
-  if (view.release < stored_1_3) view.release = ReleaseNumber::older;
   if (view.release == stored_1_3) view.release = ReleaseNumber::v1_3;
   if (view.release > own_release) {
     return fail_because(Errc::version,
