@@ -8,8 +8,11 @@ from harness.sample_case import SampleCase
 @harness.not_on_a_pool("the samples are directories; previous_release_test.py has old pools")
 class Samples(SampleCase):
     def test_each_release_has_a_sample(self):
-        sampled = {samples.manifest_in(archive)["version"] for archive in samples.ARCHIVES}
-        self.assertEqual(set(earlier.COMMITS) - sampled, set(), "run tests/samples/make VERSION")
+        manifests = [samples.manifest_in(archive) for archive in samples.ARCHIVES]
+        sampled = {one["version"] for one in manifests} | {one["commit"][:8] for one in manifests}
+        # The formats before 1.1 are those of these two commits, which call themselves 0.1.0.
+        wanted = set(earlier.COMMITS) - {"1.0.0"} | {"4f4cb9c7", "b23672be"}
+        self.assertEqual(wanted - sampled, set(), "run tests/samples/make VERSION")
 
     def check_archive(self, archive):
         run("tar", "--extract", "--file", archive, "--directory", self.world.directory)
