@@ -74,6 +74,7 @@ class Ring(harness.Case):
     def test_a_take_over_keeps_asyncdio(self):
         mount = self.world.mount(self.server, "a", "-o", "asyncdio")
         mount.take_over()
+        self.assertIn("keeps asyncdio", mount.messages())
         refused = harness.run(harness.PLUMERIA, "mount", "--take-over", mount.path,
                               "-o", "noasyncdio", check=False)
         self.assertIn("cannot change noasyncdio", refused.stderr)

@@ -120,6 +120,13 @@ Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, Laun
   TRY_STATUS(check_unchanged(settings, *mount, offer));
   fill_in(offer, settings, launch);
   access::adopt_server_user(offer.server_user);
+  // For programs of 1.3, which turned it on unasked. Only a new mount can turn it off.
+  if (!offer.death && !settings.point.wants_async_dio &&
+      (offer.device.flags & FUSE_ASYNC_DIO) != 0) {
+    context.tell(
+        "warning: this mount keeps asyncdio, with which io_uring does not advance the file "
+        "position; unmount it and mount it again, unless you want that option");
+  }
   const std::string daemon = access::admin_address(mount->connection);
   if (!has_target || !context.identity.tls()) {
     TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
