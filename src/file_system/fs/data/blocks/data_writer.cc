@@ -327,6 +327,12 @@ Task<Status> DataWriter::free_tail(File& file, BlockRef block) {
 Task<bool> DataWriter::pad_last_page(File& file, BlockRef block) {
   const std::uint64_t size = FileView(block.bytes(), file).size();
   if (!replaces_last_page(file, size) || file.data().covers(size, page_up(size))) co_return false;
+  // The error may be another one, such as that of a flush, which a second try must not hide.
+  std::uint64_t length = size - page_down(size);
+  const disk::Address page = FileView(block.bytes(), file).find(page_down(size), length);
+  if (page.segment == disk::Segment{}) co_return false;
+  const Result<Bytes> stored = co_await disk_.read(page, length);
+  if (stored || stored.error().code != Errc::io) co_return false;
   const Status is_durable = co_await make_end_durable(block);
   if (is_durable) file.zero(size, page_up(size));
   co_return is_durable.has_value();
