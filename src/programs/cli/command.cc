@@ -46,12 +46,14 @@ std::optional<double> parse_seconds(const std::string& text) {
 
 constexpr std::string_view unit_letters = "KMGTPE";
 
-// 64M may also be written as 64MB, 64Mi or 64MiB, and 512 as 512B.
+// 64M may also be written as 64MB, 64Mi, 64MiB or, as this program prints it, "64.0 MiB". 512 may
+// be written as 512B.
 std::optional<std::uint64_t> parse_size(const std::string& text) {
   std::string bare = absl::AsciiStrToUpper(text);
   if (bare.ends_with('B')) bare.pop_back();
   if (bare.size() > 1 && bare.back() == 'I' && unit_letters.find(bare.end()[-2]) != bare.npos) {
     bare.pop_back();
+    if (bare.size() > 1 && bare.end()[-2] == ' ') bare.erase(bare.size() - 2, 1);
   }
   return parse_amount(bare, 1024);
 }

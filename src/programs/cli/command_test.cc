@@ -38,6 +38,7 @@ TEST(Sizes, TakeUnitsAndFractionsExactly) {
       {"1.5G", 3 * gibi / 2},
       {".5GiB", gibi / 2},
       {"2Gi", 2 * gibi},
+      {"2.0 GiB", 2 * gibi},
       {"2GB", 2 * gibi},
       {"1P", pebi},
       {"1.1K", 1126},

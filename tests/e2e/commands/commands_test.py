@@ -151,7 +151,7 @@ class Bench(harness.Case):
     def test_errors(self):
         for words, code, *arguments in (("missing", 1, self.world.directory / "missing"),
                                         ("--files|0", 2, "/tmp", "--files", "0"),
-                                        ("--size|1k|1M", 2, "/tmp", "--size", "1k")):
+                                        ("--size|1k|1.0 MiB", 2, "/tmp", "--size", "1k")):
             done = run(PLUMERIA, "bench", *arguments, check=False)
             self.assertEqual(done.returncode, code, done.stderr)
             for word in words.split("|"):

@@ -75,7 +75,7 @@ class Errors(harness.Case):
                 ("extra", "mount", store, point, "extra"),
                 ("-o|bogus", "mount", store, point, "-o", "ro,bogus"),
                 ("-o|snapshot=|name", "mount", store, point, "-o", "snapshot="),
-                ("--cache-size|1k|8M", "mount", store, point, "--cache-size", "1k"),
+                ("--cache-size|1k|8.0 MiB", "mount", store, point, "--cache-size", "1k"),
                 ("--timeout|-1", "mount", store, point, "--timeout", "-1"),
                 ("127.0.0.1:99999", "mount", "127.0.0.1:99999", point),
                 ("inside one another", "mount", store, store),
