@@ -145,8 +145,9 @@ class Overload(harness.Case):
         self.assertEqual(os.pread(shared, 3, 0), b"new")
         self.assertNotIn("lost", self.a.messages())
 
-    @harness.slow
+    @harness.alone
     def test_a_successor_inherits_the_appends_that_wait(self):
+        """The successor has to take 400 MB within the time limit of a take-over."""
         self.start()
 
         def take_over():
