@@ -4,6 +4,9 @@
 # that needs no kernel, and tsan those of the layers with threads.
 set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan or tsan")
 set(PLUMERIA_LAYERS_WITH_THREADS os http store bench disk diskd fuse access shell cli)
+# Their tests take the sanitizers an hour. So ./test --full runs one in 16 of them there, and the
+# part `sanitizers` of ./test --release all.
+set(PLUMERIA_SAMPLED_LAYERS sim_cluster sim_scale store diskd)
 set(PLUMERIA_MARKS_DIRECTORY ${CMAKE_BINARY_DIR}/marks)
 
 # The parts of ./test --release.
@@ -89,9 +92,10 @@ function(add_program_test)
     set(name ${PLUMERIA_VARIANT}.${ARG_NAME})
   endif()
   if(ARG_PART)
-    if(ARG_TIER OR PLUMERIA_VARIANT OR NOT ARG_PART IN_LIST PLUMERIA_PARTS)
-      message(FATAL_ERROR "${name}: PART takes a name from tests/release_parts, and goes neither "
-        "with TIER nor with a sanitizer")
+    if(ARG_TIER OR NOT ARG_PART IN_LIST PLUMERIA_PARTS OR
+        (PLUMERIA_VARIANT AND NOT ARG_PART STREQUAL "sanitizers"))
+      message(FATAL_ERROR "${name}: PART takes a name from tests/release_parts, with a sanitizer "
+        "only `sanitizers`, and does not go with TIER")
     endif()
     set(label part_${ARG_PART})
   elseif(NOT "${ARG_TIER}" MATCHES "^(quick|full|)$" OR "PART" IN_LIST ARG_KEYWORDS_MISSING_VALUES)
@@ -179,27 +183,29 @@ function(add_mount_test)
       python3 ${ARG_SCRIPT} ${ARG_SAMPLE})
 endfunction()
 
-# add_mount_program(NAME name SCRIPT file [TIMED_QUIET] argument…): runs each test of a program
-# once, in the tier that its marks ask for. The arguments are those of add_mount_test().
+# add_mount_program(NAME name SCRIPT file [TIMED_QUIET | TIMED_IN_RELEASE] argument…): runs each test
+# of a program once, in the tier that its marks ask for. The arguments are as for add_mount_test().
 #   NAME          has the tests that belong to neither of the following
 #   NAME.timed    has those marked `timed` or `alone`, and is ALONE in ./test --full, or with
-#                 TIMED_QUIET only QUIET
+#                 TIMED_QUIET only QUIET. With TIMED_IN_RELEASE it is in the part `timed`
 #   NAME.release  has those marked `release_only`, and runs alone in the part `slowest`
 # A mark that is added to the script takes effect at the next configuration, as by ./test.
 function(add_mount_program)
-  cmake_parse_arguments(ARG "ALONE;QUIET;TIMED_QUIET" "NAME;SCRIPT;TIER;PART;COST"
+  cmake_parse_arguments(ARG "ALONE;QUIET;TIMED_QUIET;TIMED_IN_RELEASE" "NAME;SCRIPT;TIER;PART;COST"
     "ENVIRONMENT;BUILDS;LABELS" ${ARGN})
-  list(REMOVE_ITEM ARGN TIMED_QUIET)
+  list(REMOVE_ITEM ARGN TIMED_QUIET TIMED_IN_RELEASE)
   add_mount_test(${ARGN})
   set(common SCRIPT ${ARG_SCRIPT} BUILDS ${ARG_BUILDS} LABELS ${ARG_LABELS}
     ENVIRONMENT ${ARG_ENVIRONMENT})
   file(READ ${ARG_SCRIPT} text)
   if(NOT ARG_ALONE AND NOT ARG_QUIET AND text MATCHES "@harness\\.(timed|alone)\n")
-    set(company ALONE)
+    set(place TIER full ALONE)
     if(ARG_TIMED_QUIET)
-      set(company QUIET)
+      set(place TIER full QUIET)
+    elseif(ARG_TIMED_IN_RELEASE)
+      set(place PART timed ALONE)
     endif()
-    add_mount_test(NAME ${ARG_NAME}.timed TIER full ${company} ${common} PLUMERIA_TIMED=1)
+    add_mount_test(NAME ${ARG_NAME}.timed ${place} ${common} PLUMERIA_TIMED=1)
   endif()
   if(text MATCHES "harness\\.release_only")
     add_mount_test(NAME ${ARG_NAME}.release PART slowest ALONE ${common}
@@ -234,8 +240,14 @@ function(add_unit_tests layer)
   if(layer IN_LIST PLUMERIA_LAYERS_WITH_THREADS)
     list(APPEND variants tsan)
   endif()
-  set(common VARIANTS ${variants} LABELS unit TIER ${ARG_TIER} TIMEOUT 3600 COST ${ARG_COST}
-    BUILDS ${ARG_NAME}_test)
+  set(common VARIANTS ${variants} LABELS unit TIMEOUT 3600 COST ${ARG_COST} BUILDS ${ARG_NAME}_test)
+  if(PLUMERIA_VARIANT AND layer IN_LIST PLUMERIA_SAMPLED_LAYERS)
+    add_program_test(NAME unit.${ARG_NAME}.sample ${common} COMMAND env
+      GTEST_TOTAL_SHARDS=16 GTEST_SHARD_INDEX=0 $<TARGET_FILE:${ARG_NAME}_test>)
+    list(APPEND common PART sanitizers)
+  else()
+    list(APPEND common TIER ${ARG_TIER})
+  endif()
   if(NOT ARG_SHARDS)
     add_program_test(NAME unit.${ARG_NAME} COMMAND ${ARG_NAME}_test ${common})
     return()

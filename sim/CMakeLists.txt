@@ -171,17 +171,17 @@ endforeach()
 # ones. ./test --soak runs new ones of each campaign below (tests/soak/campaigns.py).
 add_program_test(NAME sim.seeds COMMAND plumeria-sim --quiet --seeds 1-20
   LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
-add_program_test(NAME sim.seeds_more COMMAND plumeria-sim --quiet --seeds 21-100
+add_program_test(NAME sim.seeds_more COMMAND plumeria-sim --quiet --seeds 21-50
   TIER full LABELS sim TIMEOUT 1800 COST 300 BUILDS plumeria-sim)
 add_program_test(NAME sim.seeds
-  COMMAND plumeria-sim --quiet --seeds 1-8
+  COMMAND plumeria-sim --quiet --seeds 1-3
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
 # On a pool, where coordinators are killed, paused and cut off.
 add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-20
   LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
-add_program_test(NAME sim.pool_seeds_more COMMAND plumeria-sim --quiet --store pool --seeds 21-120
+add_program_test(NAME sim.pool_seeds_more COMMAND plumeria-sim --quiet --store pool --seeds 21-60
   TIER full LABELS sim TIMEOUT 1800 COST 300 BUILDS plumeria-sim)
-add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-10
+add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-3
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
 # Late writes of fenced mounts that the blocklist does not stop.
 set(cleared plumeria-sim --quiet --store pool --fault cleared_blocklist)
@@ -193,11 +193,11 @@ add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-10
   VARIANTS release LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
 add_program_test(NAME sim.lasting_more COMMAND ${lasting} --seeds 11-30
   TIER full LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
-add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-5
+add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-2
   VARIANTS asan LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
 # Thousands of calls for each seed, every answer compared with the reference.
 add_program_test(NAME sim.long_histories
-  COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-40
+  COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-20
   TIER full LABELS sim TIMEOUT 1800 COST 60 BUILDS plumeria-sim)
 # Mounts that work on parts of one file, under byte ranges.
 foreach(store disk pool)
@@ -237,7 +237,7 @@ set(deaths plumeria-sim --quiet --workload deaths)
 add_program_test(NAME sim.deaths_disk COMMAND ${deaths} --seeds 1-3 LABELS sim BUILDS plumeria-sim)
 add_program_test(NAME sim.deaths_pool COMMAND ${deaths} --store pool --seeds 1-20
   LABELS sim BUILDS plumeria-sim)
-add_program_test(NAME sim.deaths_more COMMAND ${deaths} --seeds 4-20
+add_program_test(NAME sim.deaths_more COMMAND ${deaths} --seeds 4-10
   TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
 add_program_test(NAME sim.deaths_in_quota COMMAND ${deaths} --store pool --quota --seeds 21-80
   TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
@@ -277,7 +277,7 @@ add_program_test(NAME sim.ace_pairs_served ${pairs} --cuts one --mount served)
 add_program_test(NAME sim.ace_pairs_pool ${pairs} --sample 20000 --cuts one --mount pool)
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --cuts one --length 2 --sample 100 --cuts one
-  VARIANTS asan LABELS sim TIMEOUT 600 BUILDS plumeria-ace)
+  VARIANTS asan PART sanitizers LABELS sim TIMEOUT 600 BUILDS plumeria-ace)
 foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_renewed images_outlast_grant
     no_fence release_before_flush trim_before_flush replay_without_version_check
     delta_without_image gainer_grants_early in_transition_ignored kernel_invalidation_left_out

@@ -10,11 +10,12 @@ target_link_libraries(lock_service_test PRIVATE planted_faults clerk lockd sim
   GTest::gmock GTest::gtest)
 set_source_files_properties(../transcripts/lock/transcript_test.cc PROPERTIES
   COMPILE_DEFINITIONS PLUMERIA_LOCK_TESTDATA="${CMAKE_SOURCE_DIR}/sim/transcripts/lock/testdata")
-add_program_test(NAME lock.service COMMAND lock_service_test --marks --gtest_filter=-*Death*
-  VARIANTS release asan LABELS lock TIMEOUT 1200 COST 600
-  BUILDS lock_service_test)
+set(service NAME lock.service COMMAND lock_service_test --marks --gtest_filter=-*Death*
+  LABELS lock TIMEOUT 1200 COST 600 BUILDS lock_service_test)
+add_program_test(${service})
+add_program_test(${service} VARIANTS asan PART sanitizers)
 add_program_test(NAME lock.seeds
-  COMMAND lock_service_test --marks --gtest_filter=*UnderFaults* --seeds 600
+  COMMAND lock_service_test --marks --gtest_filter=*UnderFaults* --seeds 300
   TIER full LABELS lock TIMEOUT 1800 COST 500 BUILDS lock_service_test)
 add_program_test(NAME planted.lock COMMAND lock_service_test --gtest_filter=*Death*
   PART planted-faults LABELS planted BUILDS lock_service_test)

@@ -17,32 +17,40 @@ set(quick
 set(full
   applications/ccache applications/fio applications/nfs applications/postgresql
   applications/stress_ng applications/watchers
-  coherence/claims coherence/events coherence/links coherence/moved_trees coherence/races
-  coherence/serial coherence/share coherence/trees
+  coherence/events coherence/links coherence/moved_trees coherence/races coherence/serial
+  coherence/share coherence/trees
   commands/commands commands/discover commands/errors commands/examples commands/helper
   commands/lock_command commands/lock_library commands/manners commands/mount_table commands/observe
   commands/operations commands/quota_space commands/snapshot_directory commands/subdir
   commands/successor commands/surroundings commands/upgrading
-  crash/bad_pages crash/broken_disk crash/damage crash/failing_calls crash/killed_calls crash/lockd
+  crash/bad_pages crash/broken_disk crash/failing_calls crash/killed_calls crash/lockd
   crash/lost_files crash/rollback crash/slow_disk crash/sound_files crash/standby
   harness/harness harness/scripts
   monitoring/browser monitoring/dashboard monitoring/metrics monitoring/prometheus
   posix/exec posix/failed_writes posix/new_files posix/offsets posix/overload posix/space_back
   security/containers security/rights security/security)
+# They would too, but take minutes.
+set(slowest coherence/claims crash/damage)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
 set(alone applications/renamed_directory coherence/sizes crash/network crash/replay posix/handles
   posix/scale security/neighbours)
+# Those of them that take too long for ./test --full.
+set(long_alone posix/scale security/neighbours)
 # Their tests that measure time mostly wait, for a lease or a timeout, and have light loads.
 set(quiet coherence/data coherence/locks commands/lock_command commands/manners crash/killed_calls
   crash/network crash/standby crash/watchdog security/security)
 # ./run builds in build/release: where that is this directory there is nothing left to build.
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
-  list(APPEND full commands/run)
+  list(APPEND slowest commands/run)
 endif()
 
-foreach(name IN LISTS quick full alone)
+foreach(name IN LISTS quick full slowest alone)
   set(options)
-  if(name IN_LIST alone)
+  if(name IN_LIST long_alone)
+    set(options PART timed ALONE)
+  elseif(name IN_LIST slowest)
+    set(options PART slowest)
+  elseif(name IN_LIST alone)
     set(options TIER full ALONE)
   elseif(name IN_LIST full)
     set(options TIER full)
@@ -55,7 +63,7 @@ foreach(name IN LISTS quick full alone)
   add_mount_program(NAME ${test} SCRIPT ${name}_test.py ${options} LABELS e2e)
 endforeach()
 
-add_mount_test(NAME e2e.commands.size SCRIPT commands/size_test.py TIER full LABELS e2e
+add_mount_test(NAME e2e.commands.size SCRIPT commands/size_test.py PART slowest LABELS e2e
   PROGRAM plumeria-planted ENVIRONMENT PLUMERIA_FAULT=turns_marked)
 
 # They build the programs of earlier releases.
@@ -118,7 +126,8 @@ endif()
 # A program that is in none of the lists would never run.
 file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */*_test.py)
 list(TRANSFORM programs REPLACE "_test.py$" "")
-list(REMOVE_ITEM programs commands/run commands/size ${quick} ${full} ${last_release} ${alone})
+list(REMOVE_ITEM programs commands/run commands/size ${quick} ${full} ${slowest} ${last_release}
+  ${alone})
 list(FILTER programs EXCLUDE REGEX ^pool/)
 if(programs)
   message(FATAL_ERROR "tests/e2e/CMakeLists.txt gives no tier to: ${programs}")

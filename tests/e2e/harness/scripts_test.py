@@ -72,6 +72,11 @@ class Test(harness.Case):
         self.assertIn("spin", asked)
         self.assertNotIn("ceph-osd", asked)
 
+    def test_the_part_of_the_sanitizers_has_their_builds(self):
+        said = self.start("--release", "sanitizers").stdout
+        self.assertEqual(re.findall(r"(?m)^cmake --build --preset (\w+)", said),
+                         ["release", "asan", "tsan"])
+
     def test_a_release_has_all_parts_and_their_lists_of_packages_exist(self):
         parts = [line.split()[0] for line in self.start("--parts").stdout.splitlines()]
         self.assertIn("arm64", parts)

@@ -4,11 +4,13 @@ file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *_test
 list(TRANSFORM programs REPLACE "_test.py$" "")
 list(REMOVE_ITEM programs erasure full_osd many_mounts)
 foreach(name IN LISTS programs)
-  set(tier full)
+  set(place TIER full)
   if(name STREQUAL "faults")
-    set(tier quick)
+    set(place TIMED_IN_RELEASE TIER quick)
+  elseif(name MATCHES "^(commands|outages|rights|snapshot|space_back)$")
+    set(place PART pool)
   endif()
-  add_mount_program(NAME e2e.pool.${name} SCRIPT ${name}_test.py TIER ${tier} LABELS e2e)
+  add_mount_program(NAME e2e.pool.${name} SCRIPT ${name}_test.py ${place} LABELS e2e)
 endforeach()
 add_mount_program(NAME e2e.pool.many_mounts SCRIPT many_mounts_test.py PART many-mounts ALONE
   LABELS e2e BUILDS plumeria-scale ENVIRONMENT PLUMERIA_SCALE=$<TARGET_FILE:plumeria-scale>)
@@ -28,25 +30,25 @@ add_mount_test(NAME e2e.memstore.posix.sample SCRIPT ../posix/posix_test.py LABE
   Posix.test_files_without_names Posix.test_links Posix.test_locks Posix.test_opening)
 add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_mount_has_synced)
 
-foreach(program coherence/ext4 coherence/model coherence/order commands/observe
-    commands/snapshot_directory crash/absence crash/crash crash/lease crash/survival
-    monitoring/metrics posix/basic posix/space)
+foreach(program coherence/ext4 coherence/model coherence/order crash/lease crash/survival
+    posix/space)
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()
 add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE
   DeadDaemon.test_the_coordinator_dies_with_it)
 add_on_a_pool(memstore commands/quota TIER full SAMPLE
   Shared.test_eight_mounts_fill_a_tree_to_its_last_page)
-add_on_a_pool(memstore crash/lost_files TIER full)
 add_on_a_pool(memstore crash/programs TIER full SAMPLE
   Programs.test_a_mount_dies_under_all_programs)
 
-# These depend little on the kind of store. Programs that are only about the kernel's caches, about
-# the host's disk or about `serve` do not run on a pool.
+# These take long, or depend little on the kind of store. Programs that are only about the kernel's
+# caches, about the host's disk or about `serve` do not run on a pool.
 foreach(program coherence/claims coherence/events coherence/names coherence/serial coherence/share
-    crash/syncfs monitoring/dashboard posix/posix posix/xattrs)
+    commands/observe commands/snapshot_directory crash/absence crash/crash crash/syncfs
+    monitoring/dashboard monitoring/metrics posix/basic posix/posix posix/xattrs)
   add_on_a_pool(memstore ${program} PART pool SAMPLE)
 endforeach()
+add_on_a_pool(memstore crash/lost_files PART pool)
 add_on_a_pool(memstore commands/size PART pool)
 add_on_a_pool(memstore commands/take_over PART pool)
 add_on_a_pool(memstore commands/upgrading PART pool)
