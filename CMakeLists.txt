@@ -69,10 +69,8 @@ if(PLUMERIA_SANITIZE)
   if(PLUMERIA_SANITIZE STREQUAL thread)
     target_compile_options(plumeria_options INTERFACE -O0)
   else()
-    # Coroutines and containers take a third less time than with -Og. GCC warns falsely about
-    # instrumented code when it optimizes, and the release build has the real warnings.
+    # Coroutines and containers take a third less time than with -Og.
     set(CMAKE_CXX_FLAGS_DEBUG "-O1 -g1")
-    target_compile_options(plumeria_options INTERFACE -Wno-error)
   endif()
   # Sanitizer instrumentation makes GCC warn about variables that coroutines do initialize.
   target_compile_options(plumeria_options INTERFACE -Wno-maybe-uninitialized)
