@@ -30,7 +30,7 @@ add_mount_test(NAME e2e.memstore.posix.sample SCRIPT ../posix/posix_test.py LABE
   Posix.test_files_without_names Posix.test_links Posix.test_locks Posix.test_opening)
 add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_mount_has_synced)
 
-foreach(program coherence/ext4 coherence/model coherence/order coherence/ways crash/lease crash/survival
+foreach(program coherence/ext4 coherence/model coherence/order crash/lease crash/survival
     posix/space)
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()

@@ -16,7 +16,6 @@
 #include <string>
 #include <vector>
 
-#include "node/fuse/connection/caller_calls.h"
 #include "node/fuse/connection/device.h"
 #include "node/fuse/connection/spill_file.h"
 #include "node/fuse/connection/thread_pool.h"
@@ -134,10 +133,8 @@ class Replies {
   void failed(const Request& request, const Error& error);
   void status(const Request& request, const Status& status);
   // For a direct READ whose reply may block until other requests are answered
-  // (docs/design/kernel.md, "Direct handles"): another thread sends it. Returns when it has. With
-  // `into_mapping`, that thread calls store_into_mapped_buffer() first, and sends EFAULT if it fails.
-  Task<void> send_from_pool(const Request& request, Result<Bytes> bytes,
-                            std::optional<DirectRead> into_mapping);
+  // (docs/design/kernel.md, "Direct handles"): another thread sends it. Returns when it has.
+  Task<void> send_from_pool(const Request& request, Result<Bytes> bytes);
 
   std::uint64_t sent() const { return sent_; }
   std::uint64_t errors() const { return errors_; }
@@ -146,8 +143,7 @@ class Replies {
 
  private:
   void finish(std::uint64_t unique, int error, ByteView body);
-  std::shared_ptr<BlockingCall> write_in_pool(std::uint64_t unique, int error, SharedBytes body,
-                                              std::optional<DirectRead> into_mapping = {});
+  std::shared_ptr<BlockingCall> write_in_pool(std::uint64_t unique, int error, SharedBytes body);
   CacheRegister::Asked for_register(const Request& request) const;
   int transmit(const Request& request, int error, ByteView body);
   int errno_for(const Request& request, const Error& error);
