@@ -6,7 +6,7 @@ set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan 
 set(PLUMERIA_LAYERS_WITH_THREADS os http store bench disk diskd fuse access shell cli)
 # Their tests take the sanitizers an hour. So ./test --full runs one in 16 of them there, and the
 # part `sanitizers` of ./test --release all.
-set(PLUMERIA_SAMPLED_LAYERS sim_cluster sim_scale store diskd)
+set(PLUMERIA_SAMPLED_LAYERS backup diskd lockd object_disk sim_cluster sim_scale store)
 set(PLUMERIA_MARKS_DIRECTORY ${CMAKE_BINARY_DIR}/marks)
 
 # The parts of ./test --release.

@@ -4,8 +4,9 @@ add_executable(election_test cluster.cc failover_test.cc main.cc partition_test.
 target_link_libraries(election_test PRIVATE planted_faults clerk fsck serve sim
   GTest::gmock GTest::gtest)
 runs_briefly(election_test)
-add_program_test(NAME lock.election COMMAND election_test VARIANTS release asan LABELS lock
-  BUILDS election_test)
+set(election NAME lock.election COMMAND election_test LABELS lock BUILDS election_test)
+add_program_test(${election})
+add_program_test(${election} VARIANTS asan PART sanitizers)
 
 # The test of a rule must fail when the fault that breaks that rule is planted.
 set(rules 01 02 03 05 11 14)
