@@ -183,8 +183,8 @@ function(add_mount_test)
       python3 ${ARG_SCRIPT} ${ARG_SAMPLE})
 endfunction()
 
-# add_mount_program(NAME name SCRIPT file [TIMED_QUIET | TIMED_IN_RELEASE] argument…): runs each test
-# of a program once, in the tier that its marks ask for. The arguments are as for add_mount_test().
+# add_mount_program(NAME name SCRIPT file [TIMED_QUIET | TIMED_IN_RELEASE] argument…): runs each
+# test of a program once, in the tier that its marks ask for. add_mount_test() has the arguments.
 #   NAME          has the tests that belong to neither of the following
 #   NAME.timed    has those marked `timed` or `alone`, and is ALONE in ./test --full, or with
 #                 TIMED_QUIET only QUIET. With TIMED_IN_RELEASE it is in the part `timed`
