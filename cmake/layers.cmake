@@ -4,8 +4,8 @@
 # that needs no kernel, and tsan those of the layers with threads.
 set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan or tsan")
 set(PLUMERIA_LAYERS_WITH_THREADS os http store bench disk diskd fuse access shell cli)
-# Their tests take the sanitizers an hour. So ./test --full runs one in 16 of them there, and the
-# part `sanitizers` of ./test --release all.
+# The tests of these layers are slow under a sanitizer. ./test --full then runs one in 16, and
+# ./test --release sanitizers runs them all.
 set(PLUMERIA_SAMPLED_LAYERS backup diskd lockd object_disk sim_cluster sim_scale store)
 set(PLUMERIA_MARKS_DIRECTORY ${CMAKE_BINARY_DIR}/marks)
 

@@ -29,13 +29,13 @@ set(full
   monitoring/browser monitoring/dashboard monitoring/metrics monitoring/prometheus
   posix/exec posix/failed_writes posix/new_files posix/offsets posix/overload posix/space_back
   security/containers security/rights security/security)
-# They would too, but take minutes.
+# These can also run side by side, but are too slow for ./test --full.
 set(slowest coherence/claims crash/damage)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
 set(alone applications/renamed_directory coherence/sizes crash/network crash/replay posix/handles
   posix/scale security/neighbours)
-# Those of them that take too long for ./test --full.
-set(long_alone posix/scale security/neighbours)
+# What these programs run alone takes too long for ./test --full, and is in the part `timed`.
+set(long_alone posix/overload posix/scale security/neighbours)
 # Their tests that measure time mostly wait, for a lease or a timeout, and have light loads.
 set(quiet coherence/data coherence/locks commands/lock_command commands/manners crash/killed_calls
   crash/network crash/standby crash/watchdog security/security)
@@ -46,7 +46,7 @@ endif()
 
 foreach(name IN LISTS quick full slowest alone)
   set(options)
-  if(name IN_LIST long_alone)
+  if(name IN_LIST long_alone AND name IN_LIST alone)
     set(options PART timed ALONE)
   elseif(name IN_LIST slowest)
     set(options PART slowest)
@@ -58,7 +58,7 @@ foreach(name IN LISTS quick full slowest alone)
   if(name IN_LIST quiet)
     list(TRANSFORM options REPLACE ALONE QUIET)
     list(APPEND options TIMED_QUIET)
-  elseif(name STREQUAL "posix/overload")
+  elseif(name IN_LIST long_alone)
     list(APPEND options TIMED_IN_RELEASE)
   endif()
   string(REPLACE / . test e2e/${name})
