@@ -124,6 +124,7 @@ add_unit_tests(sim_cluster NAME sim_sharing
   SOURCES scenarios/crashes/rebuild_test.cc scenarios/data/streaming_test.cc
     scenarios/names/foreign_tree_test.cc scenarios/names/hand_over_test.cc
     scenarios/names/order_test.cc scenarios/sharing/many_mounts_test.cc
+    scenarios/sharing/notices_test.cc
     scenarios/sharing/paper_test.cc scenarios/sharing/ranges_test.cc
     scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/retained_data_test.cc
     scenarios/sharing/take_over_test.cc scenarios/sharing/transfer_test.cc

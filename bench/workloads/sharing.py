@@ -148,6 +148,12 @@ def appends(trial):
     lost = {*first, *second} - set((trial.a / "log").read_bytes().splitlines(keepends=True))
     trial.report("both append", len(first + second) / seconds, "1/s", wrong=len(lost))
 
+    with opened(trial.a / "followed", flags) as log, opened(trial.b / "followed", os.O_RDONLY):
+        began = time.monotonic()
+        records = append(0, log)
+        seconds = time.monotonic() - began
+    trial.report("append beside an idle follower", len(records) / seconds, "1/s")
+
 
 def locked_updates(trial):
     def count_up(_, directory):

@@ -6,7 +6,8 @@ set(quick
   applications/git applications/sqlite applications/tools
   coherence/data coherence/delegations coherence/dentries coherence/ext4 coherence/former_names
   coherence/handle_kinds coherence/held coherence/locks coherence/logs coherence/model
-  coherence/names coherence/old_files coherence/order coherence/starved coherence/transfer
+  coherence/names coherence/old_files coherence/order coherence/racing_ways coherence/starved
+  coherence/transfer coherence/ways
   commands/backup commands/manuals commands/old_stores commands/quota commands/scrub
   commands/snapshot commands/take_over commands/versions
   crash/absence crash/crash crash/dead_daemon crash/durability crash/lease crash/lost_changes

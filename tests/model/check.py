@@ -4,8 +4,8 @@ faults.
 
     check.py MODEL [--only NAME] [--trail]
 
-MODEL is one of ballot, deadlock, delegation, election, groups, locks, lease, rebuild, transfer and
-view.
+MODEL is one of ballot, deadlock, delegation, election, groups, locks, lease, notices, rebuild,
+transfer and view.
 
 Each model is searched exhaustively, without and with a planted fault. Without one nothing may be
 found, and with one something must be. Prints for each search what it found, how many states there
@@ -142,6 +142,17 @@ MODELS = {
             ("used_while_suspended", "holds"),
             ("outlives_epoch", "holds"),
             ("outlives_lease", r"\bcall"),
+        ]),
+    ],
+    "notices": [
+        Search("2 writers, 1 listener, 3 calls, 1 absence", "", optimize="-O0"),
+        *faults("", [
+            ("released_without_listening", "size"),
+            ("grant_not_marked", "size"),
+            ("confirmation_not_awaited", "size"),
+            ("size_repeated_under_any_grant", "size"),
+            ("open_does_not_correct", "size"),
+            ("no_catching_up", "size"),
         ]),
     ],
     "deadlock": [

@@ -137,6 +137,10 @@ CAMPAIGNS = [
     *mounted("ext4_confined", 1, "e2e/coherence/ext4",
              """DaemonsInContainers.test_quiet DaemonsInContainers.test_busy
              DaemonsOfAUser.test_quiet DaemonsOfAUser.test_busy""", [PLAIN], "PLUMERIA_CALLS=4000"),
+    *mounted("ways", 2, "e2e/coherence/ways", "Ways.test_two_served_mounts",
+             [PLAIN, WATCHED, SURVIVE, POOL], "PLUMERIA_WAYS_FILES=200"),
+    *mounted("ways_embedded", 0.5, "e2e/coherence/ways", "Ways.test_an_embedded_mount", [PLAIN],
+             "PLUMERIA_WAYS_FILES=200"),
     *mounted("model", 1, "e2e/coherence/model", "Model",
              [PLAIN, CONTAINED, WATCHED, SURVIVE, POOL]),
     *mounted("serial", 1, "e2e/coherence/serial",

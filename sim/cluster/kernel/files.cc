@@ -147,7 +147,7 @@ Task<Result<Descriptor>> Kernel::open_found(InodeNumber inode, OpenFlags flags) 
   }
   if (!is_changing) {
     const auto file = co_await operations_->getattr(inode);
-    is_changing = file && fuse::is_being_written(file->value, world_.clock.wall());
+    is_changing = file && handles_.is_being_written(file->value, world_.clock.wall());
   }
   const Result<fs::HandleId> handle = co_await operations_->open(inode, host_flags);
   if (!handle) handles_.open_failed(inode);
@@ -312,6 +312,7 @@ Task<Result<std::uint64_t>> Kernel::pwrite(Descriptor descriptor, std::uint64_t 
   Task<Status> writing = file.is_direct ? write_directly(file, offset, bytes)
                                         : write_through_pages(file, offset, bytes);
   CO_TRY_STATUS(co_await writing);
+  co_await wait_for_listeners(file.inode);
   co_return bytes.size();
 }
 
@@ -373,11 +374,8 @@ Task<Status> Kernel::send_write(File file, Gate::Turn turn, SharedBytes bytes) {
   }
   const fuse::Range where = fuse::Range::of(reply->offset, bytes.size());
   inode.attributes.reset();
-  if (file.flags.append) {
-    inode.size_valid = false;
-  } else {
-    inode.size = std::max(inode.size, where.end);
-  }
+  if (file.flags.append) inode.size_valid = false;
+  inode.size = std::max(inode.size, where.end);
   std::vector<fuse::Range> own;
   for (const auto& stale : inode.gate.policy().invalidate_before_reply(turn.request, where)) {
     own.push_back(stale.range);
@@ -404,13 +402,15 @@ Task<Status> Kernel::set_size(InodeNumber number, std::uint64_t size) {
     by.request = turn.request.unique;
     return operations_->setattr(number, {.size = size, .kill_suid = true}, by, access);
   };
-  const auto reply = co_await inode.gate.run(&turn, call);
+  auto reply = co_await inode.gate.run(&turn, call);
   trace(turn.access == fs::Access::normal ? "truncate" : "truncate under revoke", number, size);
   inode.truncating = false;
   inode.gate.replied(turn);
   if (!reply) co_return fail(reply.error());
   inode.cut_pages(size);
   take_attributes(reply->value, covered(reply->pins, number));
+  reply->pins.clear();
+  co_await wait_for_listeners(number);
   co_return Status{};
 }
 
@@ -434,6 +434,7 @@ Task<Status> Kernel::change_space(InodeNumber number, std::uint64_t offset, std:
   if ((mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) inode.erase_clean_pages(range);
   if ((mode & FALLOC_FL_KEEP_SIZE) == 0) inode.size = std::max(inode.size, range.end);
   forget_attributes(number);
+  co_await wait_for_listeners(number);
   co_return done;
 }
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "lock_service/clerk/changes/notices.h"
 #include "node/fuse/page_size.h"
 #include "runtime/base/number.h"
 
@@ -174,6 +175,39 @@ Task<Status> Kernel::refresh_size(InodeNumber number) {
   co_return Status{};
 }
 
+void Kernel::catch_up() {
+  std::vector<InodeNumber> files = handles_.open_files();
+  std::ranges::sort(files);
+  for (const InodeNumber number : files) follow_file({raw(number)}, [] {});
+}
+
+void Kernel::follow_file(const lock::FileChange& change, Callback done) {
+  const InodeNumber number{change.inode};
+  Inode& inode = inode_at(number);
+  if (change.kind != lock::FileChangeKind::grown || inode.size_valid ||
+      operations_->has_lock(number)) {
+    return tasks_.spawn(reload(number, std::move(done)));
+  }
+  trace("raises the size", number, change.size);
+  inode.size = std::max(inode.size, change.size);
+  done();
+}
+
+Task<void> Kernel::reload(InodeNumber number, Callback done) {
+  co_await request_time();
+  if (handles_.is_open(number)) {
+    const Use use = use_of(number);
+    (void)co_await attributes_of(number);
+  }
+  done();
+}
+
+// Unlike the daemon, the model waits after the reply, so no request holds the pages up meanwhile.
+Task<void> Kernel::wait_for_listeners(InodeNumber number) {
+  const std::shared_ptr<clerk::Announcement> notice = operations_->pending_notice(number);
+  while (notice != nullptr && !notice->has_ended) co_await notice->ended.next();
+}
+
 Task<Result<Attributes>> Kernel::stat(std::string path) {
   auto inode = co_await must_find(path);
   if (!inode) co_return fail(std::move(inode).error());
@@ -209,6 +243,8 @@ Task<Status> Kernel::change_attributes(std::string path, fs::Changes changes) {
   auto reply = co_await operations_->setattr(*inode, changes, caller(), fs::Access::normal);
   if (!reply) co_return fail(std::move(reply).error());
   take_attributes(reply->value, covered(reply->pins, *inode));
+  reply->pins.clear();
+  co_await wait_for_listeners(*inode);
   co_return Status{};
 }
 

@@ -138,6 +138,10 @@ class Kernel final : public mount::KernelCache {
                          std::uint32_t mode);
   Task<Status> fsync(Descriptor descriptor, bool data_only = false);
   Task<Result<Attributes>> fstat(Descriptor descriptor);
+  // The size that the kernel uses without a request, as for FIONREAD.
+  std::uint64_t cached_size(Descriptor descriptor) const {
+    return inodes_.at(inode_of(descriptor))->size;
+  }
   // SEEK_HOLE or SEEK_DATA.
   Task<Result<std::uint64_t>> seek(Descriptor descriptor, std::uint64_t offset, bool hole);
 
@@ -198,6 +202,7 @@ class Kernel final : public mount::KernelCache {
   void release(InodeNumber inode) override;
   void granted(InodeNumber inode, bool is_intact) override;
   bool keeps_write(InodeNumber inode) const override;
+  void catch_up() override;
   Task<bool> invalidate_all(TimePoint deadline) override;
   Task<void> write_pages_back(InodeNumber inode) override { (void)co_await write_back(inode); }
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
@@ -220,6 +225,7 @@ class Kernel final : public mount::KernelCache {
   }
   void prune(InodeNumber inode) override;
   Task<void> follow_directory(InodeNumber directory) override;
+  void follow_file(const lock::FileChange& change, Callback done) override;
   bool caches_writes(InodeNumber inode) const override { return handles_.has_cached_writer(inode); }
   bool may_have_pages(InodeNumber inode) const override;
   bool may_have_dirty_pages(InodeNumber inode) const override;
@@ -320,6 +326,8 @@ class Kernel final : public mount::KernelCache {
   void forget_attributes(InodeNumber inode);
   Task<Result<Attributes>> attributes_of(InodeNumber inode);
   Task<Status> refresh_size(InodeNumber inode);
+  Task<void> reload(InodeNumber inode, Callback done);
+  Task<void> wait_for_listeners(InodeNumber inode);
   Task<Status> change_attributes(std::string path, fs::Changes changes);
 
   // dentries.cc

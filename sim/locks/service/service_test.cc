@@ -19,7 +19,7 @@ TEST_F(ServiceTest, JoiningGivesALeaseASlotAndTheStoresTime) {
     EXPECT_TRUE(world.disk().is_admitted(join_result.lease));
     EXPECT_EQ(join_result.lease_duration, Duration(2s));
     slots.insert(join_result.slot);
-    const auto own = raw(world.client(i).node().world().clock.wall()) + join_result.wall_offset;
+    const auto own = raw(join_result.store_time(world.client(i).node().world().clock.now()));
     const auto stores = raw(world.server_node().world().clock.wall());
     EXPECT_LT(std::abs(own - stores), 10'000'000);
   }

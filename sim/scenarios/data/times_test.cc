@@ -186,6 +186,12 @@ TEST_P(SuccessorTimesTest, TimeGoesOnIfItsClockIsSecondsBehind) {
   EXPECT_GT(stamp(0), after);
 }
 
+TEST_P(SuccessorTimesTest, AStepOfAMountsOwnClockMovesNoStamp) {
+  const WallTime before = stamp(0);
+  cluster_.node(0).step_wall_clock(1min);
+  EXPECT_LT(raw(stamp(0)) - raw(before), Duration(1s).count());
+}
+
 TEST_P(SuccessorTimesTest, ATimeThatWasFarAheadIsNotInherited) {
   const WallTime before = stamp(0);
   replace_coordinator(-1h);

@@ -8,6 +8,7 @@
 #include "file_system/fs/data/sharing/hand_over.h"
 #include "file_system/fs/namespace/quota_trees.h"
 #include "file_system/fs/namespace/rename.h"
+#include "lock_service/clerk/changes/notices.h"
 #include "runtime/base/testing/rare.h"
 
 namespace plumeria::fs {
@@ -47,6 +48,7 @@ struct FileSystem::Parts {
   Inodes inodes{cache};
   LostData lost_data{{log, cache, clerk, upcalls, files, inodes, options.on_authors_loss}};
   DataHolds holds{{world, clerk, lease, tasks, files}};
+  Listening listening{{world, clerk, upcalls, lease, files}};
   DataCache data_cache{{world, disk, cache, clerk, upcalls, lease, tasks, budget, files, inodes,
       options.cache_size}};
   Adoption adoption{{clerk, files, inodes, lost_data, data_cache}};
@@ -61,7 +63,7 @@ struct FileSystem::Parts {
   LookAhead look_ahead{{world, cache, clerk, upcalls, lease, tasks, files, inodes, data_cache,
       directories}};
   InodeLoader loader{{clerk, upcalls, files, inodes, look_ahead}};
-  HeldInodes held{{world, clerk, upcalls, lease, tasks, files}};
+  HeldInodes held{{world, clerk, upcalls, lease, tasks, files, listening}};
   Orphans orphans{{world, disk, log, cache, clerk, upcalls, lease, files, inodes, data_cache,
       allocator, xattr_store, directories, held, ledger, accounts}};
   Shares shares{{world, cache, clerk, lease, tasks, ledger, accounts, orphans}};
@@ -216,6 +218,7 @@ void FileSystem::lose() {
   // the middle of something that must not be retried.
   parts_->log.fail_pending_reservations(Error{Errc::io, "the log is full, and its lease is lost"});
   parts_->data_cache.invalidate_all();
+  parts_->clerk.notices().ask_again();
   parts_->orphans.stop();
   parts_->discarder.broadcast().stop();
   parts_->space_search.broadcast().stop();
@@ -384,6 +387,10 @@ bool FileSystem::has_lock(InodeNumber inode) const {
   return parts_->clerk.usable() && parts_->clerk.held(inode_lock(inode)) != Mode::none;
 }
 
+std::shared_ptr<clerk::Announcement> FileSystem::pending_notice(InodeNumber inode) const {
+  return parts_->clerk.notices().pending(raw(inode));
+}
+
 void FileSystem::postpone_revoke(InodeNumber inode, Duration time) {
   parts_->clerk.postpone_revoke(inode_lock(inode), time);
 }
@@ -492,9 +499,10 @@ Task<Status> FileSystem::flush(HandleId id) {
 
 Task<Status> FileSystem::release(HandleId id) {
   const Handle* const handle = find_handle(id);
-  const InodeNumber inode = handle != nullptr ? handle->inode : InodeNumber{};
+  const Handle closed = handle != nullptr ? *handle : Handle();
   CO_TRY_STATUS(co_await parts_->open_files.release(id));
-  parts_->order.released(inode);
+  parts_->listening.release_unless_needed(closed.inode);
+  parts_->order.released(closed.inode, closed.writable);
   co_return Status();
 }
 
@@ -519,7 +527,9 @@ Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offs
   const auto at = append ? std::nullopt : std::optional(offset);
   CO_TRY_STATUS(co_await parts_->order.before_write(inode, at, data.size(), access));
   Write call{kind, inode, offset, std::move(data), access, by, durable, request};
-  co_return co_await parts_->file_io.write(std::move(call));
+  const Result<WriteReply> written = co_await parts_->file_io.write(std::move(call));
+  if (written && append && written->offset != offset) parts_->listening.append_has_raced(inode);
+  co_return written;
 }
 
 Task<Result<WriteReply>> FileSystem::write_mapped(InodeNumber inode, std::uint64_t offset,

@@ -81,6 +81,7 @@ class FileSystem : public Operations {
   void forget(InodeNumber inode) override;
   void postpone_revoke(InodeNumber inode, Duration time) override;
   bool has_lock(InodeNumber inode) const override;
+  std::shared_ptr<clerk::Announcement> pending_notice(InodeNumber inode) const override;
   Task<Result<Covered<std::vector<InodeNumber>>>> find_names(
       InodeNumber directory, std::vector<std::string> names) override;
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode) override;

@@ -52,11 +52,10 @@ class Lease {
   bool is_stopping() const { return is_stopping_; }  // Background tasks are to end.
   bool is_lost() const { return is_lost_; }          // implies is_stopping()
 
-  // The time for time stamps, on which all mounts agree: this host's wall clock, plus the offset
-  // that came with the lease. In nanoseconds. A small correction of the clock does not make it go
-  // back.
+  // The time for time stamps, on which all mounts agree, in nanoseconds. A small correction by a
+  // renewal does not make it go back.
   std::int64_t store_time() {
-    const std::int64_t time = raw(clock_.wall()) + terms_.wall_offset;
+    const std::int64_t time = raw(terms_.store_time(clock_.now()));
     return last_time_ = time < last_time_ ? next_time_stamp(last_time_, time) : time;
   }
   // A new number for Clerk::acquire_until_cancelled().

@@ -30,7 +30,10 @@ inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
 inline LockName location_lock(InodeNumber n) {
   return {LockClass::open, lock::location_lock_bit | raw(n)};
 }
-// The inode of an open lock or a location lock.
+// Held shared by a mount that has the file open without its lock, and is to be told when its size
+// or its owner changes (fs/data/file/listening.h).
+inline LockName listener_lock(InodeNumber n) { return lock::listener_lock_of(raw(n)); }
+// The inode of one of these three locks.
 inline InodeNumber inode_of(LockName name) { return InodeNumber{lock::inode_lock_of(name).number}; }
 inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
 // Covers the slot's orphan list and ledger. The mount that has the slot holds it exclusively.

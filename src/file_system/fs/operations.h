@@ -23,12 +23,16 @@
 // Quotas       A call that would take a tree beyond its limit fails with Errc::quota, and changes
 //              nothing. Some links and renames between trees fail with Errc::cross_device
 //              (docs/design/quotas.md, "Names").
+// Notices      A change of a file's size or owner is announced to the mounts that have it open.
+//              The call that has made it may return only when pending_notice() has ended. Its pins
+//              must be dropped first, because those mounts may need the lock.
 // Threads      The executor's.
 // Errors       The POSIX values of Errc. `fuse` turns Errc::lost and Errc::unavailable into EIO.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -40,6 +44,10 @@
 #include "runtime/base/result.h"
 #include "runtime/base/time.h"
 #include "schema/format/quota.h"
+
+namespace plumeria::clerk {
+struct Announcement;
+}
 
 namespace plumeria::fs {
 
@@ -198,6 +206,7 @@ struct WriteReply {
   std::uint64_t offset = 0;
   std::uint64_t written = 0;  // bytes
   bool changed_mode = false;  // set-id bits were cleared
+  std::uint64_t size = 0;     // of the file afterwards; 0 if the mount lacks the whole lock
 };
 
 class Operations {
@@ -221,6 +230,8 @@ class Operations {
   // Whether this mount has the inode's lock now. That is only a hint, because the lock is not
   // pinned.
   virtual bool has_lock(InodeNumber) const { return true; }
+  // See "Notices" at the top, and clerk/changes/notices.h. Null if there is nothing to wait for.
+  virtual std::shared_ptr<clerk::Announcement> pending_notice(InodeNumber) const { return {}; }
   // The inodes that these names lead to, in their order; 0 for one that does not exist. It takes
   // only the directory's lock. A directory that has been removed has no names.
   virtual Task<Result<Covered<std::vector<InodeNumber>>>> find_names(

@@ -3,7 +3,7 @@
 // (What a mount asks of the kernel during a revoke is in mount/kernel_cache.h.)
 //
 // Invariant  A call may come while locks are pinned or a transaction is open. So no method but
-//            follow_directory() may suspend, or call back into the file system.
+//            follow_directory() and follow_file() may suspend, or call back into the file system.
 // Ownership  FileSystem borrows the object, which outlives it.
 // Threads    The executor's.
 // Errors     None. The default implementations suit a kernel that caches nothing. Methods on
@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "file_system/fs/operations.h"
+#include "schema/lock/file_change.h"
 
 namespace plumeria::fs {
 
@@ -61,6 +62,10 @@ class Upcalls {
   // which the kernel layer calls Operations. A move that takes more than 100 ms goes on in the
   // background. Requires: the caller has no pins.
   virtual Task<void> follow_directory(InodeNumber /*directory*/) { co_return; }
+  // Called when another mount has changed the size or the owner of a file that is open here. Gives
+  // the kernel the new ones, for which the kernel layer may call Operations, and then calls `done`.
+  // That may be after the file system has ended. Requires: the caller has no pins.
+  virtual void follow_file(const lock::FileChange&, Callback done) { done(); }
 
   // Whether write(2) puts the file's data into the kernel's page cache. The file system then keeps
   // no copy of its own after write-back.

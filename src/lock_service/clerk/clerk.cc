@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "lock_service/clerk/changes/change_feed.h"
+#include "lock_service/clerk/changes/notices.h"
 #include "lock_service/clerk/file_locks/file_lock_calls.h"
 #include "lock_service/clerk/lease/lease_client.h"
 #include "lock_service/clerk/locks/locks.h"
@@ -70,6 +71,7 @@ struct Clerk::State {
   FileLockCalls file_locks;
   LeaseClient lease_client;
   ChangeFeed changes{world, servers, lease_client};
+  Notices notices{world, servers, locks, lease_client};
   std::uint64_t messages_received = 0;
   // The newest epoch that a server has sent, and the highest count of recovered leases in that
   // epoch.
@@ -137,7 +139,19 @@ void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& head
                                     const lock::Item& item) {
   if (const auto* grant = std::get_if<lock::Grant>(&item)) {
     if (!servers.has(server, grant->name, header.epoch)) return;
-    grant->range ? ranges.granted(*grant) : locks.granted(*grant);
+    grant->range ? ranges.granted(*grant) : locks.granted(*grant, /*is_listened=*/false);
+  } else if (const auto* listened = std::get_if<lock::ListenedGrant>(&item)) {
+    if (servers.has(server, listened->name, header.epoch)) {
+      locks.granted(*listened, /*is_listened=*/true);
+    }
+  } else if (const auto* listeners = std::get_if<lock::Listeners>(&item)) {
+    const LockName name = lock::listener_lock_of(listeners->inode);
+    if (servers.has(server, name, header.epoch)) notices.receive(*listeners);
+  } else if (const auto* forwarded = std::get_if<lock::NoticeForwarded>(&item)) {
+    const LockName name = lock::listener_lock_of(forwarded->notice.change.inode);
+    if (servers.has(server, name, header.epoch)) notices.receive(*forwarded);
+  } else if (const auto* confirmed = std::get_if<lock::NoticeConfirmed>(&item)) {
+    notices.receive(*confirmed);
   } else if (const auto* images = std::get_if<lock::GrantImages>(&item)) {
     if (servers.has(server, images->name, header.epoch)) locks.keep_for_grant(*images);
   } else if (const auto* intact = std::get_if<lock::Intact>(&item)) {
@@ -205,6 +219,7 @@ void Clerk::State::ask_again() {
   file_locks.ask_again();
   ranges.ask_again();
   locks.ask_again();
+  notices.ask_again();
 }
 
 // ---- Time ----
@@ -290,6 +305,7 @@ void Clerk::cancel(std::uint64_t request) {
 Ranges& Clerk::ranges() { return state_->ranges; }
 Deltas& Clerk::deltas() { return state_->locks.deltas(); }
 ChangeFeed& Clerk::changes() { return state_->changes; }
+Notices& Clerk::notices() { return state_->notices; }
 
 std::optional<Pin> Clerk::try_local(LockName name, Mode mode, std::source_location by) {
   if (!state_->pin_now(name, mode)) return std::nullopt;

@@ -70,6 +70,7 @@ using lock::Mode;
 class ChangeFeed;
 class Clerk;
 class Deltas;
+class Notices;
 class Ranges;
 
 // The mount's reaction to revokes and to changes of the lease. All calls come from the executor.
@@ -165,8 +166,14 @@ struct JoinResult {
   LeaseNumber lease{};
   std::uint32_t slot = 0;  // the log slot of this lease
   Duration lease_duration{};
-  std::int64_t wall_offset = 0;  // ns to add to this machine's wall clock to get the store's time
-  bool is_read_only = false;     // as the options ask, or the server demands
+  // The store's time when this machine's monotonic clock showed zero. Stamps are not counted from
+  // its wall clock, which the time service may step between two renewals.
+  WallTime time_origin{};
+  bool is_read_only = false;  // as the options ask, or the server demands
+
+  WallTime store_time(TimePoint now) const {
+    return WallTime{static_cast<std::int64_t>(time_origin) + now.time_since_epoch().count()};
+  }
 };
 
 struct ClerkStatus {
@@ -306,6 +313,8 @@ class Clerk final : public PinOwner {
   Deltas& deltas();
   // The records from which other mounts raise events: clerk/changes/change_feed.h.
   ChangeFeed& changes();
+  // What other mounts are told of the files that they have open: clerk/changes/notices.h.
+  Notices& notices();
   // Whether this exclusive lock is being revoked for a client that takes a delta.
   bool may_transfer(LockName name) const;
   // The fence number of the grant that is held. It is greater than that of every earlier grant of

@@ -1,18 +1,19 @@
 add_subdirectory(cache/policy)
 
 add_layer(fuse
-  SOURCES page_size.cc session.cc cache/attribute_cache.cc cache/dentry_cache.cc
+  SOURCES page_size.cc session.cc cache/appends.cc cache/attribute_cache.cc cache/dentry_cache.cc
     cache/directory_checks.cc cache/directory_moves.cc cache/former_names.cc cache/kernel_cache.cc
     cache/kernel_permissions.cc
     cache/kernel_sizes.cc cache/kernel_state.cc cache/lease_invalidation.cc cache/page_cache.cc
     cache/pruner.cc cache/reloader.cc cache/request_gates.cc connection/connection.cc
-    connection/device.cc connection/held_data.cc
+    connection/caller_calls.cc connection/device.cc connection/held_data.cc
     connection/kernel_locks.cc connection/replies.cc connection/self_calls.cc
     connection/spill_file.cc
     connection/thread_pool.cc connection/thread_state.cc connection/write_buffer.cc
     events/echo_calls.cc events/echo_gate.cc events/echo_series.cc events/echo_thread.cc
     events/events.cc events/watches.cc
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
+    handlers/file_notices.cc
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
     handlers/placeholders.cc handlers/statfs_requests.cc handlers/status_request.cc
     handlers/sync_requests.cc handlers/xattr_requests.cc
@@ -21,6 +22,7 @@ add_layer(fuse
     mounting/outer_root.cc mounting/syncfs_route.cc protocol/call_kinds.cc
     protocol/encode.cc protocol/errno.cc takeover/pause.cc watchdog/cache_register.cc
     watchdog/kept_connection.cc watchdog/name_register.cc watchdog/purge.cc
+    watchdog/purge_of_users.cc
     watchdog/register_keeper.cc watchdog/register_state.cc watchdog/risk_register.cc
     watchdog/watchdog.cc
   LINKS base fuse_policy json lock mount os snapdir stats absl::btree absl::flat_hash_map

@@ -128,7 +128,9 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
     heap_.follow();
   };
   listener.on_end = [this] { end(); };
+  listener.open_files = [this] { return cache_.parts()->kernel.handles.open_files(); };
   connection_.serve(std::move(listener), options_.poll_before_sleeping);
+  cache_.catch_up();  // after a take-over
 }
 
 void Session::initialize(fs::Operations& operations, Duration lease_margin) {
@@ -143,7 +145,8 @@ void Session::initialize(fs::Operations& operations, Duration lease_margin) {
   const fuse_init_out& out = device.init();
   const CacheOptions cache{
       .timeout = options_.is_alone ? for_ever : std::min(cache_timeout_max, lease_margin),
-      .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,
+      .direct_may_map = !options_.is_snapshot && (out.flags2 & direct_io_allow_mmap_2) != 0,
+      .has_async_dio = (out.flags & FUSE_ASYNC_DIO) != 0,
       .caches_absence = invalidates_negative_dentries(),
       .allows_idmap = (out.flags2 & allow_idmap_2) != 0,
       .expires_dentries = (out.flags2 & has_expire_only_2) != 0,
@@ -241,7 +244,7 @@ Task<Status> Session::sync(std::uint32_t uid) {
 
 bool Session::is_connected() {
   connection_.drain();
-  return operations_ != nullptr && !connection_.has_ended();
+  return operations_ != nullptr && !connection_.has_ended() && !connection_.is_aborted();
 }
 
 SavedSession Session::save() {

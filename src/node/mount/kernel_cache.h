@@ -53,6 +53,11 @@ class KernelCache : public fs::Upcalls {
   virtual void granted(fs::InodeNumber, bool /*is_intact*/) {}
   // Between hold() and release(): whether a write(2) is among the held requests.
   virtual bool keeps_write(fs::InodeNumber) const { return false; }
+  // Whether further WRITEs of an append may be to come. drop() lets them end under the lock.
+  virtual bool may_be_appending(fs::InodeNumber) const { return false; }
+  // The mount has a lease again, and may have missed notices. Corrects the size and the owner of
+  // each open file, in the background.
+  virtual void catch_up() {}
   // Invalidates the dentries, attributes and pages of all inodes that no drop() is working on
   // (docs/design/leases.md, "Leases"). Returns true if that was finished before `deadline`;
   // otherwise the rest continues in the background. Pages of a file that is not open may stay until

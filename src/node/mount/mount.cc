@@ -294,8 +294,9 @@ Invalidation Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) 
     what.pages = (!block || !directory) && has_pages;
     what.may_retain = what.pages && scope->file_system->has_same_data(inode);
   } else {
-    // Under a shared lock pages may stay only if nobody here can store into them.
-    what.pages = scope->file_system->may_be_mapped(inode);
+    // Under a shared lock pages may stay only if nobody here can store into them. The rest of an
+    // append is written during the drop, where it may have to wait for the file's READs.
+    what.pages = scope->file_system->may_be_mapped(inode) || kernel.may_be_appending(inode);
   }
   return what;
 }
@@ -360,6 +361,7 @@ Task<void> Mount::State::suspended(TimePoint deadline) {
 void Mount::State::resumed() {
   log_info(absl::StrCat(options.label, ": the lease is renewed"));
   proxy.mapped_writes().set_nonblocking(false);
+  if (serving) kernel.catch_up();
 }
 
 void Mount::State::lost(std::string_view reason) {
@@ -580,6 +582,7 @@ Task<void> Mount::State::rejoin() {
   proxy.set_reclaiming(true);
   begin_to_serve();
   tasks.spawn(reclaim_file_locks());
+  kernel.catch_up();
   co_await invalidate_rest(invalidated_all);
 }
 
@@ -954,8 +957,9 @@ bool Mount::has_given_up() const { return state_->has_given_up(); }
 
 void Mount::subscribe(ChangeQueue& queue) {
   State& state = *state_;
-  const std::int64_t offset = state.scope ? state.scope->clerk->join_result().wall_offset : 0;
-  queue.begin(WallTime{raw(state.world.clock.wall()) + offset});
+  const Clock& clock = state.world.clock;
+  queue.begin(state.scope ? state.scope->clerk->join_result().store_time(clock.now())
+                          : clock.wall());
   state.change_queue = &queue;
   state.proxy.recorder().set_queue(&queue);
   if (state.serving) state.scope->clerk->changes().subscribe(queue);

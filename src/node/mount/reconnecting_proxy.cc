@@ -206,6 +206,9 @@ void ReconnectingProxy::forget(InodeNumber inode) {
 bool ReconnectingProxy::has_lock(InodeNumber inode) const {
   return file_system_ != nullptr && file_system_->has_lock(inode);
 }
+std::shared_ptr<clerk::Announcement> ReconnectingProxy::pending_notice(InodeNumber inode) const {
+  return file_system_ != nullptr ? file_system_->pending_notice(inode) : nullptr;
+}
 void ReconnectingProxy::postpone_revoke(InodeNumber inode, Duration time) {
   if (file_system_ != nullptr) file_system_->postpone_revoke(inode, time);
 }

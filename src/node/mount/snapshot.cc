@@ -68,7 +68,7 @@ Task<Result<SnapshotMade>> try_snapshot(World world, clerk::Clerk& clerk, disk::
 
   CO_TRY(clerk::Pin freeze, co_await freeze_within(world, clerk, timeout));
   if (write_back) co_await write_back(fs::freeze_lock);
-  const WallTime now{raw(world.clock.wall()) + clerk.join_result().wall_offset};
+  const WallTime now = clerk.join_result().store_time(world.clock.now());
   CO_TRY(made.id, co_await disk.create_snapshot(std::move(name), now, clerk.join_result().lease));
   freeze.drop();
   clerk.give_back(fs::freeze_lock);

@@ -84,6 +84,11 @@ std::string details(const Request& i) {
 std::string details(const Grant& i) {
   return about(i) + text_of(i.mode) + text_of(i.range) + text_of(i.delta);
 }
+std::string details(const ListenedGrant& i) { return details(static_cast<const Grant&>(i)); }
+std::string details(const Notice& i) {
+  return StrCat(" #", i.serial, " inode=", i.change.inode, " size=", i.change.size);
+}
+std::string details(const NoticeForwarded& i) { return details(i.notice); }
 std::string details(const Release& i) {
   return about(i) + " keep" + text_of(i.keep) + text_of(i.range) + text_of(i.delta) +
          (i.version != 0 ? StrCat(" version ", i.version) : "");

@@ -29,6 +29,7 @@
 #include "runtime/base/result.h"
 #include "schema/lock/change_record.h"
 #include "schema/lock/delta.h"
+#include "schema/lock/file_change.h"
 #include "schema/lock/file_locks.h"
 #include "schema/lock/images.h"
 #include "schema/lock/layout.h"
@@ -48,6 +49,7 @@ constexpr std::size_t figures_size_max = 60'000;     // bytes
 constexpr std::size_t left_out_max = 1024;           // allocation groups in one CountInodes
 constexpr std::size_t change_records_max = 100;      // in one item
 constexpr std::size_t silent_leases_max = 4096;      // that a coordinator keeps at a time
+constexpr std::size_t listeners_max = 4096;          // for which a notice waits
 
 // The number of a request. It comes from the clerk's own counter and grows with every request.
 enum class Sequence : std::uint64_t { none = 0 };
@@ -382,6 +384,23 @@ struct EndSilentLeases {
   static constexpr ItemType type{35, "end silent leases"};
   friend bool operator==(const EndSilentLeases&, const EndSilentLeases&) = default;
 };
+// Tells the other holders of a file's listener lock of a change (docs/design/namespace.md,
+// "Notices"). The answers are Listeners, and a NoticeConfirmed from each. The sender repeats it.
+struct Notice {
+  static constexpr ItemType type{36, "notice"};
+  FileChange change;
+  std::uint64_t serial = 0;  // from the clerk's own counter
+  void fields(auto& wire) { wire(change, serial); }
+  friend bool operator==(const Notice&, const Notice&) = default;
+};
+// A listener's answer to NoticeForwarded, once its kernel has followed. `peer` is the writer.
+struct NoticeTaken {
+  static constexpr ItemType type{37, "notice taken"};
+  std::uint64_t inode = 0, serial = 0;
+  LeaseNumber peer{};
+  void fields(auto& wire) { wire(inode, serial, peer); }
+  friend bool operator==(const NoticeTaken&, const NoticeTaken&) = default;
+};
 
 // A member's heartbeat to the coordinator, sent as long as it takes part or wants to.
 struct Serve {
@@ -499,6 +518,34 @@ struct Grant {
     wire.require(!concerns_deltas() || is_whole_inode(name, range));
   }
   friend bool operator==(const Grant&, const Grant&) = default;
+};
+// An exclusive grant of an inode's whole lock, under which other mounts may need a Notice. Under
+// any other such grant none does.
+struct ListenedGrant : Grant {
+  static constexpr ItemType type{104, "listened grant"};
+};
+// The leases whose confirmation the Notice with this serial number has to await.
+struct Listeners {
+  static constexpr ItemType type{105, "listeners"};
+  std::uint64_t inode = 0, serial = 0;
+  std::vector<LeaseNumber> leases;
+  void fields(auto& wire) {
+    wire(inode, serial, leases);
+    wire.require(leases.size() <= listeners_max);
+  }
+  friend bool operator==(const Listeners&, const Listeners&) = default;
+};
+// A Notice on its way to a listener.
+struct NoticeForwarded {
+  static constexpr ItemType type{106, "notice forwarded"};
+  Notice notice;
+  LeaseNumber writer{};
+  void fields(auto& wire) { wire(notice, writer); }
+  friend bool operator==(const NoticeForwarded&, const NoticeForwarded&) = default;
+};
+// A NoticeTaken on its way to the writer. `peer` is the listener.
+struct NoticeConfirmed : NoticeTaken {
+  static constexpr ItemType type{107, "notice confirmed"};
 };
 // Precedes the grant with the same fence number, and is valid only for that.
 struct GrantImages : Images {
@@ -689,7 +736,8 @@ using Item = std::variant<
     Denied, Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld,
     DelegationRequest, DelegationReturn, DelegationRecall, ReleaseImages, ImagesWanted, GrantImages,
     Unchanged, Intact, StoreRelease, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
-    Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases, SilentLeases>;
+    Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases, SilentLeases,
+    Notice, NoticeTaken, ListenedGrant, Listeners, NoticeForwarded, NoticeConfirmed>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

@@ -59,20 +59,21 @@ class ChangingFiles(harness.SharedCase):
             return self.mounts[1].replies() - before >= 199
 
     def test_a_read_only_handle_is_direct_since_6_6_if_its_file_is_changing(self):
-        for name in ("open", "log", "made"):
+        for name in ("open", "log", "old log", "made"):
             (self.b / name).write_bytes(b"old")
         self.open(self.b / "open", os.O_WRONLY)
-        os.close(os.open(self.b / "log", os.O_WRONLY | os.O_APPEND))
+        for name in ("log", "old log"):
+            os.close(os.open(self.b / name, os.O_WRONLY | os.O_APPEND))
         for name in ("quiet", "growing", "built"):
             (self.a / name).write_bytes(b"old")
         os.utime(self.a / "growing", (time.time() + 10,) * 2)  # long after its creation
-        for path in (self.a / "quiet", self.b / "open", self.b / "log"):
+        for path in (self.a / "quiet", self.b / "open", self.b / "old log"):
             harness.make_quiet(path)
-        direct = set(filter(self.is_direct, ("growing", "built", "quiet", "open", "log", "made")))
+        direct = set(filter(self.is_direct, os.listdir(self.b)))
         self.assertEqual(direct, {"growing", "open", "log"} if harness.KERNEL >= (6, 6) else set())
 
     def test_what_another_mount_has_just_built_can_be_read_into_a_mapping(self):
-        """As the linker gold does. A direct read would lose bytes (docs/reference/linux.md, K6)."""
+        """As the linker gold does."""
         content = b"x" * (8 << 20)
         for number in range(5):
             name, is_done = f"{number}.out", harness.fork.Event()

@@ -41,11 +41,11 @@ def is_running(pid):
     return False
 
 
-def call_with_deadline(name, fd, path, has_returned):
+def call_with_deadline(call, fd, path, has_returned):
     policy = struct.pack("IIQiIQQQ", 48, SCHED_DEADLINE, 0, 0, 0, RUNTIME, RUNTIME, PERIOD)
     if ctypes.CDLL(None).syscall(SCHED_SETATTR, 0, policy, 0) != 0:
         sys.exit("this test needs SCHED_DEADLINE")
-    CALLS[name][0](fd, path)
+    call(fd, path)
     has_returned.value = True
 
 
@@ -82,7 +82,7 @@ class Starved(harness.Case):
         os.utime(self.there, (1, 1))
         self.reader, self.has_returned = self.hands(), harness.fork.RawValue("b")
         self.caller = harness.fork.Process(target=call_with_deadline, daemon=True,
-                                           args=(name, fd, self.here, self.has_returned))
+                                           args=(CALLS[name][0], fd, self.here, self.has_returned))
         # Each request of the call misses its deadline, so the call sends one in each period.
         while not self.has_returned.value:
             self.b.signal(signal.SIGSTOP)
@@ -149,6 +149,41 @@ class Starved(harness.Case):
         self.assertFalse(self.reader.result())
         self.assertFalse(self.reader.do(os.access, self.here, os.R_OK))
         self.assertEqual(self.here.stat().st_mode & 0o777, 0o600)
+
+    @harness.slow
+    @unittest.skipIf(harness.CONTAINED, "the daemon cannot see that the caller is starved")
+    def test_a_starved_lookup_brings_no_former_name_back(self):
+        self.start()
+        for attempt in range(5):
+            here, there = self.b / str(attempt), self.a / str(attempt)
+            there.mkdir()
+            job = self.open(there / "job", os.O_WRONLY | os.O_CREAT)
+            directory = self.open(here, os.O_RDONLY)
+            look_up(directory, "job")
+            time.sleep(2.3)  # The name times out, and the file must not become old.
+            os.write(job, b"x")
+            os.stat(".", dir_fd=directory)
+            self.has_returned = harness.fork.RawValue("b")
+            self.caller = harness.fork.Process(target=call_with_deadline, daemon=True,
+                                               args=(look_up, directory, "job", self.has_returned))
+            self.b.signal(signal.SIGSTOP)
+            self.caller.start()
+            self.addCleanup(self.caller.kill)
+            time.sleep(0.1)
+            self.b.signal(signal.SIGCONT)
+            time.sleep(0.1)
+            (there / "job").rename(there / "taken")
+            time.sleep(2.5)
+            was_starved = self.is_starved()
+            self.release()
+            self.assertErrno(errno.ENOENT, look_up, directory, "job")
+            if was_starved:
+                return
+        self.fail("the lookup could not be starved")
+
+
+def look_up(directory, name):
+    os.close(os.open(name, os.O_PATH, dir_fd=directory))
 
 
 mappings = []  # of the process that keep_mapped() has run in

@@ -30,8 +30,8 @@ add_mount_test(NAME e2e.memstore.posix.sample SCRIPT ../posix/posix_test.py LABE
   Posix.test_files_without_names Posix.test_links Posix.test_locks Posix.test_opening)
 add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_mount_has_synced)
 
-foreach(program coherence/ext4 coherence/model coherence/order crash/lease crash/survival
-    posix/space)
+foreach(program coherence/ext4 coherence/model coherence/order coherence/ways crash/lease
+    crash/survival posix/space)
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()
 add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE
@@ -43,9 +43,10 @@ add_on_a_pool(memstore crash/programs TIER full SAMPLE
 
 # These take long, or depend little on the kind of store. Programs that are only about the kernel's
 # caches, about the host's disk or about `serve` do not run on a pool.
-foreach(program coherence/claims coherence/events coherence/names coherence/serial coherence/share
-    commands/observe commands/snapshot_directory crash/absence crash/crash crash/syncfs
-    monitoring/dashboard monitoring/metrics posix/basic posix/posix posix/xattrs)
+foreach(program coherence/claims coherence/events coherence/names coherence/racing_ways
+    coherence/serial coherence/share commands/observe commands/snapshot_directory crash/absence
+    crash/crash crash/syncfs monitoring/dashboard monitoring/metrics posix/basic posix/posix
+    posix/xattrs)
   add_on_a_pool(memstore ${program} PART pool SAMPLE)
 endforeach()
 add_on_a_pool(memstore crash/lost_files PART pool)

@@ -419,7 +419,7 @@ def sticky_directories(t):
                     t.chmod("s", sticky)
                     t.mkdir("mine")
                     t.chown("mine", OWNER, OWNER)
-                    # A kernel learns of a new owner by a stat (docs/reference/linux.md, K4).
+                    # A kernel learns of a closed file's new owner by a lookup.
                     for name in ("s/f", "s/f", "s/g", "s/g"):
                         t.lstat(name)
                     with t.user(OWNER, OWNER):

@@ -1,35 +1,20 @@
 #!/usr/bin/env python3
 """Reads and writes of io_uring at the file's position advance it, as read(2) and write(2) do."""
-import ctypes
+import contextlib
 import mmap
 import os
-import struct
-import unittest
 
 import harness
+from harness import ring
 from harness.aio import address_of
 from harness.survival import SurvivingMount, needs_resend
 
 PAGE, PAGES = 4096, 6
-SETUP, ENTER = 425, 426  # the same on every CPU
-READ, WRITE = 22, 23
-libc = ctypes.CDLL(None, use_errno=True)
 
 
 def at_position(operation, file, buffer):
-    """Makes one call with the offset -1 on a new ring, and returns its result. The numbers are
-    those of linux/io_uring.h."""
-    parameters = ctypes.create_string_buffer(120)
-    ring = libc.syscall(SETUP, 1, parameters)
-    if ring < 0:
-        raise unittest.SkipTest(f"io_uring: {os.strerror(ctypes.get_errno())}")
-    tail, results = (struct.unpack_from("I", parameters, at)[0] for at in (44, 100))
-    with mmap.mmap(ring, PAGE) as queues, mmap.mmap(ring, 64, offset=0x10000000) as entry:
-        struct.pack_into("B3xiqQI", entry, 0, operation, file, -1, address_of(buffer), len(buffer))
-        struct.pack_into("I", queues, tail, 1)
-        assert libc.syscall(ENTER, ring, 1, 1, 1, None, 0) == 1
-        os.close(ring)
-        return struct.unpack_from("i", queues, results + 8)[0]
+    with contextlib.closing(ring.Ring()) as queue:
+        return queue.call(operation, file, address_of(buffer), len(buffer), ring.AT_POSITION)
 
 
 class Ring(harness.Case):
@@ -46,14 +31,14 @@ class Ring(harness.Case):
                 writer = os.open(path, flags)
                 for at in range(0, len(data), PAGE):
                     buffer[:] = data[at:at + PAGE]
-                    self.assertEqual(at_position(WRITE, writer, buffer), PAGE)
+                    self.assertEqual(at_position(ring.WRITE, writer, buffer), PAGE)
                 self.assertTrue(path.read_bytes() == data)
                 # The reader's handle is direct too, because the file has a writer.
                 reader = os.open(path, flags & ~os.O_WRONLY)
                 for at in range(0, len(data), PAGE):
-                    self.assertEqual(at_position(READ, reader, buffer), PAGE)
+                    self.assertEqual(at_position(ring.READ, reader, buffer), PAGE)
                     self.assertTrue(buffer[:] == data[at:at + PAGE])
-                self.assertEqual(at_position(READ, reader, buffer), 0)
+                self.assertEqual(at_position(ring.READ, reader, buffer), 0)
                 for file in (writer, reader):
                     self.assertEqual(os.lseek(file, 0, os.SEEK_CUR), len(data))
                     os.close(file)

@@ -7,6 +7,7 @@
 
 #include "file_system/fs/xattr/owner_checks.h"
 #include "file_system/fs/xattr/permissions.h"
+#include "lock_service/clerk/changes/notices.h"
 
 namespace plumeria::fs {
 namespace {
@@ -135,10 +136,12 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   const InodeView view(block.bytes());
   OwnerChecks checks(upcalls_, caller, view);
   CO_TRY_STATUS(co_await checks.check_setattr(xattr_store_, block, changes));
+  const bool changes_owners = changes.uid.value_or(view.uid()) != view.uid() ||
+                              changes.gid.value_or(view.gid()) != view.gid();
+  const bool is_announced = changes_owners && view.is_regular();
   if (has_new_owners != nullptr && view.is_directory()) {
-    *has_new_owners = changes.uid.value_or(view.uid()) != view.uid() ||
-                      changes.gid.value_or(view.gid()) != view.gid() ||
-                      ((changes.mode.value_or(view.mode()) ^ view.mode()) & S_ISVTX) != 0;
+    *has_new_owners =
+        changes_owners || ((changes.mode.value_or(view.mode()) ^ view.mode()) & S_ISVTX) != 0;
   }
   if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
   // A bare kill_suid comes either ahead of a write(2), which clears the bits itself, or from a
@@ -182,6 +185,7 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
     CO_TRY(reservation, co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
   }
   CO_TRY_STATUS(co_await set_attributes(inode, changes, change));
+  if (is_announced) clerk_.notices().announce({raw(inode)});
   // A truncation is left out, or a crash would leave a file that is rewritten empty more often.
   if (!changes.size) related_locks_.changed(inode);
   // While the file is open for writing, the close makes a truncation durable.
@@ -230,6 +234,7 @@ Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::u
     CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
     CO_TRY_STATUS(co_await extents_.truncate(editable, size));
   }
+  announce_size(inode, before, size);
   if (size == 0) lost_data_.forget(inode);  // The lost data would be gone now anyway.
   // This lock comes after those of allocation groups. A suspended mount must answer without it.
   if (!format::charge_of_growth(size, before).empty() && clerk_.usable()) {
@@ -237,6 +242,20 @@ Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::u
     (void)co_await shares_.pin_to_remove(tree);
   }
   co_return Status();
+}
+
+// The kernel writes no page back while a truncation is unanswered, so the lock of a file with dirty
+// pages cannot go to a listener meanwhile. A size that was anticipated hides the one before.
+void InodeAttributes::announce_size(InodeNumber inode, std::uint64_t before, std::uint64_t size) {
+  using enum lock::FileChangeKind;
+  clerk::Notices& notices = clerk_.notices();
+  if (files_[inode].anticipated_size()) {
+    notices.announce({raw(inode)});
+  } else if (size > before) {
+    notices.announce({raw(inode), grown, size});
+  } else if (size < before) {
+    notices.announce({raw(inode), upcalls_.may_have_dirty_pages(inode) ? cut : unspecified, size});
+  }
 }
 
 // Requires: the inode is held exclusively.

@@ -72,6 +72,7 @@ class InodeAttributes : private InodeAttributesUses {
                                                 const Caller& caller, Access access,
                                                 QuotaDemand& demand, Growth* growth,
                                                 bool* has_new_owners);
+  void announce_size(InodeNumber inode, std::uint64_t before, std::uint64_t size);
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
                               wal::Reservation& reservation);
 };

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "file_system/fs/data/file/deltas.h"
+#include "lock_service/clerk/changes/notices.h"
 #include "runtime/base/check.h"
 #include "runtime/base/testing/rare.h"
 #include "virtual_disk/disk/lacking.h"
@@ -239,7 +240,12 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
     CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
     CO_TRY_STATUS(co_await expectations_.withdraw_for_write(editable, offset, call.data));
   }
+  const std::uint64_t size = files_.view(block.bytes()).size();
   CO_TRY_STATUS(co_await writer_.write(*file, block, offset, std::move(call.data)));
+  reply.size = std::max(size, offset + reply.written);
+  if (reply.size > size) {
+    clerk_.notices().announce({raw(inode), lock::FileChangeKind::grown, reply.size});
+  }
   file->keep(demand.take());
   lost_data_.note_written(inode);
   if (!hold) {
@@ -433,7 +439,9 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
     CO_TRY_STATUS(co_await extents_.punch(editable, offset, end));
   }
   if (preallocates) {
+    const bool grows = (mode & keep) == 0 && end > files_.view(block.bytes()).size();
     CO_TRY_STATUS(co_await extents_.preallocate(editable, offset, end, (mode & keep) != 0));
+    if (grows) clerk_.notices().announce({raw(inode), lock::FileChangeKind::grown, end});
     files_.get(inode)->keep(demand.take());
   }
   // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.

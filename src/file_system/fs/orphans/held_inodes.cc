@@ -28,6 +28,7 @@ std::vector<LockName> HeldInodes::missing_locks(InodeNumber inode) const {
   std::vector<LockName> names;
   if (inode != root_inode && is_held(inode)) names.push_back(open_lock(inode));
   if (needs_location_lock(inode)) names.push_back(location_lock(inode));
+  if (listening_.needs_lock(inode)) names.push_back(listener_lock(inode));
   std::erase_if(names, [this](LockName name) {
     return clerk_.held(name) == Mode::shared && !clerk_.revoking(name);
   });

@@ -53,7 +53,7 @@ void ChangeFeed::send_records(bool is_last) {
   sent_at_ = world_.clock.now();
   modified_.clear();
   next_records_.cancel();
-  const WallTime now{raw(world_.clock.wall()) + lease_client_.join_result().wall_offset};
+  const WallTime now = lease_client_.join_result().store_time(sent_at_);
   if (send(lock::ChangesMade{sent_serial_, now, is_last, std::exchange(records_, {})})) {
     next_records_.set(sent_at_ + feed_heartbeat);
   }

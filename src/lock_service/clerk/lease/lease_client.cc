@@ -28,6 +28,10 @@ bool may_hold_snapshot_up(const ClerkCore& core, std::optional<LockName> presenc
          std::ranges::any_of(core.pending_locks(), is_of_snapshot);
 }
 
+WallTime origin_of(WallTime wall, TimePoint now) {
+  return WallTime{raw(wall) - now.time_since_epoch().count()};
+}
+
 }  // namespace
 
 LeaseClient::LeaseClient(World world, const ClerkOptions& options, LockServers& servers,
@@ -86,6 +90,7 @@ void LeaseClient::joined(const lock::Header& header, const lock::Joined& answer)
     joining_ = false;
     join_result_.lease = answer.lease;
     join_result_.slot = answer.slot;
+    join_result_.time_origin = origin_of(world_.clock.wall(), now());
     join_result_.is_read_only = answer.is_read_only || options_.is_read_only;
     servers_.follow(answer.lease, header.epoch, answer.layout);
     // The members wait for this report, and so does a coordinator that restarted during the join.
@@ -111,8 +116,10 @@ bool LeaseClient::receive(const lock::Header& header, const lock::Item& item) {
     if (header.lease == join_result_.lease) denied(denial->why);
     return true;
   }
-  // This release speaks the same protocol as the previous one, so nothing depends on it.
-  if (std::holds_alternative<lock::StoreRelease>(item)) return true;
+  if (const auto* store = std::get_if<lock::StoreRelease>(&item)) {
+    store_release_ = std::max(store_release_, store->release);
+    return true;
+  }
   const bool ours = has(header.lease) && header.epoch >= servers_.epoch();
   if (const auto* change = std::get_if<lock::Rejoin>(&item)) {
     if (ours && header.epoch > servers_.epoch()) rejoin(header.epoch, change->layout);
@@ -140,7 +147,7 @@ bool LeaseClient::receive(const lock::Header& header, const lock::Item& item) {
 void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall) {
   const bool first = join_result_.lease_duration == Duration::zero();
   join_result_.lease_duration = terms.duration;
-  if (sent <= now()) learn_offset(sent, wall);
+  if (sent <= now()) learn_time(sent, wall);
   owes_time_ = false;
   const bool was_usable = keeper_.usable(now());
   const bool resumed = keeper_.renewed(now(), sent, terms);
@@ -154,13 +161,13 @@ void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTim
   locks_.set_usable(keeper_.usable(now()));
 }
 
-// The server read its clock between our sending and the answer, which bounds the offset on both
-// sides. An offset within these bounds stays as it is; it starts at zero, which is right on the
-// server's own machine. That way the length of a round trip never puts time stamps in the future.
-void LeaseClient::learn_offset(TimePoint sent, WallTime wall) {
-  const std::int64_t trip = (now() - sent).count();
-  const std::int64_t least = raw(wall) - raw(world_.clock.wall());
-  join_result_.wall_offset = std::clamp(join_result_.wall_offset, least, least + trip);
+// The server read its clock between our sending and the answer, which bounds the origin on both
+// sides. One within these bounds stays as it is; it starts as that of our own wall clock, which is
+// right on the server's machine. So the length of a round trip never puts stamps in the future.
+void LeaseClient::learn_time(TimePoint sent, WallTime wall) {
+  const WallTime least = origin_of(wall, now());
+  const WallTime most = std::max(least, origin_of(wall, sent));
+  join_result_.time_origin = std::clamp(join_result_.time_origin, least, most);
 }
 
 void LeaseClient::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
@@ -199,7 +206,7 @@ void LeaseClient::look_at_lease() {
 
 void LeaseClient::send_renewal() {
   if (owes_time_) {
-    servers_.send(lock::StoreTime{WallTime{raw(world_.clock.wall()) + join_result_.wall_offset}});
+    servers_.send(lock::StoreTime{join_result_.store_time(now())});
   }
   const Duration silence = options_.store_silence ? options_.store_silence() : Duration();
   if (silence > join_result_.lease_duration / 10) {

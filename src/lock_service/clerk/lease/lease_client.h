@@ -53,6 +53,7 @@ class LeaseClient {
   bool is_joined() const { return is_joined_; }
   const JoinResult& join_result() const { return join_result_; }
   const LeaseKeeper& lease() const { return keeper_; }
+  ReleaseNumber store_release() const { return store_release_; }
 
   // Handles an item from the coordinator, which may be of another epoch or precede the lease.
   // Returns false if the item is not about the lease.
@@ -77,7 +78,7 @@ class LeaseClient {
   TimePoint now() const { return world_.clock.now(); }
   void joined(const lock::Header& header, const lock::Joined& answer);
   void rejoin(lock::Epoch epoch, const lock::Layout& layout);
-  void learn_offset(TimePoint sent, WallTime wall);
+  void learn_time(TimePoint sent, WallTime wall);
   void send_join();
   void send_renewal();
   void send_leave();
@@ -91,6 +92,7 @@ class LeaseClient {
   Callback rearm_;
   LeaseKeeper keeper_;
   JoinResult join_result_;
+  ReleaseNumber store_release_ = previous_release;
   std::uint64_t instance_ = 0;
   std::uint64_t progress_ = 0;  // ClerkOptions::progress at the last renewal
   bool joining_ = false, is_joined_ = false, leaving_ = false, left_ = false;

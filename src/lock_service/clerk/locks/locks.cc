@@ -148,10 +148,11 @@ void Locks::send_images(LockName name, std::vector<lock::BlockImage> blocks) {
   if (fence != 0) servers_.send(name, lock::ReleaseImages{{name, fence, std::move(blocks)}});
 }
 
-void Locks::granted(const lock::Grant& grant) {
+void Locks::granted(const lock::Grant& grant, bool is_listened) {
   const Mode before = core_.held(grant.name);
   core_.grant(now(), grant, effects_);
   const Mode after = core_.held(grant.name);
+  if (is_listened && after == Mode::exclusive) listened_.insert(grant.name);
   if (observer_ != nullptr && after > before) observer_->granted(grant.name, after);
   const bool is_intact = std::exchange(last_intact_, {}) == lock::Intact{grant.name, grant.fence};
   if (after > before) handler_->granted(grant.name, is_intact);
@@ -309,6 +310,7 @@ void Locks::carry_out(const Effect& effect) {
     case Effect::Kind::revoke_ended:
       ++(effect.mode == Mode::none ? counts_.revokes : counts_.downgrades);
       revoking_since_.erase(effect.name);
+      listened_.erase(effect.name);
       handler_->revoke_ended(effect.name, effect.mode);
       break;
     case Effect::Kind::granted:

@@ -12,6 +12,7 @@
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
 
 #include <cstddef>
 #include <cstdint>
@@ -66,6 +67,9 @@ class Locks {
   void left_unused(LockName name) { core_.left_unused(name); }
   void postpone_revoke(LockName name, Duration time) { core_.postpone_revoke(now(), name, time); }
   void will_be_missed(LockName name) { core_.will_be_missed(name); }
+  // Whether the exclusive grant that is held was a lock::ListenedGrant, until nobody_listens().
+  bool is_listened(LockName name) const { return listened_.contains(name); }
+  void nobody_listens(LockName name) { listened_.erase(name); }
 
   // See Clerk.
   void on_images(Clerk::OnImages callback) { images_callback_ = std::move(callback); }
@@ -74,7 +78,7 @@ class Locks {
   // Messages of the server that has the lock. Images and lock::Intact precede a grant. They are
   // kept until the next grant, and count only if that has their name and fence number.
   void keep_for_grant(const lock::Images& images) { next_images_ = images; }
-  void granted(const lock::Grant& grant);
+  void granted(const lock::Grant& grant, bool is_listened);
   void intact(const lock::Intact& item) { last_intact_ = item; }
   void refused(const lock::Refused& refused);
   void revoked(const lock::Revoke& revoke);
@@ -137,6 +141,7 @@ class Locks {
   absl::flat_hash_map<std::uint64_t, Cancellable> cancellable_;  // by the caller's number
   absl::flat_hash_map<PrefetchId, Promise<std::size_t>> prefetches_;
   absl::flat_hash_map<LockName, TimePoint> revoking_since_;
+  absl::flat_hash_set<LockName> listened_;
   lock::Intact last_intact_;
   LockCounts counts_;
   Event handler_returned_;

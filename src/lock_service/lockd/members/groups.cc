@@ -212,6 +212,59 @@ void Groups::evict_late(LeaseNumber lease, const std::string& why) {
   if (!silent_leases_.contains(lease)) evict_(lease, why);
 }
 
+// ---- Notices ----
+
+// A lease that has run out or ended is left out, because its mount corrects its open files when it
+// is back. One that has not reported yet may hold any listener lock.
+std::vector<LeaseNumber> Groups::listeners_of(std::uint64_t inode, LeaseNumber writer) const {
+  const LockName name = lock::listener_lock_of(inode);
+  std::vector<LeaseNumber> leases;
+  if (locks_.has(name)) {
+    for (const LockTable::Party& one : locks_.parties(name).holders) leases.push_back(one.lease);
+  }
+  if (!locks_.granting(name)) {
+    for (const LeaseNumber lease : reports_.leases()) {
+      if (reports_.known(lease) < layout_.of(name).since) leases.push_back(lease);
+    }
+  }
+  std::erase_if(leases, [&](LeaseNumber one) {
+    return one == writer || !reports_.live(one) || silent_leases_.contains(one);
+  });
+  if (leases.size() > lock::listeners_max) leases.resize(lock::listeners_max);
+  return leases;
+}
+
+// For programs of 1.3, which would refuse the item. A member does not know the store's release.
+bool Groups::knows_notices(LeaseNumber lease) const {
+  return transport_.release(peer_of(lease)).value_or(own_release) >= ReleaseNumber::v1_4;
+}
+
+// The writer repeats its notice, so one clerk need not be able to fill another's queue.
+void Groups::relay(LeaseNumber to, const lock::Item& item) {
+  if (knows_notices(to) && transport_.queued(peer_of(to)) <= queued_max_to_repeat) send(to, item);
+}
+
+void Groups::forward(LeaseNumber from, const lock::Notice& notice) {
+  const std::uint64_t inode = notice.change.inode;
+  const lock::Listeners listeners{inode, notice.serial, listeners_of(inode, from)};
+  for (const LeaseNumber lease : listeners.leases) {
+    if (locks_.mode_of(lease, lock::listener_lock_of(inode)) == Mode::none) continue;
+    relay(lease, lock::NoticeForwarded{notice, from});
+  }
+  send(from, listeners);
+}
+
+void Groups::send_grant(const Decision& grant) {
+  const bool is_listened =
+      grant.mode == Mode::exclusive && lock::is_whole_inode(grant.name, grant.range) &&
+      !listeners_of(grant.name.number, grant.lease).empty() && knows_notices(grant.lease);
+  if (is_listened) {
+    send(grant.lease, lock::ListenedGrant{grant_of(grant)});
+  } else {
+    send(grant.lease, grant_of(grant));
+  }
+}
+
 // ---- Peers ----
 
 void Groups::reached_at(LeaseNumber lease, PeerId peer) { links_[lease].peer = peer; }
@@ -311,6 +364,10 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     if (is_about_ours(epoch, keep->name)) locks_.keep(now, from, *keep, decisions);
   } else if (const auto* unchanged = std::get_if<lock::Unchanged>(&item)) {
     if (is_about_ours(epoch, unchanged->name)) locks_.unchanged(from, *unchanged);
+  } else if (const auto* notice = std::get_if<lock::Notice>(&item)) {
+    if (is_about_ours(epoch, lock::listener_lock_of(notice->change.inode))) forward(from, *notice);
+  } else if (const auto* taken = std::get_if<lock::NoticeTaken>(&item)) {
+    relay(taken->peer, lock::NoticeConfirmed{{taken->inode, taken->serial, from}});
   } else if (const auto* page = std::get_if<lock::Report>(&item)) {
     if (epoch == epoch_) report(from, *page);
   } else if (const auto* call = std::get_if<lock::FileLockCall>(&item)) {
@@ -491,7 +548,7 @@ void Groups::carry_out(const Decisions& decisions) {
         ++grants_;
         if (!decision.images.empty()) send_images(decision);
         if (decision.is_intact) send(decision.lease, lock::Intact{decision.name, decision.fence});
-        send(decision.lease, grant_of(decision));
+        send_grant(decision);
         break;
       case Decision::Kind::refused:
         send(decision.lease, lock::Refused{decision.name, decision.sequence, decision.range});

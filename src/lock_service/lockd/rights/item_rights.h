@@ -75,6 +75,9 @@ class ItemRights {
     return (*this)(static_cast<const lock::FileLockCopy&>(reclaim));
   }
   bool operator()(const lock::EndSilentLeases&) const { return may(Right::write); }
+  // A notice changes the size that other kernels have.
+  bool operator()(const lock::Notice&) const { return may(Right::write); }
+  bool operator()(const lock::NoticeTaken&) const { return may(Right::read); }
 
   // A lock server can grant anything to anybody, and have any lease evicted.
   bool operator()(const lock::Serve&) const { return may(Right::administer); }

@@ -112,6 +112,8 @@ TEST(ItemRightsTest, OnlyWritersGetALogAndOnlyAdministratorsAreLockServers) {
   EXPECT_EQ(senders_of(lock::CountInodes{}), "rwa");
   EXPECT_EQ(senders_of(lock::Subscribe{}), "rwa");
   EXPECT_EQ(senders_of(lock::ChangesMade{}), "wa");
+  EXPECT_EQ(senders_of(lock::Notice{}), "wa");
+  EXPECT_EQ(senders_of(lock::NoticeTaken{}), "rwa");
   EXPECT_EQ(senders_of(lock::Serve{}), "a");
   EXPECT_EQ(senders_of(lock::Evict{}), "a");
   EXPECT_EQ(senders_of(lock::Grant{}), "");

@@ -13,6 +13,7 @@ Duration AttributeCache::grant(const Request& request, const fs::Attributes& att
   kernel_.old_files.attributes_outdated(inode);
   if (!may_cache && !planted(Fault::fuse_attributes_uncovered)) return {};
   if (!attributes.is_lasting || kernel_.inodes.is_reused(inode) || kernel_.is_leaving) return {};
+  if (kernel_.is_followed(attributes)) return {};
   const Duration timeout = kernel_.old_files.limit(kernel_.now(), inode, kernel_.options.timeout);
   if (timeout == Duration()) return {};
   cached_.insert(inode);

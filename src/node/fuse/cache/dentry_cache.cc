@@ -11,6 +11,9 @@
 namespace plumeria::fuse {
 namespace {
 
+// DentryTable::is_fresh() allows a caller reply_timeout, by which it must have been looked at.
+constexpr Duration stall_look_interval = reply_timeout / 2;
+
 // The kernel sends a LOOKUP of "." or ".." only to resolve a file handle (open_by_handle_at(2)). It
 // makes no dentry of that name.
 bool is_dot(std::string_view name) { return name == "." || name == ".."; }
@@ -325,6 +328,16 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
 void DentryCache::will_cache_name(const Request& request, fs::InodeNumber directory) {
   if (kernel_.is_alone()) return;
   kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::caches_name, directory);
+  next_look_.set(kernel_.now() + stall_look_interval);
+}
+
+// A dentry's timeout begins when its caller takes the reply, however late that is.
+void DentryCache::prolong_stalled_names() {
+  const TimePoint now = kernel_.now();
+  const RepliesInFlight::Stalled stalled =
+      kernel_.in_flight.stalled(now, Effect::caches_name, now - stall_look_interval);
+  for (const auto& [directory, sent] : stalled.replies) table_.prolong(now, directory, sent);
+  if (stalled.may_be_more) next_look_.set(now + stall_look_interval);
 }
 
 // After the reply, the kernel adjusts the link count and the times of the inode that it has under

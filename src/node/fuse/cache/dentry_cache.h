@@ -146,6 +146,7 @@ class DentryCache {
   };
 
   void place(fs::InodeNumber inode, fs::Dentry dentry, bool is_cached);
+  void prolong_stalled_names();
   bool is_moving(fs::InodeNumber file);
   void locked(fs::InodeNumber directory, fs::InodeNumber other);
   Task<Status> make_way_and_check(Request request);
@@ -171,6 +172,7 @@ class DentryCache {
   // The directory that each thread has listed, from lists() until that thread's next request.
   std::map<std::uint32_t, fs::InodeNumber> listings_;
   std::map<std::uint32_t, Restart> restarts_;  // by thread
+  Alarm next_look_{kernel_.connection.executor(), [this] { prolong_stalled_names(); }};
 };
 
 }  // namespace plumeria::fuse

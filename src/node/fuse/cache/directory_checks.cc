@@ -94,7 +94,9 @@ Task<void> DirectoryChecks::retire(fs::InodeNumber directory, std::vector<Name> 
   const auto has_failed = [this, began = kernel_.now()](const auto& one) {
     return one->call == nullptr || one->call->is_done() || kernel_.now() - began >= reply_timeout;
   };
-  const bool has_ended = co_await kernel_.connection.poll(2 * cache_timeout_max, is_over);
+  // The names time out, unless the mount is alone, or a caller has yet to take its reply.
+  const Duration timeout = kernel_.is_alone() ? 2 * cache_timeout_max : stall_max;
+  const bool has_ended = co_await kernel_.connection.poll(timeout, is_over);
   if (!has_ended || (!is_invalidated() && threads && std::ranges::any_of(*threads, has_failed))) {
     kernel_.report_expired_wait(directory, "dentries to be invalidated");
   }
@@ -156,7 +158,7 @@ Task<Status> DirectoryChecks::expire_old_names(fs::InodeNumber directory) {
       return kernel_.is_in_flight(Effect::renews_name, kernel_.names.inode_at(name.dentry()));
     };
     const auto are_taken = [&] { return std::ranges::none_of(due(), may_be_renewed); };
-    (void)co_await connection.poll(reply_timeout, are_taken);
+    (void)co_await connection.poll(stall_max, are_taken);
     bool has_advanced = false;
     const bool is_free = co_await wait_until_free(directory);
     if (kernel_.old_files.due_at(directory) > began) break;

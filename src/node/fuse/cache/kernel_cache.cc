@@ -32,6 +32,11 @@ void CacheParts::heard_from(Request& request) {
   const bool is_for_owner = request.opcode == FUSE_SETATTR || request.opcode == FUSE_SETXATTR ||
                             request.opcode == FUSE_REMOVEXATTR;
   if (is_for_owner) permissions.locked_by(request, request.inode);
+  // These callers have the inode locked too.
+  if (request.opcode == FUSE_FSYNC || request.opcode == FUSE_LSEEK ||
+      request.opcode == FUSE_FALLOCATE) {
+    kernel.open_appends.erase(request.inode);
+  }
   // After a READ the kernel wants a new access time, and the reply to a SETATTR has no timeout.
   if (request.opcode == FUSE_READ || request.opcode == FUSE_SETATTR) {
     kernel.old_files.attributes_outdated(request.inode);
@@ -75,9 +80,7 @@ Task<void> CacheParts::flush_mappings(std::uint32_t uid) {
       files.push_back(inode);
     }
   }
-  for (const fs::InodeNumber inode : files) {
-    if (pages.may_have_dirty_pages(inode)) co_await pages.flush(inode, Range());
-  }
+  for (const fs::InodeNumber inode : files) co_await pages.write_back(inode);
 }
 
 void CacheParts::pack() {
@@ -131,6 +134,7 @@ Task<void> CacheParts::restore(const SavedSession* saved) {
     kernel.handles.opening(handle.inode);
     kernel.handles.opened(handle.inode, handle.handle, handle.flags);
     gates.disturb(handle.inode);
+    sizes.doubt_end(handle.inode);
   }
   sizes.reloader().restore(*saved);
 }
@@ -191,6 +195,24 @@ bool KernelCache::keeps_write(fs::InodeNumber inode) const {
   return gate != nullptr && gate->keeps_write();
 }
 
+bool KernelCache::may_be_appending(fs::InodeNumber inode) const {
+  return is_serving() && parts_->appends.is_open(inode);
+}
+
+void KernelCache::catch_up() {
+  if (!is_serving() || parts_->kernel.is_alone()) return;
+  parts_->catching_up_since = parts_->kernel.now();
+  for (const fs::InodeNumber inode : parts_->kernel.handles.open_files()) {
+    ++parts_->catching_up;
+    follow_file({raw(inode)}, [parts = parts_.get()] { --parts->catching_up; });
+  }
+}
+
+void KernelCache::follow_file(const lock::FileChange& change, Callback done) {
+  if (is_serving() && parts_->follow_file) return parts_->follow_file(change, std::move(done));
+  done();
+}
+
 Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
   co_await until_thawed();
   if (!is_serving()) co_return true;
@@ -206,21 +228,9 @@ Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
   co_return is_in_time;
 }
 
-// The invalidation need not wait for a page that the kernel has begun to write by itself.
 Task<void> KernelCache::write_pages_back(fs::InodeNumber inode) {
   co_await until_thawed();
-  if (!is_serving()) co_return;
-  Connection& connection = parts_->kernel.connection;
-  co_await parts_->pages.flush(inode, Range());
-  co_await connection.drain_waiting();
-  const auto are_answered = [&connection, inode, sent_by = parts_->kernel.now()] {
-    return std::ranges::none_of(connection.replies().unanswered(), [=](const auto& entry) {
-      const Replies::Unanswered& request = entry.second;
-      return request.opcode == FUSE_WRITE && request.inode == inode && request.thread == 0 &&
-             request.since <= sent_by;
-    });
-  };
-  (void)co_await connection.poll(for_ever, are_answered);
+  if (is_serving()) co_await parts_->pages.write_back(inode);
 }
 
 void KernelCache::attributes_changed(fs::InodeNumber inode) {
@@ -311,7 +321,7 @@ bool KernelCache::has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode,
 }
 
 bool KernelCache::may_take_effect(std::uint64_t request) {
-  return parts_->sizes.may_take_effect(request) &&
+  return parts_->sizes.may_take_effect(request) && parts_->appends.may_take_effect(request) &&
          parts_->kernel.connection.replies().may_take_effect(request);
 }
 

@@ -9,6 +9,7 @@
 //   attributes    RepliesInFlight               AttributeCache
 //   permissions   KnownInodes                   KernelPermissions, Reloader
 //   sizes         SizeBelief                    KernelSizes, Reloader
+//   appends                                     Appends
 //   pages         PageGate, OpenHandles,        RequestGates, PageCache, LeaseInvalidation
 //                 RetainedPages
 //
@@ -16,6 +17,7 @@
 // Ownership  Borrows the connection and the operations, which outlive it.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <set>
 
@@ -55,9 +57,9 @@ struct CacheParts {
   // Takes `count` lookups from the inode, and forgets it in all parts if none is left. It is for a
   // FORGET, and for a reply that named the inode but that the kernel has refused.
   void forget(fs::InodeNumber inode, std::uint64_t count);
-  // Has the kernel write back the pages that mappings have made dirty. That also evicts the clean
-  // pages of those files. So unless `uid` is root, it covers only the files that this user owns or
-  // has opened with O_RDWR.
+  // Has the kernel write back the pages that mappings have made dirty. That may also evict the
+  // clean pages of those files. So unless `uid` is root, it covers only the files that this user
+  // owns or has opened with O_RDWR.
   Task<void> flush_mappings(std::uint32_t uid = 0);
   // Moves the records of idle inodes into their compact form. To be called between requests.
   void pack();
@@ -70,11 +72,17 @@ struct CacheParts {
   RequestGates gates{kernel};
   KernelSizes sizes{kernel, gates};
   KernelPermissions permissions{kernel, sizes};
-  PageCache pages{kernel, gates, sizes};
+  Appends appends{kernel, gates, sizes};
+  PageCache pages{kernel, gates, sizes, appends};
   LeaseInvalidation lease{kernel, gates, sizes, pages};
   AttributeCache attributes{kernel};
   DentryCache dentries{kernel, sizes.reloader()};
   Pruner pruner{kernel, sizes};
+  // Set by FileNotices, for as long as that exists. See fs::Upcalls::follow_file().
+  std::function<void(const lock::FileChange&, Callback done)> follow_file;
+  // The files of mount::KernelCache::catch_up() that are not corrected yet, and when it was called.
+  std::size_t catching_up = 0;
+  TimePoint catching_up_since{};
 };
 
 // Passes the calls of the mount (mount/kernel_cache.h) and of the file system (fs::Upcalls) on to
@@ -95,6 +103,8 @@ class KernelCache final : public mount::KernelCache {
   void release(fs::InodeNumber inode) override;
   void granted(fs::InodeNumber inode, bool is_intact) override;
   bool keeps_write(fs::InodeNumber inode) const override;
+  bool may_be_appending(fs::InodeNumber inode) const override;
+  void catch_up() override;
   Task<bool> invalidate_all(TimePoint deadline) override;
   Task<void> write_pages_back(fs::InodeNumber inode) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
@@ -113,6 +123,7 @@ class KernelCache final : public mount::KernelCache {
   bool has_old_file(fs::Dentry dentry, fs::InodeNumber inode) const override;
   void prune(fs::InodeNumber inode) override;
   Task<void> follow_directory(fs::InodeNumber directory) override;
+  void follow_file(const lock::FileChange& change, Callback done) override;
   bool caches_writes(fs::InodeNumber inode) const override;
   bool may_have_pages(fs::InodeNumber inode) const override;
   bool may_have_dirty_pages(fs::InodeNumber inode) const override;

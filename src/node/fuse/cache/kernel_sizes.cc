@@ -37,6 +37,7 @@ void KernelSizes::entry_replied(const fs::Attributes& attributes, bool is_new) {
 
 void KernelSizes::size_replied(fs::InodeNumber inode, std::uint64_t size) {
   if (SizeBelief* belief = sizes_.find(inode)) belief->told(size);
+  may_fall_to(inode, size);
 }
 
 void KernelSizes::unsettle(fs::InodeNumber inode, std::uint32_t thread) {
@@ -50,6 +51,7 @@ void KernelSizes::will_be(const Request& request, const fs::Attributes& file) {
   SizeBelief* belief = sizes_.find(file.inode);
   if (belief == nullptr) return;
   unsettle(file.inode, request.thread);
+  may_fall_to(file.inode, file.size);
   if (belief->settled() != file.size) {
     kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, file.inode);
   }
@@ -181,6 +183,7 @@ Task<void> KernelSizes::wait_for_setter(fs::InodeNumber inode) {
 Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insists, bool extends) {
   const fs::InodeNumber inode = attributes.inode;
   const auto raise = raising_.emplace(inode, extends ? attributes.size : 0);
+  co_await wait_for_raises_beyond(inode, attributes.size);
   co_await wait_for_setter(inode);
   co_await wait_for_reload(inode);
   co_await look_for_overshoot(inode);
@@ -233,9 +236,10 @@ Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
   }
 }
 
-Task<Reloader::Outcome> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) {
+Task<Reloader::Outcome> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by,
+                                            Reloader::Substitute substitute) {
   gates_.disturb(inode);
-  const Reloader::Outcome outcome = co_await reloader_.reload(inode, by);
+  const Reloader::Outcome outcome = co_await reloader_.reload(inode, by, std::move(substitute));
   const std::optional<std::uint64_t> size = outcome.size;
   gates_.disturb(inode);
   const bool is_overtaken = overtaken_.contains(inode);
@@ -339,6 +343,59 @@ Task<void> KernelSizes::catch_up(fs::InodeNumber inode, std::uint64_t size) {
   grown_.erase(inode);
 }
 
+// A reply in flight that sets the size, or a cut, could undo the raise.
+bool KernelSizes::may_raise_unlocked(fs::InodeNumber inode) {
+  look_at_caller(inode);
+  return may_have_grown(inode) && !awaits_setter(inode) && !reloader_.is_cutting(inode);
+}
+
+// The kernel has no pages of the file, and takes no other attribute that it could act on.
+Task<bool> KernelSizes::cut_unlocked(fs::InodeNumber inode, std::uint64_t size,
+                                     std::function<bool()> is_valid) {
+  co_await wait_for_raises_beyond(inode, size);
+  if (may_be_raised(inode)) co_await reloader_.pass_barrier(inode);
+  Reloader::Substitute substitute = [=, this]() -> std::optional<fs::Attributes> {
+    std::optional<fs::Attributes> file = kernel_.inodes.certain_attributes(inode);
+    if (!file || !is_valid() || !may_have_grown(inode) || may_be_raised(inode) ||
+        !gates_.is_quiet(inode) || kernel_.handles.has_cached_writer(inode) ||
+        kernel_.is_in_flight(Effect::drops_link, inode)) {
+      return std::nullopt;
+    }
+    file->size = size;
+    file->atime = file->mtime = file->ctime = kernel_.connection.executor().wall();
+    return file;
+  };
+  if (!substitute() || reloader_.is_cutting(inode)) co_return false;
+  const ReloadBy by = reloader_.best_way_to(inode);
+  const Reloader::Outcome outcome = co_await reload(inode, by, std::move(substitute));
+  co_return outcome.size == size;
+}
+
+std::optional<std::uint64_t> KernelSizes::former_end(fs::InodeNumber inode) const {
+  const auto found = former_ends_.find(inode);
+  return found == former_ends_.end() ? std::nullopt : std::optional(found->second);
+}
+
+void KernelSizes::doubt_end(fs::InodeNumber inode) {
+  if (kernel_.handles.has_writer(inode)) former_ends_.try_emplace(inode, least(inode));
+}
+
+void KernelSizes::may_fall_to(fs::InodeNumber inode, std::uint64_t size) {
+  const auto found = former_ends_.find(inode);
+  if (found != former_ends_.end()) found->second = std::min(found->second, size);
+}
+
+// The kernel lets one call write at a time, so the next one begins after this reply.
+void KernelSizes::written(fs::InodeNumber inode, std::uint64_t end, std::uint64_t size) {
+  const auto found = former_ends_.find(inode);
+  if (found == former_ends_.end()) return;
+  if (size > 0 && !may_be_more(inode, size) && (end == size || !may_be_less(inode, size))) {
+    former_ends_.erase(found);
+  } else {
+    found->second = std::min(least(inode), end);
+  }
+}
+
 void KernelSizes::revoked(fs::InodeNumber inode) {
   misplaced_append(inode);
   if (sizes_.contains(inode)) grown_.insert(inode);
@@ -347,12 +404,14 @@ void KernelSizes::revoked(fs::InodeNumber inode) {
 void KernelSizes::misplaced_append(fs::InodeNumber inode) {
   ++revokes_;
   if (sizes_.contains(inode)) outdated_.insert(inode);
+  doubt_end(inode);
 }
 
 void KernelSizes::forget(fs::InodeNumber inode) {
   sizes_.erase(inode);
   outdated_.erase(inode);
   grown_.erase(inode);
+  former_ends_.erase(inode);
   is_settled(inode);
   late_readers_.erase(inode);
 }

@@ -61,6 +61,10 @@ class KernelSizes {
   // Whether the kernel's size may be larger, or smaller, than `size`.
   bool may_be_more(fs::InodeNumber inode, std::uint64_t size) const;
   bool may_be_less(fs::InodeNumber inode, std::uint64_t size) const;
+  // Unlike !may_be_more(), this is false if nothing is known of the file.
+  bool is_at_most(fs::InodeNumber inode, std::uint64_t size) const {
+    return belief_about(inode) != nullptr && !may_be_more(inode, size);
+  }
   bool is_exact(fs::InodeNumber inode, std::uint64_t size) const {
     return !may_be_more(inode, size) && !may_be_less(inode, size);
   }
@@ -80,7 +84,8 @@ class KernelSizes {
   // the kernel's size after the reply to the truncation has lowered it.
   Task<void> wait_for_raises_beyond(fs::InodeNumber inode, std::uint64_t size);
   // Runs Reloader::reload(), and records the size that the kernel has taken.
-  Task<Reloader::Outcome> reload(fs::InodeNumber inode, ReloadBy by);
+  Task<Reloader::Outcome> reload(fs::InodeNumber inode, ReloadBy by,
+                                 Reloader::Substitute substitute = {});
   // Waits until no reload of the file is running, for reply_timeout at most. It is called before a
   // reply that changes the size, because a reload that ended later would bring the old size back.
   Task<void> wait_for_reload(fs::InodeNumber inode);
@@ -120,6 +125,26 @@ class KernelSizes {
   // Raises the kernel's size to `size` if needed, and ends may_have_grown(). Requires: the file's
   // lock stays held throughout, and `size` is the true size.
   Task<void> catch_up(fs::InodeNumber inode, std::uint64_t size);
+
+  // ---- Notices (docs/design/kernel.md, "Notices") ----
+  //
+  // Whether make_at_least() may be called for a notice although the file's lock is away.
+  bool may_raise_unlocked(fs::InodeNumber inode);
+  // Tries to lower the kernel's size without the lock. `is_valid` is asked just before the kernel
+  // is told, and must say whether no later size has become known. Returns whether it has succeeded.
+  Task<bool> cut_unlocked(fs::InodeNumber inode, std::uint64_t size,
+                          std::function<bool()> is_valid);
+
+  // ---- Former ends (docs/design/kernel.md, "Appends") ----
+  //
+  // The kernel gives an append the size that it has when the call begins. If another mount may have
+  // changed the size since the last WRITE, this is the least that it can have had.
+  std::optional<std::uint64_t> former_end(fs::InodeNumber inode) const;
+  // Begins to keep that bound, if the file has a writer.
+  void doubt_end(fs::InodeNumber inode);
+  // To be called after will_be_at_least() for a WRITE that ends at `end` as the kernel sees it.
+  // `size` is the file's, if the WRITE has landed there and the lock has stayed, and else 0.
+  void written(fs::InodeNumber inode, std::uint64_t end, std::uint64_t size);
 
   // ---- Late readers (docs/design/kernel.md, "The last page") ----
   //
@@ -168,6 +193,7 @@ class KernelSizes {
 
   // Null if there is nothing to correct, for example because the inode is no regular file.
   const SizeBelief* belief_about(fs::InodeNumber inode) const;
+  void may_fall_to(fs::InodeNumber inode, std::uint64_t size);
   void settle(fs::InodeNumber inode);
   void unsettle(fs::InodeNumber inode, std::uint32_t thread);
   void look_at_caller(fs::InodeNumber inode);
@@ -187,6 +213,7 @@ class KernelSizes {
   // will_overshoot() and will_be_at_least().
   NumberSet<fs::InodeNumber> outdated_, grown_, overshooting_;
   std::map<std::uint64_t, fs::InodeNumber> possible_undos_;  // by request
+  absl::flat_hash_map<fs::InodeNumber, std::uint64_t> former_ends_;
   // The unsettled files, each with the thread that has had its last reply, or 0; and the reverse.
   absl::flat_hash_map<fs::InodeNumber, std::uint32_t> unsettled_;
   absl::flat_hash_map<std::uint32_t, fs::InodeNumber> unsettled_by_;

@@ -114,6 +114,7 @@ Task<void> KernelState::record_invalidation(std::shared_ptr<BlockingCall> call,
 
 void KernelState::passed_barrier(fs::InodeNumber inode) {
   inodes.passed_barrier(inode);
+  open_appends.erase(inode);
   in_flight.taken(Effect::sets_attributes, inode);
 }
 

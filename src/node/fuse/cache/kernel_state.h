@@ -27,6 +27,7 @@ struct CacheOptions {
   // mount is alone, which means that no other mount can change the files.
   Duration timeout{};
   bool direct_may_map = false;    // Direct handles can be mapped shared (Linux 6.6 and later).
+  bool has_async_dio = false;     // The caller of a direct request need not wait for it.
   bool caches_absence = true;     // The kernel can invalidate negative dentries.
   bool allows_idmap = false;      // -o idmap: the ids in requests are missing, or are mapped.
   bool expires_dentries = false;  // The kernel knows FUSE_EXPIRE_ONLY.
@@ -51,6 +52,13 @@ struct CacheStatistics {
   Duration longest_drop{};
 };
 
+// A direct append whose caller may send further WRITEs (fuse/cache/appends.h).
+struct OpenAppend {
+  std::uint64_t next = 0;      // the offset that the kernel would give the next one
+  std::uint64_t file_end = 0;  // where the last one has really ended
+  bool is_cut_off = false;     // The lock has left since.
+};
+
 // Whether one of the pins holds the inode's lock. Only then may the kernel be allowed to cache what
 // a reply says about the inode.
 inline bool covers(const std::vector<clerk::Pin>& pins, fs::InodeNumber inode) {
@@ -67,6 +75,12 @@ class KernelState {
   TimePoint now() const { return connection.now(); }
   // Whether the file is old, so that a reply may give it long_timeout while its lock is pinned.
   bool is_old(const fs::Attributes& file) const;
+  // Whether a process here may be reading the last page of a file that another mount extends. Its
+  // attributes are then not cached, so that each such reader sends a GETATTR and becomes known.
+  bool is_followed(const fs::Attributes& file) const {
+    return handles.is_followed(file.inode) &&
+           is_recently_written(file, connection.executor().wall());
+  }
 
   // Invalidates the inode's attributes at once, on the executor's thread. If a reply to a GETATTR
   // or LOOKUP is still in flight, its caller gets those attributes, but the kernel does not cache
@@ -131,6 +145,7 @@ class KernelState {
   NumberSet<fs::InodeNumber> once_old;
   RecentNames recent_names;
   OpenHandles handles;
+  absl::flat_hash_map<fs::InodeNumber, OpenAppend> open_appends;  // until the next barrier
   RetainedPages retained;
   RepliesInFlight in_flight{state_of};
   CacheStatistics statistics;

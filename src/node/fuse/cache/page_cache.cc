@@ -22,8 +22,12 @@ constexpr std::uint64_t batched_bytes_min = 256u << 10;
 
 }  // namespace
 
-PageCache::PageCache(KernelState& kernel, RequestGates& gates, KernelSizes& sizes)
-    : kernel_(kernel), gates_(gates), sizes_(sizes), changed_(kernel.connection.executor()) {}
+PageCache::PageCache(KernelState& kernel, RequestGates& gates, KernelSizes& sizes, Appends& appends)
+    : kernel_(kernel),
+      gates_(gates),
+      sizes_(sizes),
+      appends_(appends),
+      changed_(kernel.connection.executor()) {}
 
 Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
   return drop(inode, what, /*is_revoke=*/true);
@@ -57,6 +61,7 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   gates_.answer(
       inode, is_revoke ? gate.begin_drop(has_pages, what.is_exclusive) : gate.begin_forgetting());
   co_await gates_.wait_for_replies(inode);
+  if (is_revoke && what.is_exclusive) co_await appends_.finish(inode);
   co_await sizes_.wait_until_still(inode);
   co_await gates_.wait_for_replies(inode);
   // A reader that has just been answered gets a moment to use its page. On a busy machine it could
@@ -165,7 +170,8 @@ Task<void> PageCache::write_back_in_batches(fs::InodeNumber inode) {
       gates_[inode].cached_bytes() < batched_bytes_min) {
     co_return;
   }
-  const std::shared_ptr<BlockingCall> call = co_await sizes_.reloader().write_back(inode);
+  const std::shared_ptr<BlockingCall> call =
+      co_await sizes_.reloader().write_back(inode, ReloadBy::write_back);
   while (call && !call->is_done() && !kernel_.connection.has_ended()) co_await unblock(inode, call);
   co_await kernel_.connection.drain_waiting();
 }
@@ -225,8 +231,10 @@ Task<void> PageCache::unblock(fs::InodeNumber inode, std::shared_ptr<BlockingCal
     }
     const std::vector<std::uint64_t> blocking = gates_[inode].blocked();
     if (!blocking.empty()) answered = kernel_.now();
+    if (blocking.empty() && call->asleep_for(kernel_.now()) >= stuck_timeout) stuck_.insert(inode);
     gates_.answer(inode, blocking);
   }
+  stuck_.erase(inode);
 }
 
 Task<void> PageCache::discard(fs::InodeNumber inode) {
@@ -283,12 +291,26 @@ bool PageCache::may_have_dirty_pages(fs::InodeNumber inode) {
   return gate != nullptr && gate->may_have_cached();
 }
 
-// For a file without blocks, programs such as tar(1) do not ask where the data are.
-fs::Attributes PageCache::with_dirty_pages(fs::Attributes file) {
-  if (file.blocks == 0 && file.size > 0 && may_have_dirty_pages(file.inode)) {
-    file.blocks = page_size / 512;
+// Neither way need wait for a page that the kernel has begun to write by itself.
+Task<void> PageCache::write_back(fs::InodeNumber inode, bool must_be_complete) {
+  if (!may_have_dirty_pages(inode)) co_return;
+  Connection& connection = kernel_.connection;
+  std::shared_ptr<BlockingCall> call;
+  if (kernel_.options.waits_for_write_back || !must_be_complete) {
+    call = co_await sizes_.reloader().write_back(inode, ReloadBy::sync);
   }
-  return file;
+  int error = EAGAIN;
+  if (call) error = co_await ThreadPool::finish(call);
+  if (error != 0) co_await flush(inode, Range());
+  co_await connection.drain_waiting();
+  const auto are_answered = [&connection, inode, sent_by = kernel_.now()] {
+    return std::ranges::none_of(connection.replies().unanswered(), [=](const auto& entry) {
+      const Replies::Unanswered& request = entry.second;
+      return request.opcode == FUSE_WRITE && request.inode == inode && request.since <= sent_by &&
+             (request.arguments().get<fuse_write_in>().write_flags & FUSE_WRITE_CACHE) != 0;
+    });
+  };
+  (void)co_await connection.poll(for_ever, are_answered);
 }
 
 Task<void> PageCache::flush(fs::InodeNumber inode, Range range) {
@@ -417,6 +439,7 @@ void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t
                              !kernel_.is_in_flight(Effect::pads_page, inode));
   }
   kernel_.handles.opened(inode, handle, flags, uid);
+  if (sizes_.may_be_outdated(inode)) sizes_.doubt_end(inode);
   if (gate != nullptr && gate->may_have_pages()) kernel_.handles.has_pages(inode);
   new_files_.forget(inode);
 }
@@ -426,6 +449,7 @@ void PageCache::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t
 // request has one of its pages locked.
 void PageCache::closed(fs::InodeNumber inode, fs::HandleId handle) {
   kernel_.handles.closed(inode, handle);
+  if (!kernel_.handles.has_writer(inode)) kernel_.open_appends.erase(inode);
   // The size of a collected file is settled now. Without a handle only truncate(2) can change it,
   // and that would have ended the collection.
   const std::vector<SharedBytes> writes = new_files_.closed(inode);

@@ -17,6 +17,7 @@
 #include <set>
 #include <vector>
 
+#include "node/fuse/cache/appends.h"
 #include "node/fuse/cache/kernel_sizes.h"
 #include "node/fuse/cache/policy/new_files.h"
 #include "node/fuse/cache/policy/pending_writes.h"
@@ -27,7 +28,7 @@ namespace plumeria::fuse {
 
 class PageCache {
  public:
-  PageCache(KernelState& kernel, RequestGates& gates, KernelSizes& sizes);
+  PageCache(KernelState& kernel, RequestGates& gates, KernelSizes& sizes, Appends& appends);
 
   // The three steps of a revoke, and the next grant, as mount/kernel_cache.h describes them. drop()
   // returns true if it has invalidated pages, with which the kernel invalidates the attributes too.
@@ -56,8 +57,12 @@ class PageCache {
   Task<void> flush(fs::InodeNumber inode, Range range);
   // Whether a mapping on this machine may have made pages dirty.
   bool may_have_dirty_pages(fs::InodeNumber inode);
-  // The attributes for a reply: a file that may_have_dirty_pages() has at least one block.
-  fs::Attributes with_dirty_pages(fs::Attributes file);
+  // Has the kernel write the file's dirty pages back, and waits for those WRITEs. The pages stay
+  // cached, unless no thread can open the file. Before Linux 6.16 it may miss some WRITEs that the
+  // kernel has not sent yet. So there `must_be_complete` makes it invalidate the pages instead.
+  Task<void> write_back(fs::InodeNumber inode, bool must_be_complete = true);
+  // Whether a drop has been asleep for a while, although it has answered all that it may.
+  bool is_stuck(fs::InodeNumber inode) const { return stuck_.contains(inode); }
 
   // To be called between the end of a WRITE and its reply. Invalidates the pages that may lack its
   // `bytes`, which were written to the range `where_it_went` of the file. Returns false if the
@@ -114,11 +119,12 @@ class PageCache {
   KernelState& kernel_;
   RequestGates& gates_;
   KernelSizes& sizes_;
+  Appends& appends_;
   NewFiles new_files_;
   PendingWrites pending_writes_;
   std::multiset<fs::InodeNumber> settling_;
   std::map<fs::InodeNumber, bool> to_discard_;  // true: a further discard() still has to begin
-  std::set<fs::InodeNumber> discard_at_release_;
+  std::set<fs::InodeNumber> discard_at_release_, stuck_;
   // The files under watch_partial_hole(). The value is true once a page has been written back.
   std::map<fs::InodeNumber, bool> holes_;
   // How often each file with an O_RDWR handle has lost its pages since this mount has written it.

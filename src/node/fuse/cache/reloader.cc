@@ -86,12 +86,15 @@ Task<void> Reloader::wait_for(std::shared_ptr<Reload> reload) {
   if (reload->call->is_done() && reload->call->error() == EROFS) on_barrier_(reload->inode);
 }
 
-Task<Reloader::Outcome> Reloader::reload(fs::InodeNumber inode, ReloadBy by) {
+Task<Reloader::Outcome> Reloader::reload(fs::InodeNumber inode, ReloadBy by,
+                                         Substitute substitute) {
   const std::shared_ptr<Reload> reload = start(inode, by);
+  reload->substitute = std::move(substitute);
   co_await wait_for(reload);
   Outcome outcome{.is_reached = reload->is_looked_up};
   const fs::Attributes* cached = reload->progress.has_result ? &reload->progress.result : nullptr;
   const bool is_done = reload->call->is_done();
+  if (reload->substitute && !outcome.is_reached) co_return outcome;
   is_failing_ = is_done && !outcome.is_reached;
   if (by == ReloadBy::peek && cached != nullptr) {
     outcome.size = cached->size;
@@ -122,8 +125,8 @@ Task<void> Reloader::pass_barrier(fs::InodeNumber inode) {
   if (!awaits_barrier(inode)) co_await wait_for(start(inode, ReloadBy::barrier));
 }
 
-Task<std::shared_ptr<BlockingCall>> Reloader::write_back(fs::InodeNumber inode) {
-  const std::shared_ptr<Reload> reload = start(inode, ReloadBy::write_back);
+Task<std::shared_ptr<BlockingCall>> Reloader::write_back(fs::InodeNumber inode, ReloadBy by) {
+  const std::shared_ptr<Reload> reload = start(inode, by);
   co_await wait_for(reload);
   co_return reload->is_opened ? reload->call : nullptr;
 }
@@ -151,6 +154,13 @@ bool Reloader::is_cutting(fs::InodeNumber inode) const {
   return any(inode, [](const Reload& reload) {
     return reload.is_wanted ||
            (reload.sent && !reload.progress.has_result && !reload.call->is_done());
+  });
+}
+
+bool Reloader::may_cut_below(fs::InodeNumber inode, std::uint64_t end) const {
+  return any(inode, [end](const Reload& reload) {
+    return reload.substitute && reload.sent && reload.sent->size < end &&
+           !reload.progress.has_result && !reload.call->is_done();
   });
 }
 
@@ -207,9 +217,9 @@ Task<void> Reloader::answer(Request request) {
   const bool is_private = request.inode == private_directory;
   const bool is_lookup = request.opcode == FUSE_LOOKUP;
   const bool asks_for_file =
-      reload->route ? request.opcode == FUSE_GETATTR && reload->progress.has_file &&
-                          reload->by != ReloadBy::write_back
-                    : request.opcode == (reload->is_looked_up ? FUSE_SETATTR : FUSE_LOOKUP);
+      reload->route
+          ? request.opcode == FUSE_GETATTR && reload->progress.has_file && !reload->writes_back()
+          : request.opcode == (reload->is_looked_up ? FUSE_SETATTR : FUSE_LOOKUP);
   if (request.opcode == FUSE_GETATTR && is_private) {
     replies.with(request, encode_attributes(directory_, {}));
   } else if (is_lookup && !reload->route && !is_private) {
@@ -235,7 +245,12 @@ Task<void> Reloader::answer(Request request) {
 Task<void> Reloader::answer_with_file(Request request, std::shared_ptr<Reload> reload) {
   Replies& replies = kernel_.connection.replies();
   reload->is_being_answered = true;
-  const auto found = co_await kernel_.operations.getattr_under_revoke(reload->inode);
+  Result<fs::Covered<fs::Attributes>> found = fail(Errc::again);
+  if (!reload->substitute) {
+    found = co_await kernel_.operations.getattr_under_revoke(reload->inode);
+  } else if (const std::optional<fs::Attributes> file = reload->substitute()) {
+    found = fs::Covered<fs::Attributes>{*file, {}};
+  }
   reload->is_being_answered = false;
   if (!found || (reload->inode != fs::root_inode &&
                  kernel_.inodes.generation(reload->inode) != found->value.generation)) {

@@ -51,8 +51,12 @@ class Reloader {
     std::optional<fs::Attributes> confirmed;
   };
   // Reloads the inode with the kind of request that `by` names. Returns when the thread has its
-  // result or is blocked; a blocked thread goes on later. Requires: the file's lock stays held.
-  Task<Outcome> reload(fs::InodeNumber inode, ReloadBy by);
+  // result or is blocked; a blocked thread goes on later. Requires: the file's lock stays held, or
+  // `substitute` gives the attributes for the reply. If it gives none, the reload fails.
+  using Substitute = std::function<std::optional<fs::Attributes>()>;
+  Task<Outcome> reload(fs::InodeNumber inode, ReloadBy by, Substitute substitute = {});
+  // Whether a reload with a substitute may still be cutting pages off below `end`.
+  bool may_cut_below(fs::InodeNumber inode, std::uint64_t end) const;
   // ReloadBy::getattr if the inode can be reached by route, and otherwise ReloadBy::lookup.
   ReloadBy best_way_to(fs::InodeNumber inode) const;
   // Has a thread take the kernel's lock of the inode, and calls KernelState::passed_barrier() when
@@ -61,8 +65,8 @@ class Reloader {
   bool awaits_barrier(fs::InodeNumber inode) const;
   // Has a thread make the kernel write the file's dirty pages back, many in each request. Returns
   // the thread's call if it has opened the file, and else null, in which case it writes nothing.
-  // The call may sleep on a locked page. Requires: the file's lock stays held.
-  Task<std::shared_ptr<BlockingCall>> write_back(fs::InodeNumber inode);
+  // The call may sleep on a locked page. Requires: `by` is ReloadBy::write_back or sync.
+  Task<std::shared_ptr<BlockingCall>> write_back(fs::InodeNumber inode, ReloadBy by);
   // Whether the last reload has failed before it reached its inode.
   bool is_failing() const { return is_failing_; }
   // Makes the kernel cache the dentry of the private directory, if files have to be reloaded by
@@ -97,6 +101,7 @@ class Reloader {
     std::shared_ptr<BlockingCall> call;
     std::optional<Route> route;  // empty for a reload by name
     ReloadProgress progress;
+    Substitute substitute;
     std::optional<fs::Attributes> sent;  // the attributes of the reply that the kernel may take
     bool meets_link_drop = false;        // The kernel may yet decrement the link count in `sent`.
     // `is_wanted`: somebody is still waiting for the result. `is_looked_up`: the daemon has
@@ -105,7 +110,8 @@ class Reloader {
     bool is_wanted = true, is_looked_up = false, is_being_answered = false;
     bool is_opened = false;
 
-    bool leaves_attributes() const { return by == ReloadBy::barrier || by == ReloadBy::write_back; }
+    bool writes_back() const { return by == ReloadBy::write_back || by == ReloadBy::sync; }
+    bool leaves_attributes() const { return by == ReloadBy::barrier || writes_back(); }
   };
 
   template <class Is>

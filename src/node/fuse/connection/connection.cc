@@ -6,14 +6,20 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cerrno>
+#include <set>
+#include <thread>
 
 #include "node/fuse/mounting/outer_root.h"
 #include "node/fuse/page_size.h"
 #include "node/fuse/protocol/call_kinds.h"
 #include "node/fuse/timeouts.h"
 #include "node/fuse/watchdog/purge.h"
+#include "node/fuse/watchdog/purge_of_users.h"
 #include "runtime/base/log/log.h"
+#include "runtime/base/number.h"
+#include "runtime/os/loop/try_thread.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -131,6 +137,26 @@ Task<void> Connection::purge_and_close() {
   end();
 }
 
+// Any user can keep the thread asleep, so it is not one of the pool, whose destructor would wait.
+Task<void> Connection::end_after_abort() {
+  std::set<std::uint64_t> inodes;
+  for (const fs::InodeNumber inode : listener_.open_files()) inodes.insert(raw(inode));
+  if (!inodes.empty()) {
+    is_aborted_ = is_purging_ = true;
+    freeze();
+    const auto is_done = std::make_shared<std::atomic<bool>>(false);
+    auto thread = os::try_thread([connection = device_->connection(), inodes, is_done] {
+      purge_users(connection, inodes);
+      *is_done = true;
+    });
+    if (thread) {
+      thread->detach();
+      (void)co_await poll(history_timeout, [&] { return is_done->load(); });
+    }
+  }
+  if (!has_ended_) end();
+}
+
 void Connection::end() {
   is_served_ = false;
   has_ended_ = true;
@@ -152,7 +178,7 @@ bool Connection::drain() {
     const Result<std::size_t> length = device_->read(write_buffer_.parts(buffer));
     if (!length) {
       if (length.error().code == Errc::shut_down) {
-        end();
+        if (!is_aborted_) tasks_.spawn(end_after_abort());
       } else {
         log_error(length.error().message());
         close();

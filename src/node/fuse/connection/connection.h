@@ -30,6 +30,7 @@ class Connection {
     absl::AnyInvocable<void(Request, Arguments&)> on_request;
     Callback on_pause;  // after each batch of requests
     Callback on_end;
+    absl::AnyInvocable<std::vector<fs::InodeNumber>()> open_files;
   };
 
   Connection(os::RealExecutor& executor, std::unique_ptr<Device> device,
@@ -44,6 +45,9 @@ class Connection {
   // kernel's caches (fuse/watchdog/purge.h), and then aborts. Revokes wait until it is done.
   Task<void> purge_and_close();
   bool has_ended() const { return has_ended_; }
+  // Whether the kernel has ended it while files were open. It then ends here once their pages are
+  // purged (fuse/watchdog/purge_of_users.h), and revokes wait for that.
+  bool is_aborted() const { return is_aborted_; }
 
   // For a take-over. A frozen connection reads no requests. Besides thaw(), serve() and the end of
   // the connection thaw it too.
@@ -95,6 +99,7 @@ class Connection {
  private:
   void handle(MutableByteView bytes);
   bool make_room(const Request& request, Arguments arguments, SharedBytes& data);
+  Task<void> end_after_abort();
   void end();
   void watch();
 
@@ -107,7 +112,8 @@ class Connection {
   ThrottledLog log_;
   Listener listener_;
   bool is_served_ = false, polls_ = false, has_ended_ = false, is_frozen_ = false;
-  bool is_purging_ = false;  // purge_and_close() runs, and keeps the connection frozen.
+  bool is_purging_ = false;  // A purge runs, and keeps the connection frozen.
+  bool is_aborted_ = false;
   Event thawed_{executor_};
   int nested_drains_ = 0;
   // How long drain_waiting() has worked since the device was empty, or since its last pause, and
@@ -117,6 +123,7 @@ class Connection {
   std::vector<Bytes> spare_buffers_;
   WriteBuffer write_buffer_;
   std::uint64_t requests_ = 0;  // without FORGETs and INTERRUPTs, which overtake the others
+  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

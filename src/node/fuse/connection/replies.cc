@@ -242,21 +242,27 @@ void Replies::status(const Request& request, const Status& status) {
 }
 
 std::shared_ptr<BlockingCall> Replies::write_in_pool(std::uint64_t unique, int error,
-                                                     SharedBytes body) {
+                                                     SharedBytes body,
+                                                     std::optional<DirectRead> into_mapping) {
   executor_.expect_work();
-  return threads_.start([&device = device_, unique, error, body = std::move(body)] {
+  return threads_.start([&device = device_, unique, error, body = std::move(body), into_mapping] {
+    if (into_mapping && !body.view().empty() &&
+        !store_into_mapped_buffer(*into_mapping, body.view())) {
+      return write_reply(device, unique, EFAULT, {});
+    }
     return write_reply(device, unique, error, body.view());
   });
 }
 
-Task<void> Replies::send_from_pool(const Request& request, Result<Bytes> bytes) {
+Task<void> Replies::send_from_pool(const Request& request, Result<Bytes> bytes,
+                                   std::optional<DirectRead> into_mapping) {
   if (is_killed(request.unique)) co_return done(request);
   const int error = bytes ? 0 : errno_for(request, bytes.error());
   // This copy lives longest, so that the buffer is reused by this thread.
   const SharedBytes body = share_and_recycle(std::move(bytes).value_or(Bytes()));
   finish(request.unique, error, body.view());
   if (error != 0) ++errors_;
-  (void)co_await ThreadPool::finish(write_in_pool(request.unique, error, body));
+  (void)co_await ThreadPool::finish(write_in_pool(request.unique, error, body, into_mapping));
 }
 
 }  // namespace plumeria::fuse

@@ -16,6 +16,7 @@
 #include <string>
 #include <vector>
 
+#include "node/fuse/connection/caller_calls.h"
 #include "node/fuse/connection/device.h"
 #include "node/fuse/connection/spill_file.h"
 #include "node/fuse/connection/thread_pool.h"
@@ -133,8 +134,10 @@ class Replies {
   void failed(const Request& request, const Error& error);
   void status(const Request& request, const Status& status);
   // For a direct READ whose reply may block until other requests are answered
-  // (docs/design/kernel.md, "Direct handles"): another thread sends it. Returns when it has.
-  Task<void> send_from_pool(const Request& request, Result<Bytes> bytes);
+  // (docs/design/kernel.md, "Direct handles"): another thread sends it. Returns when it has. With
+  // `into_mapping`, it calls store_into_mapped_buffer() first, and sends EFAULT if that fails.
+  Task<void> send_from_pool(const Request& request, Result<Bytes> bytes,
+                            std::optional<DirectRead> into_mapping);
 
   std::uint64_t sent() const { return sent_; }
   std::uint64_t errors() const { return errors_; }
@@ -143,7 +146,8 @@ class Replies {
 
  private:
   void finish(std::uint64_t unique, int error, ByteView body);
-  std::shared_ptr<BlockingCall> write_in_pool(std::uint64_t unique, int error, SharedBytes body);
+  std::shared_ptr<BlockingCall> write_in_pool(std::uint64_t unique, int error, SharedBytes body,
+                                              std::optional<DirectRead> into_mapping = {});
   CacheRegister::Asked for_register(const Request& request) const;
   int transmit(const Request& request, int error, ByteView body);
   int errno_for(const Request& request, const Error& error);

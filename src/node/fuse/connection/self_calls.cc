@@ -40,17 +40,20 @@ int lock_inode(const os::FileDescriptor& file) {
   return chown(clone);
 }
 
-// It does not wait for the pages, because that would use up an error that their writer is to get.
-int start_write_back(const os::FileDescriptor& file) {
+// Unless the call also waits, a congested kernel sends nothing (fuse_writepages() in Linux).
+int write_back(const os::FileDescriptor& file, bool waits) {
   const std::string path = absl::StrCat("/proc/thread-self/fd/", file.get());
   const os::FileDescriptor opened(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-  return opened && ::sync_file_range(opened.get(), 0, 0, SYNC_FILE_RANGE_WRITE) == 0 ? 0 : errno;
+  const unsigned flags = waits ? SYNC_FILE_RANGE_WRITE_AND_WAIT : SYNC_FILE_RANGE_WRITE;
+  return opened && ::sync_file_range(opened.get(), 0, 0, flags) == 0 ? 0 : errno;
 }
 
 int reload(os::FileDescriptor file, ReloadBy by, ReloadProgress& progress) {
   if (!file) return errno;
   progress.has_file = true;
-  if (by == ReloadBy::write_back) return start_write_back(file);
+  if (by == ReloadBy::write_back || by == ReloadBy::sync) {
+    return write_back(file, /*waits=*/by == ReloadBy::sync);
+  }
   if (by == ReloadBy::setattr || by == ReloadBy::barrier) {
     if (const int error = lock_inode(file)) return error;
   }

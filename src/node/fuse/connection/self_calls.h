@@ -52,6 +52,7 @@ enum class ReloadBy : std::uint8_t {
   peek,        // None. The thread only reads the attributes that the kernel has.
   barrier,     // A SETATTR that the daemon refuses. It only shows that the inode could be locked.
   write_back,  // None. The thread opens the file, and has the kernel send its dirty pages.
+  sync,        // Like write_back, but the kernel leaves none out, and the thread waits for them.
 };
 
 // What the thread of a reload tells the executor's thread.

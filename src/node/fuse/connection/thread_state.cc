@@ -26,10 +26,9 @@
 #include "runtime/os/file/host_file.h"
 
 namespace plumeria::fuse {
-namespace {
 
-// Empty if it cannot be read. /proc/THREAD/stat is avoided, because reading it waits while the
-// thread is in execve(2), which may wait for a reply of the daemon.
+// /proc/THREAD/stat is avoided, because reading it waits while the thread is in execve(2), which
+// may wait for a reply of the daemon.
 std::string read_proc(std::uint32_t thread, const char* name) {
   const std::string path = absl::StrCat("/proc/", thread, "/", name);
   const os::FileDescriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
@@ -41,6 +40,11 @@ std::string read_proc(std::uint32_t thread, const char* name) {
   }
   return text;
 }
+
+namespace {
+
+// `certain` reads the entry even of a hidden user.
+enum class Need : std::uint8_t { rationed, certain };
 
 // Rations the long texts of /proc/THREAD/status. With 65,536 supplementary groups one has 722 kB,
 // and takes the kernel 15 ms. Each byte is a debt of time, so that one user's texts take about a
@@ -55,6 +59,9 @@ class LongTexts {
     std::erase_if(users_, [now](const auto& user) { return user.second <= now; });
     const auto user = users_.find(user_of(thread));
     return std::max(all_, user != users_.end() ? user->second : now) < now + credit;
+  }
+  bool is_overdrawn_by(std::uint32_t thread) {
+    return !may_read(thread) && users_.contains(user_of(thread));
   }
   void charge(std::uint32_t thread, std::size_t bytes) {
     if (bytes < long_from) return;
@@ -76,11 +83,12 @@ class LongTexts {
   Time all_{};
 };
 
+thread_local LongTexts ration;
+
 // One reading of /proc/THREAD/status. All fields are empty if the thread is hidden or has ended.
 class StatusText {
  public:
   explicit StatusText(std::uint32_t thread, Need need = Need::rationed) {
-    thread_local LongTexts ration;
     is_refused_ = need == Need::rationed && !ration.may_read(thread) &&
                   ::syscall(SYS_tgkill, ::getpid(), thread, 0) != 0;
     if (is_refused_) return;
@@ -132,8 +140,14 @@ bool maps_id(std::uint32_t thread, const char* map_name, std::uint32_t id, bool 
 
 }  // namespace
 
+bool is_over_ration(std::uint32_t thread) { return ration.is_overdrawn_by(thread); }
+
+// The wait channel is short for every thread. It is "0" for one that can run.
 std::optional<ThreadState> state_of(std::uint32_t thread) {
-  const std::string letter = StatusText(thread).field("State");
+  const StatusText status(thread);
+  std::string letter = status.field("State");
+  const std::string channel = status.is_refused() ? read_proc(thread, "wchan") : "";
+  if (!channel.empty()) letter = channel == "0" ? "R" : "D";
   ThreadState state;
   if (letter.empty()) return has_ended(thread) ? std::optional(state) : std::nullopt;
   if (letter[0] == 'R') state.activity = ThreadState::Activity::runnable;
@@ -242,24 +256,23 @@ Status check_successor(std::uint32_t process, std::uint32_t uid) {
 // Each line has four ids, of which the last counts for files.
 void identify(fs::Caller& caller) {
   if (caller.uid != unknown_id) return;
-  const StatusText status(caller.thread);
+  const StatusText status(caller.thread, Need::certain);
   const std::vector<std::uint32_t> users = status.ids("Uid"), groups = status.ids("Gid");
   if (users.empty() || groups.empty()) return;
   caller.uid = users.back();
   caller.gid = groups.back();
 }
 
-std::vector<std::uint32_t> groups_of(std::uint32_t thread, Need need) {
-  return StatusText(thread, need).ids("Groups");
+std::vector<std::uint32_t> groups_of(std::uint32_t thread) {
+  return StatusText(thread, Need::certain).ids("Groups");
 }
 
 fs::Credentials credentials_of(const fs::Caller& caller, const fs::Permissions& file) {
   const std::uint32_t thread = caller.thread;
-  const StatusText status(thread);
+  const StatusText status(thread, Need::certain);
   const std::vector<std::uint32_t> users = status.ids("Uid");
   fs::Credentials found{.is_complete = !users.empty() && users.back() == caller.uid};
-  if (!found.is_complete && caller.uid == 0 && !status.is_refused())
-    return fs::Credentials::of_root();
+  if (!found.is_complete && caller.uid == 0) return fs::Credentials::of_root();
   if (found.is_complete) found.groups = status.ids("Groups");
 
   // A thread of the kernel, such as nfsd, has all capabilities while it acts for any user.

@@ -1,7 +1,8 @@
 // What proc(5) tells about a thread of the daemon or of an application.
 //
 // What /proc has is a user's input (docs/design/kernel.md, "What the daemon reads from /proc"). A
-// user whose entries have been long lately is *hidden* for a while.
+// user whose entries have been long lately is *hidden* for a while, except from the functions that
+// read credentials. The calls of that user are delayed instead.
 //
 // Threads  Any. No call waits for the thread that it looks at, or reads more than one `status`.
 // Errors   A thread may have ended, or be hidden from the daemon. Each function says what it
@@ -22,8 +23,11 @@ namespace plumeria::fuse {
 // A loop over callers looks at no more than this many in one step of the executor.
 constexpr int looks_in_a_step_max = 128;
 
-// `certain` reads the entry even of a hidden user. It is for rare requests that a guess may let in.
-enum class Need : std::uint8_t { rationed, certain };
+// The text of /proc/THREAD/NAME, or an empty one if it cannot be read.
+std::string read_proc(std::uint32_t thread, const char* name);
+// Whether the thread's user is hidden for long entries of its own. Each reading thread has its own
+// account of those.
+bool is_over_ration(std::uint32_t thread);
 
 struct ThreadState {
   enum class Activity : std::uint8_t {
@@ -36,7 +40,7 @@ struct ThreadState {
   // scheduler statistics.
   std::optional<Duration> cpu_time;
 };
-// Nothing if the thread exists but is hidden.
+// Nothing if the thread exists but /proc does not show it. A hidden sleeper counts as blocked.
 std::optional<ThreadState> state_of(std::uint32_t thread);
 
 // Whether its wait channel shows that it sleeps for a directory's lock, or for another thread's
@@ -79,7 +83,7 @@ Status check_successor(std::uint32_t process, std::uint32_t uid);
 // be seen. No mount's mapping is applied to them.
 void identify(fs::Caller& caller);
 // The supplementary groups of a thread; none if it cannot be seen.
-std::vector<std::uint32_t> groups_of(std::uint32_t thread, Need need = Need::rationed);
+std::vector<std::uint32_t> groups_of(std::uint32_t thread);
 // The caller's groups and capabilities, from /proc. A capability counts only if the caller's user
 // namespace maps the ids of `file` (user_namespaces(7)).
 //

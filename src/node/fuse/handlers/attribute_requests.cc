@@ -4,6 +4,7 @@
 
 #include <cerrno>
 
+#include "lock_service/clerk/changes/notices.h"
 #include "node/fuse/connection/thread_state.h"
 #include "node/fuse/timeouts.h"
 
@@ -109,6 +110,23 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
   }
 }
 
+// A listener may need the file's lock. If this very request keeps the pages from being dropped for
+// that, it has to return first. A revoke waits for a cached WRITE that it has answered.
+Task<bool> AttributeRequests::wait_for_listeners(Turn& turn) {
+  const fs::InodeNumber inode = turn.inode();
+  const std::shared_ptr<clerk::Announcement> notice = operations_.pending_notice(inode);
+  const DataKind kind = turn.request().kind;
+  if (notice == nullptr || (kind == DataKind::write && turn.is_under_revoke())) co_return false;
+  if (kind != DataKind::write) turn.step_back();
+  if (kind == DataKind::direct_write) {
+    while (!notice->has_ended) co_await notice->ended.next();
+  } else {
+    const auto is_over = [&] { return notice->has_ended || cache_.pages.is_stuck(inode); };
+    (void)co_await kernel_.connection.poll(for_ever, is_over, &notice->ended);
+  }
+  co_return true;
+}
+
 Task<void> AttributeRequests::revalidate_size(Request request) {
   if (cache_.sizes.may_be_outdated(request.inode)) co_await correct(request, request.inode);
 }
@@ -137,24 +155,35 @@ Task<void> AttributeRequests::catch_up(Turn& turn) {
   if (found) co_await cache_.sizes.make_at_least(inode, found->value.size);
 }
 
+// Every path begins with a directory. So after an absence a process that has used one finds its
+// open files corrected, unless a third machine holds their locks up.
+Task<AttributeRequests::Found> AttributeRequests::get_when_caught_up(Turn& turn) {
+  const auto has_caught_up = [this] {
+    return cache_.catching_up == 0 || kernel_.now() - cache_.catching_up_since >= cache_timeout_max;
+  };
+  Found found = co_await get_corrected(turn);
+  if (!found || has_caught_up() || !kernel_.inodes.is_directory(turn.inode())) co_return found;
+  found->pins.clear();
+  turn.step_back();
+  (void)co_await kernel_.connection.poll(for_ever, has_caught_up);
+  co_return co_await get_corrected(turn);
+}
+
 Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
   const fs::InodeNumber inode = request.inode;
   const std::uint32_t invalidations = kernel_.invalidations_of(inode);
   if (cache_.pruner.must_hold_back(request)) co_await cache_.pruner.hold_back(request);
+  // Stores into a mapping change the times and the blocks only when they are written back.
+  if (!is_for_handle && cache_.pages.may_have_dirty_pages(inode)) {
+    co_await cache_.pages.write_back(inode, /*must_be_complete=*/false);
+  }
   for (bool is_repeated = false;; is_repeated = true) {
     Task<Status> wait = is_repeated ? cache_.dentries.wait_until_placed(request)
                                     : cache_.dentries.wait_until_passable(request);
     const Status passable = co_await wait;
     if (!passable) co_return replies_.failed(request, passable.error());
     Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
-    Found found = co_await get_corrected(turn);
-    // Otherwise the write-back would change the file's times later, while an archiver reads it.
-    if (found && cache_.pages.with_dirty_pages(found->value).blocks != found->value.blocks) {
-      found->pins.clear();
-      turn.step_back();
-      co_await cache_.pages.flush(inode, Range());
-      found = co_await get_corrected(turn);
-    }
+    Found found = co_await get_when_caught_up(turn);
     if (!found) co_return replies_.failed(request, found.error());
     if (is_killed(request)) co_return replies_.done(request);
     const fs::Attributes& attributes = found->value;
@@ -173,10 +202,15 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
     }
     kernel_.inodes.replied(attributes);
     cache_.sizes.size_replied(inode, attributes.size);
-    const Duration timeout = cache_.attributes.grant(
-        request, attributes, is_covered && cache_.dentries.lets_paths_pass(attributes),
-        Effect::caches_attributes);
-    co_return reply_attributes(request, cache_.pages.with_dirty_pages(attributes), timeout);
+    if (is_for_handle && kernel_.is_followed(attributes) && attributes.size % page_size != 0) {
+      kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::pads_page, inode,
+                             pages_touched(Range::of(attributes.size, 1)));
+    }
+    const bool may_cache = is_covered && cache_.dentries.lets_paths_pass(attributes) &&
+                           !cache_.pages.may_have_dirty_pages(inode);
+    const Duration timeout =
+        cache_.attributes.grant(request, attributes, may_cache, Effect::caches_attributes);
+    co_return reply_attributes(request, attributes, timeout);
   }
 }
 
@@ -253,13 +287,22 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   Turn turn(cache_.gates, inode, {request.unique, DataKind::truncate, {in.size, Range::no_end}});
   // Dirty pages of mappings are written back first. Their stores came before this call, but a later
   // write-back would overwrite the time that is set now.
-  if (changes.mtime && !changes.size && cache_.pages.may_have_dirty_pages(inode)) {
-    co_await cache_.pages.flush(inode, Range());
-  }
+  if (changes.mtime && !changes.size) co_await cache_.pages.write_back(inode);
   Task<Found> call = changes.size
                          ? truncate(turn, request, changes, may_undo)
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
   Found done = co_await call;
+  if (done && operations_.pending_notice(inode) != nullptr) {
+    const std::uint64_t revokes = cache_.sizes.revokes();
+    done->pins.clear();
+    const auto announcing = announcing_.insert(inode);
+    (void)co_await wait_for_listeners(turn);
+    announcing_.erase(announcing);
+    if (cache_.sizes.revokes() != revokes) {
+      Found again = co_await get(turn, lock::Mode::shared);
+      if (again) done = std::move(again);
+    }
+  }
   co_await reply_to_setattr(turn, std::move(request), std::move(done), changes.size.has_value());
 }
 

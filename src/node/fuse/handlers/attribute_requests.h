@@ -6,6 +6,8 @@
 // The methods that take one send no reply. Threads and ownership are as in handler.h.
 #pragma once
 
+#include <set>
+
 #include "node/fuse/handlers/failed_writes.h"
 #include "node/fuse/handlers/handler.h"
 #include "node/fuse/takeover/saved_session.h"
@@ -45,8 +47,14 @@ class AttributeRequests : public Handler {
   // the inode first, because the kernel will restart the call and check the caller against that
   // inode.
   Task<void> refuse(Request request, fs::InodeNumber inode, Error error);
-  // Corrects the size, if it may be outdated, before a file lock is granted. The kernel uses its
-  // own size without a request: for the position after an append, RWF_APPEND, mappings and
+  // Waits until the other mounts have followed the change of size or owner that the request has
+  // made. Returns false if there was nothing to wait for. Otherwise the request has left its gate,
+  // unless it is a cached WRITE. Requires: nothing is pinned.
+  Task<bool> wait_for_listeners(Turn& turn);
+  // Whether a SETATTR of the file is waiting so. Its reply is going to have the present attributes.
+  bool will_set_attributes(fs::InodeNumber inode) const { return announcing_.contains(inode); }
+  // Corrects the size, if it may be outdated, before a handle or a file lock is granted. The kernel
+  // uses its own size without a request: for the position after an append, RWF_APPEND, mappings and
   // sendfile(2).
   Task<void> revalidate_size(Request request);
   // Raises the kernel's size by what other mounts have appended. It is needed before the reply to
@@ -66,11 +74,13 @@ class AttributeRequests : public Handler {
  private:
   bool would_mislead_reader(const Found& found);
   Task<Found> wait_and_get_again(Turn& turn, lock::Mode mode, Found found);
+  Task<Found> get_when_caught_up(Turn& turn);
   bool may_undo_write(const Request& request, const fuse_setattr_in& in);
   Task<Found> truncate(Turn& turn, Request request, fs::Changes changes, bool may_undo);
   Task<void> reply_to_setattr(Turn& turn, Request request, Found done, bool is_truncation);
 
   FailedWrites failed_writes_;
+  std::multiset<fs::InodeNumber> announcing_;
 };
 
 }  // namespace plumeria::fuse

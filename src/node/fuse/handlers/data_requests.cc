@@ -15,7 +15,6 @@
 namespace plumeria::fuse {
 namespace {
 
-constexpr std::uint64_t seek_step_max = 1u << 30;
 constexpr std::uint32_t rereads_max = 8, corrections_max = 2;
 
 // The kernel names the lock owner only when it reads or writes directly.
@@ -53,7 +52,8 @@ Task<bool> DataRequests::reads_directly(fs::InodeNumber inode, std::uint32_t fla
     co_return *is_changing;
   }
   const auto file = co_await operations_.getattr(inode);
-  co_return file && (is_being_written(file->value, kernel_.connection.executor().wall()) ||
+  const WallTime now = kernel_.connection.executor().wall();
+  co_return file && (kernel_.handles.is_being_written(file->value, now) ||
                      cache_.sizes.may_be_more(inode, file->value.size));
 }
 
@@ -69,7 +69,9 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
   cache_.pages.opened(inode, *handle, flags, request.caller.uid);
   cache_.attributes.opened(inode);
   if (kernel_.retained.may_be_stale(inode)) co_await cache_.pages.discard_retained(inode);
-  // The kernel may have cached that the file has no blocks (PageCache::with_dirty_pages()).
+  // No notice has told the kernel of a change since it looked the file up.
+  co_await attributes_.revalidate_size(request);
+  // No attributes stay cached beside pages that may become dirty.
   if ((flags & O_ACCMODE) == O_RDWR && cache_.pages.may_have_dirty_pages(inode)) {
     kernel_.invalidate_attributes(inode);
   }
@@ -124,8 +126,14 @@ Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   bytes = unless_lost(request, in.fh, std::move(bytes));
   // The reader may conclude from these bytes that the file has grown, so the kernel must know too.
   if (bytes && cache_.sizes.may_have_grown(request.inode)) co_await follow_growth(request);
-  if (is_direct(in) && ((in.flags & O_DIRECT) != 0 || kernel_.handles.may_have_mapped_pages())) {
-    co_await replies_.send_from_pool(request, std::move(bytes));
+  const bool may_be_mapping = kernel_.handles.may_have_mapped_pages();
+  if (is_direct(in) && ((in.flags & O_DIRECT) != 0 || may_be_mapping)) {
+    std::optional<DirectRead> into_mapping;
+    if (may_be_mapping && request.thread != 0 && !kernel_.options.has_async_dio) {
+      into_mapping = {request.thread, kernel_.connection.device().connection(), raw(request.inode),
+                      in.offset};
+    }
+    co_await replies_.send_from_pool(request, std::move(bytes), into_mapping);
   } else if (bytes) {
     replies_.send(request, bytes->data(), bytes->size());
     recycle(*std::move(bytes));
@@ -180,6 +188,8 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
         !bytes->empty() && sizes.may_be_less(inode, end) && !cache_.pages.is_settling(inode);
     // If the kernel's size is too large, it would show zeros from the true end up to that size.
     const bool is_too_long = bytes->size() < in.size && sizes.may_be_more(inode, end);
+    // A notice's cut may be waiting for these very pages, and would remove what has been appended.
+    if (sizes.reloader().may_cut_below(inode, end)) co_return replies_.failed(request, EINTR);
     // A READ of several pages is read-ahead, and may simply be failed; a caller that needs one of
     // the pages then asks for that page alone. Failing it keeps no writer waiting, and leaves no
     // zeroed pages behind that would still have to be cut off.
@@ -207,6 +217,10 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       if (++failed_corrections < corrections_max) continue;
       co_return replies_.failed(request, sizes.reloader().is_failing() ? EIO : EINTR);
     } else {
+      // From now on a store may change the file's times.
+      if (kernel_.handles.may_be_mapped(inode) && !cache_.pages.may_have_dirty_pages(inode)) {
+        kernel_.invalidate_attributes(inode);
+      }
       kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::fills_pages, inode,
                              pages_touched(range));
       // Only the reader of a single page keeps that page. After read-ahead, which asks for several,
@@ -335,6 +349,52 @@ Task<void> DataRequests::before_overshoot(Turn& turn) {
   co_await cache_.pages.invalidate_tail(inode, {found->value.size, end});
 }
 
+// Gives `in` the flag O_APPEND exactly if its call appends. A direct WRITE runs under a revoke only
+// as the rest of an append, which it has to prove unless it has that flag.
+Task<Result<fs::WriteReply>> DataRequests::write_in_place(Turn& turn, const Request& request,
+                                                          fuse_write_in& in, SharedBytes bytes) {
+  const fs::InodeNumber inode = request.inode;
+  bool is_examined = false;
+  const auto call = [&](fs::Access access) {
+    const bool needs_proof = access == fs::Access::under_revoke && is_direct(in) && !appends(in);
+    if (!is_examined && (needs_proof || cache_.appends.is_in_doubt(inode, in))) {
+      return Task<Result<fs::WriteReply>>::ready(fail(Errc::interrupted));
+    }
+    const std::optional<std::uint64_t> end = cache_.appends.required_end(request, in);
+    return end ? write_unless_torn(request, in, bytes, access, *end)
+               : write_once(request, in, bytes, access);
+  };
+  for (;; is_examined = true) {
+    if (is_direct(in) && appends(in) && cache_.pages.may_have_dirty_pages(inode)) {
+      co_await flush_before_append(turn);
+    }
+    const Result<fs::WriteReply> written = co_await turn.run(call);
+    if (is_examined) cache_.appends.answered(request.unique);
+    if (written) cache_.appends.written(inode, written->offset + written->written);
+    if (written || written.error().code != Errc::interrupted || is_examined || is_killed(request)) {
+      co_return written;
+    }
+    if (is_direct(in)) turn.step_back();
+    const bool is_append = co_await cache_.appends.examine(request, in);
+    in.flags = is_append ? in.flags | O_APPEND : in.flags & ~std::uint32_t{O_APPEND};
+  }
+}
+
+// If a later WRITE of a call fails, the call returns the count of the earlier ones.
+Task<Result<fs::WriteReply>> DataRequests::write_unless_torn(const Request& request,
+                                                             const fuse_write_in& in,
+                                                             SharedBytes bytes, fs::Access access,
+                                                             std::uint64_t required_end) {
+  CO_TRY(auto file,
+         co_await operations_.getattr_unless_revoked(request.inode, lock::Mode::exclusive));
+  if (file.value.size != required_end) {
+    kernel_.open_appends.erase(request.inode);
+    co_return fail(Errc::interrupted);
+  }
+  file.pins.clear();
+  co_return co_await write_once(request, in, std::move(bytes), access);
+}
+
 Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
                                                       const fuse_write_in& in, SharedBytes bytes,
                                                       fs::Access access) {
@@ -382,11 +442,7 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   cache_.sizes.is_settled(inode);
   // The bytes of a cached WRITE are in the kernel's pages already, so it cannot be killed.
   if (!is_direct(in)) (void)replies_.may_take_effect(request.unique);
-  if (is_direct(in) && appends(in) && cache_.pages.may_have_dirty_pages(inode)) {
-    co_await flush_before_append(turn);
-  }
-  const auto call = [&](fs::Access access) { return write_once(request, in, bytes, access); };
-  const auto written = co_await turn.run(call);
+  const auto written = co_await write_in_place(turn, request, in, bytes);
   if (is_killed(request)) co_return replies_.done(request);
   turn.written();
   const std::uint64_t revokes = cache_.sizes.revokes();
@@ -403,9 +459,17 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   const bool is_visible = co_await cache_.pages.after_write(turn, where, bytes);
   cache_.pages.pending_writes().remove(request.unique);
   const std::uint64_t end = in.offset + written->written;
+  // The reply would leave the kernel's size short, and so misplace the next append too.
+  if (written->offset > in.offset && is_direct(in) && is_visible && operations_.has_lock(inode) &&
+      !cache_.sizes.has_late_readers(inode)) {
+    co_await cache_.sizes.make_at_least(inode, where.end);
+  }
+  const bool has_waited = co_await attributes_.wait_for_listeners(turn);
   if (cache_.sizes.has_late_readers(inode)) co_await wait_for_late_readers(turn, end);
-  const bool may_overshoot = written->offset < in.offset || cache_.sizes.revokes() != revokes;
-  if (may_overshoot && is_direct(in) && appends(in)) {
+  // While the lock is away the kernel has no pages, and the next READ corrects the size.
+  const bool may_be_cut =
+      cache_.sizes.revokes() != revokes && (has_waited ? operations_.has_lock(inode) : appends(in));
+  if (is_direct(in) && (written->offset < in.offset || may_be_cut)) {
     co_await before_overshoot(turn);
     co_await wait_for_late_readers(turn, end);
   }
@@ -417,6 +481,7 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
     co_return replies_.failed(request, fail_because(Errc::io, why).error());
   }
   cache_.sizes.will_be_at_least(request, end);
+  cache_.sizes.written(inode, end, cache_.sizes.revokes() == revokes ? written->size : 0);
   if (is_direct(in)) cache_.attributes.written_directly(inode);
   replies_.with(request, fuse_write_out{.size = static_cast<std::uint32_t>(written->written)});
 }
@@ -455,10 +520,15 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
     co_await cache_.pages.flush(inode, range);
   }
   cache_.pages.pending_writes().remove(request.unique);
+  const std::uint64_t revokes = cache_.sizes.revokes();
+  if (extends) (void)co_await attributes_.wait_for_listeners(turn);
+  const bool has_new_pages = cache_.sizes.revokes() != revokes && operations_.has_lock(inode);
+  if (has_new_pages) co_await before_overshoot(turn);
   if (extends) co_await wait_for_late_readers(turn, range.end);
   if (done && zeroes(in)) {
     kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, inode);
     if (pages_covered(range) != range) cache_.pages.watch_partial_hole(inode);
+    if (has_new_pages) cache_.pages.page_written_back(inode);
   }
   if (extends) cache_.sizes.will_be_at_least(request, range.end);
   if (request.caller.uid != 0) kernel_.invalidate_attributes(inode);  // for the set-id bits
@@ -466,30 +536,16 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   replies_.status(request, done);
 }
 
-// A page that a mapping has changed is no hole, but the kernel does not write it first. So what is
-// about to be called a hole is written, and looked at again.
+// A page that a mapping has changed is no hole, but the kernel does not write it first.
 Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
   const fs::InodeNumber inode = request.inode;
-  const bool to_hole = in.whence == SEEK_HOLE;
-  const auto call = [&](fs::Access access) {
-    return operations_.seek(inode, in.offset, to_hole, access);
-  };
+  co_await cache_.pages.write_back(inode);
   // It writes dirty data back. Under a revoke that would happen once for each invalidated page.
   Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}, /*waits=*/true});
-  Result<std::uint64_t> found;
-  Range flushed{0, 0};
-  for (std::uint64_t step = page_size;; step = std::min(2 * step, seek_step_max)) {
-    // This is asked first, because a revoke may have them written too late for the answer.
-    const bool had_dirty_pages = cache_.pages.may_have_dirty_pages(inode);
-    found = co_await turn.run(call);
-    if (!found && (to_hole || found.error().code != Errc::no_device)) break;
-    const Range hole =
-        to_hole ? Range::of(*found, 1) : Range{in.offset, found.value_or(Range::no_end)};
-    const bool is_sure = hole.empty() || (flushed.begin <= hole.begin && hole.end <= flushed.end);
-    if (is_sure || !had_dirty_pages) break;
-    flushed = to_hole ? Range::of(*found, step) : hole;
-    co_await cache_.pages.flush(inode, flushed);
-  }
+  const auto call = [&](fs::Access access) {
+    return operations_.seek(inode, in.offset, in.whence == SEEK_HOLE, access);
+  };
+  const Result<std::uint64_t> found = co_await turn.run(call);
   if (!found) co_return replies_.failed(request, found.error());
   replies_.with(request, fuse_lseek_out{.offset = *found});
 }

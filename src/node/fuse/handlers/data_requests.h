@@ -46,6 +46,11 @@ class DataRequests : public Handler {
   Task<void> write_for_caller(Request request, fuse_write_in in, SharedBytes bytes,
                               HeldData::Share held);
   Task<void> wait_for_late_readers(Turn& turn, std::uint64_t size);
+  Task<Result<fs::WriteReply>> write_in_place(Turn& turn, const Request& request, fuse_write_in& in,
+                                              SharedBytes bytes);
+  Task<Result<fs::WriteReply>> write_unless_torn(const Request& request, const fuse_write_in& in,
+                                                 SharedBytes bytes, fs::Access access,
+                                                 std::uint64_t required_end);
   Task<Result<fs::WriteReply>> write_once(const Request& request, const fuse_write_in& in,
                                           SharedBytes bytes, fs::Access access);
   Task<Status> fallocate_once(const Request& request, const fuse_fallocate_in& in,

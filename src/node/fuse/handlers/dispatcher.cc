@@ -3,11 +3,24 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <cerrno>
 
+#include "node/fuse/connection/thread_state.h"
 #include "node/fuse/events/ghosts.h"
 
 namespace plumeria::fuse {
+namespace {
+
+bool may_read_credentials(const Request& request) {
+  constexpr std::uint32_t opcodes[] = {
+      FUSE_SETATTR,  FUSE_WRITE,       FUSE_FALLOCATE, FUSE_CREATE, FUSE_TMPFILE, FUSE_MKNOD,
+      FUSE_MKDIR,    FUSE_LINK,        FUSE_UNLINK,    FUSE_RMDIR,  FUSE_RENAME,  FUSE_RENAME2,
+      FUSE_SETXATTR, FUSE_REMOVEXATTR, FUSE_LISTXATTR, FUSE_SETLK,  FUSE_SETLKW};
+  return request.thread != 0 && std::ranges::contains(opcodes, request.opcode);
+}
+
+}  // namespace
 
 Dispatcher::Dispatcher(CacheParts& cache, LossReporter& losses, const fuse_init_out& init)
     : Handler(cache),
@@ -56,6 +69,11 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
   if (!arguments.ok()) {
     return replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").error());
   }
+  // The WRITEs of an asynchronous append have to stay in their order.
+  const bool may_wait = request.opcode != FUSE_WRITE || !kernel_.options.has_async_dio;
+  if (may_wait && may_read_credentials(request) && is_over_ration(request.thread)) {
+    handler = within_ration(request, std::move(handler));
+  }
   handler = echo_gate_.after_echoes(request, std::move(handler));
   if (holds_back_ && holds_back_(request, unread)) {
     held_back_.emplace(request.unique, std::move(handler));
@@ -66,6 +84,17 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
   if (request.opcode == FUSE_READ && (unread.get<fuse_read_in>().flags & O_DIRECT) != 0) {
     killed_callers_.watch(request.unique);
   }
+}
+
+// A revoke of a file's pages may have to wait for the request, and so ends the delay.
+Task<void> Dispatcher::within_ration(Request request, Task<void> handler) {
+  const auto may_begin = [&] {
+    const PageGate* gate = cache_.gates.find(request.inode);
+    return (gate != nullptr && gate->dropping() && kernel_.handles.may_be_mapped(request.inode)) ||
+           !is_over_ration(request.thread);
+  };
+  (void)co_await kernel_.connection.poll(for_ever, may_begin);
+  co_await handler;
 }
 
 // After ENOSYS the kernel never sends the request again, nor the matching release. It then keeps

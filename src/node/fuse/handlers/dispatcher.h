@@ -7,6 +7,7 @@
 #include "node/fuse/events/echo_gate.h"
 #include "node/fuse/handlers/attribute_requests.h"
 #include "node/fuse/handlers/data_requests.h"
+#include "node/fuse/handlers/file_notices.h"
 #include "node/fuse/handlers/killed_callers.h"
 #include "node/fuse/handlers/lock_requests.h"
 #include "node/fuse/handlers/name_requests.h"
@@ -51,6 +52,7 @@ class Dispatcher : public Handler {
   // Returns false if the request needs a reply.
   bool dispatch_unanswered(const Request& request, Arguments& arguments);
   bool is_skipped(std::uint32_t opcode) const;
+  Task<void> within_ration(Request request, Task<void> handler);
   void forget(fs::InodeNumber inode, std::uint64_t count);
   // Each returns the handler, not yet started, and leaves what is not of its group to the next.
   Task<void> handle_names(Request& request, Arguments& arguments);
@@ -61,6 +63,7 @@ class Dispatcher : public Handler {
   const bool is_setxattr_extended_;
   LossReporter& losses_;
   AttributeRequests attributes_{cache_};
+  FileNotices notices_{cache_, attributes_};
   events::EchoGate echo_gate_{cache_, attributes_};
   LockRequests locks_{kernel_.connection.executor(), operations_, replies_, attributes_, losses_};
   DataRequests data_{cache_, attributes_, locks_, losses_.holders()};

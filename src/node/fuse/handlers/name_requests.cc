@@ -48,8 +48,8 @@ fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view 
   if (!is_found && !is_new) cache_.permissions.will_take(request, attributes);
   if (request.opcode == FUSE_LINK) cache_.sizes.will_be(request, attributes);
   if (!is_new && kernel_.inodes.may_have_other_permissions(attributes)) covered = {};
-  const fs::Attributes shown = cache_.pages.with_dirty_pages(attributes);
-  if (shown.blocks != attributes.blocks) covered.attributes = false;  // A GETATTR has them written.
+  // A GETATTR has them written back.
+  if (cache_.pages.may_have_dirty_pages(attributes.inode)) covered.attributes = false;
   const bool is_old = is_found && covered.attributes && kernel_.is_old(attributes);
   Timeouts timeouts;
   timeouts.name =
@@ -57,7 +57,7 @@ fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view 
   timeouts.attributes = cache_.attributes.grant(
       request, attributes, covered.attributes && cache_.dentries.lets_paths_pass(attributes),
       is_found ? Effect::caches_attributes : Effect::creates);
-  fuse_entry_out entry = encode_entry(shown, timeouts);
+  fuse_entry_out entry = encode_entry(attributes, timeouts);
   if (attributes.inode == kernel_.connection.root()) {
     // The kernel has had this inode since it was mounted, with the generation 0.
     entry.nodeid = kernel_.connection.device().root_node();
@@ -319,7 +319,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   const bool is_exclusive = (in.flags & O_EXCL) != 0;
   const bool must_open = !is_exclusive && is_second_create(request, name);
   if (must_open && !kernel_.options.allows_idmap) {
-    request.caller.groups = groups_of(request.thread, Need::certain);
+    request.caller.groups = groups_of(request.thread);
   }
   // For a file without a name, O_EXCL means that it cannot be linked.
   const std::uint32_t flags = must_open || name.empty() ? in.flags : in.flags | O_EXCL;

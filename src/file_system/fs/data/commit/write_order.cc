@@ -121,15 +121,17 @@ Task<Status> WriteOrder::wait_for_finish(std::shared_ptr<Jobs> jobs, InodeNumber
 void WriteOrder::finish_without_waiting(InodeNumber inode) {
   if (!is_unfinished(inode) || files_[inode].refusal() || lease_.is_stopping()) return;
   if (!may_seal(inode)) start(std::make_shared<Jobs>(), commit(inode));
-  if (is_unfinished(inode)) files_.seal(inode);
+  if (is_unfinished(inode) && !planted(Fault::order_not_sealed)) files_.seal(inode);
 }
 
-// A mapping can outlast the last descriptor. Its pages then come just before the release.
-void WriteOrder::released(InodeNumber inode) {
+// The direct descriptors of io_uring and the loop driver are released without a close. A mapping
+// can outlast the last descriptor; its pages then come just before the release.
+void WriteOrder::released(InodeNumber inode, bool was_writable) {
   const auto mapping = mappings_.find(inode);
-  if (mapping == mappings_.end()) return;
-  if (mapping->second.last_store != 0) finish_without_waiting(inode);
-  forget_if_unused(inode);
+  const bool is_mapped = mapping != mappings_.end();
+  if (was_writable) committer_.order_overwrites(inode);
+  if (was_writable || (is_mapped && mapping->second.last_store != 0)) finish_without_waiting(inode);
+  if (is_mapped) forget_if_unused(inode);
 }
 
 void WriteOrder::forget_if_unused(InodeNumber inode) {

@@ -74,9 +74,10 @@ class WriteOrder : private WriteOrderUses {
   void will_sync(InodeNumber inode);
   // Treats the write locks that were taken under another lease as if an fsync had been made.
   void adopt_locks();
-  // To be called when pages of the file have been written back, and when a handle is released.
+  // To be called when pages of the file have been written back, and when a handle is released. The
+  // release of a writable handle finishes its file, because the kernel may have sent no close.
   void pages_written(InodeNumber inode);
-  void released(InodeNumber inode);
+  void released(InodeNumber inode, bool was_writable);
 
   // ---- Later changes ----
 

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "lock_service/clerk/changes/notices.h"
 #include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/rare.h"
 
@@ -114,7 +115,9 @@ Task<Status> RangedFiles::write(InodeNumber inode, std::uint64_t offset, SharedB
   }
   if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   rarely<"fs: a file is written under a range">();
+  const std::uint64_t size = file.size(), end = offset + data.size();
   CO_TRY_STATUS(co_await file.write(offset, std::move(data), demand));
+  if (end > size) clerk_.notices().announce({raw(inode), lock::FileChangeKind::grown, end});
   lost_data_.note_written(inode);
   if (file.is_much_dirty() && !file.is_sending() && !lease_.is_stopping()) {
     tasks_.spawn(write_behind(contended));

@@ -56,6 +56,10 @@ Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
   const InodeNumber inode{lock.name.number};
   const bool writes_blocks = !planted(Fault::release_before_flush);
   related_locks_.release_begins(inode, lock.keep);
+  // The next write through this file's handle upgrades the lock, and releases it for that.
+  if (lock.keep != Mode::none && files_[inode].handles().writers > 0) {
+    held_.prepare_to_protect(inode);
+  }
   for (;;) {
     auto preparing = holds_.run_alone(inode, transfers_.prepare(inode, lock.keep));
     const Result<Transfers::Prepared> prepared = co_await preparing;

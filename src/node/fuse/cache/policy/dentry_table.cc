@@ -72,6 +72,19 @@ Duration DentryTable::replied(TimePoint now, fs::Dentry dentry, fs::InodeNumber 
   return {};
 }
 
+// Which names the reply had is not known, so it covers all that were given since.
+void DentryTable::prolong(TimePoint now, fs::InodeNumber directory, TimePoint sent) {
+  const auto found = directories_.find(directory);
+  if (found == directories_.end()) return;
+  const TimePoint from = new_entry(sent - reply_timeout, no_inode).kept_until;
+  const TimePoint until = new_entry(now, no_inode).kept_until;
+  for (auto& [name, entry] : found->second.entries) {
+    if (entry.kept_until >= from) entry.kept_until = until;
+  }
+  found->second.kept_until = until;
+  found->second.cached_until = until - cache_timeout_max;
+}
+
 void DentryTable::removed(TimePoint now, fs::Dentry dentry) {
   if (!is_alone()) return erase(dentry);
   sweep(now);

@@ -55,6 +55,9 @@ class DentryTable {
   // `is_new`: the request has created the name, and not just looked it up.
   Duration replied(TimePoint now, fs::Dentry dentry, fs::InodeNumber inode, bool is_covered,
                    bool is_new);
+  // A reply of the time `sent` has not been taken yet, so the timeouts of the dentries that it has
+  // put into the directory begin later than `now`.
+  void prolong(TimePoint now, fs::InodeNumber directory, TimePoint sent);
   // Records that this mount has removed the name.
   void removed(TimePoint now, fs::Dentry dentry);
   // Records that this mount has renamed the inode `moved`. For RENAME_EXCHANGE, `exchanged` is the

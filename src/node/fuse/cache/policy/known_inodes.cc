@@ -136,6 +136,17 @@ fs::Permissions KnownInodes::permissions(fs::InodeNumber inode) const {
   return record == nullptr ? fs::Permissions() : record->permissions();
 }
 
+std::optional<fs::Attributes> KnownInodes::certain_attributes(fs::InodeNumber inode) const {
+  const Record* record = find(inode);
+  if (record == nullptr || !record->is_certain || record->links_min == 0) return {};
+  return fs::Attributes{.inode = inode,
+                        .generation = generation(inode),
+                        .mode = record->mode,
+                        .links = record->links_min,
+                        .uid = record->uid,
+                        .gid = record->gid};
+}
+
 std::optional<fs::Permissions> KnownInodes::checked_against(fs::InodeNumber inode) const {
   const Record* record = find(inode);
   if (record == nullptr || record->needs_barrier) return {};

@@ -60,6 +60,8 @@ class KnownInodes {
   bool may_have_fewer_links(const fs::Attributes& attributes) const;
   // The permissions in the last reply about the inode. The mode is 0 if they are not known.
   fs::Permissions permissions(fs::InodeNumber inode) const;
+  // The generation, the permissions and the least link count, unless the record is uncertain.
+  std::optional<fs::Attributes> certain_attributes(fs::InodeNumber inode) const;
   // For a request that arrives now, and whose caller has the inode locked: the permissions against
   // which the kernel has checked that caller. Only the owner, the group, the sticky bit and the
   // set-id bits are reliable. Returns nothing if one of those has changed since the last barrier,

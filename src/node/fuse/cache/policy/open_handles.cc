@@ -24,14 +24,12 @@ bool is_mappable(std::uint32_t flags) { return (flags & O_ACCMODE) == O_RDWR; }
 // append could land between them.
 bool OpenHandles::is_direct(std::uint32_t flags) const {
   if (!is_mappable(flags)) return writes(flags);
-  if (options_.is_alone) return options_.direct_may_map && (flags & O_APPEND) != 0;
-  return options_.direct_may_map || (flags & O_APPEND) != 0;
+  return options_.direct_may_map || (!options_.is_alone && (flags & O_APPEND) != 0);
 }
 
 // A running program's handle stays cached, because each mmap(2) of a direct handle drops all pages.
 bool OpenHandles::has_choice(std::uint32_t flags) const {
-  return !writes(flags) && !opens_for_execution(flags) && options_.direct_may_map &&
-         !options_.is_alone;
+  return !writes(flags) && !opens_for_execution(flags) && options_.direct_may_map;
 }
 
 std::uint32_t OpenHandles::reply_flags(std::uint32_t flags, bool is_changing) const {
@@ -40,15 +38,29 @@ std::uint32_t OpenHandles::reply_flags(std::uint32_t flags, bool is_changing) co
 }
 
 std::optional<bool> OpenHandles::is_changing(fs::InodeNumber inode) const {
-  if (has_writer(inode) || logs_.contains(inode)) return true;
-  return created_.contains(inode) ? std::optional(false) : std::nullopt;
+  if (has_writer(inode)) return true;
+  return created_.contains(inode) && !logs_.contains(inode) ? std::optional(false) : std::nullopt;
 }
 
 // The mtime can be set to any time, and the ctime also rises for a change of attributes.
-bool is_being_written(const fs::Attributes& file, WallTime now) {
-  const std::int64_t age = old_file_age.count();
-  return raw(std::min(file.mtime, file.ctime)) > raw(now) - age &&
-         (file.size == 0 || raw(file.mtime) - age >= raw(file.btime));
+bool is_recently_written(const fs::Attributes& file, WallTime now) {
+  return raw(std::min(file.mtime, file.ctime)) > raw(now) - old_file_age.count();
+}
+
+bool OpenHandles::is_being_written(const fs::Attributes& file, WallTime now) const {
+  return is_recently_written(file, now) &&
+         (file.size == 0 || raw(file.mtime) - old_file_age.count() >= raw(file.btime) ||
+          logs_.contains(file.inode));
+}
+
+bool OpenHandles::is_followed(fs::InodeNumber inode) const {
+  const Counts file = counts(inode);
+  return file.was_revoked && file.handles > file.writers;
+}
+
+void OpenHandles::revoked(fs::InodeNumber inode) {
+  created_.erase(inode);
+  if (const auto file = files_.find(inode); file != files_.end()) file->second.was_revoked = true;
 }
 
 void OpenHandles::forget(fs::InodeNumber inode) {

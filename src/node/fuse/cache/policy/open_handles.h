@@ -20,9 +20,8 @@ namespace plumeria::fuse {
 // Whether the flags of an OPEN are those of an execve(2): Linux's __FMODE_EXEC.
 constexpr bool opens_for_execution(std::uint32_t flags) { return (flags & 0x20) != 0; }
 
-// Whether its times suggest that somebody goes on writing the file: it was written in the last
-// old_file_age, and is empty or was that old already. A build's output is written in one go.
-bool is_being_written(const fs::Attributes& file, WallTime now);
+// Whether the file was written in the last old_file_age.
+bool is_recently_written(const fs::Attributes& file, WallTime now);
 
 class OpenHandles {
  public:
@@ -40,10 +39,15 @@ class OpenHandles {
   // Whether the file counts as *changing* (docs/design/kernel.md, "Changing files"). Nothing: that
   // depends on is_being_written().
   std::optional<bool> is_changing(fs::InodeNumber inode) const;
+  // Whether its times suggest that somebody goes on writing the file: it was written recently, and
+  // is empty, was old already, or was opened here with O_APPEND. A build's output is none of these.
+  bool is_being_written(const fs::Attributes& file, WallTime now) const;
+  // Whether the file has a read-only handle, and its lock has been away while it was open.
+  bool is_followed(fs::InodeNumber inode) const;
   // The file was created through its first handle; another mount may change it from now on; the
   // kernel has dropped its inode.
   void created(fs::InodeNumber inode) { created_.insert(inode); }
-  void revoked(fs::InodeNumber inode) { created_.erase(inode); }
+  void revoked(fs::InodeNumber inode);
   void forget(fs::InodeNumber inode);
 
   // A file counts as open from opening() on, before the file system has made the handle. Either
@@ -82,7 +86,7 @@ class OpenHandles {
  private:
   struct Counts {
     std::uint32_t handles = 0, writers = 0, mappable = 0, cached_writers = 0, executions = 0;
-    bool had_direct_map = false;
+    bool had_direct_map = false, was_revoked = false;
   };
   bool is_direct(std::uint32_t flags) const;
   Counts counts(fs::InodeNumber inode) const;

@@ -29,24 +29,33 @@ TEST(OpenHandlesTest, ANewFileIsQuietUntilSomebodyElseMayHaveWrittenIt) {
   EXPECT_EQ(handles.is_changing(file), std::nullopt);
 }
 
-TEST(OpenHandlesTest, ALogIsChangingForAsLongAsTheKernelHasIt) {
+WallTime at(Duration time) { return WallTime{time.count()}; }
+
+TEST(OpenHandlesTest, ALogIsChangingUntilItIsClosedAndQuiet) {
   OpenHandles handles({.direct_may_map = true});
   open_and_close(handles, O_WRONLY | O_APPEND, /*creates=*/true);
-  EXPECT_EQ(handles.is_changing(file), true);
-  handles.forget(file);
   EXPECT_EQ(handles.is_changing(file), std::nullopt);
+  const fs::Attributes log{
+      .inode = file, .size = 1, .mtime = at(99s), .ctime = at(99s), .btime = at(99s)};
+  EXPECT_TRUE(handles.is_being_written(log, at(100s)));
+  EXPECT_FALSE(handles.is_being_written(log, at(104s)));
+  handles.forget(file);
+  EXPECT_FALSE(handles.is_being_written(log, at(100s)));
 }
 
 TEST(OpenHandlesTest, AFileIsYoungOnlyIfBothTimesAreRecent) {
-  const auto at = [](Duration time) { return WallTime{time.count()}; };
-  EXPECT_TRUE(is_being_written({.mtime = at(96s), .ctime = at(96s)}, at(100s)));
-  EXPECT_FALSE(is_being_written({.mtime = at(95s), .ctime = at(99s)}, at(100s)));
-  EXPECT_FALSE(is_being_written({.mtime = at(1h), .ctime = at(95s)}, at(100s)));
+  const OpenHandles handles({});
+  const auto is_written = [&](const fs::Attributes& one) {
+    return handles.is_being_written(one, at(100s));
+  };
+  EXPECT_TRUE(is_written({.mtime = at(96s), .ctime = at(96s)}));
+  EXPECT_FALSE(is_written({.mtime = at(95s), .ctime = at(99s)}));
+  EXPECT_FALSE(is_written({.mtime = at(1h), .ctime = at(95s)}));
   fs::Attributes written{.size = 1, .mtime = at(99s), .ctime = at(99s), .btime = at(94s)};
-  EXPECT_TRUE(is_being_written(written, at(100s)));
+  EXPECT_TRUE(is_written(written));
   written.btime = at(95s);
-  EXPECT_FALSE(is_being_written(written, at(100s)));
-  EXPECT_FALSE(is_being_written({.mtime = WallTime{INT64_MIN}, .ctime = at(99s)}, at(100s)));
+  EXPECT_FALSE(is_written(written));
+  EXPECT_FALSE(is_written({.mtime = WallTime{INT64_MIN}, .ctime = at(99s)}));
 }
 
 TEST(OpenHandlesTest, OnlyAReadOnlyHandleThatCouldStillBeMappedBecomesDirect) {
@@ -58,7 +67,7 @@ TEST(OpenHandlesTest, OnlyAReadOnlyHandleThatCouldStillBeMappedBecomesDirect) {
   EXPECT_FALSE(is_direct({.direct_may_map = true}, O_RDONLY | of_execve));
   EXPECT_FALSE(is_direct({.direct_may_map = false}, O_RDONLY));
   EXPECT_FALSE(is_direct({.direct_may_map = false}, O_RDWR));
-  EXPECT_FALSE(is_direct({.is_alone = true, .direct_may_map = true}, O_RDONLY));
+  EXPECT_TRUE(is_direct({.is_alone = true, .direct_may_map = true}, O_RDONLY));
 }
 
 }  // namespace

@@ -122,6 +122,17 @@ std::vector<std::uint64_t> PageGate::seen_writes() {
   return take(DataKind::write);
 }
 
+std::vector<std::uint64_t> PageGate::direct_writes_at(std::uint64_t offset) {
+  std::vector<std::uint64_t> taken;
+  std::erase_if(kept_, [&](const DataRequest& request) {
+    const bool is_meant = may_change_ && request.kind == DataKind::direct_write &&
+                          (request.range.begin == offset || request.range.end == offset);
+    if (is_meant) taken.push_back(request.unique);
+    return is_meant;
+  });
+  return taken;
+}
+
 std::vector<Range> PageGate::begin_invalidation(bool everything) {
   CHECK(drops_ > 0);
   dropping_everything_ = everything;

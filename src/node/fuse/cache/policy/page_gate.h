@@ -109,6 +109,8 @@ class PageGate {
   // Returns the kept cached WRITEs, if changes may be answered. Their bytes are in the page cache
   // already, where other processes may have read them. So they must take effect under this lock.
   std::vector<std::uint64_t> seen_writes();
+  // Returns the kept direct WRITEs that begin or end at `offset`, if changes may be answered.
+  std::vector<std::uint64_t> direct_writes_at(std::uint64_t offset);
   // For an invalidation that makes no progress: returns the kept requests that may be blocking it.
   // Those are the READs; if there are none, the truncations; and failing those, the cached WRITEs.
   std::vector<std::uint64_t> blocked();

@@ -35,7 +35,10 @@ void RepliesInFlight::sent(TimePoint now, std::uint32_t thread, Effect effect,
   caller.sweep_at = now + cache_timeout_max;
   // If one of these replies is taken too late, no timeout repairs the harm. So they are tracked for
   // much longer than the others.
-  if (effect == Effect::pads_page || effect == Effect::sets_attributes) caller.kept_for = stall_max;
+  if (effect == Effect::pads_page || effect == Effect::sets_attributes ||
+      effect == Effect::caches_name || effect == Effect::renews_name) {
+    caller.kept_for = stall_max;
+  }
   caller.cpu_time.reset();
 }
 
@@ -89,6 +92,28 @@ bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, R
     return caller.answered <= sent_by && std::ranges::any_of(caller.replies, is_meant);
   };
   return any_caller(now, is_concerned, unseen_timeout);
+}
+
+RepliesInFlight::Stalled RepliesInFlight::stalled(TimePoint now, Effect effect, TimePoint sent_by) {
+  Stalled found;
+  looks_left_ = looks_in_a_step_max;
+  for (auto at = callers_.begin(); at != callers_.end();) {
+    const auto entry = at++;
+    Caller& caller = entry->second;
+    if (!std::ranges::contains(caller.replies, effect, &Reply::effect)) continue;
+    const bool is_recent = caller.answered > sent_by;
+    if (!is_recent && progress_of(now, entry->first, caller, reply_timeout) == Progress::taken) {
+      callers_.erase(entry);
+      continue;
+    }
+    found.may_be_more = true;
+    for (const Reply& reply : caller.replies) {
+      if (!is_recent && !caller.was_blocked && reply.effect == effect) {
+        found.replies.emplace_back(reply.inode, caller.answered);
+      }
+    }
+  }
+  return found;
 }
 
 // Only the time of the last reply to thread 0 is known. If that is after `sent_by`, there may have

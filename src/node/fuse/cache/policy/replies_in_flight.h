@@ -18,6 +18,8 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <utility>
+#include <vector>
 
 #include "file_system/fs/operations.h"
 #include "node/fuse/cache/policy/range.h"
@@ -60,6 +62,13 @@ class RepliesInFlight {
   // `unseen_timeout` after its reply, which must be at most cache_timeout_max.
   bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range(),
            Duration unseen_timeout = unseen_caller_timeout, TimePoint sent_by = TimePoint::max());
+  // The replies with this effect that were sent by the time `sent_by`, and whose callers still wait
+  // for a CPU: their inodes, and when they were sent.
+  struct Stalled {
+    std::vector<std::pair<fs::InodeNumber, TimePoint>> replies;
+    bool may_be_more = false;  // A later call may find some, even without a further reply.
+  };
+  Stalled stalled(TimePoint now, Effect effect, TimePoint sent_by);
   // Whether any reply at all that was sent by the time `sent_by` may still be in flight. A thread
   // that cannot be seen counts for reply_timeout.
   bool any_sent_by(TimePoint now, TimePoint sent_by);
