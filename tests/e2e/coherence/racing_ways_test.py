@@ -2,6 +2,7 @@
 """Ways of reading and writing that race with other processes, or meet a fault, and that the
 sequential comparison with ext4 cannot show (docs/design/kernel.md, "Appends", "Notices" and "Reads
 into mappings")."""
+import contextlib
 import errno
 import fcntl
 import mmap
@@ -109,6 +110,15 @@ class Mappings(harness.SharedCase):
 
         self.check_read_into_mapping(disturb)
 
+    def test_a_read_fills_a_mapping_that_cannot_be_read(self):
+        source = self.open(self.a / "input", os.O_RDWR | os.O_CREAT)
+        output = self.open(self.a / "output", os.O_RDWR | os.O_CREAT)
+        os.write(source, b"x" * 9000)
+        os.ftruncate(output, 9000)
+        with mmap.mmap(output, 0, prot=mmap.PROT_WRITE) as mapping:
+            self.assertEqual(os.preadv(source, [mapping], 0), 9000)
+        self.assertEqual((self.b / "output").read_bytes(), b"x" * 9000)
+
     def test_a_truncation_beside_dirty_pages_is_heard(self):
         here = self.open(self.a / "f", os.O_RDWR | os.O_CREAT)
         there = self.open(self.b / "f", os.O_RDONLY)
@@ -151,6 +161,58 @@ class Faults(harness.Case):
         b.signal(signal.SIGCONT)
         self.eventually(lambda: cached_size(followed) == 101, 10, "the listener catches up")
 
+    def test_a_truncation_that_waits_for_a_listener_fails_no_reader(self):
+        _, a, b = self.world.served_pair(lease=harness.short_lease(2))
+        here = self.open(a / "f", os.O_RDWR | os.O_CREAT)
+        os.write(here, b"x" * 9000)
+        self.open(b / "f", os.O_RDONLY)
+        os.write(here, b"x")
+        cutter, reader = self.hands(), self.hands()
+        reader.do(keep_mapped, a / "f")
+        b.signal(signal.SIGSTOP)
+        self.addCleanup(b.signal, signal.SIGCONT)
+        cutter.begin(os.ftruncate, here, 100)
+        time.sleep(0.2)
+        self.assertEqual(reader.do(load_start), b"xxx")
+        cutter.result()
+
+    @unittest.skipUnless(SEES_CALLS and harness.KERNEL >= (6, 6), "docs/reference/linux.md, K1")
+    def test_appends_stay_whole_and_in_their_place_through_take_overs(self):
+        _, a, b = self.world.served_pair()
+        is_over, counts = harness.fork.Event(), harness.fork.RawArray("q", 100_000)
+        dots = harness.fork.RawValue("q")
+
+        def letter(number):
+            return bytes([ord("a") + number % 26])
+
+        def append_letters():
+            fd = os.open(a / "log", os.O_WRONLY | os.O_CREAT)
+            for number in range(len(counts)):
+                with contextlib.suppress(InterruptedError):
+                    counts[number] = os.pwritev(fd, [letter(number)] * 1024, 0, os.RWF_APPEND)
+                if is_over.is_set():
+                    break
+
+        def append_dots():
+            fd = os.open(b / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+            while not is_over.is_set():
+                dots.value += os.write(fd, b".")
+
+        writers = [harness.fork.Process(target=work, daemon=True)
+                   for work in (append_letters, append_dots)]
+        for writer in writers:
+            writer.start()
+        for _ in range(5):
+            a.take_over()
+        is_over.set()
+        for writer in writers:
+            writer.join(harness.limit(30))
+            self.assertEqual(writer.exitcode, 0)
+        log = (b / "log").read_bytes()
+        self.assertEqual(log.count(b"."), dots.value)
+        self.assertEqual([len(run[0]) for run in re.finditer(rb"([a-z])\1*", log)],
+                         [count for count in counts if count])
+
     @unittest.skipUnless(SEES_CALLS, "the daemon cannot see the file's users")
     def test_nothing_stale_is_read_after_a_forced_unmount(self):
         _, a, b = self.world.served_pair()
@@ -161,6 +223,7 @@ class Faults(harness.Case):
         self.assertEqual(os.pread(fd, 3, 0), b"old")
         user = self.hands()
         user.do(keep_mapped, a / "mapped")
+        self.assertEqual(user.do(load_start), b"old")
         harness.run("umount", "--force", "--lazy", a.path)
         for name in ("read", "mapped"):
             (b / name).write_bytes(b"new" * 5000)
@@ -177,7 +240,6 @@ mappings = []  # of the process that keep_mapped() has run in
 def keep_mapped(path):
     with open(path, "rb") as file:
         mappings.append(mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ))
-    assert load_start() == b"old"
 
 
 def load_start():

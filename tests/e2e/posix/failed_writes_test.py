@@ -234,6 +234,22 @@ class FailedWrites(harness.Case):
         self.assertTrue(self.agree("f"))
         self.assertEqual(self.a.status()["mount"]["files"]["lost"], 0)
 
+    def test_a_stat_does_not_use_up_the_error_of_a_mapping(self):
+        self.pair("64M")
+        write_synced(self.a / "f", b"o" * 128 * KIB)
+        os.truncate(self.a / "f", 40 * MIB)
+        self.fill_for_files()
+        fd = os.open(self.a / "f", os.O_RDWR)
+        mapping = mmap.mmap(fd, 0)
+        with self.assertRaisesRegex(OSError, "No space"):
+            for at in range(0, 39 * MIB, 256 * KIB):
+                mapping[at:at + 256 * KIB] = b"n" * 256 * KIB
+                mapping.flush()
+        mapping[-1] = 1
+        os.stat(self.a / "f")
+        self.assertErrno(errno.ENOSPC, os.close, fd)
+        mapping.close()
+
     def test_a_write_whose_caller_is_killed_before_it_is_read_leaves_nothing(self):
         self.pair("64M")
         write_synced(self.a / "f", b"o" * 16 * KIB)

@@ -6,6 +6,7 @@
 #include "lock_service/clerk/lease/lease_client.h"
 #include "lock_service/clerk/locks/locks.h"
 #include "lock_service/clerk/servers/lock_servers.h"
+#include "schema/lock/layout.h"
 #include "schema/lock/open_locks.h"
 
 namespace plumeria::clerk {
@@ -121,7 +122,8 @@ void Notices::end(Pending& pending) {
 void Notices::receive(const lock::NoticeForwarded& item) {
   if (lease_client_.is_over()) return;
   lock::FileChange change = item.notice.change;
-  std::uint64_t& newest = newest_[item.writer];
+  std::uint64_t& newest =
+      newest_[{item.writer, lock::group_of(lock::listener_lock_of(change.inode))}];
   if (item.notice.serial <= newest) change = {change.inode};
   newest = std::max(newest, item.notice.serial);
   Callback confirm = [this, alive = std::weak_ptr(alive_),

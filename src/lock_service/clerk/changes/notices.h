@@ -18,6 +18,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <utility>
 #include <vector>
 
 #include "runtime/base/coro/alarm.h"
@@ -94,7 +95,8 @@ class Notices {
   static constexpr Duration repetition_interval = 250ms;
 
   Listener listener_;
-  absl::flat_hash_map<lock::LeaseNumber, std::uint64_t> newest_;  // serial number of each writer
+  // The highest serial number by writer and lock group. Notices of two groups come in any order.
+  absl::flat_hash_map<std::pair<lock::LeaseNumber, std::size_t>, std::uint64_t> newest_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 

@@ -4,7 +4,6 @@
 
 #include <memory>
 
-#include "node/fuse/connection/caller_calls.h"
 #include "node/fuse/timeouts.h"
 #include "runtime/base/number.h"
 
@@ -31,24 +30,29 @@ bool Appends::is_in_doubt(fs::InodeNumber inode, const fuse_write_in& in) const 
   return former && in.offset >= *former;
 }
 
-Task<bool> Appends::examine(Request request, fuse_write_in in) {
-  const fs::InodeNumber inode = request.inode;
+// The caller of an asynchronous WRITE may have gone on to another call.
+Task<WriteCall> Appends::call_of(std::uint32_t thread, fs::InodeNumber inode, fuse_write_in in) {
   const auto call = std::make_shared<WriteCall>();
-  // The caller of an asynchronous WRITE may have gone on to another call.
-  if (request.thread != 0 && !(kernel_.options.has_async_dio && (in.flags & O_DIRECT) != 0)) {
-    const auto look = kernel_.connection.threads().start([call, thread = request.thread, inode] {
+  if (thread != 0 && !(kernel_.options.has_async_dio && (in.flags & O_DIRECT) != 0)) {
+    const auto look = kernel_.connection.threads().start([call, thread, inode] {
       *call = write_call_of(thread, raw(inode));
       return 0;
     });
     (void)co_await ThreadPool::finish(look);
   }
+  co_return *call;
+}
+
+Task<bool> Appends::examine(Request request, fuse_write_in in) {
+  const fs::InodeNumber inode = request.inode;
+  const WriteCall call = co_await call_of(request.thread, inode, in);
   const std::optional<std::uint64_t> former = sizes_.former_end(inode);
   const bool has_own_offset = former ? in.offset < *former : is_off_the_end(inode, in.offset);
   // The WRITEs of an asynchronous append lie beyond the end if an earlier one has failed.
   const bool has_noappend =
-      call->is_known ? call->has_noappend : has_own_offset && !kernel_.options.has_async_dio;
-  const bool appends = call->has_append || (has_append_flag(in) && !has_noappend);
-  examined_[request.unique] = {appends, call->count == in.size};
+      call.is_known ? call.has_noappend : has_own_offset && !kernel_.options.has_async_dio;
+  const bool appends = call.has_append || (has_append_flag(in) && !has_noappend);
+  examined_[request.unique] = {appends, call.count == in.size};
   co_return appends;
 }
 
@@ -59,6 +63,7 @@ bool Appends::may_take_effect(std::uint64_t request) {
   if (found == unanswered.end() || found->second.opcode != FUSE_WRITE) return true;
   const fs::InodeNumber inode = found->second.inode;
   const auto in = found->second.arguments().get<fuse_write_in>();
+  if (required_end(inode, request, in)) return false;
   const std::uint64_t end = in.offset + in.size;
   bool may_go_on = has_append_flag(in) || sizes_.may_be_less(inode, end);
   if (const auto seen = examined_.find(request); seen != examined_.end()) {
@@ -83,6 +88,16 @@ void Appends::written(fs::InodeNumber inode, std::uint64_t end) {
 bool Appends::is_open(fs::InodeNumber inode) const {
   const auto append = kernel_.open_appends.find(inode);
   return append != kernel_.open_appends.end() && !append->second.is_cut_off;
+}
+
+Task<void> Appends::close_if_whole(std::uint64_t request) {
+  const auto& unanswered = kernel_.connection.replies().unanswered();
+  const auto found = unanswered.find(request);
+  if (found == unanswered.end()) co_return;
+  const fs::InodeNumber inode = found->second.inode;
+  const auto in = found->second.arguments().get<fuse_write_in>();
+  const WriteCall call = co_await call_of(found->second.thread, inode, in);
+  if (call.count == in.size) kernel_.open_appends.erase(inode);
 }
 
 // The caller keeps the kernel's lock of the inode throughout its call. Its next call may get that
@@ -112,14 +127,31 @@ Task<void> Appends::finish(fs::InodeNumber inode) {
   }
 }
 
-std::optional<std::uint64_t> Appends::required_end(const Request& request,
+std::optional<std::uint64_t> Appends::required_end(fs::InodeNumber inode, std::uint64_t request,
                                                    const fuse_write_in& in) const {
-  const auto append = kernel_.open_appends.find(request.inode);
+  const auto append = kernel_.open_appends.find(inode);
   if (append == kernel_.open_appends.end() || !append->second.is_cut_off) return {};
-  const auto seen = examined_.find(request.unique);
-  const bool is_whole_call = seen != examined_.end() && seen->second.is_whole_call;
-  if (is_whole_call || !has_append_flag(in) || append->second.next != in.offset) return {};
+  const auto seen = examined_.find(request);
+  const Examined call = seen != examined_.end() ? seen->second : Examined{has_append_flag(in)};
+  if (call.is_whole_call || !call.appends || append->second.next != in.offset) return {};
   return append->second.file_end;
+}
+
+void Appends::reopen(fs::InodeNumber inode) {
+  const auto append = kernel_.open_appends.find(inode);
+  if (append != kernel_.open_appends.end()) append->second.is_cut_off = false;
+}
+
+std::vector<SavedAppend> Appends::save() const {
+  std::vector<SavedAppend> all;
+  for (const auto& [inode, append] : kernel_.open_appends) {
+    all.push_back({inode, append.next, append.file_end});
+  }
+  return all;
+}
+
+void Appends::restore(const SavedAppend& saved) {
+  kernel_.open_appends[saved.inode] = {saved.next, saved.file_end, /*is_cut_off=*/true};
 }
 
 }  // namespace plumeria::fuse

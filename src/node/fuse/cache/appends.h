@@ -13,8 +13,10 @@
 
 #include <cstdint>
 #include <optional>
+#include <vector>
 
 #include "node/fuse/cache/kernel_sizes.h"
+#include "node/fuse/connection/caller_calls.h"
 
 namespace plumeria::fuse {
 
@@ -29,17 +31,26 @@ class Appends {
   Task<bool> examine(Request request, fuse_write_in in);
   void answered(std::uint64_t request) { examined_.erase(request); }
   // To be called under the lock, before any request changes something. Returns false for a WRITE
-  // that has to be examined first.
+  // that has to be examined first, or that has a required_end().
   bool may_take_effect(std::uint64_t request);
   // The last WRITE has ended at this offset of the file.
   void written(fs::InodeNumber inode, std::uint64_t end);
 
   bool is_open(fs::InodeNumber inode) const;
+  // For a WRITE that has taken effect, and is unanswered: closes its append if it is a whole call.
+  Task<void> close_if_whole(std::uint64_t request);
   // For a drop: answers the further WRITEs of an open append. If they take too long, the append is
   // *cut off*.
   Task<void> finish(fs::InodeNumber inode);
   // If this WRITE may continue an append that was cut off: where the file must end to take it.
-  std::optional<std::uint64_t> required_end(const Request& request, const fuse_write_in& in) const;
+  std::optional<std::uint64_t> required_end(fs::InodeNumber inode, std::uint64_t request,
+                                            const fuse_write_in& in) const;
+  // The file ends there. Requires: its lock is pinned exclusively.
+  void reopen(fs::InodeNumber inode);
+
+  // A take-over cuts all open appends off.
+  std::vector<SavedAppend> save() const;
+  void restore(const SavedAppend& saved);
 
  private:
   struct Examined {
@@ -47,6 +58,7 @@ class Appends {
     bool is_whole_call = false;
   };
   bool is_off_the_end(fs::InodeNumber inode, std::uint64_t offset) const;
+  Task<WriteCall> call_of(std::uint32_t thread, fs::InodeNumber inode, fuse_write_in in);
 
   KernelState& kernel_;
   RequestGates& gates_;

@@ -93,6 +93,7 @@ void CacheParts::save(SavedSession& saved) {
   sizes.reloader().save(saved);
   kernel.inodes.save(saved.inodes, saved.permissions);
   saved.sizes = sizes.save();
+  saved.appends = appends.save();
   saved.closed_with_pages = gates.closed_files_with_pages();
   saved.names = kernel.names.save();
   saved.dentries = dentries.save();
@@ -134,8 +135,11 @@ Task<void> CacheParts::restore(const SavedSession* saved) {
     kernel.handles.opening(handle.inode);
     kernel.handles.opened(handle.inode, handle.handle, handle.flags);
     gates.disturb(handle.inode);
+    // A WRITE that is passed on may have any size that the kernel has had.
     sizes.doubt_end(handle.inode);
+    sizes.may_fall_to(handle.inode, 0);
   }
+  for (const SavedAppend& append : saved->appends) appends.restore(append);
   sizes.reloader().restore(*saved);
 }
 

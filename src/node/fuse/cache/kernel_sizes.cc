@@ -386,13 +386,14 @@ void KernelSizes::may_fall_to(fs::InodeNumber inode, std::uint64_t size) {
 }
 
 // The kernel lets one call write at a time, so the next one begins after this reply.
-void KernelSizes::written(fs::InodeNumber inode, std::uint64_t end, std::uint64_t size) {
+void KernelSizes::written(fs::InodeNumber inode, std::uint64_t end, std::uint64_t size,
+                          bool may_go_on) {
   const auto found = former_ends_.find(inode);
   if (found == former_ends_.end()) return;
   if (size > 0 && !may_be_more(inode, size) && (end == size || !may_be_less(inode, size))) {
     former_ends_.erase(found);
   } else {
-    found->second = std::min(least(inode), end);
+    found->second = may_go_on ? std::min(least(inode), end) : least(inode);
   }
 }
 

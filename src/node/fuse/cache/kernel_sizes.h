@@ -142,9 +142,12 @@ class KernelSizes {
   std::optional<std::uint64_t> former_end(fs::InodeNumber inode) const;
   // Begins to keep that bound, if the file has a writer.
   void doubt_end(fs::InodeNumber inode);
+  // Lowers the bound, if it is kept.
+  void may_fall_to(fs::InodeNumber inode, std::uint64_t size);
   // To be called after will_be_at_least() for a WRITE that ends at `end` as the kernel sees it.
   // `size` is the file's, if the WRITE has landed there and the lock has stayed, and else 0.
-  void written(fs::InodeNumber inode, std::uint64_t end, std::uint64_t size);
+  // `may_go_on`: the WRITE may be a part of an append, of which another follows.
+  void written(fs::InodeNumber inode, std::uint64_t end, std::uint64_t size, bool may_go_on);
 
   // ---- Late readers (docs/design/kernel.md, "The last page") ----
   //
@@ -193,7 +196,6 @@ class KernelSizes {
 
   // Null if there is nothing to correct, for example because the inode is no regular file.
   const SizeBelief* belief_about(fs::InodeNumber inode) const;
-  void may_fall_to(fs::InodeNumber inode, std::uint64_t size);
   void settle(fs::InodeNumber inode);
   void unsettle(fs::InodeNumber inode, std::uint32_t thread);
   void look_at_caller(fs::InodeNumber inode);

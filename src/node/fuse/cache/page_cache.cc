@@ -301,6 +301,9 @@ Task<void> PageCache::write_back(fs::InodeNumber inode, bool must_be_complete) {
   }
   int error = EAGAIN;
   if (call) error = co_await ThreadPool::finish(call);
+  if (error == ENOSPC || error == EIO) {
+    taken_errors_[inode] = error == EIO ? Errc::io : Errc::no_space;
+  }
   if (error != 0) co_await flush(inode, Range());
   co_await connection.drain_waiting();
   const auto are_answered = [&connection, inode, sent_by = kernel_.now()] {
@@ -311,6 +314,11 @@ Task<void> PageCache::write_back(fs::InodeNumber inode, bool must_be_complete) {
     });
   };
   (void)co_await connection.poll(for_ever, are_answered);
+}
+
+Status PageCache::report_taken_error(fs::InodeNumber inode) {
+  const auto taken = taken_errors_.extract(inode);
+  return taken ? fail(taken.mapped()) : Status();
 }
 
 Task<void> PageCache::flush(fs::InodeNumber inode, Range range) {

@@ -61,6 +61,9 @@ class PageCache {
   // cached, unless no thread can open the file. Before Linux 6.16 it may miss some WRITEs that the
   // kernel has not sent yet. So there `must_be_complete` makes it invalidate the pages instead.
   Task<void> write_back(fs::InodeNumber inode, bool must_be_complete = true);
+  // The kernel reports a failed write-back to the first caller that waits for it. If that was the
+  // thread of write_back(), this returns the error in its place, once.
+  Status report_taken_error(fs::InodeNumber inode);
   // Whether a drop has been asleep for a while, although it has answered all that it may.
   bool is_stuck(fs::InodeNumber inode) const { return stuck_.contains(inode); }
 
@@ -92,7 +95,7 @@ class PageCache {
   void opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags, std::uint32_t uid);
   void closed(fs::InodeNumber inode, fs::HandleId handle);
   void written(fs::InodeNumber inode);  // for each WRITE
-  void forget(fs::InodeNumber inode) { revokes_.erase(inode); }
+  void forget(fs::InodeNumber inode) { revokes_.erase(inode), taken_errors_.erase(inode); }
 
   NewFiles& new_files() { return new_files_; }
   PendingWrites& pending_writes() { return pending_writes_; }
@@ -125,6 +128,7 @@ class PageCache {
   std::multiset<fs::InodeNumber> settling_;
   std::map<fs::InodeNumber, bool> to_discard_;  // true: a further discard() still has to begin
   std::set<fs::InodeNumber> discard_at_release_, stuck_;
+  std::map<fs::InodeNumber, Errc> taken_errors_;
   // The files under watch_partial_hole(). The value is true once a page has been written back.
   std::map<fs::InodeNumber, bool> holes_;
   // How often each file with an O_RDWR handle has lost its pages since this mount has written it.

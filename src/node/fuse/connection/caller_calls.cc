@@ -8,15 +8,17 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
-#include <bit>
 #include <chrono>
 #include <climits>
 #include <optional>
 #include <string>
 #include <thread>
+#include <tuple>
+#include <utility>
 #include <vector>
 
 #include "node/fuse/connection/thread_state.h"
@@ -51,7 +53,8 @@ struct SystemCall {
   std::uint32_t descriptor() const { return static_cast<std::uint32_t>(arguments[0]); }
 };
 
-// The text has the number of the call and its arguments in hexadecimal, or else "running".
+// The text is "running", or has the number of the call, its arguments, the stack pointer and the
+// program counter. That is 0 for a worker of io_uring, which shows the last call of its creator.
 SystemCall call_of(std::uint32_t thread) {
   std::string text = read_proc(thread, "syscall");
   for (Duration waited{}, pause = 5us; text.starts_with("running") && waited < stall_max;) {
@@ -61,7 +64,10 @@ SystemCall call_of(std::uint32_t thread) {
   }
   const std::vector<std::string> words = absl::StrSplit(text, ' ');
   SystemCall call;
-  if (words.size() <= call.arguments.size() || !absl::SimpleAtoi(words[0], &call.number)) return {};
+  if (words.size() <= call.arguments.size() || words.back() == "0x0\n" ||
+      !absl::SimpleAtoi(words[0], &call.number)) {
+    return {};
+  }
   for (std::size_t i = 0; i < call.arguments.size(); ++i) {
     if (!absl::SimpleHexAtoi(words[i + 1], &call.arguments.at(i))) return {};
   }
@@ -92,54 +98,73 @@ std::optional<std::uint64_t> first_offset_of(std::uint32_t thread, const SystemC
 struct Buffer {
   std::uint64_t address = 0, length = 0;
 
-  iovec as_iovec() const { return {std::bit_cast<void*>(address), length}; }
+  std::uint64_t end() const { return address + length; }
 };
 
-bool load_from(std::uint32_t thread, Buffer from, void* to) {
-  const iovec local{to, from.length}, remote = from.as_iovec();
-  const ssize_t loaded = ::process_vm_readv(static_cast<pid_t>(thread), &local, 1, &remote, 1, 0);
-  return std::cmp_equal(loaded, from.length);
-}
+// It stays with the address space that the thread has now, even if an abort lets the thread go on
+// and run another program. So it is to be opened before the call is looked at.
+class Memory {
+ public:
+  explicit Memory(std::uint32_t thread)
+      : file_(::open(absl::StrCat("/proc/", thread, "/mem").c_str(), O_RDWR | O_CLOEXEC)) {}
 
-std::vector<Buffer> buffers_of(std::uint32_t thread, const SystemCall& call) {
-  const std::uint64_t address = call.arguments[1], count = call.arguments[2];
-  if (call.is({SYS_read, SYS_pread64})) return {{address, count}};
-  if (!call.is({SYS_readv, SYS_preadv, SYS_preadv2}) || count > IOV_MAX) return {};
-  std::vector<Buffer> buffers(count);
-  if (!load_from(thread, {address, count * sizeof(Buffer)}, buffers.data())) return {};
-  std::erase_if(buffers, [](const Buffer& one) { return one.length == 0; });
-  return buffers;
-}
+  // The buffers of a call of the families of read(2) and write(2).
+  std::vector<Buffer> buffers_of(const SystemCall& call) const {
+    const std::uint64_t address = call.arguments[1], count = call.arguments[2];
+    if (call.is({SYS_read, SYS_pread64})) return {{address, count}};
+    if (count > IOV_MAX) return {};
+    std::vector<Buffer> buffers(count);
+    if (!load({address, count * sizeof(Buffer)}, buffers.data())) return {};
+    std::erase_if(buffers, [](const Buffer& one) { return one.length == 0; });
+    return buffers;
+  }
 
-// Whether a writable shared mapping of the mount lies among the buffers.
-bool may_be_mapped(const DirectRead& read, const std::vector<Buffer>& buffers) {
+  // The store pins its page too. But it has marked it dirty when it returns, so bytes that can be
+  // read back afterwards are in the file's page, and will be written.
+  bool store_in_page(std::uint64_t address, ByteView bytes) const {
+    Bytes found(bytes.size());
+    for (int stores = 0; stores < stores_of_a_page_max; ++stores) {
+      std::ignore = ::pwrite(file_.get(), bytes.data(), bytes.size(), static_cast<off_t>(address));
+      if (load({address, bytes.size()}, found.data()) && std::ranges::equal(found, bytes)) {
+        return true;
+      }
+    }
+    return false;
+  }
+
+ private:
+  bool load(Buffer from, void* to) const {
+    const ssize_t loaded = ::pread(file_.get(), to, from.length, static_cast<off_t>(from.address));
+    return std::cmp_equal(loaded, from.length);
+  }
+
+  os::FileDescriptor file_;
+};
+
+// The writable shared mappings of the mount that lie among the buffers.
+std::vector<Buffer> mappings_among(const DirectRead& read, const std::vector<Buffer>& buffers) {
   std::uint64_t begin = UINT64_MAX, end = 0;
   for (const Buffer& one : buffers) {
     begin = std::min(begin, one.address);
-    end = std::max(end, one.address + one.length);
+    end = std::max(end, one.end());
   }
   const std::string path = absl::StrCat("/proc/", read.thread, "/maps");
   const os::FileDescriptor maps(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  std::vector<Buffer> mappings;
   while (begin < end) {
     MappingQuery next{.address = begin};
     if (::ioctl(maps.get(), _IOWR('f', 17, MappingQuery), &next) != 0 || next.begin >= end) break;
-    if ((next.major << 20 | next.minor) == read.connection) return true;
+    if ((next.major << 20 | next.minor) == read.connection) {
+      mappings.push_back({next.begin, next.end - next.begin});
+    }
     begin = next.end;
   }
-  return false;
+  return mappings;
 }
 
-// process_vm_writev(2) pins its page too. But it has marked it dirty when it returns, so bytes that
-// can be read back afterwards are in the file's page, and will be written.
-bool store_in_page(std::uint32_t thread, std::uint64_t address, ByteView bytes) {
-  const Buffer place{address, bytes.size()};
-  Bytes stored = to_bytes(bytes), found(bytes.size());
-  const iovec local{stored.data(), stored.size()}, remote = place.as_iovec();
-  for (int stores = 0; stores < stores_of_a_page_max; ++stores) {
-    (void)::process_vm_writev(static_cast<pid_t>(thread), &local, 1, &remote, 1, 0);
-    if (load_from(thread, place, found.data()) && found == stored) return true;
-  }
-  return false;
+bool lies_in(const std::vector<Buffer>& ascending, std::uint64_t address) {
+  const auto found = std::ranges::upper_bound(ascending, address, {}, &Buffer::end);
+  return found != ascending.end() && found->address <= address;
 }
 
 }  // namespace
@@ -147,21 +172,25 @@ bool store_in_page(std::uint32_t thread, std::uint64_t address, ByteView bytes) 
 WriteCall write_call_of(std::uint32_t thread, std::uint64_t inode) {
   const SystemCall call = call_of(thread);
   if (call.is({SYS_write, SYS_pwrite64})) return {.is_known = true, .count = call.arguments[2]};
-  if (call.is({SYS_writev, SYS_pwritev})) return {.is_known = true};
-  if (!call.is({SYS_pwritev2})) return {};
+  if (!call.is({SYS_writev, SYS_pwritev, SYS_pwritev2})) return {};
+  WriteCall found{.is_known = true};
+  for (const Buffer& buffer : Memory(thread).buffers_of(call)) found.count += buffer.length;
+  if (!call.is({SYS_pwritev2})) return found;
   // A file system that is stacked on this one may write to other files for the call.
   const std::optional<struct statx> file = file_of(thread, call);
   if (!file || file->stx_ino != inode) return {};
-  const std::uint64_t flags = call.arguments[5];
-  return {.is_known = true,
-          .has_append = (flags & RWF_APPEND) != 0,
-          .has_noappend = (flags & rwf_noappend) != 0};
+  found.has_append = (call.arguments[5] & RWF_APPEND) != 0;
+  found.has_noappend = (call.arguments[5] & rwf_noappend) != 0;
+  return found;
 }
 
 bool store_into_mapped_buffer(const DirectRead& read, ByteView bytes) {
+  const Memory memory(read.thread);
   const SystemCall call = call_of(read.thread);
-  const std::vector<Buffer> buffers = buffers_of(read.thread, call);
-  if (buffers.empty() || !may_be_mapped(read, buffers)) return true;
+  if (!call.is({SYS_read, SYS_pread64, SYS_readv, SYS_preadv, SYS_preadv2})) return true;
+  const std::vector<Buffer> buffers = memory.buffers_of(call);
+  const std::vector<Buffer> mappings = mappings_among(read, buffers);
+  if (mappings.empty()) return true;
   const std::optional<struct statx> file = file_of(read.thread, call);
   const std::optional<std::uint64_t> first = first_offset_of(read.thread, call);
   if (!file || (file->stx_dev_major << 20 | file->stx_dev_minor) != read.connection ||
@@ -172,11 +201,11 @@ bool store_into_mapped_buffer(const DirectRead& read, ByteView bytes) {
   for (const Buffer& buffer : buffers) {
     const std::uint64_t skipped = std::min(earlier, buffer.length);
     earlier -= skipped;
-    const std::uint64_t end = buffer.address + buffer.length;
+    const std::uint64_t end = buffer.end();
     for (std::uint64_t at = buffer.address + skipped; at < end && !bytes.empty();) {
       const auto length =
           std::min<std::uint64_t>({page_size - at % page_size, end - at, bytes.size()});
-      if (!store_in_page(read.thread, at, bytes.first(length))) return false;
+      if (lies_in(mappings, at) && !memory.store_in_page(at, bytes.first(length))) return false;
       bytes = bytes.subspan(length);
       at += length;
     }

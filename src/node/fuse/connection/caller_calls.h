@@ -15,7 +15,7 @@ struct WriteCall {
   // False for io_uring and libaio, whose flags are in no register, and for an unseen thread.
   bool is_known = false;
   bool has_append = false, has_noappend = false;  // RWF_APPEND, RWF_NOAPPEND
-  std::uint64_t count = 0;                        // bytes, if the call has one buffer, or else 0
+  std::uint64_t count = 0;                        // bytes in all its buffers; 0 if not known
 };
 WriteCall write_call_of(std::uint32_t thread, std::uint64_t inode);
 

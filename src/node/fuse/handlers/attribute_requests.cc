@@ -60,6 +60,11 @@ Task<AttributeRequests::Found> AttributeRequests::get_corrected(Turn& turn) {
     if (!found) co_return found;
     const fs::Attributes attributes = found->value;
     const auto is_settling = [&] { return !is_read && cache_.pages.is_settling(inode); };
+    // The kernel takes no size while a truncation is unanswered, and that reply brings it.
+    if (will_set_attributes(inode) && !is_settling() &&
+        (is_read || !cache_.permissions.need_correction(attributes))) {
+      co_return found;
+    }
     if (mode == lock::Mode::shared && sizes.may_be_more(inode, attributes.size) &&
         !cache_.gates.may_cut_pages(inode)) {
       mode = lock::Mode::exclusive;
@@ -119,6 +124,12 @@ Task<bool> AttributeRequests::wait_for_listeners(Turn& turn) {
   if (notice == nullptr || (kind == DataKind::write && turn.is_under_revoke())) co_return false;
   if (kind != DataKind::write) turn.step_back();
   if (kind == DataKind::direct_write) {
+    // A revoke for a listener would wait for more of an open append.
+    if (cache_.appends.is_open(inode)) {
+      const auto has_ended = [&] { return notice->has_ended; };
+      (void)co_await kernel_.connection.poll(stuck_timeout, has_ended, &notice->ended);
+      if (!has_ended()) co_await cache_.appends.close_if_whole(turn.request().unique);
+    }
     while (!notice->has_ended) co_await notice->ended.next();
   } else {
     const auto is_over = [&] { return notice->has_ended || cache_.pages.is_stuck(inode); };

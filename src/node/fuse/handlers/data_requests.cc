@@ -93,6 +93,9 @@ Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
       replies_.meters().file_locks.all().contains({raw(request.inode), true, in.fh});
   if (has_flock || kernel_.handles.is_writable(handle) || holders_.any_lost())
     finished = co_await operations_.flush(handle);
+  if (finished && kernel_.handles.is_writable(handle)) {
+    finished = cache_.pages.report_taken_error(request.inode);
+  }
   const Status unlocked = co_await locks_.flush(request.inode, in.lock_owner);
   replies_.status(request, finished ? unlocked : finished);
 }
@@ -207,7 +210,9 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       if (!found) co_return replies_.failed(request, found.error());
       if (!sizes.may_be_more(inode, found->value.size)) continue;
       found->pins.clear();
-      const auto may_go_on = [&] { return !sizes.awaits_starved_caller(inode); };
+      const auto may_go_on = [&] {
+        return !sizes.awaits_starved_caller(inode) && !attributes_.will_set_attributes(inode);
+      };
       if (!may_go_on()) {
         turn.step_back();
         const bool has_run = co_await kernel_.connection.poll(stall_max, may_go_on);
@@ -360,7 +365,7 @@ Task<Result<fs::WriteReply>> DataRequests::write_in_place(Turn& turn, const Requ
     if (!is_examined && (needs_proof || cache_.appends.is_in_doubt(inode, in))) {
       return Task<Result<fs::WriteReply>>::ready(fail(Errc::interrupted));
     }
-    const std::optional<std::uint64_t> end = cache_.appends.required_end(request, in);
+    const std::optional<std::uint64_t> end = cache_.appends.required_end(inode, request.unique, in);
     return end ? write_unless_torn(request, in, bytes, access, *end)
                : write_once(request, in, bytes, access);
   };
@@ -371,6 +376,7 @@ Task<Result<fs::WriteReply>> DataRequests::write_in_place(Turn& turn, const Requ
     const Result<fs::WriteReply> written = co_await turn.run(call);
     if (is_examined) cache_.appends.answered(request.unique);
     if (written) cache_.appends.written(inode, written->offset + written->written);
+    if (!written && is_examined && !is_killed(request)) kernel_.open_appends.erase(inode);
     if (written || written.error().code != Errc::interrupted || is_examined || is_killed(request)) {
       co_return written;
     }
@@ -387,10 +393,8 @@ Task<Result<fs::WriteReply>> DataRequests::write_unless_torn(const Request& requ
                                                              std::uint64_t required_end) {
   CO_TRY(auto file,
          co_await operations_.getattr_unless_revoked(request.inode, lock::Mode::exclusive));
-  if (file.value.size != required_end) {
-    kernel_.open_appends.erase(request.inode);
-    co_return fail(Errc::interrupted);
-  }
+  if (file.value.size != required_end) co_return fail(Errc::interrupted);
+  cache_.appends.reopen(request.inode);
   file.pins.clear();
   co_return co_await write_once(request, in, std::move(bytes), access);
 }
@@ -481,7 +485,8 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
     co_return replies_.failed(request, fail_because(Errc::io, why).error());
   }
   cache_.sizes.will_be_at_least(request, end);
-  cache_.sizes.written(inode, end, cache_.sizes.revokes() == revokes ? written->size : 0);
+  cache_.sizes.written(inode, end, cache_.sizes.revokes() == revokes ? written->size : 0,
+                       /*may_go_on=*/!is_direct(in) || kernel_.open_appends.contains(inode));
   if (is_direct(in)) cache_.attributes.written_directly(inode);
   replies_.with(request, fuse_write_out{.size = static_cast<std::uint32_t>(written->written)});
 }
@@ -552,7 +557,8 @@ Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
 
 Task<void> DataRequests::fsync(Request request, fuse_fsync_in in) {
   const bool data_only = (in.fsync_flags & FUSE_FSYNC_FDATASYNC) != 0;
-  const Status done = co_await operations_.fsync(request.inode, data_only);
+  Status done = cache_.pages.report_taken_error(request.inode);
+  if (done) done = co_await operations_.fsync(request.inode, data_only);
   replies_.status(request, unless_lost(request, in.fh, done));
 }
 

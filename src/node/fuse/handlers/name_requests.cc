@@ -6,6 +6,7 @@
 
 #include <cerrno>
 
+#include "lock_service/clerk/changes/notices.h"
 #include "node/fuse/connection/thread_state.h"
 #include "node/fuse/timeouts.h"
 
@@ -323,14 +324,20 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   }
   // For a file without a name, O_EXCL means that it cannot be linked.
   const std::uint32_t flags = must_open || name.empty() ? in.flags : in.flags | O_EXCL;
-  const auto made =
-      co_await operations_.create(request.inode, name, in.mode, flags, request.caller);
+  auto made = co_await operations_.create(request.inode, name, in.mode, flags, request.caller);
   if (!made && made.error().code == Errc::exist && !is_exclusive && !is_killed(request)) {
     refused_creates_[{request.inode, name}] = kernel_.now();
     co_return replies_.failed(request, ESTALE);
   }
   if (!made) co_return refuse_creation(request, name, made.error());
   const fs::InodeNumber inode = made->entry.value.inode;
+  // O_TRUNC has cut another mount's file.
+  if (const std::shared_ptr<clerk::Announcement> notice = operations_.pending_notice(inode)) {
+    made->entry.pins.clear();
+    while (!notice->has_ended) co_await notice->ended.next();
+    auto again = co_await operations_.getattr(inode);
+    if (again) made->entry = *std::move(again);
+  }
   const std::vector<clerk::Pin>& pins = made->entry.pins;
   struct {
     fuse_entry_out entry;

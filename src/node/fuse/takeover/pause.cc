@@ -186,6 +186,8 @@ bool Pause::advance() {
   std::size_t waiting = 0, running = 0;
   std::set<fs::InodeNumber> in_use;
   for (const auto& [unique, request] : connection_.replies().unanswered()) {
+    // A thread that stores a reply into a mapping has faulted.
+    if (connection_.reply_threads().has_thread(request.thread)) in_use.insert(request.inode);
     const Progress progress = progress_of(unique, request);
     if (progress == Progress::waiting) ++waiting;
     if (progress != Progress::running) continue;

@@ -78,6 +78,7 @@ struct SavedSession {
   std::vector<SavedInode> inodes;
   std::vector<SavedPermissions> permissions;
   std::vector<SavedSize> sizes;
+  std::vector<SavedAppend> appends;
   // The closed files of which the kernel may still have pages. Those of open files were dropped.
   std::vector<fs::InodeNumber> closed_with_pages;
   std::vector<SavedName> names;
@@ -129,6 +130,7 @@ struct SavedSession {
     if (events_complete_until || codec::is_decoding(section)) section(55, events_complete_until);
     if (!echo_threads.empty() || codec::is_decoding(section)) section(56, echo_threads);
     if (!spilled.empty() || codec::is_decoding(section)) section(60, spilled);
+    if (!appends.empty() || codec::is_decoding(section)) section(61, appends);
     // A daemon that does not know the holders must not take over locks that are lost or may be.
     const bool are_needed = lost || std::ranges::any_of(lock_holders, &mount::LockHolder::is_lost);
     if (codec::is_decoding(section)) section(57, lock_holders), section(58, lock_holders);

@@ -113,6 +113,7 @@ RepliesInFlight::Stalled RepliesInFlight::stalled(TimePoint now, Effect effect, 
       }
     }
   }
+  found.replies.erase(std::ranges::unique(found.replies).begin(), found.replies.end());
   return found;
 }
 

@@ -33,6 +33,13 @@ struct SavedPermissions {
   void fields(auto& wire) { wire(inode, uid, gid, links_min, mode, is_certain, needs_barrier); }
 };
 
+// An OpenAppend.
+struct SavedAppend {
+  fs::InodeNumber inode{};
+  std::uint64_t next = 0, file_end = 0;
+  void fields(auto& wire) { wire(inode, next, file_end); }
+};
+
 // The kernel's size of a regular file lies within [least, most] bytes (SizeBelief).
 struct SavedSize {
   fs::InodeNumber inode{};
