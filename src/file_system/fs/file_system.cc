@@ -38,7 +38,7 @@ struct FileSystem::Parts {
   const FileSystemOptions options;
 
   // clang-format off
-  Lease lease{world.clock, clerk.join_result()};
+  Lease lease{world.clock, clerk.join_result(), /*is_embedded=*/!options.disk_is_remote};
   LoggedData logged_data{store, {world, log, cache, lease, tasks}};
   disk::VirtualDisk& disk = logged_data;
   Ledger ledger{cache, lease.slot()};

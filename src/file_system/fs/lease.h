@@ -43,7 +43,9 @@ constexpr std::int64_t slowdown_of(std::uint32_t slot) { return 1 + slot / 8; }
 
 class Lease {
  public:
-  Lease(const Clock& clock, const clerk::JoinResult& terms) : clock_(clock), terms_(terms) {}
+  // `is_embedded`: the store is in this process, so its time is that of `clock`.
+  Lease(const Clock& clock, const clerk::JoinResult& terms, bool is_embedded)
+      : clock_(clock), terms_(terms), is_embedded_(is_embedded) {}
 
   lock::LeaseNumber number() const { return terms_.lease; }
   std::uint32_t slot() const { return terms_.slot; }
@@ -55,7 +57,7 @@ class Lease {
   // The time for time stamps, on which all mounts agree, in nanoseconds. A small correction by a
   // renewal does not make it go back.
   std::int64_t store_time() {
-    const std::int64_t time = raw(terms_.store_time(clock_.now()));
+    const std::int64_t time = raw(is_embedded_ ? clock_.wall() : terms_.store_time(clock_.now()));
     return last_time_ = time < last_time_ ? next_time_stamp(last_time_, time) : time;
   }
   // A new number for Clerk::acquire_until_cancelled().
@@ -66,6 +68,7 @@ class Lease {
 
   const Clock& clock_;
   const clerk::JoinResult& terms_;
+  const bool is_embedded_;
   bool is_stopping_ = false, is_lost_ = false;
   std::int64_t last_time_ = 0;
   std::uint64_t last_request_ = 0;

@@ -2,7 +2,9 @@
 """Ways of reading and writing that race with other processes, or meet a fault, and that the
 sequential comparison with ext4 cannot show (docs/design/kernel.md, "Appends", "Notices" and "Reads
 into mappings")."""
+import concurrent.futures
 import contextlib
+import ctypes
 import errno
 import fcntl
 import mmap
@@ -16,6 +18,8 @@ import time
 import unittest
 
 import harness
+from harness import ring
+from harness.ways.steps import RWF_NOAPPEND
 
 MIB = 1 << 20
 SEES_CALLS = not harness.CONTAINED
@@ -41,6 +45,18 @@ class Appends(harness.SharedCase):
         harness.together(append)
         self.assertEqual(sorted((self.a / "log").read_bytes().splitlines(keepends=True)),
                          records(0) + records(1))
+
+    @unittest.skipUnless(harness.KERNEL >= (6, 9), "RWF_NOAPPEND is unknown")
+    def test_a_queued_write_with_rwf_noappend_stays_at_its_offset(self):
+        log = self.open(self.a / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+        other = self.open(self.b / "log", os.O_RDWR)
+        queue, byte = ring.Ring(), ctypes.create_string_buffer(b"x")
+        self.addCleanup(queue.close)
+        for size, offset in (100, 0), (300, 200), (10, 50), (0, 20):
+            os.ftruncate(other, size)
+            self.assertEqual(
+                queue.call(ring.WRITE, log, ctypes.addressof(byte), 1, offset, RWF_NOAPPEND), 1)
+            self.assertEqual(os.pread(other, 1000, 0).rindex(b"x"), offset)
 
     def check_whole(self, flags, write):
         """`write` appends one letter many times, while the other mount appends dots."""
@@ -213,6 +229,27 @@ class Faults(harness.Case):
         self.assertEqual([len(run[0]) for run in re.finditer(rb"([a-z])\1*", log)],
                          [count for count in counts if count])
 
+    @unittest.skipUnless(SEES_CALLS and harness.KERNEL >= (6, 11), "docs/reference/linux.md, K6")
+    def test_a_read_into_a_mapping_outlasts_a_take_over(self):
+        _, a, b = self.world.served_pair()
+        (b / "input").write_bytes(b"x" * 9000)
+        source = self.open(a / "input")
+        output = self.open(a / "output", os.O_RDWR | os.O_CREAT)
+        os.ftruncate(output, 9000)
+        (b / "input").write_bytes(b"y" * 9000)
+        reader = self.hands()
+        b.signal(signal.SIGSTOP)  # It has the input's lock, so the READ waits with pinned pages.
+        self.addCleanup(b.signal, signal.SIGCONT)
+        reader.begin(read_into_mapping, source, output)
+        time.sleep(0.2)
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            taking = threads.submit(a.take_over)
+            self.eventually(lambda: "took over" in a.messages(), 5, "the successor has the READ")
+            b.signal(signal.SIGCONT)
+            taking.result()
+        self.assertEqual(reader.result(), 9000)
+        self.assertEqual((b / "output").read_bytes(), b"y" * 9000)
+
     @unittest.skipUnless(SEES_CALLS, "the daemon cannot see the file's users")
     def test_nothing_stale_is_read_after_a_forced_unmount(self):
         _, a, b = self.world.served_pair()
@@ -232,6 +269,11 @@ class Faults(harness.Case):
         user.begin(load_start)
         user.process.join(harness.limit(10))
         self.assertEqual(user.process.exitcode, -signal.SIGBUS)
+
+
+def read_into_mapping(source, output):
+    with mmap.mmap(output, 0) as mapping:
+        return os.preadv(source, [mapping], 0)
 
 
 mappings = []  # of the process that keep_mapped() has run in

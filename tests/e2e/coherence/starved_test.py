@@ -7,6 +7,7 @@ begins or it gets another policy (sched(7)).
 """
 import contextlib
 import ctypes
+import errno
 import itertools
 import mmap
 import os

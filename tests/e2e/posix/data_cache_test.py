@@ -4,6 +4,7 @@
 import os
 import random
 import signal
+import unittest
 
 import harness
 
@@ -71,6 +72,7 @@ class Served(harness.SharedCase):
 
 
 class Embedded(harness.Case):
+    @unittest.skipUnless(harness.KERNEL < (6, 6), "later kernels write through direct handles")
     def test_what_is_written_through_the_page_cache_is_not_kept_twice(self):
         mount = self.world.mount(self.world.mkfs(), "m")
         with open(mount / "f", "w+b", buffering=0) as file:

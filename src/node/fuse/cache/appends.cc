@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 
+#include <algorithm>
 #include <memory>
 
 #include "node/fuse/timeouts.h"
@@ -19,15 +20,17 @@ bool has_append_flag(const fuse_write_in& in) { return (in.flags & O_APPEND) != 
 
 }  // namespace
 
-// Whether the kernel cannot have chosen this offset for an append. Requires: it has no former end.
+// Whether the kernel cannot have chosen this offset for an append.
 bool Appends::is_off_the_end(fs::InodeNumber inode, std::uint64_t offset) const {
-  return offset < sizes_.least(inode) || (offset > 0 && sizes_.is_at_most(inode, offset - 1));
+  const auto [least, most] =
+      sizes_.former_ends(inode).value_or(KernelSizes::FormerEnds{sizes_.least(inode)});
+  return offset < least || (offset > most && sizes_.is_at_most(inode, offset - 1));
 }
 
 bool Appends::is_in_doubt(fs::InodeNumber inode, const fuse_write_in& in) const {
-  const std::optional<std::uint64_t> former = sizes_.former_end(inode);
-  if (has_append_flag(in)) return former || is_off_the_end(inode, in.offset);
-  return former && in.offset >= *former;
+  const bool has_former_ends = sizes_.former_ends(inode).has_value();
+  if (has_append_flag(in)) return has_former_ends || is_off_the_end(inode, in.offset);
+  return has_former_ends && !is_off_the_end(inode, in.offset);
 }
 
 // The caller of an asynchronous WRITE may have gone on to another call.
@@ -46,8 +49,7 @@ Task<WriteCall> Appends::call_of(std::uint32_t thread, fs::InodeNumber inode, fu
 Task<bool> Appends::examine(Request request, fuse_write_in in) {
   const fs::InodeNumber inode = request.inode;
   const WriteCall call = co_await call_of(request.thread, inode, in);
-  const std::optional<std::uint64_t> former = sizes_.former_end(inode);
-  const bool has_own_offset = former ? in.offset < *former : is_off_the_end(inode, in.offset);
+  const bool has_own_offset = is_off_the_end(inode, in.offset);
   // The WRITEs of an asynchronous append lie beyond the end if an earlier one has failed.
   const bool has_noappend =
       call.is_known ? call.has_noappend : has_own_offset && !kernel_.options.has_async_dio;
@@ -78,6 +80,16 @@ bool Appends::may_take_effect(std::uint64_t request) {
     kernel_.open_appends.erase(inode);
   }
   return true;
+}
+
+Task<void> Appends::forget_former_ends(fs::InodeNumber inode) {
+  const auto writes = [inode](const auto& entry) {
+    return entry.second.opcode == FUSE_WRITE && entry.second.inode == inode;
+  };
+  if (sizes_.former_ends(inode) && kernel_.handles.has_writer(inode) &&
+      std::ranges::none_of(kernel_.connection.replies().unanswered(), writes)) {
+    co_await sizes_.reloader().pass_barrier(inode);
+  }
 }
 
 void Appends::written(fs::InodeNumber inode, std::uint64_t end) {

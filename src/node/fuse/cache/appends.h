@@ -33,6 +33,9 @@ class Appends {
   // To be called under the lock, before any request changes something. Returns false for a WRITE
   // that has to be examined first, or that has a required_end().
   bool may_take_effect(std::uint64_t request);
+  // For a notice that has been followed. Unless a call is writing the file, the next one cannot
+  // have an earlier size, and so its offset tells RWF_NOAPPEND even if it cannot be examined.
+  Task<void> forget_former_ends(fs::InodeNumber inode);
   // The last WRITE has ended at this offset of the file.
   void written(fs::InodeNumber inode, std::uint64_t end);
 

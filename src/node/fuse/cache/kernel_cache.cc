@@ -136,8 +136,9 @@ Task<void> CacheParts::restore(const SavedSession* saved) {
     kernel.handles.opened(handle.inode, handle.handle, handle.flags);
     gates.disturb(handle.inode);
     // A WRITE that is passed on may have any size that the kernel has had.
-    sizes.doubt_end(handle.inode);
-    sizes.may_fall_to(handle.inode, 0);
+    sizes.doubt_end(handle.inode, /*are_unknown=*/true);
+    // A READ that is passed on may have pinned a page that the pause has dropped.
+    kernel.handles.has_pages(handle.inode);
   }
   for (const SavedAppend& append : saved->appends) appends.restore(append);
   sizes.reloader().restore(*saved);

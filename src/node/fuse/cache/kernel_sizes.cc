@@ -23,7 +23,7 @@ KernelSizes::KernelSizes(KernelState& kernel, RequestGates& gates)
     : kernel_(kernel),
       gates_(gates),
       reloader_(kernel, std::bind_front(&KernelSizes::size_replied, this),
-                std::bind_front(&KernelSizes::is_settled, this)) {}
+                std::bind_front(&KernelSizes::passed_barrier, this)) {}
 
 void KernelSizes::entry_replied(const fs::Attributes& attributes, bool is_new) {
   if (!S_ISREG(attributes.mode)) {
@@ -36,8 +36,13 @@ void KernelSizes::entry_replied(const fs::Attributes& attributes, bool is_new) {
 }
 
 void KernelSizes::size_replied(fs::InodeNumber inode, std::uint64_t size) {
-  if (SizeBelief* belief = sizes_.find(inode)) belief->told(size);
-  may_fall_to(inode, size);
+  SizeBelief* belief = sizes_.find(inode);
+  if (belief == nullptr) return;
+  if (const auto former = former_ends_.find(inode); former != former_ends_.end()) {
+    former->second = {std::min(former->second.least, size),
+                      std::max(former->second.most, belief->most())};
+  }
+  belief->told(size);
 }
 
 void KernelSizes::unsettle(fs::InodeNumber inode, std::uint32_t thread) {
@@ -51,7 +56,8 @@ void KernelSizes::will_be(const Request& request, const fs::Attributes& file) {
   SizeBelief* belief = sizes_.find(file.inode);
   if (belief == nullptr) return;
   unsettle(file.inode, request.thread);
-  may_fall_to(file.inode, file.size);
+  // The caller has the inode locked.
+  if (former_ends_.contains(file.inode)) former_ends_[file.inode] = {file.size};
   if (belief->settled() != file.size) {
     kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, file.inode);
   }
@@ -124,6 +130,11 @@ void KernelSizes::is_settled(fs::InodeNumber inode) {
     if (last != unsettled_by_.end() && last->second == inode) unsettled_by_.erase(last);
   }
   settle(inode);
+}
+
+void KernelSizes::passed_barrier(fs::InodeNumber inode) {
+  is_settled(inode);
+  no_call_writes(inode);
 }
 
 void KernelSizes::settle(fs::InodeNumber inode) {
@@ -371,18 +382,23 @@ Task<bool> KernelSizes::cut_unlocked(fs::InodeNumber inode, std::uint64_t size,
   co_return outcome.size == size;
 }
 
-std::optional<std::uint64_t> KernelSizes::former_end(fs::InodeNumber inode) const {
+std::optional<KernelSizes::FormerEnds> KernelSizes::former_ends(fs::InodeNumber inode) const {
   const auto found = former_ends_.find(inode);
   return found == former_ends_.end() ? std::nullopt : std::optional(found->second);
 }
 
-void KernelSizes::doubt_end(fs::InodeNumber inode) {
-  if (kernel_.handles.has_writer(inode)) former_ends_.try_emplace(inode, least(inode));
+void KernelSizes::doubt_end(fs::InodeNumber inode, bool are_unknown) {
+  if (!kernel_.handles.has_writer(inode)) return;
+  FormerEnds& former = former_ends_.try_emplace(inode, FormerEnds{least(inode)}).first->second;
+  if (are_unknown) former = {0, UINT64_MAX};
 }
 
-void KernelSizes::may_fall_to(fs::InodeNumber inode, std::uint64_t size) {
+// A size that the kernel is about to lose is still within the bounds of its SizeBelief.
+void KernelSizes::no_call_writes(fs::InodeNumber inode) {
   const auto found = former_ends_.find(inode);
-  if (found != former_ends_.end()) found->second = std::min(found->second, size);
+  const SizeBelief* belief = sizes_.find(inode);
+  if (found == former_ends_.end() || belief == nullptr) return;
+  found->second = {belief->least(), belief->most()};
 }
 
 // The kernel lets one call write at a time, so the next one begins after this reply.
@@ -393,7 +409,8 @@ void KernelSizes::written(fs::InodeNumber inode, std::uint64_t end, std::uint64_
   if (size > 0 && !may_be_more(inode, size) && (end == size || !may_be_less(inode, size))) {
     former_ends_.erase(found);
   } else {
-    found->second = may_go_on ? std::min(least(inode), end) : least(inode);
+    no_call_writes(inode);
+    if (may_go_on) found->second = {std::min(least(inode), end), std::max(found->second.most, end)};
   }
 }
 

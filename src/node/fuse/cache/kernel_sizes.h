@@ -138,12 +138,16 @@ class KernelSizes {
   // ---- Former ends (docs/design/kernel.md, "Appends") ----
   //
   // The kernel gives an append the size that it has when the call begins. If another mount may have
-  // changed the size since the last WRITE, this is the least that it can have had.
-  std::optional<std::uint64_t> former_end(fs::InodeNumber inode) const;
-  // Begins to keep that bound, if the file has a writer.
-  void doubt_end(fs::InodeNumber inode);
-  // Lowers the bound, if it is kept.
-  void may_fall_to(fs::InodeNumber inode, std::uint64_t size);
+  // changed the size since the last WRITE, these are the least size that a call can have got, and
+  // the most that the kernel may have had and lost since.
+  struct FormerEnds {
+    std::uint64_t least = 0, most = 0;
+  };
+  std::optional<FormerEnds> former_ends(fs::InodeNumber inode) const;
+  // Begins to keep those bounds, if the file has a writer. `are_unknown`: they include any size.
+  void doubt_end(fs::InodeNumber inode, bool are_unknown = false);
+  // No call is writing the file now, so the next one gets the kernel's present size.
+  void no_call_writes(fs::InodeNumber inode);
   // To be called after will_be_at_least() for a WRITE that ends at `end` as the kernel sees it.
   // `size` is the file's, if the WRITE has landed there and the lock has stayed, and else 0.
   // `may_go_on`: the WRITE may be a part of an append, of which another follows.
@@ -196,6 +200,7 @@ class KernelSizes {
 
   // Null if there is nothing to correct, for example because the inode is no regular file.
   const SizeBelief* belief_about(fs::InodeNumber inode) const;
+  void passed_barrier(fs::InodeNumber inode);
   void settle(fs::InodeNumber inode);
   void unsettle(fs::InodeNumber inode, std::uint32_t thread);
   void look_at_caller(fs::InodeNumber inode);
@@ -215,7 +220,7 @@ class KernelSizes {
   // will_overshoot() and will_be_at_least().
   NumberSet<fs::InodeNumber> outdated_, grown_, overshooting_;
   std::map<std::uint64_t, fs::InodeNumber> possible_undos_;  // by request
-  absl::flat_hash_map<fs::InodeNumber, std::uint64_t> former_ends_;
+  absl::flat_hash_map<fs::InodeNumber, FormerEnds> former_ends_;
   // The unsettled files, each with the thread that has had its last reply, or 0; and the reverse.
   absl::flat_hash_map<fs::InodeNumber, std::uint32_t> unsettled_;
   absl::flat_hash_map<std::uint32_t, fs::InodeNumber> unsettled_by_;

@@ -71,6 +71,9 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
   if (kernel_.retained.may_be_stale(inode)) co_await cache_.pages.discard_retained(inode);
   // No notice has told the kernel of a change since it looked the file up.
   co_await attributes_.revalidate_size(request);
+  if (kernel_.handles.is_writable(*handle) && kernel_.handles.writers(inode) == 1) {
+    cache_.sizes.no_call_writes(inode);
+  }
   // No attributes stay cached beside pages that may become dirty.
   if ((flags & O_ACCMODE) == O_RDWR && cache_.pages.may_have_dirty_pages(inode)) {
     kernel_.invalidate_attributes(inode);

@@ -19,6 +19,7 @@ Task<void> FileNotices::follow(lock::FileChange change, Callback done) {
   bool may_wait = !cache_.sizes.has_late_readers(inode);
   if (may_wait) {
     const bool has_followed = co_await follow_unlocked(change);
+    if (has_followed) co_await cache_.appends.forget_former_ends(inode);
     // A SETATTR that waits for the writer's mount in turn would keep the correction out.
     if (has_followed || attributes_.will_set_attributes(inode)) co_return done();
     const auto is_taken = [&] { return !kernel_.is_in_flight(Effect::sets_attributes, inode); };
@@ -66,6 +67,7 @@ Task<void> FileNotices::correct(fs::InodeNumber inode) {
   request.unique = std::exchange(next_unique_, next_unique_ + 2);
   request.inode = inode;
   co_await attributes_.correct(request, inode);
+  co_await cache_.appends.forget_former_ends(inode);
 }
 
 }  // namespace plumeria::fuse

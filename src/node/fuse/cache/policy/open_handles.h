@@ -63,7 +63,8 @@ class OpenHandles {
 
   bool is_open(fs::InodeNumber inode) const { return files_.contains(inode); }
   bool is_writable(fs::HandleId handle) const;
-  bool has_writer(fs::InodeNumber inode) const { return counts(inode).writers > 0; }
+  std::uint32_t writers(fs::InodeNumber inode) const { return counts(inode).writers; }
+  bool has_writer(fs::InodeNumber inode) const { return writers(inode) > 0; }
   bool is_executed(fs::InodeNumber inode) const { return counts(inode).executions > 0; }
   // Whether the file has an O_RDWR handle. Only such a handle allows a shared writable mapping, and
   // the kernel does not tell the daemon whether there is one.
