@@ -57,6 +57,10 @@ class Appends(harness.SharedCase):
             self.assertEqual(
                 queue.call(ring.WRITE, log, ctypes.addressof(byte), 1, offset, RWF_NOAPPEND), 1)
             self.assertEqual(os.pread(other, 1000, 0).rindex(b"x"), offset)
+        os.pwrite(other, b".", 0)
+        os.posix_fallocate(log, 0, 500)
+        queue.call(ring.WRITE, log, ctypes.addressof(byte), 1, 400, RWF_NOAPPEND)
+        self.assertEqual(os.pread(other, 1000, 0).rindex(b"x"), 400)
 
     def check_whole(self, flags, write):
         """`write` appends one letter many times, while the other mount appends dots."""

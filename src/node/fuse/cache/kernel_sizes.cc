@@ -394,11 +394,11 @@ void KernelSizes::doubt_end(fs::InodeNumber inode, bool are_unknown) {
 }
 
 // A size that the kernel is about to lose is still within the bounds of its SizeBelief.
-void KernelSizes::no_call_writes(fs::InodeNumber inode) {
+void KernelSizes::no_call_writes(fs::InodeNumber inode, std::uint64_t coming) {
   const auto found = former_ends_.find(inode);
   const SizeBelief* belief = sizes_.find(inode);
   if (found == former_ends_.end() || belief == nullptr) return;
-  found->second = {belief->least(), belief->most()};
+  found->second = {std::max(belief->least(), coming), belief->most()};
 }
 
 // The kernel lets one call write at a time, so the next one begins after this reply.
@@ -409,7 +409,7 @@ void KernelSizes::written(fs::InodeNumber inode, std::uint64_t end, std::uint64_
   if (size > 0 && !may_be_more(inode, size) && (end == size || !may_be_less(inode, size))) {
     former_ends_.erase(found);
   } else {
-    no_call_writes(inode);
+    no_call_writes(inode, end);
     if (may_go_on) found->second = {std::min(least(inode), end), std::max(found->second.most, end)};
   }
 }

@@ -146,8 +146,9 @@ class KernelSizes {
   std::optional<FormerEnds> former_ends(fs::InodeNumber inode) const;
   // Begins to keep those bounds, if the file has a writer. `are_unknown`: they include any size.
   void doubt_end(fs::InodeNumber inode, bool are_unknown = false);
-  // No call is writing the file now, so the next one gets the kernel's present size.
-  void no_call_writes(fs::InodeNumber inode);
+  // No call is writing the file now, so the next one gets the kernel's present size. A caller that
+  // has the inode locked may yet raise that to `coming`.
+  void no_call_writes(fs::InodeNumber inode, std::uint64_t coming = 0);
   // To be called after will_be_at_least() for a WRITE that ends at `end` as the kernel sees it.
   // `size` is the file's, if the WRITE has landed there and the lock has stayed, and else 0.
   // `may_go_on`: the WRITE may be a part of an append, of which another follows.

@@ -538,7 +538,10 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
     if (pages_covered(range) != range) cache_.pages.watch_partial_hole(inode);
     if (has_new_pages) cache_.pages.page_written_back(inode);
   }
-  if (extends) cache_.sizes.will_be_at_least(request, range.end);
+  if (extends) {
+    cache_.sizes.will_be_at_least(request, range.end);
+    cache_.sizes.no_call_writes(inode, range.end);
+  }
   if (request.caller.uid != 0) kernel_.invalidate_attributes(inode);  // for the set-id bits
   cache_.attributes.changed(inode);
   replies_.status(request, done);
