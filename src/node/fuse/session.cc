@@ -153,7 +153,9 @@ void Session::initialize(fs::Operations& operations, Duration lease_margin) {
       .opens_by_handle = may_open_by_handle(),
       .skips_opendir = options_.is_snapshot,
       .skips_open = options_.is_snapshot && holds_inodes_without_open(),
-      .waits_for_write_back = kernel_version() >= KernelVersion{6, 16, 0}};
+      .waits_for_write_back = kernel_version() >= KernelVersion{6, 16, 0},
+      .repeats_short_reads =
+          (out.flags & FUSE_ASYNC_DIO) == 0 && kernel_version() < KernelVersion{7, 3, 0}};
   dispatcher_ =
       std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), losses_, out);
   if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);

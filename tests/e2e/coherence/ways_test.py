@@ -50,6 +50,10 @@ class Ways(harness.SharedCase):
         self.assertEqual(judge.differences.total(), 0, "differences from ext4")
         self.assertEqual({kind for kind in kinds if not judge.kinds[kind]}, set(),
                          "these kinds of handle were not reached")
+        # io_uring releases its registered files in the background.
+        self.eventually(
+            lambda: not any(mount.status()["mount"]["files"]["open"] for mount in mounts or ()),
+            20, "all files are closed")
 
     def test_two_served_mounts(self):
         guesses = harness.HAS_DIRECT_READERS and harness.KERNEL >= (6, 6)

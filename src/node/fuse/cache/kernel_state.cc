@@ -21,7 +21,9 @@ KernelState::KernelState(Connection& its_connection, fs::Operations& its_operati
       old_files(
           {options.timeout, options.keeps_old_files() ? std::optional(old_file_age) : std::nullopt},
           names),
-      handles({.is_alone = is_alone(), .direct_may_map = options.direct_may_map}) {}
+      handles({.is_alone = is_alone(),
+               .direct_may_map = options.direct_may_map,
+               .repeats_short_reads = options.repeats_short_reads}) {}
 
 bool KernelState::is_alone() const { return options.timeout == for_ever; }
 

@@ -36,6 +36,8 @@ struct CacheOptions {
   bool skips_open = false;        // The kernel is told to send no OPEN and no FLUSH.
   // A page counts as written only once its WRITE is answered, and not when it has been copied.
   bool waits_for_write_back = false;
+  // After a short O_DIRECT read of a direct handle, io_uring reads the rest from the same offset.
+  bool repeats_short_reads = false;
 
   // Whether old files get long_timeout.
   bool keeps_old_files() const {

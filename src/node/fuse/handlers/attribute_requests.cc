@@ -124,11 +124,18 @@ Task<bool> AttributeRequests::wait_for_listeners(Turn& turn) {
   if (notice == nullptr || (kind == DataKind::write && turn.is_under_revoke())) co_return false;
   if (kind != DataKind::write) turn.step_back();
   if (kind == DataKind::direct_write) {
-    // A revoke for a listener would wait for more of an open append.
+    // A revoke for a listener would wait for more of an open append, which needs this reply.
     if (cache_.appends.is_open(inode)) {
       const auto has_ended = [&] { return notice->has_ended; };
       (void)co_await kernel_.connection.poll(stuck_timeout, has_ended, &notice->ended);
       if (!has_ended()) co_await cache_.appends.close_if_whole(turn.request().unique);
+      const auto is_awaited = [&] {
+        return cache_.appends.is_open(inode) && cache_.sizes.reloader().awaits_barrier(inode) &&
+               cache_.gates[inode].dropping_for_revoke();
+      };
+      const auto may_go_on = [&] { return has_ended() || is_awaited(); };
+      (void)co_await kernel_.connection.poll(for_ever, may_go_on, &notice->ended);
+      co_return true;
     }
     while (!notice->has_ended) co_await notice->ended.next();
   } else {

@@ -177,6 +177,10 @@ class Steps:
         # kiocb_done does not advance the position for ext4's queued direct I/O.
         if is_direct and name in QUEUED and offset is None:
             return None
+        # fuse_direct_read_iter has io_uring repeat a short read, if F_SETFL has given the flag.
+        if (is_direct and not handle.opened_with & os.O_DIRECT and harness.KERNEL < (7, 3) and
+                name.startswith("io_uring") and not (writes or is_inside)):
+            return None
         # fuse_write_flags drops RWF_NOAPPEND, and at the end the offset does not show it either.
         if writes and name in QUEUED and flags & RWF_NOAPPEND and start == self.size:
             return None

@@ -17,6 +17,11 @@ bool is_mappable(std::uint32_t flags) { return (flags & O_ACCMODE) == O_RDWR; }
 
 }  // namespace
 
+// With O_DIRECT a cached handle bypasses the page cache too, and keeps its offset right.
+bool OpenHandles::may_be_direct(std::uint32_t flags) const {
+  return !options_.repeats_short_reads || (flags & O_DIRECT) == 0;
+}
+
 // A write-only handle is always direct, and a read-only one is not. An O_RDWR handle has to be
 // mappable, which a direct handle is only with `direct_may_map`. On a shared store, an O_RDWR
 // handle with O_APPEND is direct even without that, at the price that it cannot be mapped shared.
@@ -24,12 +29,14 @@ bool is_mappable(std::uint32_t flags) { return (flags & O_ACCMODE) == O_RDWR; }
 // append could land between them.
 bool OpenHandles::is_direct(std::uint32_t flags) const {
   if (!is_mappable(flags)) return writes(flags);
-  return options_.direct_may_map || (!options_.is_alone && (flags & O_APPEND) != 0);
+  return may_be_direct(flags) &&
+         (options_.direct_may_map || (!options_.is_alone && (flags & O_APPEND) != 0));
 }
 
 // A running program's handle stays cached, because each mmap(2) of a direct handle drops all pages.
 bool OpenHandles::has_choice(std::uint32_t flags) const {
-  return !writes(flags) && !opens_for_execution(flags) && options_.direct_may_map;
+  return !writes(flags) && !opens_for_execution(flags) && options_.direct_may_map &&
+         may_be_direct(flags);
 }
 
 std::uint32_t OpenHandles::reply_flags(std::uint32_t flags, bool is_changing) const {

@@ -26,8 +26,9 @@ bool is_recently_written(const fs::Attributes& file, WallTime now);
 class OpenHandles {
  public:
   struct Options {
-    bool is_alone = false;        // No other mount can change the files.
-    bool direct_may_map = false;  // FUSE_DIRECT_IO_ALLOW_MMAP, since Linux 6.6
+    bool is_alone = false;             // No other mount can change the files.
+    bool direct_may_map = false;       // FUSE_DIRECT_IO_ALLOW_MMAP, since Linux 6.6
+    bool repeats_short_reads = false;  // See CacheOptions.
   };
   explicit OpenHandles(Options options) : options_(options) {}
 
@@ -89,6 +90,7 @@ class OpenHandles {
     std::uint32_t handles = 0, writers = 0, mappable = 0, cached_writers = 0, executions = 0;
     bool had_direct_map = false, was_revoked = false;
   };
+  bool may_be_direct(std::uint32_t flags) const;
   bool is_direct(std::uint32_t flags) const;
   Counts counts(fs::InodeNumber inode) const;
   void count(Counts& counts, std::uint32_t flags, int step) const;

@@ -68,6 +68,10 @@ TEST(OpenHandlesTest, OnlyAReadOnlyHandleThatCouldStillBeMappedBecomesDirect) {
   EXPECT_FALSE(is_direct({.direct_may_map = false}, O_RDONLY));
   EXPECT_FALSE(is_direct({.direct_may_map = false}, O_RDWR));
   EXPECT_TRUE(is_direct({.is_alone = true, .direct_may_map = true}, O_RDONLY));
+  const OpenHandles::Options repeating{.direct_may_map = true, .repeats_short_reads = true};
+  EXPECT_FALSE(is_direct(repeating, O_RDONLY | O_DIRECT));
+  EXPECT_FALSE(is_direct(repeating, O_RDWR | O_DIRECT));
+  EXPECT_TRUE(is_direct(repeating, O_WRONLY | O_DIRECT));
 }
 
 }  // namespace
