@@ -51,7 +51,7 @@ class Ways(harness.SharedCase):
         self.assertEqual({kind for kind in kinds if not judge.kinds[kind]}, set(),
                          "these kinds of handle were not reached")
         # io_uring releases its registered files in the background.
-        self.eventually(
+        harness.wait_until(
             lambda: not any(mount.status()["mount"]["files"]["open"] for mount in mounts or ()),
             20, "all files are closed")
 
