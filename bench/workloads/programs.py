@@ -17,7 +17,7 @@ IMPORTS = "import argparse, asyncio, decimal, http.server, json, logging.handler
 SQLITE_MODES = {  # The last is what docs/guide/tuning.md advises.
     "journal": ("journal_mode = delete",),
     "WAL": ("journal_mode = wal",),
-    "tuned": ("locking_mode = exclusive", "journal_mode = wal", "mmap_size = 1073741824"),
+    "tuned": ("locking_mode = exclusive", "journal_mode = wal", "cache_size = -1048576"),
 }
 
 
