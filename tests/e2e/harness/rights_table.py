@@ -140,6 +140,8 @@ LOCK_ITEMS = [
     (34, "reclaim of a shared file lock", bytes(24) + b"\1\0" + file_lock(SHARED), "rwa"),
     (34, "reclaim of an exclusive file lock", bytes(24) + b"\1\0" + file_lock(EXCLUSIVE), "wa"),
     (35, "end silent leases", b"", "wa"),
+    (36, "notice", struct.pack("<QBQQ", 7, 2, 100, 1), "wa"),
+    (37, "notice taken", struct.pack("<QQQ", 7, 1, 1), "rwa"),
     (23, "release images", struct.pack("<BQQH", INODE, 7, 1, 0), "wa"),
     (24, "images wanted", b"", "rwa"),
 ]

@@ -16,16 +16,20 @@ FileNotices::FileNotices(CacheParts& cache, AttributeRequests& attributes)
 Task<void> FileNotices::follow(lock::FileChange change, Callback done) {
   const fs::InodeNumber inode{change.inode};
   cuts_.erase(inode);
+  const auto is_taken = [&] { return !kernel_.is_in_flight(Effect::sets_attributes, inode); };
   bool may_wait = !cache_.sizes.has_late_readers(inode);
   if (may_wait) {
     const bool has_followed = co_await follow_unlocked(change);
     if (has_followed) co_await cache_.appends.forget_former_ends(inode);
     // A SETATTR that waits for the writer's mount in turn would keep the correction out.
     if (has_followed || attributes_.will_set_attributes(inode)) co_return done();
-    const auto is_taken = [&] { return !kernel_.is_in_flight(Effect::sets_attributes, inode); };
     may_wait = co_await kernel_.connection.poll(reply_timeout, is_taken);
   }
-  if (!may_wait) done();
+  if (!may_wait) {
+    done();
+    // That reply would undo the correction, and keep the lock from the writer meanwhile.
+    (void)co_await kernel_.connection.poll(stall_max, is_taken);
+  }
   co_await correct(inode);
   if (may_wait) done();
 }
