@@ -13,6 +13,8 @@ namespace {
 
 // The kernel splits a call only after 256 pages or buffers, each of which has a byte at least.
 constexpr std::uint32_t split_write_min = 256;
+// Of one buffer, a WRITE that is not the last has more than this.
+constexpr std::uint32_t full_write_min = 255 * 4096;
 // How long a revoke waits for an append's next WRITE, and for all of them.
 constexpr Duration next_write_timeout = 500ms, append_timeout = 5s;
 
@@ -54,7 +56,7 @@ Task<bool> Appends::examine(Request request, fuse_write_in in) {
   const bool has_noappend =
       call.is_known ? call.has_noappend : has_own_offset && !kernel_.options.has_async_dio;
   const bool appends = call.has_append || (has_append_flag(in) && !has_noappend);
-  examined_[request.unique] = {appends, call.count == in.size};
+  examined_[request.unique] = {appends, call.count == in.size, call.is_known};
   co_return appends;
 }
 
@@ -75,7 +77,7 @@ bool Appends::may_take_effect(std::uint64_t request) {
   }
   const bool is_direct = (in.write_flags & FUSE_WRITE_LOCKOWNER) != 0;
   if (may_go_on && is_direct && in.size >= split_write_min && !kernel_.is_alone()) {
-    kernel_.open_appends[inode] = {.next = end};
+    kernel_.open_appends[inode] = {.next = end, .is_full = in.size > full_write_min};
   } else {
     kernel_.open_appends.erase(inode);
   }
@@ -146,6 +148,8 @@ std::optional<std::uint64_t> Appends::required_end(fs::InodeNumber inode, std::u
   const auto seen = examined_.find(request);
   const Examined call = seen != examined_.end() ? seen->second : Examined{has_append_flag(in)};
   if (call.is_whole_call || !call.appends || append->second.next != in.offset) return {};
+  // Otherwise a busy machine would fail the small appends of callers that cannot be examined.
+  if (!call.is_known && !append->second.is_full) return {};
   return append->second.file_end;
 }
 

@@ -59,6 +59,7 @@ class Appends {
   struct Examined {
     bool appends = false;
     bool is_whole_call = false;
+    bool is_known = false;
   };
   bool is_off_the_end(fs::InodeNumber inode, std::uint64_t offset) const;
   Task<WriteCall> call_of(std::uint32_t thread, fs::InodeNumber inode, fuse_write_in in);

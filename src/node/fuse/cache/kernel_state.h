@@ -59,6 +59,7 @@ struct OpenAppend {
   std::uint64_t next = 0;      // the offset that the kernel would give the next one
   std::uint64_t file_end = 0;  // where the last one has really ended
   bool is_cut_off = false;     // The lock has left since.
+  bool is_full = true;         // The last one may have had all the pages that a request can have.
 };
 
 // Whether one of the pins holds the inode's lock. Only then may the kernel be allowed to cache what
