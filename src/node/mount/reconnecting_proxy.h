@@ -45,6 +45,7 @@ class ReconnectingProxy : public fs::Operations {
   // Sets the file system that serves from now on. Null withdraws the present one, and calls wait.
   // Requires, unless null: none serves, and the previous one is drained.
   void serve_from(fs::FileSystem* file_system);
+  bool is_serving() const { return file_system_ != nullptr; }
   // Until the next file system serves, calls fail with `error` instead of waiting or running.
   void refuse_all(Error error);
   // From now on calls fail with Errc::shut_down.
