@@ -460,6 +460,16 @@ Task<Status> Clerk::reclaim_file_locks(LeaseNumber former, std::vector<FileLock>
   co_return co_await state_->file_locks.reclaim(former, std::move(locks));
 }
 
+std::uint64_t Clerk::file_lock_mark() const { return state_->file_locks.mark(); }
+
+Task<Result<std::uint64_t>> Clerk::file_locks_taken_from(LeaseNumber former) {
+  if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
+  if (state_->lease_client.store_release() < ReleaseNumber::v1_4 || join_result().is_read_only) {
+    co_return lock::every_file_lock_mark;
+  }
+  co_return co_await state_->file_locks.taken_from(former);
+}
+
 void Clerk::end_silent_leases() {
   if (usable()) state_->servers.send_now(lock::EndSilentLeases{});
 }

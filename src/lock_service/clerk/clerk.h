@@ -378,6 +378,15 @@ class Clerk final : public PinOwner {
   // Errc::again: another owner may have had a conflicting lock since. Requires: `locks` is not
   // empty, and all calls on one clerk name the same lease.
   Task<Status> reclaim_file_locks(LeaseNumber former, std::vector<FileLock> locks);
+  // The next two functions tell whether a change was made under a file lock that another client has
+  // had since (docs/design/application-locks.md, "Marks"). file_lock_mark() is 0 if this clerk
+  // holds no file lock. Otherwise it is a number that never falls under this lease. It takes O(1).
+  std::uint64_t file_lock_mark() const;
+  // Waits until the lease `former` is gone, or its recovery has failed. If a lock that it held at
+  // mark m has since been granted in a conflicting mode to anybody but this clerk, the result is at
+  // least m. It is 0 if none was, and UINT64_MAX if the coordinator cannot tell, as for a lease
+  // that never had a lock. After a restart of the coordinator it covers all earlier marks.
+  Task<Result<std::uint64_t>> file_locks_taken_from(LeaseNumber former);
   // Asks the coordinator, once, to end the leases that have run out.
   void end_silent_leases();
 

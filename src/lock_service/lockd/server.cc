@@ -190,7 +190,12 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
   const LeaseNumber lease = header.lease;
   const auto* reclaim = std::get_if<lock::FileLockReclaim>(&item);
   if (reclaim != nullptr && must_wait(lease, *reclaim)) return groups.await_recovery(lease);
-  if (reclaim != nullptr && !groups.locks().granting()[0]) {
+  const auto* inquiry = std::get_if<lock::FileLockInquiry>(&item);
+  if (inquiry != nullptr && inquiry->holder != lease &&
+      leases.is_awaited_for_reclaim(inquiry->holder)) {
+    return groups.await_recovery(lease);
+  }
+  if ((reclaim != nullptr || inquiry != nullptr) && !groups.locks().granting()[0]) {
     leases.end_silent("it has not renewed its lease in time, and a rebuild waits for it");
   }
   if (groups.receive(lease, header.epoch, item)) return;
@@ -333,6 +338,14 @@ std::vector<std::uint32_t> LockServer::slots_of_the_dead() const {
 
 Task<Status> LockServer::mark_recovered(std::vector<std::uint32_t> slots) {
   CHECK(!state_->begun);
+  // An embedded mount is its server's only client. Any other server since would have removed its
+  // lease from the view before it granted a lock.
+  for (const LeaseRecord& record : state_->term.view().leases) {
+    const bool is_recovered = std::ranges::contains(slots, record.slot);
+    if (is_recovered && record.in_process && state_->options.in_process) {
+      state_->groups.was_alone(record.lease);
+    }
+  }
   Term::Change forget = [slots](View& next) {
     std::erase_if(next.leases, [&slots](const LeaseRecord& record) {
       return record.state != LeaseState::live && std::ranges::contains(slots, record.slot);

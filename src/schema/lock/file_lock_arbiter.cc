@@ -96,9 +96,20 @@ void FileLockArbiter::count_locks(std::map<LeaseNumber, std::uint64_t>& counts) 
   }
 }
 
+void FileLockArbiter::report_release(LeaseNumber from, const std::vector<FileLock>& held,
+                                     const FileLock& range) const {
+  if (!on_release_) return;
+  for (FileLock part : overlapping(held, range)) {
+    part.start = std::max(part.start, range.start);
+    part.end = std::min(part.end, range.end);
+    on_release_(from, part);
+  }
+}
+
 void FileLockArbiter::change(LeaseNumber from, const FileLock& lock) {
   auto file = files_.try_emplace(file_of(lock)).first;
   auto owner = file->second.try_emplace(Owner{from, lock.owner}).first;
+  report_release(from, owner->second, lock);
   lock::apply(owner->second, lock);
   if (owner->second.empty()) file->second.erase(owner);
   if (file->second.empty()) files_.erase(file);
@@ -151,7 +162,8 @@ FileLock FileLockArbiter::test(LeaseNumber from, FileLock lock) const {
 void FileLockArbiter::drop(LeaseNumber from, const FileLock& lock) {
   auto file = files_.find(file_of(lock));
   if (file == files_.end()) return;
-  file->second.erase(Owner{from, lock.owner});
+  const auto owner = file->second.extract(Owner{from, lock.owner});
+  if (owner) report_release(from, owner.mapped());
   if (file->second.empty()) files_.erase(file);
 }
 
@@ -207,8 +219,10 @@ void FileLockArbiter::wake(File file, Answers& out) {
 void FileLockArbiter::drop_lease(LeaseNumber lease, Answers& out) {
   std::vector<File> changed;
   for (auto file = files_.begin(); file != files_.end();) {
-    const auto removed = std::erase_if(
-        file->second, [lease](const auto& owner) { return owner.first.lease == lease; });
+    const auto removed = std::erase_if(file->second, [&](const auto& owner) {
+      if (owner.first.lease == lease) report_release(lease, owner.second);
+      return owner.first.lease == lease;
+    });
     if (removed > 0) changed.push_back(file->first);
     file = file->second.empty() ? files_.erase(file) : std::next(file);
   }

@@ -13,8 +13,10 @@
 #include <absl/functional/function_ref.h>
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <span>
+#include <utility>
 #include <vector>
 
 #include "schema/lock/file_locks.h"
@@ -41,6 +43,12 @@ class FileLockArbiter {
     FileLockAnswer answer;
   };
   using Answers = std::vector<Answer>;
+
+  // `on_release` gets each lock, or part of one, that is removed or replaced, except by
+  // drop_file(). It must not call the arbiter.
+  using OnRelease = std::function<void(LeaseNumber, const FileLock&)>;
+  FileLockArbiter() = default;
+  explicit FileLockArbiter(OnRelease on_release) : on_release_(std::move(on_release)) {}
 
   // Decides a call of the client with the lease `from`. Appends the call's answer to `out` unless
   // it must wait, and then the answers of the waiting calls that can now be granted.
@@ -70,6 +78,7 @@ class FileLockArbiter {
   // The files on which the lease has locks. A file with both kinds appears twice.
   std::vector<std::uint64_t> files_of(LeaseNumber lease) const;
   bool is_locked(std::uint64_t inode) const;
+  bool has_locks() const { return !files_.empty(); }
   // Calls `visit` with the locks of each owner and kind on a file.
   using Visit = absl::FunctionRef<void(LeaseNumber, const std::vector<FileLock>&)>;
   void for_each_owner(std::uint64_t inode, Visit visit) const;
@@ -92,7 +101,10 @@ class FileLockArbiter {
   FileLock test(LeaseNumber from, FileLock lock) const;
   bool is_blocked(Waiting& waiting) const;
   void wake(File file, Answers& out);
+  void report_release(LeaseNumber from, const std::vector<FileLock>& held,
+                      const FileLock& range = {}) const;
 
+  OnRelease on_release_;
   std::map<File, Owners> files_;
   std::vector<Waiting> waiting_;
 };

@@ -135,6 +135,9 @@ std::string details(const FileLockCopy& i) {
 std::string details(const FileLockReclaim& i) {
   return details(static_cast<const FileLockCopy&>(i));
 }
+std::string details(const FileLockInquiry& i) {
+  return StrCat(" call ", raw(i.call), " about lease ", raw(i.holder));
+}
 std::string details(const SilentLeases& i) { return StrCat(" ", i.leases.size()); }
 std::string details(const ChangesMade& i) {
   return StrCat(" #", i.serial, " with ", i.records.size(), " records", i.is_last ? " last" : "");

@@ -18,6 +18,7 @@
 //             than a small multiple of the message.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -55,6 +56,15 @@ constexpr std::size_t listeners_max = 4096;          // for which a notice waits
 enum class Sequence : std::uint64_t { none = 0 };
 // The number of a file lock call, from the clerk's own counter.
 enum class CallNumber : std::uint64_t { none = 0 };
+
+// A *mark* is a point in the sequence of a clerk's file lock calls: its epoch, and the highest call
+// whose answer it has applied in that epoch (docs/design/application-locks.md, "Marks").
+constexpr std::uint64_t file_lock_mark(Epoch epoch, CallNumber call) {
+  constexpr int call_bits = 40;
+  return static_cast<std::uint64_t>(epoch) << call_bits |
+         std::min(static_cast<std::uint64_t>(call), (std::uint64_t{1} << call_bits) - 1);
+}
+constexpr std::uint64_t every_file_lock_mark = ~std::uint64_t{0};
 
 enum class Direction : std::uint16_t { from_clerk = 1, from_server = 2 };
 
@@ -377,6 +387,15 @@ struct FileLockCopy {
 // again if another owner may have had a conflicting lock since.
 struct FileLockReclaim : FileLockCopy {
   static constexpr ItemType type{34, "file lock reclaim"};
+};
+// Asks up to which mark the file locks of the ended lease `holder` have since been granted to
+// others. It is numbered and answered like a FileLockCall, when that lease is gone.
+struct FileLockInquiry {
+  static constexpr ItemType type{38, "file lock inquiry"};
+  CallNumber call{}, done_below{};
+  LeaseNumber holder{};
+  void fields(auto& wire) { wire(call, done_below, holder); }
+  friend bool operator==(const FileLockInquiry&, const FileLockInquiry&) = default;
 };
 // Asks the coordinator to end all silent leases, because the sender waits for every writer of a
 // pool. It is not acknowledged.
@@ -722,22 +741,24 @@ struct FileLockAnswer {
   CallNumber call{};
   FileLockResult result = FileLockResult::ok;
   // For a test, the first conflicting lock. For an interrupted call, the owner's first lock. If
-  // there is no such lock, the mode is none.
+  // there is no such lock, the mode is none. For an inquiry, `end` is the mark.
   FileLock lock;
   CallNumber after{};  // the call of this client that was answered just before; 0: none
   void fields(auto& wire) { wire(call, result, lock, after); }
   friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
 };
 
-using Item = std::variant<
-    Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined, JoinRefused,
-    Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived, Ready, FileLockAnswer,
-    Named, Ping, Unreachable, Serve, Evict, Pong, MembershipList, Removed, RolledBack, Working,
-    Denied, Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld,
-    DelegationRequest, DelegationReturn, DelegationRecall, ReleaseImages, ImagesWanted, GrantImages,
-    Unchanged, Intact, StoreRelease, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
-    Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases, SilentLeases,
-    Notice, NoticeTaken, ListenedGrant, Listeners, NoticeForwarded, NoticeConfirmed>;
+using Item =
+    std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined,
+                 JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived,
+                 Ready, FileLockAnswer, Named, Ping, Unreachable, Serve, Evict, Pong,
+                 MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
+                 Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
+                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact,
+                 StoreRelease, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
+                 Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases,
+                 SilentLeases, Notice, NoticeTaken, ListenedGrant, Listeners, NoticeForwarded,
+                 NoticeConfirmed, FileLockInquiry>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

@@ -50,6 +50,7 @@ inline std::vector<Item> clerk_items() {
           DelegationReturn{CallNumber{9}, CallNumber{2}, 5, CallNumber{1}, 3, {some_file_lock}},
           FileLockCopy{CallNumber{9}, CallNumber{2}, LeaseNumber{5}, {some_file_lock}},
           FileLockReclaim{{CallNumber{9}, CallNumber{2}, LeaseNumber{5}, {some_file_lock}}},
+          FileLockInquiry{CallNumber{9}, CallNumber{2}, LeaseNumber{5}},
           EndSilentLeases{},
           Notice{{5, FileChangeKind::grown, 6}, 7},
           NoticeTaken{5, 7, LeaseNumber{8}},

@@ -142,6 +142,7 @@ LOCK_ITEMS = [
     (35, "end silent leases", b"", "wa"),
     (36, "notice", struct.pack("<QBQQ", 7, 2, 100, 1), "wa"),
     (37, "notice taken", struct.pack("<QQQ", 7, 1, 1), "rwa"),
+    (38, "file lock inquiry", bytes(24), "wa"),
     (23, "release images", struct.pack("<BQQH", INODE, 7, 1, 0), "wa"),
     (24, "images wanted", b"", "rwa"),
 ]

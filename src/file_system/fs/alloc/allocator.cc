@@ -159,8 +159,11 @@ std::optional<PinnedAllocGroup> Allocator::try_pin(std::uint64_t number) {
   return PinnedAllocGroup{std::move(*pin), std::move(block), number};
 }
 
+// Only a second try gets a group that is reserved for the redo of a journal.
 Task<Result<PinnedAllocGroup>> Allocator::pin_if_free(std::uint64_t number) {
-  CO_TRY(Pin pin, co_await clerk_.try_acquire(alloc_group_lock(number), Mode::exclusive));
+  Result<Pin> tried = co_await clerk_.try_acquire(alloc_group_lock(number), Mode::exclusive);
+  if (!tried) tried = co_await clerk_.try_acquire(alloc_group_lock(number), Mode::exclusive);
+  CO_TRY(Pin pin, std::move(tried));
   co_return co_await load(number, std::move(pin));
 }
 

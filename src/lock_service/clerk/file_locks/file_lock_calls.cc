@@ -113,6 +113,13 @@ Task<Status> FileLockCalls::reclaim(lock::LeaseNumber former, std::vector<FileLo
   co_return copied;
 }
 
+Task<Result<std::uint64_t>> FileLockCalls::taken_from(lock::LeaseNumber former) {
+  FileLockClient::Step step = begin_step();
+  auto future = answer_to(client_.begin_inquiry(former, step), step);
+  CO_TRY(const lock::FileLockAnswer answer, co_await future);
+  co_return answer.lock.end;
+}
+
 Task<Status> FileLockCalls::drop_all() {
   std::vector<FileLock> owners = held();
   for (FileLock& lock : owners) lock = {lock.inode, lock.is_flock, lock.owner};

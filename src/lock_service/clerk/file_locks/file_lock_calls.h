@@ -35,6 +35,8 @@ class FileLockCalls {
   Task<Status> copy(lock::LeaseNumber holder, std::vector<FileLock> locks);
   Task<Status> reclaim(lock::LeaseNumber former, std::vector<FileLock> locks);
   Task<Status> drop_all();
+  std::uint64_t mark() const { return client_.mark(servers_.epoch()); }
+  Task<Result<std::uint64_t>> taken_from(lock::LeaseNumber former);
 
   // Messages from the coordinator: the answer to a call, and the recall of a file's delegation.
   void answered(const lock::FileLockAnswer& answer);
@@ -66,7 +68,9 @@ class FileLockCalls {
   using Answer = Result<lock::FileLockAnswer>;
   Task<Answer> call(lock::FileLockKind kind, FileLock lock, bool wait, std::uint64_t request);
   Future<Answer> answer_to(CallNumber number, const FileLockClient::Step& step);
-  FileLockClient::Step begin_step() const { return {world_.clock.now(), may_decide_()}; }
+  FileLockClient::Step begin_step() const {
+    return {world_.clock.now(), may_decide_(), servers_.epoch()};
+  }
   void carry_out(const FileLockClient::Step& step);
 
   World world_;

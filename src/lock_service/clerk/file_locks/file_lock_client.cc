@@ -58,6 +58,12 @@ CallNumber FileLockClient::begin_copy(lock::LeaseNumber holder, std::vector<File
   return number;
 }
 
+CallNumber FileLockClient::begin_inquiry(lock::LeaseNumber holder, Step& step) {
+  const CallNumber number{++last_call_};
+  session_.start(step.now, lock::FileLockInquiry{number, {}, holder}, step.messages);
+  return number;
+}
+
 // Places all calls of `to_place_`. Those for the server are sent in the order in which they began,
 // so that the call which closes a cycle is the one that fails.
 void FileLockClient::dispatch(Step& step) {
@@ -120,6 +126,10 @@ void FileLockClient::interrupt(CallNumber number, Step& step) {
 void FileLockClient::answered(const lock::FileLockAnswer& answer, Step& step) {
   const std::optional<FileLockSession::Message> sent = session_.answered(answer, step.messages);
   if (!sent) return;
+  mark_ = std::max(mark_, lock::file_lock_mark(step.epoch, answer.call));
+  if (const auto* inquiry = std::get_if<lock::FileLockInquiry>(&*sent)) {
+    step.ended.push_back({inquiry->call, answer.result, answer.lock});
+  }
   const auto* request = std::get_if<lock::DelegationRequest>(&*sent);
   if (request != nullptr && answer.result == FileLockResult::ok) {
     delegations_[request->inode] = {answer.call, step.now};
@@ -290,6 +300,10 @@ lock::Mode FileLockClient::own_mode(const FileLock& lock) const {
   lock::Mode mode = lock::Mode::none;
   for (const FileLock& own : arbiter_.all_own(this_client, lock)) mode = std::max(mode, own.mode);
   return mode;
+}
+
+std::uint64_t FileLockClient::mark(lock::Epoch epoch) const {
+  return arbiter_.has_locks() ? std::max(mark_, lock::file_lock_mark(epoch, CallNumber::none)) : 0;
 }
 
 bool FileLockClient::concerns(std::uint64_t inode) const {

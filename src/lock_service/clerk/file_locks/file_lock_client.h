@@ -24,11 +24,12 @@ using lock::FileLock;
 
 class FileLockClient {
  public:
-  // The input and the output of one event. The caller sets `now` and `may_decide`. Afterwards it
+  // The input and the output of one event. The caller sets the first three fields. Afterwards it
   // sends `messages` to the coordinator, and completes the calls in `ended`.
   struct Step {
     TimePoint now{};
     bool may_decide = false;  // The lease is usable, and may have delegations.
+    lock::Epoch epoch{};
     FileLockSession::Messages messages;
     std::vector<lock::FileLockAnswer> ended;  // with the numbers that begin() has returned
     std::vector<std::uint64_t> wanted;        // files: see Clerk::keep_delegation()
@@ -41,6 +42,8 @@ class FileLockClient {
                    Step& step);
   // Begins a call for copies of at most lock::report_file_locks_max locks of another lease.
   CallNumber begin_copy(lock::LeaseNumber holder, std::vector<FileLock> locks, Step& step);
+  // Begins a lock::FileLockInquiry.
+  CallNumber begin_inquiry(lock::LeaseNumber holder, Step& step);
   void cancel(std::uint64_t request, Step& step);
   void answered(const lock::FileLockAnswer& answer, Step& step);
   // The coordinator wants the delegation of this file back.
@@ -60,6 +63,8 @@ class FileLockClient {
   std::vector<FileLock> held(std::uint64_t inode) const;
   // The strongest mode in which the owner of `lock` holds a byte of its range.
   lock::Mode own_mode(const FileLock& lock) const;
+  // As Clerk::file_lock_mark(), for a clerk in this epoch.
+  std::uint64_t mark(lock::Epoch epoch) const;
   // Whether the server knows all of held(), and no call is outstanding.
   bool is_settled() const { return delegations_.empty() && session_.is_idle(); }
 
@@ -108,6 +113,7 @@ class FileLockClient {
   std::set<std::pair<Key, CallNumber>> drops_;  // the drops among calls_
   std::set<CallNumber> to_place_;               // empty between steps
   std::uint64_t last_call_ = 0;
+  std::uint64_t mark_ = 0;                 // the highest of the answers that were applied
   TimePoint sweep_at_ = TimePoint::max();  // of idle delegations
 };
 

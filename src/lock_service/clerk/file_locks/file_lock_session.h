@@ -19,7 +19,7 @@ using lock::CallNumber;
 class FileLockSession {
  public:
   using Message = std::variant<lock::FileLockCall, lock::DelegationRequest, lock::DelegationReturn,
-                               lock::FileLockCopy>;
+                               lock::FileLockCopy, lock::FileLockInquiry>;
   using Messages = std::vector<Message>;
 
   // Sends a copy of `message` under a new number, and returns that number. Here and below, to send

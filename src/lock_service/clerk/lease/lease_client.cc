@@ -283,8 +283,9 @@ Task<Status> LeaseClient::wait_until_it_lasts() {
   co_return is_over() ? fail(why_over()) : Status();
 }
 
+// A member learns from it only that it need not reserve the allocation groups.
 void LeaseClient::send_leave() {
-  servers_.send(lock::Leave{});
+  servers_.send_to_all(lock::Leave{});
   again_at_ = now() + leave_again_after;
 }
 

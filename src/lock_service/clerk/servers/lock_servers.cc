@@ -98,6 +98,10 @@ LockServers::~LockServers() {
 
 void LockServers::send(LockName about, const lock::Item& item) { send_to(place_of(about), item); }
 
+void LockServers::send_to_all(const lock::Item& item) {
+  for (std::size_t place = 0; place < servers_.size(); ++place) send_to(place, item);
+}
+
 bool LockServers::send_now(const lock::Item& item) {
   if (!transport_.is_connected(servers_[coordinator].peer)) return false;
   flush();

@@ -46,6 +46,8 @@ class LockServers {
 
   // Sends to the coordinator.
   void send(const lock::Item& item) { send_to(coordinator, item); }
+  // Sends to the coordinator and to every member.
+  void send_to_all(const lock::Item& item);
   // Sends to the coordinator at once if it is connected, and else drops the item. Returns whether
   // it has sent it.
   bool send_now(const lock::Item& item);

@@ -28,7 +28,7 @@ bool FileLockTable::repeats_answer(LeaseNumber from, CallNumber call, CallNumber
 }
 
 void FileLockTable::finish(LeaseNumber from, lock::FileLockAnswer answer, Output& out) {
-  if (answer.result == FileLockResult::ok) ended_.granted(answer.lock);
+  former_.answered(from, answer.call);
   Client& client = clients_[from];
   answer.after = std::exchange(client.answered_last, answer.call);
   client.waiting.erase(answer.call);
@@ -68,7 +68,19 @@ void FileLockTable::decide(LeaseNumber from, const lock::FileLockCall& call, Out
       if (owner.lease != from) ++clients_[owner.lease].conflicts;
     }
   }
-  for (const auto& [lease, answer] : answers) finish(lease, answer, out);
+  // The answer to a test names a lock too, but grants nothing.
+  if (call.kind == FileLockKind::test) return finish(from, answers.at(0).answer, out);
+  finish_granting(answers, out);
+}
+
+void FileLockTable::finish_granting(const Answers& answers, Output& out) {
+  for (const auto& [lease, answer] : answers) {
+    if (answer.result == FileLockResult::ok) {
+      ended_.granted(answer.lock);
+      former_.granted(lease, answer.lock);
+    }
+    finish(lease, answer, out);
+  }
 }
 
 // The locks of a delegated file are not here, so their holder must have returned them.
@@ -100,6 +112,13 @@ void FileLockTable::call(TimePoint, LeaseNumber from, const lock::FileLockReclai
   finish(from, {reclaim.call, FileLockResult::ok}, out);
 }
 
+void FileLockTable::call(TimePoint, LeaseNumber from, const lock::FileLockInquiry& inquiry,
+                         Output& out) {
+  if (repeats_answer(from, inquiry.call, inquiry.done_below, out)) return;
+  const FileLock mark{.end = former_.taken_from(inquiry.holder, from)};
+  finish(from, {inquiry.call, FileLockResult::ok, mark}, out);
+}
+
 // ---- Delegations ----
 
 bool FileLockTable::is_only_user(LeaseNumber lease, std::uint64_t inode) const {
@@ -127,6 +146,7 @@ void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::Delegation
   arbiter_.drop_file(request.inode);
   delegations_.grant(from, request);
   ended_.delegated(request.inode);
+  former_.delegated(from, request.inode);
   finish(from, {request.call, FileLockResult::ok}, out);
 }
 
@@ -134,8 +154,10 @@ void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::Delegation
 void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::DelegationReturn& page,
                          Output& out) {
   if (repeats_answer(from, page.call, page.done_below, out)) return;
+  const bool is_accepted = delegations_.accept(now, from, page);
+  if (is_accepted) former_.returned(from, page.inode);
   finish(from, {page.call, FileLockResult::ok}, out);
-  if (!delegations_.accept(now, from, page)) return;
+  if (!is_accepted) return;
   for (const FileLock& lock : page.locks) arbiter_.change(from, lock);
   decide_deferred(out);
 }
@@ -163,11 +185,15 @@ void FileLockTable::gone(TimePoint now, LeaseNumber lease, bool has_reported, Ou
   dying(lease);
   EndedLeases::Files files;
   for (const std::uint64_t inode : arbiter_.files_of(lease)) files.insert(inode);
-  for (const std::uint64_t inode : delegations_.gone(lease)) files.insert(inode);
+  for (const std::uint64_t inode : delegations_.gone(lease)) {
+    files.insert(inode);
+    former_.returned(lease, inode);
+  }
   ended_.add(now, lease, has_reported ? std::optional(std::move(files)) : std::nullopt);
   Answers answers;
   arbiter_.drop_lease(lease, answers);
-  for (const auto& [to, answer] : answers) finish(to, answer, out);
+  former_.gone(lease, has_reported);
+  finish_granting(answers, out);
   decide_deferred(out);
 }
 

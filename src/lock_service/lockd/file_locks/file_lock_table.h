@@ -11,6 +11,7 @@
 
 #include "lock_service/lockd/file_locks/delegations.h"
 #include "lock_service/lockd/file_locks/ended_leases.h"
+#include "lock_service/lockd/file_locks/former_holds.h"
 #include "schema/lock/file_lock_arbiter.h"
 #include "schema/lock/parties.h"
 
@@ -28,12 +29,22 @@ class FileLockTable {
     Delegations::Recalls recalls;
   };
 
+  FileLockTable() = default;
+  FileLockTable(const FileLockTable&) = delete;
+  FileLockTable& operator=(const FileLockTable&) = delete;
+
+  // These three work as in FormerHolds.
+  void begin(lock::Epoch epoch) { former_.begin(epoch); }
+  void inherited(LeaseNumber lease) { former_.inherited(lease); }
+  void was_alone(LeaseNumber lease) { former_.was_alone(lease); }
+
   // Handle a call of a live lease. A retry gets the same answer again, or none while it waits.
   void call(TimePoint now, LeaseNumber from, const lock::FileLockCall& call, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::DelegationRequest& request, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::DelegationReturn& page, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::FileLockCopy& copy, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::FileLockReclaim& reclaim, Output& out);
+  void call(TimePoint now, LeaseNumber from, const lock::FileLockInquiry& inquiry, Output& out);
   // One lock of a rebuild's report.
   void reported(LeaseNumber from, const FileLock& lock) { arbiter_.change(from, lock); }
   // Drops the lease's waiting calls, but keeps its locks and delegations.
@@ -93,9 +104,12 @@ class FileLockTable {
   void decide(LeaseNumber from, const lock::FileLockCall& call, Output& out);
   void decide_deferred(Output& out);
   void finish(LeaseNumber from, lock::FileLockAnswer answer, Output& out);
+  void finish_granting(const Answers& answers, Output& out);
   bool is_only_user(LeaseNumber lease, std::uint64_t inode) const;
 
-  lock::FileLockArbiter arbiter_;
+  FormerHolds former_;
+  lock::FileLockArbiter arbiter_{
+      [this](LeaseNumber lease, const FileLock& lock) { former_.released(lease, lock); }};
   Delegations delegations_;
   EndedLeases ended_;
   std::vector<Deferred> deferred_;  // in order of arrival

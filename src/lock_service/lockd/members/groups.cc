@@ -63,6 +63,7 @@ void Groups::install(Epoch epoch, const lock::Layout& layout, std::size_t own) {
   }
   locks_.forget(gained | ~layout.of_server(own));
   locks_.number_grants_from(raw(epoch) << fence_grant_bits);
+  file_locks_.begin(epoch);
   epoch_ = epoch;
   layout_ = layout;
   own_ = own;
@@ -86,6 +87,7 @@ void Groups::joined(LeaseNumber lease) {
 
 void Groups::add(LeaseNumber lease, bool dying) {
   reports_.add(world_.clock.now(), lease, dying);
+  file_locks_.inherited(lease);
   if (!dying) links_[lease];
 }
 
@@ -112,7 +114,8 @@ void Groups::gone(LeaseNumber lease) {
   Decisions decisions;
   FileLockTable::Output answers;
   const bool has_reported = !own_groups_[0] || reports_.known(lease) >= layout_.groups[0].since;
-  links_.erase(lease);
+  const auto link = links_.extract(lease);
+  if (!link || !link.mapped().leaves) locks_.reserve_groups_of(world_.clock.now(), lease);
   silent_leases_.erase(lease);
   reports_.gone(lease);
   locks_.gone(world_.clock.now(), lease, decisions);
@@ -380,6 +383,8 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     call_file_locks(from, *copy);
   } else if (const auto* reclaim = std::get_if<lock::FileLockReclaim>(&item)) {
     call_file_locks(from, *reclaim);
+  } else if (const auto* inquiry = std::get_if<lock::FileLockInquiry>(&item)) {
+    call_file_locks(from, *inquiry);
   } else if (const auto* named = std::get_if<lock::Named>(&item)) {
     names_.learn(
         named->name, named->called, [this](LockName name) { return locks_.has(name); },
@@ -387,6 +392,7 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
   } else if (std::get_if<lock::Ping>(&item) != nullptr) {
     send(from, lock::Pong{});
   } else {
+    if (std::holds_alternative<lock::Leave>(item)) links_[from].leaves = true;
     return false;
   }
   carry_out(decisions);

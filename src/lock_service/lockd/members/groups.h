@@ -73,6 +73,8 @@ class Groups {
   // Undoes dying(). Only a new coordinator can cause this, and install() of its epoch must follow.
   void revive(LeaseNumber lease);
   void gone(LeaseNumber lease);
+  // For a lease that has ended before this server began, and whose mount was the only one.
+  void was_alone(LeaseNumber lease) { file_locks_.was_alone(lease); }
   // Replaces the set of silent leases. One that is dying may stay in it.
   using LeaseSet = absl::btree_set<LeaseNumber>;
   void set_silent_leases(LeaseSet leases);
@@ -125,6 +127,7 @@ class Groups {
     lock::Outbox outbox;
     Principal owner{};
     bool wants_images = false;
+    bool leaves = false;  // It has sent lock::Leave.
   };
   Status check_rights(const Identity& sender, const lock::Message& message) const;
   void wake_callers();

@@ -74,6 +74,7 @@ class ItemRights {
   bool operator()(const lock::FileLockReclaim& reclaim) const {
     return (*this)(static_cast<const lock::FileLockCopy&>(reclaim));
   }
+  bool operator()(const lock::FileLockInquiry&) const { return may(Right::write); }
   bool operator()(const lock::EndSilentLeases&) const { return may(Right::write); }
   // A notice changes the size that other kernels have.
   bool operator()(const lock::Notice&) const { return may(Right::write); }

@@ -97,6 +97,7 @@ TEST(ItemRightsTest, AReaderSetsOnlySharedFileLocksButMayTestForAny) {
   EXPECT_EQ(senders_of(lock::FileLockCopy{.locks = {shared, exclusive}}), "wa");
   EXPECT_EQ(senders_of(lock::FileLockReclaim{{.locks = {shared}}}), "rwa");
   EXPECT_EQ(senders_of(lock::FileLockReclaim{{.locks = {shared, exclusive}}}), "wa");
+  EXPECT_EQ(senders_of(lock::FileLockInquiry{}), "wa");
   EXPECT_EQ(senders_of(lock::EndSilentLeases{}), "wa");
 }
 

@@ -128,6 +128,11 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
   if (request.delta) take_copy(request.name, from, *request.delta);
   const bool is_known = may_grant(request.name, request.mode);
   if (request.is_try && !is_known) return;  // The clerk retries it.
+  // A lock that has an entry may have been granted for this very try.
+  if (request.name.lock_class == lock::LockClass::alloc_group &&
+      reserved_.refuses(now, from, request) && !has(request.name)) {
+    return out.push_back(refusal(request.name, {from, request.sequence}));
+  }
   Entry& entry = entry_of(request.name);
   const std::size_t holders_before = entry.holders.size();
   const bool is_first =
@@ -415,6 +420,13 @@ void LockTable::drop_requests(TimePoint now, LeaseNumber lease, Decisions& out) 
   }
 }
 
+void LockTable::reserve_groups_of(TimePoint now, LeaseNumber lease) {
+  for (const LockName name : names_held_by(lease)) {
+    if (name.lock_class != lock::LockClass::alloc_group || is_waited_for(name)) continue;
+    reserved_.add(now, name.number);
+  }
+}
+
 void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
   dying(now, lease, out);
   for (LockName name : deltas_.gone(lease)) {
@@ -433,6 +445,7 @@ void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
   held_.erase(lease);
   dying_.erase(lease);
   read_only_.erase(lease);
+  reserved_.gone(lease);
 }
 
 bool LockTable::conflicts(const Entry& entry, const Waiter& waiter) const {

@@ -31,6 +31,7 @@
 #include "lock_service/lockd/table/attached_images.h"
 #include "lock_service/lockd/table/lock_name_set.h"
 #include "lock_service/lockd/table/range_holders.h"
+#include "lock_service/lockd/table/reserved_groups.h"
 #include "lock_service/lockd/table/retainers.h"
 #include "runtime/base/containers/packed_map.h"
 #include "runtime/base/time.h"
@@ -122,6 +123,9 @@ class LockTable {
   void dying(TimePoint now, LeaseNumber lease, Decisions& out);
   // Undoes dying(): the lease's requests are accepted and its locks are revoked again.
   void revive(LeaseNumber lease) { dying_.erase(lease); }
+  // To be called before gone() for a lease that has not left: reserves the allocation groups that
+  // it holds, and nobody waits for (lockd/table/reserved_groups.h).
+  void reserve_groups_of(TimePoint now, LeaseNumber lease);
   // The lease was recovered or has left cleanly. Its locks are dropped.
   void gone(TimePoint now, LeaseNumber lease, Decisions& out);
 
@@ -306,6 +310,7 @@ class LockTable {
   AttachedDeltas deltas_;  // also of locks without an entry
   AttachedImages images_;  // also of locks without an entry
   Retainers retainers_;
+  ReservedGroups reserved_;
   absl::btree_set<std::uint64_t> of_programs_;
   absl::btree_set<LockName> contended_;
   absl::btree_set<std::pair<TimePoint, LockName>> timers_;
