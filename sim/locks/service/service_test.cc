@@ -73,6 +73,25 @@ TEST_F(ServiceTest, LeavingFreesSlotAndLocksAtOnceAndEndsTheLease) {
   EXPECT_EQ(refused.error().code, Errc::shut_down);
 }
 
+TEST_F(ServiceTest, EveryServerReservesTheAllocGroupsOfADeadClientButNotOfOneThatLeft) {
+  ServiceWorld& world = make({.clients = 3, .members = 1});
+  const auto group = [](int number) {
+    return LockName{lock::LockClass::alloc_group, std::uint64_t(number)};
+  };
+  for (int i = 0; i < 20; ++i) ASSERT_TRUE(acquire(i / 10, group(i), Mode::exclusive));
+  ASSERT_TRUE(acquire(0, lock_seven, Mode::exclusive));
+  world.crash_client(0);
+  ASSERT_TRUE(world.simulation().run(world.client(1).node(), world.client(1).clerk().leave()));
+  ASSERT_TRUE(acquire(2, lock_seven, Mode::exclusive));
+  world.simulation().run_for(1s);
+  Machine& third = world.client(2);
+  for (int i = 0; i < 20; ++i) {
+    const auto pin =
+        world.simulation().run(third.node(), third.clerk().try_acquire(group(i), Mode::exclusive));
+    EXPECT_EQ(pin.has_value(), i >= 10) << i;
+  }
+}
+
 TEST_F(ServiceTest, ADeadClientsLocksComeFreeAfterItsLeaseAndItsReplay) {
   ServiceWorld& world = make({.clients = 2});
   {
@@ -532,6 +551,33 @@ TEST_F(FileLockServiceTest, AWaitingCallIsGrantedWhenTheHolderDies) {
   world.crash_client(0);
   EXPECT_TRUE(set(1, file_lock(1, 0, 9, Mode::exclusive), true).has_value());
   EXPECT_EQ(world.recoveries(), 1u);
+}
+
+TEST_F(FileLockServiceTest, AnInquiryWaitsForTheLeaseAndCountsGrantsOfThisCoordinator) {
+  ServiceWorld& world = make({.clients = 3});
+  clerk::Clerk& first = world.client(0).clerk();
+  const LeaseNumber former = first.join_result().lease;
+  const auto taken = [&] {
+    Machine& asker = world.client(2);
+    return world.simulation()
+        .run(asker.node(), asker.clerk().file_locks_taken_from(former))
+        .value();
+  };
+  EXPECT_EQ(taken(), UINT64_MAX);  // The store's release lacks the inquiry.
+  ASSERT_TRUE(world.simulation().run(world.server_node(), world.server().upgrade(own_release)));
+  EXPECT_EQ(first.file_lock_mark(), 0u);
+  ASSERT_TRUE(set(0, file_lock(1, 0, 9, Mode::exclusive)));
+  const std::uint64_t before_restart = first.file_lock_mark();
+  world.crash_server();
+  world.start_server();
+  ASSERT_TRUE(set(1, file_lock(1, 10, 19, Mode::exclusive)));
+  const std::uint64_t after_restart = first.file_lock_mark();
+  world.crash_client(0);
+  EXPECT_GE(taken(), before_restart);
+  EXPECT_EQ(world.recoveries(), 1u);
+  EXPECT_LT(taken(), after_restart);
+  ASSERT_TRUE(set(1, file_lock(1, 9, 9, Mode::shared)));
+  EXPECT_GE(taken(), after_restart);
 }
 
 TEST_F(FileLockServiceTest, ACancelledCallIsInterruptedAndHoldsNothing) {

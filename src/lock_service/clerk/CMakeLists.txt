@@ -8,5 +8,5 @@ add_layer(clerk
     servers/lock_servers.cc
   LINKS base lock net stats absl::btree absl::flat_hash_map absl::flat_hash_set absl::strings)
 add_unit_tests(clerk
-  SOURCES locks/clerk_core_test.cc locks/deltas_test.cc ranges/file_range_core_test.cc
-    ranges/range_linger_test.cc)
+  SOURCES file_locks/file_lock_client_test.cc locks/clerk_core_test.cc locks/deltas_test.cc
+    ranges/file_range_core_test.cc ranges/range_linger_test.cc)

@@ -12,8 +12,9 @@ add_layer(lockd
   LINKS base disk lock net stats absl::btree absl::flat_hash_map absl::strings)
 add_unit_tests(lockd
   SOURCES file_locks/ended_leases_test.cc file_locks/file_lock_table_test.cc
-    leases/lease_table_test.cc
+    file_locks/former_holds_test.cc leases/lease_table_test.cc
     members/member_table_test.cc members/report_table_test.cc rights/item_rights_test.cc
     rights/peer_bounds_test.cc
     table/lock_name_set_test.cc table/lock_table_deadline_test.cc table/lock_table_deltas_test.cc
-    table/lock_table_images_test.cc table/lock_table_test.cc table/retainers_test.cc)
+    table/lock_table_images_test.cc table/lock_table_test.cc
+    table/reserved_groups_test.cc table/retainers_test.cc)
