@@ -169,6 +169,11 @@ CAMPAIGNS = [
              "PLUMERIA_DEATHS=3"),
     *mounted("absence", 2, "e2e/crash/absence", "Absences.test_absences_of_every_kind",
              [PLAIN, PLAIN, CONTAINED, POOL], "PLUMERIA_ABSENCES=3"),
+    *mounted("living", 3, "e2e/crash/living",
+             "Living.test_faults_of_every_kind Living.test_under_a_quota", [PLAIN, PLAIN, POOL],
+             "PLUMERIA_ROUNDS=3"),
+    *mounted("living_nearly_full", 0.5, "e2e/crash/living", "Living.test_on_a_nearly_full_store",
+             [PLAIN], "PLUMERIA_ROUNDS=3"),
     *mounted("lease", 0.5, "e2e/crash/lease", "Lease.test_nothing_of_a_lost_lease_lands", [PLAIN]),
     # Processes that spin would starve other runs, and `sizes` lines calls up by time.
     *varied("harsh", 1.5, HARSH, "logs old_files order starved", is_alone=True),

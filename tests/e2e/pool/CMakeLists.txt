@@ -40,13 +40,14 @@ add_on_a_pool(memstore commands/quota TIER full SAMPLE
   Shared.test_eight_mounts_fill_a_tree_to_its_last_page)
 add_on_a_pool(memstore crash/programs TIER full SAMPLE
   Programs.test_a_mount_dies_under_all_programs)
+add_on_a_pool(memstore crash/living TIER full SAMPLE)
 
 # These take long, or depend little on the kind of store. Programs that are only about the kernel's
 # caches, about the host's disk or about `serve` do not run on a pool.
 foreach(program coherence/claims coherence/events coherence/names coherence/racing_ways
     coherence/serial coherence/share commands/observe commands/snapshot_directory crash/absence
-    crash/crash crash/syncfs monitoring/dashboard monitoring/metrics posix/basic posix/posix
-    posix/xattrs)
+    crash/crash crash/redo crash/syncfs monitoring/dashboard monitoring/metrics posix/basic
+    posix/posix posix/xattrs)
   add_on_a_pool(memstore ${program} PART pool SAMPLE)
 endforeach()
 add_on_a_pool(memstore crash/lost_files PART pool)
@@ -59,8 +60,8 @@ add_on_a_pool(bluestore commands/previous_release PART last-release ALONE)
 # Unlike memstore, BlueStore keeps holes inside an object, takes time to commit, and outlives its
 # OSD. These programs depend on that, or have slow tests that no sample above runs on a pool.
 foreach(program coherence/data commands/quota commands/scrub crash/crash crash/durability
-    crash/lease crash/lost_files crash/programs crash/sound_files crash/survival pool/faults
-    pool/full_osd pool/outages pool/snapshot posix/space)
+    crash/lease crash/living crash/lost_files crash/programs crash/sound_files crash/survival
+    pool/faults pool/full_osd pool/outages pool/snapshot posix/space)
   add_on_a_pool(bluestore ${program} PART bluestore ALONE)
 endforeach()
 foreach(name faults outages)
