@@ -64,7 +64,7 @@ LEVELS = {
 # The levels within fs, from the lowest on (fs/file_system.h). Other files are below them all.
 FS_LEVELS = ["quota/", "data/file/", "alloc/", "xattr/", "directory/", "orphans/", "data/blocks/",
              "data/ranges/", "data/commit/", "space/", "data/sharing/", "calls/", "namespace/",
-             "file_system."]
+             "redo/", "file_system."]
 # From here on, paths in src/ are written without their group.
 # Parts of a directory that have a level of their own: what decides in the kernel layer, and what
 # puts the daemons into real processes.

@@ -40,6 +40,7 @@ class Processes final : public mount::Callers {
     TRY_STATUS(take_notice());
     return current();
   }
+  fs::Author author_of(std::uint64_t) override { return current(); }
   std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const override {
     std::vector<fs::Author> authors;
     for (const auto& [handle, mapper] : mappers_) {

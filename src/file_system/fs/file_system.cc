@@ -8,6 +8,7 @@
 #include "file_system/fs/data/sharing/hand_over.h"
 #include "file_system/fs/namespace/quota_trees.h"
 #include "file_system/fs/namespace/rename.h"
+#include "file_system/fs/redo/redo.h"
 #include "lock_service/clerk/changes/notices.h"
 #include "runtime/base/testing/rare.h"
 
@@ -36,6 +37,7 @@ struct FileSystem::Parts {
   const format::Superblock& superblock;
   Upcalls& upcalls;
   const FileSystemOptions options;
+  Operations& operations;
 
   // clang-format off
   Lease lease{world.clock, clerk.join_result(), /*is_embedded=*/!options.disk_is_remote};
@@ -46,6 +48,9 @@ struct FileSystem::Parts {
   DirtyBudget budget{world, options.dirty_data_max};
   FileTable files{{world, log, clerk, lease, budget}};
   Inodes inodes{cache};
+  JournalWriter journal{{world, log, cache, clerk, upcalls, lease, tasks, files, options.journal,
+      options.author_of,
+      [this](bool insists) { return write_back.write_all(insists ? Reason::sync : Reason::age); }}};
   LostData lost_data{{log, cache, clerk, upcalls, files, inodes, options.on_authors_loss}};
   DataHolds holds{{world, clerk, lease, tasks, files}};
   Listening listening{{world, clerk, upcalls, lease, files}};
@@ -54,7 +59,7 @@ struct FileSystem::Parts {
   Adoption adoption{{clerk, files, inodes, lost_data, data_cache}};
 
   Allocator allocator{{world, disk, log, cache, clerk, superblock, upcalls, lease, files, inodes,
-      logged_data}};
+      logged_data, options.journal != nullptr}};
   InodeCount inode_count{{world, disk, cache, clerk, lease, allocator}};
   Discarder discarder{{world, disk, cache, clerk, superblock, lease, tasks, allocator,
       options.discards_eagerly}};
@@ -85,7 +90,8 @@ struct FileSystem::Parts {
   Committer committer{{disk, log, clerk, budget, files, refusals, writer, ranged_files,
       change_gate}};
   WriteOrder order{{world, disk, log, clerk, upcalls, lease, tasks, files, inodes, lost_data, holds,
-      data_cache, writer, ranged_files, committer, options.write_pages_back, options.syncs_close}};
+      data_cache, writer, ranged_files, committer, options.write_pages_back, options.syncs_close,
+      journal}};
   WriteBack write_back{{world, log, clerk, lease, tasks, files, lost_data, orphans, refusals,
       inodes, expectations, change_gate, committer}};
   Flusher flusher{{world, log, cache, upcalls, lease, tasks, budget, files, allocator, inode_count,
@@ -105,29 +111,60 @@ struct FileSystem::Parts {
   OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
   InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
       holds, xattr_store, loader, extents, change_gate, committer, free_space, shares,
-      related_locks}};
+      related_locks, journal}};
   ExtendedAttributes xattrs{{cache, clerk, upcalls, lease, files, lost_data, holds, allocator,
-      xattr_store, loader, change_gate, committer, free_space, shares}};
+      xattr_store, loader, change_gate, committer, free_space, shares, journal}};
   FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
       holds, data_cache, adoption, loader, refusals, expectations, writer, write_behind, extents,
-      ranged_files, change_gate, committer, free_space, open_files, attributes, shares, orphans}};
+      ranged_files, change_gate, committer, free_space, open_files, attributes, shares, orphans,
+      journal}};
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, upcalls, files, inodes, lost_data, directories, look_ahead, loader,
       related_locks, committer, attributes}};
   Creation creation{{cache, clerk, upcalls, lease, files, lost_data, allocator,
       xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
-      attributes, lookup, shares}};
+      attributes, lookup, shares, journal}};
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,
       loader, orphans, change_gate, committer, free_space, related_locks, lookup, shares,
-      xattr_store}};
+      xattr_store, journal}};
   QuotaWalk quota_walk{{world, cache, clerk, inodes, directories, look_ahead, change_gate,
       committer, free_space, shares, lease, tasks}};
   Rename rename{{cache, clerk, upcalls, lease, files, inodes, lost_data, allocator, directories,
       loader, orphans, change_gate, committer, free_space, related_locks, directory_renames,
-      creation, links, shares, quota_walk}};
+      creation, links, shares, quota_walk, journal}};
   QuotaTrees quotas{{disk, log, cache, clerk, lease, accounts, inodes, directories, shares,
       quota_walk}};
+  Redo redo{{world, clerk, upcalls, lease, files, adoption, journal, allocator, order, write_back,
+      xattrs, operations}};
   // clang-format on
+
+  // What every change of names or attributes waits for.
+  Task<Status> before_change() {
+    if (!journal.is_full()) return order.before_change();
+    return after(journal.wait_for_room(), [this] { return order.before_change(); });
+  }
+  // Makes a change, unless an earlier lease has: then `reply` gets its entry instead.
+  template <class Call, class Reply>
+  std::invoke_result_t<Call> once(std::uint64_t request, Call call, Reply reply) {
+    if (options.journal != nullptr && options.journal->may_have_made(request)) {
+      Result<std::optional<JournalEntry>> made = options.journal->find(request);
+      if (!made) return std::invoke_result_t<Call>::ready(fail(made.error()));
+      if (*made) rarely<"journal: a call has taken effect under an earlier lease">();
+      if (*made) return reply(**std::move(made));
+    }
+    return call();
+  }
+  template <class Call>
+  std::invoke_result_t<Call> change(std::uint64_t request, Call call) {
+    const auto making = [&] { return after(before_change(), std::move(call)); };
+    return once(request, making, [this](JournalEntry made) {
+      if constexpr (std::same_as<std::invoke_result_t<Call>, Task<Status>>) {
+        return redo.reply_with_success(std::move(made));
+      } else {
+        return redo.reply_with_entry(std::move(made));
+      }
+    });
+  }
 
   // The background tasks of all parts. Last, so that they are destroyed before anything they use.
   TaskScope tasks{};
@@ -137,7 +174,8 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
                        cache::BlockCache& cache, clerk::Clerk& clerk,
                        const format::Superblock& superblock, Upcalls& upcalls,
                        FileSystemOptions options)
-    : parts_(new Parts{world, disk, log, cache, clerk, superblock, upcalls, std::move(options)}) {}
+    : parts_(new Parts{world, disk, log, cache, clerk, superblock, upcalls, std::move(options),
+                       *this}) {}
 
 FileSystem::~FileSystem() = default;
 
@@ -164,6 +202,7 @@ Task<Status> FileSystem::start() {
     parts_->logged_data.write_behind();
     parts_->shares.tend();
     parts_->accounts.tend();
+    parts_->journal.tend();
   }));
   parts_->tasks.spawn(parts_->flusher.log_syncer());
   parts_->tasks.spawn(parts_->change_gate.trimmer());
@@ -230,6 +269,7 @@ void FileSystem::lose() {
 }
 
 Task<void> FileSystem::prepare_release(LockName name, Mode keep) {
+  if (name.lock_class == LockClass::inode) parts_->redo.lock_leaves(InodeNumber{name.number});
   if (name == trim_lock) return parts_->discarder.broadcast().prepare_release(keep);
   if (name == reclaim_lock) return parts_->space_search.broadcast().prepare_release(keep);
   if (name.lock_class == LockClass::share) {
@@ -307,6 +347,21 @@ const Handle* FileSystem::find_handle(HandleId id) const { return parts_->open_f
 std::vector<Handle> FileSystem::handles() const { return parts_->open_files.handles(); }
 
 std::vector<Loss> FileSystem::losses() const { return parts_->lost_data.losses(); }
+
+std::vector<Loss> FileSystem::lasting_losses() const {
+  if (parts_->options.journal == nullptr) return losses();
+  std::vector<Loss> all = earlier_losses();
+  for (const JournalEntry& gap : parts_->options.journal->pending_gaps()) {
+    all.push_back({gap.file().inode, gap.file().generation});
+  }
+  return all;
+}
+
+Task<Result<std::vector<LostCall>>> FileSystem::redo(std::string host) {
+  return parts_->redo.run(*parts_->options.journal, std::move(host));
+}
+
+void FileSystem::tend_journal() { parts_->journal.tend(); }
 
 std::optional<Errc> FileSystem::unsynced_loss() const { return parts_->lost_data.unsynced_loss(); }
 
@@ -418,8 +473,8 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
                                                       Caller caller, Access access) {
   if (!changes.size) parts_->look_ahead.will_change(inode);
   WriteOrder& order = parts_->order;
-  Task<Status> earlier =
-      changes.size ? order.before_resize(inode, *changes.size == 0, access) : order.before_change();
+  Task<Status> earlier = changes.size ? order.before_resize(inode, *changes.size == 0, access)
+                                      : parts_->before_change();
   CO_TRY_STATUS(co_await earlier);
   bool has_new_owners = false;
   auto done = co_await parts_->attributes.setattr(inode, changes, std::move(caller), access,
@@ -439,41 +494,42 @@ Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
 Task<Result<Covered<Attributes>>> FileSystem::mknod(InodeNumber parent, std::string name,
                                                     std::uint32_t mode, std::uint32_t rdev,
                                                     Caller caller) {
-  return after(parts_->order.before_change(),
-               [=, this] { return parts_->creation.mknod(parent, name, mode, rdev, caller); });
+  return parts_->change(caller.request, [=, this] {
+    return parts_->creation.mknod(parent, name, mode, rdev, caller);
+  });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::mkdir(InodeNumber parent, std::string name,
                                                     std::uint32_t mode, Caller caller) {
-  return after(parts_->order.before_change(),
-               [=, this] { return parts_->creation.mkdir(parent, name, mode, caller); });
+  return parts_->change(caller.request,
+                        [=, this] { return parts_->creation.mkdir(parent, name, mode, caller); });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::symlink(InodeNumber parent, std::string name,
                                                       std::string target, Caller caller) {
-  return after(parts_->order.before_change(),
-               [=, this] { return parts_->creation.symlink(parent, name, target, caller); });
+  return parts_->change(
+      caller.request, [=, this] { return parts_->creation.symlink(parent, name, target, caller); });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumber parent,
                                                    std::string name, Caller caller) {
-  return after(parts_->order.before_change(),
-               [=, this] { return parts_->links.link(inode, parent, name, caller); });
+  return parts_->change(caller.request,
+                        [=, this] { return parts_->links.link(inode, parent, name, caller); });
 }
 
 Task<Status> FileSystem::unlink(InodeNumber parent, std::string name, Caller caller) {
-  return after(parts_->order.before_change(),
-               [=, this] { return parts_->links.unlink(parent, name, caller); });
+  return parts_->change(caller.request,
+                        [=, this] { return parts_->links.unlink(parent, name, caller); });
 }
 
 Task<Status> FileSystem::rmdir(InodeNumber parent, std::string name, Caller caller) {
-  return after(parts_->order.before_change(),
-               [=, this] { return parts_->links.rmdir(parent, name, caller); });
+  return parts_->change(caller.request,
+                        [=, this] { return parts_->links.rmdir(parent, name, caller); });
 }
 
 Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                                 std::string new_name, std::uint32_t flags, Caller caller) {
-  return after(parts_->order.before_change(), [=, this] {
+  return parts_->change(caller.request, [=, this] {
     return parts_->rename.rename(parent, name, new_parent, new_name, flags, caller);
   });
 }
@@ -481,8 +537,14 @@ Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumbe
 Task<Result<Operations::CreateReply>> FileSystem::create(InodeNumber parent, std::string name,
                                                          std::uint32_t mode, std::uint32_t flags,
                                                          Caller caller) {
-  return after(parts_->order.before_change(),
-               [=, this] { return parts_->creation.create(parent, name, mode, flags, caller); });
+  const auto creating = [&] {
+    return after(parts_->before_change(),
+                 [=, this] { return parts_->creation.create(parent, name, mode, flags, caller); });
+  };
+  // A file without a name is simply made once more.
+  return parts_->once(name.empty() ? 0 : caller.request, creating, [&](JournalEntry made) {
+    return parts_->redo.reply_with_handle(std::move(made), flags);
+  });
 }
 
 Task<Result<HandleId>> FileSystem::open(InodeNumber inode, std::uint32_t flags) {
@@ -523,6 +585,12 @@ Task<Result<Bytes>> FileSystem::read_direct(InodeNumber inode, std::uint64_t off
 Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offset,
                                            SharedBytes data, bool append, const Unprivileged* by,
                                            bool durable, Access access, std::uint64_t request) {
+  const Journal* const journal = parts_->options.journal;
+  if (append && journal != nullptr && journal->may_have_made(request)) {
+    CO_TRY_STATUS(parts_->lost_data.check_lost(inode));
+    CO_TRY(const std::optional<JournalEntry> made, journal->find(request));
+    if (made) co_return WriteReply{made->offset, made->length};
+  }
   const Write::Kind kind = append ? Write::Kind::append : Write::Kind::at_offset;
   const auto at = append ? std::nullopt : std::optional(offset);
   CO_TRY_STATUS(co_await parts_->order.before_write(inode, at, data.size(), access));
@@ -612,14 +680,14 @@ Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) 
 Task<Status> FileSystem::setxattr(InodeNumber inode, std::string name, Bytes value,
                                   std::uint32_t flags, bool kill_sgid, Caller caller) {
   parts_->look_ahead.will_change(inode);
-  return after(parts_->order.before_change(), [=, this] {
+  return parts_->change(caller.request, [=, this] {
     return parts_->xattrs.setxattr(inode, name, value, flags, kill_sgid, caller);
   });
 }
 
 Task<Status> FileSystem::removexattr(InodeNumber inode, std::string name, Caller caller) {
-  return after(parts_->order.before_change(),
-               [=, this] { return parts_->xattrs.removexattr(inode, name, caller); });
+  return parts_->change(caller.request,
+                        [=, this] { return parts_->xattrs.removexattr(inode, name, caller); });
 }
 
 Task<Status> FileSystem::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {

@@ -4,6 +4,7 @@
 // what its struct `XUses` lists, and can reach nothing else. A directory includes only those below
 // it here, which tests/lint checks:
 //
+//   redo/          making the calls in the journal again
 //   namespace/     lookup, readdir, creation, links, rename; making and removing quotas
 //   calls/         the calls on one inode: open, read, write, fsync, attributes, file locks
 //   data/sharing/  the hand-over of locks and ranges; changes that travel with their lock
@@ -17,6 +18,7 @@
 //   alloc/         allocation groups; giving free blocks back to the disk
 //   data/file/     what is in memory of each file. Begin with file.h.
 //   quota/         the accounts and ledgers of quotas
+//   journal/       the calls that are not durable yet, in memory that outlives the daemon
 //
 // Invariant  A change reserves log space, pins its locks in the order of LockName, reads, changes
 //            blocks in one transaction, and drops the pins. To avoid deadlock, a lock that turns
@@ -32,6 +34,7 @@
 #include <string>
 #include <vector>
 
+#include "file_system/fs/journal/journal.h"
 #include "file_system/fs/operations.h"
 #include "file_system/fs/upcalls.h"
 #include "file_system/fs/values.h"
@@ -61,6 +64,9 @@ struct FileSystemOptions {
   OnLoss on_loss;                 // may be empty
   OnAuthorsLoss on_authors_loss;  // may be empty
   WritePagesBack write_pages_back;  // Required if Upcalls::may_have_dirty_pages() can be true.
+  Journal* journal =
+      nullptr;  // is open and outlives the file system; null: an ended lease loses calls
+  std::function<Author(std::uint64_t request)> author_of;  // required with a journal
 };
 
 class FileSystem : public Operations {
@@ -206,6 +212,14 @@ class FileSystem : public Operations {
   std::optional<Errc> unsynced_loss() const;
   void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
              std::optional<Errc> unsynced);
+  // Like losses(), but without what the journal keeps.
+  std::vector<Loss> lasting_losses() const;
+  // Makes the calls in the journal again, durably, and returns those that it could not. The caller
+  // reports them, and then calls Journal::settle_all(). `host` names their directory in lost+found.
+  // Fails only if the lease is lost. Requires: no other operation runs.
+  Task<Result<std::vector<LostCall>>> redo(std::string host);
+  // To be called last before a lock is released.
+  void tend_journal();
   // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then
   // fail.
   void note_lost(InodeNumber inode);

@@ -5,9 +5,11 @@
 // Threads    The executor's.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 
 #include "file_system/cache/block_cache.h"
+#include "file_system/fs/journal/entry.h"
 #include "file_system/fs/locks.h"
 #include "lock_service/clerk/clerk.h"
 #include "schema/format/inode.h"
@@ -57,19 +59,38 @@ class Lease {
   // The time for time stamps, on which all mounts agree, in nanoseconds. A small correction by a
   // renewal does not make it go back.
   std::int64_t store_time() {
+    if (redone_ != nullptr) return redone_->time;
     const std::int64_t time = raw(is_embedded_ ? clock_.wall() : terms_.store_time(clock_.now()));
     return last_time_ = time < last_time_ ? next_time_stamp(last_time_, time) : time;
   }
+  std::int64_t last_store_time() const { return redone_ != nullptr ? redone_->time : last_time_; }
+
+  // Whether the journal of an earlier lease is being redone. The kernel hears nothing of that.
+  bool is_redoing() const { return is_redoing_; }
+  // While a call is made again: the state in which it has left this inode. Otherwise null.
+  const InodeState* redone(InodeNumber inode) const {
+    if (redone_ == nullptr) return nullptr;
+    const auto found = std::ranges::find(redone_->inodes, inode, &InodeState::inode);
+    return found == redone_->inodes.end() ? nullptr : &*found;
+  }
+  // The ctime of a change at `now`. A redo gives it the same one, so that it can be repeated.
+  std::int64_t next_ctime(InodeNumber inode, std::int64_t last, std::int64_t now) const {
+    const InodeState* const state = redone(inode);
+    return state != nullptr ? std::max(last, state->ctime) : next_time_stamp(last, now);
+  }
+
   // A new number for Clerk::acquire_until_cancelled().
   std::uint64_t next_request() { return ++last_request_; }
 
  private:
   friend class FileSystem;  // which alone ends the lease
+  friend class Redo;
 
   const Clock& clock_;
   const clerk::JoinResult& terms_;
   const bool is_embedded_;
-  bool is_stopping_ = false, is_lost_ = false;
+  bool is_stopping_ = false, is_lost_ = false, is_redoing_ = false;
+  const JournalEntry* redone_ = nullptr;
   std::int64_t last_time_ = 0;
   std::uint64_t last_request_ = 0;
 };

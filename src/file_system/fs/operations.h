@@ -98,6 +98,7 @@ struct Caller {
   // The file's mode, owner and group as the kernel had cached them when it checked whether this
   // caller owns the file. Absent if they are not known for certain (fs/xattr/owner_checks.h).
   std::optional<Permissions> checked;
+  bool is_redo = false;  // The call has passed all checks under an earlier lease.
 };
 
 // A caller whose changes to a file's data clear the file's set-id bits: set-user-id always, and

@@ -11,9 +11,11 @@
 #pragma once
 
 #include <cstdint>
+#include <string>
 #include <vector>
 
 #include "file_system/fs/operations.h"
+#include "runtime/base/number.h"
 #include "schema/lock/file_change.h"
 
 namespace plumeria::fs {
@@ -86,6 +88,13 @@ class Upcalls {
   // `request` has been killed, and then the operation changes nothing. After true, that process
   // stays in its system call until the operation has ended.
   virtual bool may_take_effect(std::uint64_t request) = 0;
+  // Whether the caller of `request` may lack its reply, and so may have the call made once more.
+  virtual bool is_unanswered(std::uint64_t /*request*/) const { return false; }
+  // For people: the path in the store under which the kernel has last had the inode. Where a name
+  // is unknown, it begins with "inode N" instead of a slash.
+  virtual std::string path_of(InodeNumber inode) const {
+    return "inode " + std::to_string(raw(inode));
+  }
 
   // Whether a rename may move `file` away from the dentry. False if the kernel has cached another
   // file there and would move that one in its cache; the rename then fails with Errc::stale.

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <string>
 #include <vector>
 
 #include "file_system/fs/author.h"
@@ -39,6 +40,14 @@ struct Loss {
 
   void fields(auto& wire) { wire(inode, generation, of_changes, cause); }
   friend bool operator==(const Loss&, const Loss&) = default;
+};
+
+// A call in the journal that a redo could not make again.
+struct LostCall {
+  Author author;
+  std::uint32_t uid = 0;  // of the file's owner
+  std::string path, why;  // for people. The path is empty if an earlier call of the file has it.
+  std::vector<Loss> files;
 };
 
 // Called when the disk has refused a file's dirty data for good, so that people can be told.

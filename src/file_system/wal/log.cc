@@ -182,7 +182,7 @@ struct Log::State : std::enable_shared_from_this<State> {
   AwaitData await_data;
   TaskScope scope;
 
-  Callback pressure_callback;
+  Callback pressure_callback, durable_callback;
   bool pressure_posted = false;
   bool was_scarce = false;
   std::uint64_t syncs = 0, bytes_written = 0;
@@ -399,6 +399,7 @@ Task<Status> Log::State::write_and_flush(std::shared_ptr<ExtraWrites> along) {
   // The header that counted until now is the older one of the two from here on.
   if (written.generation != header.generation) forgotten = before(LogPosition{header.first});
   header = written;
+  if (durable_callback) durable_callback();
   co_return Status{};
 }
 
@@ -766,6 +767,7 @@ LogPosition Log::trimmed() const { return state_->trimmed; }
 LogPosition Log::forgotten() const { return state_->forgotten; }
 double Log::pressure() const { return state_->pressure(); }
 bool Log::is_scarce() const { return state_->is_scarce(); }
+void Log::on_durable(Callback callback) { state_->durable_callback = std::move(callback); }
 void Log::on_pressure(Callback callback) { state_->pressure_callback = std::move(callback); }
 
 LogStatus Log::status() const {

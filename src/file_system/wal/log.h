@@ -188,6 +188,8 @@ class Log {
   // The callback is posted to the executor when space becomes scarce, when a caller begins to wait
   // for space, and again after each round that leaves it waiting.
   void on_pressure(Callback callback);
+  // The callback is called whenever durable() has grown, before anybody else learns of that.
+  void on_durable(Callback callback);
 
  private:
   friend class Reservation;

@@ -25,6 +25,8 @@ class Callers {
   // under a new lease. `request` is the call's fs::Caller::request. Returns the call's author.
   // Returns an error instead if that author has yet to hear of a loss, and the call then fails.
   virtual Result<fs::Author> begin_change(std::uint64_t request, fs::ChangeKind kind) = 0;
+  // The author of a call that begin_change() has let pass. Empty for request 0.
+  virtual fs::Author author_of(std::uint64_t request) = 0;
   // Returns the processes that may have written to the file through a shared mapping. The kernel
   // writes such pages back without naming a caller, so all these processes count as their authors.
   virtual std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const = 0;

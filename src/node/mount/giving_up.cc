@@ -77,7 +77,7 @@ void Mount::State::give_up(GivenUp reason, std::string why) {
 // on knowing who made them.
 void Mount::State::changes_lost(const std::vector<fs::Author>& authors) {
   if (options.callers != nullptr) options.callers->changes_lost(authors);
-  if (!options.fails_after_loss || has_given_up()) return;
+  if (!options.fails_after_loss || has_given_up() || phase == Phase::starting) return;
   log_error(absl::StrCat(options.label, ": ", failed_after_loss_text));
   given_up = GivenUp::after_loss;
   disk_error = fail_because(Errc::io, failed_after_loss_text).error();

@@ -71,11 +71,6 @@ class KernelCache : public fs::Upcalls {
   virtual void on_held_up(HeldUp handler) = 0;
   // The attributes of an open file have changed through a request that was answered earlier.
   virtual void attributes_changed(fs::InodeNumber inode) = 0;
-  // For people: the path in the store under which the kernel has last had the inode. Where a name
-  // is unknown, it begins with "inode N" instead of a slash.
-  virtual std::string path_of(fs::InodeNumber inode) const {
-    return "inode " + std::to_string(raw(inode));
-  }
   // For change records: the inode that the kernel has last had under this name, or 0, and the name
   // that an inode has last had in directory_of(), or an empty one.
   virtual fs::InodeNumber inode_at(fs::Dentry) const { return {}; }

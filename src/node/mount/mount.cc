@@ -90,6 +90,10 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   fs_options.write_pages_back = [this](fs::InodeNumber inode, std::function<void()> done) {
     page_writers.spawn(write_pages_back(inode, std::move(done)));
   };
+  fs_options.journal = options.journal;
+  fs_options.author_of = [this](std::uint64_t request) {
+    return options.callers != nullptr ? options.callers->author_of(request) : fs::Author();
+  };
   fresh->file_system = std::make_unique<fs::FileSystem>(
       world, disk, *fresh->log, *fresh->cache, *fresh->clerk, superblock, kernel, fs_options);
   co_return fresh;
@@ -97,6 +101,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
 
 void Mount::State::begin_to_serve(Phase next) {
   enter(next);
+  scope->has_served = true;
   proxy.recorder().set_feed(&scope->clerk->changes());
   proxy.serve_from(scope->file_system.get());
   if (change_queue != nullptr) scope->clerk->changes().subscribe(*change_queue);
@@ -118,6 +123,7 @@ Task<Status> Mount::start() {
   CHECK(state_->phase == Phase::starting);
   CO_TRY(state_->restore_version, co_await disk::check_not_half_restored(state_->disk));
   CO_TRY(state_->superblock, co_await fsck::read_superblock(state_->disk));
+  if (!state_->options.takes_over) (void)state_->open_journal();
   CO_TRY(state_->scope, co_await state_->new_scope(state_->options.join_timeout));
   co_await pin_open_locks(state_->scope.get(), std::move(state_->options.inherited_files));
   state_->options.on_protected();
@@ -133,6 +139,12 @@ Task<Status> Mount::start() {
                           ? fail_because(Errc::corrupt, "inode 1 is not in use").error()
                           : root.error();
     co_return fail(why.code, "the root directory can't be read, see `plumeria fsck`: " + why.what);
+  }
+  if (state_->options.journal != nullptr && !state_->options.takes_over) {
+    root->pins.clear();
+    CO_TRY_STATUS(co_await state_->redo());
+    if (state_->scope->clerk->status().lost) co_return fail(Errc::lost, "the lease of the redo");
+    state_->options.journal->clear();  // Its requests are those of another connection.
   }
   state_->begin_to_serve(Phase::serving);
   co_return Status();
@@ -217,6 +229,7 @@ Task<Result<std::optional<fs::Quota>>> Mount::find_quota(fs::InodeNumber inode) 
 Task<Result<std::vector<fs::Quota>>> Mount::list_quotas() { return state_->proxy.list_quotas(); }
 
 bool Mount::has_changes_at_risk() const {
+  if (state_->has_calls_to_redo() && !state_->has_given_up()) return true;
   if (!state_->proxy.is_serving()) return false;
   return std::ranges::any_of(state_->scope->file_system->losses(), &fs::Loss::of_changes) ||
          state_->scope->log->durable() < state_->scope->log->end();

@@ -4,11 +4,11 @@
 // Invariant  The clerk, log, cache and file system belong to one lease and are replaced together.
 //            At most one file system serves calls at a time. It is destroyed only after it has
 //            stopped serving and its last call has returned. operations() stays valid throughout.
-// Lost lease What was dirty is gone. Operations on those files fail with Errc::io until their last
-//            handle is closed (docs/design/leases.md, "A lost lease"). The mount joins again by
-//            itself, with a new lease and a new slot, and reclaims its file locks. Clean files
-//            remain usable. The authors of the lost changes are told (mount/callers.h), and the
-//            holders of lost locks can change nothing (mount/losses/lock_holders.h).
+// Lost lease The mount joins again by itself, with a new lease and a new slot, redoes its journal,
+//            and reclaims its file locks (docs/design/leases.md, "A lost lease"). Operations on a
+//            file whose changes it could not redo fail with Errc::io until the last handle is
+//            closed. Their authors are told (mount/callers.h), and the holders of lost locks can
+//            change nothing (mount/losses/lock_holders.h).
 // Failed     With MountOptions::fails_after_loss, a mount that has lost a change or a file lock
 //            writes back what it still can, gives its lease up, and does not join again. Every call
 //            fails with Errc::io until it is unmounted.
@@ -34,6 +34,7 @@
 #include <string>
 #include <vector>
 
+#include "file_system/fs/journal/journal.h"
 #include "file_system/fs/operations.h"
 #include "file_system/wal/log.h"
 #include "lock_service/clerk/clerk.h"
@@ -71,6 +72,10 @@ struct MountOptions {
   LockHolders* lock_holders = nullptr;  // outlives the mount; null: no file lock is reclaimed
   clerk::LockObserver* lock_observer = nullptr;  // outlives the mount
   clerk::Monitor* monitor = nullptr;             // for the clerks of all its leases
+  // Outlives the mount. Null: what is not durable is lost with the lease. start() opens and redoes
+  // it, unless it is still that of a predecessor; then inherit() opens it.
+  fs::Journal* journal = nullptr;
+  bool takes_over = false;
   // The newest position in the store's history that was seen, if another process serves the disk
   // (RemoteDisk::seen_position). Outlives the mount.
   lock::SeenPosition* seen_position = nullptr;
@@ -182,14 +187,18 @@ class Mount {
 
   // The successor of a dead daemon (docs/design/survival.md) calls start(), inherit() without
   // file locks, and then suffer() with the dead daemon's last risks() and lease_of_file_locks().
+  // Calls then wait until protect_inherited() has had the journal redone.
   //
   // Nothing while the mount cannot tell: it is between two leases, or has late mapped writes.
   std::optional<Risks> risks() const;
+  bool has_late_writes() const;             // They are not in the journal yet.
   std::vector<fs::Handle> handles() const;  // Requires: risks() would return some.
   // The lease under which the locks of MountOptions::lock_holders were last known to be held.
   lock::LeaseNumber lease_of_file_locks() const;
   // Goes on as after a lost lease. Errc::mismatch: this is another store, or it has been restored.
-  Status suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks);
+  // `lacks_journal`: the dead daemon had one, and MountOptions::journal is not that.
+  Status suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks,
+                bool lacks_journal = false);
   // Whether every call fails until the unmount.
   bool has_given_up() const;
 

@@ -4,6 +4,7 @@
 //   revokes.cc        what happens before a lock is released
 //   rejoin.cc         from the loss of a lease until the next one serves
 //   giving_up.cc      why a mount ends its lease itself, or never joins again
+//   journal_recovery.cc  having the journal of an ended lease redone
 //   lock_recovery.cc  taking the file locks of an ended lease again
 //   succession.cc     a take-over, and the death of a predecessor
 #pragma once
@@ -36,16 +37,19 @@ struct LeaseScope {
   std::unique_ptr<cache::BlockCache> cache;
   std::unique_ptr<fs::FileSystem> file_system;
   std::vector<clerk::Pin> inherited_pins;  // of MountOptions::inherited_files
+  bool has_served = false;                 // Until then nothing in the kernel depends on its locks.
 };
 
-//   starting --> serving --> rejoining --> settling --> serving
-//                               ^-------------'
+//   starting --> serving --> rejoining --> redoing --> settling --> serving
+//                   '-- suffer() -------------^
 //
+// The loss of a lease leads back to `rejoining` from the two after it.//
 // From each of these, stop() and hand_over() lead to `stopping`, and only `leaving` follows that.
 enum class Phase : std::uint8_t {
   starting,
   serving,
   rejoining,  // The lease is lost, and calls wait. A mount that has given up stays here.
+  redoing,    // Calls wait while the journal is redone under a new lease.
   settling,   // A new lease serves, but the kernel may still cache what belongs to the lost one.
   stopping,
   leaving,  // Nothing more is written, and others may get the locks.
@@ -64,8 +68,8 @@ struct Mount::State : clerk::RevokeHandler {
         kernel(k),
         options(std::move(o)),
         lost_paths(k, options.label),
-        proxy(w.executor, k, lost_paths, holders, options.callers, options.syncs_close,
-              std::bind_front(&State::changes_lost, this)) {
+        proxy(w.executor, k, lost_paths, holders, options.callers, options.journal,
+              options.syncs_close, std::bind_front(&State::changes_lost, this)) {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
     disk.on_failure([this](const Error& error) { cannot_write(error); });
     if (options.seen_position != nullptr) {
@@ -98,7 +102,7 @@ struct Mount::State : clerk::RevokeHandler {
   std::uint64_t earlier_losses_of_changes = 0;  // under earlier leases
   Phase phase = Phase::starting;
   GivenUp given_up = GivenUp::no;
-  Mutex joining{world.executor};        // held by rejoin() until a lease serves, or none will
+  Mutex joining{world.executor};        // held while `scope` is replaced, and during a redo
   std::optional<Error> disk_error;      // why the lease was abandoned or denied; until one serves
   std::uint64_t restore_version = 0;    // of disk::restore_register, when the mount started
   std::optional<std::string> eviction;  // why the present lease was evicted
@@ -112,7 +116,7 @@ struct Mount::State : clerk::RevokeHandler {
 
   void enter(Phase next) { phase = is_stopping() ? std::max(phase, next) : next; }
   bool is_serving() const { return phase == Phase::serving || phase == Phase::settling; }
-  bool is_rejoining() const { return phase == Phase::rejoining || phase == Phase::settling; }
+  bool is_rejoining() const { return phase >= Phase::rejoining && phase <= Phase::settling; }
   bool is_stopping() const { return phase >= Phase::stopping; }
 
   Task<Result<std::unique_ptr<LeaseScope>>> new_scope(Duration timeout);
@@ -138,6 +142,12 @@ struct Mount::State : clerk::RevokeHandler {
   Task<void> end_scope();
   Task<void> rejoin();
   Task<bool> join_again();
+  Task<void> recover(Mutex::Guard held, bool invalidated_all);
+  Task<void> recover_from_death();
+  bool open_journal();
+  Task<Status> redo();
+  void report_lost_calls(const std::vector<fs::LostCall>& calls);
+  bool has_calls_to_redo() const { return options.journal && options.journal->has_pending(); }
   Task<void> invalidate_rest(bool invalidated_all);
   Task<void> reclaim_file_locks();
   Task<Status> reclaim(LockHolder holder);

@@ -29,12 +29,13 @@ Task<R> one_after_the_other(Task<void> first, Task<R> second) {
 
 bool has_lost_changes(const FileSystem& file_system) {
   return file_system.unsynced_loss() ||
-         std::ranges::any_of(file_system.losses(), &fs::Loss::of_changes);
+         std::ranges::any_of(file_system.lasting_losses(), &fs::Loss::of_changes);
 }
 
 std::set<fs::HandleId> lost_writers_of(const FileSystem& file_system) {
   std::set<std::pair<InodeNumber, std::uint64_t>> files;
-  for (const fs::Loss& loss : file_system.losses()) files.emplace(loss.inode, loss.generation);
+  for (const fs::Loss& loss : file_system.lasting_losses())
+    files.emplace(loss.inode, loss.generation);
   std::set<fs::HandleId> writers;
   for (const fs::Handle& handle : file_system.handles()) {
     if (handle.writable && files.contains({handle.inode, handle.generation})) {
@@ -47,12 +48,14 @@ std::set<fs::HandleId> lost_writers_of(const FileSystem& file_system) {
 }  // namespace
 
 ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
-                                     LockHolders& holders, Callers* callers, bool syncs_close,
+                                     LockHolders& holders, Callers* callers,
+                                     const fs::Journal* journal, bool syncs_close,
                                      fs::OnAuthorsLoss on_loss)
     : kernel_(kernel),
       lost_paths_(lost_paths),
       holders_(holders),
       callers_(callers),
+      journal_(journal),
       syncs_close_(syncs_close),
       on_loss_(std::move(on_loss)),
       changed_(executor),
@@ -76,8 +79,17 @@ void ReconnectingProxy::serve_from(FileSystem* file_system) {
     lost_writers_ = lost_writers_of(*previous_);
   }
   file_system_ = file_system;
-  if (file_system != nullptr) refusal_.reset();
+  if (file_system != nullptr) {
+    refusal_.reset();
+    previous_ = nullptr;
+  }
   changed_.notify_all();
+}
+
+void ReconnectingProxy::will_serve_from(FileSystem& file_system) {
+  file_system_ = nullptr;
+  previous_ = &file_system;
+  lost_writers_ = lost_writers_of(file_system);
 }
 
 void ReconnectingProxy::refuse_all(Error error) {
@@ -132,6 +144,15 @@ void ReconnectingProxy::revoke_waits(InodeNumber inode, bool waits) {
   changed_.notify_all();
 }
 
+// Whether the end of the lease may be all that has made a call in `by` fail.
+bool ReconnectingProxy::is_cut_short(const Error& error, const FileSystem* by) const {
+  if (error.code == Errc::lost) return true;
+  if (journal_ == nullptr || error.code == Errc::again || error.code == Errc::interrupted) {
+    return false;
+  }
+  return error.code == Errc::fenced || file_system_ != by;
+}
+
 // A call that fails with Errc::lost has changed nothing, so it is retried under the next lease. But
 // the next lease begins only after the revokes of the lost one have ended, and a revoke may be
 // waiting for this very request. To avoid that deadlock such a request returns Errc::again, or
@@ -178,7 +199,7 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
     if (result && change) recorder_.made(std::move(change->records));
     --running_;
     if (running_ == 0) changed_.notify_all();
-    if (result || result.error().code != Errc::lost) co_return result;
+    if (result || !is_cut_short(result.error(), before)) co_return result;
     while (file_system_ == before && !ended_) {
       if (must_leave()) co_return leaving();
       co_await changed_.next();
@@ -201,7 +222,8 @@ Task<Result<ReconnectingProxy::LookupReply>> ReconnectingProxy::lookup(InodeNumb
   return run([=](FileSystem& f) { return f.lookup(parent, name); });
 }
 void ReconnectingProxy::forget(InodeNumber inode) {
-  if (file_system_ != nullptr) file_system_->forget(inode);
+  if (FileSystem* const known = file_system_ != nullptr ? file_system_ : previous_)
+    known->forget(inode);
 }
 bool ReconnectingProxy::has_lock(InodeNumber inode) const {
   return file_system_ != nullptr && file_system_->has_lock(inode);
@@ -321,7 +343,7 @@ Task<Status> ReconnectingProxy::flush(fs::HandleId handle) {
     ++running_;
     const Status finished = co_await file_system_->flush(handle);
     if (--running_ == 0) changed_.notify_all();
-    if (!finished || file_system_ != nullptr) co_return finished;
+    if (file_system_ != nullptr || (!finished && journal_ == nullptr)) co_return finished;
   }
   if (!lost_writers_.contains(handle)) co_return Status();
   co_return fail(Errc::io, "the file has lost changes with the lease");
@@ -458,6 +480,10 @@ Task<Result<std::optional<fs::FoundName>>> ReconnectingProxy::find_entry(InodeNu
 }
 Task<Status> ReconnectingProxy::sync_everything() {
   if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
+  while (file_system_ == nullptr && journal_ != nullptr && journal_->has_pending() && !refusal_ &&
+         !ended_) {
+    co_await changed_.next();
+  }
   if (ended_) co_return fail(Errc::shut_down);
   if (FileSystem* const file_system = file_system_) {
     ++running_;
@@ -465,10 +491,12 @@ Task<Status> ReconnectingProxy::sync_everything() {
     const Status synced = co_await file_system->sync_everything();
     losses_synced_ += file_system->losses_synced() - before;
     if (--running_ == 0) changed_.notify_all();
-    if (synced || (file_system_ == file_system && synced.error().code != Errc::lost)) {
+    if (synced || (file_system_ == file_system && !is_cut_short(synced.error(), file_system))) {
       co_return synced;
     }
-    co_return fail(Errc::io, "the lease was lost during a sync");
+    if (journal_ == nullptr) co_return fail(Errc::io, "the lease was lost during a sync");
+    while (file_system_ == file_system && !ended_) co_await changed_.next();
+    co_return co_await sync_everything();
   }
   if (refusal_) co_return fail(*refusal_);
   const bool has_lost =

@@ -1,6 +1,6 @@
 // The operations of a mount, across its leases. Calls go to the file system of the current lease,
 // wait while the mount joins again, and are retried if the lease was lost before they changed
-// anything.
+// anything, or if the journal tells what they have changed.
 //
 // Invariant  At most one file system serves. The next one begins only after the previous one has
 //            been withdrawn and all calls in it have returned.
@@ -34,17 +34,19 @@ namespace plumeria::mount {
 
 class ReconnectingProxy : public fs::Operations {
  public:
-  // The proxy borrows what it gets by reference or pointer, and `callers` may be null. `on_loss` is
+  // The proxy borrows what it gets by reference or pointer, and pointers may be null. `on_loss` is
   // called when a page that the kernel writes back from a shared mapping cannot be accepted.
   // `syncs_close` is that of fs::FileSystemOptions.
   ReconnectingProxy(Executor& executor, KernelCache& kernel, LostPaths& lost_paths,
-                    LockHolders& holders, Callers* callers, bool syncs_close,
-                    fs::OnAuthorsLoss on_loss);
+                    LockHolders& holders, Callers* callers, const fs::Journal* journal,
+                    bool syncs_close, fs::OnAuthorsLoss on_loss);
   ~ReconnectingProxy() override;
 
   // Sets the file system that serves from now on. Null withdraws the present one, and calls wait.
   // Requires, unless null: none serves, and the previous one is drained.
   void serve_from(fs::FileSystem* file_system);
+  // Withdraws the present file system, if any. This one has the handles, and is going to serve.
+  void will_serve_from(fs::FileSystem& file_system);
   bool is_serving() const { return file_system_ != nullptr; }
   // Until the next file system serves, calls fail with `error` instead of waiting or running.
   void refuse_all(Error error);
@@ -141,8 +143,7 @@ class ReconnectingProxy : public fs::Operations {
   Task<Result<std::uint64_t>> seek(fs::InodeNumber inode, std::uint64_t offset, bool hole,
                                    fs::Access access) override;
   Task<Status> fsync(fs::InodeNumber inode, bool data_only) override;
-  // Never waits for the next lease. What was not durable under the last one is lost, and that is
-  // reported as Errc::io.
+  // Waits for the next lease only if the journal has calls for it.
   Task<Status> sync_everything() override;
   std::uint64_t losses_synced() const override { return losses_synced_; }
   Task<Result<fs::Covered<std::vector<fs::DirectoryEntry>>>> readdir(fs::InodeNumber inode,
@@ -198,6 +199,7 @@ class ReconnectingProxy : public fs::Operations {
   Change change_of_data(fs::ChangeKind kind, std::uint64_t request, fs::InodeNumber inode) const {
     return {kind, request, inode, recorder_.of_file(lock::ChangeKind::modified, inode)};
   }
+  bool is_cut_short(const Error& error, const fs::FileSystem* by) const;
   std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const;
   bool have_all_mappers_lost_a_lock(fs::InodeNumber inode) const;
   Task<void> refuse_stores_without_lock();
@@ -212,6 +214,7 @@ class ReconnectingProxy : public fs::Operations {
   LostPaths& lost_paths_;
   LockHolders& holders_;
   Callers* const callers_;
+  const fs::Journal* const journal_;
   const bool syncs_close_;
   const fs::OnAuthorsLoss on_loss_;
   fs::FileSystem* file_system_ = nullptr;

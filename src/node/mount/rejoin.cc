@@ -34,8 +34,7 @@ void Mount::State::resumed() {
 }
 
 void Mount::State::lost(std::string_view reason) {
-  log_error(absl::StrCat(options.label, ": the lease is lost (", std::string(reason),
-                         "); what was not yet durable is lost"));
+  log_error(absl::StrCat(options.label, ": the lease is lost (", std::string(reason), ")"));
   proxy.mapped_writes().set_nonblocking(false);
   if (!knows_file_system()) return;
   ++losses;
@@ -43,7 +42,7 @@ void Mount::State::lost(std::string_view reason) {
   if (disk_error) proxy.refuse_all(*disk_error);
   proxy.refuse_mapped();
   scope->file_system->lose();
-  // If the lease is lost before its file system serves, start() or rejoin() deals with that.
+  // If the lease is lost before its file system serves, start() or recover() deals with that.
   if (!is_serving()) return;
   enter(Phase::rejoining);
   tasks.spawn(rejoin());
@@ -88,7 +87,9 @@ Task<void> Mount::State::end_scope() {
 Task<bool> Mount::State::join_again() {
   std::string complaint;
   Duration pause = 1s;
-  while (!is_stopping() && !has_given_up()) {
+  // A mount that is stopping tries once more, for the sake of its journal.
+  for (bool must_try = has_calls_to_redo(); (!is_stopping() || must_try) && !has_given_up();
+       must_try = false) {
     auto fresh = co_await new_scope(disk_error ? join_on_broken_disk : options.join_timeout);
     CHECK(scope == nullptr);
     if (fresh) {
@@ -132,10 +133,15 @@ Task<void> Mount::State::rejoin() {
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
   if (former_lease == lock::LeaseNumber::none) former_lease = lease;
   std::vector<fs::Handle> handles = scope->file_system->handles();
-  const std::vector<fs::Loss> lost_files = scope->file_system->losses();
+  // What the journal has is lost only if its redo says so, or never comes.
+  const bool will_redo = options.journal != nullptr && !has_given_up();
+  const std::vector<fs::Loss> lost_files =
+      will_redo ? scope->file_system->earlier_losses() : scope->file_system->losses();
   const std::optional<Errc> unsynced_loss = scope->file_system->unsynced_loss();
-  report_losses(lost_files, scope->file_system->authors_at_risk(),
-                absl::StrCat("lease ", raw(lease), " has ended"));
+  if (!will_redo) {
+    report_losses(lost_files, scope->file_system->authors_at_risk(),
+                  absl::StrCat("lease ", raw(lease), " has ended"));
+  }
   co_await scope->file_system->wait_for_tasks();
   co_await scope->clerk->wait_for_handler();
   // Invalidate again: the replies to the last calls have entered the kernel's cache since.
@@ -149,17 +155,37 @@ Task<void> Mount::State::rejoin() {
     guard.reset();
     co_return co_await invalidate_rest(invalidated_all);
   }
-  const std::set<fs::HandleId> released = proxy.take_released();
-  std::erase_if(handles, [&](const fs::Handle& handle) { return released.contains(handle.id); });
   scope->file_system->adopt(handles, lost_files, unsynced_loss);
-  for (fs::InodeNumber inode : proxy.take_refused()) scope->file_system->note_lost(inode);
   ++rejoins;
+  enter(Phase::redoing);
+  co_await recover(*std::move(guard), invalidated_all);
+}
+
+// Redoes the journal under the lease of `scope`, which has adopted the handles, and then serves.
+Task<void> Mount::State::recover(Mutex::Guard held, bool invalidated_all) {
+  fs::FileSystem& file_system = *scope->file_system;
+  proxy.will_serve_from(file_system);
+  std::optional guard(std::move(held));
+  const Status redone = co_await redo();
+  for (std::set<fs::HandleId> released; !(released = proxy.take_released()).empty();) {
+    for (const fs::HandleId handle : released) (void)co_await file_system.release(handle);
+  }
+  if (!redone || scope->clerk->status().lost) {
+    rarely<"mount: the lease is lost during a redo">();
+    scope->clerk->declare_lost("the journal could not be redone under it");
+    if (is_stopping()) co_return;
+    enter(Phase::rejoining);
+    co_return tasks.spawn(rejoin());
+  }
+  for (fs::InodeNumber inode : proxy.take_refused()) file_system.note_lost(inode);
   log_warning(absl::StrCat(options.label, ": joined again with a new lease; ",
-                           scope->file_system->lost_files().size(), " open files lost changes"));
-  disk_error.reset();
+                           file_system.lost_files().size(), " open files lost changes"));
+  const bool has_failed = has_given_up();  // for a loss that the redo has found
+  if (!has_failed) disk_error.reset();
   proxy.set_reclaiming(true);
   begin_to_serve(Phase::settling);
   guard.reset();
+  if (has_failed) co_return give_up(given_up, disk_error->what);
   tasks.spawn(reclaim_file_locks());
   kernel.catch_up();
   co_await invalidate_rest(invalidated_all);

@@ -71,7 +71,8 @@ Task<void> Mount::State::prepare_release(lock::LockName name, lock::Mode keep) {
   if (name.lock_class == lock::LockClass::inode) {
     const fs::InodeNumber inode{name.number};
     if (keep == lock::Mode::none && knows_file_system()) scope->file_system->expect_release(inode);
-    const Invalidation what = what_to_invalidate(inode, keep);
+    const bool has_served = scope != nullptr && scope->has_served;
+    const Invalidation what = has_served ? what_to_invalidate(inode, keep) : Invalidation();
     if ((what.attributes || what.names || what.pages) &&
         !planted(Fault::kernel_invalidation_left_out)) {
       proxy.revoke_waits(inode, true);
@@ -87,6 +88,7 @@ Task<void> Mount::State::prepare_release(lock::LockName name, lock::Mode keep) {
   }
   if (!knows_file_system()) co_return;
   co_await scope->file_system->prepare_release(name, keep);
+  scope->file_system->tend_journal();
   if (name.lock_class == lock::LockClass::inode) scope->clerk->changes().flush();
   if (name.lock_class == lock::LockClass::inode &&
       kernel.keeps_write(fs::InodeNumber{name.number})) {

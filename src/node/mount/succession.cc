@@ -73,6 +73,7 @@ Task<Result<Inheritance>> Mount::bequeath(lock::LeaseNumber successor) {
   for (const std::uint64_t before = state.resumptions; before == state.resumptions;) {
     CO_TRY_STATUS(state.check_usable());
     if (!state.proxy.are_file_locks_paused() && state.scope->clerk->settle_file_locks()) {
+      if (state.options.journal != nullptr) state.options.journal->clear();
       co_return state.bequest.emplace(state.inheritance_for(successor));
     }
     co_await sleep_for(state.world, 1ms);
@@ -100,6 +101,7 @@ Task<void> Mount::hand_over() {
   State& state = *state_;
   CHECK(state.bequest.has_value());
   state.enter(Phase::stopping);
+  if (state.options.journal != nullptr) state.options.journal->close();
   if (state.proxy.is_serving()) {
     state.scope->file_system->stop_reclaiming();
     const Status dropped = co_await state.in_scope(state.scope->clerk->drop_all_file_locks());
@@ -126,26 +128,41 @@ Task<Status> Mount::inherit(Inheritance inheritance) {
                                     inheritance.unsynced_loss);
   state.scope->inherited_pins.clear();
   state.lost_paths.inherit(inheritance.lost_paths);
+  if (!state.open_journal()) state.options.journal->mark_incomplete();
   co_return Status();
 }
 
 // If the lease is lost meanwhile, the next one does it again.
-Task<void> Mount::protect_inherited() { (void)co_await state_->proxy.protect_held(); }
+Task<void> Mount::protect_inherited() {
+  if (state_->phase != Phase::redoing) {
+    (void)co_await state_->proxy.protect_held();
+  } else {
+    state_->tasks.spawn(state_->recover_from_death());
+  }
+}
 
 // ---- The death of a daemon ----
+
+Task<void> Mount::State::recover_from_death() {
+  co_await recover(co_await joining.lock(), /*invalidated_all=*/true);
+}
+
+bool Mount::has_late_writes() const { return state_->proxy.mapped_writes().any_late(); }
 
 // A late write has been answered, but is not in the file system yet.
 std::optional<Risks> Mount::risks() const {
   State& state = *state_;
-  if (!state.proxy.is_serving() || state.is_rejoining() || state.proxy.mapped_writes().any_late())
-    return {};
+  const bool is_serving = state.proxy.is_serving() && !state.is_rejoining();
+  const bool is_successor = state.phase == Phase::redoing && state.rejoins == 0;
+  if ((!is_serving && !is_successor) || has_late_writes()) return {};
+  const bool has_journal = state.options.journal != nullptr;
   const fs::FileSystem& file_system = *state.scope->file_system;
   const lock::SeenPosition* const seen = state.options.seen_position;
   return Risks{.uuid = state.superblock.uuid,
                .restore_version = state.restore_version,
                .position = seen != nullptr ? seen->get() : lock::StorePosition(),
-               .losses = file_system.losses(),
-               .authors = file_system.authors_at_risk(),
+               .losses = has_journal ? file_system.earlier_losses() : file_system.losses(),
+               .authors = has_journal ? std::vector<fs::Author>() : file_system.authors_at_risk(),
                .unsynced_loss = file_system.unsynced_loss(),
                .lost_paths = state.lost_paths.last()};
 }
@@ -159,7 +176,7 @@ lock::LeaseNumber Mount::lease_of_file_locks() const {
 
 // In another store, or in a restored one, the inode numbers and generations that the kernel knows
 // may belong to other files.
-Status Mount::suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks) {
+Status Mount::suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks, bool lacks_journal) {
   State& state = *state_;
   TRY_STATUS(state.check_usable());
   if (lost.uuid != state.superblock.uuid || lost.restore_version != state.restore_version) {
@@ -170,7 +187,14 @@ Status Mount::suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks) {
   state.scope->file_system->adopt({}, lost.losses, lost.unsynced_loss);
   state.report_losses(lost.losses, lost.authors, "the daemon has died");
   state.former_lease = lease_of_file_locks;
-  state.tasks.spawn(state.reclaim_file_locks());
+  if (state.options.journal == nullptr) {
+    state.tasks.spawn(state.reclaim_file_locks());
+    return {};
+  }
+  if (lacks_journal) state.options.journal->mark_incomplete();
+  state.enter(Phase::redoing);
+  state.scope->has_served = false;
+  state.proxy.will_serve_from(*state.scope->file_system);
   return {};
 }
 

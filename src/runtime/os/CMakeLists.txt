@@ -1,5 +1,5 @@
 add_layer(os
-  SOURCES file/host_directory.cc file/mountinfo.cc
+  SOURCES file/host_directory.cc file/mapped_file.cc file/mountinfo.cc
     file/host_file.cc file/host_path.cc loop/library_threads.cc loop/monitor.cc
     loop/nested_executor.cc loop/real_world.cc loop/try_thread.cc net/address.cc
     net/asio_transport.cc net/certificates.cc net/connection.cc net/frame.cc net/local_sockets.cc

@@ -377,7 +377,21 @@ Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
   co_return fail(Errc::no_space, "no allocation group has room");
 }
 
+void Allocator::prefer(InodeNumber inode) {
+  const std::uint64_t alloc_group = format::alloc_group_of(Unit::inode, raw(inode));
+  if (current_ != alloc_group) make_current(alloc_group);
+  inode_hint_ = raw(inode);
+}
+
+// A redo could not give the number to both files.
+bool Allocator::is_freed_in_journal(InodeNumber inode) const {
+  const auto found = freed_inodes_.find(inode);
+  return found != freed_inodes_.end() && found->second > log_.durable();
+}
+
 bool Allocator::inode_usable(InodeNumber inode) const {
+  if (const InodeState* const redone = lease_.redone(inode)) return redone->is_new;
+  if (is_freed_in_journal(inode)) return false;
   // A file whose creation was lost may still be open here, and must not merge with a new one.
   if (files_[inode].is_open()) return false;
   // If the kernel still has the removed file cached, a process that is about to open it would open
@@ -398,7 +412,7 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedAllocGroup&
       const InodeNumber inode{*number};
       if (!inode_usable(inode)) {
         from = *number + 1;
-        --tries;
+        if (!is_freed_in_journal(inode)) --tries;
         continue;
       }
       auto pin = clerk_.try_local(inode_lock(inode), Mode::exclusive);
@@ -448,6 +462,11 @@ Task<void> Allocator::refill(bool stays) {
       }
     }
     if (names.empty()) inode_hint_ = first;
+  }
+  if (names.empty() && !busy && std::min(last_inode_freed_, log_.end()) > log_.durable()) {
+    alloc_group->pin.drop();
+    (void)co_await log_.make_durable(log_.end());
+    co_return;
   }
   if (names.empty() && !busy) {
     // Allow several, or each new file would scan all free inodes again.
@@ -553,6 +572,12 @@ Status Allocator::free(Transaction& transaction, const PinnedAllocGroup& alloc_g
   if (unit == Unit::inode) {
     seeks_placed_at_ = {};
     ++inodes_freed_;
+  }
+  if (unit == Unit::inode && has_journal_) {
+    if (last_inode_freed_ <= log_.durable() || freed_inodes_.size() % (1u << 16) == 0) {
+      absl::erase_if(freed_inodes_, [this](auto one) { return one.second <= log_.durable(); });
+    }
+    freed_inodes_[InodeNumber{number}] = last_inode_freed_ = wal::next(log_.end());
   }
   search_from(unit) = std::min(search_from(unit), alloc_group.number);
   return {};
@@ -710,6 +735,7 @@ Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(
 Task<Status> Allocator::refill_with_placed(Needs needs) {
   const Mutex::Guard guard = co_await refilling_.lock();
   if (world_.clock.now() < seeks_placed_at_) co_return fail(Errc::no_space);
+  if (has_journal_) CO_TRY_STATUS(co_await log_.make_durable(log_.end()));
   const disk::Segment segment{format::inode_segment};
   const std::uint64_t bytes =
       format::units_per_alloc_group(Unit::inode) * superblock_.geometry.stride(raw(segment));

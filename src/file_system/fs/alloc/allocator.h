@@ -73,6 +73,7 @@ struct AllocatorUses {
   const FileTable& files_;
   Inodes& inodes_;
   LoggedData& logged_data_;
+  bool has_journal_;
 };
 
 class Allocator : private AllocatorUses {
@@ -106,6 +107,8 @@ class Allocator : private AllocatorUses {
   };
   std::optional<NewInode> pick_inode(const PinnedAllocGroup& alloc_group);
   Task<void> refill(bool stays);  // as in Needs
+  // For a redo: the next pick_inode() returns this inode if that is free and its lock is here.
+  void prefer(InodeNumber inode);
 
   // take(), use(), free() and take_segment() run in a transaction. It must be abandoned if
   // the allocation group turns out to be full (Errc::no_space) or wrong (Errc::corrupt).
@@ -184,6 +187,7 @@ class Allocator : private AllocatorUses {
 
   // Whether a new file may have the number.
   bool inode_usable(InodeNumber inode) const;
+  bool is_freed_in_journal(InodeNumber inode) const;
 
   // How many numbers that the kernel still has cached may be used, because no others were left.
   std::uint64_t known_to_take_ = 0;
@@ -211,6 +215,9 @@ class Allocator : private AllocatorUses {
   Mutex counting_{world_.executor};
   TimePoint seeks_placed_at_{};
   std::uint64_t inodes_taken_ = 0, inodes_freed_ = 0;
+  // With a journal: the inodes that were freed lately, each with its record.
+  absl::flat_hash_map<InodeNumber, LogPosition> freed_inodes_;
+  LogPosition last_inode_freed_{};
   Mutex refilling_{world_.executor};
   std::uint64_t batches_refused_ = 0;  // in a row, of refill()
   // Allocation groups that were written, so that a block of zeros in their place is damage.

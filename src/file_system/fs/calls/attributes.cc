@@ -171,20 +171,20 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   if ((changes.mtime || changes.mtime_now) && !changes.size) {
     CO_TRY_STATUS(co_await committer_.commit(inode, Reason::order));
   }
-  if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
+  if (!journal_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   if (changes.size) {
     CO_TRY_STATUS(files_.check_handles(block));
     if (view.is_directory()) co_return fail(Errc::is_directory);
     if (!view.is_regular()) co_return fail(Errc::invalid);
     const Caller* unprivileged = changes.kill_suid ? &caller : nullptr;
-    CO_TRY_STATUS(co_await truncate(inode, block, *changes.size, unprivileged));
+    CO_TRY_STATUS(co_await truncate(inode, block, *changes.size, unprivileged, caller.request));
     files_.get(inode)->keep(demand.take());
     if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
     budget_.wake_flusher();
     wal::Reservation& reservation = change;
     CO_TRY(reservation, co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
   }
-  CO_TRY_STATUS(co_await set_attributes(inode, changes, change));
+  CO_TRY_STATUS(co_await set_attributes(inode, changes, change, caller.request));
   if (is_announced) clerk_.notices().announce({raw(inode)});
   // A truncation is left out, or a crash would leave a file that is rewritten empty more often.
   if (!changes.size) related_locks_.changed(inode);
@@ -211,7 +211,7 @@ std::optional<Attributes> InodeAttributes::anticipate_size(InodeNumber inode, st
     growth = Growth::refused;
     return {};
   }
-  if (!upcalls_.may_take_effect(request)) return {};
+  if (!journal_.may_take_effect(request)) return {};
   files_.get(inode)->anticipate_size(size);
   return files_.view(block.bytes()).attributes();
 }
@@ -221,11 +221,12 @@ void InodeAttributes::end_anticipated_size(InodeNumber inode) {
 }
 
 Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
-                                       const Caller* unprivileged) {
+                                       const Caller* unprivileged, std::uint64_t request) {
   std::optional<UnprivilegedCaller> by;
   if (unprivileged != nullptr) by.emplace(*unprivileged);
   const Unprivileged* const writer = by ? &*by : nullptr;
-  CO_TRY_STATUS(co_await kill_privileges(inode, block, writer));
+  CO_TRY_STATUS(co_await kill_privileges(inode, block, writer, request));
+  auto entry = journal_.begin(CallKind::resize, request, {block});
   files_.data_change(inode);
   const std::uint64_t before = files_.view(block.bytes()).size();
   if (size == 0 && before > 0) {
@@ -234,6 +235,7 @@ Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::u
     CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
     CO_TRY_STATUS(co_await extents_.truncate(editable, size));
   }
+  journal_.end(entry);
   announce_size(inode, before, size);
   if (size == 0) lost_data_.forget(inode);  // The lost data would be gone now anyway.
   // This lock comes after those of allocation groups. A suspended mount must answer without it.
@@ -260,7 +262,7 @@ void InodeAttributes::announce_size(InodeNumber inode, std::uint64_t before, std
 
 // Requires: the inode is held exclusively.
 Task<Status> InodeAttributes::set_attributes(InodeNumber inode, const Changes& changes_by_reference,
-                                             wal::Reservation& reservation) {
+                                             wal::Reservation& reservation, std::uint64_t request) {
   const Changes changes = changes_by_reference;
   CO_TRY(const BlockRef block, co_await loader_.load_named(inode));
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
@@ -271,6 +273,7 @@ Task<Status> InodeAttributes::set_attributes(InodeNumber inode, const Changes& c
     CO_TRY_STATUS(co_await xattr_store_.reserve_log_to_save(&*xattrs, &reservation));
   }
   const std::int64_t now = lease_.store_time();
+  auto entry = journal_.begin(CallKind::attributes, request, {block});
   Transaction transaction(cache_);
   if (xattrs) CO_TRY_STATUS(xattr_store_.save_xattrs(transaction, block, *xattrs, nullptr));
   const InodeView view(block.bytes());
@@ -291,6 +294,8 @@ Task<Status> InodeAttributes::set_attributes(InodeNumber inode, const Changes& c
   }
   CO_TRY(const LogPosition position, transaction.commit(reservation));
   if (file) file->logged(position);
+  entry.flags = changes.kill_suid || changes.kill_capabilities ? 1 : 0;
+  journal_.end(entry);
   co_return Status();
 }
 
@@ -312,7 +317,8 @@ Task<Result<std::string>> InodeAttributes::readlink(InodeNumber inode) {
 // This happens before the data change, and durably: neither an error nor a crash may leave a
 // changed program with its privileges.
 Task<Status> InodeAttributes::kill_privileges(InodeNumber inode, BlockRef block,
-                                              const Unprivileged* by) {
+                                              const Unprivileged* by, std::uint64_t request) {
+  if (lease_.is_redoing()) co_return Status();  // What was removed has an entry of its own.
   const InodeView view(block.bytes());
   std::uint32_t mode = by != nullptr ? without_suid(view.mode()) : view.mode();
   if (by != nullptr && (mode & S_ISGID) != 0 && !by->is_in_group(view.gid())) {
@@ -326,7 +332,7 @@ Task<Status> InodeAttributes::kill_privileges(InodeNumber inode, BlockRef block,
   if (kills_ids) changes.mode = mode & 07777;
   changes.kill_capabilities = true;
   CO_TRY(wal::Reservation reservation, co_await log_.reserve(operation_log_bytes, true));
-  CO_TRY_STATUS(co_await set_attributes(inode, changes, reservation));
+  CO_TRY_STATUS(co_await set_attributes(inode, changes, reservation, request));
   co_return co_await log_.sync_all();
 }
 

@@ -11,6 +11,7 @@
 #include "file_system/fs/data/blocks/extents.h"
 #include "file_system/fs/data/commit/committer.h"
 #include "file_system/fs/data/file/data_holds.h"
+#include "file_system/fs/data/file/journal_writer.h"
 #include "file_system/fs/data/sharing/related_locks.h"
 #include "file_system/fs/space/free_space.h"
 #include "file_system/fs/space/shares.h"
@@ -36,6 +37,7 @@ struct InodeAttributesUses {
   FreeSpace& free_space_;
   Shares& shares_;
   RelatedLocks& related_locks_;
+  JournalWriter& journal_;
 };
 
 class InodeAttributes : private InodeAttributesUses {
@@ -60,10 +62,11 @@ class InodeAttributes : private InodeAttributesUses {
   // bits. Requires: the inode is held exclusively, and the caller has reserved quota for any
   // growth.
   Task<Status> truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
-                        const Caller* unprivileged);
+                        const Caller* unprivileged, std::uint64_t request);
   // Durably removes what a file loses when its data change: always its capabilities, and its set-id
   // bits unless `by` is null. Requires: the inode is held exclusively.
-  Task<Status> kill_privileges(InodeNumber inode, BlockRef block, const Unprivileged* by);
+  Task<Status> kill_privileges(InodeNumber inode, BlockRef block, const Unprivileged* by,
+                               std::uint64_t request);
 
  private:
   Task<void> make_sure_of_space(InodeNumber inode);
@@ -74,7 +77,7 @@ class InodeAttributes : private InodeAttributesUses {
                                                 bool* has_new_owners);
   void announce_size(InodeNumber inode, std::uint64_t before, std::uint64_t size);
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
-                              wal::Reservation& reservation);
+                              wal::Reservation& reservation, std::uint64_t request);
 };
 
 }  // namespace plumeria::fs

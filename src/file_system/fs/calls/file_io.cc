@@ -108,10 +108,12 @@ Task<Result<WriteReply>> FileIo::write(Write call) {
 
     // 2. The locks: a byte range, the pin of a running write_behind(), or a hold of its own.
     CO_TRY(const Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, call.access));
-    const bool is_plain = call.access == Access::normal && has_space && !call.durable;
+    const bool is_plain =
+        call.access == Access::normal && has_space && !call.durable && !lease_.is_redoing();
     if (is_plain && goes_under_ranges(call)) {
       const Status done =
           co_await ranged_files_.write(inode, call.offset, call.data, call.request, demand);
+      if (done) journal_.written_under_range(inode, call.request);
       if (done) co_return WriteReply{call.offset, call.data.size()};
       if (done.error().code == Errc::needs_share) continue;
       if (done.error().code != Errc::again) co_return fail(done.error());
@@ -227,13 +229,13 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
   if (hold && !is_mapped && would_strand_delta(*file, call.data.size())) {
     CO_TRY_STATUS(co_await committer_.commit(inode, Reason::order));
   }
-  if (!upcalls_.may_take_effect(call.request)) co_return fail(Errc::interrupted);
+  if (!journal_.may_take_effect(call.request)) co_return fail(Errc::interrupted);
   WriteReply reply{offset, call.data.size()};
   // Most files have no extended attributes, so kill_privileges() can usually be skipped.
   const bool has_xattrs = InodeView(block.bytes()).xattr_block() != 0;
   if (hold && (call.by != nullptr || (!is_mapped && has_xattrs))) {
     const std::uint32_t mode = InodeView(block.bytes()).mode();
-    CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, call.by));
+    CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, call.by, call.request));
     reply.changed_mode = InodeView(block.bytes()).mode() != mode;
   }
   if (hold && Expectations::is_contradicted(block, offset, call.data.view())) {
@@ -241,7 +243,13 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
     CO_TRY_STATUS(co_await expectations_.withdraw_for_write(editable, offset, call.data));
   }
   const std::uint64_t size = files_.view(block.bytes()).size();
+  auto entry = journal_.begin(CallKind::write, call.request, {block});
+  entry.flags = call.kind == Write::Kind::append ? 1 : 0;
+  entry.offset = offset;
+  entry.data = call.data;
   CO_TRY_STATUS(co_await writer_.write(*file, block, offset, std::move(call.data)));
+  journal_.end(entry);
+  entry.data = {};
   reply.size = std::max(size, offset + reply.written);
   if (reply.size > size) {
     clerk_.notices().announce({raw(inode), lock::FileChangeKind::grown, reply.size});
@@ -431,9 +439,13 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
     const auto purpose = preallocates ? FreeSpace::Purpose::change : FreeSpace::Purpose::removal;
     CO_TRY_STATUS(co_await free_space_.take_space_for_copy(block, purpose));
   }
-  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
+  if (!journal_.may_take_effect(request)) co_return fail(Errc::interrupted);
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
-  CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by));
+  CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by, request));
+  auto entry = journal_.begin(CallKind::allocate, request, {block});
+  entry.flags = mode;
+  entry.offset = offset;
+  entry.length = length;
   files_.data_change(inode);
   if ((mode & (punch | zero)) != 0) {
     CO_TRY_STATUS(co_await extents_.punch(editable, offset, end));
@@ -444,6 +456,7 @@ Task<Status> FileIo::try_fallocate(InodeNumber inode, std::uint64_t offset, std:
     if (grows) clerk_.notices().announce({raw(inode), lock::FileChangeKind::grown, end});
     files_.get(inode)->keep(demand.take());
   }
+  journal_.end(entry);
   // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.
   if (files_[inode].handles().synchronous_writers > 0)
     CO_TRY_STATUS(co_await make_write_durable(inode));
@@ -527,6 +540,7 @@ Task<Status> FileIo::flush_for_fsync(bool data_only) {
 
 Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
   const std::uint64_t writes = files_.authors().writes();
+  const JournalWriter::Moment began = journal_.now();
   CO_TRY_STATUS(lost_data_.report_loss(inode));
   CO_TRY_STATUS(co_await ranged_files_.write_out(inode));
   // Another mount may have changed the file. It makes that durable before it releases the lock, or
@@ -550,6 +564,7 @@ Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
   CO_TRY_STATUS(lost_data_.check_lost(inode));
   if (!is_durable) CO_TRY_STATUS(co_await flush_for_fsync(data_only));
   files_.authors().synced(inode, writes);
+  journal_.synced(inode, began);
   co_return Status();
 }
 

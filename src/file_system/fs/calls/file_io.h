@@ -14,6 +14,7 @@
 
 #include "file_system/fs/calls/attributes.h"
 #include "file_system/fs/calls/open_files.h"
+#include "file_system/fs/data/file/journal_writer.h"
 #include "file_system/fs/orphans/orphans.h"
 #include "file_system/fs/space/free_space.h"
 
@@ -61,6 +62,7 @@ struct FileIoUses {
   InodeAttributes& attributes_;
   Shares& shares_;
   Orphans& orphans_;
+  JournalWriter& journal_;
 };
 
 class FileIo : private FileIoUses {

@@ -90,14 +90,14 @@ Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber
 
 // Space and quota must be waited for without a lock, but how much is needed is known only under
 // the lock. Hence the retry.
-Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit,
+Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, std::string name, XattrEdit edit,
                                                std::uint64_t request) {
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   QuotaDemand demand = shares_.demand();
   for (std::uint32_t blocks = 0;;) {
     CO_TRY_STATUS(co_await shares_.obtain(demand));
     CO_TRY(const std::uint32_t needed,
-           co_await try_change_xattrs(inode, &edit, blocks, request, demand));
+           co_await try_change_xattrs(inode, name, &edit, blocks, request, demand));
     if (needed == 0) co_return Status();
     if (needed <= blocks) continue;
     blocks = needed;
@@ -105,11 +105,9 @@ Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit
   }
 }
 
-Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber inode,
-                                                                  const XattrEdit* edit,
-                                                                  std::uint32_t blocks_reserved,
-                                                                  std::uint64_t request,
-                                                                  QuotaDemand& demand) {
+Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(
+    InodeNumber inode, std::string name, const XattrEdit* edit, std::uint32_t blocks_reserved,
+    std::uint64_t request, QuotaDemand& demand) {
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
   CO_TRY(const Pin pin, co_await clerk_.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
@@ -131,13 +129,19 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   if (needs.directory_blocks > 0) {
     CO_TRY(alloc_group, co_await allocator_.pin(needs));
   }
-  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
+  if (!journal_.may_take_effect(request)) co_return fail(Errc::interrupted);
+  auto entry = journal_.begin(CallKind::xattr, request, {block});
   Transaction transaction(cache_);
   CO_TRY_STATUS(
       xattr_store_.save_xattrs(transaction, block, all, alloc_group ? &*alloc_group : nullptr));
   editable.edit(transaction, lease_.store_time()).mode(mode);
   CO_TRY(const LogPosition position, transaction.commit(reservation));
   if (const FileRef file = files_.find(inode)) file->logged(position);
+  const auto value = all.xattrs.find(name);
+  entry.name = std::move(name);
+  entry.flags = value == all.xattrs.end() ? 1 : 0;
+  if (entry.flags == 0) entry.data = SharedBytes::copy_of(value->second);
+  journal_.end(entry);
   demand.charged();
   static_cast<wal::Reservation&>(reservation) = {};
   CO_TRY_STATUS(co_await change_gate_.end_change_of_attributes());
@@ -183,7 +187,7 @@ Task<Status> ExtendedAttributes::setxattr(InodeNumber inode, std::string name, B
     xattrs[name] = value;
     return {};
   };
-  co_return co_await change_xattrs(inode, std::move(edit), caller.request);
+  co_return co_await change_xattrs(inode, name, std::move(edit), caller.request);
 }
 
 Task<Status> ExtendedAttributes::removexattr(InodeNumber inode, std::string name, Caller caller) {
@@ -193,10 +197,20 @@ Task<Status> ExtendedAttributes::removexattr(InodeNumber inode, std::string name
     if (xattrs.erase(name) == 0) return fail(Errc::no_data);
     return {};
   };
-  Status removed = co_await change_xattrs(inode, std::move(edit), caller.request);
+  Status removed = co_await change_xattrs(inode, name, std::move(edit), caller.request);
   // Removing an access control list that does not exist succeeds. The bits of the mode stay.
   if (!removed && removed.error().code == Errc::no_data && is_acl_name(name)) co_return Status();
   co_return removed;
+}
+
+Task<Status> ExtendedAttributes::redo(const JournalEntry& entry) {
+  XattrEdit edit = [&entry](Xattrs& xattrs, std::uint32_t& mode, const InodeView&) {
+    xattrs.erase(entry.name);
+    if (entry.flags == 0) xattrs.emplace(entry.name, to_bytes(entry.data.view()));
+    mode = entry.file().mode;
+    return Status();
+  };
+  return change_xattrs(entry.file().inode, entry.name, std::move(edit), 0);
 }
 
 }  // namespace plumeria::fs

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "file_system/fs/data/file/data_holds.h"
+#include "file_system/fs/data/file/journal_writer.h"
 #include "file_system/fs/space/free_space.h"
 #include "file_system/fs/space/shares.h"
 
@@ -32,6 +33,7 @@ struct ExtendedAttributesUses {
   Committer& committer_;
   FreeSpace& free_space_;
   Shares& shares_;
+  JournalWriter& journal_;
 };
 
 class ExtendedAttributes : private ExtendedAttributesUses {
@@ -47,17 +49,21 @@ class ExtendedAttributes : private ExtendedAttributesUses {
   Task<Status> setxattr(InodeNumber inode, std::string name, Bytes value, std::uint32_t flags,
                         bool kill_sgid, Caller caller);
   Task<Status> removexattr(InodeNumber inode, std::string name, Caller caller);
+  // Makes a call of CallKind::xattr again. The entry outlives the task.
+  Task<Status> redo(const JournalEntry& entry);
 
  private:
   Task<Result<std::optional<Bytes>>> find_xattr(InodeNumber inode, std::string name);
-  // An edit may change the attributes and the mode. If it fails, nothing is changed.
+  // An edit may change the attribute `name` and the mode. If it fails, nothing is changed.
   using XattrEdit =
       std::function<Status(format::Xattrs&, std::uint32_t& mode, const InodeView& file)>;
-  Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit, std::uint64_t request);
+  Task<Status> change_xattrs(InodeNumber inode, std::string name, XattrEdit edit,
+                             std::uint64_t request);
   // Returns 0 if the change is made. If it needs more new blocks than `blocks_reserved`, or than
   // `demand` has quota for, it changes nothing and returns how many it needs. `request` is
   // Caller::request.
-  Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
+  Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, std::string name,
+                                                const XattrEdit* edit,
                                                 std::uint32_t blocks_reserved,
                                                 std::uint64_t request, QuotaDemand& demand);
 };

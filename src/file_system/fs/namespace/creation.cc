@@ -29,7 +29,7 @@ std::uint64_t new_generation(std::uint64_t first_version, lock::LeaseNumber leas
 
 }  // namespace
 
-// Takes the inode into use.
+// Takes the inode into use. Its times are the last Lease::store_time(), as are those of its name.
 Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
                                 const PinnedAllocGroup& alloc_group, const InodeView& parent,
                                 const NewInode& kind) {
@@ -47,10 +47,11 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
       !OwnerChecks(upcalls_, kind.caller, parent).may_set_gid(parent.gid()).value_or(true)) {
     mode &= ~std::uint32_t{S_ISGID};
   }
-  const std::int64_t now = lease_.store_time();
+  const std::int64_t now = lease_.last_store_time();
+  const InodeState* const redone = lease_.redone(InodeNumber{number});
   InodeEditor editor(bytes);
   editor.stored_size(parent.stored_size());
-  editor.generation(new_generation(version, lease_.number()));
+  editor.generation(redone ? redone->generation : new_generation(version, lease_.number()));
   editor.mode(mode);
   editor.links(directory ? 2 : kind.has_name ? 1 : 0);
   editor.uid(kind.caller.uid);
@@ -89,7 +90,7 @@ Status Creation::add_name(Transaction& transaction, DirectoryPath& path,
                           const Attributes& inode) {
   TRY_STATUS(directories_.insert_name(transaction, path, alloc_group, name, inode.inode,
                                       entry_type(inode.mode)));
-  touch_directory(transaction.edit(path.inode), lease_.store_time(), S_ISDIR(inode.mode) ? 1 : 0);
+  touch_directory(transaction.edit(path.inode), raw(inode.ctime), S_ISDIR(inode.mode) ? 1 : 0);
   related_locks_.named(number_of(path.inode.bytes()), inode.inode);
   return {};
 }
@@ -156,9 +157,11 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
       }
     }
     if (!kind.has_name) CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
-    if (!upcalls_.may_take_effect(kind.caller.request)) co_return fail(Errc::interrupted);
+    if (!journal_.may_take_effect(kind.caller.request)) co_return fail(Errc::interrupted);
     const BlockRef block =
         cache_.create(format::inode_block(raw(fresh->number)), inode_lock(fresh->number));
+    auto entry = journal_.begin(CallKind::make, kind.caller.request, {block, directory});
+    (void)lease_.store_time();
     Transaction transaction(cache_);
     Covered<Attributes> reply;
     kind.mode = inherited.mode;
@@ -172,6 +175,10 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
     CO_TRY_STATUS(transaction.commit(reservation));
     demand.charged();
     created(fresh->number);
+    entry.name = name;
+    entry.flags = kind.rdev;
+    if (!kind.target.empty()) entry.data = SharedBytes::copy_of(as_bytes(kind.target));
+    journal_.end(entry);
     if (kind.has_name) CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
     reply.pins.reserve(3);
     reply.pins.push_back(std::move(directory_pin));
@@ -243,9 +250,10 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     CO_TRY_STATUS(files_.check_handles(existing.child));
     if ((flags & O_TRUNC) != 0) {
-      if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
+      if (!journal_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
       const Caller* unprivileged = caller.uid != 0 ? &caller : nullptr;
-      CO_TRY_STATUS(co_await attributes_.truncate(inode, existing.child, 0, unprivileged));
+      CO_TRY_STATUS(
+          co_await attributes_.truncate(inode, existing.child, 0, unprivileged, caller.request));
     }
     Operations::CreateReply reply;
     reply.handle = open_files_.add_handle(inode, view.generation(), flags);
@@ -257,11 +265,10 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
 }
 
 void Creation::make_whiteout(Transaction& transaction, const PinnedAllocGroup& alloc_group,
-                             InodeNumber number, ByteView parent) {
+                             const BlockRef& block, ByteView parent) {
   const NewInode kind{.mode = S_IFCHR};
-  const BlockRef block = cache_.create(format::inode_block(raw(number)), inode_lock(number));
   format_new(transaction, block, alloc_group, InodeView(parent), kind);
-  created(number);
+  created(InodeNumber{block->id().number});
 }
 
 }  // namespace plumeria::fs

@@ -9,6 +9,7 @@
 #include <string>
 
 #include "file_system/fs/calls/open_files.h"
+#include "file_system/fs/data/file/journal_writer.h"
 #include "file_system/fs/namespace/lookup.h"
 #include "file_system/fs/space/free_space.h"
 
@@ -33,6 +34,7 @@ struct CreationUses {
   InodeAttributes& attributes_;
   NameLookup& lookup_;
   Shares& shares_;
+  JournalWriter& journal_;
 };
 
 class Creation : private CreationUses {
@@ -50,9 +52,9 @@ class Creation : private CreationUses {
                                                Caller caller);
 
   // Makes the inode of a whiteout in the transaction of a rename: a character device of number 0,
-  // which hides a name in a union of file systems. `number` comes from Allocator::pick_inode().
+  // which hides a name in a union of file systems. `block` is that of Allocator::pick_inode().
   void make_whiteout(Transaction& transaction, const PinnedAllocGroup& alloc_group,
-                     InodeNumber number, ByteView parent);
+                     const BlockRef& block, ByteView parent);
 
  private:
   struct NewInode {

@@ -35,8 +35,9 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   if (view.is_directory()) co_return fail(Errc::not_permitted);
   OwnerChecks checks(upcalls_, caller, view);
   CO_TRY_STATUS(co_await checks.check_link(xattr_store_, target));
-  const bool gets_first =
-      view.links() == 0 && files_[inode].handles().may_be_linked && files_.check_handles(target);
+  const bool gets_first = view.links() == 0 &&
+                          (files_[inode].handles().may_be_linked || caller.is_redo) &&
+                          files_.check_handles(target);
   if (view.links() == 0 && !gets_first) co_return fail(Errc::no_entry);
   if (view.links() >= file_links_max) co_return fail(Errc::too_many_links);
   CO_TRY(NamePath place, co_await directories_.find_name(directory, name));
@@ -56,8 +57,9 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   needs.directory_blocks = insert_blocks_max;
   CO_TRY(PinnedAllocGroup alloc_group, co_await allocator_.pin(needs));
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(left));
-  if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
+  if (!journal_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   const std::int64_t now = lease_.store_time();
+  auto entry = journal_.begin(CallKind::link, caller.request, {target, directory});
   Transaction transaction(cache_);
   CO_TRY_STATUS(directories_.insert_name(transaction, place.path, alloc_group, name, inode,
                                          entry_type(view.mode())));
@@ -67,6 +69,8 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   editor.quota_tag(tree);
   if (gets_first) orphans_.remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   CO_TRY_STATUS(transaction.commit(reservation));
+  entry.name = name;
+  journal_.end(entry);
   editable.moved(demand);
   if (const FileRef file = files_.find(inode)) file->linked();
   related_locks_.named(parent, inode);
@@ -90,13 +94,16 @@ Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory,
   CO_TRY(const EditableInode editable, co_await committer_.make_editable(child.child));
   CO_TRY(const Pin share, co_await shares_.pin_to_remove(view.quota_id()));
   CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
-  if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
+  if (!journal_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   const std::int64_t now = lease_.store_time();
+  auto entry = journal_.begin(CallKind::remove, caller.request, {child.child, child.directory});
   Transaction transaction(cache_);
   remove_name(transaction, child.name.path, child.name.found->cookie);
   touch_directory(transaction.edit(child.directory), now, directory ? -1 : 0);
   drop_link(transaction, editable, now);
   CO_TRY_STATUS(transaction.commit(reservation));
+  entry.name = name;
+  journal_.end(entry);
   after_link_drop({parent, name}, child.child);
   related_locks_.changed(parent);
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
@@ -140,7 +147,7 @@ void Links::drop_link(Transaction& transaction, const EditableInode& child, std:
 void Links::after_link_drop(Dentry name, const BlockRef& child) {
   const InodeView view(child.bytes());
   const InodeNumber inode{view.number()};
-  upcalls_.lost_link(name, inode, /*has_links=*/view.links() > 0);
+  if (!lease_.is_redoing()) upcalls_.lost_link(name, inode, /*has_links=*/view.links() > 0);
   if (view.links() == 0) orphans_.reclaim_when_unused(inode);
 }
 

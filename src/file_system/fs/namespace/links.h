@@ -8,6 +8,7 @@
 
 #include <string>
 
+#include "file_system/fs/data/file/journal_writer.h"
 #include "file_system/fs/namespace/lookup.h"
 #include "file_system/fs/space/free_space.h"
 #include "file_system/fs/xattr/owner_checks.h"
@@ -33,6 +34,7 @@ struct LinksUses {
   NameLookup& lookup_;
   Shares& shares_;
   XattrStore& xattr_store_;
+  JournalWriter& journal_;
 };
 
 class Links : private LinksUses {

@@ -77,6 +77,7 @@ struct Rename::Move {
   format::QuotaTag source_tag, target_tag;
   std::optional<PinnedAllocGroup> alloc_group;
   std::optional<Allocator::NewInode> whiteout;
+  BlockRef whiteout_block;
 };
 
 Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
@@ -206,8 +207,9 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   if (!cover_charges(request, move, demands)) co_return false;
   const Dentry old_name{request.parent, request.name};
   const Dentry new_name{request.new_parent, request.new_name};
-  if (!upcalls_.is_rename_source(old_name, source) ||
-      (exchange && !upcalls_.is_rename_source(new_name, peek.target->inode))) {
+  if (!request.caller.is_redo &&
+      (!upcalls_.is_rename_source(old_name, source) ||
+       (exchange && !upcalls_.is_rename_source(new_name, peek.target->inode)))) {
     co_return fail(Errc::stale);
   }
   if (!peek.target || leaves_whiteout) {
@@ -221,12 +223,24 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   if (leaves_whiteout) move.whiteout = allocator_.pick_inode(*move.alloc_group);
   demands.lacks_inode = leaves_whiteout && !move.whiteout;
   if (demands.lacks_inode) co_return false;
-  if (!upcalls_.may_take_effect(request.caller.request)) co_return fail(Errc::interrupted);
+  if (!journal_.may_take_effect(request.caller.request)) co_return fail(Errc::interrupted);
   const std::int64_t now = lease_.store_time();
+  if (move.whiteout) {
+    const InodeNumber number = move.whiteout->number;
+    move.whiteout_block = cache_.create(format::inode_block(raw(number)), inode_lock(number));
+  }
+  auto entry =
+      journal_.begin(CallKind::rename, request.caller.request,
+                     {move.source->block(), move.from, move.to,
+                      move.target ? move.target->block() : BlockRef(), move.whiteout_block});
   Transaction transaction(cache_);
   CO_TRY_STATUS(move_names(transaction, request, move));
   edit_inodes(transaction, request, move, now);
   CO_TRY_STATUS(transaction.commit(reservation));
+  entry.name = request.name;
+  entry.new_name = request.new_name;
+  entry.flags = request.flags;
+  journal_.end(entry);
   move.source->moved(demands.of_new_name);
   if (exchange) move.target->moved(demands.of_old_name);
   demands.of_old_name.charged();
@@ -240,6 +254,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   related_locks_.named(request.new_parent, source);
   if (move.target && !exchange) links_.after_link_drop(new_name, move.target->block());
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
+  if (request.caller.is_redo) co_return true;
   upcalls_.renamed(old_name, new_name, source, exchange ? peek.target->inode : InodeNumber{});
   co_return true;
 }
@@ -356,7 +371,7 @@ Status Rename::move_names(Transaction& transaction, const RenameRequest& request
     change_name(transaction, old_path, source.cookie, target->inode, target->type);
   } else if (move.whiteout) {
     const InodeNumber whiteout = move.whiteout->number;
-    creation_.make_whiteout(transaction, *move.alloc_group, whiteout, move.from.bytes());
+    creation_.make_whiteout(transaction, *move.alloc_group, move.whiteout_block, move.from.bytes());
     change_name(transaction, old_path, source.cookie, whiteout, entry_type(S_IFCHR));
   } else {
     remove_name(transaction, old_path, source.cookie);

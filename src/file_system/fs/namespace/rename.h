@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "file_system/fs/data/file/journal_writer.h"
 #include "file_system/fs/namespace/creation.h"
 #include "file_system/fs/namespace/directory_renames.h"
 #include "file_system/fs/namespace/links.h"
@@ -40,6 +41,7 @@ struct RenameUses {
   Links& links_;
   Shares& shares_;
   QuotaWalk& walk_;
+  JournalWriter& journal_;
 };
 
 class Rename : private RenameUses {

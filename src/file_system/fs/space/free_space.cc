@@ -71,6 +71,7 @@ Task<Result<FreeSpace::Fit>> FreeSpace::ask(std::uint64_t bytes, Reserve reserve
   space_ = beyond(beyond(left, disk::metadata_reserve + in_doubt), bytes) / space_divisor;
   if (space_ > 0) overdrawn_ = 0;
   budget_.set_disk_nearly_full(beyond(left, in_doubt) < 2 * disk::metadata_reserve);
+  if (lease_.is_redoing()) reserve = Reserve::half_used;  // The space has been promised once.
   const std::uint64_t free =
       beyond(left, reserve == Reserve::kept ? disk::metadata_reserve : disk::metadata_reserve / 2);
   if (bytes > free) co_return Fit::not_at_all;

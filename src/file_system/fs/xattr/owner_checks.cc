@@ -9,6 +9,7 @@
 namespace plumeria::fs {
 
 const Credentials& OwnerChecks::credentials() {
+  if (caller_.is_redo) credentials_ = Credentials::of_root();
   if (!credentials_) credentials_ = upcalls_.credentials_of(caller_, file_);
   return *credentials_;
 }

@@ -4,7 +4,9 @@
 
 #include <algorithm>
 
+#include "file_system/fs/journal/journal.h"
 #include "node/fuse/connection/thread_state.h"
+#include "node/fuse/protocol/wire.h"
 #include "runtime/base/testing/fault.h"
 
 namespace plumeria::fuse {
@@ -328,6 +330,13 @@ bool KernelCache::has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode,
 bool KernelCache::may_take_effect(std::uint64_t request) {
   return parts_->sizes.may_take_effect(request) && parts_->appends.may_take_effect(request) &&
          parts_->kernel.connection.replies().may_take_effect(request);
+}
+
+bool KernelCache::is_unanswered(std::uint64_t request) const {
+  static_assert(resend_bit == fs::Journal::resent);
+  if (parts_ == nullptr) return false;
+  const auto& unanswered = parts_->kernel.connection.replies().unanswered();
+  return unanswered.contains(request) || unanswered.contains(request | resend_bit);
 }
 
 bool KernelCache::is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const {

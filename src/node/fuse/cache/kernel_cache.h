@@ -131,6 +131,7 @@ class KernelCache final : public mount::KernelCache {
                                  const fs::Permissions& file) const override;
   bool has_cached_owner(fs::Dentry dentry, fs::InodeNumber inode, std::uint32_t uid) const override;
   bool may_take_effect(std::uint64_t request) override;
+  bool is_unanswered(std::uint64_t request) const override;
   bool is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const override;
   void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
                fs::InodeNumber exchanged) override;

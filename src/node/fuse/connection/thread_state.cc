@@ -182,6 +182,13 @@ bool is_being_killed(std::uint32_t thread) {
   return StatusText(thread).has_signal("SigPnd", SIGKILL);
 }
 
+// do_exit() in Linux's kernel/exit.c drops the memory before it closes the files.
+bool is_exiting(std::uint32_t thread) {
+  const StatusText status(thread);
+  return status.has_signal("SigPnd", SIGKILL) ||
+         (!status.field("SigPnd").empty() && status.field("VmSize").empty());
+}
+
 bool may_be_killed(std::uint32_t thread) {
   const StatusText status(thread);
   return status.field("SigPnd").empty() ? !has_ended(thread) : status.has_signal("SigPnd", SIGKILL);

@@ -55,6 +55,8 @@ bool waits_in_call_without_path(std::uint32_t thread);
 // Whether SIGKILL is pending for it. The kernel turns every signal that ends a process without a
 // core dump into that one. False if the thread cannot be seen.
 bool is_being_killed(std::uint32_t thread);
+// Whether it is being killed, or has begun to exit.
+bool is_exiting(std::uint32_t thread);
 // Like is_being_killed(), but true if the thread exists and cannot be seen.
 bool may_be_killed(std::uint32_t thread);
 // Sends SIGBUS to a thread that waits for a reply. If the thread would not get the signal, as the

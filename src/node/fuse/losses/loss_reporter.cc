@@ -149,6 +149,12 @@ int LossReporter::replying(const Request& request, int error, ByteView body) {
   }
 }
 
+fs::Author LossReporter::author_of(std::uint64_t request) {
+  const auto found = replies_.unanswered().find(request);
+  if (found == replies_.unanswered().end()) return {};
+  return author_of(found->second.thread, found->second.uid, found->second.lock_owner);
+}
+
 void LossReporter::opened(const Request& request, fs::InodeNumber inode, fuse_open_out out) {
   if ((request.open_flags & O_ACCMODE) != O_RDWR) return;
   mappers_[{inode, fs::HandleId{out.fh}}] =

@@ -30,6 +30,7 @@ class LossReporter final : public mount::Callers {
       : executor_(executor), replies_(replies), knows_users_(knows_users) {}
 
   Result<fs::Author> begin_change(std::uint64_t request, fs::ChangeKind kind) override;
+  fs::Author author_of(std::uint64_t request) override;
   std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const override;
   void changes_lost(const std::vector<fs::Author>& authors) override;
 

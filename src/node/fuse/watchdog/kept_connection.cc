@@ -53,9 +53,6 @@ Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
   for (const fs::Handle& one : state_.mount.handles) {
     if (one.writable) writers_.insert(raw(one.id));
   }
-  for (const fs::Loss& loss : state_.lost->losses) {
-    if (loss.of_changes) with_lost_changes_.insert(loss.inode);
-  }
   const fuse_out_header resend{.len = sizeof resend, .error = notify_resend};
   if (::write(fd(), &resend, sizeof resend) < 0) {
     co_return fail(system_error("the kernel does not send the requests again", errno));
@@ -154,14 +151,10 @@ void KeptConnection::take(ByteView request) {
     case FUSE_RELEASEDIR:
     case FUSE_DESTROY:
       return answer(header.unique, 0);
-    // No signal ends the wait for a FLUSH, so keeping it would keep killed processes from exiting.
-    // The successor cannot tell this caller of a loss then, so close(2) does it.
-    case FUSE_FLUSH: {
-      const auto in = arguments.get<fuse_flush_in>();
-      holders_.apply({mount::LockHolders::closed, {raw(inode), false, in.lock_owner}});
-      const bool writes = writers_.contains(in.fh);
-      return answer(header.unique, writes && with_lost_changes_.contains(inode) ? EIO : 0);
-    }
+    // Only the successor can tell whether the journal has all that was written.
+    case FUSE_FLUSH:
+      if (writers_.contains(arguments.get<fuse_flush_in>().fh)) break;
+      return flush(header, request, 0);
     // A page belongs to the dead lease, and may be older than what other mounts write next.
     case FUSE_WRITE:
       if ((arguments.get<fuse_write_in>().write_flags & FUSE_WRITE_LOCKOWNER) != 0) break;
@@ -177,14 +170,19 @@ void KeptConnection::take(ByteView request) {
   if (register_.echo_marks().contains(header.pid) && may_be_killed(header.pid)) {
     return answer(header.unique, EINTR);
   }
-  // The dead daemon may have made the change already, and a sync may have used up the report of a
-  // loss.
-  const bool is_resent = (header.unique & resend_bit) != 0;
-  if (is_resent && (changes_files(header.opcode) || makes_durable(header.opcode))) {
-    with_lost_changes_.insert(inode);
+  // Neither must a change by which the dead daemon has corrected what its kernel had cached.
+  if ((header.unique & resend_bit) != 0 && changes_files(header.opcode) &&
+      is_being_killed(header.pid)) {
     return refuse(header, EIO);
   }
   keep(header, request);
+}
+
+void KeptConnection::flush(const fuse_in_header& header, ByteView request, int error) {
+  const auto in = Arguments(request.subspan(sizeof header)).get<fuse_flush_in>();
+  const std::uint64_t inode = saved_device_.swap_roots(header.nodeid);
+  holders_.apply({mount::LockHolders::closed, {inode, false, in.lock_owner}});
+  answer(header.unique, error);
 }
 
 // No limit of a user covers the watchdog's memory, so it spills the data of WRITEs like the daemon.
@@ -206,7 +204,6 @@ void KeptConnection::refuse(const fuse_in_header& header, int error) {
   answer(header.unique, error);
   const fs::InodeNumber inode{saved_device_.swap_roots(header.nodeid)};
   if (header.opcode != FUSE_WRITE || !with_refused_write_.insert(inode).second) return;
-  with_lost_changes_.insert(inode);
   state_.lost->losses.push_back({inode});
   for (const SavedMapper& mapper : state_.mappers) {
     if (mapper.inode == inode) state_.lost->authors.push_back(mapper.author);
@@ -248,17 +245,25 @@ void KeptConnection::refuse_truncations(std::uint64_t node) {
 
 // Once a request has been read, even SIGKILL does not end its caller's wait. The kernel sends an
 // INTERRUPT instead, except for the background requests of a direct read. This also frees the dead
-// daemon's own threads.
+// daemon's own threads. A FLUSH gets no INTERRUPT, and would keep its caller from exiting.
 void KeptConnection::release_killed_callers() {
   auto at = kept_.lower_bound(next_to_check_);
   for (int looks = 0; !is_paused_ && at != kept_.end() && looks < looks_in_a_step_max;) {
     const Kept& request = at++->second;
     const bool reads_directly = request.header.opcode == FUSE_READ &&
                                 (request.arguments().get<fuse_read_in>().flags & O_DIRECT) != 0;
-    if ((request.interrupt.empty() && !reads_directly) || request.header.pid == 0) continue;
+    const bool closes = request.header.opcode == FUSE_FLUSH;
+    if (!closes && ((request.interrupt.empty() && !reads_directly) || request.header.pid == 0))
+      continue;
     ++looks;
-    if (!is_being_killed(request.header.pid)) continue;
-    refuse(request.header, errno_for_killed(request.header.opcode));
+    if (!closes && !is_being_killed(request.header.pid)) continue;
+    if (!closes) {
+      refuse(request.header, errno_for_killed(request.header.opcode));
+    } else if (is_exiting(request.header.pid)) {
+      flush(request.header, request.bytes, EIO);
+    } else {
+      continue;
+    }
     spill_.erase(request.header.unique);
     kept_.erase(std::prev(at));
   }

@@ -1,6 +1,6 @@
 // A connection whose daemon has died, while its watchdog stands in for it
-// (docs/design/survival.md, "The stand-in"). It fails the requests that must not be repeated, and
-// keeps the others for a successor.
+// (docs/design/survival.md, "The stand-in"). It fails the WRITEs of pages, and keeps most other
+// requests for a successor, whose journal tells which of them have taken effect.
 //
 // Invariant  No page is filled and no attributes are given, so what the purge has invalidated stays
 //            invalid until the successor serves.
@@ -53,6 +53,7 @@ class KeptConnection : private PurgeUses {
   std::optional<fuse_in_header> read_request();
   void take(ByteView request);
   void keep(const fuse_in_header& header, ByteView request);
+  void flush(const fuse_in_header& header, ByteView request, int error);
   void refuse(const fuse_in_header& header, int error);
   void answer(std::uint64_t unique, int error) const;
   bool may_keep_read(std::uint32_t user);
@@ -70,7 +71,7 @@ class KeptConnection : private PurgeUses {
   SpillFile spill_;
   // The handles that can write, and those that have been closed.
   absl::flat_hash_set<std::uint64_t> writers_, released_;
-  absl::flat_hash_set<fs::InodeNumber> with_refused_write_, with_lost_changes_;
+  absl::flat_hash_set<fs::InodeNumber> with_refused_write_;
   absl::flat_hash_map<std::uint32_t, std::size_t> reads_by_user_;  // kept ones, until `is_purged_`
   bool is_purged_ = false, is_paused_ = false;
   Bytes buffer_;

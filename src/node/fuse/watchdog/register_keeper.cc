@@ -29,20 +29,18 @@ RegisterKeeper::RegisterKeeper(RegisterKeeperUses uses) : RegisterKeeperUses(use
   tasks_.spawn(drop_surplus_lookups());
 }
 
-// A risk is marked at its reply and not when its call begins. A report that is made while the call
-// waits would otherwise drop the mark, before the change exists.
+// The journal has all other changes. A risk is marked at its reply and not when its call begins.
+// A report that is made while the call waits would otherwise drop the mark.
 void RegisterKeeper::replying(const Request& request, int error, ByteView body) {
   // A WRITE counts even if it fails. The bytes of a page are lost then. After a direct WRITE the
   // kernel may send a truncation to undo it, which a successor must not carry out.
   if (error != 0 && request.opcode != FUSE_WRITE) return;
   Arguments out(body);
   const bool creates = request.opcode == FUSE_CREATE || request.opcode == FUSE_TMPFILE;
-  const bool has_entry = creates || request.opcode == FUSE_MKNOD || request.opcode == FUSE_MKDIR ||
-                         request.opcode == FUSE_SYMLINK || request.opcode == FUSE_LINK;
-  const auto entry = has_entry ? out.get<fuse_entry_out>() : fuse_entry_out{};
-  const fs::InodeNumber made{entry.nodeid};
-  if (changes_files(request.opcode) && (error != 0 || !request.is_durable)) {
-    mark_change(request, made, entry.generation);
+  const fs::InodeNumber made{creates ? out.get<fuse_entry_out>().nodeid : 0};
+  const bool may_be_late = request.is_page || request.opcode == FUSE_SETATTR;
+  if (error != 0 || (may_be_late && mount_.has_late_writes())) {
+    mark_loss(request);
   } else if (makes_durable(request.opcode)) {
     renew_report();
   }
@@ -53,37 +51,17 @@ void RegisterKeeper::replying(const Request& request, int error, ByteView body) 
   }
 }
 
-void RegisterKeeper::mark_change(const Request& request, fs::InodeNumber made,
-                                 std::uint64_t generation) {
+void RegisterKeeper::mark_loss(const Request& request) {
   // The daemon's own calls, which are reloads and echoes, change nothing.
   if (request.thread != 0 && connection_.threads().has_thread(request.thread)) return;
   RiskRegister& risks = register_.risks();
-  mark_loss(request.inode);
-  if (request.new_parent != no_inode) mark_loss(request.new_parent);
-  if (made != no_inode) mark_loss(made, generation);
+  const std::uint64_t node = connection_.device().swap_roots(raw(request.inode));
+  risks.mark(fs::Loss{request.inode, register_.generation(node)});
   if (request.is_page) {
     for (const fs::Author& mapper : losses_.mappers_of(request.inode)) risks.mark(mapper);
   } else {
     risks.mark(losses_.author_of(request.thread, request.caller.uid, request.lock_owner));
   }
-}
-
-void RegisterKeeper::mark_loss(fs::InodeNumber inode, std::optional<std::uint64_t> generation) {
-  if (!generation) generation = register_.generation(connection_.device().swap_roots(raw(inode)));
-  register_.risks().mark(fs::Loss{inode, *generation});
-  at_risk_[inode] = true;
-}
-
-// The file system also counts the changes that have only travelled here with a lock. Their sender
-// keeps a copy, so a death loses none of them, and the readers of such a file must go on. A report
-// therefore has only what a reply has put at risk, and what this daemon has inherited.
-void RegisterKeeper::keep_own_losses(std::vector<fs::Loss>& losses) {
-  const auto marked = std::exchange(at_risk_, {});
-  if (std::exchange(has_reported_, true)) {
-    std::erase_if(losses, [&marked](const fs::Loss& one) { return !marked.contains(one.inode); });
-    for (fs::Loss& loss : losses) loss.of_changes &= marked.at(loss.inode);
-  }
-  for (const fs::Loss& loss : losses) at_risk_[loss.inode] = loss.of_changes;
 }
 
 // The report is made in one step of the executor. So it has every change that was marked, unless
@@ -95,7 +73,6 @@ void RegisterKeeper::renew_report() {
   SavedSession report;
   report.lost = mount_.risks();
   if (!report.lost) return;
-  keep_own_losses(report.lost->losses);
   report.mount.handles = mount_.handles();
   report.mount.predecessor = mount_.lease_of_file_locks();
   std::erase_if(report.mount.handles, [](const fs::Handle& one) { return one.loss_epoch == 0; });

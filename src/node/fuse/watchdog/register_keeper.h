@@ -7,8 +7,6 @@
 // Ownership  Borrows everything in RegisterKeeperUses.
 #pragma once
 
-#include <absl/container/flat_hash_map.h>
-
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -42,9 +40,7 @@ class RegisterKeeper : private RegisterKeeperUses {
   void renew_report();
 
  private:
-  void mark_change(const Request& request, fs::InodeNumber made, std::uint64_t generation);
-  void mark_loss(fs::InodeNumber inode, std::optional<std::uint64_t> generation = {});
-  void keep_own_losses(std::vector<fs::Loss>& losses);
+  void mark_loss(const Request& request);
   void prune_names();
   Task<void> renew_and_prune();
   Task<void> drop_surplus_lookups();
@@ -54,9 +50,6 @@ class RegisterKeeper : private RegisterKeeperUses {
   TimePoint next_report_{};         // No report is made before this time.
   std::uint64_t replies_sent_ = 0;  // at the last report
   bool had_risks_ = true;           // in the last report
-  // The inodes that were in the last report or have been marked since, and whether for changes.
-  absl::flat_hash_map<fs::InodeNumber, bool> at_risk_;
-  bool has_reported_ = false;
   TaskScope tasks_;
 };
 

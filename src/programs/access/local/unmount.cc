@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "programs/access/asker.h"
+#include "programs/access/local/journal_file.h"
 #include "programs/access/local/mounts.h"
 #include "programs/access/location.h"
 #include "programs/admin/questions.h"
@@ -78,8 +79,14 @@ class Unmount {
     const bool was_dead = fuse::is_dead_mount(path_);
     TRY_STATUS(detach());
     if (options_.lazy) return {};
+    if (was_dead && JournalFile::has_leftovers(mount_.directory)) {
+      return fail_because(Errc::io,
+                          path_ +
+                              " is unmounted, but not all is written: its daemon had died; mount "
+                              "it again, which writes the rest, and run `plumeria sync`");
+    }
     if (was_dead) {
-      tell_(path_ + " is unmounted; its daemon had died, and with it what was not yet written");
+      tell_(path_ + " is unmounted; its daemon had died");
       return {};
     }
     if (!process) return unconfirmed(silence);

@@ -7,6 +7,7 @@
 #include <csignal>
 #include <cstdlib>
 
+#include "file_system/fsck/scan/superblocks.h"
 #include "node/fuse/connection/thread_state.h"
 #include "node/fuse/mounting/mount_flags.h"
 #include "node/fuse/protocol/wire.h"
@@ -15,6 +16,7 @@
 #include "node/fuse/watchdog/watchdog.h"
 #include "node/mount/kernel_cache.h"
 #include "node/snapdir/in_process_snapshots.h"
+#include "programs/access/local/journal_file.h"
 #include "programs/access/local/mounts.h"
 #include "programs/access/local/sockets.h"
 #include "programs/access/pool/ceph_access.h"
@@ -82,6 +84,12 @@ class MountShell final : public MountHost {
       return fail_because(Errc::mismatch,
                           settings_.point.directory + " is a mount of another store or snapshot");
     }
+    const Status has_journal = take_journal();
+    if (!has_journal) {
+      launch_.still_waits(absl::StrCat(
+          "warning: each close waits, as with -o syncclose, because there is no journal: ",
+          has_journal.error().message()));
+    }
     TRY(session_,
         fuse::Session::open(runtime_.executor, watchdog_.cache_register(), session_options()));
     if (!offer_) watchdog_.watch(session_->device());
@@ -94,6 +102,9 @@ class MountShell final : public MountHost {
                                .takes_over = offer_.has_value(),
                                .survives = survives(),
                                .deaths = offer_ ? offer_->deaths : 0};
+    options.mount.journal = journal_ != nullptr ? &journal_->journal() : nullptr;
+    options.mount.syncs_close |= !has_journal;
+    options.mount.takes_over = offer_.has_value();
     options.mount.callers = &session_->callers();
     options.mount.lock_holders = &session_->lock_holders();
     if (offer_ && offer_->death) options.mount.inherited_files = offer_->death->open_files;
@@ -110,6 +121,22 @@ class MountShell final : public MountHost {
     const As as = fuse::is_read_only(settings_.point.flags) ? As::read_only_mount : As::mount;
     return store_.join(runtime_, {as, settings_.mount.label, settings_.coordinator_listen,
                                   launch_.log_for_another()});
+  }
+
+  bool may_write() const { return settings_.snapshot.empty() && !settings_.mount.is_read_only; }
+
+  // If the superblock cannot be read, the start of the mount says why.
+  Status take_journal() {
+    if (offer_ && !offer_->journal.empty()) {
+      journal_ = access::JournalFile::share(offer_->journal).value_or(nullptr);
+      lacks_journal_ = journal_ == nullptr;
+    }
+    if (journal_ != nullptr || !may_write()) return {};
+    const auto superblock = runtime_.run(fsck::read_superblock(link_->disk()));
+    if (!superblock) return {};
+    TRY(journal_, access::JournalFile::take(settings_.point.directory, superblock->uuid,
+                                            /*is_new=*/offer_.has_value()));
+    return {};
   }
 
   // Ends the lease of the former daemon of this store and directory, whose watchdog may have died
@@ -157,6 +184,7 @@ class MountShell final : public MountHost {
 
   // An embedded mount holds its store alone, so it cannot be taken over.
   bool survives() const {
+    if (journal_ == nullptr && may_write()) return false;
     return *settings_.survives && (link_->traits().is_shared || !settings_.snapshot.empty());
   }
 
@@ -266,13 +294,14 @@ class MountShell final : public MountHost {
             .failures = offer_ ? offer_->failures : std::vector<TimePoint>(),
             .raises_events = raises_events_,
             .syncs_close = settings_.mount.syncs_close,
-            .server_user = server_user_};
+            .server_user = server_user_,
+            .journal = journal_ != nullptr ? journal_->path() : ""};
   }
 
   Task<Status> take_device(Duration lease_margin) override {
     successor_.emplace(take_over::SuccessorUses{runtime_.executor, launch_, *session_, watchdog_,
-                                                settings_, *offer_,
-                                                [this] { prepare_for_death(); }});
+                                                settings_, *offer_, [this] { prepare_for_death(); },
+                                                lacks_journal_});
     return successor_->take_device(daemon_->mount(), lease_margin);
   }
 
@@ -280,6 +309,7 @@ class MountShell final : public MountHost {
     if (!successor_) co_return listen_for_successor();
     log_info(absl::StrCat("took over from process ", offer_->pid));
     succeed_dead_daemon();
+    if (journal_ != nullptr) journal_->keep(false);
     const Status has_port = awaits_metrics_port_ ? process_.listen_for_metrics() : Status();
     if (!has_port) {
       launch_.still_waits("warning: " + has_port.error().message());
@@ -302,6 +332,7 @@ class MountShell final : public MountHost {
     const auto free_resources = [this] {
       process_.stop_metrics();
       life_note_.reset();
+      if (journal_ != nullptr) journal_->keep(true);
     };
     predecessor_.emplace(take_over::PredecessorUses{runtime_, *link_, *session_, watchdog_,
                                                     *daemon_, [this] { return make_offer(); },
@@ -401,6 +432,8 @@ class MountShell final : public MountHost {
   os::AsioTransport transport_{runtime_.executor, runtime_.random, {}};
   std::unique_ptr<os::SocketNote> certificate_note_, id_note_;
   std::optional<os::LifeNote> life_note_;
+  std::unique_ptr<access::JournalFile> journal_;
+  bool lacks_journal_ = false;  // that the offer names
   std::unique_ptr<access::Link> link_;
   std::optional<snapdir::InProcessSnapshots> snapshots_;
   std::unique_ptr<fuse::Session> session_;

@@ -31,6 +31,7 @@ struct SuccessorUses {
   const Offer& offer_;
   // Called when the state is restored. It lets the mount survive this daemon, if that is wanted.
   std::function<void()> prepare_for_death_;
+  bool lacks_journal_;  // The file that the offer names is gone.
 };
 
 class Successor : private SuccessorUses {

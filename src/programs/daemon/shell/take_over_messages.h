@@ -47,6 +47,7 @@ struct Offer {
   std::optional<Death> death;  // Only a watchdog sets it.
   bool raises_events = false, syncs_close = false;
   std::optional<std::uint32_t> server_user;
+  std::string journal;  // the path of its access::JournalFile, if any
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -61,6 +62,9 @@ struct Offer {
     if (raises_events || codec::is_decoding(section)) section(55, raises_events);
     if (syncs_close || codec::is_decoding(section)) section(58, syncs_close);
     if (server_user || codec::is_decoding(section)) section(61, server_user);
+    // A daemon that does not know the journal must not succeed a dead one.
+    if (codec::is_decoding(section)) section(63, journal), section(64, journal);
+    if (!journal.empty() && !codec::is_decoding(section)) section(death ? 64 : 63, journal);
   }
 };
 

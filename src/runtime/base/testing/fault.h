@@ -66,6 +66,9 @@ enum class Fault {
   locks_not_reclaimed,    // all file locks are lost with their lease
   taken_lock_reclaimed,   // a file lock is held again although another owner has had it
   lost_lock_not_refused,  // a process that has lost a file lock goes on changing other files
+  // Rules of the journal (docs/design/journal.md).
+  redo_ignores_changes,  // a call is made again although another mount has changed its file
+  redo_ignores_locks,    // or has had the file lock under which it was made
   // Rules of quotas (docs/design/quotas.md).
   quota_balance_in_own_record,  // a balance is returned in one record, and arrives in another
   quota_growth_travels,         // a delta raises the charge of its file

@@ -33,6 +33,8 @@ bool plant_named(std::string_view names) {
       {"locks_not_reclaimed", Fault::locks_not_reclaimed},
       {"taken_lock_reclaimed", Fault::taken_lock_reclaimed},
       {"lost_lock_not_refused", Fault::lost_lock_not_refused},
+      {"redo_ignores_changes", Fault::redo_ignores_changes},
+      {"redo_ignores_locks", Fault::redo_ignores_locks},
       {"in_transition_ignored", Fault::in_transition_ignored},
       {"kernel_invalidation_left_out", Fault::kernel_invalidation_left_out},
       {"stale_end_ignored", Fault::stale_end_ignored},

@@ -97,19 +97,26 @@ bool WriteOrder::may_seal(InodeNumber inode) {
 Task<Status> WriteOrder::finish(InodeNumber inode) {
   if (syncs_close_) return sync(inode);
   committer_.order_overwrites(inode);
-  if (!is_unfinished(inode) || lease_.is_lost()) return Task<Status>::ready();
-  if (may_seal(inode)) {
+  const bool has_gap = journal_.has_gap(inode);
+  if ((!has_gap && !is_unfinished(inode)) || lease_.is_lost()) return Task<Status>::ready();
+  if (!has_gap && may_seal(inode)) {
     if (!planted(Fault::order_not_sealed)) files_.seal(inode);
     return Task<Status>::ready();
   }
   auto jobs = std::make_shared<Jobs>();
-  start(jobs, commit(inode));
+  start(jobs, has_gap ? close_gap(inode) : commit(inode));
   return wait_for_finish(std::move(jobs), inode);
+}
+
+Task<Status> WriteOrder::close_gap(InodeNumber inode) {
+  CO_TRY_STATUS(co_await commit(inode));
+  co_return co_await log_.make_durable(log_.end());
 }
 
 // A close does not wait through an outage, or no process could end. Later changes wait anyway then.
 Task<Status> WriteOrder::wait_for_finish(std::shared_ptr<Jobs> jobs, InodeNumber inode) {
   while (jobs->running > 0 && clerk_.usable()) co_await changed_.next();
+  if (jobs->running > 0) journal_.barrier(inode);
   if (jobs->running > 0 && is_unfinished(inode) && !files_[inode].refusal()) {
     rarely<"fs: a close does not wait for a lease that is suspended">();
     files_.seal(inode);
@@ -120,6 +127,7 @@ Task<Status> WriteOrder::wait_for_finish(std::shared_ptr<Jobs> jobs, InodeNumber
 
 void WriteOrder::finish_without_waiting(InodeNumber inode) {
   if (!is_unfinished(inode) || files_[inode].refusal() || lease_.is_stopping()) return;
+  journal_.barrier(inode);
   if (!may_seal(inode)) start(std::make_shared<Jobs>(), commit(inode));
   if (is_unfinished(inode) && !planted(Fault::order_not_sealed)) files_.seal(inode);
 }

@@ -27,6 +27,7 @@
 
 #include "file_system/fs/data/commit/committer.h"
 #include "file_system/fs/data/file/data_holds.h"
+#include "file_system/fs/data/file/journal_writer.h"
 
 namespace plumeria::fs {
 
@@ -48,6 +49,7 @@ struct WriteOrderUses {
   Committer& committer_;
   const WritePagesBack& write_pages_back_;
   bool syncs_close_;
+  JournalWriter& journal_;
 };
 
 class WriteOrder : private WriteOrderUses {
@@ -147,6 +149,7 @@ class WriteOrder : private WriteOrderUses {
   Task<Status> wait_for(std::shared_ptr<Jobs> jobs, Files files, Follower follower);
   void start(const std::shared_ptr<Jobs>& jobs, Task<Status> task);
   Task<void> run(std::shared_ptr<Jobs> jobs, Task<Status> task);
+  Task<Status> close_gap(InodeNumber inode);
   Task<Status> wait_for_finish(std::shared_ptr<Jobs> jobs, InodeNumber inode);
   Task<Status> commit(InodeNumber inode, Reason reason = Reason::order);
   Task<Status> sync_names_before_unlock(clerk::FileLock lock);

@@ -105,7 +105,8 @@ void File::stamp(const InodeView& inode) {
   changes_.is_atomic |= table_.is_sealed(inode_);
   const std::int64_t now = table_.lease_.store_time();
   changes_.mtime = next_time_stamp(changes_.mtime.value_or(inode.mtime_floor()), now);
-  changes_.ctime = next_time_stamp(changes_.ctime.value_or(inode.ctime()), now);
+  changes_.ctime = table_.lease_.next_ctime(inode_, changes_.ctime.value_or(inode.ctime()), now);
+  if (const InodeState* const redone = table_.lease_.redone(inode_)) changes_.mtime = redone->mtime;
 }
 
 void File::touch(const InodeView& inode) {

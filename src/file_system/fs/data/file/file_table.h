@@ -9,6 +9,7 @@
 #include <absl/functional/function_ref.h>
 
 #include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <set>
@@ -100,6 +101,10 @@ class FileTable : private FileTableUses {
   void committed(InodeNumber inode) {
     authors_.committed(inode);
     unseal(inode);
+    if (on_committed_) on_committed_(inode);
+  }
+  void on_committed(std::function<void(InodeNumber)> callback) {
+    on_committed_ = std::move(callback);
   }
 
   // To be called when this mount has allocated the inode, or has freed it. freed() drops its
@@ -127,6 +132,7 @@ class FileTable : private FileTableUses {
   void check_invariants();
 
  private:
+  friend class EditableInode;
   friend class File;
   friend class FileRef;
   struct Queued {
@@ -137,6 +143,7 @@ class FileTable : private FileTableUses {
   absl::flat_hash_map<InodeNumber, std::unique_ptr<File>> by_inode_;
   const File absent_{*this, InodeNumber{}};
   Authors authors_{log_};
+  std::function<void(InodeNumber)> on_committed_;
   std::deque<Queued> queue_;
   std::vector<InodeNumber> emptied_;
   std::set<InodeNumber> refused_;  // files that stayed refused after their turn in the queue

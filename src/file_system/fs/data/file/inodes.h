@@ -57,7 +57,7 @@ class EditableInode {
     const FileRef file = files_->find(InodeNumber{view.number()});
     const std::int64_t last = file ? file->changes().ctime.value_or(view.ctime()) : view.ctime();
     InodeEditor editor(transaction.edit(block_));
-    editor.ctime(next_time_stamp(last, now));
+    editor.ctime(files_->lease_.next_ctime(InodeNumber{view.number()}, last, now));
     if (file) file->ctime_set(view.ctime());
     return editor;
   }

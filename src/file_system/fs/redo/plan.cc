@@ -1,0 +1,78 @@
+#include "file_system/fs/redo/plan.h"
+
+#include <algorithm>
+
+#include "runtime/base/testing/fault.h"
+
+namespace plumeria::fs {
+namespace {
+
+using enum Step::Verdict;
+
+// What the journal and the store say of one file.
+struct History {
+  bool exists = false;
+  bool is_own = false;  // Its ctime is one that this mount has given it or seen.
+  bool has_gap = false, is_removed = false;
+};
+using Histories = absl::btree_map<FileId, History>;
+
+// Fills `files` in, and returns how many of the entries precede a record that the store has. The
+// log keeps its order, so those of them that are not of data are in the store too.
+std::size_t compare(std::span<const JournalEntry> entries, const Versions& stored,
+                    Histories& files) {
+  std::size_t logged = 0;
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    for (const InodeState& state : entries[i].inodes) {
+      History& file = files[id_of(state)];
+      file.has_gap |= entries[i].kind == CallKind::gap && !entries[i].is_durable;
+      file.is_removed = state.mode != 0 ? state.links == 0 : file.is_removed;
+      const auto found = stored.find(id_of(state));
+      if (found == stored.end()) continue;
+      const std::int64_t ctime = found->second;
+      file.exists = true;
+      file.is_own |= ctime == state.logged || ctime == state.before || ctime == state.ctime;
+      if (state.is_new || (ctime == state.ctime && ctime != state.before)) logged = i + 1;
+    }
+  }
+  return logged;
+}
+
+// Returns nothing if the call no longer matters.
+std::optional<Step::Verdict> judge(const JournalEntry& entry, Histories& files) {
+  const History& file = files[id_of(entry.file())];
+  if (!entry.is_of_names() && !file.exists && file.is_removed) return std::nullopt;
+  if (entry.kind == CallKind::barrier) return file.has_gap ? std::optional(conflict) : std::nullopt;
+  if (file.has_gap && !entry.is_of_names()) return lost;
+  // A name would make the file look complete.
+  if (file.has_gap && (entry.kind == CallKind::link || entry.kind == CallKind::rename)) {
+    return conflict;
+  }
+  for (const InodeState& state : entry.inodes) {
+    History& one = files[id_of(state)];
+    if (state.is_new) one.exists = one.is_own = true;
+    if (one.is_own || planted(Fault::redo_ignores_changes)) continue;
+    return entry.kind == CallKind::write && one.exists ? changed : conflict;
+  }
+  return redo;
+}
+
+}  // namespace
+
+std::vector<Step> plan_redo(std::span<const JournalEntry> entries, const Versions& stored,
+                            std::uint64_t locks_taken) {
+  Histories files;
+  const std::size_t logged = compare(entries, stored, files);
+  std::vector<Step> steps;
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    const JournalEntry& entry = entries[i];
+    if (entry.is_durable || (i < logged && !entry.is_of_data())) continue;
+    const std::optional<Step::Verdict> verdict = judge(entry, files);
+    if (!verdict) continue;
+    const bool is_locked_out = *verdict == redo && has_lost_lock(entry, locks_taken);
+    steps.push_back({&entry, is_locked_out ? conflict : *verdict});
+  }
+  return steps;
+}
+
+}  // namespace plumeria::fs

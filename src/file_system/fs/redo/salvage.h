@@ -1,0 +1,26 @@
+// Saves the files of calls that cannot be made again, in a directory of /lost+found
+// (docs/design/journal.md, "Conflicts"). Each keeps its owner, and gets the mode 600 or 700.
+// Directories that those calls have made keep their contents.
+//
+// Threads    The executor's.
+// Errors     Those of the file system. What is saved by then stays.
+#pragma once
+
+#include <span>
+#include <string>
+
+#include "file_system/fs/redo/plan.h"
+
+namespace plumeria::fs {
+
+// Returns the path of each saved file. `entries` is the whole journal, and `lost` points into it.
+// The directory is called `name` unless that is taken. The arguments outlive the task.
+Task<Result<absl::btree_map<FileId, std::string>>> salvage(Operations& file_system,
+                                                           std::span<const JournalEntry> entries,
+                                                           std::span<const Step> lost,
+                                                           std::string name);
+
+// Makes a call of data on `inode`, which need not be its file. Errc::again: try once more.
+Task<Status> change_data(Operations& file_system, InodeNumber inode, const JournalEntry& entry);
+
+}  // namespace plumeria::fs

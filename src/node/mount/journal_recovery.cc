@@ -1,0 +1,69 @@
+// Has the journal of an ended lease redone, and reports what that could not save
+// (docs/design/journal.md).
+#include <absl/container/btree_set.h>
+#include <absl/strings/str_cat.h>
+
+#include "node/mount/mount_state.h"
+
+namespace plumeria::mount {
+
+// Returns false if the calls that an earlier daemon has left are refused.
+bool Mount::State::open_journal() {
+  if (options.journal == nullptr) return true;
+  const Status opened = options.journal->open({superblock.uuid, restore_version});
+  if (opened) return true;
+  const std::string copy = options.journal->set_aside();
+  lost_paths.report(fs::root_inode,
+                    absl::StrCat(opened.error().message(), ", and is kept in ", copy));
+  changes_lost({});
+  return false;
+}
+
+// The losses are reported first, because the journal's note has to keep them from then on.
+Task<Status> Mount::State::redo() {
+  if (options.journal == nullptr) co_return Status();
+  fs::FileSystem& file_system = *scope->file_system;
+  if (options.journal->has_pending()) {
+    const std::string host = options.label.substr(0, options.label.find_first_of(":/"));
+    CO_TRY(const std::vector<fs::LostCall> calls, co_await file_system.redo(host));
+    report_lost_calls(calls);
+  }
+  if (options.journal->is_incomplete()) {
+    std::vector<fs::Loss> written;
+    for (const fs::Handle& one : file_system.handles()) {
+      if (one.writable) written.push_back({one.inode, one.generation});
+    }
+    file_system.adopt({}, written, Errc::io);
+    lost_paths.report(fs::root_inode, "the journal is incomplete");
+    changes_lost({fs::Author{.uid = ~0u}});
+  }
+  options.journal->settle_all();
+  co_return Status();
+}
+
+void Mount::State::report_lost_calls(const std::vector<fs::LostCall>& calls) {
+  absl::btree_set<fs::Author> authors;
+  absl::btree_set<std::pair<fs::InodeNumber, std::uint64_t>> files, named;
+  std::vector<fs::Loss> lost_files;
+  for (const fs::LostCall& call : calls) {
+    const fs::Loss& file = call.files.front();
+    // The kernel writes the pages of a mapping back without naming a caller.
+    if (call.author != fs::Author() || options.callers == nullptr) {
+      authors.insert(call.author);
+    } else {
+      for (const fs::Author& one : options.callers->mappers_of(file.inode)) authors.insert(one);
+    }
+    if (named.emplace(file.inode, file.generation).second) {
+      const std::string path = call.path.empty() ? kernel.path_of(file.inode) : call.path;
+      lost_paths.report(file.inode, path + call.why);
+    }
+    for (const fs::Loss& one : call.files) {
+      if (files.emplace(one.inode, one.generation).second) lost_files.push_back(one);
+    }
+  }
+  if (calls.empty()) return;
+  scope->file_system->adopt({}, lost_files, Errc::io);
+  changes_lost({authors.begin(), authors.end()});
+}
+
+}  // namespace plumeria::mount
