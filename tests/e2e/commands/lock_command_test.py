@@ -32,7 +32,7 @@ class Locks(harness.Case):
     def start(self, *words):
         process = subprocess.Popen([PLUMERIA, "lock", *words], env=self.environment, text=True,
                                    stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                   stderr=subprocess.PIPE)
+                                   stderr=subprocess.PIPE, start_new_session=True)
         self.started.append(process)
         return process
 
@@ -246,6 +246,49 @@ class Locks(harness.Case):
         self.assertEqual(holder.wait(30), 7)
         for pid in mark.read_text().split():
             self.assertFalse(os.path.exists(f"/proc/{pid}/fd/0"))
+
+    def holder_with_family(self, name):
+        """Returns it, and the IDs of the command, of a child, and of an orphan that has a session
+        of its own. They ignore all signals that can be ignored."""
+        holder = self.start("exclusive", name, "--", "sh", "-c", """
+            trap '' TERM HUP; echo $$; sleep 100 & echo $!
+            (setsid sh -c 'echo $$; exec sleep 100' &); wait""")
+        return holder, [int(holder.stdout.readline()) for _ in range(3)]
+
+    def assert_next_holder_is_alone(self, name, family):
+        done = self.run_lock("exclusive", name, "--", "ps", "-o", "state=", *map(str, family))
+        self.assertEqual((done.stdout.replace("Z", "").strip(), done.stderr), ("", ""))
+
+    def test_a_killed_holder_takes_all_that_was_started_with_it(self):
+        def kill_guard(holder, _):
+            os.kill(int(run("ps", "-o", "pid=", "--ppid", holder).stdout), signal.SIGKILL)
+        for kill in os.kill, os.killpg, kill_guard:
+            with self.subTest(kill.__name__):
+                holder, family = self.holder_with_family(kill.__name__)
+                kill(holder.pid, signal.SIGKILL)
+                self.assert_next_holder_is_alone(kill.__name__, family)
+
+    def test_a_holder_that_is_killed_while_its_lease_is_in_doubt(self):
+        holder, family = self.holder_with_family("n")
+        self.server.signal(signal.SIGSTOP)
+        try:
+            self.eventually(lambda: all(self.state_of(pid) == "T" for pid in family), 30,
+                            "all are stopped")
+            holder.kill()
+        finally:
+            self.server.signal(signal.SIGCONT)
+        self.assert_next_holder_is_alone("n", family)
+
+    def test_a_holder_that_is_killed_after_its_lost_lease_has_ended_the_command(self):
+        holder = self.start("exclusive", "n", "--", "sh", "-c", """
+            echo $$; setsid sh -c 'trap "" TERM; echo $$; exec sleep 100' & wait""")
+        command, deaf = (int(holder.stdout.readline()) for _ in range(2))
+        holder.send_signal(signal.SIGSTOP)
+        self.holder("exclusive", "n", "true")
+        holder.send_signal(signal.SIGCONT)
+        self.eventually(lambda: self.state_of(command) in "Z", 30, "the command has ended")
+        holder.kill()
+        self.eventually(lambda: self.state_of(deaf) in "Z", 30, "its child has ended")
 
     def state_of(self, pid):
         """As ps(1) tells it; empty if there is no such process."""

@@ -52,6 +52,7 @@ class Holder final : public clerk::RevokeHandler {
     } else {
       code = co_await run_command();
       is_in_command_ = false;
+      child_.release();
       pin->drop();
     }
     // After a signal, do not wait for an unreachable server. It frees the lock when the lease
@@ -130,13 +131,14 @@ class Holder final : public clerk::RevokeHandler {
     if (!started) co_return told(started.error());
     is_in_command_ = true;
     while (child_.runs()) co_await changed_.next();
+    if (child_.has_lost_guard()) {
+      signal_command(SIGKILL);
+      co_await until_descendants_have_ended();
+    }
     // This process may have been stopped while the command ran, so the lease must be confirmed.
     co_await until_lease_is_sure();
     if (clerk_.usable() && !is_killed_) co_return child_.exit_code();
-    // Others may hold the lock now, so wait until all of the command's descendants have ended.
-    while (!os::descendants(link_.helpers()).empty()) {
-      co_await sleep_for(world_, end_look_again);
-    }
+    co_await until_descendants_have_ended();  // Others may hold the lock now.
     if (kill_timer_ != TimerId::none) world_.executor.cancel(kill_timer_);
     if (is_lost_) co_return fail(Errc::lost);
     co_return 128 + signal_;
@@ -148,7 +150,15 @@ class Holder final : public clerk::RevokeHandler {
       co_await sleep_for(world_, lease_look_again);
   }
 
-  void signal_command(int signal) { os::signal_descendants(signal, link_.helpers()); }
+  Task<void> until_descendants_have_ended() {
+    while (!os::descendants(link_.helpers(), child_.guard()).empty()) {
+      co_await sleep_for(world_, end_look_again);
+    }
+  }
+
+  void signal_command(int signal) {
+    os::signal_descendants(signal, link_.helpers(), child_.guard());
+  }
 
   void signalled(int signal) {
     last_signal_ = signal;

@@ -14,9 +14,9 @@ namespace plumeria::os {
 // From now on orphaned descendants become children of this process, and not of init.
 void adopt_orphans();
 // Returns the living descendants. It leaves out zombies, the processes in `spared`, and the
-// descendants of those.
-std::vector<pid_t> descendants(const std::vector<pid_t>& spared = {});
+// descendants of those. It also leaves out `guard`, but not its descendants.
+std::vector<pid_t> descendants(const std::vector<pid_t>& spared = {}, pid_t guard = -1);
 // Sends the signal to descendants(). SIGSTOP and SIGKILL also reach those started meanwhile.
-void signal_descendants(int number, const std::vector<pid_t>& spared = {});
+void signal_descendants(int number, const std::vector<pid_t>& spared = {}, pid_t guard = -1);
 
 }  // namespace plumeria::os
