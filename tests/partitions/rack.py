@@ -67,10 +67,15 @@ class Host:
                 os.kill(pid, number)
 
     def kill_all(self):
+        """The machine dies, and its mounts' journals with it."""
+        notes = [note for pid in self.processes("mount") for note in harness.notes_of(pid)]
+
         def is_empty():
             self.signal(signal.SIGKILL)
             return not self.processes()
         harness.wait_until(is_empty, COMMAND_SECONDS, f"the processes of {self.name} end")
+        for note in notes:
+            note.unlink(missing_ok=True)
 
 
 class Ceph(harness.ceph.Cluster):

@@ -105,6 +105,7 @@ def port_of_other_osd(t):
 @scenario()
 def mount_killed(t):
     """a mount's daemon is killed"""
+    t.mount_options = ("-o", "nosurvive")
     t.start(coordinator=t.b)
     with t.fault(sick=t.a):
         os.kill(int(t.mounts["a"].pid_file.read_text()), signal.SIGKILL)

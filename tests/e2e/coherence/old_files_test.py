@@ -233,6 +233,7 @@ class Leases(harness.Case):
 
     @harness.slow
     def test_a_reader_notices_that_the_daemon_has_died(self):
+        self.world.mount_options = ("-o", "nosurvive")
         _, a, b = self.world.served_pair()
         os.mknod(b / "log")
         time.sleep(AGE)

@@ -282,7 +282,7 @@ class Crash(harness.Case):
             victims = [self.a, self.server]
             rng.shuffle(victims)
             for victim in victims:
-                victim.signal(signal.SIGKILL)
+                victim.kill(waits=False)
             for victim in victims:
                 victim.kill()
             self.restart_server()
@@ -310,7 +310,7 @@ class Crash(harness.Case):
             victims = [self.a, self.b, self.server]
             rng.shuffle(victims)
             for victim in victims:
-                victim.signal(signal.SIGKILL)
+                victim.kill(waits=False)
             for victim in victims:
                 victim.kill()
             for load in loads:

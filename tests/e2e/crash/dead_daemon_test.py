@@ -12,7 +12,7 @@ LONG_LEASE = 600
 
 
 class DeadDaemon(harness.Case):
-    mount_options = ("-o", "nosyncfs")
+    mount_options = ("-o", "nosyncfs,nosurvive")
 
     def start(self, lease=LONG_LEASE, serve=(), mount=()):
         store = self.world.mkfs("store", "--lease", lease, "--log-size", "1M")
@@ -77,7 +77,7 @@ class DeadDaemon(harness.Case):
         self.assert_no_lease_ends()
         second.kill()
         second.detach()
-        note, = self.a.life_notes
+        note, = (one for one in self.a.notes if one.suffix == ".life")
         os.rename(shutil.copy(note, f"{note}.copy"), note)
         self.world.mount(self.server, "a")
         self.assert_no_lease_ends()

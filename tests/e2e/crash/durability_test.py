@@ -45,6 +45,21 @@ DURABLE_WRITES = ((write, os.O_SYNC), (write, os.O_DSYNC), (write, APPENDING),
 class Durability(harness.Case):
     seconds = 180
 
+    def test_the_death_of_a_machine_loses_what_nobody_has_synced(self):
+        """Otherwise no test that uses Mount.kill() would show anything. The daemon's regular commit
+        can come first, but not each time."""
+        def loses_a_file(target, name):
+            mount = self.world.mount(target, "m")
+            (mount / name).write_bytes(DATA)
+            mount.kill()
+            mount.detach()
+            mount = self.world.mount(target, "m")
+            is_lost = not (mount / name).exists() or (mount / name).read_bytes() != DATA
+            mount.umount()
+            return is_lost
+        for target in self.world.mkfs("alone"), self.world.serve(self.world.mkfs(), lease=LEASE):
+            self.assertTrue(any(loses_a_file(target, name) for name in "12345"))
+
     def test_a_program_that_a_stranger_has_changed_is_not_set_user_id(self):
         store_directory = self.world.mkfs()
         mount = self.world.mount(store_directory, "m")

@@ -55,7 +55,7 @@ class Syncfs(harness.Case):
         self.store = self.world.mkfs("store", "--lease", harness.short_lease(2))
 
     def survives(self, sync, target, *options, owner=0):
-        """Data, sizes, times, names and mapped pages, when the daemon is killed after sync()."""
+        """Data, sizes, times, names and mapped pages, when the machine dies after sync()."""
         mount = self.world.mount(target, "m", *options)
         os.mkdir(mount / "new")
         (mount / "mapped").write_bytes(bytes(8192))

@@ -25,7 +25,7 @@ Environment:
   PLUMERIA_ORIGINAL    The tests get copies of this store, and make none (harness/copies.py).
   PLUMERIA_CONTAINED=1 Each mount has a PID namespace of its own, and cannot see its callers.
   PLUMERIA_WATCHED=1   Each mount that can have -o events has it, and a recursive watcher.
-  PLUMERIA_SURVIVE=1   Each mount that can have -o survive,idmap has them, as on Kubernetes.
+  PLUMERIA_SURVIVE=1   Each mount that can has -o idmap, as on Kubernetes, and must have survive.
   PLUMERIA_BUSY        The number of processes that spin beside the tests.
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
 """
@@ -274,6 +274,17 @@ def processes_of(directory):
     return found
 
 
+def notes_of(pid):
+    """The files in which a daemon leaves its journal and its life note to the next one. They are in
+    memory, so the death of a machine removes them."""
+    notes = []
+    with contextlib.suppress(OSError):
+        for fd in pathlib.Path(f"/proc/{pid}/fd").iterdir():
+            with contextlib.suppress(OSError):
+                notes.append(fd.readlink())
+    return [note for note in notes if note.suffix in (".journal", ".life")]
+
+
 def clean_up_after_death(directory):
     """Ends everything that a killed test program has left."""
     for _ in range(100):
@@ -333,10 +344,11 @@ class Process:
     def signal(self, number):
         self.popen.send_signal(number)
 
-    def kill(self):
-        """As a power cut would: no clean-up. Returns when it is gone."""
+    def kill(self, waits=True):
+        """As a power cut would: no clean-up. With `waits` it returns when the process is gone."""
         self.popen.kill()
-        self.popen.wait(20)
+        if waits:
+            self.popen.wait(20)
 
     def wait(self, timeout=30):
         try:
@@ -425,7 +437,7 @@ class Mount(Process):
         """Without `waits` the caller must call wait_started() before it uses the mount."""
         self.path = world.directory / name
         self.connection = self.identity = None
-        self.watchdogs, self.life_notes = [], []
+        self.watchdogs, self.notes = [], set()
         # A confined daemon and a read-only mount refuse the option, and a test may decline it.
         self.is_watched = WATCHED and len(self.command) == 1 and not any(
             {"ro", "noevents"} & set(str(one).split(",")) for one in options)
@@ -435,7 +447,7 @@ class Mount(Process):
         # They are for daemons of root, and `survive` has no effect on an embedded mount.
         self.must_survive = SURVIVE and len(self.command) == 1 and not os.path.isdir(target)
         if self.must_survive:
-            options = ("-o", "survive,idmap", *options)
+            options = ("-o", "idmap", *options)
         if str(self.path) not in mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
         if CONTAINED:
@@ -453,7 +465,8 @@ class Mount(Process):
             self.watcher = RecursiveWatcher(self.world, f"watcher-{self.path.name}", self.path)
         if self.must_survive and KERNEL >= (6, 12):  # An older kernel ignores one or both options.
             from harness.idmap import idmapped  # pylint: disable=import-outside-toplevel
-            assert self.status().get("survive"), "-o survive is not in effect"
+            assert self.status().get("survive") or any(
+                "nosurvive" in word for word in self.popen.args), "-o survive is not in effect"
             os.close(idmapped(self.path))
 
     def find_survivors(self, pid):
@@ -462,10 +475,7 @@ class Mount(Process):
         with contextlib.suppress(OSError):
             if (process / "comm").read_text() == "plumeria-guard\n":
                 self.watchdogs.append(os.pidfd_open(pid))
-            for fd in (process / "fd").iterdir():
-                with contextlib.suppress(OSError):
-                    if fd.readlink().suffix == ".life":
-                        self.life_notes.append(fd.readlink())
+            self.notes.update(notes_of(pid))
             for child in (process / f"task/{pid}/children").read_text().split():
                 self.find_survivors(int(child))
 
@@ -476,14 +486,22 @@ class Mount(Process):
                 signal.pidfd_send_signal(watchdog, signal.SIGKILL)
             os.close(watchdog)
 
-    def kill(self):
-        """As the death of its machine would, so that its lease has to run out. The watchdog comes
-        second, because the daemon may need it in order to end."""
-        super().kill()
+    def kill(self, waits=True):
+        """Its machine dies: no successor starts, its lease has to run out, and its journal is gone,
+        so what was not durable is lost. For deaths at the same instant, call it without `waits` for
+        each victim, and then with it. To kill only the daemon, use signal()."""
+        if self.alive():
+            self.find_survivors(self.popen.pid)
         self.kill_watchdog()
-        self.abort()  # The watchdog may have been killed in the middle of an invalidation.
-        while self.life_notes:
-            self.life_notes.pop().unlink(missing_ok=True)
+        self.popen.kill()
+        if not waits:
+            return
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.popen.wait(1)
+        self.abort()  # A thread of either process may sleep in an invalidation.
+        self.popen.wait(20)
+        while self.notes:
+            self.notes.pop().unlink(missing_ok=True)
 
     def wait_usable(self):
         def usable():

@@ -110,6 +110,7 @@ class Coherence:
 
     @harness.slow
     def test_a_killed_daemon_gives_its_lease_up(self):
+        self.world.mount_options = (*self.world.mount_options, "-o", "nosurvive")
         a, _ = self.pair()
         harness.Process.kill(a)
         self.restart_container(a)

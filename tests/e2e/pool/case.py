@@ -105,10 +105,13 @@ class BusyCase(PoolCase):
         return pid
 
     def kill(self, *workers, pids=()):
-        """Kills their mounts and the other processes, all at once."""
-        victims = [*pids, *(worker.mount.popen.pid for worker in workers)]
-        for pid in self.rng.sample(victims, len(victims)):
-            os.kill(pid, signal.SIGKILL)
+        """Kills the machines of their mounts, and the other processes, all at once."""
+        victims = [*pids, *(worker.mount for worker in workers)]
+        for victim in self.rng.sample(victims, len(victims)):
+            if victim in pids:
+                os.kill(victim, signal.SIGKILL)
+            else:
+                victim.kill(waits=False)
         for worker in workers:
             worker.mount.kill()
         for worker in workers:

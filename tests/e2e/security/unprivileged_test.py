@@ -50,7 +50,7 @@ class Unprivileged(Coherence, UserCase):
     def test_a_dead_daemon_leaves_no_pages_although_it_cannot_abort(self):
         (self.home / "fuse.conf").write_text("user_allow_other\n")
         self.cover(harness.FUSE_CONNECTIONS, self.point("empty"))
-        self.world.mount_options = ("-o", "allow_other")
+        self.world.mount_options = ("-o", "allow_other,nosurvive")
         a, b = self.pair()
         files = CachedFiles(a, b)
         self.addCleanup(files.close)
