@@ -288,6 +288,13 @@ bool Command::has_option(const char* name) const {
   return app_->get_option_no_throw(name) != nullptr;
 }
 
+bool Command::is_decided(const std::string& name) const {
+  const CLI::Option* const option = app_->get_option_no_throw(name);
+  const auto is_given = [](const CLI::Option* one) { return !one->empty(); };
+  return option != nullptr &&
+         (is_given(option) || std::ranges::any_of(option->get_excludes(), is_given));
+}
+
 std::string Command::set_option(const std::string& name, const std::optional<std::string>& value) {
   CLI::Option& option = *app_->get_option(name);
   const bool is_flag = option.get_expected_max() == 0;

@@ -93,6 +93,8 @@ class Command {
   Option argument(const char* name, std::string& variable, const char* help);
   Option flag(const char* name, bool& variable, const char* help);
   bool has_option(const char* name) const;
+  // Whether the command line has this option, or one that excludes it.
+  bool is_decided(const std::string& name) const;
   // For the command that is running: acts as if this option had been given, in place of any former
   // value. Returns what is wrong, or an empty text. Requires: has_option(name).
   std::string set_option(const std::string& name, const std::optional<std::string>& value);

@@ -132,6 +132,34 @@ class Helper(harness.Case):
         self.assertIn("/none", self.helper(self.store, self.point, "-s", "-otls=/none",
                                            code=1).stderr)
 
+    def test_the_variable_gives_options_to_every_mount(self):
+        def plumeria(variable, *words):
+            return run(PLUMERIA, *words, check=False,
+                       env={**os.environ, "PLUMERIA_OPTIONS": variable})
+        unused, pid_file = self.world.directory / "unused", self.world.directory / "p id"
+        variable = f' ro,noexec\n nodev, log={unused}\tpid_file={unused} pid-file="{pid_file}" '
+        done = plumeria(variable, "mount", self.store, self.point, "-o", "rw", "--log", self.log)
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.assertLess({"rw", "noexec", "nodev"}, set(self.options()))
+        self.assertEqual([path.exists() for path in (self.log, pid_file, unused)],
+                         [True, True, False])
+        plumeria("nosuid", "mount", self.store, self.point, "-o", "remount,exec")
+        self.assertFalse({"nosuid", "noexec"} & set(self.options()))
+        run(PLUMERIA, "umount", self.point)
+
+        checking = ("mount", "--fake", self.store, self.point)
+        of_snapshot = ("snapshot", "mount", "--fake", self.store, "name", self.point)
+        for variable, words in (("", checking), (" ,\t", checking), ("log=x", (*checking, "-f")),
+                                ("no-transfer,metrics=127.0.0.1:1", of_snapshot)):
+            done = plumeria(variable, *words)
+            self.assertEqual((done.returncode, done.stderr), (0, ""), variable)
+        for wrong in "nonsense", "onloss=x", "nice=99", "remount", "take_over", "snapshot=x":
+            for words in checking, of_snapshot:
+                done = plumeria(wrong, *words)
+                self.assertEqual(done.returncode, 2, wrong)
+                self.assertIn("PLUMERIA_OPTIONS: ", done.stderr)
+        self.assertIn("-o: unknown", plumeria("ro", *checking, "-o", "nonsense").stderr)
+
     def test_a_context_goes_to_the_kernel_only_with_selinux(self):
         context = "system_u:object_r:container_file_t:s0:c1,c2"
         mounting = (self.store, self.point, "-o", f'context="{context}",noexec,log={self.log}')

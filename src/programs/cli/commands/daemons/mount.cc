@@ -1,9 +1,11 @@
 // plumeria mount TARGET DIR, and plumeria snapshot mount TARGET NAME DIR
+#include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 #include <absl/strings/str_replace.h>
 
 #include <algorithm>
+#include <cstdlib>
 
 #include "node/fuse/mounting/mount_flags.h"
 #include "node/mount/subdirectory.h"
@@ -29,6 +31,15 @@ constexpr std::string_view ignored_options[] = {
     // The kernel lists them for a mount, and mount(8) repeats them in a remount.
     "user_id", "group_id", "max_read", "blksize", "seclabel"};
 
+constexpr const char* options_variable = "PLUMERIA_OPTIONS";
+// These say what one command does, so the variable must not have them.
+constexpr std::string_view actions[] = {"--remount", "--take-over", "--fake", "--snapshot"};
+// `snapshot mount` lacks these, and ignores them in the variable.
+constexpr std::string_view not_for_snapshots[] = {"--coordinator-listen", "--no-transfer",
+                                                  "--metrics"};
+
+using Options = std::vector<fuse::MountOption>;
+
 struct MountArguments {
   std::optional<Command> command;
   bool is_fake = false;
@@ -40,8 +51,10 @@ struct MountArguments {
   daemon::LaunchOptions launch;
 };
 
-std::unexpected<Error> wrong_option(const std::string& why) {
-  return fail(Errc::invalid, "-o: " + why);
+std::unexpected<Error> wrong_option(const std::string& why) { return fail(Errc::invalid, why); }
+
+std::string long_name(const fuse::MountOption& option) {
+  return "--" + absl::StrReplaceAll(option.name, {{"_", "-"}});
 }
 
 // Returns false unless `option` is one of those that have no value.
@@ -74,7 +87,7 @@ bool is_ignored(std::string_view name) {
 
 // NAME=VALUE stands for --NAME VALUE, and NAME for --NAME.
 Status apply_long_option(const fuse::MountOption& option, Command command) {
-  const std::string name = "--" + absl::StrReplaceAll(option.name, {{"_", "-"}});
+  const std::string name = long_name(option);
   if (name == "--help" || !command.has_option(name.c_str())) {
     return wrong_option(absl::StrCat("unknown mount option \"", option.name,
                                      option.value ? "=" : "", option.value.value_or(""),
@@ -115,18 +128,54 @@ Status apply_option(const fuse::MountOption& option, MountArguments& arguments) 
   return {};
 }
 
-Status apply_options(const std::string& list, MountArguments& arguments) {
-  for (const fuse::MountOption& option : fuse::split_options(list)) {
-    TRY_STATUS(apply_option(option, arguments));
+Status apply_options(const char* source, const Options& options, MountArguments& arguments) {
+  for (const fuse::MountOption& option : options) {
+    const Status applied = apply_option(option, arguments);
+    if (!applied) return wrong_option(absl::StrCat(source, ": ", applied.error().message()));
   }
   return {};
+}
+
+// Outside of quotes, white space separates options as a comma does.
+Options options_in_variable() {
+  const char* const value = std::getenv(options_variable);
+  std::string list = value != nullptr ? value : "";
+  for (bool is_quoted = false; char& letter : list) {
+    is_quoted ^= letter == '"';
+    if (!is_quoted && absl::ascii_isspace(static_cast<unsigned char>(letter))) letter = ',';
+  }
+  return fuse::split_options(list);
+}
+
+// Applies those options of the variable that the command line leaves open. A remount takes none.
+// Nor does a take-over without TARGET, such as a watchdog's, because they would undo what -o has
+// overridden.
+Status apply_variable(const Options& given, MountArguments& arguments) {
+  const auto is_given = [&](const std::string& name) {
+    return std::ranges::contains(given, name, long_name) || arguments.command->is_decided(name);
+  };
+  if (is_given("--remount") || arguments.settings.point.directory.empty()) return {};
+  Options open;
+  for (const fuse::MountOption& option : options_in_variable()) {
+    const std::string name = long_name(option);
+    if (std::ranges::contains(actions, name)) {
+      return wrong_option(absl::StrCat(options_variable, ": ", option.name, " is only for -o"));
+    }
+    const bool is_lacking = std::ranges::contains(not_for_snapshots, name) &&
+                            !arguments.command->has_option(name.c_str());
+    if (!is_given(name) && !is_lacking) open.push_back(option);
+  }
+  return apply_options(options_variable, open, arguments);
 }
 
 Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
   access::Context& context = invocation.context;
   daemon::MountSettings& settings = arguments.settings;
   const std::string options = absl::StrJoin(arguments.options, ",");
-  TRY_STATUS(apply_options("noatime," + options, arguments));  // No read changes an access time.
+  const Options given = fuse::split_options(options);
+  fuse::apply_flag("noatime", settings.point.flags);  // No read changes an access time.
+  TRY_STATUS(apply_variable(given, arguments));
+  TRY_STATUS(apply_options("-o", given, arguments));
   if (settings.point.directory.empty()) {
     if (!settings.takes_over) return wrong_usage("DIR is required", "plumeria mount");
     settings.point.directory = std::exchange(arguments.target, "");
@@ -199,13 +248,14 @@ void add_mount(Command parent) {
       "  dirsync        make each change of a directory durable before its call returns\n"
       "  syncclose      the same, and for close, unlock and attributes too, as on NFS\n"
       "  onloss=fail    after a loss of changes, fail all calls until the next mount\n"
-      "  survive        keep the mount if its daemon dies, and start another daemon\n"
+      "  nosurvive      let the mount die with its daemon, and start no other daemon\n"
       "  events         experimental: let inotify watchers hear of other mounts\n"
       "  nosnapdir      leave out DIR/.snapshots, the hidden directory of snapshots\n"
       "  nosyncfs       keep sync(2) from reaching the daemon and waiting for it\n"
       "  idmap          allow idmapped mounts of it\n"
       "  asyncdio       deep queues for libaio and io_uring; needs explicit offsets\n"
       "  context=LABEL  give all files this SELinux context\n"
+      "PLUMERIA_OPTIONS in the environment gives options to every mount, and -o overrides it.\n"
       "\n"
       "  plumeria mount /srv/store /mnt\n"
       "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"
