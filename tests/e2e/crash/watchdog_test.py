@@ -2,15 +2,18 @@
 """A daemon that is dead or stopped leaves nothing stale in its kernel, and nothing stuck."""
 import concurrent.futures
 import contextlib
+import fcntl
 import mmap
 import os
 import pathlib
+import resource
 import signal
 import time
 
 import harness
 from harness import run
 from harness.cached import NEW, OLD, PAGE, CachedFiles
+from harness.survival import needs_resend
 
 LONG_LEASE = 600
 OLD_FILE_SECONDS = 5
@@ -37,8 +40,22 @@ def read_for_ever(path):
         path.read_bytes()
 
 
-@harness.stops_daemons
+mapped = {}
+
+
+def lock_and_store(path):
+    """Begins a commit as SQLite does in WAL mode. Returns the descriptor."""
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    fd = os.open(path, os.O_RDWR)
+    fcntl.lockf(fd, fcntl.LOCK_EX)
+    mapped[fd] = mmap.mmap(fd, 0)
+    mapped[fd][0] = 1
+    return fd
+
+
 class Base(harness.Case):
+    mount_options = ("-o", "nosyncfs,nosurvive")
+
     def start(self, lease=LONG_LEASE):
         self.server, self.a, self.b = self.world.served_pair("--lease", lease, "--log-size", "1M")
 
@@ -128,6 +145,38 @@ class DeadDaemon(Base):
         for file in held:
             self.assertRaises(OSError, os.stat, file)
         self.assertRaises(OSError, os.readlink, "", dir_fd=link)
+
+
+@needs_resend
+class LostCommits(Base):
+    """The mount dies with its daemon while a process commits by a store and an unlock."""
+
+    def writer(self, name):
+        (self.b / name).write_bytes(bytes(PAGE))
+        hands = self.hands()
+        return hands, hands.do(lock_and_store, self.a / name)
+
+    def test_whoever_has_not_finished_its_unlock_gets_sigbus(self):
+        self.start()
+        (idle, idle_fd), (late, _), (unlocking, fd) = map(self.writer, ("1", "2", "3"))
+        idle.do(fcntl.lockf, idle_fd, fcntl.LOCK_UN)
+        unmapped = self.hands()
+        other_fd = unmapped.do(os.open, self.a / "4", os.O_RDWR | os.O_CREAT)
+        unmapped.do(fcntl.lockf, other_fd, fcntl.LOCK_EX)
+        self.server.signal(signal.SIGSTOP)
+        try:
+            unlocking.begin(fcntl.lockf, fd, fcntl.LOCK_UN)
+            self.assertFalse(unlocking.is_done(0.5))
+            self.a.signal(signal.SIGKILL)
+            for hands in unlocking, late:
+                hands.process.join(30)
+        finally:
+            self.server.signal(signal.SIGCONT)
+        self.assertEqual(unlocking.process.exitcode, -signal.SIGBUS)
+        # It waits for no reply, so the watchdog cannot see whether it has got the first signal.
+        self.assertIn(late.process.exitcode, (-signal.SIGBUS, -signal.SIGKILL))
+        self.assertRaises(OSError, unmapped.do, fcntl.lockf, other_fd, fcntl.LOCK_UN)
+        self.assertRaises(OSError, idle.do, os.fsync, idle_fd)
 
 
 class StoppedDaemon(Base):

@@ -10,8 +10,10 @@
 
 #include "node/fuse/connection/thread_state.h"
 #include "node/fuse/protocol/call_kinds.h"
+#include "node/fuse/protocol/encode.h"
 #include "node/fuse/protocol/wire.h"
 #include "node/fuse/timeouts.h"
+#include "node/fuse/watchdog/purge_of_users.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -104,6 +106,35 @@ std::vector<fs::InodeNumber> KeptConnection::open_files() const {
   absl::flat_hash_set<fs::InodeNumber> inodes;
   for (const fs::Handle& one : state_.mount.handles) inodes.insert(one.inode);
   return {inodes.begin(), inodes.end()};
+}
+
+// The purge has shown which files have lost stores, and the kept requests who is unlocking. Without
+// them, as before Linux 6.9, any holder may be in the middle of a commit.
+Task<void> KeptConnection::signal_writers(std::uint32_t connection) {
+  if (!state_.lost) (void)co_await begin({.connection = connection}, /*is_snapshot=*/false);
+  if (!state_.lost) co_return;
+  for (const auto& [number, request] : kept_) {
+    if (request.header.opcode != FUSE_SETLK && request.header.opcode != FUSE_SETLKW) continue;
+    const auto lock = decode_lock(request.header.nodeid, request.arguments().get<fuse_lk_in>());
+    const mount::LockHolder* const holder = holders_.find(lock);
+    if (lock.mode != lock::Mode::none || holder == nullptr) continue;
+    if (!holder->has_had_write_lock || !holder->has_stores) continue;
+    force_sigbus(request.header.pid);
+    holders_.apply({mount::LockHolders::closed, lock});
+  }
+  // These would unlock only after the connection has ended, when nobody hears of it.
+  absl::flat_hash_set<std::uint64_t> lost_files;
+  for (const fs::Loss& loss : state_.lost->losses) lost_files.insert(raw(loss.inode));
+  for (const mount::LockHolder& one : holders_.save()) {
+    const bool has_lost_stores =
+        one.has_stores && lost_files.contains(one.owner.inode) &&
+        std::ranges::contains(one.held, lock::Mode::exclusive, &lock::FileLock::mode);
+    const bool may_commit = is_purged_ ? has_lost_stores : one.has_had_write_lock;
+    // The process that has locked may have ended, and another one may have its id.
+    if (may_commit && can_store_into(one.author.process, connection, one.owner.inode)) {
+      force_sigbus(one.author.process);
+    }
+  }
 }
 
 // One request is read at a time, because callers that are answered can keep the queue from ever

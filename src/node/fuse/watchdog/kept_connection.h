@@ -37,6 +37,10 @@ class KeptConnection : private PurgeUses {
   void resume();
   const mount::Risks& risks() const { return *state_.lost; }
   std::vector<fs::InodeNumber> open_files() const;
+  // For a mount that gets no successor. Sends SIGBUS to the processes that could otherwise take a
+  // lost store into a mapping for committed (docs/design/watchdog.md, "A dead daemon"). It calls
+  // begin() if nobody has.
+  Task<void> signal_writers(std::uint32_t connection);
 
   os::RealExecutor& executor() { return executor_; }
   TimePoint died_at() const { return died_at_; }

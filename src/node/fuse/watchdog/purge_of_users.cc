@@ -49,28 +49,38 @@ void evict_pages(int file) {
   std::ignore = ::pread(file, &byte, 1, 0);
 }
 
+struct Mapping {
+  std::uint64_t inode = 0, begin = 0, end = 0;
+  bool can_store = false;
+};
+
+// A line of `maps` has the addresses, the permissions, the offset, the device and the inode.
+std::vector<Mapping> mappings_of(int pid, std::uint32_t connection) {
+  const std::string device = absl::StrFormat("%02x:%02x", connection >> 20, connection & 0xfffff);
+  std::vector<Mapping> mappings;
+  std::ifstream maps(absl::StrCat("/proc/", pid, "/maps"));
+  for (std::string line; std::getline(maps, line);) {
+    const std::vector<std::string> words = absl::StrSplit(line, ' ', absl::SkipEmpty());
+    if (words.size() < 5 || words[3] != device) continue;
+    const std::pair<std::string, std::string> addresses = absl::StrSplit(words[0], '-');
+    Mapping one{.can_store = words[1].contains('w') && words[1].contains('s')};
+    if (absl::SimpleAtoi(words[4], &one.inode) &&
+        absl::SimpleHexAtoi(addresses.first, &one.begin) &&
+        absl::SimpleHexAtoi(addresses.second, &one.end)) {
+      mappings.push_back(one);
+    }
+  }
+  return mappings;
+}
+
 class Purger {
  public:
   Purger(std::uint32_t connection, const std::set<std::uint64_t>& open_inodes)
       : connection_(connection), open_inodes_(open_inodes) {}
 
-  // A line of `maps` has the addresses, the permissions, the offset, the device and the inode.
   void page_out_mappings(int pid, int process) const {
-    const std::string device =
-        absl::StrFormat("%02x:%02x", connection_ >> 20, connection_ & 0xfffff);
-    std::ifstream maps(absl::StrCat("/proc/", pid, "/maps"));
-    for (std::string line; std::getline(maps, line);) {
-      const std::vector<std::string> words = absl::StrSplit(line, ' ', absl::SkipEmpty());
-      std::uint64_t inode = 0, begin = 0, end = 0;
-      if (words.size() < 5 || words[3] != device || !absl::SimpleAtoi(words[4], &inode) ||
-          !open_inodes_.contains(inode)) {
-        continue;
-      }
-      const std::pair<std::string, std::string> addresses = absl::StrSplit(words[0], '-');
-      if (!absl::SimpleHexAtoi(addresses.first, &begin) ||
-          !absl::SimpleHexAtoi(addresses.second, &end)) {
-        continue;
-      }
+    for (auto [inode, begin, end, can_store] : mappings_of(pid, connection_)) {
+      if (!open_inodes_.contains(inode)) continue;
       for (; begin < end; begin += paged_out_together) {
         const iovec range{std::bit_cast<void*>(begin), std::min(end - begin, paged_out_together)};
         ::syscall(SYS_process_madvise, process, &range, 1, MADV_PAGEOUT, 0);
@@ -112,6 +122,12 @@ void purge_users(std::uint32_t connection, const std::set<std::uint64_t>& open_i
       if (process) (purger.*step)(pid, process.get());
     }
   }
+}
+
+bool can_store_into(std::uint32_t pid, std::uint32_t connection, std::uint64_t inode) {
+  return std::ranges::any_of(
+      mappings_of(static_cast<int>(pid), connection),
+      [inode](const Mapping& one) { return one.inode == inode && one.can_store; });
 }
 
 }  // namespace plumeria::fuse

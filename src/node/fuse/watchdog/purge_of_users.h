@@ -13,5 +13,7 @@ namespace plumeria::fuse {
 
 // `connection` is the mount's device number, as the kernel encodes it.
 void purge_users(std::uint32_t connection, const std::set<std::uint64_t>& open_inodes);
+// Whether the process has a shared and writable mapping of that file.
+bool can_store_into(std::uint32_t pid, std::uint32_t connection, std::uint64_t inode);
 
 }  // namespace plumeria::fuse

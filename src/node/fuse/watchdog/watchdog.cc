@@ -9,6 +9,7 @@
 #include <syslog.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstdlib>
@@ -63,11 +64,13 @@ Error watchdog_error(const char* what) {
 // What the watchdog holds of a connection.
 struct WatchedConnection {
   WatchedConnection(os::RealExecutor& executor, std::uint32_t number, os::FileDescriptor device)
-      : clone(std::move(device)),
+      : connection(number),
+        clone(std::move(device)),
         control(number),
         threads(executor, /*threads_kept=*/1,
                 {clone.get(), control.sleepers_mark(), mount_namespace.get()}) {}
 
+  const std::uint32_t connection;
   const os::FileDescriptor mount_namespace = hold_mount_namespace();
   const os::FileDescriptor clone;
   ControlFiles control;
@@ -85,18 +88,20 @@ class Watchdog::Child {
     const os::FileDescriptor& pidfd;
   };
 
-  Child(Daemon daemon, const CacheRegister& shared, os::FileDescriptor from_daemon)
+  Child(Daemon daemon, CacheRegister& shared, os::FileDescriptor from_daemon)
       : daemon_(daemon), register_(shared), from_daemon_(std::move(from_daemon)) {}
 
   // Watches the daemon until it is dead or dying, and then stands in for it, or purges and aborts
   // its connection. Returns the time that the cleanup may take, or zero if that is not armed.
   std::chrono::seconds run(const StandIn& stand_in) {
+    signals_.hold();
     executor_.run_until_done(watch_daemon());
     finish_take_over();
-    if (is_connected() && original_ && !offer_.empty()) {
+    if (is_connected() && original_ && register_.is_complete()) {
       KeptConnection kept(purge_uses(), std::move(original_));
       // No destructor must run, because a thread may sleep until the successor answers.
-      if (executor_.run_until_done(stand_in(&kept, offer_))) std::_Exit(0);
+      if (!offer_.empty() && executor_.run_until_done(stand_in(&kept, offer_))) std::_Exit(0);
+      if (has_writers()) executor_.run_until_done(kept.signal_writers(watched_->connection));
     }
     original_.reset();
     if (is_connected()) {
@@ -113,8 +118,13 @@ class Watchdog::Child {
     for (TimePoint purged_for = TimePoint::max();;) {
       // The daemon is looked at before its orders are read. In the opposite order it could send a
       // last order and die in between, and that order would be missed.
+      const bool is_told_to_end = signals_.take() == SIGTERM;
       const bool is_dying = is_daemon_dying();
-      if (!obey_orders() || is_dying) co_return;
+      if (!obey_orders() || is_dying) {
+        // It is for the stand-in: a supervisor is ending the rest of the daemon's processes.
+        if (is_told_to_end) ::raise(SIGTERM);
+        co_return;
+      }
       const TimePoint deadline = register_.deadline();
       if (watched_ && deadline != purged_for) {
         if (deadline <= executor_.now()) {
@@ -199,6 +209,12 @@ class Watchdog::Child {
     watched_->control.attend(daemon_.id);
   }
 
+  bool has_writers() {
+    const std::optional<SavedSession> report = register_.risks().read();
+    return report &&
+           std::ranges::any_of(report->lock_holders, &mount::LockHolder::has_had_write_lock);
+  }
+
   bool has_daemon_ended() const { return os::wait_for_end(daemon_.pidfd, Duration()); }
   bool is_daemon_dying() const { return has_daemon_ended() || is_stuck(daemon_.pid); }
   bool is_connected() const { return watched_ && is_device_connected(watched_->clone.get()); }
@@ -214,10 +230,11 @@ class Watchdog::Child {
   };
 
   const Daemon daemon_;
-  const CacheRegister& register_;
+  CacheRegister& register_;
   os::PacketSocket from_daemon_;
   os::RealExecutor executor_;
   Event woken_{executor_};
+  os::EndingSignals signals_;
   std::optional<WatchedConnection> watched_;
   os::FileDescriptor original_;  // of the device; the threads of `watched_` do not have it
   std::optional<TakeOver> take_over_;
