@@ -44,12 +44,11 @@ class Driver(harness.Process):
 
 class DriverCase(harness.Case):
     mount_options = ("-o", "nosyncfs,idmap" if HAS_IDMAP else "nosyncfs")
-    root_options = ()
 
     def setUp(self):
         super().setUp()
         self.server = self.world.serve(self.world.mkfs(), lease=harness.short_lease(3))
-        self.root = self.world.mount(self.server, "root", *self.root_options)
+        self.root = self.world.mount(self.server, "root")
         run("mount", "--make-shared", self.root.path)
         self.driver = Driver(self.world, self.root.path)
         self.client = self.connect()
@@ -407,8 +406,6 @@ class Deadlines(DriverCase):
 
 @harness.slow
 class LostFiles(DriverCase):
-    root_options = ("-o", "survive")
-
     def setUp(self):
         super().setUp()
         self.client.create("neighbour", MIB)

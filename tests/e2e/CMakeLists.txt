@@ -103,7 +103,7 @@ foreach(name data logs model)
   add_variant(cached ${name} TIER full SAMPLE ${cached})
 endforeach()
 
-# With -o survive,idmap, which the manifests for Kubernetes give to every mount.
+# With -o idmap, which the manifests for Kubernetes give to every mount.
 foreach(name data names)
   add_variant(survive ${name} TIER full SAMPLE ENVIRONMENT PLUMERIA_SURVIVE=1)
 endforeach()

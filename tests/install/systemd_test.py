@@ -97,7 +97,7 @@ class Remote:
     """For a store outside of the container: `source`, which this side reaches with `access`."""
 
     def test_a_killed_daemon_fails_and_is_replaced(self):
-        self.boot(self.source, "_netdev")
+        self.boot(self.source, "_netdev,nosurvive")
         self.check_recovery_from_a_kill()
         self.sh(f"umount {POINT}; mount {POINT}")
         self.check_recovery_from_a_kill()
@@ -105,9 +105,9 @@ class Remote:
         self.check_that_nothing_is_left()
 
     @needs_resend
-    def test_a_mount_with_survive_outlives_its_daemons(self):
+    def test_a_mount_outlives_its_daemons(self):
         self.machine.add_service("reader", READER, wanted_by=UNIT)
-        self.boot(self.source, "_netdev,survive")
+        self.boot(self.source, "_netdev")
         self.wait_until_mounted()
         self.sh(f"echo kept >{POINT}/file; plumeria sync {POINT}")
         self.wait_for("sleep 0.6; [ -s /run/read ]")  # A busy daemon may report the sync late.
@@ -209,13 +209,13 @@ class Served(Remote, Case):
         self.assertEqual(self.sh(f"grep -c {POINT} /proc/mounts"), "1")
 
     def test_a_dead_mount_that_is_unmounted_stays_so(self):
-        self.boot(self.source, "_netdev")
+        self.boot(self.source, "_netdev,nosurvive")
         self.sh(f"kill -9 {self.daemon()}")
         self.wait_for(f"systemctl is-failed {WATCH} && umount {POINT}")
         self.check_that_nothing_is_left()
 
     def test_a_successor_is_looked_after_too(self):
-        self.boot(self.source, "_netdev")
+        self.boot(self.source, "_netdev,nosurvive")
         for command in ("mount -o take-over", "plumeria mount --take-over"):
             before = self.daemon()
             self.sh(f"{command} {POINT}")

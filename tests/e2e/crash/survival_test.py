@@ -771,6 +771,7 @@ class TakeOvers(Base):
     def test_the_option_is_turned_off_and_on(self):
         self.start()
         self.a.take_over("-o", "nosurvive")
+        self.a.take_over()
         self.assertNotIn("survive", self.a.status())
         self.a.take_over("-o", "survive")
         self.a.take_over()
@@ -858,6 +859,35 @@ class Ends(Base):
         self.assertNotIn("has died", self.a.messages())
         self.assertErrno(errno.ENOTCONN, os.fstatvfs, fd)
 
+    def test_an_unmount_waits_for_the_successor(self):
+        self.start()
+        self.a.make_safe()
+        self.a.kill_daemon()
+        self.assertEqual(self.a.umount(), "")
+
+    def test_a_supervisor_s_sigterm_is_heard_before_the_watchdog_stands_in(self):
+        self.start()
+        watchdog, = self.a.watchdogs_alive()
+        os.kill(watchdog, signal.SIGTERM)  # It means nothing while the daemon lives.
+        status = f"/proc/{watchdog}/status"
+        self.eventually(lambda: "ShdPnd:\t" + "0" * 16 in run("cat", status).stdout, 30,
+                        "the watchdog has taken the signal")
+        self.a.crash()
+        watchdog, = self.a.watchdogs_alive()
+        os.kill(watchdog, signal.SIGSTOP)
+        dead = self.a.kill_daemon()
+        self.eventually(lambda: has_ended(dead), 30, "the daemon has ended")
+        os.kill(watchdog, signal.SIGTERM)
+        os.kill(watchdog, signal.SIGCONT)
+        self.assert_is_dead()
+
+    def test_the_variable_does_not_undo_an_option_in_the_successor(self):
+        with mock.patch.dict(os.environ, PLUMERIA_OPTIONS="nosurvive,noexec"):
+            self.start("-o", "survive,exec")
+        self.a.crash()
+        self.assertTrue(self.a.status()["survive"])
+        self.assertNotIn("survive", self.b.status())
+
     def test_an_unmount_after_a_death(self):
         self.start()
         self.a.crash()
@@ -879,14 +909,33 @@ class WithoutEffect(harness.Case):
     def test_an_old_kernel(self):
         pretends = ("setarch", "--uname-2.6") if harness.KERNEL >= (6, 9) else ()
         kind = type("OldKernel", (SurvivingMount,), {"command": (*pretends, PLUMERIA)})
-        mount = kind(self.world, self.world.serve(self.world.mkfs()), "a")
+        mount = kind(self.world, self.world.serve(self.world.mkfs()), "a", "-o", "survive")
         self.assert_warns_and_dies(mount, "-o survive has no effect, because it needs Linux 6.9")
 
     @needs_resend
     @harness.not_on_a_pool("a store on a pool is always shared")
     def test_a_store_that_is_mounted_directly(self):
-        mount = SurvivingMount(self.world, self.world.mkfs(), "a")
+        mount = SurvivingMount(self.world, self.world.mkfs(), "a", "-o", "survive")
         self.assert_warns_and_dies(mount, "-o survive has no effect on a store that is mounted")
+
+    @harness.not_on_a_pool("a store on a pool is always shared")
+    def test_no_warning_unless_it_was_asked_for(self):
+        command = ("setarch", "--uname-2.6", PLUMERIA)
+        kind = type("OldKernel", (harness.Mount,), {"command": command})
+        for mount in (kind(self.world, self.world.serve(self.world.mkfs()).address, "a"),
+                      self.world.mount(self.world.mkfs("alone"), "b")):
+            self.assertNotIn("survive", mount.status())
+            self.assertNotIn("survive", mount.messages())
+
+    @harness.not_on_a_pool("Ceph's threads need address space too")
+    def test_too_little_address_space(self):
+        command = ("prlimit", f"--as={4 << 30}", PLUMERIA)
+        if run(*command, "--version", check=False).returncode != 0:
+            self.skipTest("a sanitizer needs more")
+        kind = type("Small", (harness.Mount,), {"command": command})
+        mount = kind(self.world, self.world.serve(self.world.mkfs()).address, "a")
+        self.assertNotIn("survive", mount.status())
+        self.assertIn("will not outlive its daemon", mount.messages())
 
 
 @needs_resend

@@ -1,4 +1,4 @@
-"""Mounts with -o survive, whose daemons a test kills."""
+"""Mounts whose daemons a test kills, while their machine lives."""
 import contextlib
 import os
 import resource
@@ -34,7 +34,7 @@ class SurvivingMount(harness.Mount):
     def __init__(self, world, target, name, *options):
         self.pid_file = world.directory / f"{name}.pid"
         world.cleanups.append(self.kill_all)
-        super().__init__(world, getattr(target, "address", target), name, "-o", "survive",
+        super().__init__(world, getattr(target, "address", target), name,
                          "--pid-file", self.pid_file, *options)
 
     def pid(self):

@@ -9,9 +9,12 @@
 #include "programs/access/asker.h"
 #include "programs/access/local/journal_file.h"
 #include "programs/access/local/mounts.h"
+#include "programs/access/local/sockets.h"
 #include "programs/access/location.h"
 #include "programs/admin/questions.h"
 #include "runtime/os/file/host_file.h"
+#include "runtime/os/loop/real_world.h"
+#include "runtime/os/process/this_process.h"
 
 namespace plumeria::access {
 namespace {
@@ -40,11 +43,25 @@ class Unmount {
     }
     // Ask the daemon before unmounting, so that its exit cannot be missed and no successor answers
     // in its place.
-    const auto waiting = waiter_.ask(address_, admin::AskEnd(), options_.timeout);
-    return waiting ? with_daemon() : without_daemon(waiting.error());
+    const os::RealExecutor clock;
+    const TimePoint deadline = clock.now() + options_.timeout;
+    for (;;) {
+      const auto waiting = waiter_.ask(address_, admin::AskEnd(), options_.timeout);
+      if (waiting) return with_daemon();
+      if (clock.now() >= deadline || !awaits_successor()) {
+        return without_daemon(waiting.error());
+      }
+    }
   }
 
  private:
+  // Whether a daemon has been at the silent socket, and its mount lives on. Only the successor can
+  // write what that daemon has left. The look at the mount takes some time.
+  bool awaits_successor() const {
+    return !options_.lazy && !waiter_.has_met_other_version() && mount_.owner == os::user_id() &&
+           published_daemon_id(address_) && !fuse::is_dead_mount(path_);
+  }
+
   Status with_daemon() {
     Asker beside;
     const auto status = beside.ask(address_, admin::AskStatus(), options_.timeout);

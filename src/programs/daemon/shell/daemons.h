@@ -42,9 +42,11 @@ struct MountSettings {
   // If set, these override the fields of the same names in `mount`, also in a take-over.
   std::optional<std::uint64_t> cache_size;
   std::optional<bool> fails_after_loss;
-  // -o survive or nosurvive. Without either it is off, or stays as it is in a take-over.
+  // -o survive or nosurvive. Without either the mount survives if it can, unless a take-over
+  // inherits nosurvive.
   std::optional<bool> survives;
-  std::optional<bool> raises_events;  // -o events or noevents, likewise
+  // -o events or noevents. Without either it is off, or stays as it is in a take-over.
+  std::optional<bool> raises_events;
   // Take the mount at `point.directory` over from its daemon. `target` may then be empty. The store
   // and all settings that are not given are inherited from that daemon.
   bool takes_over = false;

@@ -182,10 +182,12 @@ class MountShell final : public MountHost {
     co_await abandon_leases(runtime_.world(), *link_, dead, dead_since, &is_link_stopped_);
   }
 
-  // An embedded mount holds its store alone, so it cannot be taken over.
+  bool can_survive() const {
+    return fuse::kernel_resends_requests() && watchdog_.cache_register().is_complete();
+  }
   bool survives() const {
     if (journal_ == nullptr && may_write()) return false;
-    return *settings_.survives && (link_->traits().is_shared || !settings_.snapshot.empty());
+    return settings_.survives != false && can_survive();
   }
 
   // A mount that is alone, or is that of a snapshot, has no other mount's changes to hear of. An
@@ -295,7 +297,8 @@ class MountShell final : public MountHost {
             .raises_events = raises_events_,
             .syncs_close = settings_.mount.syncs_close,
             .server_user = server_user_,
-            .journal = journal_ != nullptr ? journal_->path() : ""};
+            .journal = journal_ != nullptr ? journal_->path() : "",
+            .declines_survival = settings_.survives == false};
   }
 
   Task<Status> take_device(Duration lease_margin) override {
@@ -373,10 +376,12 @@ class MountShell final : public MountHost {
     session_->start(operations, lease_margin, std::move(ended));
     session_->set_events(raises_events_, daemon_->mount());
     if (!offer_) prepare_for_death();
-    if (*settings_.survives && !survives()) {
-      launch_.still_waits(
-          "warning: -o survive has no effect on a store that is mounted directly; use `plumeria "
-          "serve`");
+    if (settings_.survives == true && !can_survive()) {
+      launch_.still_waits(absl::StrCat("warning: -o survive has no effect",
+                                       fuse::kernel_resends_requests()
+                                           ? " on a store that is mounted directly; use `plumeria "
+                                             "serve`"
+                                           : ", because it needs Linux 6.9"));
     }
     if (link_->traits().is_shared) tasks_.spawn(feed_watchdog(lease_margin));
     const std::string warning = fuse::request_timeout_warning();
@@ -488,20 +493,24 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
     options.complain("warning: the certificate is read-only, so the store is mounted read-only");
     fuse::apply_flag("ro", settings.point.flags);
   }
-  const bool wants_to_survive = settings.survives.value_or(false);
-  settings.survives = wants_to_survive && fuse::kernel_resends_requests();
   Launch launch(options, "mount " + settings.point.directory, store->context());
-  if (wants_to_survive && !*settings.survives) {
-    launch.still_waits("warning: -o survive has no effect, because it needs Linux 6.9");
-  }
   const fuse::Watchdog::StandIn stand_in = [&](fuse::KeptConnection* kept, Bytes its_offer) {
     const std::string ceph = json::encode(access::describe_ceph_access(store->context().ceph));
     return take_over::stand_in(&launch, kept, std::move(its_offer),
                                {.label = mount.label, .daemon_id = mount.daemon_id, .ceph = ceph});
   };
-  auto watchdog = fuse::Watchdog::start(
-      mount.daemon_id, [&] { abandon_leases_and_exit(*store, {mount.label, mount.daemon_id}); },
-      *settings.survives ? stand_in : nullptr);
+  const auto clean_up = [&] { abandon_leases_and_exit(*store, {mount.label, mount.daemon_id}); };
+  // An embedded mount holds its store alone, so it cannot be taken over. Any other has the complete
+  // register even with -o nosurvive, because its watchdog needs the holders of file locks.
+  const bool is_embedded =
+      settings.snapshot.empty() && store->location().kind == access::Location::Kind::directory;
+  auto watchdog = [&] {
+    auto first = fuse::Watchdog::start(mount.daemon_id, clean_up, is_embedded ? nullptr : stand_in);
+    if (first || is_embedded || settings.survives == true) return first;
+    // The complete register needs gigabytes of address space.
+    log_warning("the mount will not outlive its daemon: " + first.error().message());
+    return fuse::Watchdog::start(mount.daemon_id, clean_up);
+  }();
   if (!watchdog) return launch.finish(fail(watchdog.error()));
   MountShell shell(launch, *watchdog, *store, settings, offer);
   const Status ended = shell.run();

@@ -82,7 +82,7 @@ void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   settings.mount.transfers &= old.transfers;
   settings.mount.cache_size = old.cache_size;
   settings.mount.fails_after_loss = old.fails_after_loss;
-  if (!settings.survives) settings.survives = old.survives;
+  if (!settings.survives && old.declines_survival) settings.survives = false;
   if (!settings.raises_events) settings.raises_events = old.raises_events;
   inherit(settings.coordinator_listen, old.coordinator_listen);
   inherit(launch.log, old.log);

@@ -48,6 +48,8 @@ struct Offer {
   bool raises_events = false, syncs_close = false;
   std::optional<std::uint32_t> server_user;
   std::string journal;  // the path of its access::JournalFile, if any
+  // -o nosurvive. Daemons of 1.3 do not send it, so their mounts get the default.
+  bool declines_survival = false;
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -65,6 +67,7 @@ struct Offer {
     // A daemon that does not know the journal must not succeed a dead one.
     if (codec::is_decoding(section)) section(63, journal), section(64, journal);
     if (!journal.empty() && !codec::is_decoding(section)) section(death ? 64 : 63, journal);
+    if (declines_survival || codec::is_decoding(section)) section(69, declines_survival);
   }
 };
 

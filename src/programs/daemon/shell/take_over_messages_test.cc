@@ -132,6 +132,7 @@ TEST(TakeOverMessages, TheSectionsOfSurvivalAreSentOnlyIfTheyAreNeeded) {
             "0200000000000000"
             "01000000"
             "0300000000000000");
+  EXPECT_EQ(added(Offer{.declines_survival = true}), "4500010000000000000001");
   EXPECT_EQ(added(Offer{.death = Death{"a", 1, 2ns, "b", {3, 4, 5, 6}, {fs::InodeNumber{7}}}}),
             "36004300000000000000"
             "01"
