@@ -4,7 +4,7 @@
 
 #include "programs/admin/questions.h"
 #include "programs/observe/cluster_watcher.h"
-#include "programs/observe/visible.h"
+#include "runtime/base/visible.h"
 #include "schema/lock/view.h"
 
 namespace plumeria::observe {

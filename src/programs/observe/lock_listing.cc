@@ -7,7 +7,7 @@
 
 #include "lock_service/lockd/server.h"
 #include "programs/admin/questions.h"
-#include "programs/observe/visible.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::observe {
 namespace {

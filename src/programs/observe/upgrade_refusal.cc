@@ -3,8 +3,8 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 
-#include "programs/observe/visible.h"
 #include "runtime/base/number.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::observe {
 namespace {

@@ -8,7 +8,7 @@
 #include <set>
 
 #include "programs/admin/stats_json.h"
-#include "programs/observe/visible.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -54,7 +54,7 @@ class ChainText {
 
  private:
   void line(const std::string& indent, const std::string& text) {
-    absl::StrAppend(&text_, indent, observe::visible(text), "\n");
+    absl::StrAppend(&text_, indent, visible(text), "\n");
   }
   std::string name(const Party& party) const { return to_string(party, user_of(report_, party)); }
 

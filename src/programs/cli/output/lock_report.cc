@@ -6,8 +6,8 @@
 #include <algorithm>
 #include <set>
 
-#include "programs/observe/visible.h"
 #include "runtime/base/number.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -15,7 +15,6 @@ namespace {
 using admin::ListedLock;
 using admin::ListedParty;
 using admin::LockList;
-using observe::visible;
 
 std::string name_of(const ListedLock& lock) {
   return visible(lock.table) + "/" + visible(lock.name);

@@ -13,13 +13,12 @@
 
 #include "programs/admin/stats_json.h"
 #include "programs/cli/output/short_bytes.h"
-#include "programs/observe/visible.h"
 #include "runtime/base/number.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
 
-using observe::visible;
 using stats::ClientView;
 using stats::ClusterView;
 using stats::Summary;

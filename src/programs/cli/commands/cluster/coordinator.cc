@@ -4,7 +4,7 @@
 #include "programs/admin/status.h"
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
-#include "programs/observe/visible.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -14,7 +14,6 @@ struct MoveArguments {
 };
 
 Result<Exit> run_move(MoveArguments& arguments, Invocation& invocation) {
-  using observe::visible;
   TRY(const auto store, invocation.store(arguments.store, access::Naming::lock_service));
   if (!store->traits().elects_coordinator) {
     return fail(Errc::invalid,

@@ -5,9 +5,9 @@
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
 #include "programs/observe/eviction.h"
-#include "programs/observe/visible.h"
 #include "runtime/base/number.h"
 #include "runtime/base/rights.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -23,7 +23,7 @@ Result<Exit> run_evict(EvictArguments& arguments, Invocation& invocation) {
   TRY(const stats::ClientView client,
       observe::evict(*evictee.store->ask(PeerRole::administrator), evictee.client,
                      {arguments.now, context.server_timeout, context.tell}));
-  const std::string text = absl::StrCat("evicted ", observe::visible(client.label), ": lease ",
+  const std::string text = absl::StrCat("evicted ", visible(client.label), ": lease ",
                                         raw(client.lease), " has ended, and its locks are free\n");
   return invocation.show(text, [&client](json::Coder to) {
     to.put("lease", client.lease);

@@ -7,7 +7,7 @@
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/output/top_report.h"
 #include "programs/observe/cluster_watcher.h"
-#include "programs/observe/visible.h"
+#include "runtime/base/visible.h"
 #include "runtime/os/process/screen.h"
 #include "runtime/os/process/this_process.h"
 
@@ -48,7 +48,7 @@ Exit show_live(admin::Inquiry& inquiry, const TopArguments& arguments) {
   for (std::uint64_t made = 1;; ++made) {
     screen.show(
         view ? top_text(*view, std::max<std::size_t>(screen.rows(), 2) - 1, os::output_columns())
-             : observe::visible(view.error().message()) + "\nTrying again.\n");
+             : visible(view.error().message()) + "\nTrying again.\n");
     if (made == arguments.count || !screen.pause(arguments.interval)) break;
     view = watcher.fetch();
   }

@@ -12,7 +12,7 @@
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/output/check_report.h"
 #include "programs/cli/output/short_bytes.h"
-#include "programs/observe/visible.h"
+#include "runtime/base/visible.h"
 #include "runtime/os/file/host_file.h"
 
 namespace plumeria::cli {
@@ -60,7 +60,7 @@ std::string quota_table(const std::vector<stats::Quota>& quotas) {
   for (const stats::Quota& one : quotas) {
     absl::StrAppend(&text, quota_columns(one.bytes, short_bytes), "  ",
                     quota_columns(one.inodes, count), "  ",
-                    one.path.empty() ? "-" : observe::visible(one.path), state_of_walk(one), "\n");
+                    one.path.empty() ? "-" : visible(one.path), state_of_walk(one), "\n");
   }
   return quotas.empty() ? "" : text;
 }

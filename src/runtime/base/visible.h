@@ -1,11 +1,11 @@
 // Makes text that another user has chosen safe to print, so that it cannot control the terminal.
 #pragma once
 
-#include <absl/strings/str_format.h>
+#include <absl/strings/str_cat.h>
 
 #include <string>
 
-namespace plumeria::observe {
+namespace plumeria {
 
 // Writes each control character as \xNN, including those from U+0080 to U+009F.
 inline std::string visible(const std::string& text) {
@@ -16,7 +16,7 @@ inline std::string visible(const std::string& text) {
     const bool ends_control = before == 0xc2 && byte >= 0x80 && byte <= 0x9f;
     if (ends_control) out.pop_back();
     if (ends_control || byte < 0x20 || byte == 0x7f) {
-      absl::StrAppendFormat(&out, "\\x%02x", byte);
+      absl::StrAppend(&out, "\\x", absl::Hex(byte, absl::kZeroPad2));
     } else {
       out += c;
     }
@@ -25,4 +25,4 @@ inline std::string visible(const std::string& text) {
   return out;
 }
 
-}  // namespace plumeria::observe
+}  // namespace plumeria
