@@ -21,7 +21,7 @@ Bytes record(std::uint64_t number) {
   return to_bytes(as_bytes(absl::StrCat(1'000'000'000 + number)));
 }
 
-// A process group of the first mount. It takes steps until it is told to end, or a call fails.
+// A session of the first mount. It takes steps until it is told to end, or a call fails.
 class Program {
  public:
   enum class Kind { flock, byte_range, mapping, reader, script };
@@ -34,7 +34,7 @@ class Program {
         random_(random),
         kind_(static_cast<Kind>(random_.below(5))),
         is_careful_(random_.with_probability(1, 2)),
-        author_{.process = group, .group = group},
+        author_{.process = group, .group = mount::group_and_session(group, group)},
         calls_(calls) {}
 
   Task<void> run() {

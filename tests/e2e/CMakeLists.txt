@@ -11,8 +11,8 @@ set(quick
   commands/backup commands/manuals commands/old_stores commands/quota commands/scrub
   commands/snapshot commands/take_over commands/versions
   crash/absence crash/crash crash/dead_daemon crash/durability crash/lease crash/living
-  crash/lost_changes crash/power_cut crash/programs crash/redo crash/survival crash/syncfs
-  crash/watchdog
+  crash/lost_changes crash/lost_locks crash/power_cut crash/programs crash/redo crash/survival
+  crash/syncfs crash/watchdog
   posix/basic posix/data_cache posix/posix posix/ring posix/root posix/space posix/xattrs
   security/local_users security/unprivileged)
 # All others that can run side by side.

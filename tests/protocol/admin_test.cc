@@ -47,7 +47,7 @@ TEST_F(StoredJson, NoMemberIsLostOrRenamed) {
                        AskUpgrade, AskHandOver, AskSync, AskSyncfs, AskCeph, AskEntry, AskChain,
                        AskCreateSnapshot, AskDeleteSnapshot, AskRecordScrub, AskSetQuota,
                        AskRecordScrubPosition, AskRemoveQuota, AskWalk, AskStopWalk, AskQuota,
-                       AskQuotas>();
+                       AskQuotas, AskLosses>();
   const std::vector<std::string> parts = absl::StrSplit(
       text_of_file(PLUMERIA_TREE "src/programs/admin/questions.h"), "QuestionKind kind{");
   EXPECT_EQ(questions, parts.size() - 1) << "a question is not listed above";

@@ -483,7 +483,7 @@ Task<Status> Kernel::fsync(Descriptor descriptor, bool data_only) {
   CO_TRY_STATUS(co_await write_back(file->inode));
   co_await request_time();
   const Status synced = co_await operations_->fsync(file->inode, data_only);
-  CO_TRY_STATUS(processes_.take_notice());
+  CO_TRY_STATUS(processes_.check_session());
   co_return synced ? check_locks(*file) : synced;
 }
 

@@ -205,6 +205,7 @@ class Kernel final : public mount::KernelCache {
   void catch_up() override;
   Task<bool> invalidate_all(TimePoint deadline) override;
   Task<void> write_pages_back(InodeNumber inode) override { (void)co_await write_back(inode); }
+  std::vector<InodeNumber> mapped_files() const override { return processes_.mapped_files(); }
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }
   InodeNumber inode_at(fs::Dentry dentry) const override { return names_.inode_at(dentry); }

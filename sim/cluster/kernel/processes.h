@@ -4,10 +4,11 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <vector>
 
 #include "node/mount/callers.h"
-#include "node/mount/losses/loss_notices.h"
+#include "node/mount/losses/unacknowledged_losses.h"
 #include "runtime/base/coro/async.h"
 #include "runtime/base/coro/task_context.h"
 
@@ -30,14 +31,19 @@ class Processes final : public mount::Callers {
     mappers_[handle] = {inode, current()};
   }
   void released(fs::HandleId handle) { mappers_.erase(handle); }
-  // Fails if the caller has yet to hear of a loss, which it then has.
-  Status take_notice() {
-    const bool has_notice = notices_.take(current(), mount::LossNotices::Call::essential);
-    return has_notice ? fail(Errc::io, "an earlier change was lost") : Status();
+  std::vector<fs::InodeNumber> mapped_files() const {
+    std::set<fs::InodeNumber> files;
+    for (const auto& [handle, mapper] : mappers_) files.insert(mapper.first);
+    return {files.begin(), files.end()};
   }
+  // Fails if a loss has stopped the caller's session.
+  Status check_session() const {
+    return losses_.stops(current()) ? fail(Errc::io, "an earlier change was lost") : Status();
+  }
+  mount::UnacknowledgedLosses& unacknowledged() { return losses_; }
 
   Result<fs::Author> begin_change(std::uint64_t, fs::ChangeKind) override {
-    TRY_STATUS(take_notice());
+    TRY_STATUS(check_session());
     return current();
   }
   fs::Author author_of(std::uint64_t) override { return current(); }
@@ -49,9 +55,9 @@ class Processes final : public mount::Callers {
     return authors;
   }
   void changes_lost(const std::vector<fs::Author>& authors) override {
-    for (const fs::Author& author : authors) {
-      if (author.process != 0) notices_.add(author);
-    }
+    std::vector<fs::Author> processes = authors;
+    std::erase_if(processes, [](const fs::Author& one) { return one.process == 0; });
+    losses_.add(processes, [](std::uint32_t) { return std::uint64_t{0}; });
   }
 
  private:
@@ -65,7 +71,7 @@ class Processes final : public mount::Callers {
 
   std::map<TaskContext, fs::Author> authors_;
   std::map<fs::HandleId, std::pair<fs::InodeNumber, fs::Author>> mappers_;
-  mount::LossNotices notices_;
+  mount::UnacknowledgedLosses losses_;
 };
 
 }  // namespace plumeria::sim

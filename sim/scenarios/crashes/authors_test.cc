@@ -20,6 +20,7 @@ struct Processes final : mount::Callers {
   Result<fs::Author> begin_change(std::uint64_t request, fs::ChangeKind) override {
     return fs::Author{.process = static_cast<std::uint32_t>(request)};
   }
+  fs::Author author_of(std::uint64_t request) override { return *begin_change(request, {}); }
   std::vector<fs::Author> mappers_of(fs::InodeNumber) const override { return {}; }
   void changes_lost(const std::vector<fs::Author>& authors) override {
     for (const fs::Author& author : authors) told.insert(author.process);

@@ -17,7 +17,7 @@ add_layer(fuse
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
     handlers/placeholders.cc handlers/statfs_requests.cc handlers/status_request.cc
     handlers/sync_requests.cc handlers/xattr_requests.cc
-    losses/loss_reporter.cc mounting/control_files.cc
+    losses/lock_sharers.cc losses/loss_reporter.cc mounting/control_files.cc
     mounting/fusermount.cc mounting/mount_device.cc mounting/mount_flags.cc mounting/mount_table.cc
     mounting/outer_root.cc mounting/syncfs_route.cc protocol/call_kinds.cc
     protocol/encode.cc protocol/errno.cc takeover/pause.cc watchdog/cache_register.cc

@@ -85,7 +85,7 @@ Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device,
                  CacheRegister& cache_register, SessionOptions options)
     : options_(std::move(options)),
       connection_(executor, std::move(device), cache_register),
-      losses_(executor, connection_.replies(),
+      losses_(connection_,
               /*knows_users=*/(connection_.device().init().flags2 & allow_idmap_2) == 0) {
   connection_.replies().set_filter([this](const Request& request, int error, ByteView body) {
     error = losses_.replying(request, error, body);
@@ -115,6 +115,7 @@ void Session::hold_subdirectory(KernelState& kernel) {
 void Session::start(fs::Operations& operations, Duration lease_margin, Callback ended) {
   if (dispatcher_ == nullptr) initialize(operations, lease_margin);
   ended_ = std::move(ended);
+  losses_.forget_ended_sessions();
   Connection::Listener listener;
   listener.on_request = [this](Request request, Arguments& arguments) {
     if (options_.status && asks_for_status(request, arguments)) {
@@ -168,8 +169,7 @@ void Session::initialize(fs::Operations& operations, Duration lease_margin) {
 
 void Session::keep_register(const mount::Mount& mount) {
   if (keeper_ != nullptr || !connection_.cache_register().is_complete()) return;
-  keeper_ = std::make_unique<RegisterKeeper>(
-      RegisterKeeperUses{*cache_.parts(), *dispatcher_, losses_, mount});
+  keeper_ = std::make_unique<RegisterKeeper>(RegisterKeeperUses{*cache_.parts(), losses_, mount});
 }
 
 Status Session::check_events() { return events::check_support(device().init()); }
@@ -254,6 +254,8 @@ SavedSession Session::save() {
   cache_.parts()->save(saved);
   dispatcher_->save(saved);
   losses_.save(saved);
+  saved.unacknowledged = losses_.unacknowledged().save();
+  if (!losses_.unacknowledged().empty()) saved.sync_loss = Errc::io;
   if (events_ != nullptr) saved.events_complete_until = events_->queue().complete_until();
   saved.echo_threads = connection_.cache_register().echo_marks().all();
   std::erase_if(saved.echo_threads, std::not_fn(may_be_killed));

@@ -89,6 +89,7 @@ class Session {
   mount::KernelCache& kernel_cache() { return cache_; }
   mount::Callers& callers() { return losses_; }
   mount::LockHolders& lock_holders() { return losses_.holders(); }
+  mount::UnacknowledgedLosses& unacknowledged() { return losses_.unacknowledged(); }
 
   // Makes a directory of the store the root of the mount. `path` is a normal_subdirectory() that
   // is not empty. start() must follow at once, because the directory's lock is pinned until then.
@@ -106,7 +107,7 @@ class Session {
   // Has the kernel write what mappings have changed, which abort() would lose.
   Task<void> flush_mappings();
   // Makes everything durable, as syncfs(2) does where it reaches the daemon. Requires: start().
-  // A loss is reported once to each user.
+  // It fails while the user, or for root any user, has an unacknowledged loss.
   Task<Status> sync(std::uint32_t uid);
   bool receives_syncfs() { return connection_.device().syncfs_route() != SyncfsRoute::none; }
   // Whether MountPoint::wants_idmap was granted. Requires: start().

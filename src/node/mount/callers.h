@@ -5,13 +5,14 @@
 //
 // The mount calls begin_change() before each call that changes something, and remembers the author
 // until the change is durable. If the change is lost before that, the mount passes the author to
-// changes_lost(). A later begin_change() for the same process then fails.
+// changes_lost(). From then on begin_change() fails for its session, until it is acknowledged.
 //
 // Ownership  The object outlives the mount that uses it.
-// Threads    The executor's. No method may wait, or call back into the mount.
+// Threads    The executor's. Only next_answer() may wait, and none may call back into the mount.
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <vector>
 
 #include "file_system/fs/author.h"
@@ -23,7 +24,7 @@ class Callers {
  public:
   // Called before each attempt of a call that changes something, so also when the call is repeated
   // under a new lease. `request` is the call's fs::Caller::request. Returns the call's author.
-  // Returns an error instead if that author has yet to hear of a loss, and the call then fails.
+  // Returns an error instead if a loss has stopped its session, and the call then fails.
   virtual Result<fs::Author> begin_change(std::uint64_t request, fs::ChangeKind kind) = 0;
   // The author of a call that begin_change() has let pass. Empty for request 0.
   virtual fs::Author author_of(std::uint64_t request) = 0;
@@ -32,6 +33,10 @@ class Callers {
   virtual std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const = 0;
   // Reports that changes of these authors are lost, or may be lost.
   virtual void changes_lost(const std::vector<fs::Author>& authors) = 0;
+  // Whether the author shares a lost file lock, although LockHolders::has_lost() does not know it.
+  // Nothing if that has to be found out first; ask again after next_answer().
+  virtual std::optional<bool> shares_lost_lock(const fs::Author&) { return false; }
+  virtual Task<void> next_answer() { co_return; }
 
  protected:
   ~Callers() = default;

@@ -1,5 +1,6 @@
 // Has the journal of an ended lease redone, and reports what that could not save
 // (docs/design/journal.md).
+#include <absl/container/btree_map.h>
 #include <absl/container/btree_set.h>
 #include <absl/strings/str_cat.h>
 
@@ -11,8 +12,14 @@ namespace plumeria::mount {
 bool Mount::State::open_journal() {
   if (options.journal == nullptr) return true;
   const Status opened = options.journal->open({superblock.uuid, restore_version});
+  const std::string copy = opened ? "" : options.journal->set_aside();
+  if (UnacknowledgedLosses* const kept = options.unacknowledged) {
+    // A predecessor that lives has sent its own, and that of release 1.3 has no journal.
+    if (kept->empty()) kept->restore(options.journal->note());
+    options.journal->set_note(kept->save());
+    kept->observe([journal = options.journal](ByteView note) { journal->set_note(note); });
+  }
   if (opened) return true;
-  const std::string copy = options.journal->set_aside();
   lost_paths.report(fs::root_inode,
                     absl::StrCat(opened.error().message(), ", and is kept in ", copy));
   changes_lost({});
@@ -35,7 +42,7 @@ Task<Status> Mount::State::redo() {
     }
     file_system.adopt({}, written, Errc::io);
     lost_paths.report(fs::root_inode, "the journal is incomplete");
-    changes_lost({fs::Author{.uid = ~0u}});
+    changes_lost({});
   }
   options.journal->settle_all();
   co_return Status();
@@ -43,20 +50,26 @@ Task<Status> Mount::State::redo() {
 
 void Mount::State::report_lost_calls(const std::vector<fs::LostCall>& calls) {
   absl::btree_set<fs::Author> authors;
-  absl::btree_set<std::pair<fs::InodeNumber, std::uint64_t>> files, named;
+  using File = std::pair<fs::InodeNumber, std::uint64_t>;
+  absl::btree_set<File> files;
+  absl::btree_map<File, std::string> paths;
+  absl::btree_set<std::pair<File, std::uint32_t>> named;  // to a user
   std::vector<fs::Loss> lost_files;
   for (const fs::LostCall& call : calls) {
-    const fs::Loss& file = call.files.front();
+    const File file{call.files.front().inode, call.files.front().generation};
+    std::string& path = paths[file];
+    if (path.empty()) path = call.path.empty() ? kernel.path_of(file.first) : call.path;
+    const auto tell = [&](std::uint32_t uid) {
+      if (named.emplace(file, uid).second) lost_paths.report(path, call.why, uid);
+    };
     // The kernel writes the pages of a mapping back without naming a caller.
-    if (call.author != fs::Author() || options.callers == nullptr) {
-      authors.insert(call.author);
-    } else {
-      for (const fs::Author& one : options.callers->mappers_of(file.inode)) authors.insert(one);
+    const bool is_page = call.author == fs::Author() && options.callers != nullptr;
+    const auto own = is_page ? options.callers->mappers_of(file.first) : std::vector{call.author};
+    for (const fs::Author& author : own) {
+      authors.insert(author);
+      tell(author.uid);
     }
-    if (named.emplace(file.inode, file.generation).second) {
-      const std::string path = call.path.empty() ? kernel.path_of(file.inode) : call.path;
-      lost_paths.report(file.inode, path + call.why);
-    }
+    if (own.empty()) tell(UnacknowledgedLosses::unknown_user);
     for (const fs::Loss& one : call.files) {
       if (files.emplace(one.inode, one.generation).second) lost_files.push_back(one);
     }

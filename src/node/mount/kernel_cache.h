@@ -65,6 +65,8 @@ class KernelCache : public fs::Upcalls {
   virtual Task<bool> invalidate_all(TimePoint deadline) = 0;
   // Has the kernel write back the file's dirty pages, and returns when those WRITEs are answered.
   virtual Task<void> write_pages_back(fs::InodeNumber) { co_return; }
+  // The files that may have dirty pages, in ascending order.
+  virtual std::vector<fs::InodeNumber> mapped_files() const { return {}; }
   // During invalidate_all(), `handler` is called for each file whose pages are still cached when
   // half of the time has passed.
   using HeldUp = absl::AnyInvocable<void(fs::InodeNumber)>;

@@ -1,17 +1,36 @@
 // Taking the file locks of an ended lease again (docs/design/leases.md, "Lost file locks").
 #include <set>
 
+#include "file_system/fs/locks.h"
 #include "node/mount/mount_state.h"
 #include "runtime/base/coro/run_all.h"
 #include "runtime/base/log/log.h"
 #include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/rare.h"
+#include "schema/format/inode.h"
 
 namespace plumeria::mount {
 
 namespace {
 
 constexpr std::size_t reclaims_together = 256;
+
+// Errc::stale if the handle's file has been freed. After a success nobody can free it: the inode's
+// lock protects an open file until it is revoked, and then its open lock does.
+Task<Status> check_still_there(LeaseScope* scope, fs::HandleId handle) {
+  const fs::Handle* const found = scope->file_system->find_handle(handle);
+  if (found == nullptr) co_return fail(Errc::bad_handle);
+  const fs::Handle opened = *found;
+  const lock::LockName name = fs::inode_lock(opened.inode);
+  CO_TRY(const clerk::Pin pin, co_await scope->clerk->acquire(name, lock::Mode::shared));
+  CO_TRY(const cache::BlockRef block,
+         co_await scope->cache->get(format::inode_block(raw(opened.inode)), name));
+  const format::InodeView inode(block.bytes());
+  if ((*block).never_written() || inode.is_free() || inode.generation() != opened.generation) {
+    co_return fail(Errc::stale);
+  }
+  co_return Status();
+}
 
 }  // namespace
 
@@ -36,12 +55,19 @@ Task<void> Mount::State::reclaim_file_locks() {
   proxy.set_reclaiming(false);
 }
 
+// The coordinator knows a file only by its number, which may have gone to another file meanwhile.
 Task<Status> Mount::State::reclaim(LockHolder holder) {
-  Status held = fail(Errc::again);
-  if (!planted(Fault::locks_not_reclaimed)) {
+  Status held = co_await check_still_there(scope.get(), holder.handle);
+  if (!held && held.error().code == Errc::lost) co_return held;
+  if (!held || planted(Fault::locks_not_reclaimed)) {
+    held = fail(Errc::again);
+  } else {
     held = co_await scope->clerk->reclaim_file_locks(former_lease, std::move(holder.held));
   }
-  if (!held && held.error().code == Errc::again) lose_file_locks(holder);
+  // Its owner may have closed the file during the wait.
+  if (!held && held.error().code == Errc::again && holders.find(holder.owner) != nullptr) {
+    lose_file_locks(holder);
+  }
   co_return held;
 }
 

@@ -253,10 +253,10 @@ void Mount::subscribe(ChangeQueue& queue) {
 
 // ---- Queries ----
 
-// The open files that have lost changes or file locks. Requires: knows_file_system().
-absl::btree_set<fs::InodeNumber> Mount::State::files_with_losses() const {
-  absl::btree_set<fs::InodeNumber> files = holders.files_with_lost_locks();
-  for (const fs::InodeNumber inode : scope->file_system->lost_files()) files.insert(inode);
+// The open files that have lost changes, but no file locks. Requires: knows_file_system().
+std::vector<fs::InodeNumber> Mount::State::lost_files_without_lost_locks() const {
+  std::vector<fs::InodeNumber> files = scope->file_system->lost_files();
+  std::erase_if(files, [this](fs::InodeNumber one) { return holders.lost_files().contains(one); });
   return files;
 }
 
@@ -264,7 +264,12 @@ std::vector<std::string> Mount::lost_open_paths() const {
   constexpr std::size_t count_max = 200, path_max = 1024;
   std::vector<std::string> paths;
   if (!state_->knows_file_system()) return paths;
-  for (const fs::InodeNumber inode : state_->files_with_losses()) {
+  std::vector<fs::InodeNumber> files = state_->lost_files_without_lost_locks();
+  for (const auto& [inode, holders] : state_->holders.lost_files()) {
+    if (files.size() >= count_max) break;
+    files.push_back(inode);
+  }
+  for (const fs::InodeNumber inode : files) {
     if (paths.size() == count_max) break;
     paths.push_back(state_->kernel.path_of(inode).substr(0, path_max));
   }
@@ -333,7 +338,8 @@ MountStatus Mount::status() const {
   status.cache_used = blocks.blocks * format::block_size + status.dirty_data + status.clean_data;
   status.open_files = scope.file_system->open_files();
   status.pending_removals = scope.file_system->pending_removals();
-  status.lost_files = state_->files_with_losses().size();
+  status.lost_files =
+      state_->lost_files_without_lost_locks().size() + state_->holders.lost_files().size();
   status.losses_of_changes += scope.file_system->losses_noted();
   return status;
 }

@@ -42,6 +42,7 @@
 #include "node/mount/inheritance.h"
 #include "node/mount/kernel_cache.h"
 #include "node/mount/losses/lock_holders.h"
+#include "node/mount/losses/unacknowledged_losses.h"
 #include "node/mount/risks.h"
 #include "node/mount/snapshot.h"
 #include "runtime/base/coro/task.h"
@@ -76,6 +77,8 @@ struct MountOptions {
   // it, unless it is still that of a predecessor; then inherit() opens it.
   fs::Journal* journal = nullptr;
   bool takes_over = false;
+  // Those of `callers`, which the journal keeps for later daemons. Outlives the mount; may be null.
+  UnacknowledgedLosses* unacknowledged = nullptr;
   // The newest position in the store's history that was seen, if another process serves the disk
   // (RemoteDisk::seen_position). Outlives the mount.
   lock::SeenPosition* seen_position = nullptr;

@@ -67,7 +67,7 @@ struct Mount::State : clerk::RevokeHandler {
         lock_server(server),
         kernel(k),
         options(std::move(o)),
-        lost_paths(k, options.label),
+        lost_paths(k, options.label, options.unacknowledged),
         proxy(w.executor, k, lost_paths, holders, options.callers, options.journal,
               options.syncs_close, std::bind_front(&State::changes_lost, this)) {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
@@ -165,7 +165,7 @@ struct Mount::State : clerk::RevokeHandler {
 
   bool knows_file_system() const { return scope != nullptr && scope->file_system != nullptr; }
   bool is_needed(lock::LockName name) const;
-  absl::btree_set<fs::InodeNumber> files_with_losses() const;
+  std::vector<fs::InodeNumber> lost_files_without_lost_locks() const;
   Invalidation what_to_invalidate(fs::InodeNumber inode, lock::Mode keep) const;
 
   void granted(lock::LockName name, bool is_intact) override;

@@ -186,10 +186,15 @@ std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
     std::optional<fs::Author> author;
     if (change && callers_ != nullptr) {
       CO_TRY(author, callers_->begin_change(change->request, change->kind));
-      if (holders_.has_lost(*author)) {
+      const std::optional<bool> has_lost_lock = shares_lost_lock(*author);
+      if (!has_lost_lock) {
+        co_await callers_->next_answer();
+        continue;
+      }
+      if (*has_lost_lock) {
         rarely<"mount: a process that has lost a file lock is refused">();
-        co_return fail_because(Errc::io, absl::StrCat("process ", author->process,
-                                                      " or its group has lost a file lock"));
+        co_return fail_because(
+            Errc::io, absl::StrCat("process ", author->process, " shares a lost file lock"));
       }
     }
     FileSystem* const before = file_system_;
@@ -319,18 +324,32 @@ Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
 Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint32_t flags) {
   return run([=](FileSystem& f) { return f.open(inode, flags); });
 }
-bool ReconnectingProxy::have_all_mappers_lost_a_lock(InodeNumber inode) const {
-  const std::vector<fs::Author> mappers = mappers_of(inode);
-  const auto has_lost = [this](const fs::Author& one) { return holders_.has_lost(one); };
-  return !mappers.empty() && std::ranges::all_of(mappers, has_lost);
+std::optional<bool> ReconnectingProxy::shares_lost_lock(const fs::Author& author) {
+  if (!holders_.any_lost()) return false;
+  if (holders_.has_lost(author)) return true;
+  return callers_->shares_lost_lock(author);
+}
+// The mappers are those who have opened the file, and may have left their handles to others. So a
+// lost lock on the file itself is enough.
+Task<bool> ReconnectingProxy::has_mapper_with_lost_lock(InodeNumber inode) {
+  for (;;) {
+    bool is_known = true;
+    for (const fs::Author& mapper : mappers_of(inode)) {
+      if (holders_.lost_files().contains(inode)) co_return true;
+      const std::optional<bool> shares = shares_lost_lock(mapper);
+      if (shares.value_or(false)) co_return true;
+      is_known &= shares.has_value();
+    }
+    if (is_known) co_return false;
+    co_await callers_->next_answer();
+  }
 }
 // A lost lock is forgotten with its descriptor. Pages that came later would be accepted.
 Task<void> ReconnectingProxy::refuse_stores_without_lock() {
-  std::set<InodeNumber> files;
-  for (const fs::Handle& one : file_system_->handles()) {
-    if (one.mappable && have_all_mappers_lost_a_lock(one.inode)) files.insert(one.inode);
+  for (const InodeNumber inode : kernel_.mapped_files()) {
+    const bool is_refused = co_await has_mapper_with_lost_lock(inode);
+    if (is_refused) co_await kernel_.write_pages_back(inode);
   }
-  for (const InodeNumber inode : files) co_await kernel_.write_pages_back(inode);
 }
 // Only a close that makes its file durable waits for a lease, or for the end of a pause.
 Task<Status> ReconnectingProxy::flush(fs::HandleId handle) {
@@ -396,16 +415,23 @@ Result<fs::WriteReply> ReconnectingProxy::refuse(InodeNumber inode) {
 }
 
 // Never retried under the next lease: the page may be older than what other mounts wrote since. The
-// kernel does not tell who has stored into it, so it is refused only if all who may have done so
-// have lost a lock.
+// kernel does not tell who has stored into it, so it is refused if any who may have done so shares
+// a lost lock.
 Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
                                                              std::uint64_t offset, SharedBytes data,
                                                              Access access) {
   if (ended_) co_return fail(Errc::shut_down);
   holders_.apply({LockHolders::stored, {raw(inode)}});
   const lock::Range bytes{offset, offset + std::max<std::uint64_t>(data.size(), 1) - 1};
-  if (file_system_ == nullptr || may_be_of_lost_lease(inode, bytes)) co_return refuse(inode);
-  if (holders_.any_lost() && have_all_mappers_lost_a_lock(inode)) co_return refuse(inode);
+  const auto is_outdated = [&] {
+    return file_system_ == nullptr || may_be_of_lost_lease(inode, bytes);
+  };
+  if (is_outdated()) co_return refuse(inode);
+  if (holders_.any_lost()) {
+    const bool is_refused = co_await has_mapper_with_lost_lock(inode);
+    if (ended_) co_return fail(Errc::shut_down);
+    if (is_refused || is_outdated()) co_return refuse(inode);
+  }
   FileSystem* const file_system = file_system_;
   ++running_;
   auto written = co_await mapped_writes_.write(file_system, inode, offset, std::move(data), access);
@@ -417,6 +443,7 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
   } else if (written.error().code == Errc::lost) {
     co_return refuse(inode);
   } else if (written.error().code != Errc::again) {
+    lost_paths_.report(inode, "what was stored into its mapping could not be written");
     on_loss_(mappers_of(inode));
   }
   co_return written;

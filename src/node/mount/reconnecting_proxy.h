@@ -8,7 +8,7 @@
 //            withdrawn and drained() has returned.
 // Threads    The executor's.
 // Errors     Those of the file system; that of refuse_all(); that of Callers::begin_change();
-//            Errc::io for a change by a process that has lost a file lock; Errc::shut_down after
+//            Errc::io for a change by a process that shares a lost file lock; Errc::shut_down after
 //            end().
 #pragma once
 
@@ -201,7 +201,8 @@ class ReconnectingProxy : public fs::Operations {
   }
   bool is_cut_short(const Error& error, const fs::FileSystem* by) const;
   std::vector<fs::Author> mappers_of(fs::InodeNumber inode) const;
-  bool have_all_mappers_lost_a_lock(fs::InodeNumber inode) const;
+  std::optional<bool> shares_lost_lock(const fs::Author& author);  // as in Callers
+  Task<bool> has_mapper_with_lost_lock(fs::InodeNumber inode);
   Task<void> refuse_stores_without_lock();
   // Runs `call` after the late writes (mount/mapped_writes.h) of this file, or of all files.
   template <class R>

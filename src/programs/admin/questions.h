@@ -163,6 +163,17 @@ struct AskSyncfs {
   void json_fields(json::Coder coder) { coder.field("is_root", is_root); }
 };
 
+// The unacknowledged losses of all users, as a text that names the files. It never waits.
+struct AskLosses {
+  static constexpr QuestionKind kind{"losses", Right::read};
+  struct Answer {
+    std::string text;  // empty if there is none
+    void json_fields(json::Coder coder) { coder.field("text", text); }
+  };
+  bool acknowledges = false;
+  void json_fields(json::Coder coder) { coder.field("acknowledge", acknowledges); }
+};
+
 // How the mount reaches Ceph. The answer may contain a key, so it is no part of a status.
 struct AskCeph : Nothing {
   static constexpr QuestionKind kind{"ceph", Right::read};

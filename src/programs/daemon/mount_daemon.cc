@@ -19,6 +19,11 @@ Task<Result<admin::Nothing>> as_answer(Task<Status> work) {
   co_return admin::Nothing();
 }
 
+// Only root and the daemon's user can ask the daemon, and both may learn the losses of all users.
+Status check_acknowledged(const mount::MountOptions& options) {
+  return options.unacknowledged != nullptr ? options.unacknowledged->report({.uid = 0}) : Status();
+}
+
 }  // namespace
 
 MountDaemon::MountDaemon(Process& process, MountHost& host, access::Link& link,
@@ -41,7 +46,7 @@ Task<Status> MountDaemon::run() {
   while (phase_ < Phase::unmounted) co_await changed_.next();
   const Status written = co_await write_back();
   if (written) log_info("all is written");
-  co_await admin_.ended(written);
+  co_await admin_.ended(written ? check_acknowledged(options_.mount) : written);
   co_return written;
 }
 
@@ -97,6 +102,11 @@ void MountDaemon::answer_questions() {
   admin_.answer_later<admin::AskSync>([this](auto) { return answer_sync(); });
   admin_.answer_later<admin::AskSyncfs>(
       [this](auto asked) { return as_answer(host_.sync(asked.is_root)); });
+  admin_.answer<admin::AskLosses>([this](const admin::AskLosses& asked) {
+    const Status losses = check_acknowledged(options_.mount);
+    if (!losses && asked.acknowledges) options_.mount.unacknowledged->acknowledge(0);
+    return admin::AskLosses::Answer{losses ? "" : losses.error().message()};
+  });
   quota_answers_.emplace(*mount_, admin_);
   if (!link_.traits().holds_store) return;
   admin_.answer_later<admin::AskUpgrade>(

@@ -339,6 +339,7 @@ class Lease(harness.Case):
                         "nothing is lost any more when all are closed")
 
         # Both are as good as new, for the files that were lost too.
+        self.assertIn(str(self.a / "data"), self.a.acknowledge())
         self.assertEqual(dirty.hands["main"].do(os.pread, dirty.fd["clean"], 4, 0), b"old ")
         for name in truth:
             if truth[name] != "directory":

@@ -156,11 +156,11 @@ class Syncfs(harness.Case):
                         mount.status()["mount"]["files"]["changes_lost"], 30, "it joins again")
         run(PLUMERIA, "mount", server.address, mount.path, "-o", "remount,noexec")
         program = self.open(PLUMERIA, os.O_RDONLY)
-        for code in (1, 0):  # Another user has a report of its own.
-            self.assertErrno(errno.EIO, syncfs, root)
-            done = run(f"/proc/self/fd/{program}", "sync", ".", cwd=mount.path, pass_fds=[program],
-                       user=harness.NOBODY, group=harness.NOBODY, check=False)
-            self.assertEqual(done.returncode, code, done.stderr)
+        self.assertErrno(errno.EIO, syncfs, root)
+        # Another user has lost nothing, and acknowledges nothing.
+        run(f"/proc/self/fd/{program}", "sync", ".", cwd=mount.path, pass_fds=[program],
+            user=harness.NOBODY, group=harness.NOBODY)
+        self.assertErrno(errno.EIO, syncfs, root)
         done = run(PLUMERIA, "sync", mount.path, check=False)
         self.assertEqual(done.returncode, 1)
         self.assertIn("lost", done.stderr)

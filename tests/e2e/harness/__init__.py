@@ -542,6 +542,13 @@ class Mount(Process):
     def status(self):
         return self.world.status(self.path)
 
+    def acknowledge(self):
+        """Requires a loss that nobody has acknowledged. Returns the text that names its files."""
+        done = run(PLUMERIA, "sync", self.path, check=False)
+        if done.returncode != 1 or "were lost" not in done.stderr:
+            raise AssertionError(f"no loss is reported ({done.returncode}): {done.stderr}")
+        return done.stderr
+
     def replies(self):
         """Counts the daemon's write calls so far: its FUSE replies, and any other writes."""
         with open(f"/proc/{self.popen.pid}/io", encoding="ascii") as counts:
@@ -755,8 +762,8 @@ def read_once(fd, size, offset):
 
 class Hands:
     """A child process that runs calls on request: for per-process state (file locks, the working
-    directory, mappings), and for calls that could hang the test itself. It has a process group of
-    its own, because a mount reports a loss to the whole group."""
+    directory, mappings), and for calls that could hang the test itself. It has a session of its
+    own, because a mount reports a loss to the whole session."""
 
     def __init__(self):
         self.pipe, theirs = fork.Pipe()
@@ -766,7 +773,7 @@ class Hands:
 
     @staticmethod
     def work(pipe):
-        os.setpgid(0, 0)
+        os.setsid()
         while True:
             function, arguments = pipe.recv()
             try:

@@ -240,6 +240,14 @@ Task<void> KernelCache::write_pages_back(fs::InodeNumber inode) {
   if (is_serving()) co_await parts_->pages.write_back(inode);
 }
 
+std::vector<fs::InodeNumber> KernelCache::mapped_files() const {
+  if (!is_serving()) return {};
+  const auto& mapped = parts_->kernel.handles.with_mapped_pages();
+  std::vector<fs::InodeNumber> files(mapped.begin(), mapped.end());
+  std::ranges::sort(files);
+  return files;
+}
+
 void KernelCache::attributes_changed(fs::InodeNumber inode) {
   if (is_serving()) parts_->kernel.invalidate_attributes(inode);
 }

@@ -107,6 +107,7 @@ class KernelCache final : public mount::KernelCache {
   void catch_up() override;
   Task<bool> invalidate_all(TimePoint deadline) override;
   Task<void> write_pages_back(fs::InodeNumber inode) override;
+  std::vector<fs::InodeNumber> mapped_files() const override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;
   std::string path_of(fs::InodeNumber inode) const override;

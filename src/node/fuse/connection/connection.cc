@@ -45,19 +45,15 @@ void describe_handle(Request& request, Arguments arguments) {
       break;
     case FUSE_WRITE: {
       const auto in = arguments.get<fuse_write_in>();
-      request.lock_owner = in.lock_owner;
       request.is_page = (in.write_flags & FUSE_WRITE_CACHE) != 0;
       // The kernel sends FSYNC after a synchronous write only if that went through its pages.
       request.is_durable =
           (in.write_flags & FUSE_WRITE_LOCKOWNER) != 0 && (in.flags & O_DSYNC) != 0;
       break;
     }
-    case FUSE_FLUSH: {
-      const auto in = arguments.get<fuse_flush_in>();
-      request.handle = fs::HandleId{in.fh};
-      request.lock_owner = in.lock_owner;
+    case FUSE_FLUSH:
+      request.handle = fs::HandleId{arguments.get<fuse_flush_in>().fh};
       break;
-    }
     case FUSE_RELEASE:
       request.handle = fs::HandleId{arguments.get<fuse_release_in>().fh};
       break;

@@ -67,7 +67,6 @@ void Replies::expect(const Request& request, ByteView bytes) {
                                                      .inode = request.inode,
                                                      .new_parent = request.new_parent,
                                                      .uid = request.caller.uid,
-                                                     .lock_owner = request.lock_owner,
                                                      .since = now(),
                                                      .arriving = bytes});
 }

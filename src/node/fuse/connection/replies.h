@@ -50,7 +50,6 @@ class Replies {
     fs::InodeNumber inode{}, new_parent{};
     bool is_killable = true;
     std::uint32_t uid = 0;
-    std::uint64_t lock_owner = 0;
     TimePoint since{};
     bool is_interrupted = false;
     // See describe().

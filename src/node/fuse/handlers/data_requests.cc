@@ -46,7 +46,7 @@ class Sender final : public fs::Unprivileged {
 // a daemon that cannot reload would have to fail the READ of a truncated file's last page.
 Task<bool> DataRequests::reads_directly(fs::InodeNumber inode, std::uint32_t flags) {
   if (!kernel_.handles.has_choice(flags) || is_in_snapshots(inode)) co_return false;
-  if (holders_.files_with_lost_locks().contains(inode)) co_return true;
+  if (holders_.lost_files().contains(inode)) co_return true;
   if (planted(Fault::fuse_readers_cached)) co_return false;
   if (const std::optional<bool> is_changing = kernel_.handles.is_changing(inode)) {
     co_return *is_changing;

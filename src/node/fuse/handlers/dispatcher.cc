@@ -282,7 +282,6 @@ void Dispatcher::save(SavedSession& saved) const {
   locks_.save(saved);
   placeholders_.save(saved);
   names_.save(saved);
-  syncs_.save(saved);
 }
 
 void Dispatcher::restore(const SavedSession& saved) {
@@ -290,7 +289,6 @@ void Dispatcher::restore(const SavedSession& saved) {
   locks_.restore(saved);
   placeholders_.restore(saved);
   names_.restore(saved);
-  syncs_.restore(saved);
 }
 
 }  // namespace plumeria::fuse

@@ -25,7 +25,7 @@ class Dispatcher : public Handler {
 
   void dispatch(Request request, Arguments& arguments);
   events::EchoGate& echo_gate() { return echo_gate_; }
-  Task<Status> sync(std::uint32_t uid) { return syncs_.sync(uid); }
+  Task<Status> sync(std::uint32_t uid) { return syncs_.sync({.uid = uid}); }
   // To be called when the connection has ended. Resumes every request that waits for the kernel or
   // for a file lock.
   void stop();
@@ -45,8 +45,6 @@ class Dispatcher : public Handler {
   // For a take-over.
   void save(SavedSession& saved) const;
   void restore(const SavedSession& saved);
-  // The part of save() that tells which loss a sync has yet to report, and to whom.
-  void save_syncs(SavedSession& saved) const { syncs_.save(saved); }
 
  private:
   // Returns false if the request needs a reply.
@@ -70,7 +68,7 @@ class Dispatcher : public Handler {
   Placeholders placeholders_{cache_};
   NameRequests names_{cache_, attributes_, placeholders_};
   XattrRequests xattrs_{cache_, attributes_};
-  SyncRequests syncs_{cache_};
+  SyncRequests syncs_{cache_, losses_};
   StatfsRequests statfs_{cache_};
   KilledCallers killed_callers_{cache_};
   Filter holds_back_;

@@ -73,7 +73,8 @@ Status LockRequests::report_losses_to_unlock(const Request& request, const clerk
   if (!done && may_commit && holder->has_stores && !replies_.is_killed(request.unique)) {
     force_sigbus(request.thread);
   }
-  if (done && may_commit && losses_.has_notice(request)) {
+  if (done && may_commit && !losses_.unacknowledged().empty() &&
+      losses_.is_stopped(losses_.author_of(request.thread, request.caller.uid))) {
     return fail_because(Errc::io, "an earlier change by the caller of an unlock was lost");
   }
   return done ? check_holder(lock, handle) : done;
@@ -106,7 +107,7 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
   meter(request, lock, done, began);
   if (is_unlock) done = report_losses_to_unlock(request, lock, handle, done);
   if (done && !is_unlock && !replies_.is_killed(request.unique)) {
-    const fs::Author author = losses_.author_of(request.thread, uid_of_request, /*lock_owner=*/0);
+    const fs::Author author = losses_.author_of(request.thread, uid_of_request);
     holders_.apply({LockHolders::granted, lock, handle, author, request.caller.uid});
   }
   if (done && !is_unlock) co_await attributes_.revalidate_size(request);

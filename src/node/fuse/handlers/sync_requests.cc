@@ -3,59 +3,69 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <utility>
-
-#include "runtime/base/log/log.h"
+#include <string>
 
 namespace plumeria::fuse {
+namespace {
 
-// With -o idmap the kernel names no user. Such callers fail until the daemon's user has been told.
-Task<Status> SyncRequests::sync_for(std::uint32_t uid) {
+static_assert(mount::UnacknowledgedLosses::report_max <= loss_report_size);
+
+// The daemon's user can read the log, which has the paths of all users.
+std::uint32_t acts_as(const fs::Author& caller) {
+  return caller.uid == ::geteuid() ? 0 : caller.uid;
+}
+
+}  // namespace
+
+Status SyncRequests::report_to(const fs::Author& caller) {
+  (void)losses_.is_stopped(caller);  // That forgets an earlier session with the same id.
+  return losses_.unacknowledged().report(
+      {.process = caller.process, .uid = acts_as(caller), .group = caller.group});
+}
+
+// The file system reports each loss to one sync, whoever the caller is. That matters only for a
+// loss without an author or a path, which then becomes this caller's.
+Task<Status> SyncRequests::sync_for(fs::Author caller) {
   const std::uint64_t losses = operations_.losses_synced();
   const Status synced = co_await operations_.sync_everything();
-  if (!synced && operations_.losses_synced() != losses) {
-    log_warning("a user's syncfs(2) fails until that user's `plumeria sync` has reported this: " +
-                synced.error().what);
-    loss_ = synced;
-    told_.clear();
+  const bool reports_loss = !synced && operations_.losses_synced() != losses;
+  if (reports_loss && losses_.unacknowledged().empty()) {
+    losses_.unacknowledged().name("(see the mount's log)", caller.uid);
+    losses_.changes_lost({});
   }
-  if (uid == ~std::uint32_t{0}) uid = ::geteuid();
-  co_return loss_ || told_.contains(uid) ? synced : loss_;
+  const Status acknowledged = report_to(caller);
+  co_return synced || (reports_loss && acknowledged) ? acknowledged : synced;
 }
 
 Task<void> SyncRequests::syncfs(Request request) {
-  const Status synced = co_await sync_for(request.caller.uid);
+  const Status synced = co_await sync_for(losses_.author_of(request.thread, request.caller.uid));
   replies_.status(request, synced);
 }
 
-Task<Status> SyncRequests::sync(std::uint32_t uid) {
-  co_await cache_.flush_mappings(uid);
-  const Status synced = co_await sync_for(uid);
-  if (!loss_) told_.insert(uid);
-  co_return synced;
+Task<Status> SyncRequests::sync(fs::Author caller) {
+  co_await cache_.flush_mappings(caller.uid);
+  co_return co_await sync_for(caller);
+}
+
+void SyncRequests::acknowledge(const Request& request, const fs::Author& caller) {
+  const Status losses = report_to(caller);
+  std::string reply(sizeof(fuse_ioctl_out), '\0');
+  if (!losses) reply += losses.error().message();
+  if (replies_.send(request, reply.data(), reply.size()) != 0) return;
+  losses_.unacknowledged().acknowledge(acts_as(caller));
 }
 
 Task<void> SyncRequests::ioctl(Request request, std::uint32_t command) {
-  if (command != ioctl_sync) {
-    replies_.failed(request, ENOSYS);  // The kernel makes ENOTTY of it.
-    co_return;
-  }
-  const Status synced = co_await sync(request.caller.uid);
+  const fs::Author caller = losses_.author_of(request.thread, request.caller.uid);
+  if (command == ioctl_acknowledge) co_return acknowledge(request, caller);
+  // The kernel makes ENOTTY of it.
+  if (command != ioctl_sync) co_return replies_.failed(request, ENOSYS);
+  const Status synced = co_await sync(caller);
   if (synced) {
     replies_.with(request, fuse_ioctl_out{});
   } else {
     replies_.failed(request, synced.error());
   }
-}
-
-void SyncRequests::save(SavedSession& saved) const {
-  if (!loss_) saved.sync_loss = loss_.error().code;
-  saved.users_told.assign(told_.begin(), told_.end());
-}
-
-void SyncRequests::restore(const SavedSession& saved) {
-  if (saved.sync_loss) loss_ = fail(*saved.sync_loss, "an earlier daemon has lost changes");
-  told_.insert(saved.users_told.begin(), saved.users_told.end());
 }
 
 }  // namespace plumeria::fuse

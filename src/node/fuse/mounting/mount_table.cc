@@ -262,7 +262,10 @@ Status sync_through_mount(const std::string& path) {
   }
   const os::FileDescriptor file(::open(opened.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
   if (file && ::ioctl(file.get(), ioctl_sync) == 0) return {};
-  return fail_because(Errc::io, absl::StrCat("cannot sync ", path, ": ", std::strerror(errno)));
+  const std::string why = absl::StrCat("cannot sync ", path, ": ", std::strerror(errno));
+  std::string losses(loss_report_size + 1, '\0');
+  if (file) (void)::ioctl(file.get(), ioctl_acknowledge, losses.data());
+  return fail_because(Errc::io, losses[0] == '\0' ? why : absl::StrCat(path, ": ", losses.c_str()));
 }
 
 // Until the kernel has asked the daemon, the root of a mount has the number 1, even with `subdir`.

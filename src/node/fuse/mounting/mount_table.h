@@ -66,7 +66,7 @@ Result<std::optional<MountEntry>> mount_leading_to(const std::string& path, Dura
 // fails, and nothing if the daemon does not answer within `timeout`.
 std::optional<std::string> status_through_mount(const std::string& directory, Duration timeout);
 // Opens the path and makes everything durable with ioctl_sync (fuse/protocol/wire.h). Waits for
-// the daemon.
+// the daemon. If that fails for the caller's losses, the error names them, which acknowledges them.
 Status sync_through_mount(const std::string& path);
 
 struct MountedFile {

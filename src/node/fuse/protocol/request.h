@@ -20,7 +20,6 @@ struct Request {
   fs::InodeNumber new_parent{};  // of a RENAME
   std::uint32_t open_flags = 0;  // of an OPEN, CREATE or TMPFILE
   fs::HandleId handle{};         // of a FLUSH or RELEASE
-  std::uint64_t lock_owner = 0;  // of a FLUSH or a direct WRITE
   // Of a WRITE: it brings pages that a mapping has changed; it is durable when it is answered.
   bool is_page = false, is_durable = false;
   bool is_refused = false;  // of a direct READ or WRITE for which the daemon has no room

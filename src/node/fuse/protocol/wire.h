@@ -60,6 +60,10 @@ struct NotifyPruneOut {
 
 // Plumeria's own ioctl(2), on any file or directory of a mount: what `plumeria sync` does.
 constexpr std::uint32_t ioctl_sync = _IO('P', 0xf1);
+// What it does after a failure: acknowledges the caller's losses, and returns the text that names
+// them, without a final zero. That is a call of its own, because a sync may be killed as it waits.
+constexpr std::size_t loss_report_size = 16'000;
+constexpr std::uint32_t ioctl_acknowledge = _IOC(_IOC_READ, 'P', 0xf2, loss_report_size);
 
 // Plumeria's own extended attribute, of any file or directory of a mount: what `plumeria status`
 // shows. For names that begin with "system." the kernel checks no permission, so it needs no

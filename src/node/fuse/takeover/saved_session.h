@@ -15,7 +15,6 @@
 #include "node/fuse/connection/spill_file.h"
 #include "node/mount/inheritance.h"
 #include "node/mount/losses/lock_holders.h"
-#include "node/mount/losses/loss_notices.h"
 #include "node/mount/risks.h"
 #include "runtime/base/sections.h"
 #include "schema/lock/file_locks.h"
@@ -65,6 +64,16 @@ struct SavedMapper {
   void fields(auto& wire) { wire(inode, handle, author); }
 };
 
+// A process or group that release 1.3 had yet to tell of a loss. Later releases only read these.
+struct SavedNotice {
+  fs::Author author;  // For a group, `process` is its negated id, as for kill(2).
+  bool unused = false;
+  void fields(auto& wire) {
+    bool also_unused = false;
+    wire(author, unused, also_unused);
+  }
+};
+
 struct SavedSession {
   mount::Inheritance mount;
   // The requests that the old daemon has read but not answered, byte for byte as the kernel sent
@@ -96,11 +105,12 @@ struct SavedSession {
   // The names whose creation was recently refused with ESTALE. The kernel will try each once more.
   std::vector<SavedLink> refused_creates;
   std::vector<SavedFailedWrite> failed_writes;
-  // The last loss of changes, if any. syncfs(2) reports it to every user who is not in
-  // `users_told`.
+  // mount::UnacknowledgedLosses::save(). A watchdog leaves that to the journal.
+  std::optional<Bytes> unacknowledged;
+  // What release 1.3 has instead. It reports `sync_loss` to every user who is not in `users_told`.
   std::optional<Errc> sync_loss;
   std::vector<std::uint32_t> users_told;
-  std::vector<mount::LossNotice> loss_notices;
+  std::vector<SavedNotice> loss_notices;
   std::vector<SavedMapper> mappers;
 
   // Only a watchdog that stands in for a dead daemon sets these two (docs/design/survival.md).
@@ -131,6 +141,7 @@ struct SavedSession {
     if (!echo_threads.empty() || codec::is_decoding(section)) section(56, echo_threads);
     if (!spilled.empty() || codec::is_decoding(section)) section(60, spilled);
     if (!appends.empty() || codec::is_decoding(section)) section(61, appends);
+    if (unacknowledged || codec::is_decoding(section)) section(63, unacknowledged);
     // A daemon that does not know the holders must not take over locks that are lost or may be.
     const bool are_needed = lost || std::ranges::any_of(lock_holders, &mount::LockHolder::is_lost);
     if (codec::is_decoding(section)) section(57, lock_holders), section(58, lock_holders);

@@ -10,7 +10,6 @@
 #include <memory>
 #include <tuple>
 
-#include "node/fuse/handlers/dispatcher.h"
 #include "node/fuse/protocol/call_kinds.h"
 #include "node/fuse/timeouts.h"
 
@@ -47,7 +46,7 @@ void RegisterKeeper::replying(const Request& request, int error, ByteView body) 
   if ((creates || request.opcode == FUSE_OPEN) && (request.open_flags & O_ACCMODE) == O_RDWR) {
     register_.risks().mark(SavedMapper{creates ? made : request.inode,
                                        fs::HandleId{out.get<fuse_open_out>().fh},
-                                       losses_.author_of(request.thread, request.caller.uid, 0)});
+                                       losses_.author_of(request.thread, request.caller.uid)});
   }
 }
 
@@ -60,7 +59,7 @@ void RegisterKeeper::mark_loss(const Request& request) {
   if (request.is_page) {
     for (const fs::Author& mapper : losses_.mappers_of(request.inode)) risks.mark(mapper);
   } else {
-    risks.mark(losses_.author_of(request.thread, request.caller.uid, request.lock_owner));
+    risks.mark(losses_.author_of(request.thread, request.caller.uid));
   }
 }
 
@@ -77,7 +76,6 @@ void RegisterKeeper::renew_report() {
   report.mount.predecessor = mount_.lease_of_file_locks();
   std::erase_if(report.mount.handles, [](const fs::Handle& one) { return one.loss_epoch == 0; });
   losses_.save(report);
-  dispatcher_.save_syncs(report);
   register_.risks().renew(report);
   replies_sent_ = connection_.replies().sent();
   had_risks_ =

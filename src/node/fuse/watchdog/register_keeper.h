@@ -18,11 +18,8 @@
 
 namespace plumeria::fuse {
 
-class Dispatcher;
-
 struct RegisterKeeperUses {
   CacheParts& cache_;
-  const Dispatcher& dispatcher_;
   LossReporter& losses_;
   const mount::Mount& mount_;
 };

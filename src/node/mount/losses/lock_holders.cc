@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "node/mount/losses/unacknowledged_losses.h"
 #include "runtime/base/number.h"
 #include "runtime/base/testing/fault.h"
 
@@ -59,8 +60,7 @@ bool LockHolders::change(const Event& event) {
     erase(key);
   } else if (event.kind == lost) {
     found->second.held.clear();
-    found->second.is_lost = true;
-    lost_.insert(key);
+    if (!std::exchange(found->second.is_lost, true)) count_lost(found->second, 1);
   } else {
     lock::FileLock range = event.lock;
     range.mode = lock::Mode::none;
@@ -70,8 +70,21 @@ bool LockHolders::change(const Event& event) {
 }
 
 void LockHolders::erase(const Key& key) {
-  by_handle_.erase({holders_.extract(key).mapped().handle, key});
-  lost_.erase(key);
+  const LockHolder holder = std::move(holders_.extract(key).mapped());
+  by_handle_.erase({holder.handle, key});
+  if (holder.is_lost) count_lost(holder, -1);
+}
+
+void LockHolders::count_lost(const LockHolder& holder, int step) {
+  const auto count = [step](auto& counts, auto key) {
+    if ((counts[key] += step) == 0) counts.erase(key);
+  };
+  const fs::Author& loser = holder.author;
+  count(lost_files_, fs::InodeNumber{holder.owner.inode});
+  if (loser.process == 0) count(lost_users_, loser.uid);
+  if (loser.process != 0) count(lost_processes_, loser.process);
+  if (group_of(loser) != 0) count(lost_groups_, group_of(loser));
+  if (step > 0) ++losses_;
 }
 
 const LockHolder* LockHolders::find(const lock::FileLock& lock) const {
@@ -80,23 +93,18 @@ const LockHolder* LockHolders::find(const lock::FileLock& lock) const {
 }
 
 bool LockHolders::has_lost(const fs::Author& author) const {
-  return !planted(Fault::lost_lock_not_refused) && std::ranges::any_of(lost_, [&](const Key& key) {
-    const fs::Author& loser = holders_.at(key).author;
-    if (loser.process == 0) return author.process == 0 && author.uid == loser.uid;
-    return author.process == loser.process || (loser.group != 0 && author.group == loser.group);
-  });
+  if (planted(Fault::lost_lock_not_refused)) return false;
+  if (author.process == 0) return lost_users_.contains(author.uid);
+  return lost_processes_.contains(author.process) || lost_groups_.contains(group_of(author));
 }
 
 Status LockHolders::check(fs::InodeNumber inode, fs::HandleId handle) const {
-  if (lost_.empty()) return {};
+  if (!any_lost()) return {};
   for (auto one = by_handle_.lower_bound({handle, Key()});
        one != by_handle_.end() && one->first == handle; ++one) {
     const LockHolder& holder = holders_.at(one->second);
-    const auto is_its = [&](const Key& key) {
-      return holders_.at(key).author.process == holder.author.process;
-    };
-    const bool is_seen = holder.author.process != 0;
-    if (holder.is_lost || (is_seen && !holder.held.empty() && std::ranges::any_of(lost_, is_its))) {
+    if (holder.is_lost ||
+        (!holder.held.empty() && lost_processes_.contains(holder.author.process))) {
       return fail_because(Errc::io,
                           absl::StrCat("a holder of locks on inode ", raw(inode), " has lost one"));
     }
@@ -104,16 +112,15 @@ Status LockHolders::check(fs::InodeNumber inode, fs::HandleId handle) const {
   return {};
 }
 
-std::vector<fs::Author> LockHolders::losers() const {
-  std::vector<fs::Author> all;
-  for (const Key& key : lost_) all.push_back(holders_.at(key).author);
-  return all;
-}
-
-absl::btree_set<fs::InodeNumber> LockHolders::files_with_lost_locks() const {
-  absl::btree_set<fs::InodeNumber> files;
-  for (const Key& key : lost_) files.insert(fs::InodeNumber{std::get<0>(key)});
-  return files;
+bool LockHolders::holds(const fs::Author& author, fs::InodeNumber inode) const {
+  for (auto one = holders_.lower_bound({raw(inode), false, 0});
+       one != holders_.end() && one->second.owner.inode == raw(inode); ++one) {
+    const fs::Author& holder = one->second.author;
+    const bool is_its = holder.process == author.process ||
+                        (group_of(holder) != 0 && group_of(holder) == group_of(author));
+    if (is_its && !one->second.held.empty()) return true;
+  }
+  return false;
 }
 
 std::vector<LockHolder> LockHolders::save() const {
@@ -127,7 +134,7 @@ void LockHolders::restore(const std::vector<LockHolder>& holders) {
     const Key key = key_of(holder.owner);
     if (!holders_.emplace(key, holder).second) continue;
     by_handle_.emplace(holder.handle, key);
-    if (holder.is_lost) lost_.insert(key);
+    if (holder.is_lost) count_lost(holder, 1);
   }
 }
 

@@ -6,6 +6,7 @@
 //
 // Invariant  It has every lock that was granted to a caller, unless that caller has begun to
 //            release it, or the lock is lost.
+// Cost       No query goes through the lost locks.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -71,9 +72,12 @@ class LockHolders {
   // Errc::io if the handle has lost a lock. The same if its holder has lost one on another file,
   // because that one may have guarded this file too.
   Status check(fs::InodeNumber inode, fs::HandleId handle) const;
-  bool any_lost() const { return !lost_.empty(); }
-  std::vector<fs::Author> losers() const;
-  absl::btree_set<fs::InodeNumber> files_with_lost_locks() const;
+  // Whether the author, or another process of its group, holds a lock on the file.
+  bool holds(const fs::Author& author, fs::InodeNumber inode) const;
+  bool any_lost() const { return !lost_files_.empty(); }
+  // The files with lost locks, each with the number of its holders that have lost theirs.
+  const absl::btree_map<fs::InodeNumber, std::size_t>& lost_files() const { return lost_files_; }
+  std::uint64_t losses() const { return losses_; }  // grows whenever a lock is lost
 
   std::vector<LockHolder> save() const;
   void restore(const std::vector<LockHolder>& holders);
@@ -85,10 +89,15 @@ class LockHolders {
 
   bool change(const Event& event);
   void erase(const Key& key);
+  void count_lost(const LockHolder& holder, int step);
 
   Table holders_;
   absl::btree_set<std::pair<fs::HandleId, Key>> by_handle_;
-  absl::btree_set<Key> lost_;
+  absl::btree_map<fs::InodeNumber, std::size_t> lost_files_;
+  // How many holders have lost their locks, by their process, their group, and the user of those
+  // that the daemon cannot see.
+  absl::btree_map<std::uint32_t, std::size_t> lost_processes_, lost_groups_, lost_users_;
+  std::uint64_t losses_ = 0;
   std::function<void(const Event&)> observer_;
 };
 

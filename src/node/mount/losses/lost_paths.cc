@@ -6,14 +6,23 @@
 
 #include "runtime/base/log/log.h"
 #include "runtime/base/number.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::mount {
 
 void LostPaths::report(fs::InodeNumber inode, const std::string& why) {
   std::string path = kernel_.path_of(inode);
   const std::string number = path.starts_with('/') ? absl::StrCat(" (inode ", raw(inode), ")") : "";
-  const std::string line =
-      absl::StrCat(kernel_.path_below(label_, path), number, " lost changes: ", why);
+  tell(std::move(path), absl::StrCat(number, " lost changes: ", why), {});
+}
+
+void LostPaths::report(std::string path, const std::string& why, std::optional<std::uint32_t> uid) {
+  tell(std::move(path), " lost changes: " + why, uid);
+}
+
+void LostPaths::tell(std::string path, const std::string& text, std::optional<std::uint32_t> uid) {
+  const std::string shown = kernel_.path_below(label_, path), line = shown + text;
+  if (unacknowledged_ != nullptr) unacknowledged_->name(visible(shown), uid);
   if (line == std::exchange(last_line_, line)) return;
   log_error(line);
   std::erase(last_, path);

@@ -105,6 +105,9 @@ Status sync_mount_of(const std::string& path) {
   const auto answer = ask_daemon(admin_address(mount.connection), question, sync_timeout);
   if (answer) return {};
   if (answer.error().code == Errc::io) {
+    const auto losses = ask_daemon(admin_address(mount.connection),
+                                   admin::AskLosses{.acknowledges = true}, sync_timeout);
+    if (losses && !losses->text.empty()) return fail_because(Errc::io, path + ": " + losses->text);
     return fail_because(Errc::io, absl::StrCat(path, ": not everything is durable (",
                                                answer.error().message(), "); see the mount's log"));
   }

@@ -25,7 +25,8 @@ std::unique_ptr<admin::Inquiry> ask_through_mount(const fuse::MountEntry& mount)
 // machine's only mount. Errc::invalid if none does.
 Result<std::string> default_target();
 
-// Makes everything durable in the mount that has `path`. It waits for a server that is away.
+// Makes everything durable in the mount that has `path`. It waits for a server that is away. An
+// error names the files of the caller's unacknowledged losses, and acknowledges them.
 Status sync_mount_of(const std::string& path);
 // Changes the flags of a mount to `options`, as mount(8) spells them. mount(8) repeats the snapshot
 // option in a remount, so `snapshot` must be empty or name the one that is mounted there. If the

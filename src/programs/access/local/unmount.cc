@@ -65,17 +65,26 @@ class Unmount {
   Status with_daemon() {
     Asker beside;
     const auto status = beside.ask(address_, admin::AskStatus(), options_.timeout);
+    const bool has_lost = status && status->mount && status->mount->losses_of_changes > 0;
+    // The daemon may end as soon as the mount is detached.
+    const Status acknowledged = status && options_.lazy ? check_losses(beside) : Status();
     TRY_STATUS(detach());
-    if (status && status->mount && status->mount->losses_of_changes > 0) {
+    TRY_STATUS(options_.lazy ? acknowledged : wait_until_written(status ? &beside : nullptr));
+    if (has_lost) {
       tell_(path_ +
             ": changes were lost while it was mounted, with a lease or to a broken disk; its log "
             "names the files");
     }
-    if (options_.lazy) return {};
-    if (status) {  // If other mount points remain, the daemon syncs and does not end.
-      const auto synced = beside.ask(address_, admin::AskSync(), options_.timeout);
+    return {};
+  }
+
+  // `daemon` is null unless it has answered before.
+  Status wait_until_written(Asker* daemon) {
+    if (daemon != nullptr) {  // If other mount points remain, the daemon syncs and does not end.
+      const auto synced = daemon->ask(address_, admin::AskSync(), options_.timeout);
       if (!synced && synced.error().code == Errc::io) return unconfirmed(synced.error());
       if (synced && !synced->is_ending) {
+        TRY_STATUS(check_losses(*daemon));
         if (!is_last_) return {};
         tell_(path_ +
               " is unmounted and all is written; its daemon goes on for a mount in another "
@@ -85,6 +94,13 @@ class Unmount {
     }
     const Status ended = waiter_.await_end(address_);
     return ended ? ended : unconfirmed(ended.error());
+  }
+
+  // A daemon of release 1.3 hangs up on the question.
+  Status check_losses(Asker& daemon) {
+    const auto losses = daemon.ask(address_, admin::AskLosses(), options_.timeout);
+    if (!losses || losses->text.empty()) return {};
+    return unconfirmed(fail_because(Errc::io, losses->text).error());
   }
 
   // There is nothing to wait for, unless the daemon speaks another protocol version.
@@ -131,7 +147,7 @@ class Unmount {
           "its daemon is still writing back, or waits for its server to do so; leave it running: "
           "it ends by itself then";
     } else if (error.code == Errc::io) {
-      absl::StrAppend(&text, "not all is written (", error.message(), ")");
+      absl::StrAppend(&text, "not all is written: ", error.message());
     } else {
       absl::StrAppend(&text, "its daemon did not say that everything is written: ", error.message(),
                       other_owner_hint(mount_));

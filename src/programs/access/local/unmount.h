@@ -2,7 +2,7 @@
 //
 // Threads  Blocks.
 // Errors   Errc::busy if it stays mounted because it is in use. Errc::io otherwise, with a message
-//          that says whether it is unmounted.
+//          that says whether it is unmounted. Unacknowledged losses are an error, and stay so.
 #pragma once
 
 #include <string>

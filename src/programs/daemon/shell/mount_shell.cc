@@ -107,6 +107,7 @@ class MountShell final : public MountHost {
     options.mount.takes_over = offer_.has_value();
     options.mount.callers = &session_->callers();
     options.mount.lock_holders = &session_->lock_holders();
+    options.mount.unacknowledged = &session_->unacknowledged();
     if (offer_ && offer_->death) options.mount.inherited_files = offer_->death->open_files;
     options.mount.on_protected = [this] { are_open_files_protected_ = true; };
     options.mount.is_transferring = [meter = os::TransferMeter()](TimePoint now) mutable {

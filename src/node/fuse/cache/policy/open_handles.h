@@ -79,6 +79,7 @@ class OpenHandles {
   // Whether any file has both an O_RDWR handle and cached pages. If so, the buffer of any read(2)
   // on this machine may be a writable mapping of this mount.
   bool may_have_mapped_pages() const { return !with_mapped_pages_.empty(); }
+  const auto& with_mapped_pages() const { return with_mapped_pages_; }  // those files
 
   std::vector<fs::InodeNumber> open_files() const;  // in no order
   // The files that have O_RDWR handles, each with the users who have opened those handles.

@@ -17,8 +17,8 @@ void add_sync(Command parent) {
   Command command = parent.add(
       "sync", "Make everything durable that was written through a mount",
       "As `sync -f PATH`, but on every kernel and with -o nosyncfs. It waits for a server that is\n"
-      "away only if something is not durable yet, and fails if changes were lost since this\n"
-      "user's last sync. What other mounts have written is synced there.\n"
+      "away only if something is not durable yet. If changes of this user were lost, it names the\n"
+      "files and fails, once. What other mounts have written is synced there.\n"
       "  plumeria sync /mnt\n");
   std::string& path = command.runs(run_sync);
   command.argument("PATH", path, "the mount point, or any path inside the mount");

@@ -22,6 +22,8 @@ void add_umount(Command parent) {
       "umount", "Unmount, and wait until everything is written to the store",
       "umount(8) waits too, through the mount helper, if mount(8) or /etc/fstab made the mount.\n"
       "Otherwise it may return before the daemon has written everything back.\n"
+      "After a loss that `plumeria sync` has not reported, it unmounts, names the files and "
+      "fails.\n"
       "A mount whose daemon has died is unmounted at once.\n"
       "  plumeria umount /mnt\n");
   auto& arguments = command.runs(run_umount);
