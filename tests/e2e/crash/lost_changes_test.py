@@ -173,8 +173,8 @@ class LostChanges(harness.Case):
         user.do(write, "store")
         user.do(sync, "store")
         with self.losing():
-            root.do(write, self.a / "write")
             user.do(write, "store")
+            root.do(write, self.a / "write")
         self.assertErrno(errno.EIO, user.do, os.mkdir, "next")
         code, said = user.do(sync_command, program)
         self.assertEqual(code, 1)
