@@ -150,7 +150,7 @@ std::string Clients::verify() {
   return violation().empty() ? ledger_.check() : violation();
 }
 
-// A loss is reported first. A write and an fsync then end it (docs/guide/durability.md).
+// A loss is reported first. A write and an fsync then end it (docs/reference/crashes.md).
 Task<Status> Clients::make_whole(Client* client, std::string path) {
   constexpr int attempts_max = 10;
   Kernel* const kernel = &cluster_.kernel(client->mount);

@@ -1,4 +1,4 @@
-// Judges what was read against docs/guide/durability.md. It searches for no order, so it judges
+// Judges what was read against docs/reference/crashes.md. It searches for no order, so it judges
 // every history, however many losses that has.
 //
 // A cell is a part of a file that one call at a time writes, each time with a higher number. A read

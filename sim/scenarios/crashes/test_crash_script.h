@@ -1,5 +1,5 @@
 // Runs a short script of calls into a crash, once for every moment at which the crash can come, and
-// tells what each crash has left of the tree (docs/guide/durability.md).
+// tells what each crash has left of the tree (docs/reference/crashes.md).
 //
 // A moment is a change of the store, the return of a call, or the end of the time that write-back
 // is given. One seed takes the same course in every run up to the crash, so no moment is left out.

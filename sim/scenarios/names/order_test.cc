@@ -1,4 +1,4 @@
-// What a program may rely on without fsync, and what it may not (docs/guide/durability.md).
+// What a program may rely on without fsync, and what it may not (docs/reference/crashes.md).
 //
 // The test of a rule lists the trees that a crash may leave, and finds no other at any moment. It
 // then breaks the rule with a planted fault, and must find one. The test of a gap finds the tree

@@ -249,7 +249,7 @@ TEST_P(RangesTest, AnFsyncOnAnyMountAndTheWriteBackMakeDataAndSizeDurable) {
   }
 }
 
-// Rule 7 of docs/guide/durability.md. The other mount knows nothing of the directory d.
+// Rule 7 of docs/reference/crashes.md. The other mount knows nothing of the directory d.
 TEST_P(RangesTest, AWriteThatWasReadOutlivesItsMountWithAllNamesBeforeIt) {
   expect_only_without(Fault::block_before_log, [](Halves& halves) {
     // Either of two rules ensures it.

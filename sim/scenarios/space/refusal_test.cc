@@ -1,4 +1,4 @@
-// Data that the disk refuses (docs/guide/durability.md): one rule for every kind of write and of
+// Data that the disk refuses (docs/reference/crashes.md): one rule for every kind of write and of
 // store.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -361,7 +361,11 @@ Task<Result<std::vector<LostCall>>> FileSystem::redo(std::string host) {
   return parts_->redo.run(*parts_->options.journal, std::move(host));
 }
 
-void FileSystem::tend_journal() { parts_->journal.tend(); }
+void FileSystem::tend_journal(LockName leaving) {
+  if (leaving.lock_class == LockClass::inode)
+    parts_->journal.lock_leaves(InodeNumber{leaving.number});
+  parts_->journal.tend();
+}
 
 std::optional<Errc> FileSystem::unsynced_loss() const { return parts_->lost_data.unsynced_loss(); }
 
@@ -602,11 +606,15 @@ Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offs
 
 Task<Result<WriteReply>> FileSystem::write_mapped(InodeNumber inode, std::uint64_t offset,
                                                   SharedBytes data, Access access) {
-  CO_TRY_STATUS(co_await parts_->order.before_pages(inode, offset, data.size(), access));
-  Write call{Write::Kind::mapped, inode, offset, std::move(data), access};
-  CO_TRY(const WriteReply written, co_await parts_->file_io.write_mapped(std::move(call)));
-  parts_->order.pages_written(inode);
-  co_return written;
+  const Write call{Write::Kind::mapped, inode, offset, std::move(data), access};
+  Result<WriteReply> written = fail(Errc::lost);
+  if (!parts_->lease.is_lost()) {
+    written = co_await after(parts_->order.before_pages(inode, offset, call.data.size(), access),
+                             [&] { return parts_->file_io.write_mapped(call); });
+  }
+  if (written) parts_->order.pages_written(inode);
+  co_return !written && written.error().code == Errc::lost ? parts_->file_io.keep_page(call)
+                                                           : written;
 }
 
 Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,

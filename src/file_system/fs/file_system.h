@@ -65,8 +65,8 @@ struct FileSystemOptions {
   OnAuthorsLoss on_authors_loss;  // may be empty
   WritePagesBack write_pages_back;  // Required if Upcalls::may_have_dirty_pages() can be true.
   Journal* journal =
-      nullptr;  // is open and outlives the file system; null: an ended lease loses calls
-  std::function<Author(std::uint64_t request)> author_of;  // required with a journal
+      nullptr;         // is open and outlives the file system; null: an ended lease loses calls
+  AuthorOf author_of;  // required with a journal
 };
 
 class FileSystem : public Operations {
@@ -219,7 +219,7 @@ class FileSystem : public Operations {
   // Fails only if the lease is lost. Requires: no other operation runs.
   Task<Result<std::vector<LostCall>>> redo(std::string host);
   // To be called last before a lock is released.
-  void tend_journal();
+  void tend_journal(lock::LockName leaving);
   // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then
   // fail.
   void note_lost(InodeNumber inode);

@@ -42,10 +42,13 @@ struct Loss {
   friend bool operator==(const Loss&, const Loss&) = default;
 };
 
+// Returns the author of a change of the inode. The request 0 is the write-back of a mapped page.
+using AuthorOf = std::function<Author(std::uint64_t request, InodeNumber inode)>;
+
 // A call in the journal that a redo could not make again.
 struct LostCall {
   Author author;
-  std::uint32_t uid = 0;  // of the file's owner
+  bool is_page = false;   // All who map the file may be its authors.
   std::string path, why;  // for people. The path is empty if an earlier call of the file has it.
   std::vector<Loss> files;
 };

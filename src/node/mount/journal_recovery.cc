@@ -62,9 +62,9 @@ void Mount::State::report_lost_calls(const std::vector<fs::LostCall>& calls) {
     const auto tell = [&](std::uint32_t uid) {
       if (named.emplace(file, uid).second) lost_paths.report(path, call.why, uid);
     };
-    // The kernel writes the pages of a mapping back without naming a caller.
-    const bool is_page = call.author == fs::Author() && options.callers != nullptr;
-    const auto own = is_page ? options.callers->mappers_of(file.first) : std::vector{call.author};
+    std::vector<fs::Author> own;
+    if (call.is_page && options.callers != nullptr) own = options.callers->mappers_of(file.first);
+    if (!call.is_page || call.author != fs::Author()) own.push_back(call.author);
     for (const fs::Author& author : own) {
       authors.insert(author);
       tell(author.uid);

@@ -91,8 +91,10 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
     page_writers.spawn(write_pages_back(inode, std::move(done)));
   };
   fs_options.journal = options.journal;
-  fs_options.author_of = [this](std::uint64_t request) {
-    return options.callers != nullptr ? options.callers->author_of(request) : fs::Author();
+  fs_options.author_of = [callers = options.callers](std::uint64_t request, fs::InodeNumber inode) {
+    if (callers == nullptr) return fs::Author();
+    const auto mappers = request == 0 ? callers->mappers_of(inode) : std::vector<fs::Author>();
+    return mappers.empty() ? callers->author_of(request) : mappers.back();
   };
   fresh->file_system = std::make_unique<fs::FileSystem>(
       world, disk, *fresh->log, *fresh->cache, *fresh->clerk, superblock, kernel, fs_options);

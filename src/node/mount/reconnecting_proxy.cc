@@ -76,6 +76,7 @@ void ReconnectingProxy::serve_from(FileSystem* file_system) {
   }
   if (file_system_ != nullptr) {
     previous_ = file_system_;
+    has_previous_served_ = true;
     lost_writers_ = lost_writers_of(*previous_);
   }
   file_system_ = file_system;
@@ -89,6 +90,7 @@ void ReconnectingProxy::serve_from(FileSystem* file_system) {
 void ReconnectingProxy::will_serve_from(FileSystem& file_system) {
   file_system_ = nullptr;
   previous_ = &file_system;
+  has_previous_served_ = takes_last_pages_ = false;
   lost_writers_ = lost_writers_of(file_system);
 }
 
@@ -98,7 +100,8 @@ void ReconnectingProxy::refuse_all(Error error) {
 }
 
 void ReconnectingProxy::refuse_mapped() {
-  refusing_mapped_ = true;
+  takes_last_pages_ = !std::exchange(refusing_mapped_, true) && journal_ != nullptr &&
+                      previous_ != nullptr && has_previous_served_;
   read_again_.clear();
 }
 
@@ -126,6 +129,7 @@ void ReconnectingProxy::end() {
 }
 
 Task<void> ReconnectingProxy::drained() {
+  takes_last_pages_ = false;
   co_await mapped_writes_.drained();
   while (running_ > 0) co_await changed_.next();
   if (previous_ != nullptr) {
@@ -424,7 +428,7 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
   holders_.apply({LockHolders::stored, {raw(inode)}});
   const lock::Range bytes{offset, offset + std::max<std::uint64_t>(data.size(), 1) - 1};
   const auto is_outdated = [&] {
-    return file_system_ == nullptr || may_be_of_lost_lease(inode, bytes);
+    return !takes_last_pages_ && (file_system_ == nullptr || may_be_of_lost_lease(inode, bytes));
   };
   if (is_outdated()) co_return refuse(inode);
   if (holders_.any_lost()) {
@@ -432,7 +436,7 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
     if (ended_) co_return fail(Errc::shut_down);
     if (is_refused || is_outdated()) co_return refuse(inode);
   }
-  FileSystem* const file_system = file_system_;
+  FileSystem* const file_system = takes_last_pages_ ? previous_ : file_system_;
   ++running_;
   auto written = co_await mapped_writes_.write(file_system, inode, offset, std::move(data), access);
   if (--running_ == 0) changed_.notify_all();

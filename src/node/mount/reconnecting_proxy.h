@@ -65,7 +65,8 @@ class ReconnectingProxy : public fs::Operations {
   // is lost, refuse_mapped() makes write_mapped() fail with Errc::io and mark the file as having
   // lost changes. accept_mapped() ends that, once the kernel has invalidated every page of that
   // lease. set_file_lock() waits meanwhile, because its caller would trust those pages. A page that
-  // read() has filled under the next lease is not refused.
+  // read() has filled under the next lease is not refused, nor one that the journal of its own
+  // lease takes before drained().
   void refuse_mapped();
   void accept_mapped();
   MappedWrites& mapped_writes() { return mapped_writes_; }
@@ -234,6 +235,8 @@ class ReconnectingProxy : public fs::Operations {
   std::set<fs::InodeNumber> revokes_;         // see revoke_waits()
   std::map<std::uint64_t, bool> lock_calls_;  // under way, by request: whether it was cancelled
   bool refusing_mapped_ = false;
+  bool has_previous_served_ = false;
+  bool takes_last_pages_ = false;  // Dirty pages are of the lease of `previous_`, until drained().
   std::map<fs::InodeNumber, lock::RangeModes> read_again_;  // the bytes read since refuse_mapped()
   std::set<fs::InodeNumber> refused_;
   Event changed_;

@@ -65,7 +65,8 @@ void Mount::State::report_losses(const std::vector<fs::Loss>& lost_files,
   for (const fs::Loss& lost : lost_files) {
     if (lost.of_changes) lost_paths.report(lost.inode, why);
   }
-  if (!lost_files.empty() || !authors.empty()) changes_lost(authors);
+  if (std::ranges::any_of(lost_files, &fs::Loss::of_changes) || !authors.empty())
+    changes_lost(authors);
 }
 
 // Destroys the parts of a lease that is over. The disk must also discard the writes that it retains
@@ -155,7 +156,12 @@ Task<void> Mount::State::rejoin() {
     guard.reset();
     co_return co_await invalidate_rest(invalidated_all);
   }
-  scope->file_system->adopt(handles, lost_files, unsynced_loss);
+  if (will_redo) {
+    scope->file_system->inherit(handles, lost_files, unsynced_loss);  // They are counted already.
+    scope->file_system->adopt({}, {}, {});
+  } else {
+    scope->file_system->adopt(handles, lost_files, unsynced_loss);
+  }
   ++rejoins;
   enter(Phase::redoing);
   co_await recover(*std::move(guard), invalidated_all);

@@ -88,7 +88,7 @@ Task<void> Mount::State::prepare_release(lock::LockName name, lock::Mode keep) {
   }
   if (!knows_file_system()) co_return;
   co_await scope->file_system->prepare_release(name, keep);
-  scope->file_system->tend_journal();
+  scope->file_system->tend_journal(name);
   if (name.lock_class == lock::LockClass::inode) scope->clerk->changes().flush();
   if (name.lock_class == lock::LockClass::inode &&
       kernel.keeps_write(fs::InodeNumber{name.number})) {

@@ -128,7 +128,7 @@ Task<Status> Mount::inherit(Inheritance inheritance) {
                                     inheritance.unsynced_loss);
   state.scope->inherited_pins.clear();
   state.lost_paths.inherit(inheritance.lost_paths);
-  if (!state.open_journal()) state.options.journal->mark_incomplete();
+  if (!state.open_journal()) state.options.journal->set_incomplete(true);
   co_return Status();
 }
 
@@ -144,7 +144,9 @@ Task<void> Mount::protect_inherited() {
 // ---- The death of a daemon ----
 
 Task<void> Mount::State::recover_from_death() {
-  co_await recover(co_await joining.lock(), /*invalidated_all=*/true);
+  Mutex::Guard guard = co_await joining.lock();
+  co_await proxy.drained();
+  co_await recover(std::move(guard), /*invalidated_all=*/true);
 }
 
 bool Mount::has_late_writes() const { return state_->proxy.mapped_writes().any_late(); }
@@ -156,12 +158,16 @@ std::optional<Risks> Mount::risks() const {
   const bool is_successor = state.phase == Phase::redoing && state.rejoins == 0;
   if ((!is_serving && !is_successor) || has_late_writes()) return {};
   const bool has_journal = state.options.journal != nullptr;
+  std::vector<fs::Loss> losses =
+      has_journal ? state.scope->file_system->earlier_losses() : state.scope->file_system->losses();
+  // The successor would take earlier losses of changes for new ones.
+  if (has_journal) std::erase_if(losses, [](const fs::Loss& one) { return one.of_changes; });
   const fs::FileSystem& file_system = *state.scope->file_system;
   const lock::SeenPosition* const seen = state.options.seen_position;
   return Risks{.uuid = state.superblock.uuid,
                .restore_version = state.restore_version,
                .position = seen != nullptr ? seen->get() : lock::StorePosition(),
-               .losses = has_journal ? file_system.earlier_losses() : file_system.losses(),
+               .losses = std::move(losses),
                .authors = has_journal ? std::vector<fs::Author>() : file_system.authors_at_risk(),
                .unsynced_loss = file_system.unsynced_loss(),
                .lost_paths = state.lost_paths.last()};
@@ -183,6 +189,7 @@ Status Mount::suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks, b
     return fail_because(Errc::mismatch,
                         "the store has been replaced or restored since the daemon died");
   }
+  if (state.options.journal != nullptr) state.proxy.serve_from(nullptr);
   state.lost_paths.inherit(lost.lost_paths);
   state.scope->file_system->adopt({}, lost.losses, lost.unsynced_loss);
   state.report_losses(lost.losses, lost.authors, "the daemon has died");
@@ -191,7 +198,7 @@ Status Mount::suffer(const Risks& lost, lock::LeaseNumber lease_of_file_locks, b
     state.tasks.spawn(state.reclaim_file_locks());
     return {};
   }
-  if (lacks_journal) state.options.journal->mark_incomplete();
+  if (lacks_journal) state.options.journal->set_incomplete(true);
   state.enter(Phase::redoing);
   state.scope->has_served = false;
   state.proxy.will_serve_from(*state.scope->file_system);

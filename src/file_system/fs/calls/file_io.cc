@@ -285,6 +285,26 @@ Task<Result<WriteReply>> FileIo::write_mapped(Write call) {
   co_return written;
 }
 
+// The inode is cached only if its lock was held to the end. The redo checks who has had it since.
+Result<WriteReply> FileIo::keep_page(Write call) {
+  const BlockRef block = inodes_.find(call.inode);
+  if (!lease_.is_lost() || !journal_.has_journal() || !block ||
+      !lost_data_.check_lost(call.inode)) {
+    return fail(Errc::lost);
+  }
+  const Result<std::uint64_t> offset = place_in_file(call, block);
+  if (!offset) return fail(Errc::lost);
+  if (call.data.empty()) return WriteReply{*offset};
+  rarely<"journal: a page of a lost lease is kept">();
+  auto entry = journal_.begin(CallKind::write, 0, {block});
+  entry.offset = *offset;
+  entry.data = call.data;
+  const FileRef file = files_.get(call.inode);
+  file->touch(InodeView(block.bytes()));
+  journal_.end(entry);
+  return WriteReply{*offset, call.data.size()};
+}
+
 // The kernel does not write the page again, and reports the error only on this machine.
 Task<Status> FileIo::lose_mapped_page(InodeNumber inode, Errc cause, Access access) {
   CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::exclusive, access));

@@ -75,6 +75,9 @@ class FileIo : private FileIoUses {
   Task<Result<WriteReply>> write(Write call);
   // Like write(), but a page that the disk refuses counts as lost.
   Task<Result<WriteReply>> write_mapped(Write call);
+  // After the loss of the lease: puts a page that was changed under it into the journal. Errc::lost
+  // if that cannot be done.
+  Result<WriteReply> keep_page(Write call);
   Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                          std::uint32_t mode, const Unprivileged* by, Access access,
                          std::uint64_t request);

@@ -64,7 +64,8 @@ struct JournalEntry {
   std::string name, new_name;
   std::string path;  // For people: that of the last name's directory, or else the file's, or none.
   SharedBytes data;
-  bool is_durable = false;  // It is stored apart, because it changes.
+  // These are stored apart, because they change. The change may have travelled with its lock.
+  bool is_durable = false, has_travelled = false;
 
   bool is_of_data() const { return kind >= CallKind::write; }
   bool is_of_names() const { return kind <= CallKind::rename; }

@@ -27,7 +27,8 @@ constexpr std::size_t notes_start = 4096;
 
 // It precedes each entry. A size of 0 says that the next entry is at the start of the ring.
 struct Prefix {
-  std::uint32_t size, is_durable;
+  std::uint32_t size;
+  std::uint16_t is_durable, has_travelled;
 };
 
 constexpr std::size_t stride_of(std::size_t size) { return (sizeof(Prefix) + size + 7) / 8 * 8; }
@@ -122,6 +123,7 @@ std::optional<JournalEntry> Journal::read(std::size_t offset, std::size_t size) 
   JournalEntry entry;
   if (!codec::decode(ring().subspan(offset + sizeof(Prefix), size), entry)) return std::nullopt;
   entry.is_durable = prefix_at(ring(), offset).is_durable != 0;
+  entry.has_travelled = prefix_at(ring(), offset).has_travelled != 0;
   return entry;
 }
 
@@ -172,7 +174,7 @@ std::optional<Journal::Id> Journal::append(const JournalEntry& entry) {
   measure(entry);
   const std::optional<std::size_t> offset = find_place(stride_of(measure.size()));
   if (!offset) {
-    mark_incomplete();
+    set_incomplete(true);
     doubt(entry.request);
     return std::nullopt;
   }
@@ -189,7 +191,8 @@ void Journal::add_slot(const JournalEntry& entry, std::size_t offset, std::size_
                     .uid = entry.file().uid,
                     .kind = entry.kind,
                     .is_durable = entry.is_durable,
-                    .request = entry.request & ~resent});
+                    .request = entry.request & ~resent,
+                    .inode = entry.file().inode});
   pending_ += entry.is_durable ? 0 : 1;
   used_ += stride_of(size);
   used_by_[entry.file().uid] += stride_of(size);
@@ -208,12 +211,17 @@ void Journal::made_durable(Id id) {
   --pending_;
 }
 
+void Journal::travelled(Id id) {
+  if (id >= first_id_) publish(prefix_at(ring(), slots_[id - first_id_].offset).has_travelled, 1);
+}
+
 void Journal::settle(Id id) {
   made_durable(id);
   if (id >= first_id_) slots_[id - first_id_].is_settled = true;
 }
 
 void Journal::settle_all() {
+  if (!is_open_) return;
   for (Id id = first_id_; id < next_id(); ++id) settle(id);
   for (const Slot& slot : slots_) last_redone_ = std::max(last_redone_, slot.request);
   last_redone_ = std::max(last_redone_, header().doubted);
@@ -243,7 +251,7 @@ void Journal::clear() {
 
 bool Journal::is_incomplete() const { return is_open_ && header().is_incomplete != 0; }
 
-void Journal::mark_incomplete() { publish(header().is_incomplete, 1); }
+void Journal::set_incomplete(bool is) { publish(header().is_incomplete, is ? 1 : 0); }
 
 double Journal::fill() const {
   return used_ == 0 ? 0 : static_cast<double>(used_) / static_cast<double>(capacity_);

@@ -65,8 +65,11 @@ class Journal {
 
   // Without room it returns nothing, and is_incomplete() from then on.
   std::optional<Id> append(const JournalEntry& entry);
+  // The first entry and its file. Requires: there is one.
+  std::pair<Id, InodeNumber> oldest() const { return {first_id_, slots_.front().inode}; }
   Id next_id() const { return first_id_ + slots_.size(); }
   void made_durable(Id id);
+  void travelled(Id id);
   void settle(Id id);  // implies made_durable()
   void settle_all();
   // Removes the oldest settled entries, up to the first for whose request `keeps` returns true.
@@ -76,7 +79,7 @@ class Journal {
   bool has_pending() const { return pending_ > 0 || is_incomplete(); }
   // Whether it may lack calls of which nothing is known. settle_all() ends that.
   bool is_incomplete() const;
-  void mark_incomplete();
+  void set_incomplete(bool is);
   double fill() const;  // from 0 to 1
   // Whether so many more bytes of this user's files fit into its share.
   bool has_room(std::uint32_t uid, std::uint64_t bytes);
@@ -102,6 +105,7 @@ class Journal {
     CallKind kind{};
     bool is_durable = false, is_settled = false;
     std::uint64_t request = 0;
+    InodeNumber inode{};
   };
 
   Header& header() const;

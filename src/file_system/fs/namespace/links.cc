@@ -74,6 +74,8 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   editable.moved(demand);
   if (const FileRef file = files_.find(inode)) file->linked();
   related_locks_.named(parent, inode);
+  // Without its name the file may be durable as an orphan, which is freed before a redo.
+  if (gets_first && journal_.has_journal()) CO_TRY_STATUS(co_await change_gate_.sync_log());
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
   reply.value = files_.view(target.bytes()).attributes();
   co_return reply;

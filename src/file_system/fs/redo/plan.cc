@@ -12,8 +12,9 @@ using enum Step::Verdict;
 // What the journal and the store say of one file.
 struct History {
   bool exists = false;
-  bool is_own = false;  // Its ctime is one that this mount has given it or seen.
-  bool has_gap = false, is_removed = false;
+  bool is_own = false;   // Its ctime is one that this mount has given it or seen.
+  bool has_gap = false;  // before the call that is being judged
+  bool is_removed = false;
 };
 using Histories = absl::btree_map<FileId, History>;
 
@@ -25,7 +26,6 @@ std::size_t compare(std::span<const JournalEntry> entries, const Versions& store
   for (std::size_t i = 0; i < entries.size(); ++i) {
     for (const InodeState& state : entries[i].inodes) {
       History& file = files[id_of(state)];
-      file.has_gap |= entries[i].kind == CallKind::gap && !entries[i].is_durable;
       file.is_removed = state.mode != 0 ? state.links == 0 : file.is_removed;
       const auto found = stored.find(id_of(state));
       if (found == stored.end()) continue;
@@ -40,7 +40,8 @@ std::size_t compare(std::span<const JournalEntry> entries, const Versions& store
 
 // Returns nothing if the call no longer matters.
 std::optional<Step::Verdict> judge(const JournalEntry& entry, Histories& files) {
-  const History& file = files[id_of(entry.file())];
+  History& file = files[id_of(entry.file())];
+  file.has_gap |= entry.kind == CallKind::gap;
   if (!entry.is_of_names() && !file.exists && file.is_removed) return std::nullopt;
   if (entry.kind == CallKind::barrier) return file.has_gap ? std::optional(conflict) : std::nullopt;
   if (file.has_gap && !entry.is_of_names()) return lost;
@@ -52,7 +53,7 @@ std::optional<Step::Verdict> judge(const JournalEntry& entry, Histories& files) 
     History& one = files[id_of(state)];
     if (state.is_new) one.exists = one.is_own = true;
     if (one.is_own || planted(Fault::redo_ignores_changes)) continue;
-    return entry.kind == CallKind::write && one.exists ? changed : conflict;
+    return entry.kind == CallKind::write && entry.has_travelled && one.exists ? changed : conflict;
   }
   return redo;
 }

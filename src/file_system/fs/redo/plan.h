@@ -24,7 +24,7 @@ using Versions = absl::btree_map<FileId, std::int64_t>;
 struct Step {
   enum class Verdict : std::uint8_t {
     redo,
-    changed,   // a write to a file that another mount has changed; it may have got there first
+    changed,   // a write that has travelled to a mount which has changed the file, or to nobody
     conflict,  // Neither this call nor a later one may be made.
     lost,      // The file has a gap. That concerns no other file.
   };

@@ -49,7 +49,7 @@ LostCall lost_call(const JournalEntry& entry, std::string why) {
                     entry.kind == CallKind::rename ? entry.new_name : entry.name);
   }
   for (const InodeState& one : entry.inodes) lost.files.push_back({one.inode, one.generation});
-  lost.uid = entry.file().uid;
+  lost.is_page = entry.request == 0;
   return lost;
 }
 
@@ -167,14 +167,21 @@ Task<Result<bool>> Redo::is_in_store(const JournalEntry& write) {
 // Returns how many steps precede the first conflict.
 Task<Result<std::size_t>> Redo::make_calls(std::span<const Step> steps) {
   const auto first_conflict = std::ranges::find(steps, conflict, &Step::verdict);
-  steps = steps.first(start_of_section(steps, first_conflict - steps.begin()));
+  const std::size_t end = start_of_section(steps, first_conflict - steps.begin());
   absl::flat_hash_map<FileId, const JournalEntry*> last_of_data;
-  for (const Step& step : steps) {
-    if (step.entry->is_of_data()) last_of_data[id_of(step.entry->file())] = step.entry;
-  }
+  absl::flat_hash_set<FileId> further;  // The store has more of these than would be made again.
   for (std::size_t i = 0; i < steps.size(); ++i) {
     const JournalEntry& entry = *steps[i].entry;
-    if (steps[i].verdict != redo) continue;
+    const FileId file = id_of(entry.file());
+    if (entry.is_of_data() && i < end) last_of_data[file] = &entry;
+    const bool is_stored = expected_.contains(file) && expected_[file] == entry.file().ctime;
+    if (entry.kind == CallKind::write && i >= end && is_stored) further.insert(file);
+  }
+  steps = steps.first(end);
+  for (std::size_t i = 0; i < steps.size(); ++i) {
+    const JournalEntry& entry = *steps[i].entry;
+    if (steps[i].verdict != redo || (entry.is_of_data() && further.contains(id_of(entry.file()))))
+      continue;
     Status made = co_await make_again(entry);
     // As at its close, so that no later call survives a crash without it.
     if (made && last_of_data[id_of(entry.file())] == &entry) {

@@ -10,8 +10,11 @@
 namespace plumeria::fs {
 namespace {
 
-// Of a larger file only the lost writes are saved, at their offsets.
-constexpr std::uint64_t copied_size_max = 64u << 20;
+// So many bytes in all are copied from the store, because calls wait meanwhile. Of the other files
+// only the lost writes are saved, at their offsets.
+constexpr std::uint64_t copied_bytes_max = 128u << 20;
+// A larger file that has only lost a new name is not saved, as it still has its old one.
+constexpr std::uint64_t renamed_size_max = 1u << 20;
 
 Status status_of(const auto& result) { return result ? Status() : fail(result.error()); }
 
@@ -39,7 +42,10 @@ class Salvage {
         if (entry.is_of_data()) found->second.changes.push_back(&entry);
       }
     }
-    std::erase_if(files_, [](const auto& file) { return file.second.last.links == 0; });
+    std::erase_if(files_, [](const auto& entry) {
+      const Found& file = entry.second;
+      return file.last.links == 0 || (file.is_only_renamed() && file.last.size > renamed_size_max);
+    });
   }
 
   Task<Result<absl::btree_map<FileId, std::string>>> run(std::string name) {
@@ -55,10 +61,17 @@ class Salvage {
       CO_TRY(top, co_await make({root_inode, ""}, "lost+found", open_to_all));
     }
     CO_TRY(top_, co_await make(top, std::move(name), open_to_all));
-    for (auto& [id, file] : files_) {
-      CO_TRY(const Place place, co_await save(&file));
-      paths[id] = place.path;
+    Status failure;
+    // New files come first, because they are nowhere else.
+    for (const bool are_new : {true, false}) {
+      for (auto& [id, file] : files_) {
+        if (file.is_new != are_new) continue;
+        const Result<Place> place = co_await save(&file);
+        if (place) paths[id] = place->path;
+        if (!place && (are_new || place.error().code == Errc::lost)) failure = fail(place.error());
+      }
     }
+    CO_TRY_STATUS(failure);
     co_return paths;
   }
 
@@ -74,6 +87,7 @@ class Salvage {
     bool is_new = false;  // A lost call has made it.
     std::vector<const JournalEntry*> changes;
     std::optional<Place> saved;
+    bool is_only_renamed() const { return !is_new && changes.empty(); }
   };
 
   void add(const JournalEntry& entry) {
@@ -128,12 +142,22 @@ class Salvage {
       CO_TRY(directory, co_await save(&above->second));
     }
     InodeState& last = file->last;
+    std::uint64_t stored = 0;
+    if (!file->is_new) {
+      CO_TRY(stored, co_await bytes_to_copy(last));
+      if (file->is_only_renamed() && stored < last.size) co_return fail(Errc::stale);
+    }
     last.mode = (last.mode & S_IFMT) | (S_ISDIR(last.mode) ? 0700 : 0600);
     if (file->name.empty()) file->name = absl::StrCat("inode ", raw(last.inode));
     CO_TRY(file->saved, co_await make(directory, file->name, *file));
     if (!S_ISREG(last.mode)) co_return *file->saved;
     const InodeNumber copy = file->saved->inode;
-    if (!file->is_new) CO_TRY_STATUS(co_await copy_stored(last, copy));
+    for (JournalEntry part{.kind = CallKind::write}; part.offset < stored;
+         part.offset += io_size_max) {
+      CO_TRY(Bytes bytes, co_await file_system_.read_direct(last.inode, part.offset, io_size_max));
+      part.data = SharedBytes(std::move(bytes));
+      CO_TRY_STATUS(co_await apply(copy, &part));
+    }
     const JournalEntry cut{.kind = CallKind::resize, .inodes = {last}};
     file->changes.push_back(&cut);
     for (const JournalEntry* change : file->changes) {
@@ -151,24 +175,20 @@ class Salvage {
   }
 
   // The bytes that the journal lacks come from the store, unless the file is another user's by now.
-  Task<Status> copy_stored(InodeState file, InodeNumber copy) {
+  Task<Result<std::uint64_t>> bytes_to_copy(InodeState file) {
     const Result<Attributes> now = co_await attributes_of(file.inode);
     if (!now && now.error().code == Errc::lost) co_return fail(Errc::lost);
-    if (!now || now->generation != file.generation || now->uid != file.uid) co_return Status();
-    const std::uint64_t size = file.size > copied_size_max ? 0 : std::min(file.size, now->size);
-    for (JournalEntry part{.kind = CallKind::write}; part.offset < size;
-         part.offset += io_size_max) {
-      CO_TRY(Bytes bytes, co_await file_system_.read_direct(file.inode, part.offset, io_size_max));
-      part.data = SharedBytes(std::move(bytes));
-      CO_TRY_STATUS(co_await apply(copy, &part));
-    }
-    co_return Status();
+    if (!now || now->generation != file.generation || now->uid != file.uid) co_return 0;
+    const std::uint64_t size = std::min(file.size, now->size);
+    if (size > copied_bytes_max - copied_) co_return 0;
+    copied_ += size;
+    co_return size;
   }
 
   Operations& file_system_;
   std::map<FileId, Found> files_;
   Place top_;
-  std::uint64_t clashes_ = 0;
+  std::uint64_t clashes_ = 0, copied_ = 0;
 };
 
 }  // namespace

@@ -3,7 +3,8 @@
 // Directories that those calls have made keep their contents.
 //
 // Threads    The executor's.
-// Errors     Those of the file system. What is saved by then stays.
+// Errors     Those of the file system, if a new file cannot be saved. The others are tried all the
+//            same.
 #pragma once
 
 #include <span>

@@ -172,6 +172,7 @@ void FileLockCalls::tick() {
 }
 
 void FileLockCalls::lose(const Error& why) {
+  mark_at_loss_ = mark();
   lease_ = fail(why);
   client_ = FileLockClient();
   for (const auto& [number, promise] : std::exchange(waiting_, {})) promise.set(fail(why));

@@ -35,7 +35,7 @@ class FileLockCalls {
   Task<Status> copy(lock::LeaseNumber holder, std::vector<FileLock> locks);
   Task<Status> reclaim(lock::LeaseNumber former, std::vector<FileLock> locks);
   Task<Status> drop_all();
-  std::uint64_t mark() const { return client_.mark(servers_.epoch()); }
+  std::uint64_t mark() const { return std::max(client_.mark(servers_.epoch()), mark_at_loss_); }
   Task<Result<std::uint64_t>> taken_from(lock::LeaseNumber former);
 
   // Messages from the coordinator: the answer to a call, and the recall of a file's delegation.
@@ -79,6 +79,7 @@ class FileLockCalls {
   Callback rearm_;
   std::function<void(std::uint64_t)> on_wanted_;
   FileLockClient client_;
+  std::uint64_t mark_at_loss_ = 0;  // Changes may still be made under the lost locks.
   std::map<CallNumber, Promise<Answer>> waiting_;
   lock::LeaseNumber former_{};  // Copies of its locks are reclaims.
   Status lease_;                // the error that was given to lose()

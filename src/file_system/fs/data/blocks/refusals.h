@@ -1,5 +1,5 @@
 // What becomes of changes of a file that the mount has accepted, but that the disk then refuses, as
-// when it is full (docs/guide/durability.md, "Data that the disk refuses"). The rule is the same
+// when it is full (docs/reference/crashes.md, "Data that the disk refuses"). The rule is the same
 // under the whole lock and under byte ranges:
 //
 //   1. They stay dirty, and the inode counts them as missing until they are written. So their loss

@@ -37,6 +37,7 @@ class ChangeGate : private ChangeGateUses {
   // The last step of every operation that has changed a directory. With `syncs_names_` it makes the
   // change durable. The caller keeps its pins meanwhile, so that no revoke overtakes its reply.
   Task<Status> end_change_of_names() { return syncs_names_ ? sync_log() : Task<Status>::ready(); }
+  Task<Status> sync_log();
   // The same for a change of attributes.
   bool syncs_attributes() const { return syncs_attributes_; }
   Task<Status> end_change_of_attributes() {
@@ -71,7 +72,6 @@ class ChangeGate : private ChangeGateUses {
   std::optional<Pin> try_freeze_lock();
   void look_again_soon() { look_again_.set(world_.clock.now() + freeze_look_interval); }
   Task<Result<Pin>> wait_for_freeze_lock(InodeNumber inode);
-  Task<Status> sync_log();
 
   Event locks_changed_{world_.executor}, wake_trimmer_{world_.executor};
   bool fetching_freeze_lock_ = false;

@@ -109,8 +109,11 @@ Task<Status> WriteOrder::finish(InodeNumber inode) {
 }
 
 Task<Status> WriteOrder::close_gap(InodeNumber inode) {
+  const JournalWriter::Moment began = journal_.now();
   CO_TRY_STATUS(co_await commit(inode));
-  co_return co_await log_.make_durable(log_.end());
+  CO_TRY_STATUS(co_await log_.make_durable(log_.end()));
+  journal_.synced(inode, began);  // Under ranges the file stays dirty for its times.
+  co_return Status();
 }
 
 // A close does not wait through an outage, or no process could end. Later changes wait anyway then.

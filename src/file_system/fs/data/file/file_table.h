@@ -87,6 +87,7 @@ class FileTable : private FileTableUses {
   // flusher's queue, as if they had entered it at `time`.
   void backdate_emptied(TimePoint time);
 
+  bool is_redoing() const { return lease_.is_redoing(); }
   Authors& authors() { return authors_; }
   const Authors& authors() const { return authors_; }
 

@@ -65,7 +65,7 @@ void JournalWriter::end(Draft& draft) {
   if (draft.is_of_data()) return append_data(draft, draft.blocks.front());
   const std::size_t named = draft.kind == CallKind::rename ? 2 : draft.is_of_names() ? 1 : 0;
   draft.path = upcalls_.path_of(draft.inodes[named].inode);
-  draft.author = author_of_(draft.request);
+  draft.author = author_of_(draft.request, draft.file().inode);
   if (const auto id = append(draft)) in_log_.emplace_back(log_.end(), *id);
 }
 
@@ -74,6 +74,7 @@ std::optional<Journal::Id> JournalWriter::append(JournalEntry& entry) {
   entry.lock_mark = clerk_.file_lock_mark();
   entry.time = lease_.last_store_time();
   const std::optional<Journal::Id> id = journal_->append(entry);
+  has_overflowed_ |= !id;
   if (journal_->fill() > pressed && !lease_.is_stopping() &&
       !std::exchange(is_making_room_, true)) {
     tasks_.spawn(make_room());
@@ -94,7 +95,7 @@ void JournalWriter::append_data(JournalEntry& entry, const BlockRef& block) {
   }
   open.ctime = state.ctime;
   open.number = ++changes_;
-  open.author = entry.author = author_of_(entry.request);
+  open.author = entry.author = author_of_(entry.request, state.inode);
   entry.length = std::max<std::uint64_t>(entry.length, entry.data.size());
   const std::uint64_t size = entry.data.size();
   open.weight += size < large_write ? size : weight_of_large * size;
@@ -174,22 +175,56 @@ void JournalWriter::synced(InodeNumber inode, Moment began) {
   open.author_of_gap.reset();
 }
 
+void JournalWriter::lock_leaves(InodeNumber inode) {
+  const auto found = uncommitted_.find(inode);
+  if (found == uncommitted_.end() || !files_.keeps_delta(inode) || lease_.is_lost()) return;
+  for (const Journal::Id id : found->second.ids) journal_->travelled(id);
+}
+
 void JournalWriter::tend() {
-  if (journal_ == nullptr || lease_.is_redoing()) return;
+  if (!has_journal()) return;
   for (; !in_log_.empty() && in_log_.front().first <= cache_.committed(); in_log_.pop_front()) {
     journal_->settle(in_log_.front().second);
   }
-  journal_->trim([this](std::uint64_t request) {
+  const auto keeps = [this](std::uint64_t request) {
     if (request == 0 || !upcalls_.is_unanswered(request)) return false;
     if (journal_->fill() <= pressed_hard) return true;
     journal_->doubt(request);
     return false;
-  });
+  };
+  do {
+    journal_->trim(keeps);
+  } while (journal_->fill() > pressed_hard && evict_oldest());
+  if (has_overflowed_ && uncommitted_.empty() && log_.end() <= cache_.committed()) {
+    has_overflowed_ = false;
+    journal_->set_incomplete(false);
+  }
 }
 
-bool JournalWriter::is_full() const {
-  return journal_ != nullptr && journal_->fill() > full && !lease_.is_redoing();
+// Data that the disk refuses, or whose object is stuck, would keep the ring from moving on. So a
+// new gap replaces their entries, unless later calls rely on them.
+bool JournalWriter::evict_oldest() {
+  const auto [oldest, inode] = journal_->oldest();
+  const auto found = uncommitted_.find(inode);
+  if (found == uncommitted_.end() || lease_.is_lost()) return false;
+  Uncommitted& open = found->second;
+  const File& file = files_[inode];
+  const bool is_unfinished =
+      file.handles().writers > 0 && file.is_dirty() && !files_.is_sealed(inode);
+  if (open.ids.empty() || open.ids.front() != oldest || (!file.refusal() && !is_unfinished))
+    return false;
+  JournalEntry gap = entry_of_open_file(CallKind::gap, inode, 0);
+  gap.path = upcalls_.path_of(inode);
+  gap.author = open.author;
+  const std::optional<Journal::Id> id = append(gap);
+  if (!id) return false;
+  for (const Journal::Id old : std::exchange(open.ids, {*id})) journal_->settle(old);
+  open.synced = 0;
+  open.author_of_gap = open.author;
+  return true;
 }
+
+bool JournalWriter::is_full() const { return has_journal() && journal_->fill() > full; }
 
 Task<Status> JournalWriter::wait_for_room() {
   rarely<"journal: a change waits for room">();
@@ -198,22 +233,10 @@ Task<Status> JournalWriter::wait_for_room() {
   co_return lease_.is_lost() ? fail(Errc::lost) : Status();
 }
 
-// Changes that the disk refuses would keep the ring from moving on, so a new gap replaces them.
 Task<void> JournalWriter::make_room() {
   co_await yield_to(world_.executor);  // The caller is in the middle of a change.
   while (journal_->fill() > pressed && !lease_.is_stopping()) {
     const bool insists = journal_->fill() > pressed_hard;
-    for (auto& [inode, open] : uncommitted_) {
-      if (!insists || !files_[inode].refusal()) continue;
-      JournalEntry gap = entry_of_open_file(CallKind::gap, inode, 0);
-      gap.path = upcalls_.path_of(inode);
-      gap.author = open.author;
-      const std::optional<Journal::Id> id = append(gap);
-      if (!id) continue;
-      for (const Journal::Id old : std::exchange(open.ids, {*id})) journal_->settle(old);
-      open.synced = 0;
-      open.author_of_gap = open.author;
-    }
     const double before = journal_->fill();
     (void)co_await write_all_(insists);
     tend();

@@ -30,7 +30,7 @@ struct JournalWriterUses {
   TaskScope& tasks_;
   FileTable& files_;
   Journal* journal_;  // may be null
-  std::function<Author(std::uint64_t request)> author_of_;
+  AuthorOf author_of_;
   // Commits all files and syncs the log. Unless it `insists`, it skips files that are in use.
   std::function<Task<Status>(bool insists)> write_all_;
 };
@@ -76,6 +76,8 @@ class JournalWriter : private JournalWriterUses {
   Task<Status> wait_for_room();
   // Settles and trims what it can. To be called often, and before a lock is released.
   void tend();
+  void lock_leaves(InodeNumber inode);
+  bool has_journal() const { return journal_ != nullptr && !lease_.is_redoing(); }
 
   void set_redo_hooks(RedoHooks hooks) { hooks_ = std::move(hooks); }
 
@@ -96,13 +98,14 @@ class JournalWriter : private JournalWriterUses {
   void append_data(JournalEntry& entry, const BlockRef& block);
   JournalEntry entry_of_open_file(CallKind kind, InodeNumber inode, std::uint64_t request) const;
   void committed(InodeNumber inode);
+  bool evict_oldest();
   Task<void> make_room();
 
   absl::btree_map<InodeNumber, Uncommitted> uncommitted_;
   std::deque<std::pair<LogPosition, Journal::Id>> in_log_;  // with the record that settles each
   LogPosition last_gap_{};                                  // the last record that settles a gap
   std::uint64_t changes_ = 0;                               // of data, so far
-  bool is_making_room_ = false;
+  bool is_making_room_ = false, has_overflowed_ = false;
   RedoHooks hooks_;
 };
 

@@ -107,8 +107,9 @@ std::uint64_t LostData::known_generation(InodeNumber inode) const {
   return upcalls_.cached_generation(inode);
 }
 
+// The calls in the journal came before the loss.
 Status LostData::check_lost(InodeNumber inode) const {
-  if (!has_lost_data(inode)) return {};
+  if (!has_lost_data(inode) || files_.is_redoing()) return {};
   return fail(error_of(inode), absl::StrCat("inode ", raw(inode),
                                             " lost data: writing them failed, or the lease ended"));
 }
@@ -123,6 +124,7 @@ Status LostData::check_lost_if_same_file(InodeNumber inode) const {
 // A loss is reported once, as on Linux. Another mount may have given the number to a new file
 // since, and that file has lost nothing.
 Status LostData::report_loss(InodeNumber inode) {
+  if (files_.is_redoing()) return {};
   const auto unreported = unreported_.extract(inode);
   TRY_STATUS(check_lost(inode));
   if (!unreported || are_of_two_files(unreported.mapped(), known_generation(inode))) return {};
