@@ -32,9 +32,10 @@ bool has_lost_changes(const FileSystem& file_system) {
          std::ranges::any_of(file_system.lasting_losses(), &fs::Loss::of_changes);
 }
 
-std::set<fs::HandleId> lost_writers_of(const FileSystem& file_system) {
+// A mount that refuses calls may never redo its journal.
+std::set<fs::HandleId> lost_writers_of(const FileSystem& file_system, bool is_refusing) {
   std::set<std::pair<InodeNumber, std::uint64_t>> files;
-  for (const fs::Loss& loss : file_system.lasting_losses())
+  for (const fs::Loss& loss : is_refusing ? file_system.losses() : file_system.lasting_losses())
     files.emplace(loss.inode, loss.generation);
   std::set<fs::HandleId> writers;
   for (const fs::Handle& handle : file_system.handles()) {
@@ -77,7 +78,7 @@ void ReconnectingProxy::serve_from(FileSystem* file_system) {
   if (file_system_ != nullptr) {
     previous_ = file_system_;
     has_previous_served_ = true;
-    lost_writers_ = lost_writers_of(*previous_);
+    lost_writers_ = lost_writers_of(*previous_, refusal_.has_value());
   }
   file_system_ = file_system;
   if (file_system != nullptr) {
@@ -91,7 +92,7 @@ void ReconnectingProxy::will_serve_from(FileSystem& file_system) {
   file_system_ = nullptr;
   previous_ = &file_system;
   has_previous_served_ = takes_last_pages_ = false;
-  lost_writers_ = lost_writers_of(file_system);
+  lost_writers_ = lost_writers_of(file_system, /*is_refusing=*/false);
 }
 
 void ReconnectingProxy::refuse_all(Error error) {
@@ -134,7 +135,7 @@ Task<void> ReconnectingProxy::drained() {
   while (running_ > 0) co_await changed_.next();
   if (previous_ != nullptr) {
     previous_lost_changes_ = has_lost_changes(*previous_);
-    lost_writers_ = lost_writers_of(*previous_);
+    lost_writers_ = lost_writers_of(*previous_, refusal_.has_value());
   }
   previous_ = nullptr;
 }

@@ -448,6 +448,7 @@ class Failures(harness.Case):
         self.assertEqual((self.a / "f").read_bytes(), b"of b")
         self.assertEqual((self.a / "clean").read_bytes(), b"clean")
         self.assertEqual(self.a.status()["mount"]["files"]["lost"], 0)
+        self.a.acknowledge()
         self.finish()
 
     def test_the_store_moves_to_another_place(self):

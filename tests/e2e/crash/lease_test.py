@@ -399,7 +399,8 @@ class Lease(harness.Case):
                     self.assertEqual((mount, error.errno), (self.a, errno.EIO), name)
                     continue
                 self.assertEqual(seen, value, f"{mount / name} is not what b left")
-            names = set(tree(self.b.path)) - {"busy", "called while frozen"}
+            names = {name for name in tree(self.b.path) if not name.startswith("lost+found")}
+            names -= {"busy", "called while frozen"}
             self.assertEqual(names, set(truth) - {"called while frozen"})
         if busy_seen:
             self.assertEqual((self.b / "busy").stat().st_size, len(busy_seen[1]))

@@ -482,32 +482,31 @@ class Losses(Base):
         mapping[:] = b"new"
         with self.store_away():
             writer.do(os.pwrite, fds["written"], b"new", 0)
-            author.do(os.mkdir, self.a / "directory/lost")
+            author.do(os.mkdir, self.a / "directory/kept")
             dead = self.a.kill_daemon()
         self.a.wait_for_successor(dead)
         self.assertEqual(bystander.do(os.pwrite, untouched, b"new", 0), 3)
         bystander.do(os.fsync, untouched)
-        self.assertEqual(author.do(error_of, os.mkdir, self.a / "next"), "EIO")
-        author.do(os.mkdir, self.a / "next")
+        author.do(os.rmdir, self.a / "directory/kept")
+        self.assertEqual((self.b / "written").read_text(), "new")
+        self.assertErrno(errno.EIO, os.mkdir, self.a / "next")  # This session has the mapping.
         for name, fd in fds.items():
-            self.assertEqual(bystander.do(error_of, os.fsync, fd) == "EIO", name != "locked", name)
+            self.assertEqual(bystander.do(error_of, os.fsync, fd) == "EIO", name == "mapped", name)
         with open(self.b / "locked", "rb") as rival:
             self.assertErrno(errno.EAGAIN, fcntl.flock, rival, fcntl.LOCK_SH | fcntl.LOCK_NB)
         self.assertEqual((self.b / "mapped").read_text(), "map")
         self.assertNotEqual(run(PLUMERIA, "sync", self.a.path, check=False).returncode, 0)
         status = self.a.status()["mount"]["files"]
-        self.assertIn("/written", status["lost_paths"])
-        self.assertEqual(sorted(status["lost_open_paths"]), ["/mapped", "/written"])
+        self.assertEqual(status["lost_paths"], ["/mapped"])
+        self.assertEqual(status["lost_open_paths"], ["/mapped"])
 
     def lose_a_write(self):
-        """Returns the descriptor, and the process that has written."""
-        fd = self.hold(self.a / "file", os.O_RDWR | os.O_CREAT)
-        self.a.make_safe()
+        """Returns a descriptor, and the process whose store into the file's mapping is lost."""
+        write_synced(self.a / "file", b"old")
+        fd = self.hold(self.a / "file")
         writer = self.hands()
-        with self.store_away():
-            writer.do(os.write, fd, b"lost")
-            dead = self.a.kill_daemon()
-        self.a.wait_for_successor(dead)
+        writer.do(store_into_mapping, self.a / "file")
+        self.a.crash()
         return fd, writer
 
     @harness.slow
@@ -522,15 +521,23 @@ class Losses(Base):
     @harness.slow
     def test_another_thread_of_the_author_is_told(self):
         self.start()
-        os.mkdir(self.a / "directory")
+        write_synced(self.a / "file", b"old")
+        author = self.hands()
+        author.do(store_in_a_thread, self.a / "file")
+        self.a.crash()
+        self.assertEqual(author.do(error_of, os.mkdir, self.a / "next"), "EIO")
+        os.mkdir(self.a / "next")
+
+    @harness.slow
+    def test_a_journal_that_is_gone_is_a_loss(self):
+        self.start()
+        fd = self.hold(self.a / "file", os.O_WRONLY | os.O_CREAT)
         self.a.make_safe()
-        with self.store_away():
-            thread = threading.Thread(target=os.mkdir, args=(self.a / "directory/lost",))
-            thread.start()
-            thread.join()
-            dead = self.a.kill_daemon()
-        self.a.wait_for_successor(dead)
-        self.assertErrno(errno.EIO, os.mkdir, self.a / "next")
+        for journal in self.world.directory.glob("run/*.journal"):
+            journal.unlink()
+        self.a.crash()
+        self.assertErrno(errno.EIO, os.write, fd, b"more")
+        self.assertEqual(run(PLUMERIA, "sync", self.a.path, check=False).returncode, 1)
 
     @harness.slow
     def test_onloss_fail_ends_the_mount_only_after_a_loss(self):
@@ -543,7 +550,7 @@ class Losses(Base):
         self.assert_is_dead()
 
     @harness.slow
-    def test_no_change_that_the_daemon_has_read_is_made_again(self):
+    def test_a_change_that_the_daemon_has_only_read_is_made_by_its_successor(self):
         """Each call waits for a lock of the other mount, which is stopped."""
         self.start()
         calls = [(os.mkdir, "{}/new"), (os.unlink, "{}/file"), (os.rename, "{}/file", "{}/new"),
@@ -565,11 +572,12 @@ class Losses(Base):
         time.sleep(0.5)
         self.assertFalse(any(caller.is_done() for caller in callers))
         dead = self.a.kill_daemon()
-        self.assertEqual([caller.result() for caller in callers], ["EIO"] * len(calls))
         self.b.signal(signal.SIGCONT)
         self.a.wait_for_successor(dead)
-        for number in range(len(calls)):
-            self.assertEqual(os.listdir(self.a / f"{number}"), ["file"])
+        self.assertEqual([caller.result() for caller in callers], [None] * len(calls))
+        both = ["file", "new"]
+        self.assertEqual([sorted(os.listdir(self.a / f"{number}")) for number in range(len(calls))],
+                         [both, [], ["new"], both, both])
 
     @harness.release_only
     def test_an_inode_whose_forget_was_lost_is_freed(self):
@@ -594,6 +602,21 @@ class Losses(Base):
         time.sleep(10)
         self.assertEqual(used_inodes(), used, "the successor does not hold the inode")
         self.eventually(lambda: used_inodes() < used, 200, "the inode is freed")
+
+
+MAPPINGS = []
+
+
+def store_into_mapping(path):
+    """Leaves the page dirty."""
+    MAPPINGS.append(mmap.mmap(os.open(path, os.O_RDWR), 0))
+    MAPPINGS[-1][:] = b"new"
+
+
+def store_in_a_thread(path):
+    thread = threading.Thread(target=store_into_mapping, args=(path,))
+    thread.start()
+    thread.join()
 
 
 def read_one_request(daemon):
@@ -882,8 +905,8 @@ class Ends(Base):
         self.assert_is_dead()
 
     def test_the_variable_does_not_undo_an_option_in_the_successor(self):
-        with mock.patch.dict(os.environ, PLUMERIA_OPTIONS="nosurvive,noexec"):
-            self.start("-o", "survive,exec")
+        self.enterContext(mock.patch.dict(os.environ, PLUMERIA_OPTIONS="nosurvive,noexec"))
+        self.start("-o", "survive,exec")
         self.a.crash()
         self.assertTrue(self.a.status()["survive"])
         self.assertNotIn("survive", self.b.status())

@@ -148,7 +148,7 @@ class Syncfs(harness.Case):
         hands.do(store_into_mapping, mount / "mapped")
         mount.signal(signal.SIGSTOP)  # briefly, although sync(2) would wait: it has to be this type
         try:
-            other.want_root()
+            (other / "mapped").write_bytes(b"other")
             self.eventually(lambda: server.status()["server"]["recovered"] > 0, 30, "it is evicted")
         finally:
             mount.signal(signal.SIGCONT)

@@ -156,6 +156,7 @@ class Unprivileged(Coherence, UserCase):
         self.world.cleanups.append(lambda: harness.clean_up_after_death(self.home / "run"))
         run(*self.plumeria, "mount", self.store, point, "--log", log, "--pid-file", f"{log}.pid")
         run(*AS_NOBODY, "touch", point / "file")
+        run(*self.plumeria, "sync", point)
         os.kill(int(pathlib.Path(f"{log}.pid").read_text(encoding="ascii")), signal.SIGKILL)
         self.eventually(lambda: "has died" in run(*self.plumeria, "status", point,
                                                   check=False).stderr, 10, "it is dead")

@@ -84,6 +84,7 @@ Task<Result<std::vector<LostCall>>> Redo::run(Journal& journal, std::string host
   if (lease_.is_lost() || !clerk_.lasts() || is_lost(done)) co_return fail(Errc::lost);
   lease_.is_redoing_ = false;
   expected_.clear();
+  stored_ = {};
   kept_ = {};
 
   std::vector<LostCall> calls;
@@ -123,6 +124,12 @@ Task<Result<std::vector<Step>>> Redo::plan(std::span<const JournalEntry> entries
       looks.push_back(look_at(*next, &expected_));
     }
     CO_TRY_STATUS(co_await run_all(world_.executor, std::move(looks)));
+  }
+  for (const JournalEntry& entry : entries) {
+    for (const InodeState& one : entry.inodes) {
+      const auto stored = expected_.find(id_of(one));
+      if (stored != expected_.end() && stored->second == one.ctime) stored_[id_of(one)] = one;
+    }
   }
   CO_TRY(const std::uint64_t locks_taken, co_await ask_for_locks_taken());
   std::vector<Step> steps;
@@ -197,6 +204,11 @@ Task<Result<std::size_t>> Redo::make_calls(std::span<const Step> steps) {
 
 Task<Status> Redo::make_again(JournalEntry entry) {
   const auto original = entry.inodes;
+  // The store may have a later change of the file's attributes, whose times must stay.
+  const auto later = stored_.find(id_of(entry.file()));
+  if (later != stored_.end() && entry.is_of_data() && later->second.ctime > entry.file().ctime) {
+    entry.inodes.front().mtime = later->second.mtime;
+  }
   for (InodeState& one : entry.inodes) {
     const auto found = renumbered_.find(id_of(one));
     if (found != renumbered_.end()) std::tie(one.inode, one.generation) = found->second;

@@ -208,8 +208,9 @@ Task<Status> change_data(Operations& file_system, InodeNumber inode, const Journ
         inode, entry.offset, entry.data, /*append=*/false, nullptr, /*durable=*/false, access));
   }
   if (entry.kind == CallKind::resize) {
-    auto resizing =
-        file_system.setattr(inode, {.size = entry.file().size}, {.is_redo = true}, access);
+    auto resizing = file_system.setattr(
+        inode, {.size = entry.file().size, .mtime = WallTime{entry.file().mtime}},
+        {.is_redo = true}, access);
     co_return status_of(co_await resizing);
   }
   if (entry.kind != CallKind::allocate) co_return Status();
