@@ -354,11 +354,13 @@ class Evict(Observed):
         self.a.signal(signal.SIGSTOP)
         run(PLUMERIA, "evict", label_of(self.a), "--now", "--store", self.server.address)
         kept = (self.b / "dir/my file").read_bytes()
+        (self.b / "dir/my file").write_bytes(b"other")
         self.a.signal(signal.SIGCONT)
         self.eventually(lambda: self.a.status()["mount"]["rejoins"] == 1, 30, "it joins again")
-        self.assertEqual((self.b / "dir/my file").read_bytes(), kept)
+        os.listdir(self.a.path)
+        self.assertEqual((self.b / "dir/my file").read_bytes(), b"other")
         if kept == b"synced":  # On a very slow machine the write-back may have come first.
-            self.assertRegex(self.a.messages(), rf"{self.a.path}/dir/my file \(inode \d+\) lost ")
+            self.assertRegex(self.a.messages(), rf"{self.a.path}/dir/my file lost .*/lost\+found/")
             self.assertRegex(run(PLUMERIA, "status", self.a.path).stdout, "\nlost +/dir/my file\n")
 
     @harness.slow

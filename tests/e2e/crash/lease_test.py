@@ -556,13 +556,14 @@ class Lease(harness.Case):
             self.assertIn((other / "f").read_bytes(), (b"durable %d" % i, b"dirty %d" % i, b""))
             self.assertLess(time.monotonic() - began, TIMEOUT)
             (other / "f").write_bytes(b"after %d" % i)
-            seen = sorted(os.listdir(other.path))
+            seen = set(os.listdir(other.path)) - {"lost+found"}
             frozen.signal(signal.SIGCONT)
             self.eventually(lambda m=frozen, n=i // 2 + 1: m.status()["mount"]["rejoins"] >= n, 30,
                             "it joins again")
             self.assertEqual((frozen / "f").read_bytes(), b"after %d" % i)
             for mount in (self.a, self.b):
-                self.assertEqual(sorted(os.listdir(mount.path)), seen)
+                self.assertEqual(set(os.listdir(mount.path)) - {"lost+found"}, seen)
+            frozen.acknowledge()
         self.late_changes()
         self.finish()
 

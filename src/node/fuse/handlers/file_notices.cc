@@ -60,8 +60,16 @@ Task<bool> FileNotices::follow_unlocked(lock::FileChange change) {
 
 // After a take-over the successor corrects all open files itself.
 Task<void> FileNotices::correct(fs::InodeNumber inode) {
+  co_await yield_to(kernel_.connection.executor());  // The clerk may be calling.
+  // Each correction takes a thread, so those of thousands of open files take turns.
+  const bool takes_turns = cache_.catching_up > corrections_max;
+  if (takes_turns) co_await turns_.acquire();
+  co_await correct_now(inode);
+  if (takes_turns) turns_.release();
+}
+
+Task<void> FileNotices::correct_now(fs::InodeNumber inode) {
   Connection& connection = kernel_.connection;
-  co_await yield_to(connection.executor());  // The clerk may be calling.
   (void)co_await connection.poll(for_ever, [this] { return !kernel_.is_leaving; });
   co_await connection.until_thawed();
   if (connection.has_ended() || !kernel_.handles.is_open(inode) || is_in_snapshots(inode)) {

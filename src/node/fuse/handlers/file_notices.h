@@ -25,6 +25,7 @@ class FileNotices : public Handler {
   Task<void> follow(lock::FileChange change, Callback done);
   Task<bool> follow_unlocked(lock::FileChange change);
   Task<void> correct(fs::InodeNumber inode);
+  Task<void> correct_now(fs::InodeNumber inode);
 
   AttributeRequests& attributes_;
   // Stands for the next correction at its gate. The kernel's requests have even numbers.
@@ -32,6 +33,8 @@ class FileNotices : public Handler {
   // The files that are being cut without their lock, until a later notice comes.
   absl::flat_hash_map<fs::InodeNumber, std::uint64_t> cuts_;
   std::uint64_t last_cut_ = 0;
+  static constexpr std::size_t corrections_max = 64;
+  Semaphore turns_{kernel_.connection.executor(), corrections_max};
   TaskScope tasks_;
 };
 
