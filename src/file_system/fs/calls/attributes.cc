@@ -229,13 +229,15 @@ Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::u
   auto entry = journal_.begin(CallKind::resize, request, {block});
   files_.data_change(inode);
   const std::uint64_t before = files_.view(block.bytes()).size();
+  bool has_cut_tail = false;
   if (size == 0 && before > 0) {
-    CO_TRY_STATUS(co_await extents_.make_empty(block));
+    CO_TRY(has_cut_tail, co_await extents_.make_empty(block));
   } else {
     CO_TRY(const EditableInode editable, co_await committer_.make_editable(block));
-    CO_TRY_STATUS(co_await extents_.truncate(editable, size));
+    CO_TRY(has_cut_tail, co_await extents_.truncate(editable, size));
   }
   journal_.end(entry);
+  if (has_cut_tail) co_await extents_.free_cut_tail(block);
   announce_size(inode, before, size);
   if (size == 0) lost_data_.forget(inode);  // The lost data would be gone now anyway.
   // This lock comes after those of allocation groups. A suspended mount must answer without it.

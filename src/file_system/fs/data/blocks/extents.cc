@@ -63,7 +63,7 @@ Status Extents::free_pages(Transaction& transaction, InodeEditor editor, const F
 
 // ---- Truncation ----
 
-Task<Status> Extents::resize(BlockRef block, std::uint64_t size) {
+Task<Result<bool>> Extents::resize(BlockRef block, std::uint64_t size) {
   const FileRef file = files_.get(number_of(block.bytes()));
   const InodeView view(block.bytes());
   const FileView map(block.bytes(), *file);
@@ -74,11 +74,9 @@ Task<Status> Extents::resize(BlockRef block, std::uint64_t size) {
     // The quota has been credited with the tail already. So a file in a tree with a quota also
     // frees its tail at once if that is larger than the file's new size.
     const bool is_in_tree = view.quota_id() != QuotaId::none;
-    if (map.segment() != 0 && (tail >= large_tail || (is_in_tree && tail > size))) {
-      const Status freed = co_await writer_.give_back_tail(*file, block);
-      if (freed) co_await ask_for_space(*file, map.segment());
-    }
-  } else if (size > map.size()) {
+    co_return map.segment() != 0 && (tail >= large_tail || (is_in_tree && tail > size));
+  }
+  if (size > map.size()) {
     CO_TRY_STATUS(co_await writer_.clear_tail(*file, block));
     CO_TRY_STATUS(co_await writer_.reserve_host_inode(*file, block, size, {}));
     file->extend(size);
@@ -89,7 +87,13 @@ Task<Status> Extents::resize(BlockRef block, std::uint64_t size) {
     CO_TRY_STATUS(co_await writer_.free_tail(*file, block));
     co_await ask_for_space(*file, map.segment());
   }
-  co_return Status();
+  co_return false;
+}
+
+Task<void> Extents::free_cut_tail(BlockRef block) {
+  const FileRef file = files_.get(number_of(block.bytes()));
+  const Status freed = co_await writer_.give_back_tail(*file, block);
+  if (freed) co_await ask_for_space(*file, FileView(block.bytes(), *file).segment());
 }
 
 Task<Status> Extents::shrink(File& file, BlockRef block, std::uint64_t size) {

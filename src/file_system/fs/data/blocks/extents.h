@@ -31,14 +31,16 @@ class Extents : private ExtentsUses {
  public:
   explicit Extents(ExtentsUses uses) : ExtentsUses(uses) {}
 
-  // Sets the size. Bytes that are cut off never show again. If they take much space, that space is
-  // freed before the call returns. Otherwise the file's next commit frees it.
-  Task<Status> truncate(const EditableInode& inode, std::uint64_t size) {
+  // Sets the size. Bytes that are cut off never show again. If they take much space, it returns
+  // true, and free_cut_tail() has to follow. Otherwise the file's next commit frees that space.
+  Task<Result<bool>> truncate(const EditableInode& inode, std::uint64_t size) {
     return resize(inode.block(), size);
   }
   // Truncates a file that is not empty to size 0. Unlike truncate(), it needs no EditableInode, for
   // which a delta would have to be committed first. So it works on a full disk.
-  Task<Status> make_empty(const BlockRef& block) { return resize(block, 0); }
+  Task<Result<bool>> make_empty(const BlockRef& block) { return resize(block, 0); }
+  // It makes the truncation durable, so the journal must have that already.
+  Task<void> free_cut_tail(BlockRef block);
   // Zeroes [offset, end) and frees the whole pages in it, also behind the file's end.
   Task<Status> punch(EditableInode editable, std::uint64_t offset, std::uint64_t end);
   // Allocates [offset, end), so that writes there need no further space, and extends the file to
@@ -64,7 +66,7 @@ class Extents : private ExtentsUses {
  private:
   struct FreedPages;
 
-  Task<Status> resize(BlockRef block, std::uint64_t size);
+  Task<Result<bool>> resize(BlockRef block, std::uint64_t size);
   Task<Status> shrink(File& file, BlockRef block, std::uint64_t size);
   Task<Status> free_range(File& file, BlockRef block, std::uint64_t first, std::uint64_t last);
   Task<Status> free_small(File& file, BlockRef block, std::uint64_t first, std::uint64_t last);
