@@ -263,7 +263,7 @@ Task<Result<WriteReply>> FileIo::take_bytes(Write& call, const BlockRef& block,
     CO_TRY_STATUS(co_await make_write_durable(inode));
   } else if (wants_early_write(block, *file)) {
     // The file has taken the bytes, so errors are ignored: they would make the writer repeat them.
-    if (call.access == Access::under_revoke || lease_.is_stopping()) {
+    if (call.access == Access::under_revoke || lease_.is_stopping() || lease_.is_redoing()) {
       (void)co_await writer_.write_early(inode);
     } else {
       // A write that joins cannot remove privileges. None can be added while the pin lasts.

@@ -43,6 +43,12 @@ std::optional<Step::Verdict> judge(const JournalEntry& entry, Histories& files) 
   History& file = files[id_of(entry.file())];
   file.has_gap |= entry.kind == CallKind::gap;
   if (!entry.is_of_names() && !file.exists && file.is_removed) return std::nullopt;
+  // The store frees a file without a name when its lease ends. No other call depends on that one.
+  const std::uint32_t links_if_nameless = entry.kind == CallKind::link ? 1 : 0;
+  const bool is_nameless = entry.file().mode != 0 && entry.file().links == links_if_nameless;
+  if (!file.exists && is_nameless && (!entry.is_of_names() || entry.kind == CallKind::link)) {
+    return lost;
+  }
   if (entry.kind == CallKind::barrier) return file.has_gap ? std::optional(conflict) : std::nullopt;
   if (file.has_gap && !entry.is_of_names()) return lost;
   // A name would make the file look complete.

@@ -73,11 +73,14 @@ Task<Result<std::vector<LostCall>>> Redo::run(Journal& journal, std::string host
     if (!rest.empty()) {
       rarely<"journal: calls are saved in lost+found">();
       const std::string name = absl::StrCat(host, "-", raw(rest.front().entry->lease));
-      CO_TRY(saved, co_await salvage(file_system_, entries, rest, name));
+      CO_TRY(saved, co_await salvage(world_, file_system_, entries, rest, name));
     }
     co_return co_await write_back_.make_durable();
   };
-  const Status done = co_await attempt();
+  // In a task context of its own, because that of the caller has pinned the lock of the slot.
+  std::vector<Task<Status>> alone;
+  alone.push_back(attempt());
+  const Status done = co_await run_all(world_.executor, std::move(alone));
   for (const HandleId handle : std::exchange(handles_, {})) {
     (void)co_await file_system_.release(handle);
   }
@@ -100,7 +103,7 @@ Task<Result<std::vector<LostCall>>> Redo::run(Journal& journal, std::string host
   for (const Step& step : lost) {
     const auto copy = saved.find(id_of(step.entry->file()));
     std::string why = step.verdict == Step::Verdict::lost
-                          ? "it was open, and had more new bytes than the journal keeps"
+                          ? "it was open, and had no name, or more new bytes than the journal keeps"
                           : "another mount came first, here or in an earlier call";
     if (copy != saved.end()) absl::StrAppend(&why, "; this mount's version is ", copy->second);
     calls.push_back(lost_call(*step.entry, std::move(why)));
@@ -236,6 +239,7 @@ Task<Status> Redo::make_again(JournalEntry entry) {
     if (why == Errc::stale && !entry.is_of_names() && entry.file().links == 0) co_return Status();
     if (why != Errc::interrupted && why != Errc::again) co_return done;
     rarely<"journal: a lock leaves during the redo">();
+    if (why == Errc::again) co_await sleep_for(world_, retry_pause);
     for (const InodeState& one : entry.inodes) kept_.erase(one.inode);
   }
 }

@@ -7,6 +7,8 @@
 #include <algorithm>
 #include <map>
 
+#include "runtime/base/coro/async.h"
+
 namespace plumeria::fs {
 namespace {
 
@@ -18,21 +20,22 @@ constexpr std::uint64_t renamed_size_max = 1u << 20;
 
 Status status_of(const auto& result) { return result ? Status() : fail(result.error()); }
 
-// Others may revoke the lock of a file while it is saved.
+// Others may revoke the lock of a file while it is saved. The call itself has to fetch it again,
+// because a lock that was fetched shared would be released, and send the call back once more.
 template <class Call>
-std::invoke_result_t<Call> insist(Operations& file_system, InodeNumber inode, Call call) {
+std::invoke_result_t<Call> insist(World world, Call call) {
   for (;;) {
     auto result = co_await call();
     if (result || result.error().code != Errc::again) co_return result;
-    CO_TRY_STATUS(status_of(co_await file_system.getattr(inode)));
+    co_await sleep_for(world, retry_pause);
   }
 }
 
 class Salvage {
  public:
-  Salvage(Operations& file_system, std::span<const JournalEntry> entries,
+  Salvage(World world, Operations& file_system, std::span<const JournalEntry> entries,
           std::span<const Step> lost)
-      : file_system_(file_system) {
+      : world_(world), file_system_(file_system) {
     for (const Step& step : lost) add(*step.entry);
     for (const JournalEntry& entry : entries) {
       for (const InodeState& state : entry.inodes) {
@@ -170,8 +173,7 @@ class Salvage {
   }
 
   Task<Status> apply(InodeNumber copy, const JournalEntry* change) {
-    return insist(file_system_, copy,
-                  [=, this] { return change_data(file_system_, copy, *change); });
+    return insist(world_, [=, this] { return change_data(file_system_, copy, *change); });
   }
 
   // The bytes that the journal lacks come from the store, unless the file is another user's by now.
@@ -185,6 +187,7 @@ class Salvage {
     co_return size;
   }
 
+  World world_;
   Operations& file_system_;
   std::map<FileId, Found> files_;
   Place top_;
@@ -193,11 +196,11 @@ class Salvage {
 
 }  // namespace
 
-Task<Result<absl::btree_map<FileId, std::string>>> salvage(Operations& file_system,
+Task<Result<absl::btree_map<FileId, std::string>>> salvage(World world, Operations& file_system,
                                                            std::span<const JournalEntry> entries,
                                                            std::span<const Step> lost,
                                                            std::string name) {
-  Salvage saving(file_system, entries, lost);
+  Salvage saving(world, file_system, entries, lost);
   co_return co_await saving.run(std::move(name));
 }
 
