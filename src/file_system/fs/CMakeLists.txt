@@ -27,4 +27,5 @@ add_layer(fs
 add_unit_tests(fs
   SOURCES alloc/freed_blocks_test.cc data/blocks/unflushed_overwrites_test.cc
     data/ranges/range_choice_test.cc directory/ascending_runs_test.cc directory/offsets_test.cc
-    directory/sweeps_test.cc directory/walk_test.cc xattr/acl_test.cc)
+    directory/sweeps_test.cc directory/walk_test.cc journal/journal_test.cc redo/plan_test.cc
+    xattr/acl_test.cc)
