@@ -32,7 +32,7 @@ endif()
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
   SOURCES checkers/call_prefix.cc checkers/lock_order.cc checkers/pool_writers.cc
-    checkers/quota_usage.cc
+    checkers/quota_usage.cc checkers/surviving_calls.cc
     checkers/reference.cc cluster/backends/disk_backend.cc cluster/backends/pool_backend.cc
     cluster/cluster.cc cluster/faults/blocklist_gaps.cc
     cluster/faults/disk_nemesis.cc cluster/faults/lasting_faults.cc
@@ -41,7 +41,7 @@ add_layer(sim_cluster
     cluster/kernel/model.cc cluster/kernel/names.cc cluster/kernel/revokes.cc
     cluster/runs/damage_run.cc cluster/runs/rollback_run.cc cluster/runs/run.cc
     cluster/snapshot_look.cc workloads/ace_run.cc workloads/ace_sequence.cc
-    workloads/absence_run.cc workloads/death_run.cc
+    workloads/absence_run.cc workloads/death_run.cc workloads/living_run.cc
     workloads/file_workload.cc workloads/name_workload.cc workloads/operation_workload.cc
     workloads/part_workload.cc workloads/quota_workload.cc workloads/tree_run.cc
     workloads/workload.cc
@@ -248,6 +248,14 @@ add_program_test(NAME sim.absences_disk COMMAND ${absences} --seeds 1-20
   LABELS sim BUILDS plumeria-sim)
 add_program_test(NAME sim.absences_pool COMMAND ${absences} --store pool --seeds 1-20
   LABELS sim BUILDS plumeria-sim)
+# A machine that lives loses nothing.
+set(living plumeria-sim --quiet --workload living)
+foreach(store disk pool)
+  add_program_test(NAME sim.living_${store} COMMAND ${living} --store ${store} --seeds 1-10
+    LABELS sim BUILDS plumeria-sim)
+  add_program_test(NAME sim.living_${store}_more COMMAND ${living} --store ${store} --seeds 11-60
+    TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+endforeach()
 # An older copy of the store is served while mounts and lock servers wait.
 add_program_test(NAME sim.rollback COMMAND plumeria-sim --quiet --fault rollback --seeds 1-40
   LABELS sim TIMEOUT 900 COST 30 BUILDS plumeria-sim)
@@ -292,7 +300,8 @@ foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_rene
     order_pages_not_published order_delegation_returned_first overwrite_before_log
     ordered_data_not_awaited ordered_data_not_flushed range_times_not_logged
     transfer_base_not_checked transfer_not_adopted_at_read
-    silent_lease_ended locks_not_reclaimed taken_lock_reclaimed lost_lock_not_refused)
+    silent_lease_ended locks_not_reclaimed taken_lock_reclaimed lost_lock_not_refused
+    redo_ignores_changes redo_ignores_locks)
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py
     $<TARGET_FILE:plumeria-sim> ${fault}

@@ -9,6 +9,7 @@
 //   --slowness N                              clients pause N times as long: shorter histories
 //   --features A,B|none                       of the workload mixed; default: by the seed
 //   --quota                                   all files count for a quota; not for mixed
+//   --no-journal                              shows that the workload living fails without one
 //   --lock-servers N                          processes of `lockd`; default: by the seed
 //   --trim-above P                            how full a log gets, in percent; default: by the seed
 //   --plant NAME|none                         a planted fault (base/testing/fault.h)
@@ -47,6 +48,7 @@ struct Arguments {
   StoreKind store = StoreKind::disk;
   std::string workload, fault, plant, trim_above;
   bool twice = false, trace = false, quiet = false, embedded = false, quota = false;
+  bool no_journal = false;
   std::size_t mounts = 0;
   int slowness = 1;
   std::optional<std::size_t> lock_servers;
@@ -83,6 +85,7 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   options.slowness = arguments.slowness;
   options.calls = arguments.calls;
   options.has_quota = arguments.quota;
+  options.lacks_journal = arguments.no_journal;
   if (!arguments.trim_above.empty()) {
     options.trim_log_above = std::strtod(arguments.trim_above.c_str(), nullptr) / 100;
   }
@@ -101,7 +104,8 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   if (options.workload == "mixed") {
     options.features = arguments.features.value_or(mixed::draw_features(seed));
   }
-  if (options.workload == "deaths" || options.workload == "absences") {
+  if (options.workload == "deaths" || options.workload == "absences" ||
+      options.workload == "living") {
     options.trouble = Trouble::none;
   }
   if (options.workload == "absences") options.embedded = false;
@@ -127,6 +131,7 @@ std::string hint_for(const RunOptions& options, const Arguments& arguments) {
   if (options.store == StoreKind::pool) hint += " --store pool";
   if (options.embedded) hint += " --embedded";
   if (options.has_quota) hint += " --quota";
+  if (options.lacks_journal) hint += " --no-journal";
   if (options.mounts != 0) absl::StrAppend(&hint, " --mounts ", options.mounts);
   if (options.slowness != 1) absl::StrAppend(&hint, " --slowness ", options.slowness);
   if (options.calls) absl::StrAppend(&hint, " --calls ", *options.calls);
@@ -241,11 +246,10 @@ bool parse_seeds(const std::string& text, Arguments& arguments) {
 
 int main(const std::vector<std::string>& words) {
   Arguments arguments;
-  const std::map<std::string, bool*> flags = {{"--twice", &arguments.twice},
-                                              {"--trace", &arguments.trace},
-                                              {"--quiet", &arguments.quiet},
-                                              {"--embedded", &arguments.embedded},
-                                              {"--quota", &arguments.quota}};
+  const std::map<std::string, bool*> flags = {
+      {"--twice", &arguments.twice},           {"--trace", &arguments.trace},
+      {"--quiet", &arguments.quiet},           {"--embedded", &arguments.embedded},
+      {"--no-journal", &arguments.no_journal}, {"--quota", &arguments.quota}};
   for (std::size_t i = 0; i < words.size(); ++i) {
     const std::string& word = words[i];
     const bool has_value = i + 1 < words.size();

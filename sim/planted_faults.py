@@ -22,6 +22,7 @@ PARTS = ["--workload", "parts", "--fault", "none"]
 QUOTAS = ["--workload", "quotas", "--mounts", "3"]
 DEATHS = ["--workload", "deaths"]
 ABSENCES = ["--workload", "absences"]
+LIVING = ["--workload", "living"]
 # fault: (what is run, how many seeds must find it)
 PLANTED = {
     "lost_write_ignored": (["--fault", "lost_write"], 3),
@@ -76,6 +77,8 @@ PLANTED = {
     "locks_not_reclaimed": (ABSENCES, 3),
     "taken_lock_reclaimed": (ABSENCES, 3),
     "lost_lock_not_refused": (ABSENCES, 3),
+    "redo_ignores_changes": (LIVING, 3),
+    "redo_ignores_locks": (LIVING, 3),
     # The other faults of a pool need a given order of events: see
     # sim/scenarios/stores/pool_test.cc.
     "live_logs_replayed": ([*POOL, "--fault", "coordinator_crash"], 3),

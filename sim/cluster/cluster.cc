@@ -23,8 +23,9 @@ SimulationOptions simulation_options(const ClusterOptions& options) {
   return simulation;
 }
 
-KernelOptions kernel_options(const ClusterOptions& options) {
+KernelOptions kernel_options(const ClusterOptions& options, std::uint64_t life) {
   KernelOptions kernel = options.kernel;
+  if (options.has_journal) kernel.requests_before = life << 32;
   kernel.cache_timeout =
       options.embedded ? fuse::for_ever : std::min(fuse::cache_timeout_max, options.lease / 5);
   return kernel;
@@ -90,6 +91,8 @@ struct Cluster::MountProcess {
 
   std::unique_ptr<StoreLink> link;
   Kernel kernel;
+  std::optional<fs::Journal> journal;
+  std::optional<Death> succeeded;
   std::unique_ptr<mount::Mount> mount;  // once the link is open
   bool up = false, ended = false;
   bool is_unmounted = false;  // its kernel serves nothing any more
@@ -189,12 +192,34 @@ void Cluster::bury_mount(std::size_t mount) { mounts_[mount].process.reset(); }
 
 void Cluster::crash_mount(std::size_t mount) { mounts_[mount].node->crash(); }
 
-void Cluster::start_mount(std::size_t mount) {
+fs::JournalMemory Cluster::journal_memory_of(std::size_t mount) {
+  MountSlot& slot = mounts_[mount];
+  slot.journal_memory.resize(options_.journal_size / sizeof(std::uint64_t));
+  return {std::as_writable_bytes(std::span(slot.journal_memory)), slot.boot,
+          [this](std::size_t size) { return size <= options_.journal_memory_max; }};
+}
+
+void Cluster::start_mount(std::size_t mount) { start_process(mount, std::nullopt); }
+
+void Cluster::start_successor(std::size_t mount) {
+  const MountProcess& dead = *mounts_[mount].process;
+  const std::optional<mount::Risks> risks = dead.up ? dead.mount->risks() : std::nullopt;
+  if (!risks) return start_mount(mount);
+  start_process(mount, Death{*risks, dead.mount->lease_of_file_locks()});
+}
+
+void Cluster::start_process(std::size_t mount, std::optional<Death> succeeded) {
   MountSlot& slot = mounts_[mount];
   CHECK(!slot.process || !slot.node->alive());
   bury_mount(mount);
-  slot.process = std::make_unique<MountProcess>(backend_->link(mount), *slot.node,
-                                                kernel_options(options_), random_.next());
+  std::unique_ptr<StoreLink> link = backend_->link(mount);
+  const KernelOptions kernel = kernel_options(options_, slot.node->life());
+  slot.process =
+      std::make_unique<MountProcess>(std::move(link), *slot.node, kernel, random_.next());
+  if (options_.has_journal && !is_read_only(mount)) {
+    slot.process->journal.emplace(journal_memory_of(mount));
+  }
+  slot.process->succeeded = std::move(succeeded);
   slot.process->tasks.spawn(run_mount(mount, slot.process.get()));
 }
 
@@ -213,6 +238,11 @@ Task<Status> Cluster::bring_up(std::size_t mount, MountProcess* process) {
   options.fails_after_loss = options_.fails_after_loss;
   if (mount == 0) options.callers = options_.callers;
   if (options_.kernel.has_processes) options.callers = &process->kernel.processes();
+  if (process->journal) {
+    options.journal = &*process->journal;
+    options.unacknowledged = &process->kernel.processes().unacknowledged();
+  }
+  options.takes_over = process->succeeded.has_value();
   options.lock_holders = &process->kernel.lock_holders();
   options.transfers = mount >= options_.mounts_without_transfer;
   options.join_timeout = 20s;
@@ -222,7 +252,13 @@ Task<Status> Cluster::bring_up(std::size_t mount, MountProcess* process) {
       std::make_unique<mount::Mount>(node(mount).world(), link.disk(), link.transport(),
                                      link.coordinator(), process->kernel, std::move(options));
   process->kernel.set_operations(&process->mount->operations());
-  co_return co_await process->mount->start();
+  CO_TRY_STATUS(co_await process->mount->start());
+  if (const std::optional<Death>& death = process->succeeded) {
+    CO_TRY_STATUS(co_await process->mount->inherit({}));
+    CO_TRY_STATUS(process->mount->suffer(death->risks, death->lease_of_file_locks));
+    co_await process->mount->protect_inherited();
+  }
+  co_return Status();
 }
 
 Task<void> Cluster::run_mount(std::size_t mount, MountProcess* process) {

@@ -72,7 +72,12 @@ class Cluster {
   // When the mount last resumed after a pause.
   Duration resumed_at(std::size_t mount) const { return mounts_[mount].resumed_at; }
   void crash_mount(std::size_t mount);
-  void start_mount(std::size_t mount);   // Requires: down. Returns at once.
+  void start_mount(std::size_t mount);  // Requires: down. Returns at once.
+  // Like start_mount(), but as the successor of the daemon that has crashed, if that has left its
+  // risks (Mount::suffer). No descriptor survives, because the Kernel has died too.
+  void start_successor(std::size_t mount);
+  // The machine has died, and its journal is of an earlier boot. Requires: down.
+  void lose_journal(std::size_t mount) { ++mounts_[mount].boot; }
   Status stop_mount(std::size_t mount);  // Cleanly; it is down afterwards.
   void pause_mount(std::size_t mount);
   void resume_mount(std::size_t mount);
@@ -119,12 +124,20 @@ class Cluster {
   struct MountSlot {
     Node* node = nullptr;
     std::unique_ptr<LockChecker> checker;
+    std::vector<std::uint64_t> journal_memory;
+    std::uint64_t boot = 1;
     std::unique_ptr<MountProcess> process;
     Duration resumed_at{};
   };
 
   void check_grant(std::size_t mount, lock::LockName name, lock::Range range, lock::Mode mode);
   void format();
+  struct Death {
+    mount::Risks risks;
+    lock::LeaseNumber lease_of_file_locks{};
+  };
+  fs::JournalMemory journal_memory_of(std::size_t mount);
+  void start_process(std::size_t mount, std::optional<Death> succeeded);
   void bury_mount(std::size_t mount);
   Task<Status> bring_up(std::size_t mount, MountProcess* process);
   Task<void> run_mount(std::size_t mount, MountProcess* process);

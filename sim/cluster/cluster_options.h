@@ -3,6 +3,7 @@
 
 #include <cstdint>
 
+#include "file_system/fs/journal/journal.h"
 #include "file_system/wal/log.h"
 #include "node/mount/callers.h"
 #include "schema/format/geometry.h"
@@ -44,6 +45,11 @@ struct ClusterOptions {
   bool fails_after_loss = false;      // -o onloss=fail
   mount::Callers* callers = nullptr;  // of the first mount; outlives the cluster
   bool has_quotas = false;            // Workloads may meet files that count for a quota.
+  // Each mount has a journal that outlives its processes. Without one, the crash of a process
+  // stands for the death of its machine.
+  bool has_journal = false;
+  std::size_t journal_size = fs::Journal::size_default;
+  std::size_t journal_memory_max = SIZE_MAX;  // No more of its bytes can be allocated.
   std::uint64_t event_budget = 50'000'000;
   SimulationOptions simulation;  // its seed and event budget are those above
   NetworkOptions network;

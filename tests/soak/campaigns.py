@@ -99,6 +99,7 @@ CAMPAIGNS = [
     *simulated("deaths", 2, "--workload deaths"),
     *simulated("deaths_in_quota", 0.5, "--workload deaths --quota"),
     *simulated("absences", 1, "--workload absences"),
+    *simulated("living", 2, "--workload living"),
     *simulated("parts", 2, "--workload parts"),
     *simulated("quotas", 1.5, "--workload quotas"),
     *simulated("in_quota", 1.5, "--quota"),

@@ -112,7 +112,8 @@ Task<Result<Descriptor>> Kernel::create(InodeNumber parent, std::string name, Op
   writing.writable = true;
   const std::uint32_t host_flags =
       host_flags_of(writing) | (flags.exclusive ? O_EXCL : 0) | (flags.truncate ? O_TRUNC : 0);
-  CO_TRY(const auto made, co_await operations_->create(parent, name, mode, host_flags, caller()));
+  const Request request = new_request(caller());
+  CO_TRY(const auto made, co_await operations_->create(parent, name, mode, host_flags, request));
   const Found found = flags.nameless ? take_inode(made.entry.value, made.entry.pins)
                                      : entry_made({parent, name}, made.entry);
   handles_.opening(*found.inode);
@@ -362,6 +363,7 @@ Task<Result<fs::WriteReply>> Kernel::write_once(File file, fuse::DataRequest req
 
 Task<Status> Kernel::send_write(File file, Gate::Turn turn, SharedBytes bytes) {
   Inode& inode = inode_at(file.inode);
+  const auto unanswered = await_answer(turn.request.unique);
   const auto call = [&](fs::Access access) {
     return write_once(file, turn.request, bytes, access);
   };

@@ -18,6 +18,7 @@ Kernel::Kernel(Node& node, KernelOptions options, std::uint64_t seed, TaskScope&
       world_(node.world()),
       options_(options),
       random_(seed),
+      last_unique_(options.requests_before.value_or(0)),
       renaming_(world_.executor),
       dentries_({.timeout = options.cache_timeout}),
       old_files_({options.cache_timeout, is_alone() ? std::nullopt : options.old_file_age}, names_),
@@ -53,6 +54,17 @@ Task<void> Kernel::request_time() {
   ++count_.requests;
   const Duration time = random_.between(Duration{0}, options_.request_time_max);
   co_await sleep_for(world_, time);
+}
+
+Kernel::Request Kernel::new_request(fs::Caller by) {
+  if (!options_.requests_before) return {by};
+  by.request = ++last_unique_;
+  return {by, await_answer(by.request)};
+}
+
+std::shared_ptr<const void> Kernel::await_answer(std::uint64_t request) {
+  unanswered_->insert(request);
+  return {nullptr, [all = unanswered_, request](const void*) { all->erase(request); }};
 }
 
 void Kernel::trace(const char* what, InodeNumber inode, std::uint64_t number) {
@@ -240,7 +252,8 @@ Task<Status> Kernel::change_attributes(std::string path, fs::Changes changes) {
   if (!inode) co_return fail(std::move(inode).error());
   auto guard = co_await inode_at(*inode).changing.lock();
   co_await request_time();
-  auto reply = co_await operations_->setattr(*inode, changes, caller(), fs::Access::normal);
+  auto reply =
+      co_await operations_->setattr(*inode, changes, new_request(caller()), fs::Access::normal);
   if (!reply) co_return fail(std::move(reply).error());
   take_attributes(reply->value, covered(reply->pins, *inode));
   reply->pins.clear();
@@ -267,7 +280,8 @@ Task<Status> Kernel::setxattr(std::string path, std::string name, Bytes value,
   CO_TRY(const Used inode, co_await must_find(path));
   auto guard = co_await inode_at(inode).changing.lock();
   co_await request_time();
-  auto done = co_await operations_->setxattr(inode, name, std::move(value), flags, false, {});
+  auto done =
+      co_await operations_->setxattr(inode, name, std::move(value), flags, false, new_request());
   forget_attributes(inode);
   co_return done;
 }
@@ -276,7 +290,7 @@ Task<Status> Kernel::removexattr(std::string path, std::string name) {
   CO_TRY(const Used inode, co_await must_find(path));
   auto guard = co_await inode_at(inode).changing.lock();
   co_await request_time();
-  auto done = co_await operations_->removexattr(inode, name, {});
+  auto done = co_await operations_->removexattr(inode, name, new_request());
   forget_attributes(inode);
   co_return done;
 }

@@ -89,6 +89,9 @@ struct KernelOptions {
   // See fuse::OldFiles::Options. With zero, every regular file is old.
   std::optional<Duration> old_file_age = fuse::old_file_age;
   bool has_processes = false;  // The mount is given processes(), and tells them of their losses.
+  // If set, all requests that change something have numbers, which follow this one. A journal needs
+  // them. Otherwise only requests for data have numbers.
+  std::optional<std::uint64_t> requests_before;
 };
 
 struct KernelCount {
@@ -235,6 +238,9 @@ class Kernel final : public mount::KernelCache {
     return fs::Credentials::of_root();
   }
   bool may_take_effect(std::uint64_t) override { return true; }
+  bool is_unanswered(std::uint64_t request) const override {
+    return unanswered_->contains(request);
+  }
   bool is_rename_source(fs::Dentry dentry, InodeNumber file) const override;
   void renamed(fs::Dentry from, fs::Dentry to, InodeNumber moved, InodeNumber exchanged) override;
   void lost_data(InodeNumber inode) override;
@@ -314,7 +320,16 @@ class Kernel final : public mount::KernelCache {
     Use use;           // of the parent
   };
 
+  // A request is unanswered while this lasts. A temporary lasts until its co_await has returned.
+  struct Request {
+    fs::Caller caller;
+    std::shared_ptr<const void> unanswered;
+    operator fs::Caller() const { return caller; }
+  };
+
   // model.cc
+  Request new_request(fs::Caller by = {});
+  std::shared_ptr<const void> await_answer(std::uint64_t request);
   TimePoint now() const { return world_.clock.now(); }
   bool is_alone() const { return options_.cache_timeout == fuse::for_ever; }
   TimePoint valid_until(Duration timeout) const;
@@ -409,6 +424,8 @@ class Kernel final : public mount::KernelCache {
   std::map<Descriptor, File> files_;
   std::uint32_t last_descriptor_ = 2;
   std::uint64_t last_lock_request_ = 0, last_unique_ = 0;
+  const std::shared_ptr<std::set<std::uint64_t>> unanswered_ =
+      std::make_shared<std::set<std::uint64_t>>();
   Mutex renaming_;  // s_vfs_rename_mutex
   // The daemon's side.
   fuse::DentryTable dentries_;

@@ -56,7 +56,7 @@ Task<Status> Kernel::mkdir(std::string path, std::uint32_t mode) {
   if (!found) co_return fail(std::move(found).error());
   if (found->inode) co_return fail(Errc::exist);
   co_await request_time();
-  auto made = co_await operations_->mkdir(at->parent, at->name, mode, caller());
+  auto made = co_await operations_->mkdir(at->parent, at->name, mode, new_request(caller()));
   if (!made) co_return fail(std::move(made).error());
   entry_made({at->parent, at->name}, *made);
   co_return Status{};
@@ -71,7 +71,7 @@ Task<Status> Kernel::mknod(std::string path, std::uint32_t mode, std::uint32_t r
   if (!found) co_return fail(std::move(found).error());
   if (found->inode) co_return fail(Errc::exist);
   co_await request_time();
-  auto made = co_await operations_->mknod(at->parent, at->name, mode, rdev, caller());
+  auto made = co_await operations_->mknod(at->parent, at->name, mode, rdev, new_request(caller()));
   if (!made) co_return fail(std::move(made).error());
   entry_made({at->parent, at->name}, *made);
   co_return Status{};
@@ -86,7 +86,7 @@ Task<Status> Kernel::symlink(std::string target, std::string path) {
   if (!found) co_return fail(std::move(found).error());
   if (found->inode) co_return fail(Errc::exist);
   co_await request_time();
-  auto made = co_await operations_->symlink(at->parent, at->name, target, caller());
+  auto made = co_await operations_->symlink(at->parent, at->name, target, new_request(caller()));
   if (!made) co_return fail(std::move(made).error());
   entry_made({at->parent, at->name}, *made);
   co_return Status{};
@@ -119,7 +119,7 @@ Task<Status> Kernel::link_inode(InodeNumber inode, std::string to) {
   if (!found) co_return fail(std::move(found).error());
   if (found->inode) co_return fail(Errc::exist);
   co_await request_time();
-  auto made = co_await operations_->link(inode, at->parent, at->name, fs::Caller());
+  auto made = co_await operations_->link(inode, at->parent, at->name, new_request());
   if (!made) co_return fail(std::move(made).error());
   entry_made({at->parent, at->name}, *made);
   co_return Status{};
@@ -135,7 +135,7 @@ Task<Status> Kernel::unlink(std::string path) {
   if (!found->inode) co_return fail(Errc::no_entry);
   if (found->type == S_IFDIR) co_return fail(Errc::is_directory);
   co_await request_time();
-  auto done = co_await operations_->unlink(at->parent, at->name, {});
+  auto done = co_await operations_->unlink(at->parent, at->name, new_request());
   if (!done) co_return done;
   entry_removed({at->parent, at->name});
   forget_attributes(*found->inode);
@@ -152,7 +152,7 @@ Task<Status> Kernel::rmdir(std::string path) {
   if (!found->inode) co_return fail(Errc::no_entry);
   if (found->type != S_IFDIR) co_return fail(Errc::not_directory);
   co_await request_time();
-  auto done = co_await operations_->rmdir(at->parent, at->name, {});
+  auto done = co_await operations_->rmdir(at->parent, at->name, new_request());
   if (!done) co_return done;
   entry_removed({at->parent, at->name});
   directory_removed(*found->inode);
@@ -188,7 +188,7 @@ Task<Status> Kernel::try_rename(Resolved source, Resolved target, std::uint32_t 
   CO_TRY(const Found replaced, co_await look_up(target.parent, target.name));
   if (*moved.inode == target.parent) co_return fail(Errc::invalid);  // Into itself.
   co_await request_time();
-  const fs::Caller root;
+  const Request root = new_request();
   CO_TRY_STATUS(co_await operations_->rename(source.parent, source.name, target.parent, target.name,
                                              flags, root));
   // renamed() has moved the dentries.

@@ -15,6 +15,7 @@
 #include "sim/cluster/snapshot_look.h"
 #include "sim/workloads/absence_run.h"
 #include "sim/workloads/death_run.h"
+#include "sim/workloads/living_run.h"
 #include "sim/workloads/tree_run.h"
 #include "sim/workloads/workload.h"
 
@@ -69,7 +70,15 @@ ClusterOptions cluster_options(const RunOptions& options) {
     cluster.syncs_close = random.with_probability(1, 6);
     cluster.log_size <<= random.below(2) * 4;  // The size of the log bounds ordered data.
   }
-  cluster.kernel.has_processes = options.workload == "absences";
+  cluster.kernel.has_processes = options.workload == "absences" || options.workload == "living";
+  if (options.workload == "living") {
+    cluster.has_journal = !options.lacks_journal;
+    if (random.with_probability(1, 3)) {
+      cluster.journal_size = fs::Journal::size_min << random.below(2) * random.below(4);
+    } else if (random.with_probability(1, 6)) {
+      cluster.journal_memory_max = fs::Journal::size_min << random.below(3);
+    }
+  }
   // The damage is done to a store whose dead mounts are all recovered.
   if (is_damage(options.trouble)) cluster.silence_limit = {};
   // A permanent coordinator would keep the repair out.
@@ -296,8 +305,8 @@ void collect_marks(Cluster& cluster, RunReport& report) {
 }  // namespace
 
 const std::vector<std::string>& workload_names() {
-  static const std::vector<std::string> names = {"files", "names",  "tree",   "operations",
-                                                 "parts", "quotas", "deaths", "absences"};
+  static const std::vector<std::string> names = {
+      "files", "names", "tree", "operations", "parts", "quotas", "deaths", "absences", "living"};
   return names;
 }
 
@@ -325,6 +334,10 @@ RunReport run_at_pace(const RunOptions& options, int slowness) {
   }
   if (options.workload == "absences") {
     report.failure = run_absences(cluster, simulation.stream("absences"), &report.calls);
+    return conclude(cluster, report);
+  }
+  if (options.workload == "living") {
+    report.failure = run_living(cluster, simulation.stream("living"), &report.calls);
     return conclude(cluster, report);
   }
   if (is_damage(options.trouble)) {

@@ -7,6 +7,8 @@
 //             tree           one call after the other, alternating between mounts, compared with
 //                            sim/checkers/reference.h call by call and as a whole tree at the end
 //             deaths         brings its own faults: sim/workloads/death_run.h
+//             absences       likewise: sim/workloads/absence_run.h
+//             living         likewise: sim/workloads/living_run.h
 //             mixed          has a run of its own: sim/mixed/mixed_run.h
 //
 // A run passes if:
@@ -42,6 +44,7 @@ struct RunOptions {
   std::size_t mounts = 0;  // 0: by the seed
   bool embedded = false;
   bool has_quota = false;                // The root of the store has one, without limits.
+  bool lacks_journal = false;            // in the workload "living", which must fail then
   std::size_t lock_servers = 0;          // as in ClusterOptions
   Duration faults_for = 20s;             // of virtual time
   int slowness = 1;                      // The factor by which the clients' pauses are lengthened.
