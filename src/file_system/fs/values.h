@@ -51,6 +51,7 @@ struct LostCall {
   bool is_page = false;   // All who map the file may be its authors.
   std::string path, why;  // for people. The path is empty if an earlier call of the file has it.
   std::vector<Loss> files;
+  std::string saved_as;  // the path of its file in lost+found, if any
 };
 
 // Called when the disk has refused a file's dirty data for good, so that people can be told.

@@ -53,14 +53,15 @@ void Mount::State::report_lost_calls(const std::vector<fs::LostCall>& calls) {
   using File = std::pair<fs::InodeNumber, std::uint64_t>;
   absl::btree_set<File> files;
   absl::btree_map<File, std::string> paths;
-  absl::btree_set<std::pair<File, std::uint32_t>> named;  // to a user
+  absl::btree_set<std::pair<std::string, std::uint32_t>> named;  // to a user
   std::vector<fs::Loss> lost_files;
   for (const fs::LostCall& call : calls) {
     const File file{call.files.front().inode, call.files.front().generation};
     std::string& path = paths[file];
-    if (path.empty()) path = call.path.empty() ? kernel.path_of(file.first) : call.path;
+    if (!call.path.empty()) path = call.path;
+    if (path.empty()) path = kernel.path_of(file.first);
     const auto tell = [&](std::uint32_t uid) {
-      if (named.emplace(file, uid).second) lost_paths.report(path, call.why, uid);
+      if (named.emplace(path, uid).second) lost_paths.report(path, call.why, uid, call.saved_as);
     };
     std::vector<fs::Author> own;
     if (call.is_page && options.callers != nullptr) own = options.callers->mappers_of(file.first);

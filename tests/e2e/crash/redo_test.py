@@ -113,6 +113,23 @@ class Redone(Base):
             self.sync()
         self.for_each(SURVIVED, test)
 
+    def test_open_files_that_are_large_or_have_no_name_cost_no_other_file(self):
+        def test():
+            hands = self.hands()
+            unnamed = hands.do(os.open, self.ours / "unnamed", os.O_RDWR | os.O_CREAT)
+            hands.do(os.write, unnamed, small(0))
+            hands.do(os.unlink, self.ours / "unnamed")
+            large = hands.do(os.open, self.ours / "log", os.O_RDWR | os.O_CREAT)
+            hands.do(os.write, large, small(1, 3 << 20))
+            hands.do(os.rename, self.ours / "log", self.ours / "log.1")
+            write_files(self.ours, [2])
+            self.suffer(hands.kill if self.machines.fault is Fault.MOUNTED_AGAIN else lambda: None)
+            hands.kill()
+            self.assertEqual((self.seen / "2").read_bytes(), small(2))
+            self.assertTrue((self.seen / "log.1").read_bytes() == small(1, 3 << 20))
+            run(PLUMERIA, "sync", self.machines.a.path, check=False)  # The unnamed one may be lost.
+        self.for_each((Fault.KILLED, Fault.MOUNTED_AGAIN), test)
+
     def test_inode_numbers_and_times_are_as_before(self):
         def test():
             (self.ours / "new").mkdir()

@@ -50,6 +50,7 @@ Task<Result<Covered<Attributes>>> Links::try_link(InodeNumber inode, InodeNumber
   }
   if (files_.check_handles(target)) CO_TRY_STATUS(lost_data_.report_loss(inode));
   CO_TRY_STATUS(co_await committer_.commit(inode, Reason::order));
+  if (journal_.has_gap(inode)) CO_TRY_STATUS(co_await change_gate_.sync_log());  // as in a rename
   CO_TRY(const EditableInode editable, co_await committer_.make_movable(target, tree));
   const Amount charge = editable.charge_of_move(tree) + charge_of_name(place.path, name);
   if (!demand.cover(tree.id, charge)) co_return fail(Errc::needs_share);

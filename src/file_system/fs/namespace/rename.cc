@@ -204,6 +204,10 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   const InodeNumber source = peek.source->inode;
   if (peek.target && peek.target->inode == source) co_return true;  // two links of one file
   CO_TRY_STATUS(co_await prepare_inodes(request, move));
+  // Otherwise a redo would have to stop at this call.
+  if (journal_.has_gap(source) || (exchange && journal_.has_gap(peek.target->inode))) {
+    CO_TRY_STATUS(co_await change_gate_.sync_log());
+  }
   if (!cover_charges(request, move, demands)) co_return false;
   const Dentry old_name{request.parent, request.name};
   const Dentry new_name{request.new_parent, request.new_name};

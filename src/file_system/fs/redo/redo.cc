@@ -88,6 +88,7 @@ Task<Result<std::vector<LostCall>>> Redo::run(Journal& journal, std::string host
   lease_.is_redoing_ = false;
   expected_.clear();
   stored_ = {};
+  removed_ = {};
   kept_ = {};
 
   std::vector<LostCall> calls;
@@ -104,9 +105,9 @@ Task<Result<std::vector<LostCall>>> Redo::run(Journal& journal, std::string host
     const auto copy = saved.find(id_of(step.entry->file()));
     std::string why = step.verdict == Step::Verdict::lost
                           ? "it was open, and had no name, or more new bytes than the journal keeps"
-                          : "another mount came first, here or in an earlier call";
-    if (copy != saved.end()) absl::StrAppend(&why, "; this mount's version is ", copy->second);
+                          : "this call or an earlier one conflicts with the store";
     calls.push_back(lost_call(*step.entry, std::move(why)));
+    if (copy != saved.end()) calls.back().saved_as = copy->second;
     journal.doubt(step.entry->request);
   }
   log_info(absl::StrCat("the journal is redone: ", steps.size() - lost.size(),
@@ -129,9 +130,11 @@ Task<Result<std::vector<Step>>> Redo::plan(std::span<const JournalEntry> entries
     CO_TRY_STATUS(co_await run_all(world_.executor, std::move(looks)));
   }
   for (const JournalEntry& entry : entries) {
+    if (entry.kind == CallKind::link) removed_.erase(id_of(entry.file()));
     for (const InodeState& one : entry.inodes) {
       const auto stored = expected_.find(id_of(one));
       if (stored != expected_.end() && stored->second == one.ctime) stored_[id_of(one)] = one;
+      if (one.mode != 0 && one.links == 0 && !one.is_new) removed_.insert(id_of(one));
     }
   }
   CO_TRY(const std::uint64_t locks_taken, co_await ask_for_locks_taken());
@@ -236,7 +239,8 @@ Task<Status> Redo::make_again(JournalEntry entry) {
     if (done) co_return done;
     const Errc why = done.error().code;
     // A file without a name is freed as soon as nobody has it open.
-    if (why == Errc::stale && !entry.is_of_names() && entry.file().links == 0) co_return Status();
+    const bool is_removed = entry.file().links == 0 || removed_.contains(id_of(original.front()));
+    if (why == Errc::stale && !entry.is_of_names() && is_removed) co_return Status();
     if (why != Errc::interrupted && why != Errc::again) co_return done;
     rarely<"journal: a lock leaves during the redo">();
     if (why == Errc::again) co_await sleep_for(world_, retry_pause);

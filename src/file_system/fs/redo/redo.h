@@ -65,6 +65,7 @@ class Redo : private RedoUses {
   lock::LeaseNumber locking_lease_{};  // none if no call was made under a file lock
   std::uint64_t locks_taken_ = 0;
   Versions expected_;
+  absl::flat_hash_set<FileId> removed_;             // by a call in the journal
   absl::flat_hash_map<FileId, InodeState> stored_;  // from the entry whose ctime the store had
   absl::flat_hash_set<InodeNumber> kept_;           // see the invariant
   absl::flat_hash_map<FileId, FileId> renumbered_;  // where another mount has taken a number

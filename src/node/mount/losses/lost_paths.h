@@ -29,13 +29,15 @@ class LostPaths {
   // because each page of a mapping fails by itself. Callers::changes_lost() has to follow.
   void report(fs::InodeNumber inode, const std::string& why);
   // For a path in the store that the kernel need not know. `uid` has made the lost change.
-  void report(std::string path, const std::string& why, std::optional<std::uint32_t> uid = {});
+  void report(std::string path, const std::string& why, std::optional<std::uint32_t> uid,
+              const std::string& saved_as);
   // The newest last. They are paths as KernelCache::path_of() gives them.
   const std::vector<std::string>& last() const { return last_; }
   void inherit(const std::vector<std::string>& paths) { last_ = paths; }
 
  private:
-  void tell(std::string path, const std::string& text, std::optional<std::uint32_t> uid);
+  void tell(std::string path, const std::string& text, std::optional<std::uint32_t> uid,
+            const std::string& copy = "");
 
   const KernelCache& kernel_;
   const std::string label_;

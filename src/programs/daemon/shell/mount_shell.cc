@@ -87,7 +87,7 @@ class MountShell final : public MountHost {
     const Status has_journal = take_journal();
     if (!has_journal) {
       launch_.still_waits(absl::StrCat(
-          "warning: each close waits, as with -o syncclose, because there is no journal: ",
+          "warning: this mount works as with -o syncclose,nosurvive, because it has no journal: ",
           has_journal.error().message()));
     }
     TRY(session_,
