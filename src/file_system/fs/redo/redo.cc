@@ -182,10 +182,13 @@ Task<Result<std::size_t>> Redo::make_calls(std::span<const Step> steps) {
   const auto first_conflict = std::ranges::find(steps, conflict, &Step::verdict);
   const std::size_t end = start_of_section(steps, first_conflict - steps.begin());
   absl::flat_hash_map<FileId, const JournalEntry*> last_of_data;
+  absl::flat_hash_map<FileId, std::size_t> last_step;
+  absl::flat_hash_map<FileId, HandleId> nameless;
   absl::flat_hash_set<FileId> further;  // The store has more of these than would be made again.
   for (std::size_t i = 0; i < steps.size(); ++i) {
     const JournalEntry& entry = *steps[i].entry;
     const FileId file = id_of(entry.file());
+    last_step[file] = i;
     if (entry.is_of_data() && i < end) last_of_data[file] = &entry;
     const bool is_stored = expected_.contains(file) && expected_[file] == entry.file().ctime;
     if (entry.kind == CallKind::write && i >= end && is_stored) further.insert(file);
@@ -199,6 +202,14 @@ Task<Result<std::size_t>> Redo::make_calls(std::span<const Step> steps) {
     // As at its close, so that no later call survives a crash without it.
     if (made && last_of_data[id_of(entry.file())] == &entry) {
       made = co_await order_.finish(entry.file().inode);
+    }
+    // A file without a name counts for its quota until it is closed, so it is not kept longer.
+    const FileId file = id_of(entry.file());
+    if (made && entry.kind == CallKind::make && entry.name.empty())
+      nameless[file] = handles_.back();
+    if (made && last_step[file] == i && nameless.contains(file)) {
+      std::erase(handles_, nameless[file]);
+      (void)co_await file_system_.release(nameless[file]);
     }
     if (is_lost(made)) co_return fail(Errc::lost);
     if (made) continue;
