@@ -42,6 +42,9 @@ class Salvage {
         const auto found = files_.find(id_of(state));
         if (found == files_.end() || state.mode == 0) continue;
         found->second.last = state;
+        found->second.known.push_back(state);
+        // Only the store has the bytes of a durable gap, and earlier changes would overwrite them.
+        if (entry.kind == CallKind::gap && entry.is_durable) found->second.changes.clear();
         if (entry.is_of_data()) found->second.changes.push_back(&entry);
       }
     }
@@ -85,6 +88,7 @@ class Salvage {
   };
   struct Found {
     InodeState last;
+    std::vector<InodeState> known;  // all states that the journal has of it
     FileId directory;
     std::string name, target;
     bool is_new = false;  // A lost call has made it.
@@ -147,7 +151,7 @@ class Salvage {
     InodeState& last = file->last;
     std::uint64_t stored = 0;
     if (!file->is_new) {
-      CO_TRY(stored, co_await bytes_to_copy(last));
+      CO_TRY(stored, co_await bytes_to_copy(last, file->known));
       if (file->is_only_renamed() && stored < last.size) co_return fail(Errc::stale);
     }
     last.mode = (last.mode & S_IFMT) | (S_ISDIR(last.mode) ? 0700 : 0600);
@@ -177,10 +181,15 @@ class Salvage {
   }
 
   // The bytes that the journal lacks come from the store, unless the file is another user's by now.
-  Task<Result<std::uint64_t>> bytes_to_copy(InodeState file) {
+  Task<Result<std::uint64_t>> bytes_to_copy(InodeState file, std::span<const InodeState> known) {
     const Result<Attributes> now = co_await attributes_of(file.inode);
     if (!now && now.error().code == Errc::lost) co_return fail(Errc::lost);
-    if (!now || now->generation != file.generation || now->uid != file.uid) co_return 0;
+    if (!now || now->generation != file.generation) co_return 0;
+    // A lost call may have changed the owner.
+    const auto is_stored = [&](const InodeState& one) {
+      return one.uid == now->uid || WallTime{one.logged} == now->ctime;
+    };
+    if (std::ranges::none_of(known, is_stored)) co_return 0;
     const std::uint64_t size = std::min(file.size, now->size);
     if (size > copied_bytes_max - copied_) co_return 0;
     copied_ += size;
