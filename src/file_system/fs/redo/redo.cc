@@ -190,8 +190,9 @@ Task<Result<std::size_t>> Redo::make_calls(std::span<const Step> steps) {
     const FileId file = id_of(entry.file());
     last_step[file] = i;
     if (entry.is_of_data() && i < end) last_of_data[file] = &entry;
-    const bool is_stored = expected_.contains(file) && expected_[file] == entry.file().ctime;
-    if (entry.kind == CallKind::write && i >= end && is_stored) further.insert(file);
+    const bool may_be_stored = stored_.contains(file) && stored_[file].ctime >= entry.file().ctime;
+    const bool is_copied = entry.is_of_data() && entry.kind < CallKind::gap;
+    if (is_copied && i >= end && may_be_stored) further.insert(file);
   }
   steps = steps.first(end);
   for (std::size_t i = 0; i < steps.size(); ++i) {
