@@ -42,7 +42,8 @@ KeptConnection::~KeptConnection() {
   for (const auto& [number, request] : kept_) answer(request.header.unique, ENOTCONN);
 }
 
-Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
+Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot,
+                                   std::function<Files(const mount::Risks&)> find_unsafe) {
   // A thread of the dying daemon may still be reading a request, which would not be sent again. The
   // wait also lets callers take the last replies, whose inodes the purge would miss otherwise.
   co_await sleep_until(executor_, died_at_ + reply_timeout);
@@ -54,6 +55,10 @@ Task<Status> KeptConnection::begin(SavedDevice device, bool is_snapshot) {
   holders_.restore(state_.lock_holders);
   for (const fs::Handle& one : state_.mount.handles) {
     if (one.writable) writers_.insert(raw(one.id));
+  }
+  unsafe_ = find_unsafe(*state_.lost);
+  for (const fs::Loss& loss : state_.lost->losses) {
+    if (unsafe_) unsafe_->insert(loss.inode);
   }
   const fuse_out_header resend{.len = sizeof resend, .error = notify_resend};
   if (::write(fd(), &resend, sizeof resend) < 0) {
@@ -111,7 +116,9 @@ std::vector<fs::InodeNumber> KeptConnection::open_files() const {
 // The purge has shown which files have lost stores, and the kept requests who is unlocking. Without
 // them, as before Linux 6.9, any holder may be in the middle of a commit.
 Task<void> KeptConnection::signal_writers(std::uint32_t connection) {
-  if (!state_.lost) (void)co_await begin({.connection = connection}, /*is_snapshot=*/false);
+  if (!state_.lost)
+    (void)co_await begin({.connection = connection}, /*is_snapshot=*/false,
+                         [](const mount::Risks&) { return Files(); });
   if (!state_.lost) co_return;
   for (const auto& [number, request] : kept_) {
     if (request.header.opcode != FUSE_SETLK && request.header.opcode != FUSE_SETLKW) continue;
@@ -182,9 +189,11 @@ void KeptConnection::take(ByteView request) {
     case FUSE_RELEASEDIR:
     case FUSE_DESTROY:
       return answer(header.unique, 0);
-    // Only the successor can tell whether the journal has all that was written.
+    // A close does not wait through an outage, unless only the successor can tell its result.
     case FUSE_FLUSH:
-      if (writers_.contains(arguments.get<fuse_flush_in>().fh)) break;
+      if (!writers_.contains(arguments.get<fuse_flush_in>().fh)) return flush(header, request, 0);
+      if (with_refused_write_.contains(inode)) return flush(header, request, EIO);
+      if (!unsafe_ || unsafe_->contains(inode)) break;
       return flush(header, request, 0);
     // A page belongs to the dead lease, and may be older than what other mounts write next.
     case FUSE_WRITE:

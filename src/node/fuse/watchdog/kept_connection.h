@@ -13,6 +13,7 @@
 #include <absl/container/flat_hash_set.h>
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <vector>
@@ -30,7 +31,10 @@ class KeptConnection : private PurgeUses {
 
   // Has the kernel send the dead daemon's requests again, and purges unless the mount is that of a
   // snapshot. The daemon's lease may be abandoned only after this has succeeded.
-  Task<Status> begin(SavedDevice device, bool is_snapshot);
+  // `find_unsafe` returns the files whose close has to wait for the successor; nothing means all.
+  using Files = std::optional<absl::flat_hash_set<fs::InodeNumber>>;
+  Task<Status> begin(SavedDevice device, bool is_snapshot,
+                     std::function<Files(const mount::Risks&)> find_unsafe);
   // Returns the state for a successor. No request is read or answered from then until resume().
   // Both require that begin() has succeeded, as do the two functions after them.
   SavedSession pause();
@@ -76,6 +80,7 @@ class KeptConnection : private PurgeUses {
   // The handles that can write, and those that have been closed.
   absl::flat_hash_set<std::uint64_t> writers_, released_;
   absl::flat_hash_set<fs::InodeNumber> with_refused_write_;
+  Files unsafe_;
   absl::flat_hash_map<std::uint32_t, std::size_t> reads_by_user_;  // kept ones, until `is_purged_`
   bool is_purged_ = false, is_paused_ = false;
   Bytes buffer_;

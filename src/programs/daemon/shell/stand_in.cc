@@ -12,6 +12,7 @@
 #include "node/fuse/connection/thread_state.h"
 #include "node/fuse/mounting/mount_table.h"
 #include "node/fuse/timeouts.h"
+#include "programs/access/local/journal_file.h"
 #include "programs/access/local/sockets.h"
 #include "runtime/base/coro/alarm.h"
 #include "runtime/base/log/log.h"
@@ -56,7 +57,8 @@ class StandIn {
     });
     count_failure();
     CO_TRY_STATUS(status_);
-    CO_TRY_STATUS(co_await kept_.begin(offer_.device, !offer_.snapshot.empty()));
+    CO_TRY_STATUS(co_await kept_.begin(offer_.device, !offer_.snapshot.empty(),
+                                       std::bind_front(&StandIn::find_unsafe, this)));
     offer_.death->position = kept_.risks().position;
     offer_.death->open_files = kept_.open_files();
     // A successor that gets the offer abandons the dead lease, so this must follow the purge.
@@ -73,6 +75,19 @@ class StandIn {
       co_await changed_.next();
     }
     co_return Status();
+  }
+
+  // The files of which the journal lacks changes.
+  fuse::KeptConnection::Files find_unsafe(const mount::Risks& risks) const {
+    const auto file = access::JournalFile::share(offer_.journal);
+    if (offer_.syncs_close || !file) return std::nullopt;
+    fs::Journal& journal = (*file)->journal();
+    if (!journal.open({risks.uuid, risks.restore_version}) || journal.is_incomplete()) {
+      return std::nullopt;
+    }
+    absl::flat_hash_set<fs::InodeNumber> files;
+    for (const fs::JournalEntry& gap : journal.pending_gaps()) files.insert(gap.file().inode);
+    return files;
   }
 
   void end(Status why) {
