@@ -534,6 +534,9 @@ TEST(LossTest, ADirectoryWhoseCreationWasLostIsNotTakenForTheNextOfItsNumber) {
   Kernel& kernel = cluster.kernel(0);
   ASSERT_TRUE(cluster.run(0, kernel.mkdir("lost", 0755)));
   const Attributes lost = cluster.run(0, kernel.stat("lost")).value();
+  cluster.network().cut_both("mount0", "server");
+  want_root(cluster, 1);
+  cluster.simulation().run_for(61min);  // Until then its allocation group is kept for a redo.
   lose_lease_of_mount_0(cluster, cluster.kernel(1).mkdir("next", 0755));
 
   const Attributes next = cluster.run(0, kernel.stat("next")).value();
@@ -553,7 +556,7 @@ void outlive_the_number(bool is_creation_lost) {
   }
   cluster.network().cut_both("mount0", "server");
   want_root(cluster, 1);
-  cluster.simulation().run_for(15s);
+  cluster.simulation().run_for(61min);  // Until then its allocation group is kept for a redo.
   lose_lease_of_mount_0(cluster, write_file(&other, "new", 0, filled(100, 'b')));
   ASSERT_EQ(cluster.run(1, other.stat("new")).value().inode, inode);
 

@@ -275,6 +275,7 @@ TEST(ReuseTest, AnEmptyOrphanListIsReadAgainOnlyWhenItWasUsed) {
     }
     CHECK(cluster.run(1, kernel.sync()));
     cluster.crash_mount(1);
+    CHECK(!cluster.run(0, cluster.kernel(0).stat("f")));  // That ends the silent lease.
     cluster.simulation().run_for(60s);
   };
   die_with_orphans(blocks * format::orphans_per_block, 1);
