@@ -120,6 +120,7 @@ class DeferredDataStory {
     run(first.write_and_fsync("f", 'a', 1));
     crash_without_the_log(first.write_and_fsync("lost", 'x', 200'000), second.sync());
     cluster_.start();
+    cluster_.simulation().run_for(61min);  // Until then its allocation group is kept for a redo.
     run(first.write_and_fsync("f", 'b', 1, 70'000));
     return seen();
   }

@@ -39,7 +39,7 @@ class JournalRingTest : public JournalTest, public testing::WithParamInterface<s
 
 TEST_P(JournalRingTest, ASuccessorFindsWhatADequeHasAfterEveryStep) {
   memory_max_ = GetParam();
-  std::mt19937 random(1);
+  std::mt19937 random(GetParam());
   std::deque<JournalEntry> model;
   Journal::Id first = journal_.next_id();
   int refusals = 0;

@@ -16,11 +16,12 @@ using lock::Mode;
 constexpr LeaseNumber a{1}, b{2}, a2{3}, a3{4};
 constexpr lock::Epoch epoch{5};
 
-FileLock bytes(std::uint64_t first, std::uint64_t last, Mode mode, std::uint64_t inode = 1) {
+constexpr FileLock bytes(std::uint64_t first, std::uint64_t last, Mode mode,
+                         std::uint64_t inode = 1) {
   return {.inode = inode, .start = first, .end = last, .mode = mode};
 }
-const FileLock exclusive = bytes(0, 9, Mode::exclusive), shared = bytes(0, 9, Mode::shared),
-               unlock = bytes(0, 9, Mode::none);
+constexpr FileLock exclusive = bytes(0, 9, Mode::exclusive), shared = bytes(0, 9, Mode::shared),
+                   unlock = bytes(0, 9, Mode::none);
 
 // A coordinator's table, with clerks that apply each answer at once.
 struct Service {
