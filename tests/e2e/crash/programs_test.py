@@ -273,6 +273,9 @@ class MountedMachines:
             _, inodes = quotas.usage(self.tree(self.plan.surviving[0]))
             assert inodes > 1, "the quota has counted nothing"
         for mount in self.mounts.values():
+            # What a mount has lost to the others' programs is in lost+found.
+            if mount.status()["mount"]["files"]["changes_lost"]:
+                mount.acknowledge()
             mount.umount()
         if self.server:
             self.server.stop()

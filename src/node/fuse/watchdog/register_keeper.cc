@@ -38,7 +38,11 @@ void RegisterKeeper::replying(const Request& request, int error, ByteView body) 
   const bool creates = request.opcode == FUSE_CREATE || request.opcode == FUSE_TMPFILE;
   const fs::InodeNumber made{creates ? out.get<fuse_entry_out>().nodeid : 0};
   const bool may_be_late = request.is_page || request.opcode == FUSE_SETATTR;
-  if (error != 0 || (may_be_late && mount_.has_late_writes())) {
+  if (error != 0 && !request.is_page) {  // Its caller knows, so nothing is lost.
+    const std::uint64_t node = connection_.device().swap_roots(raw(request.inode));
+    register_.risks().mark(
+        fs::Loss{request.inode, register_.generation(node), /*of_changes=*/false});
+  } else if (error != 0 || (may_be_late && mount_.has_late_writes())) {
     mark_loss(request);
   } else if (makes_durable(request.opcode)) {
     renew_report();

@@ -33,8 +33,9 @@ Result<RiskRegister> RiskRegister::map() {
   return RiskRegister(std::move(memory));
 }
 
+// The mark of a file has no author, and keeps `of_changes` in that place.
 void RiskRegister::mark(const fs::Loss& loss) {
-  add({Mark::Kind::changed, loss.inode, loss.generation});
+  add({Mark::Kind::changed, loss.inode, loss.generation, {.process = loss.of_changes ? 1u : 0u}});
 }
 
 void RiskRegister::mark(const fs::Author& author) {
@@ -93,7 +94,7 @@ std::optional<SavedSession> RiskRegister::read() const {
     } else if (one.kind == Mark::Kind::mapper) {
       saved.mappers.push_back({one.inode, fs::HandleId{one.number}, one.author});
     } else {
-      add_loss({one.inode, one.number});
+      add_loss({one.inode, one.number, /*of_changes=*/one.author.process != 0});
     }
   }
   for (const auto& [file, loss] : losses) saved.lost->losses.push_back(loss);
