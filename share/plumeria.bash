@@ -60,7 +60,8 @@ _plumeria_value() {
       [[ $current == *,* ]] && before=${current%,*},
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
-        -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot= dirsync
+        -W "ro rw suid nosuid dev nodev exec noexec noatime relatime nodiratime
+          remount nonempty nosyncfs snapshot= dirsync
           syncclose nosnapdir idmap asyncdio noasyncdio allow_other onloss= subdir= ceph_conf=
           ceph_user= ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
           server-user= coordinator-listen= no-transfer survive nosurvive events noevents trash" \

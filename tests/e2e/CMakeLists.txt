@@ -3,7 +3,7 @@
 # docs/guide/promises.md: coherence, durability, that the others go on; and the features that the
 # README names. Single tests of these programs are marked as slow or timed (see harness/).
 set(quick
-  applications/git applications/sqlite applications/tools
+  applications/git applications/sqlite applications/tools coherence/atime
   coherence/data coherence/delegations coherence/dentries coherence/ext4 coherence/former_names
   coherence/handle_kinds coherence/held coherence/locks coherence/logs coherence/model
   coherence/names coherence/old_files coherence/order coherence/racing_ways coherence/starved

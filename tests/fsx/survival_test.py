@@ -323,6 +323,8 @@ class Kills(harness.Case):
         comparison.run(max(500 * kills, 2000), (CACHE_TIMEOUT,) * (kills - 1), self.seconds)
         self.check_the_end()
 
+    test_the_comparison_with_ext4.mount_options = ("-o", "nosyncfs,noatime")
+
 
 if __name__ == "__main__":
     harness.main()

@@ -41,7 +41,8 @@ constexpr bool holds_contents(disk::Segment segment) {
   const bool is_orphan_list = number >= format::orphan_segment_base &&
                               number < format::orphan_segment_base + format::slot_limit;
   const bool is_of_quotas = number == format::account_segment || format::is_ledger_segment(number);
-  return is_region || is_orphan_list || is_of_quotas || format::is_data_segment(number);
+  return is_region || is_orphan_list || is_of_quotas || format::is_access_segment(number) ||
+         format::is_data_segment(number);
 }
 
 // Is told now and then how many bytes have been dealt with so far. May be empty.

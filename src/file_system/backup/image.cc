@@ -47,6 +47,11 @@ Task<Status> Image::recover(World world) {
   // An upgrade may be recorded only in the view, which a copy does not get. So its superblock must
   // tell. The feature that is left out says that no file is old (fsck::may_have_old_files()).
   superblock_.features |= format::basic_features & ~format::feature_charged_blocks;
+  CO_TRY(const std::vector<Segment> next,
+         co_await stored_.list_segments(Segment{format::access_segment}, 1));
+  if (!next.empty() && format::is_access_segment(raw(next.front()))) {
+    superblock_.features |= format::feature_access_times;
+  }
   CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(stored_));
   std::vector<std::uint32_t> slots;
   for (const lock::LeaseRecord& lease : seen.view.leases) {

@@ -9,7 +9,7 @@ Task<Status> SourceCheck::see(std::vector<Change> changes) {
   const format::Geometry geometry = image_.superblock().geometry;
   for (const Change& change : changes) {
     const std::uint64_t segment = raw(change.range.segment);
-    if (segment == format::small_segment || format::is_data_segment(segment)) continue;
+    if (format::holds_file_data(segment) || format::is_access_segment(segment)) continue;
     if (change.data.size() % format::block_size != 0) continue;  // the very end of a segment
     const Bytes blocks = geometry.unpack(segment, to_bytes(change.data.view()));
     format::BlockId id{segment, change.range.offset / geometry.stride(segment)};

@@ -1,6 +1,6 @@
 add_layer(fs
   SOURCES broadcast.cc file_system.cc alloc/allocator.cc alloc/discarder.cc alloc/freed_blocks.cc
-    alloc/inode_count.cc calls/attributes.cc calls/file_io.cc
+    alloc/inode_count.cc calls/access_times.cc calls/attributes.cc calls/file_io.cc
     calls/file_locks.cc calls/open_files.cc calls/xattrs.cc data/blocks/data_writer.cc
     data/blocks/expectations.cc data/blocks/extents.cc data/blocks/new_blocks.cc
     data/blocks/refusals.cc

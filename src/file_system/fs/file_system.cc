@@ -1,5 +1,6 @@
 #include "file_system/fs/file_system.h"
 
+#include "file_system/fs/calls/access_times.h"
 #include "file_system/fs/calls/file_io.h"
 #include "file_system/fs/calls/file_locks.h"
 #include "file_system/fs/calls/xattrs.h"
@@ -107,6 +108,7 @@ struct FileSystem::Parts {
       data_cache, logged_data, allocator, held, ranged_files, change_gate, write_back, transfers,
       related_locks, images}};
 
+  AccessTimes access_times{{clerk, upcalls, lease, files, inodes, options.has_access_times}};
   FileLocks file_locks{{world, clerk, lost_data, order}};
   OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
   InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
@@ -123,7 +125,7 @@ struct FileSystem::Parts {
       related_locks, committer, attributes}};
   Creation creation{{cache, clerk, upcalls, lease, files, lost_data, allocator,
       xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
-      attributes, lookup, shares, journal}};
+      attributes, lookup, shares, journal, access_times}};
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,
       loader, orphans, change_gate, committer, free_space, related_locks, lookup, shares,
       xattr_store, journal}};
@@ -142,6 +144,16 @@ struct FileSystem::Parts {
   Task<Status> before_change() {
     if (!journal.is_full()) return order.before_change();
     return after(journal.wait_for_room(), [this] { return order.before_change(); });
+  }
+  // Makes a call once the reads so far are stored, or the attempt has failed.
+  template <class Call>
+  std::invoke_result_t<Call> after_reads(Call call) {
+    return clerk.access_pages().has_unstored() ? report_reads_then(std::move(call)) : call();
+  }
+  template <class Call>
+  std::invoke_result_t<Call> report_reads_then(Call call) {
+    (void)co_await clerk.access_pages().report();
+    co_return co_await call();
   }
   // Makes a change, unless an earlier lease has: then `reply` gets its entry instead.
   template <class Call, class Reply>
@@ -212,6 +224,7 @@ Task<Status> FileSystem::start() {
 }
 
 Task<Status> FileSystem::stop() {
+  (void)co_await report_reads();
   parts_->orphans.unmounted();
   Status status = co_await parts_->write_back.make_durable();
   const TimePoint enough = parts_->world.clock.now() + reclaim_at_end_max;
@@ -258,6 +271,7 @@ void FileSystem::lose() {
   parts_->log.fail_pending_reservations(Error{Errc::io, "the log is full, and its lease is lost"});
   parts_->data_cache.invalidate_all();
   parts_->clerk.notices().ask_again();
+  parts_->clerk.access_pages().look_at_lease();
   parts_->orphans.stop();
   parts_->discarder.broadcast().stop();
   parts_->space_search.broadcast().stop();
@@ -274,6 +288,9 @@ Task<void> FileSystem::prepare_release(LockName name, Mode keep) {
   if (name == reclaim_lock) return parts_->space_search.broadcast().prepare_release(keep);
   if (name.lock_class == LockClass::share) {
     return parts_->shares.prepare_release(QuotaId{name.number}, keep);
+  }
+  if (name == preparation_lock) {
+    return parts_->after_reads([=, this] { return parts_->hand_over.prepare_release(name, keep); });
   }
   return parts_->hand_over.prepare_release(name, keep);
 }
@@ -305,10 +322,13 @@ bool FileSystem::has_same_data(InodeNumber inode) const {
 
 void FileSystem::granted(InodeNumber inode, bool is_intact) {
   parts_->data_cache.granted(inode, is_intact);
+  parts_->access_times.prefetch(inode);
   if (is_intact) parts_->ranged_files.found_intact(inode);
 }
 
 Task<Status> FileSystem::commit_everything() { return parts_->write_back.make_durable(); }
+
+Task<Status> FileSystem::report_reads() { return parts_->clerk.access_pages().report(); }
 
 void FileSystem::locks_changed() {
   parts_->change_gate.locks_changed();
@@ -434,7 +454,8 @@ void FileSystem::check_invariants() { parts_->files.check_invariants(); }
 // The operations forward to the parts. A change first waits for the files that it has to follow.
 
 Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std::string name) {
-  return parts_->lookup.lookup(parent, std::move(name));
+  return parts_->access_times.shown_by(
+      [parent, name = std::move(name), this] { return parts_->lookup.lookup(parent, name); });
 }
 
 void FileSystem::forget(InodeNumber inode) {
@@ -445,6 +466,8 @@ void FileSystem::forget(InodeNumber inode) {
 bool FileSystem::has_lock(InodeNumber inode) const {
   return parts_->clerk.usable() && parts_->clerk.held(inode_lock(inode)) != Mode::none;
 }
+
+bool FileSystem::note_read(InodeNumber inode) { return parts_->access_times.note_read(inode); }
 
 std::shared_ptr<clerk::Announcement> FileSystem::pending_notice(InodeNumber inode) const {
   return parts_->clerk.notices().pending(raw(inode));
@@ -461,16 +484,18 @@ Task<Result<Covered<std::vector<InodeNumber>>>> FileSystem::find_names(
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
   parts_->look_ahead.will_stat(inode);
-  return parts_->attributes.getattr(inode);
+  return parts_->access_times.shown_by([=, this] { return parts_->attributes.getattr(inode); });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber inode) {
-  return parts_->attributes.getattr_under_revoke(inode);
+  return parts_->access_times.shown_by(
+      [=, this] { return parts_->attributes.getattr_under_revoke(inode); });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber inode, Mode mode) {
   parts_->look_ahead.will_stat(inode);
-  return parts_->attributes.getattr_unless_revoked(inode, mode);
+  return parts_->access_times.shown_by(
+      [=, this] { return parts_->attributes.getattr_unless_revoked(inode, mode); });
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes changes,
@@ -484,11 +509,12 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   auto done = co_await parts_->attributes.setattr(inode, changes, std::move(caller), access,
                                                   /*growth=*/nullptr, &has_new_owners);
   if (changes.size) order.resized(inode);
+  if (done) parts_->access_times.show(done->value);
   DirectoryRenames& others = parts_->directory_renames;
   if (!done || !has_new_owners || !others.may_be_known_elsewhere(inode)) co_return done;
   done->pins.clear();
   co_await others.announce(std::vector(1, inode), DirectoryRenames::timeout_for_owners);
-  co_return co_await parts_->attributes.getattr(inode);
+  co_return co_await getattr(inode);
 }
 
 Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
@@ -636,12 +662,15 @@ Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
   return parts_->file_io.fsync(inode, data_only);
 }
 
-Task<Status> FileSystem::sync_everything() { return parts_->write_back.sync_everything(); }
+Task<Status> FileSystem::sync_everything() {
+  return parts_->after_reads([this] { return parts_->write_back.sync_everything(); });
+}
 
 Task<Result<Covered<std::vector<DirectoryEntry>>>> FileSystem::readdir(InodeNumber inode,
                                                                        std::uint64_t cookie,
                                                                        std::size_t max, bool plus) {
-  return parts_->lookup.readdir(inode, cookie, max, plus);
+  return parts_->access_times.shown_by(
+      [=, this] { return parts_->lookup.readdir(inode, cookie, max, plus); });
 }
 
 Task<Result<FileSystemStatistics>> FileSystem::statfs() { return parts_->free_space.statfs(); }

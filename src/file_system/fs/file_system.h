@@ -61,6 +61,7 @@ struct FileSystemOptions {
   bool syncs_names = false;       // a change of a directory is durable when its call returns
   bool syncs_close = false;       // so is one of attributes, and a file that is closed or unlocked
   bool transfers = true;          // small changes of files travel with their locks
+  bool has_access_times = false;  // else attributes show only the atime of the inode itself
   OnLoss on_loss;                 // may be empty
   OnAuthorsLoss on_authors_loss;  // may be empty
   WritePagesBack write_pages_back;  // Required if Upcalls::may_have_dirty_pages() can be true.
@@ -87,6 +88,7 @@ class FileSystem : public Operations {
   void forget(InodeNumber inode) override;
   void postpone_revoke(InodeNumber inode, Duration time) override;
   bool has_lock(InodeNumber inode) const override;
+  bool note_read(InodeNumber inode) override;
   std::shared_ptr<clerk::Announcement> pending_notice(InodeNumber inode) const override;
   Task<Result<Covered<std::vector<InodeNumber>>>> find_names(
       InodeNumber directory, std::vector<std::string> names) override;
@@ -129,9 +131,9 @@ class FileSystem : public Operations {
   Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                    Access access) override;
   Task<Status> fsync(InodeNumber inode, bool data_only) override;
-  // Also waits some seconds for removed files to be freed. Needs neither the disk nor the lock
-  // server if everything is durable and freed already. Fails, once, if changes were
-  // lost since the last call. Each file still reports its own loss.
+  // Also waits some seconds for removed files to be freed, and for report_reads(). Needs neither
+  // the disk nor the lock server if everything is durable and freed already. Fails, once, if
+  // changes were lost since the last call. Each file still reports its own loss.
   Task<Status> sync_everything() override;
   std::uint64_t losses_synced() const override;
   Task<Result<Covered<std::vector<DirectoryEntry>>>> readdir(InodeNumber inode,
@@ -181,6 +183,8 @@ class FileSystem : public Operations {
   void granted(InodeNumber inode, bool is_intact);
   // Like sync_everything(), but always syncs the log, and does not report earlier losses.
   Task<Status> commit_everything();
+  // Has the access times of all reads so far stored. Errc::unavailable after a few seconds.
+  Task<Status> report_reads();
   // To be called when a revoke has begun or ended, and when the lease is suspended.
   void locks_changed();
   // Whether the file has a handle here for both reading and writing, as a writable mapping needs.

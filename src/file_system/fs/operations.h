@@ -82,8 +82,9 @@ struct Attributes {
   std::uint64_t size = 0;    // bytes
   std::uint64_t blocks = 0;  // of 512 bytes
   WallTime atime{}, mtime{}, ctime{}, btime{};
-  // false: `blocks` is a guess and must not be cached; getattr() makes it exact
+  // false: `blocks` or `atime` is a guess and must not be cached; getattr() makes it exact
   bool is_lasting = true;
+  std::uint16_t atime_sets = 0;  // see format/inode.h
 
   Permissions permissions() const { return {mode, uid, gid}; }
 };
@@ -231,6 +232,9 @@ class Operations {
   // Whether this mount has the inode's lock now. That is only a hint, because the lock is not
   // pinned.
   virtual bool has_lock(InodeNumber) const { return true; }
+  // The inode has just been read, or may be read from the kernel's cache. Updates its access time by
+  // the rule of relatime, and returns whether it has. No other operation does. Never waits.
+  virtual bool note_read(InodeNumber) { return false; }
   // See "Notices" at the top, and clerk/changes/notices.h. Null if there is nothing to wait for.
   virtual std::shared_ptr<clerk::Announcement> pending_notice(InodeNumber) const { return {}; }
   // The inodes that these names lead to, in their order; 0 for one that does not exist. It takes

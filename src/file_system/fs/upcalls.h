@@ -69,6 +69,9 @@ class Upcalls {
   // That may be after the file system has ended. Requires: the caller has no pins.
   virtual void follow_file(const lock::FileChange&, Callback done) { done(); }
 
+  // Another mount may have read the inode. The kernel is to show the new access time in a second.
+  virtual void access_time_changed(InodeNumber) {}
+
   // Whether write(2) puts the file's data into the kernel's page cache. The file system then keeps
   // no copy of its own after write-back.
   virtual bool caches_writes(InodeNumber) const { return false; }

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "lock_service/clerk/changes/access_pages.h"
 #include "lock_service/clerk/changes/change_feed.h"
 #include "lock_service/clerk/changes/notices.h"
 #include "lock_service/clerk/file_locks/file_lock_calls.h"
@@ -70,6 +71,7 @@ struct Clerk::State {
   Ranges ranges;
   FileLockCalls file_locks;
   LeaseClient lease_client;
+  AccessPages access_pages{world, servers, lease_client};
   ChangeFeed changes{world, servers, lease_client};
   Notices notices{world, servers, locks, lease_client};
   std::uint64_t messages_received = 0;
@@ -106,6 +108,7 @@ void Clerk::State::receive(net::PeerId from, ByteView bytes) {
     }
     receive_of_lease(server, header, item);
   }
+  access_pages.look_at_lease();
   rearm();
 }
 
@@ -197,6 +200,12 @@ void Clerk::State::receive_of_epoch(std::size_t server, const lock::Item& item) 
     if (inodes->serial != count_serial) return;
     counted = *inodes;
     count_ends.notify_all();
+  } else if (const auto* page = std::get_if<lock::AccessPage>(&item)) {
+    access_pages.receive(*page);
+  } else if (const auto* reads = std::get_if<lock::AccessesForwarded>(&item)) {
+    access_pages.receive(*reads);
+  } else if (const auto* stored = std::get_if<lock::AccessesStored>(&item)) {
+    access_pages.receive(*stored);
   } else if (const auto* demand = std::get_if<lock::ChangesWanted>(&item)) {
     changes.receive(*demand);
   } else if (const auto* forwarded = std::get_if<lock::ChangesForwarded>(&item)) {
@@ -212,6 +221,7 @@ void Clerk::State::connected(net::PeerId peer) {
   if (server == LockServers::coordinator) lease_client.connected();
   if (!lease_client.is_joined()) return;
   servers.connected(server);
+  if (server == LockServers::coordinator) access_pages.begin_round();
   ask_again();
 }
 
@@ -304,6 +314,7 @@ void Clerk::cancel(std::uint64_t request) {
 
 Ranges& Clerk::ranges() { return state_->ranges; }
 Deltas& Clerk::deltas() { return state_->locks.deltas(); }
+AccessPages& Clerk::access_pages() { return state_->access_pages; }
 ChangeFeed& Clerk::changes() { return state_->changes; }
 Notices& Clerk::notices() { return state_->notices; }
 

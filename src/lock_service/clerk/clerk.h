@@ -67,6 +67,7 @@ using lock::LeaseNumber;
 using lock::LockName;
 using lock::Mode;
 
+class AccessPages;
 class ChangeFeed;
 class Clerk;
 class Deltas;
@@ -311,6 +312,8 @@ class Clerk final : public PinOwner {
   Ranges& ranges();
   // The changes of files that travel with their locks: clerk/locks/deltas.h.
   Deltas& deltas();
+  // The table of access times: clerk/changes/access_pages.h.
+  AccessPages& access_pages();
   // The records from which other mounts raise events: clerk/changes/change_feed.h.
   ChangeFeed& changes();
   // What other mounts are told of the files that they have open: clerk/changes/notices.h.

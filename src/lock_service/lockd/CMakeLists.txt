@@ -1,5 +1,6 @@
 add_layer(lockd
   SOURCES change_relay.cc inode_counter.cc server.cc
+    accesses/access_keeper.cc accesses/access_table.cc
     election/beat.cc election/election.cc election/term.cc
     file_locks/delegations.cc file_locks/ended_leases.cc file_locks/file_lock_table.cc
     file_locks/former_holds.cc
@@ -9,7 +10,8 @@ add_layer(lockd
     table/attached_deltas.cc table/attached_images.cc
     table/listing.cc table/lock_table.cc table/lock_table_deltas.cc table/lock_table_proofs.cc
     table/range_holders.cc table/reserved_groups.cc table/retainers.cc versions/upgrader.cc
-  LINKS base disk lock net stats absl::btree absl::flat_hash_map absl::strings)
+  LINKS base disk format lock net stats absl::btree absl::flat_hash_map absl::flat_hash_set
+    absl::strings)
 add_unit_tests(lockd
   SOURCES file_locks/ended_leases_test.cc file_locks/file_lock_table_test.cc
     file_locks/former_holds_test.cc leases/lease_table_test.cc

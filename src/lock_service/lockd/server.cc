@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "lock_service/lockd/accesses/access_keeper.h"
 #include "lock_service/lockd/change_relay.h"
 #include "lock_service/lockd/election/term.h"
 #include "lock_service/lockd/inode_counter.h"
@@ -43,7 +44,8 @@ struct LockServer::State {
         revocations(t, term),
         members(w, options, t, term, groups, revocations, [this] { rearm(); }),
         leases(w, options, t, disk, recoverer, term, groups, members, [this] { rearm(); }),
-        inode_counter(w, options, disk, term, groups) {}
+        inode_counter(w, options, disk, term, groups),
+        access_keeper(w, disk, term, groups) {}
 
   bool serving() const { return begun && !term.is_over(); }
   void serve();
@@ -65,6 +67,7 @@ struct LockServer::State {
   Members members;
   Leases leases;
   InodeCounter inode_counter;
+  AccessKeeper access_keeper;
   ChangeRelay change_relay{world, transport, term, groups};
   Upgrader upgrader{world, transport, term, leases, groups, members};
   struct Reported {
@@ -213,6 +216,10 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
     figures[lease] = {report->encoded, world.clock.now()};
   } else if (const auto* question = std::get_if<lock::CountInodes>(&item)) {
     inode_counter.ask(lease, *question);
+  } else if (const auto* reads = std::get_if<lock::AccessesMade>(&item)) {
+    access_keeper.take(lease, *reads, transport.identity(from).may(Right::write));
+  } else if (const auto* wanted = std::get_if<lock::AccessPageWanted>(&item)) {
+    access_keeper.follow(lease, *wanted);
   } else if (const auto* changes = std::get_if<lock::ChangesMade>(&item)) {
     change_relay.forward(lease, *changes);
   } else if (std::get_if<lock::Subscribe>(&item) != nullptr) {
@@ -248,6 +255,7 @@ void LockServer::State::tick() {
   groups.tick();
   members.tick();
   change_relay.tick();
+  access_keeper.tick();
   absl::erase_if(figures,
                  [this](const auto& one) { return term.view().find(one.first) == nullptr; });
   rearm();

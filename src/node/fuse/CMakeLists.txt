@@ -5,7 +5,8 @@ add_layer(fuse
     cache/directory_checks.cc cache/directory_moves.cc cache/former_names.cc cache/kernel_cache.cc
     cache/kernel_permissions.cc
     cache/kernel_sizes.cc cache/kernel_state.cc cache/lease_invalidation.cc cache/page_cache.cc
-    cache/pruner.cc cache/reloader.cc cache/request_gates.cc connection/connection.cc
+    cache/pruner.cc cache/read_tracker.cc
+    cache/reloader.cc cache/request_gates.cc connection/connection.cc
     connection/caller_calls.cc connection/device.cc connection/held_data.cc
     connection/kernel_locks.cc connection/replies.cc connection/self_calls.cc
     connection/spill_file.cc

@@ -154,6 +154,7 @@ void Session::initialize(fs::Operations& operations, Duration lease_margin) {
       .opens_by_handle = may_open_by_handle(),
       .skips_opendir = options_.is_snapshot,
       .skips_open = options_.is_snapshot && holds_inodes_without_open(),
+      .notes_reads = !options_.is_snapshot,
       .waits_for_write_back = kernel_version() >= KernelVersion{6, 16, 0},
       .repeats_short_reads =
           (out.flags & FUSE_ASYNC_DIO) == 0 && kernel_version() < KernelVersion{7, 3, 0}};

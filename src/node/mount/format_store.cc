@@ -67,8 +67,8 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
       co_await disk.write_register(lock::view_register, 0, std::move(view), options.lease));
   CO_TRY_STATUS(co_await disk.flush());
   format::Superblock superblock;
-  superblock.features = format::known_features;
-  if (inode_size == format::block_size) superblock.features &= ~format::feature_small_inodes;
+  superblock.features = format::basic_features;
+  if (inode_size != format::block_size) superblock.features |= format::feature_small_inodes;
   superblock.geometry = options.geometry;
   superblock.log_size = options.log_size;
   superblock.lease_milliseconds = static_cast<std::uint64_t>(

@@ -68,6 +68,7 @@ struct MountOptions {
   bool syncs_close = false;             // likewise; implies `syncs_names`
   bool transfers = true;                // see fs::FileSystemOptions
   bool is_read_only = false;            // all that a read-only certificate allows
+  bool has_access_times = false;        // see fs::FileSystemOptions
   bool fails_after_loss = false;        // -o onloss=fail
   Callers* callers = nullptr;           // null: authors are not told of losses
   LockHolders* lock_holders = nullptr;  // outlives the mount; null: no file lock is reclaimed
@@ -250,7 +251,7 @@ struct FormatOptions {
   std::uint64_t hash_seed = 0;     // random
   std::uint32_t uid = 0, gid = 0;  // of the root directory
 };
-// Writes an empty file system with all features that this program knows: allocation group 0, the
+// Writes an empty file system with the basic features of this program: allocation group 0, the
 // root directory, the view and the superblock. Errc::exist: the disk already holds one.
 // Errc::invalid: an option is out of range.
 Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options);

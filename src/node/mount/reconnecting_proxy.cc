@@ -238,6 +238,9 @@ void ReconnectingProxy::forget(InodeNumber inode) {
 bool ReconnectingProxy::has_lock(InodeNumber inode) const {
   return file_system_ != nullptr && file_system_->has_lock(inode);
 }
+bool ReconnectingProxy::note_read(InodeNumber inode) {
+  return file_system_ != nullptr && file_system_->note_read(inode);
+}
 std::shared_ptr<clerk::Announcement> ReconnectingProxy::pending_notice(InodeNumber inode) const {
   return file_system_ != nullptr ? file_system_->pending_notice(inode) : nullptr;
 }

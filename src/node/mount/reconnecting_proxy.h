@@ -101,6 +101,7 @@ class ReconnectingProxy : public fs::Operations {
   void forget(fs::InodeNumber inode) override;
   void postpone_revoke(fs::InodeNumber inode, Duration time) override;
   bool has_lock(fs::InodeNumber inode) const override;
+  bool note_read(fs::InodeNumber inode) override;
   std::shared_ptr<clerk::Announcement> pending_notice(fs::InodeNumber inode) const override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<std::vector<fs::InodeNumber>>>> find_names(

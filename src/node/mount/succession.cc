@@ -104,6 +104,7 @@ Task<void> Mount::hand_over() {
   if (state.options.journal != nullptr) state.options.journal->close();
   if (state.proxy.is_serving()) {
     state.scope->file_system->stop_reclaiming();
+    (void)co_await state.in_scope(state.scope->file_system->report_reads());
     const Status dropped = co_await state.in_scope(state.scope->clerk->drop_all_file_locks());
     if (dropped) co_return;
   }

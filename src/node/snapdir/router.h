@@ -174,6 +174,9 @@ class Router final : public fs::Operations {
   // Calls that only the live file system answers. Nothing in a snapshot is revoked or revalidated,
   // and a file lock needs no more of its file than the number.
   bool has_lock(InodeNumber inode) const override { return live_.has_lock(inode); }
+  bool note_read(InodeNumber inode) override {
+    return !is_in_snapshots(inode) && live_.note_read(inode);
+  }
   std::shared_ptr<clerk::Announcement> pending_notice(InodeNumber inode) const override {
     return live_.pending_notice(inode);
   }

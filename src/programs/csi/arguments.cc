@@ -74,7 +74,7 @@ Result<PublishOptions> PublishOptions::parse(std::string_view flags, const std::
                                      "others with the node's `plumeria mount`");
     }
   }
-  options.flags &= MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;  // Reading never updates atime.
+  options.flags &= MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;  // The node decides on atime.
   if (!group.empty() && !absl::SimpleAtoi(group, &options.group.emplace())) {
     return fail(Errc::invalid, "the group " + group + " is not a number");
   }

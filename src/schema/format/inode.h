@@ -28,7 +28,8 @@
 // 304  u64 quota_id            the account that it is charged to; 0: none
 // 312  u32 quota_epoch         counts the changes of a directory's quota id
 // 316  u8  expected_flags      of format/expected_data.h
-// 317  reserved to 320
+// 317  reserved
+// 318  u16 atime_sets          counts how often the atime was set explicitly, and wraps around
 // 320  inline area, up to the inode's size; a regular file without inline data has its expected
 //      data there
 //
@@ -94,6 +95,7 @@ class InodeView {
     return {quota_id(), quota_id() != QuotaId::none && at<std::uint8_t>(302) != 0};
   }
   std::uint32_t quota_epoch() const { return at<std::uint32_t>(312); }
+  std::uint16_t atime_sets() const { return at<std::uint16_t>(318); }
   std::uint64_t data_segment() const { return at<std::uint64_t>(112); }
   std::uint64_t parent() const { return at<std::uint64_t>(120); }
   std::uint64_t directory_root() const { return at<std::uint64_t>(128); }
@@ -158,6 +160,7 @@ class InodeEditor {
     put(302, std::uint8_t{v.charges_blocks});
   }
   void quota_epoch(std::uint32_t v) { put(312, v); }
+  void atime_sets(std::uint16_t v) { put(318, v); }
   void data_segment(std::uint64_t v) { put(112, v); }
   void parent(std::uint64_t v) { put(120, v); }
   void directory_root(std::uint64_t v) { put(128, v); }

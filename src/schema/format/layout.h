@@ -20,6 +20,8 @@ constexpr std::uint64_t spare_superblock_segment = 5;
 constexpr std::uint64_t version_segment = 6;  // the version table (wal/version_table.h)
 // Segments 7 and 8 belong to src/file_system/backup and src/file_system/fsck.
 constexpr std::uint64_t account_segment = 9;  // accounts of quotas; number 0 is never used
+// The two copies of the table of access times (lockd/accesses/access_table.h).
+constexpr std::uint64_t access_segment = 10, spare_access_segment = 11;
 // Slot s of a mount: its log, its orphan list, and its ledger.
 constexpr std::uint64_t log_segment_base = 1ull << 32;
 constexpr std::uint64_t orphan_segment_base = 2ull << 32;
@@ -37,6 +39,9 @@ constexpr bool is_log_segment(std::uint64_t segment) {
 }
 constexpr bool is_ledger_segment(std::uint64_t segment) {
   return segment >= ledger_segment_base && segment < ledger_segment_base + slot_limit;
+}
+constexpr bool is_access_segment(std::uint64_t segment) {
+  return segment == access_segment || segment == spare_access_segment;
 }
 constexpr bool is_data_segment(std::uint64_t segment) { return (segment & data_segment_bit) != 0; }
 constexpr bool holds_file_data(std::uint64_t segment) {

@@ -44,11 +44,13 @@ constexpr std::uint64_t feature_expected_data = 64;
 // Inodes may be charged for their blocks of metadata, the sums of quotas may exceed 64 bits, and
 // orphan lists may name tails. Without it, inodes may lack what an offline upgrade adds.
 constexpr std::uint64_t feature_charged_blocks = 128;
+// The table of access times is not empty. Only a stream and what is restored say so.
+constexpr std::uint64_t feature_access_times = 256;
 // What this program may write into any store that it accepts, whatever the superblock says.
 constexpr std::uint64_t basic_features =
     feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges |
     feature_accounts | feature_expected_data | feature_charged_blocks;
-constexpr std::uint64_t known_features = basic_features | feature_small_inodes;
+constexpr std::uint64_t known_features = basic_features | feature_small_inodes | feature_access_times;
 constexpr std::size_t label_max = 63;
 
 struct Superblock {

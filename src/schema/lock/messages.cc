@@ -21,6 +21,7 @@ constexpr std::size_t file_lock_size = 38;
 
 static_assert(header_size + 16 + report_holds_max * hold_size <= lock_message_max);
 static_assert(header_size + 64 + report_file_locks_max * file_lock_size <= lock_message_max);
+static_assert(header_size + 16 + accesses_max * 20 <= lock_message_max);
 static_assert(header_size + 16 + figures_size_max <= lock_message_max);
 static_assert(header_size + 32 + change_records_max * change_record_size_max <= lock_message_max);
 constexpr std::size_t delta_size_max = encoded_delta_bound(delta_runs_max, delta_bytes_max);

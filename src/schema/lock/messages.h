@@ -28,6 +28,7 @@
 #include "runtime/base/bytes.h"
 #include "runtime/base/release.h"
 #include "runtime/base/result.h"
+#include "schema/lock/access.h"
 #include "schema/lock/change_record.h"
 #include "schema/lock/delta.h"
 #include "schema/lock/file_change.h"
@@ -49,6 +50,7 @@ constexpr std::size_t lock_message_max = 64u << 10;  // bytes
 constexpr std::size_t figures_size_max = 60'000;     // bytes
 constexpr std::size_t left_out_max = 1024;           // allocation groups in one CountInodes
 constexpr std::size_t change_records_max = 100;      // in one item
+constexpr std::size_t accesses_max = 3000;           // in one item
 constexpr std::size_t silent_leases_max = 4096;      // that a coordinator keeps at a time
 constexpr std::size_t listeners_max = 4096;          // for which a notice waits
 
@@ -421,6 +423,30 @@ struct NoticeTaken {
   friend bool operator==(const NoticeTaken&, const NoticeTaken&) = default;
 };
 
+// Reports reads to the coordinator (docs/design/access-times.md). It is repeated until
+// AccessesStored answers it, and the next one follows only then.
+struct AccessesMade {
+  static constexpr ItemType type{39, "accesses made"};
+  std::uint64_t serial = 0;  // from the clerk's own counter
+  std::vector<Access> accesses;
+  void fields(auto& wire) {
+    wire(serial, accesses);
+    wire.require(accesses.size() <= accesses_max);
+  }
+  friend bool operator==(const AccessesMade&, const AccessesMade&) = default;
+};
+// Asks the coordinator for an AccessPage, and for AccessesForwarded about that page from now on.
+// A higher `round` than before ends that for all earlier pages.
+struct AccessPageWanted {
+  static constexpr ItemType type{40, "access page wanted"};
+  std::uint64_t round = 0, page = 0;
+  void fields(auto& wire) {
+    wire(round, page);
+    wire.require(page < access_page_limit);
+  }
+  friend bool operator==(const AccessPageWanted&, const AccessPageWanted&) = default;
+};
+
 // A member's heartbeat to the coordinator, sent as long as it takes part or wants to.
 struct Serve {
   static constexpr ItemType type{13, "serve"};
@@ -690,6 +716,31 @@ struct InodesCounted {
   void fields(auto& wire) { wire(serial, used); }
   friend bool operator==(const InodesCounted&, const InodesCounted&) = default;
 };
+// The answer to the AccessesMade with this serial number.
+struct AccessesStored {
+  static constexpr ItemType type{108, "accesses stored"};
+  std::uint64_t serial = 0;
+  void fields(auto& wire) { wire(serial); }
+  friend bool operator==(const AccessesStored&, const AccessesStored&) = default;
+};
+// The answer to AccessPageWanted, with the entries that the disk has.
+struct AccessPage {
+  static constexpr ItemType type{109, "access page"};
+  std::uint64_t round = 0, page = 0;
+  std::vector<Access> accesses;
+  void fields(auto& wire) {
+    wire(round, page, accesses);
+    for (const Access& one : accesses) wire.require(access_page_of(one.inode) == page);
+  }
+  friend bool operator==(const AccessPage&, const AccessPage&) = default;
+};
+// Newer entries of pages that the mount has asked for. It is not acknowledged.
+struct AccessesForwarded {
+  static constexpr ItemType type{110, "accesses forwarded"};
+  std::vector<Access> accesses;
+  void fields(auto& wire) { wire(accesses); }
+  friend bool operator==(const AccessesForwarded&, const AccessesForwarded&) = default;
+};
 // Tells a mount whether another one subscribes, and so whether it is to send ChangesMade.
 struct ChangesWanted {
   static constexpr ItemType type{101, "changes wanted"};
@@ -758,7 +809,8 @@ using Item =
                  StoreRelease, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
                  Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases,
                  SilentLeases, Notice, NoticeTaken, ListenedGrant, Listeners, NoticeForwarded,
-                 NoticeConfirmed, FileLockInquiry>;
+                 NoticeConfirmed, FileLockInquiry, AccessesMade, AccessesStored, AccessPageWanted,
+                 AccessPage, AccessesForwarded>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

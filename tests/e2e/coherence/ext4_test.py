@@ -18,6 +18,8 @@ CALLS = int(os.environ.get("PLUMERIA_CALLS", 0)) or (
     2000 if harness.QUICK else 100_000 if harness.LONG else 4000)
 SECONDS = 300 + CALLS // 5
 PAUSES = (CACHE_TIMEOUT, OLD_AGE) * max(1, CALLS // 5000)
+# A read shows on other mounts only a second later. atime_test.py compares access times.
+NOATIME = ("-o", "noatime")
 
 
 def compare(world, mounts, local_options="noatime", **options):
@@ -51,6 +53,7 @@ def occupy(cpu, seconds):
 
 class RootsDaemons(harness.Case):
     seconds = SECONDS
+    mount_options = NOATIME
 
     def mounts(self, names, *options):
         server = self.world.serve(self.world.mkfs())
@@ -106,6 +109,7 @@ class RootsDaemons(harness.Case):
 @harness.not_on_a_pool("the kind of store makes no difference to a daemon's privileges")
 class DaemonsInContainers(harness.Case):
     seconds = SECONDS
+    mount_options = NOATIME
 
     def compare(self, **options):
         server = self.world.serve(self.world.mkfs())
@@ -123,6 +127,7 @@ class DaemonsInContainers(harness.Case):
 @harness.not_on_a_pool("the kind of store makes no difference to a daemon's privileges")
 class DaemonsOfAUser(UserCase):
     seconds = SECONDS
+    mount_options = NOATIME
 
     def compare(self, **options):
         (self.home / "fuse.conf").write_text("user_allow_other\n")

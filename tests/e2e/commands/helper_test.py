@@ -114,7 +114,7 @@ class Helper(harness.Case):
         (self.point / "stray").touch()
         self.assertIn("hides", self.helper(self.store, self.point, "-o", f"log={self.log}").stderr)
         self.assertEqual(os.listdir(self.point), [])
-        self.assertIn("noatime", self.options())
+        self.assertIn("relatime", self.options())
 
     def test_every_long_option_works_after_o(self):
         names = set(re.findall(r"(?m)^  (?:-\w, )?--([a-z-]+)",

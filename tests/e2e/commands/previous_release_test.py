@@ -14,6 +14,7 @@ from harness.samples import change, fill, tree
 class LastRelease(harness.Case):
     seconds = 600
     version = earlier.LAST
+    mount_options = SampleCase.mount_options
 
     @classmethod
     def setUpClass(cls):

@@ -41,6 +41,7 @@ class Machines:
         lease = harness.short_lease(2.0 if fault.stops() else 30)
         self.store = world.mkfs(place, "--lease", lease, *mkfs_options)
         self.server = None if fault == Fault.EMBEDDED else world.serve(self.store)
+        world.mount_options = (*world.mount_options, "-o", "noatime")  # Access times are compared.
         self.mount_a()
         self.b = self.server and world.mount(self.server, "b")
 

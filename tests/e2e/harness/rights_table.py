@@ -143,6 +143,8 @@ LOCK_ITEMS = [
     (36, "notice", struct.pack("<QBQQ", 7, 2, 100, 1), "wa"),
     (37, "notice taken", struct.pack("<QQQ", 7, 1, 1), "rwa"),
     (38, "file lock inquiry", bytes(24), "wa"),
+    (39, "accesses made", struct.pack("<QHQqI", 1, 1, 7, 1, 0), "rwa"),
+    (40, "access page wanted", struct.pack("<QQ", 1, 0), "rwa"),
     (23, "release images", struct.pack("<BQQH", INODE, 7, 1, 0), "wa"),
     (24, "images wanted", b"", "rwa"),
 ]

@@ -20,6 +20,7 @@ def upgrade(store):
 
 class SampleCase(harness.Case):
     maxDiff = 4000
+    mount_options = ("-o", "noatime")  # tree() has the access times, and reads every file.
 
     def check_sample(self, store, streams, manifest):
         """Returns the report of the store's upgrade."""

@@ -129,7 +129,7 @@ def write(world, streams, *mkfs_options):
     has_streams = " send " in run(program, "snapshot", "--help").stdout
     store = world.mkfs("store", "--log-size", "1M", *mkfs_options)
     target = store if harness.ON_A_POOL else world.serve(store).address
-    mount = world.mount(target, "old")
+    mount = world.mount(target, "old", "-o", "noatime")
     top = mount / "tree"
     fill(top)
     if has_quotas:

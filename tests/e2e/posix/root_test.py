@@ -63,12 +63,6 @@ class Paths(harness.Case):
         mount.take_over()
         self.assertEqual(run("findmnt", "-no", "FSROOT", mount.path).stdout, "/\n")
 
-    def test_asking_for_access_times_gives_a_warning(self):
-        server = self.world.serve(self.store)
-        for option in ("noatime", "relatime", "strictatime"):
-            said = self.world.mount(server, option, "-o", option).messages()
-            self.assertEqual("access times are not kept" in said, option != "noatime", option)
-
     def test_a_shared_mount_point(self):
         """The daemon is in another namespace, from which exactly one mount arrives."""
         point = self.world.directory / "m"
@@ -97,7 +91,7 @@ class Paths(harness.Case):
 class InnerAndPlain(harness.Case):
     def test_they_have_the_same_flags(self):
         server = self.world.serve(self.world.mkfs())
-        for flags in ("rw", "ro,nosuid,noatime", "nodev,noexec,sync,strictatime,nodiratime"):
+        for flags in ("rw", "ro,nosuid,noatime", "nodev,noexec,sync,relatime,nodiratime"):
             mounts = [self.world.mount(server, flags, "-o", flags),
                       self.world.mount_plain(server, f"plain,{flags}", "-o", flags)]
             self.assertEqual(*(run("findmnt", "-nvo", "SOURCE,FSTYPE,OPTIONS", mount.path).stdout

@@ -116,7 +116,7 @@ class Unprivileged(Coherence, UserCase):
         self.assertEqual(os.listdir(self.mount(self.store, "open", "-o", "allow_other").path), [])
 
     def test_flags_are_set_at_the_mount_and_cannot_be_changed(self):
-        mount = self.mount(self.store, "m", "-o", "ro,noexec,strictatime,suid")
+        mount = self.mount(self.store, "m", "-o", "ro,noexec,relatime,suid")
         flags = run("findmnt", "-no", "VFS-OPTIONS", mount.path).stdout.strip().split(",")
         self.assertLessEqual({"ro", "noexec", "nosuid", "nodev"}, set(flags))
         self.assertIn("needs root",

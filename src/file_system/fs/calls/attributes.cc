@@ -288,6 +288,12 @@ Task<Status> InodeAttributes::set_attributes(InodeNumber inode, const Changes& c
   if (changes.uid) editor.uid(*changes.uid);
   if (changes.gid) editor.gid(*changes.gid);
   const FileRef file = files_.find(inode);
+  // This makes the file's entry in the table of access times void. A redo passes the inode's atime
+  // with every change of attributes.
+  const bool is_same_atime = lease_.is_redoing() && changes.atime == WallTime{view.atime()};
+  if (changes.atime_now || (changes.atime && !is_same_atime)) {
+    editor.atime_sets(static_cast<std::uint16_t>(view.atime_sets() + 1));
+  }
   if (changes.atime_now) editor.atime(now);
   if (changes.atime) editor.atime(raw(*changes.atime));
   if (changes.mtime || changes.mtime_now) {

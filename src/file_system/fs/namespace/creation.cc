@@ -258,6 +258,7 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
     Operations::CreateReply reply;
     reply.handle = open_files_.add_handle(inode, view.generation(), flags);
     reply.entry.value = files_.view(existing.child.bytes()).attributes();
+    access_times_.show(reply.entry.value);
     reply.entry.pins.push_back(std::move(existing.directory_pin));
     reply.entry.pins.push_back(std::move(existing.child_pin));
     co_return reply;

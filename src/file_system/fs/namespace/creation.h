@@ -8,6 +8,7 @@
 
 #include <string>
 
+#include "file_system/fs/calls/access_times.h"
 #include "file_system/fs/calls/open_files.h"
 #include "file_system/fs/data/file/journal_writer.h"
 #include "file_system/fs/namespace/lookup.h"
@@ -35,6 +36,7 @@ struct CreationUses {
   NameLookup& lookup_;
   Shares& shares_;
   JournalWriter& journal_;
+  AccessTimes& access_times_;
 };
 
 class Creation : private CreationUses {

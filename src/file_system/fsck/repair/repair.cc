@@ -14,10 +14,12 @@
 #include "file_system/fsck/repair/repair_parts.h"
 #include "file_system/fsck/repair/salvage_table.h"
 #include "file_system/fsck/repair/space_repair.h"
+#include "file_system/fsck/scan/access_scan.h"
 #include "file_system/fsck/scan/flipped_bit.h"
 #include "file_system/fsck/scan/store_reader.h"
 #include "file_system/fsck/scan/superblocks.h"
 #include "file_system/fsck/scan/version_check.h"
+#include "lock_service/lockd/accesses/access_table.h"
 #include "runtime/base/number.h"
 #include "schema/format/inode.h"
 #include "virtual_disk/disk/keeps_index.h"
@@ -341,6 +343,21 @@ Task<Status> tell_of_lost_writes(disk::VirtualDisk& disk, RepairParts& parts) {
   co_return Status{};
 }
 
+Task<Status> repair_access_times(disk::VirtualDisk& disk, RepairParts& parts,
+                                 lock::LeaseNumber lease) {
+  const World world = parts.world;
+  CO_TRY(const auto damaged, co_await damaged_access_pages(world, disk, parts.reader));
+  for (const std::uint64_t number : damaged) {
+    CO_TRY(const lockd::StoredAccessPage page,
+           co_await lockd::read_access_page(world.executor, disk, number, world.clock.wall()));
+    CO_TRY_STATUS(co_await lockd::write_access_page(world.executor, disk, page, lease));
+    parts.reporter.repaired(access_page_name(number) +
+                            (page.has_lost ? ": some files count as read now" : ": from a copy"));
+  }
+  if (!damaged.empty()) CO_TRY_STATUS(co_await disk.flush());
+  co_return Status{};
+}
+
 // This comes last, so that mounts refuse old blocks for as long as they could do harm.
 Task<Status> correct_version_table(disk::VirtualDisk& disk, RepairParts& parts,
                                    lock::LeaseNumber lease) {
@@ -376,6 +393,7 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
   TreeRepair tree(parts);
   CO_TRY_STATUS(co_await tell_of_lost_writes(disk, parts));
   CO_TRY_STATUS(co_await tree.run(owner));
+  CO_TRY_STATUS(co_await repair_access_times(disk, parts, owner.lease()));
   CO_TRY_STATUS(co_await correct_version_table(disk, parts, owner.lease()));
   report.replayed_blocks = owner.replayed_blocks();
   report.found = tree.found();

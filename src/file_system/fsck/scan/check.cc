@@ -7,6 +7,7 @@
 #include <optional>
 #include <utility>
 
+#include "file_system/fsck/scan/access_scan.h"
 #include "file_system/fsck/scan/data_scan.h"
 #include "file_system/fsck/scan/entry_checker.h"
 #include "file_system/fsck/scan/findings.h"
@@ -69,6 +70,7 @@ class Checker {
     CO_TRY_STATUS(co_await count_blocks());
     CO_TRY_STATUS(co_await read_orphans());
     CO_TRY_STATUS(co_await check_quotas());
+    CO_TRY_STATUS(co_await check_access_times());
     CO_TRY_STATUS(co_await versions_.finish());
     for (const auto& [id, what] : versions_.lost_writes()) {
       findings_.cause(what);
@@ -204,6 +206,14 @@ class Checker {
     };
     CO_TRY_STATUS(co_await reader_->each_quota_block(std::move(visit)));
     for (const std::string& problem : quota_scan_.problems()) findings_.problem(problem);
+    co_return Status{};
+  }
+
+  Task<Status> check_access_times() {
+    CO_TRY(const auto damaged, co_await damaged_access_pages(world_, disk_, *reader_));
+    for (const std::uint64_t page : damaged) {
+      findings_.problem(access_page_name(page) + ": damaged");
+    }
     co_return Status{};
   }
 

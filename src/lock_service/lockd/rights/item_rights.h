@@ -35,6 +35,9 @@ class ItemRights {
   bool operator()(const lock::StoreTime&) const { return may(Right::write); }
   bool operator()(const lock::Figures&) const { return may(Right::read); }
   bool operator()(const lock::CountInodes&) const { return may(Right::read); }
+  // A machine that only reads keeps files in use too.
+  bool operator()(const lock::AccessesMade&) const { return may(Right::read); }
+  bool operator()(const lock::AccessPageWanted&) const { return may(Right::read); }
   // Records name files, which only a reader may know, and make other machines raise events.
   bool operator()(const lock::Subscribe&) const { return may(Right::read); }
   bool operator()(const lock::ChangesMade&) const { return may(Right::write); }

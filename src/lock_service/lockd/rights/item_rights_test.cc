@@ -98,6 +98,8 @@ TEST(ItemRightsTest, AReaderSetsOnlySharedFileLocksButMayTestForAny) {
   EXPECT_EQ(senders_of(lock::FileLockReclaim{{.locks = {shared}}}), "rwa");
   EXPECT_EQ(senders_of(lock::FileLockReclaim{{.locks = {shared, exclusive}}}), "wa");
   EXPECT_EQ(senders_of(lock::FileLockInquiry{}), "wa");
+  EXPECT_EQ(senders_of(lock::AccessesMade{}), "rwa");
+  EXPECT_EQ(senders_of(lock::AccessPageWanted{}), "rwa");
   EXPECT_EQ(senders_of(lock::EndSilentLeases{}), "wa");
 }
 

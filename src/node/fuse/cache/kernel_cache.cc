@@ -184,6 +184,7 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
       if (parts_->attributes.expire_short_names(inode)) parts_->dentries.names_expire(inode);
       parts_->sizes.reloader().prepare();
     }
+    co_await parts_->reads.uncache_link(inode);
     co_await parts_->attributes.revoke(inode, has_invalidated);
     // Requests that are waiting in the device are read before the counter grows. That lets
     // KernelPermissions::rely_on_reply() see that this invalidation came after them.
@@ -218,6 +219,13 @@ void KernelCache::catch_up() {
 void KernelCache::follow_file(const lock::FileChange& change, Callback done) {
   if (is_serving() && parts_->follow_file) return parts_->follow_file(change, std::move(done));
   done();
+}
+
+// Only the attributes of old files last for more than a second, and none during a take-over.
+void KernelCache::access_time_changed(fs::InodeNumber inode) {
+  if (!is_serving() || parts_->kernel.is_leaving || parts_->kernel.connection.is_frozen()) return;
+  parts_->kernel.old_files.attributes_outdated(inode);
+  parts_->kernel.invalidate_when_made(inode);
 }
 
 Task<bool> KernelCache::invalidate_all(TimePoint deadline) {

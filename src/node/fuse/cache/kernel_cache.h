@@ -29,6 +29,7 @@
 #include "node/fuse/cache/lease_invalidation.h"
 #include "node/fuse/cache/page_cache.h"
 #include "node/fuse/cache/pruner.h"
+#include "node/fuse/cache/read_tracker.h"
 #include "node/fuse/cache/request_gates.h"
 #include "node/mount/kernel_cache.h"
 
@@ -78,6 +79,7 @@ struct CacheParts {
   AttributeCache attributes{kernel};
   DentryCache dentries{kernel, sizes.reloader()};
   Pruner pruner{kernel, sizes};
+  ReadTracker reads{kernel, gates, sizes};
   // Set by FileNotices, for as long as that exists. See fs::Upcalls::follow_file().
   std::function<void(const lock::FileChange&, Callback done)> follow_file;
   // The files of mount::KernelCache::catch_up() that are not corrected yet, and when it was called.
@@ -125,6 +127,7 @@ class KernelCache final : public mount::KernelCache {
   void prune(fs::InodeNumber inode) override;
   Task<void> follow_directory(fs::InodeNumber directory) override;
   void follow_file(const lock::FileChange& change, Callback done) override;
+  void access_time_changed(fs::InodeNumber inode) override;
   bool caches_writes(fs::InodeNumber inode) const override;
   bool may_have_pages(fs::InodeNumber inode) const override;
   bool may_have_dirty_pages(fs::InodeNumber inode) const override;

@@ -34,6 +34,7 @@ struct CacheOptions {
   bool opens_by_handle = false;   // The daemon may use open_by_handle_at(2).
   bool skips_opendir = false;     // The kernel is told to send no OPENDIR, and caches listings.
   bool skips_open = false;        // The kernel is told to send no OPEN and no FLUSH.
+  bool notes_reads = false;       // Reads may change access times; not so in a snapshot.
   // A page counts as written only once its WRITE is answered, and not when it has been copied.
   bool waits_for_write_back = false;
   // After a short O_DIRECT read of a direct handle, io_uring reads the rest from the same offset.
@@ -95,7 +96,8 @@ class KernelState {
   bool invalidate_attributes(fs::InodeNumber inode);
   // For an inode that the kernel does not have, but that a reply in flight may be about to create
   // with outdated attributes. If those can have long_timeout, the invalidation is repeated in the
-  // background until the kernel has the inode. A short timeout is left to run out.
+  // background until the kernel has the inode. A short timeout is left to run out. It also serves
+  // where the requirement of invalidate_attributes() is not met.
   void invalidate_when_made(fs::InodeNumber inode);
   // Starts to invalidate these dentries in the thread pool, and updates `names` and `old_files`
   // when that has succeeded. The kernel locks each parent directory for it, so the call is also a

@@ -306,6 +306,7 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   // Dirty pages of mappings are written back first. Their stores came before this call, but a later
   // write-back would overwrite the time that is set now.
   if (changes.mtime && !changes.size) co_await cache_.pages.write_back(inode);
+  co_await cache_.reads.uncache_link(inode);
   Task<Found> call = changes.size
                          ? truncate(turn, request, changes, may_undo)
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);

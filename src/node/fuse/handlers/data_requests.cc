@@ -80,6 +80,7 @@ Task<void> DataRequests::open(Request request, std::uint32_t flags) {
   }
   const fuse_open_out out{.fh = raw(*handle),
                           .open_flags = kernel_.handles.reply_flags(flags, is_changing)};
+  if ((out.open_flags & FOPEN_DIRECT_IO) == 0) cache_.reads.opened(inode, flags);
   if (replies_.with(request, out) == 0) co_return;
   kernel_.handles.closed(inode, *handle);
   (void)co_await operations_.release(*handle);
@@ -130,6 +131,7 @@ Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
       co_await kernel_.connection.held_data().hold_read(request.caller.uid, in.size);
   Result<Bytes> bytes = co_await operations_.read_direct(request.inode, in.offset, in.size);
   bytes = unless_lost(request, in.fh, std::move(bytes));
+  if (bytes && !is_killed(request)) cache_.reads.read(request.inode, in.flags);
   // The reader may conclude from these bytes that the file has grown, so the kernel must know too.
   if (bytes && cache_.sizes.may_have_grown(request.inode)) co_await follow_growth(request);
   const bool may_be_mapping = kernel_.handles.may_have_mapped_pages();
@@ -225,6 +227,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       if (++failed_corrections < corrections_max) continue;
       co_return replies_.failed(request, sizes.reloader().is_failing() ? EIO : EINTR);
     } else {
+      cache_.reads.read(inode, in.flags);
       // From now on a store may change the file's times.
       if (kernel_.handles.may_be_mapped(inode) && !cache_.pages.may_have_dirty_pages(inode)) {
         kernel_.invalidate_attributes(inode);

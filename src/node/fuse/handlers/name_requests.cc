@@ -203,6 +203,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in) {
                                                     limit / entry_size(1, is_plus), is_plus);
   if (!listing) co_return replies_.failed(request, listing.error());
   if (is_killed(request)) co_return replies_.done(request);
+  cache_.reads.read(request.inode, in.flags);
   const auto covered = covered_by(listing->pins);
   Bytes out;
   out.reserve(limit);
@@ -233,6 +234,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in) {
 Task<void> NameRequests::readlink(Request request) {
   const auto target = co_await operations_.readlink(request.inode);
   if (!target) co_return replies_.failed(request, target.error());
+  if (!is_killed(request)) cache_.reads.read(request.inode, O_RDONLY);
   replies_.send(request, target->data(), target->size());
 }
 

@@ -87,7 +87,7 @@ void apply_flags(std::string_view list, unsigned long& flags) {
 
 bool is_read_only(unsigned long flags) { return (flags & MS_RDONLY) != 0; }
 
-bool asks_for_access_times(unsigned long flags) { return (flags & MS_NOATIME) == 0; }
+bool is_strictatime(unsigned long flags) { return (flags & MS_STRICTATIME) != 0; }
 
 bool has_flags(const std::string& options, unsigned long flags) {
   unsigned long present = 0;
@@ -121,6 +121,7 @@ Status remount(const std::string& directory, std::string_view options, bool is_u
   unsigned long flags = 0;
   apply_flags(present->options, flags);
   apply_flags(options, flags);
+  if ((flags & atime_flags) == 0) flags |= MS_RELATIME;  // Else the kernel would keep noatime.
   if (!is_read_only(flags) && is_unchangeable) {
     return fail_because(Errc::read_only,
                         absl::StrCat(directory,

@@ -28,7 +28,7 @@ void add_selinux_option(const std::string& name, const std::string& context, std
 bool apply_flag(std::string_view option, unsigned long& flags);
 void apply_flags(std::string_view list, unsigned long& flags);  // skips other options
 bool is_read_only(unsigned long flags);
-bool asks_for_access_times(unsigned long flags);
+bool is_strictatime(unsigned long flags);
 // Whether a mount with these options has all of `flags`. The flags on access times are ignored.
 bool has_flags(const std::string& options, unsigned long flags);
 // Those flags that belong to a mount, and not to its file system, as fsmount(2) takes them.

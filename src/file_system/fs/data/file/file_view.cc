@@ -56,7 +56,8 @@ Attributes attributes_with(const InodeView& inode, std::uint64_t space) {
           .atime = WallTime{inode.atime()},
           .mtime = WallTime{inode.mtime()},
           .ctime = WallTime{inode.ctime()},
-          .btime = WallTime{inode.btime()}};
+          .btime = WallTime{inode.btime()},
+          .atime_sets = inode.atime_sets()};
 }
 
 }  // namespace

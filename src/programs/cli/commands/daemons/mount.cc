@@ -13,7 +13,6 @@
 #include "programs/access/served/discovery.h"
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
-#include "runtime/base/log/log.h"
 
 namespace plumeria::cli {
 namespace {
@@ -173,18 +172,18 @@ Result<Exit> run_mount(MountArguments& arguments, Invocation& invocation) {
   daemon::MountSettings& settings = arguments.settings;
   const std::string options = absl::StrJoin(arguments.options, ",");
   const Options given = fuse::split_options(options);
-  fuse::apply_flag("noatime", settings.point.flags);  // No read changes an access time.
   TRY_STATUS(apply_variable(given, arguments));
   TRY_STATUS(apply_options("-o", given, arguments));
   if (settings.point.directory.empty()) {
     if (!settings.takes_over) return wrong_usage("DIR is required", "plumeria mount");
     settings.point.directory = std::exchange(arguments.target, "");
   }
-  if (arguments.is_fake) return Exit::ok;
-  if (fuse::asks_for_access_times(settings.point.flags)) {
-    log_warning(
-        "access times are not kept, also with strictatime or relatime: no read changes one");
+  if (fuse::is_strictatime(settings.point.flags) && !settings.takes_over) {
+    return wrong_option(
+        "strictatime cannot be kept, because Linux does not tell of each read from its cache; use "
+        "relatime, the default, or noatime");
   }
+  if (arguments.is_fake) return Exit::ok;
   if (arguments.is_remount) {
     TRY_STATUS(access::remount_at(settings.point.directory, options, settings.snapshot));
     return Exit::ok;
@@ -237,8 +236,8 @@ void add_mount(Command parent) {
       "Returns when the mount can be used; the daemon stays until it is unmounted.\n"
       "\n"
       "-o takes every --NAME VALUE above as NAME=VALUE. It also takes ro, nosuid, nodev, noexec\n"
-      "and the others that mount(8) has for all file systems (default: rw,suid,dev,exec,noatime),\n"
-      "and these:\n"
+      "and the others that mount(8) has for all file systems (default: rw,suid,dev,exec,\n"
+      "relatime) but strictatime, and these:\n"
       "  remount        change those of mount(8) while it is mounted\n"
       "  snapshot=NAME  mount a snapshot, read-only\n"
       "  subdir=PATH    mount only this directory of the store\n"
