@@ -64,7 +64,8 @@ _plumeria_value() {
           remount nonempty nosyncfs snapshot= dirsync
           syncclose nosnapdir idmap asyncdio noasyncdio allow_other onloss= subdir= ceph_conf=
           ceph_user= ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
-          server-user= coordinator-listen= no-transfer survive nosurvive events noevents trash" \
+          server-user= coordinator-listen= no-transfer survive nosurvive events noevents trash
+          nosyncclose" \
         -- "${current##*,}")
       ;;
     --log)

@@ -265,6 +265,7 @@ void StatusReport::json_fields(json::Coder coder) {
   coder.sparse("survive", survives);
   coder.sparse("daemon_deaths", daemon_deaths);
   coder.sparse("syncfs", receives_syncfs);
+  coder.sparse("syncclose", syncs_close);
   coder.sparse("open_snapshots", open_snapshots);
   coder.sparse("kernel", kernel);
   coder.sparse("events", events);

@@ -102,6 +102,7 @@ struct StatusReport {
   bool survives = false;            // -o survive is in effect.
   std::uint64_t daemon_deaths = 0;  // that the mount has survived
   std::optional<bool> receives_syncfs;
+  bool syncs_close = false;  // -o syncclose is in effect.
   std::optional<std::uint64_t> open_snapshots;
   std::optional<Kernel> kernel;
   std::optional<Events> events;  // with -o events

@@ -15,6 +15,7 @@ import unittest
 
 import harness
 from harness import PLUMERIA, run
+from harness.confined import AS_NOBODY, UserCase
 
 KERNEL = tuple(map(int, re.match(r"(\d+)\.(\d+)", os.uname().release).groups()))
 CAN_SYNCFS = KERNEL >= (6, 18) and os.path.exists("/dev/loop-control")
@@ -216,14 +217,15 @@ class Syncfs(harness.Case):
         point.mkdir()
         return ["unshare", "-m", "sh", "-ec", script, "sh", PLUMERIA, self.store, point]
 
-    def test_without_loop_devices_it_mounts_silently(self):
+    def test_without_loop_devices_it_mounts_with_syncclose(self):
         done = run(*self.in_namespace("""
             if [ -e /dev/loop-control ]; then mount --bind /dev/null /dev/loop-control; fi
             "$1" mount "$2" "$3" --log /dev/null
             findmnt -no FSTYPE -M "$3"
             "$1" umount "$3"
         """))
-        self.assertEqual((done.stdout, done.stderr), ("fuse.plumeria\n", ""))
+        self.assertEqual(done.stdout, "fuse.plumeria\n")
+        self.assertRegex(done.stderr, r"\A\Z" if KERNEL >= (7, 3) else r"\A.*-o syncclose.*\n\Z")
 
     @harness.not_on_a_pool("needs an embedded mount, which starts no coordinator")
     def test_a_daemon_that_is_killed_as_the_last_process_of_its_namespace_ends(self):
@@ -258,6 +260,43 @@ class Syncfs(harness.Case):
         self.assertEqual(done.returncode, 1)
         self.assertNotIn(str(mount.path), harness.mount_table())
         self.assertEqual(mount.wait(), 0)
+
+
+@harness.not_on_a_pool("the user has a store of its own")
+class WhereNoSyncArrives(UserCase):
+    WORK = "mkdir new; echo 1 >new/a; echo 2 >new/b; chmod 640 new/a; mv new done; sync -f ."
+
+    def assert_saved(self, directory):
+        self.assertEqual(run(*AS_NOBODY, "sh", "-ec", 'cd "$0"/done; cat a b; stat -c %a a',
+                             directory).stdout.split(), ["1", "2", "640"])
+
+    def test_a_user_s_closed_files_outlast_the_machine(self):
+        mount = self.mount(self.store, "m")
+        run(*AS_NOBODY, "sh", "-ec", f'cd "$0"; {self.WORK}', mount.path)
+        mount.kill()
+        self.assert_saved(self.mount(self.store, "again").path)
+
+    def test_so_do_those_of_a_container_with_a_user_namespace(self):
+        """All its processes end with the first one, and its journal is in a tmpfs of its own."""
+        done = run(*AS_NOBODY, "unshare", "-rmpf", "--mount-proc", "sh", "-ec", f"""
+            export PLUMERIA_RUN=/run/plumeria; mount -t tmpfs -o mode=755 tmpfs /run
+            bin/plumeria mount store "$0" --log /dev/null; cd "$0"; {self.WORK}""",
+                   self.point("m"), cwd=self.home)
+        self.assert_saved(self.mount(self.store, "again").path)
+        self.assertRegex(done.stderr, r"\A.*-o syncclose.*-o nosyncclose.*\n\Z")
+
+    def test_an_option_turns_it_off_and_a_take_over_keeps_the_choice(self):
+        mount, declined = self.pair()
+        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.home / "run"))
+        run(*self.plumeria, "umount", declined.path)
+        declined = self.mount(f"unix:{self.home}/socket", "c", "-o", "nosyncfs")
+        self.assertIn("-o syncclose", mount.messages())
+        self.assertNotIn("syncclose", declined.messages())
+        for one, option, expected in ((mount, "rw", True), (mount, "nosyncclose", False),
+                                      (mount, "rw", False), (declined, "rw", False)):
+            done = run(*self.plumeria, "mount", "--take-over", one.path, "-o", option,
+                       "--log", self.home / "log")
+            self.assertEqual((done.stderr, one.status().get("syncclose", False)), ("", expected))
 
 
 if __name__ == "__main__":

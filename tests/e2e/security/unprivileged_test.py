@@ -67,7 +67,7 @@ class Unprivileged(Coherence, UserCase):
                    "sh", *AS_NOBODY, "env", "-i", f"HOME={self.home}",
                    f"PATH={self.home}/bin:/usr/bin:/bin", f"XDG_RUNTIME_DIR=/run/user/{NOBODY}",
                    "sh", "-ec", EVERY_COMMAND, cwd=self.home)
-        self.assertEqual(done.stderr, "")
+        self.assertRegex(done.stderr, r"\A(.* so it has -o syncclose, .*\n){3}\Z")
         self.assertEqual(done.stdout.split(),
                          [f"{self.home}/my,store", "fuse.plumeria", "served", "embedded",
                           "embedded"])

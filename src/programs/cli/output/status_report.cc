@@ -129,6 +129,8 @@ class StatusText {
     }
     if (report.receives_syncfs == true) {
       line("sync", "sync(2), syncfs(2) and `plumeria sync` make everything durable");
+    } else if (report.syncs_close) {
+      line("sync", "closed files are durable (syncclose); only `plumeria sync` covers open ones");
     } else if (report.receives_syncfs == false) {
       line("sync", "only `plumeria sync` makes everything durable; sync(2) and syncfs(2) do not");
     }

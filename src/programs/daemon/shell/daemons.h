@@ -45,6 +45,9 @@ struct MountSettings {
   // -o survive or nosurvive. Without either the mount survives if it can, unless a take-over
   // inherits nosurvive.
   std::optional<bool> survives;
+  // -o syncclose or nosyncclose. Without either it stays as it is in a take-over, and is otherwise
+  // on only if the mount wants sync(2) to reach it and the kernel has no way for that.
+  std::optional<bool> syncs_close;
   // -o events or noevents. Without either it is off, or stays as it is in a take-over.
   std::optional<bool> raises_events;
   // Take the mount at `point.directory` over from its daemon. `target` may then be empty. The store

@@ -103,7 +103,7 @@ class MountShell final : public MountHost {
                                .survives = survives(),
                                .deaths = offer_ ? offer_->deaths : 0};
     options.mount.journal = journal_ != nullptr ? &journal_->journal() : nullptr;
-    options.mount.syncs_close |= !has_journal;
+    syncs_close_ = options.mount.syncs_close = !has_journal || wants_syncclose();
     options.mount.takes_over = offer_.has_value();
     options.mount.callers = &session_->callers();
     options.mount.lock_holders = &session_->lock_holders();
@@ -125,6 +125,29 @@ class MountShell final : public MountHost {
   }
 
   bool may_write() const { return settings_.snapshot.empty() && !settings_.mount.is_read_only; }
+
+  // A store that is only mounted read-only can be remounted, so it still needs syncfs.
+  bool wants_syncfs() const {
+    const access::Link::Traits traits = link_->traits();
+    return settings_.point.wants_syncfs && !settings_.mount.is_read_only &&
+           (traits.holds_store || traits.is_shared);
+  }
+
+  // Where sync(2) does not reach the daemon, closed files must be durable before it is called.
+  bool wants_syncclose() const {
+    return settings_.syncs_close.value_or(may_write() && wants_syncfs() &&
+                                          !session_->receives_syncfs());
+  }
+
+  void tell_of_default_syncclose() {
+    if (settings_.syncs_close || !wants_syncclose()) return;
+    if (fuse::is_read_only(settings_.point.flags)) return;
+    const char* const note =
+        "sync(2) cannot reach this mount, so it has -o syncclose, which slows the making of small "
+        "files; -o nosyncclose turns that off";
+    log_info(note);
+    launch_.send_note(note);
+  }
 
   // If the superblock cannot be read, the start of the mount says why.
   Status take_journal() {
@@ -241,9 +264,7 @@ class MountShell final : public MountHost {
                                  .is_snapshot = !settings_.snapshot.empty(),
                                  .poll_before_sleeping = true,
                                  .reads_far_ahead = link_->disk().traits().is_write_through};
-    // A store that is only mounted read-only can be remounted, so it still needs syncfs.
-    options.mount_point.wants_syncfs &=
-        !settings_.mount.is_read_only && (traits.holds_store || traits.is_shared);
+    options.mount_point.wants_syncfs = wants_syncfs();
     if (offer_) options.inherited = offer_->device;
     options.status = [this] {
       admin::StatusReport status = daemon_->status();
@@ -296,10 +317,11 @@ class MountShell final : public MountHost {
             .deaths = offer_ ? offer_->deaths : 0,
             .failures = offer_ ? offer_->failures : std::vector<TimePoint>(),
             .raises_events = raises_events_,
-            .syncs_close = settings_.mount.syncs_close,
+            .syncs_close = wants_syncclose(),
             .server_user = server_user_,
             .journal = journal_ != nullptr ? journal_->path() : "",
-            .declines_survival = settings_.survives == false};
+            .declines_survival = settings_.survives == false,
+            .declines_syncclose = settings_.syncs_close == false || !settings_.point.wants_syncfs};
   }
 
   Task<Status> take_device(Duration lease_margin) override {
@@ -377,6 +399,7 @@ class MountShell final : public MountHost {
     session_->start(operations, lease_margin, std::move(ended));
     session_->set_events(raises_events_, daemon_->mount());
     if (!offer_) prepare_for_death();
+    tell_of_default_syncclose();
     if (settings_.survives == true && !can_survive()) {
       launch_.still_waits(absl::StrCat("warning: -o survive has no effect",
                                        fuse::kernel_resends_requests()
@@ -416,6 +439,7 @@ class MountShell final : public MountHost {
   void report_to(admin::StatusReport& report) override {
     const fuse::SessionStatistics all = session_->statistics();
     report.receives_syncfs = session_->receives_syncfs();
+    report.syncs_close = syncs_close_;
     report.server_user = server_user_;
     report.open_snapshots = all.open_snapshots;
     report.kernel =
@@ -431,7 +455,7 @@ class MountShell final : public MountHost {
   const std::optional<take_over::Offer>& offer_;
   const std::optional<std::uint32_t> server_user_ = os::named_server_user();
   bool awaits_metrics_port_ = false;  // The old daemon has it.
-  bool raises_events_ = false;
+  bool raises_events_ = false, syncs_close_ = false;
   bool is_link_stopped_ = false, are_open_files_protected_ = false;
   RealProcess process_{launch_};
   access::Runtime& runtime_ = process_.runtime();

@@ -78,7 +78,9 @@ void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   settings.subdirectory = old.device.root_path;
   settings.has_snapshot_directory = old.has_snapshot_directory;
   settings.mount.syncs_names |= old.syncs_names;
-  settings.mount.syncs_close |= old.syncs_close;
+  if (!settings.syncs_close && (old.syncs_close || old.declines_syncclose)) {
+    settings.syncs_close = old.syncs_close;
+  }
   settings.mount.transfers &= old.transfers;
   settings.mount.cache_size = old.cache_size;
   settings.mount.fails_after_loss = old.fails_after_loss;

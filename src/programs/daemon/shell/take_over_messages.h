@@ -50,6 +50,7 @@ struct Offer {
   std::string journal;  // the path of its access::JournalFile, if any
   // -o nosurvive. Daemons of 1.3 do not send it, so their mounts get the default.
   bool declines_survival = false;
+  bool declines_syncclose = false;  // -o nosyncclose or nosyncfs, which 1.3 does not send either
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -68,6 +69,7 @@ struct Offer {
     if (codec::is_decoding(section)) section(63, journal), section(64, journal);
     if (!journal.empty() && !codec::is_decoding(section)) section(death ? 64 : 63, journal);
     if (declines_survival || codec::is_decoding(section)) section(69, declines_survival);
+    if (declines_syncclose || codec::is_decoding(section)) section(81, declines_syncclose);
   }
 };
 

@@ -64,7 +64,9 @@ class Daemon {
   const std::string& pid_file() const { return options_.pid_file; }  // absolute, or empty
   // Makes the waiting command succeed and print `message`, if any, on standard output.
   void ready(std::string_view message);
-  // Logs `message`, and has the waiting command print it and keep waiting.
+  // Has the waiting command print `message` and keep waiting.
+  void send_note(std::string_view message);
+  // Like send_note(), and also logs `message` as a warning.
   void still_waits(std::string_view message);
   // Logs the error, and makes the waiting command fail with it.
   void failed(const Error& error, int exit_code);
@@ -95,7 +97,6 @@ class Daemon {
 
  private:
   void tell(int exit_code, std::string_view message);
-  void send_note(std::string_view message);
 
   DaemonOptions options_;
   std::optional<PathToReopen> log_file_;             // none in the foreground, and with syslog

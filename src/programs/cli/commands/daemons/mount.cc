@@ -62,7 +62,6 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
   const std::tuple<const char*, bool*, bool> switches[] = {
       {"remount", &arguments.is_remount, true},
       {"dirsync", &settings.mount.syncs_names, true},
-      {"syncclose", &settings.mount.syncs_close, true},
       {"syncfs", &settings.point.wants_syncfs, true},
       {"nosyncfs", &settings.point.wants_syncfs, false},
       {"snapdir", &settings.has_snapshot_directory, true},
@@ -101,6 +100,8 @@ Status apply_option(const fuse::MountOption& option, MountArguments& arguments) 
   if (is_ignored(name) || (!option.value && apply_switch(name, arguments))) return {};
   if (!option.value && (name == "survive" || name == "nosurvive")) {
     arguments.settings.survives = name == "survive";
+  } else if (!option.value && (name == "syncclose" || name == "nosyncclose")) {
+    arguments.settings.syncs_close = name == "syncclose";
   } else if (!option.value && (name == "events" || name == "noevents")) {
     arguments.settings.raises_events = name == "events";
   } else if (!option.value && (name == "asyncdio" || name == "noasyncdio")) {
@@ -246,6 +247,7 @@ void add_mount(Command parent) {
       "  trash          let desktops move files to the trash; paths cost a request more\n"
       "  dirsync        make each change of a directory durable before its call returns\n"
       "  syncclose      the same, and for close, unlock and attributes too, as on NFS\n"
+      "  nosyncclose    turn that off where it is the default: where sync(2) cannot reach a mount\n"
       "  onloss=fail    after a loss of changes, fail all calls until the next mount\n"
       "  nosurvive      let the mount die with its daemon, and start no other daemon\n"
       "  events         experimental: let inotify watchers hear of other mounts\n"
