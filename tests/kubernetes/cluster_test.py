@@ -224,6 +224,11 @@ class Volumes(ClusterCase):
         wait_until(lambda: not outside.exists() and not os.listdir(self.outside / "trash"),
                    "its files are removed")
 
+    def test_sync_reaches_the_daemon(self):
+        status = self.plumeria.kubectl("exec", "daemonset/plumeria-mount", "--", "plumeria",
+                                       "status", "/var/lib/plumeria/mnt", "--json")
+        self.assertTrue(json.loads(status)["syncfs"])
+
 
 class Restarts(ClusterCase):
     def test_a_writer_sees_no_error_when_pods_are_replaced(self):

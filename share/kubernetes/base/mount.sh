@@ -17,7 +17,7 @@ successor_seconds=30
 idle_seconds=20  # less, so that this container can be the successor of its successor
 
 start_daemon() {
-  plumeria mount "$@" "$STORE" "$directory" -o "nosyncfs,$MOUNT_OPTIONS" \
+  plumeria mount "$@" "$STORE" "$directory" ${MOUNT_OPTIONS:+-o "$MOUNT_OPTIONS"} \
     --coordinator-listen "[$NODE_IP]:${COORDINATOR_PORT:-7413}" \
     --pid-file $pid_file --log /proc/$$/fd/2 8>&-
 }

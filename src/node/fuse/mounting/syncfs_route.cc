@@ -8,9 +8,11 @@
 #include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <cerrno>
+#include <fstream>
 #include <vector>
 
 #include "node/fuse/mounting/mount_flags.h"
@@ -36,6 +38,31 @@ bool create_superblock(const os::FileDescriptor& context) {
   return ::fsconfig(context.get(), FSCONFIG_CMD_CREATE, nullptr, nullptr, 0) == 0;
 }
 
+// The root of a new tmpfs that is attached nowhere and holds a node of `device` at `path`.
+os::FileDescriptor make_tree_with_node(const std::string& path, dev_t device) {
+  os::FileDescriptor root = mount_nowhere("none", "tmpfs", 0, "");
+  if (!root) return {};
+  const std::string relative = "./" + path;
+  for (std::size_t end = 0; (end = relative.find('/', end + 1)) != std::string::npos;) {
+    ::mkdirat(root.get(), relative.substr(0, end).c_str(), 0700);  // mknodat() tells if it failed.
+  }
+  if (::mknodat(root.get(), relative.c_str(), S_IFBLK | 0600, device) != 0) return {};
+  return root;
+}
+
+// A container's /dev lacks the devices that were made after its start.
+os::FileDescriptor open_loop_device(int number) {
+  constexpr int flags = O_RDWR | O_CLOEXEC;
+  os::FileDescriptor loop(::open(absl::StrCat("/dev/loop", number).c_str(), flags));
+  if (loop || errno != ENOENT) return loop;
+  std::ifstream text(absl::StrCat("/sys/block/loop", number, "/dev"));
+  unsigned major_number = 0, minor_number = 0;
+  char colon = 0;
+  if (!(text >> major_number >> colon >> minor_number)) return {};
+  const os::FileDescriptor tree = make_tree_with_node("loop", makedev(major_number, minor_number));
+  return os::FileDescriptor(::openat(tree.get(), "loop", flags));
+}
+
 // The kernel detaches the device when the last descriptor and the last file system on it are gone.
 os::FileDescriptor attach_loop_device() {
   const os::FileDescriptor control(::open("/dev/loop-control", O_RDWR | O_CLOEXEC));
@@ -47,25 +74,13 @@ os::FileDescriptor attach_loop_device() {
   for (int attempt = 0; attempt < loop_attempts_max; ++attempt) {
     const int number = ::ioctl(control.get(), LOOP_CTL_GET_FREE);
     if (number < 0) break;
-    os::FileDescriptor loop(::open(absl::StrCat("/dev/loop", number).c_str(), O_RDWR | O_CLOEXEC));
+    os::FileDescriptor loop = open_loop_device(number);
     if (loop && ::ioctl(loop.get(), LOOP_CONFIGURE, &config) == 0) return loop;
     // A free device is not reserved: another process may have taken it, or be removing it.
     if (errno != EBUSY && errno != ENXIO) break;
     ::usleep(1000);
   }
   return {};
-}
-
-// The root of a new tmpfs that is attached nowhere and holds a node of `device` at `path`.
-os::FileDescriptor make_tree_with_node(const std::string& path, dev_t device) {
-  os::FileDescriptor root = mount_nowhere("none", "tmpfs", 0, "");
-  if (!root) return {};
-  const std::string relative = "./" + path;
-  for (std::size_t end = 0; (end = relative.find('/', end + 1)) != std::string::npos;) {
-    ::mkdirat(root.get(), relative.substr(0, end).c_str(), 0700);  // mknodat() tells if it failed.
-  }
-  if (::mknodat(root.get(), relative.c_str(), S_IFBLK | 0600, device) != 0) return {};
-  return root;
 }
 
 // Makes `source` resolve inside `tree` for the calling thread alone. Returns the path by which
