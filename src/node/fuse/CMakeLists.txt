@@ -9,7 +9,7 @@ add_layer(fuse
     cache/reloader.cc cache/request_gates.cc connection/connection.cc
     connection/caller_calls.cc connection/device.cc connection/held_data.cc
     connection/kernel_locks.cc connection/replies.cc connection/self_calls.cc
-    connection/spill_file.cc
+    connection/spill_file.cc connection/sync_page.cc mounting/sync_loop.cc
     connection/thread_pool.cc connection/thread_state.cc connection/write_buffer.cc
     events/echo_calls.cc events/echo_gate.cc events/echo_series.cc events/echo_thread.cc
     events/events.cc events/watches.cc

@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "node/fuse/connection/self_calls.h"
+#include "node/fuse/connection/sync_page.h"
 #include "node/fuse/connection/thread_state.h"
 #include "node/fuse/events/events.h"
 #include "node/fuse/handlers/dispatcher.h"
@@ -122,6 +123,7 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
       return reply_with_status(connection_.replies(), request, arguments, options_.mount_point,
                                options_.status());
     }
+    if (request.opcode == FUSE_DESTROY && sync_page_ != nullptr) sync_page_->unmounted();
     dispatcher_->dispatch(std::move(request), arguments);
   };
   listener.on_pause = [this] {
@@ -130,6 +132,10 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
   };
   listener.on_end = [this] { end(); };
   listener.open_files = [this] { return cache_.parts()->kernel.handles.open_files(); };
+  if (sync_loop()) {
+    sync_page_ = std::make_unique<SyncPage>(
+        connection_, [this] { return report_after(dispatcher_->sync_for_page()); });
+  }
   connection_.serve(std::move(listener), options_.poll_before_sleeping);
   cache_.catch_up();  // after a take-over
 }
@@ -184,6 +190,7 @@ void Session::set_events(bool are_raised, mount::Mount& mount) {
 
 void Session::end() {
   if (dispatcher_ != nullptr) dispatcher_->stop();
+  if (sync_page_ != nullptr) sync_page_->ended();
   if (ended_) connection_.executor().post(std::move(ended_));
 }
 
@@ -214,7 +221,8 @@ bool Session::allows_idmap() const {
 }
 
 std::size_t Session::running() const {
-  return dispatcher_ == nullptr || is_handed_over_ ? 0 : dispatcher_->running();
+  if (dispatcher_ == nullptr || is_handed_over_) return 0;
+  return dispatcher_->running() + (sync_page_ != nullptr ? sync_page_->running() : 0);
 }
 
 // umount(2) waits for dirty pages, which the executor must take meanwhile. It may also wait for a
@@ -238,8 +246,10 @@ Task<void> Session::flush_mappings() {
 }
 
 Task<Status> Session::sync(std::uint32_t uid) {
-  Task<Status> syncing =
-      dispatcher_ != nullptr ? dispatcher_->sync(uid) : operations_->sync_everything();
+  return report_after(dispatcher_ != nullptr ? dispatcher_->sync(uid) : operations_->sync_everything());
+}
+
+Task<Status> Session::report_after(Task<Status> syncing) {
   const Status synced = co_await syncing;
   if (keeper_ != nullptr) keeper_->renew_report();
   co_return synced;
@@ -276,6 +286,7 @@ void Session::check_register(const SavedSession& exact) {
 void Session::handed_over() {
   is_handed_over_ = true;
   ended_ = nullptr;
+  if (sync_page_ != nullptr) sync_page_->leave();
   cache_.handed_over();
   connection_.disown();
 }

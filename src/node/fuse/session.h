@@ -38,6 +38,7 @@ namespace plumeria::fuse {
 
 class Dispatcher;
 class RegisterKeeper;
+class SyncPage;
 namespace events {
 class Events;
 }
@@ -160,6 +161,7 @@ class Session {
     return connection_.device().own(std::move(device), std::move(requests));
   }
   void disown() { connection_.disown(); }
+  SyncLoop& sync_loop() { return connection_.device().sync_loop(); }
   SpillFile& spill() { return connection_.replies().spill(); }
 
  private:
@@ -168,6 +170,7 @@ class Session {
 
   void initialize(fs::Operations& operations, Duration lease_margin);
   void hold_subdirectory(KernelState& kernel);
+  Task<Status> report_after(Task<Status> syncing);
   void end();
 
   const SessionOptions options_;
@@ -179,6 +182,7 @@ class Session {
   std::unique_ptr<Dispatcher> dispatcher_;  // from start() on
   std::unique_ptr<RegisterKeeper> keeper_;
   std::unique_ptr<events::Events> events_;
+  std::unique_ptr<SyncPage> sync_page_;  // from start() on, if the device has a SyncLoop
   fs::Operations* operations_ = nullptr;
   std::optional<fs::Covered<fs::Attributes>> subdirectory_;  // from show_only() until start()
   Callback ended_;

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """syncfs(2) and `plumeria sync` make everything durable, and what it takes to receive syncfs(2).
 
-Nothing here calls sync(2), which would wait for the mounts of all other tests.
+Only in a guest of tests/vm does a test call sync(2), which waits for the mounts of all other tests.
 """
 import ctypes
 import errno
@@ -12,14 +12,17 @@ import re
 import signal
 import subprocess
 import unittest
+from unittest import mock
 
 import harness
 from harness import PLUMERIA, run
 from harness.confined import AS_NOBODY, UserCase
+from harness.survival import SurvivingMount, needs_resend
 
 KERNEL = tuple(map(int, re.match(r"(\d+)\.(\d+)", os.uname().release).groups()))
-CAN_SYNCFS = KERNEL >= (6, 18) and os.path.exists("/dev/loop-control")
-needs_syncfs = unittest.skipUnless(CAN_SYNCFS, "needs Linux 6.18 and loop devices")
+CAN_SYNCFS = os.path.exists("/dev/loop-control")
+needs_syncfs = unittest.skipUnless(CAN_SYNCFS, "needs loop devices")
+in_a_guest = unittest.skipUnless(os.uname().nodename == "vm", "calls sync(2)")
 CONTENTS = {f"file-{number}": bytes([number + 1]) * (1 + 7000 * number) for number in range(30)}
 MTIME = 1_000_000_000
 
@@ -27,6 +30,10 @@ MTIME = 1_000_000_000
 def syncfs(fd):
     if ctypes.CDLL(None, use_errno=True).syncfs(fd) != 0:
         raise OSError(ctypes.get_errno(), "syncfs")
+
+
+def sync_all(_):
+    os.sync()
 
 
 def sync_f(path):
@@ -50,7 +57,18 @@ def store_into_mapping(path):
     store_into_mapping.mapping[:6] = b"mapped"
 
 
-class Syncfs(harness.Case):
+def write_and_sync(directory, stop):
+    """Returns how many files it has made, each followed by a syncfs(2), until `stop` exists."""
+    root, count = os.open(directory, os.O_RDONLY), 0
+    while not stop.exists():
+        (directory / str(count)).write_text(str(count))
+        syncfs(root)
+        count += 1
+    os.close(root)
+    return count
+
+
+class SyncCase(harness.Case):
     def setUp(self):
         super().setUp()
         self.store = self.world.mkfs("store", "--lease", harness.short_lease(2))
@@ -78,6 +96,12 @@ class Syncfs(harness.Case):
         if loop:
             sequence, before = loop
             self.eventually(lambda: sequence.read_text() != before, 30, "the loop device is free")
+
+
+class Syncfs(SyncCase):
+    @in_a_guest
+    def test_sync(self):
+        self.survives(lambda mount: os.sync(), self.world.serve(self.store))
 
     @needs_syncfs
     def test_syncfs_of_an_embedded_mount(self):
@@ -260,6 +284,97 @@ class Syncfs(harness.Case):
         self.assertEqual(done.returncode, 1)
         self.assertNotIn(str(mount.path), harness.mount_table())
         self.assertEqual(mount.wait(), 0)
+
+
+@needs_syncfs
+@harness.not_on_a_pool("needs `serve`")
+class SyncPage(SyncCase):
+    """What kernels before 6.18 need. A library makes a later one look so to the daemon."""
+
+    def setUp(self):
+        super().setUp()
+        if KERNEL >= (6, 18):
+            library = self.world.directory / "old_syncfs.so"
+            run("cc", "-shared", "-fPIC", "-o", library,
+                harness.TREE / "tests/e2e/harness/old_syncfs.c")
+            checks = os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
+            self.enterContext(mock.patch.dict(os.environ, LD_PRELOAD=str(library),
+                                              ASAN_OPTIONS=checks))
+        self.server = self.world.serve(self.store, lease=harness.short_lease(3))
+
+    def assert_each_sync_counts(self, mount, disturb):
+        """It also disturbs while a WRITE of the page is unanswered, which is most of the time."""
+        writer, stop = self.hands(), self.world.directory / "stop"
+        writer.begin(write_and_sync, mount.path, stop)
+        for _ in range(3):
+            disturb()
+        stop.touch()
+        count, daemon = writer.result(), mount.status()["pid"]
+        mount.find_survivors(daemon)
+        (mount / str(count)).write_text(str(count))
+        sync_f(mount.path)
+        mount.kill_watchdog()
+        os.kill(daemon, signal.SIGKILL)
+        mount.kill()
+        again = self.world.mount(self.server, "again")
+        self.assertEqual({path.name: path.read_text() for path in again.path.iterdir()},
+                         {str(number): str(number) for number in range(count + 1)})
+
+    def waiting_sync(self, mount, call=syncfs):
+        """Stops the server, and returns the process whose sync waits for it."""
+        caller = self.hands()
+        root = caller.do(os.open, mount.path, os.O_RDONLY)
+        fd = caller.do(os.open, mount / "file", os.O_WRONLY | os.O_CREAT)
+        caller.do(os.write, fd, b"first ")
+        caller.do(syncfs, root)
+        self.server.signal(signal.SIGSTOP)
+        self.addCleanup(self.server.signal, signal.SIGCONT)
+        caller.do(os.write, fd, b"second")
+        caller.begin(call, root)
+        self.assertFalse(caller.is_done(0.5))
+        return caller
+
+    def test_closed_files_outlast_the_machine_without_syncclose(self):
+        def sync(mount):
+            self.assertEqual(column("FSTYPE", mount.path), "fuseblk.plumeria")
+            self.assertNotIn("syncclose", mount.messages())
+            sync_f(mount.path)
+        self.survives(sync, self.world.mkfs("embedded"))
+
+    def test_it_goes_on_through_take_overs(self):
+        mount = self.world.mount(self.server, "m")
+        self.assert_each_sync_counts(mount, mount.take_over)
+
+    @needs_resend
+    @harness.slow
+    def test_it_goes_on_through_deaths_of_the_daemon(self):
+        mount = SurvivingMount(self.world, self.server, "m")
+        self.assert_each_sync_counts(mount, mount.crash)
+
+    @harness.slow
+    def test_a_waiting_sync_fails_when_the_mount_dies_with_its_daemon(self):
+        mount = self.world.mount(self.server, "m", "-o", "nosurvive")
+        caller = self.waiting_sync(mount)
+        mount.signal(signal.SIGKILL)
+        self.assertErrno(errno.EIO, caller.result)
+
+    @in_a_guest
+    def test_killed_processes_end_although_sync_holds_their_device(self):
+        mount = self.world.mount(self.server, "m")
+        caller = self.waiting_sync(mount, sync_all)
+        mount.kill()
+        caller.result()
+
+    @harness.slow
+    def test_an_unmount_leaves_no_device_and_no_failed_write(self):
+        mount = self.world.mount(self.server, "m")
+        loop = loop_state(mount.connection)
+        (mount / "file").touch()
+        before = run("dmesg").stdout.splitlines()
+        mount.umount()
+        self.is_detached(loop)
+        added = set(run("dmesg").stdout.splitlines()) - set(before)
+        self.assertNotRegex("\n".join(added), f"error.* dev {loop[0].resolve().parent.name},")
 
 
 @harness.not_on_a_pool("the user has a store of its own")

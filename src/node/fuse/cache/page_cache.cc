@@ -294,7 +294,6 @@ bool PageCache::may_have_dirty_pages(fs::InodeNumber inode) {
 // Neither way need wait for a page that the kernel has begun to write by itself.
 Task<void> PageCache::write_back(fs::InodeNumber inode, bool must_be_complete) {
   if (!may_have_dirty_pages(inode)) co_return;
-  Connection& connection = kernel_.connection;
   std::shared_ptr<BlockingCall> call;
   if (kernel_.options.waits_for_write_back || !must_be_complete) {
     call = co_await sizes_.reloader().write_back(inode, ReloadBy::sync);
@@ -305,11 +304,16 @@ Task<void> PageCache::write_back(fs::InodeNumber inode, bool must_be_complete) {
     taken_errors_[inode] = error == EIO ? Errc::io : Errc::no_space;
   }
   if (error != 0) co_await flush(inode, Range());
+  co_await wait_for_sent_pages(inode);
+}
+
+Task<void> PageCache::wait_for_sent_pages(std::optional<fs::InodeNumber> inode) {
+  Connection& connection = kernel_.connection;
   co_await connection.drain_waiting();
   const auto are_answered = [&connection, inode, sent_by = kernel_.now()] {
     return std::ranges::none_of(connection.replies().unanswered(), [=](const auto& entry) {
       const Replies::Unanswered& request = entry.second;
-      return request.opcode == FUSE_WRITE && request.inode == inode && request.since <= sent_by &&
+      return request.opcode == FUSE_WRITE && (!inode || request.inode == inode) && request.since <= sent_by &&
              (request.arguments().get<fuse_write_in>().write_flags & FUSE_WRITE_CACHE) != 0;
     });
   };

@@ -14,6 +14,7 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <map>
+#include <optional>
 #include <set>
 #include <vector>
 
@@ -61,6 +62,8 @@ class PageCache {
   // cached, unless no thread can open the file. Before Linux 6.16 it may miss some WRITEs that the
   // kernel has not sent yet. So there `must_be_complete` makes it invalidate the pages instead.
   Task<void> write_back(fs::InodeNumber inode, bool must_be_complete = true);
+  // Waits until the WRITEs of pages that the kernel has sent are answered: of one file, or of all.
+  Task<void> wait_for_sent_pages(std::optional<fs::InodeNumber> inode);
   // The kernel reports a failed write-back to the first caller that waits for it. If that was the
   // thread of write_back(), this returns the error in its place, once.
   Status report_taken_error(fs::InodeNumber inode);

@@ -78,6 +78,7 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where, bool kerne
   device->selinux_options_ = where.selinux_options;
   device->clone_ = std::move(clone);
   TRY_STATUS(device->attach_clone());
+  if (device->sync_loop_) TRY_STATUS(device->sync_loop_.arm());
   return device;
 }
 
@@ -107,9 +108,11 @@ Result<std::unique_ptr<Device>> Device::inherit(const MountPoint& where, const S
 }
 
 SavedDevice Device::save() const {
-  const bool has_loop_device = syncfs_route_ == SyncfsRoute::block_device;
-  return {connection_,     init_.minor, init_.flags, init_.flags2, init_.max_write,
-          has_loop_device, root_node_,  root_,       root_path_,   selinux_options_};
+  const bool has_loop_device = needs_loop_device(syncfs_route_);
+  SavedDevice saved{connection_,     init_.minor, init_.flags, init_.flags2, init_.max_write,
+                    has_loop_device, root_node_,  root_,       root_path_,   selinux_options_};
+  saved.has_sync_page = syncfs_route_ == SyncfsRoute::sync_page;
+  return saved;
 }
 
 // The received descriptor replaces the unconnected one under the same number, because
@@ -133,6 +136,7 @@ void Device::disown() {
   control_.leave();
   fd_.reset();
   clone_.reset();
+  sync_loop_ = {};
 }
 
 std::vector<int> Device::descriptors_to_notify() const {
@@ -152,7 +156,8 @@ Device::Device(MountedDevice mounted, os::FileDescriptor parent, std::string dir
       root_(FUSE_ROOT_ID),
       root_node_(mounted.root_node),
       init_(mounted.init),
-      syncfs_route_(mounted.syncfs_route) {
+      syncfs_route_(mounted.syncfs_route),
+      sync_loop_(std::move(mounted.sync_loop)) {
   if (!mounted.early_request.empty()) early_requests_.push_back(std::move(mounted.early_request));
 }
 
@@ -304,7 +309,7 @@ os::FileDescriptor Device::open_root() const {
 os::FileDescriptor Device::open_private_root() const {
   if (!is_owned_ || !is_connected()) return {};
   os::FileDescriptor root =
-      syncfs_route_ == SyncfsRoute::block_device
+      needs_loop_device(syncfs_route_)
           ? mount_again_on_loop_device(makedev(connection_ >> 20, connection_ & 0xfffff),
                                        selinux_options_)
           : mount_again(clone_fd(), selinux_options_);
@@ -315,7 +320,7 @@ os::FileDescriptor Device::open_private_root() const {
 
 // See Documentation/ABI/testing/sysfs-class-bdi of Linux.
 Status Device::set_read_ahead(std::uint32_t kibibytes) const {
-  const char* const suffix = syncfs_route_ == SyncfsRoute::block_device ? "-fuseblk" : "";
+  const char* const suffix = needs_loop_device(syncfs_route_) ? "-fuseblk" : "";
   const std::string path = absl::StrCat("/sys/class/bdi/", connection_ >> 20, ":",
                                         connection_ & 0xfffff, suffix, "/read_ahead_kb");
   const int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);

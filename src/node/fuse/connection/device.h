@@ -49,6 +49,7 @@ struct SavedDevice {
   bool has_loop_device = false;
   std::uint64_t root_node = 0, root = 0;
   std::string root_path, selinux_options;
+  bool has_sync_page = false;  // It is not among the fields(), and has a section of its own.
 
   // As Device::swap_roots().
   std::uint64_t swap_roots(std::uint64_t number) const {
@@ -56,6 +57,7 @@ struct SavedDevice {
   }
   SyncfsRoute syncfs_route() const {
     if ((flags2 & has_syncfs_2) != 0) return SyncfsRoute::init_flag;
+    if (has_sync_page) return SyncfsRoute::sync_page;
     return has_loop_device ? SyncfsRoute::block_device : SyncfsRoute::none;
   }
   void fields(auto& wire) {
@@ -92,6 +94,9 @@ class Device {
   std::vector<int> descriptors_to_notify() const;
   std::vector<int> descriptors_to_reply() const;
   SyncfsRoute syncfs_route() const { return syncfs_route_; }
+  // Empty unless that is SyncfsRoute::sync_page. After inherit() the caller has to fill it.
+  SyncLoop& sync_loop() { return sync_loop_; }
+  const SyncLoop& sync_loop() const { return sync_loop_; }
   const fuse_init_out& init() const { return init_; }  // the reply to INIT
 
   // The directory that is the root of the mount, and its path in the store ("" for the store's own
@@ -179,6 +184,7 @@ class Device {
   std::deque<Bytes> early_requests_;  // They were read already, and read() returns them first.
   bool has_ended_ = false;
   os::FileDescriptor mount_namespace_;  // see hold_mount_namespace()
+  SyncLoop sync_loop_;
 };
 
 // Whether the connection of this descriptor of /dev/fuse is neither unmounted nor aborted.

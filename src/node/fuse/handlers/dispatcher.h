@@ -26,6 +26,7 @@ class Dispatcher : public Handler {
   void dispatch(Request request, Arguments& arguments);
   events::EchoGate& echo_gate() { return echo_gate_; }
   Task<Status> sync(std::uint32_t uid) { return syncs_.sync({.uid = uid}); }
+  Task<Status> sync_for_page() { return syncs_.sync_for_page(); }
   // To be called when the connection has ended. Resumes every request that waits for the kernel or
   // for a file lock.
   void stop();

@@ -47,6 +47,13 @@ Task<Status> SyncRequests::sync(fs::Author caller) {
   co_return co_await sync_for(caller);
 }
 
+// The kernel holds the second WRITE of a page back until the first is answered.
+Task<Status> SyncRequests::sync_for_page() {
+  for (int round = 0; round < 2; ++round) co_await cache_.pages.wait_for_sent_pages(std::nullopt);
+  if (kernel_.connection.has_ended()) co_return fail(Errc::shut_down);
+  co_return co_await sync_for(fs::Author());
+}
+
 void SyncRequests::acknowledge(const Request& request, const fs::Author& caller) {
   const Status losses = report_to(caller);
   std::string reply(sizeof(fuse_ioctl_out), '\0');

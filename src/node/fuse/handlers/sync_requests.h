@@ -23,6 +23,9 @@ class SyncRequests : public Handler {
   // Does the work of `plumeria sync`. It first makes the kernel write back the dirty pages of the
   // caller's mappings.
   Task<Status> sync(fs::Author caller);
+  // Does the work of a WRITE of the sync page, whose caller is unknown and counts as root. The
+  // kernel has sent the dirty pages of mappings before, but may not have waited for them.
+  Task<Status> sync_for_page();
   // Answers ioctl_sync and ioctl_acknowledge. The caller of any other command gets ENOTTY.
   Task<void> ioctl(Request request, std::uint32_t command);
 

@@ -69,12 +69,17 @@ class MountAttempt {
     const std::string options =
         absl::StrCat("fd=", device_.fd.get(), ",rootmode=40000,user_id=", ::getuid(),
                      ",group_id=", ::getgid(), ",allow_other,", options_of_every_mount(where_));
-    if (device_.syncfs_route == SyncfsRoute::block_device) {
+    if (needs_loop_device(device_.syncfs_route)) {
       // The default of 512 bytes would differ from the plain type's block size.
       const auto mount_fuseblk = [&](const char* target) {
         return mount("fuseblk", target, absl::StrCat(options, ",blksize=", page_size));
       };
-      if (with_loop_device(where_.source, directory_, mount_fuseblk)) return true;
+      const bool has_page = device_.syncfs_route == SyncfsRoute::sync_page;
+      if (has_page) device_.sync_loop = SyncLoop::create();
+      const os::FileDescriptor empty = has_page ? os::FileDescriptor() : attach_empty_loop_device();
+      const int loop = has_page ? device_.sync_loop.block_device() : empty.get();
+      if (with_loop_device(loop, where_.source, directory_, mount_fuseblk)) return true;
+      device_.sync_loop = {};
       device_.syncfs_route = SyncfsRoute::none;
     }
     return mount("fuse", directory_.c_str(), options);

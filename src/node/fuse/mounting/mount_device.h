@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "node/fuse/mounting/sync_loop.h"
 #include "node/fuse/mounting/syncfs_route.h"
 #include "node/fuse/protocol/wire.h"
 #include "runtime/base/bytes.h"
@@ -39,6 +40,7 @@ struct MountedDevice {
   std::uint64_t root_node = FUSE_ROOT_ID;  // the node id of the directory at the mount point
   // A request that was read while mounting, and that the caller has to answer. Usually empty.
   Bytes early_request;
+  SyncLoop sync_loop;  // of SyncfsRoute::sync_page; it has yet to be armed
 };
 
 // Tries an inner root (fuse/mounting/outer_root.h), then a plain mount(2), then fusermount3.

@@ -63,26 +63,6 @@ os::FileDescriptor open_loop_device(int number) {
   return os::FileDescriptor(::openat(tree.get(), "loop", flags));
 }
 
-// The kernel detaches the device when the last descriptor and the last file system on it are gone.
-os::FileDescriptor attach_loop_device() {
-  const os::FileDescriptor control(::open("/dev/loop-control", O_RDWR | O_CLOEXEC));
-  const os::FileDescriptor backing(::memfd_create("plumeria", MFD_CLOEXEC));
-  if (!control || !backing || ::ftruncate(backing.get(), loop_device_size) != 0) return {};
-  loop_config config{};
-  config.fd = static_cast<std::uint32_t>(backing.get());
-  config.info.lo_flags = LO_FLAGS_AUTOCLEAR;
-  for (int attempt = 0; attempt < loop_attempts_max; ++attempt) {
-    const int number = ::ioctl(control.get(), LOOP_CTL_GET_FREE);
-    if (number < 0) break;
-    os::FileDescriptor loop = open_loop_device(number);
-    if (loop && ::ioctl(loop.get(), LOOP_CONFIGURE, &config) == 0) return loop;
-    // A free device is not reserved: another process may have taken it, or be removing it.
-    if (errno != EBUSY && errno != ENXIO) break;
-    ::usleep(1000);
-  }
-  return {};
-}
-
 // Makes `source` resolve inside `tree` for the calling thread alone. Returns the path by which
 // that thread reaches `directory` afterwards, or null.
 const char* enter_tree(const os::FileDescriptor& tree, const std::string& source,
@@ -99,7 +79,7 @@ SyncfsRoute syncfs_route_of(const fuse_init_in& init) {
   const bool has_flag = init.minor >= minor_with_syncfs_flag && (init.flags & FUSE_INIT_EXT) != 0 &&
                         (init.flags2 & has_syncfs_2) != 0;
   if (has_flag) return SyncfsRoute::init_flag;
-  return init.minor >= minor_with_fuseblk_syncfs ? SyncfsRoute::block_device : SyncfsRoute::none;
+  return init.minor >= minor_with_fuseblk_syncfs ? SyncfsRoute::block_device : SyncfsRoute::sync_page;
 }
 
 SyncfsRoute probe_syncfs_route() {
@@ -119,14 +99,42 @@ SyncfsRoute probe_syncfs_route() {
   return request.header.opcode == FUSE_INIT ? syncfs_route_of(request.init) : SyncfsRoute::none;
 }
 
+os::FileDescriptor attach_loop_device(const std::function<int(int loop)>& back) {
+  const os::FileDescriptor control(::open("/dev/loop-control", O_RDWR | O_CLOEXEC));
+  for (int attempt = 0; control && attempt < loop_attempts_max; ++attempt) {
+    const int number = ::ioctl(control.get(), LOOP_CTL_GET_FREE);
+    if (number < 0) break;
+    os::FileDescriptor loop = open_loop_device(number);
+    const int error = loop ? back(loop.get()) : errno;
+    if (error == 0) return loop;
+    // A free device is not reserved: another process may have taken it, or be removing it.
+    if (error != EBUSY && error != ENXIO) break;
+    ::usleep(1000);
+  }
+  return {};
+}
+
+int set_backing_file(int loop, int file) {
+  loop_config config{};
+  config.fd = static_cast<std::uint32_t>(file);
+  config.block_size = static_cast<std::uint32_t>(page_size);
+  config.info.lo_flags = LO_FLAGS_AUTOCLEAR;
+  return ::ioctl(loop, LOOP_CONFIGURE, &config) == 0 ? 0 : errno;
+}
+
+os::FileDescriptor attach_empty_loop_device() {
+  const os::FileDescriptor file(::memfd_create("plumeria", MFD_CLOEXEC));
+  if (!file || ::ftruncate(file.get(), loop_device_size) != 0) return {};
+  return attach_loop_device([&file](int loop) { return set_backing_file(loop, file.get()); });
+}
+
 // The kernel resolves the source as a path to find the device, and shows the text as it was given.
 // So a thread with a root and working directory of its own mounts, in which that very text is the
 // path of the device. df(1), `mount -a` and systemd then see the store, as with the plain type.
-bool with_loop_device(const std::string& source, const std::string& directory,
+bool with_loop_device(int loop, const std::string& source, const std::string& directory,
                       const std::function<bool(const char* target)>& mount) {
-  const os::FileDescriptor loop = attach_loop_device();
   struct stat status{};
-  if (!loop || ::fstat(loop.get(), &status) != 0) return false;
+  if (::fstat(loop, &status) != 0) return false;
   const os::FileDescriptor tree = make_tree_with_node(source, status.st_rdev);
   if (!tree) return false;
   bool mounted = false;

@@ -18,9 +18,14 @@ namespace plumeria::fuse {
 
 enum class SyncfsRoute : std::uint8_t {
   none,
+  sync_page,     // It sends no FUSE_SYNCFS, but writes back the block device of type fuseblk.
   block_device,  // The kernel sends FUSE_SYNCFS to every mount of type fuseblk.
   init_flag,     // It sends FUSE_SYNCFS to a plain mount whose reply to INIT asks for it.
 };
+
+constexpr bool needs_loop_device(SyncfsRoute route) {
+  return route == SyncfsRoute::sync_page || route == SyncfsRoute::block_device;
+}
 
 // The best route of a kernel that sends this INIT request.
 SyncfsRoute syncfs_route_of(const fuse_init_in& init);
@@ -28,11 +33,17 @@ SyncfsRoute syncfs_route_of(const fuse_init_in& init);
 // makes a FUSE file system that is never attached anywhere, and reads its INIT request.
 SyncfsRoute probe_syncfs_route();
 
+// A new loop device, or an invalid descriptor. `back` must call set_backing_file() for the free
+// device that it gets. Both return an errno, or 0. The kernel detaches the device when the last
+// descriptor and the last file system on it are gone.
+os::FileDescriptor attach_loop_device(const std::function<int(int loop)>& back);
+int set_backing_file(int loop, int file);
+os::FileDescriptor attach_empty_loop_device();
+
 // A mount of type fuseblk needs a block device as its source. This calls `mount` on a thread for
-// which `source` is the path of a new loop device, and `target` that of `directory`, which is
-// absolute. The kernel detaches the device when no file system is on it. Returns the result of
-// `mount`, or false if there is no device.
-bool with_loop_device(const std::string& source, const std::string& directory,
+// which `source` is the path of the device `loop`, and `target` that of `directory`, which is
+// absolute. Returns the result of `mount`, or false if `loop` is -1.
+bool with_loop_device(int loop, const std::string& source, const std::string& directory,
                       const std::function<bool(const char* target)>& mount);
 
 // The root of a new file system that is attached nowhere; invalid if that has failed. The arguments

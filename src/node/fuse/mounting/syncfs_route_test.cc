@@ -11,8 +11,8 @@ fuse_init_in init_of(std::uint32_t minor, std::uint32_t flags2) {
   return {.major = 7, .minor = minor, .flags = FUSE_INIT_EXT, .flags2 = flags2};
 }
 
-TEST(SyncfsRouteTest, TheFlagIsPreferredAndOldKernelsGetThePlainType) {
-  EXPECT_EQ(syncfs_route_of(init_of(44, 0)), SyncfsRoute::none);
+TEST(SyncfsRouteTest, TheFlagIsPreferredAndOldKernelsGetTheSyncPage) {
+  EXPECT_EQ(syncfs_route_of(init_of(44, 0)), SyncfsRoute::sync_page);
   EXPECT_EQ(syncfs_route_of(init_of(45, 0)), SyncfsRoute::block_device);
   EXPECT_EQ(syncfs_route_of(init_of(46, has_syncfs_2)), SyncfsRoute::block_device);
   EXPECT_EQ(syncfs_route_of(init_of(47, 0)), SyncfsRoute::block_device);

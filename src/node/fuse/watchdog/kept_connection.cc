@@ -32,9 +32,10 @@ bool locks_pages(const fuse_read_in& in) { return (in.read_flags & FUSE_READ_LOC
 
 }  // namespace
 
-KeptConnection::KeptConnection(PurgeUses uses, os::FileDescriptor device)
+KeptConnection::KeptConnection(PurgeUses uses, os::FileDescriptor device, SyncLoop sync_loop)
     : PurgeUses(uses),
       device_(std::move(device)),
+      sync_loop_(std::move(sync_loop)),
       buffer_(fs::io_size_max + FUSE_MIN_READ_BUFFER) {}
 
 KeptConnection::~KeptConnection() {

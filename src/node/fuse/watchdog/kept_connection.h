@@ -26,7 +26,7 @@ namespace plumeria::fuse {
 class KeptConnection : private PurgeUses {
  public:
   // To be constructed as soon as the death is noticed.
-  KeptConnection(PurgeUses uses, os::FileDescriptor device);
+  KeptConnection(PurgeUses uses, os::FileDescriptor device, SyncLoop sync_loop);
   ~KeptConnection();
 
   // Has the kernel send the dead daemon's requests again, and purges unless the mount is that of a
@@ -49,6 +49,7 @@ class KeptConnection : private PurgeUses {
   os::RealExecutor& executor() { return executor_; }
   TimePoint died_at() const { return died_at_; }
   int fd() const { return device_.get(); }
+  const SyncLoop& sync_loop() const { return sync_loop_; }  // Its requests are left unread.
   const SpillFile& spill() const { return spill_; }
 
  private:
@@ -70,6 +71,7 @@ class KeptConnection : private PurgeUses {
   void release_killed_callers();
 
   const os::FileDescriptor device_;
+  const SyncLoop sync_loop_;
   const TimePoint died_at_ = executor_.now();
   SavedDevice saved_device_;
   SavedSession state_;  // `requests` has only the FORGETs.

@@ -98,12 +98,13 @@ class Watchdog::Child {
     executor_.run_until_done(watch_daemon());
     finish_take_over();
     if (is_connected() && original_ && register_.is_complete()) {
-      KeptConnection kept(purge_uses(), std::move(original_));
+      KeptConnection kept(purge_uses(), std::move(original_), std::move(sync_loop_));
       // No destructor must run, because a thread may sleep until the successor answers.
       if (!offer_.empty() && executor_.run_until_done(stand_in(&kept, offer_))) std::_Exit(0);
       if (has_writers()) executor_.run_until_done(kept.signal_writers(watched_->connection));
     }
     original_.reset();
+    sync_loop_ = {};
     if (is_connected()) {
       const auto has_ended = [this] { return has_daemon_ended(); };
       (void)executor_.run_until_done(Purge(purge_uses()).and_abort(watched_->control, has_ended));
@@ -157,8 +158,12 @@ class Watchdog::Child {
         case Order::keep:
           original_ = std::move(packet->attached);
           break;
+        case Order::keep_loop:
+          sync_loop_.add(std::move(packet->attached));
+          break;
         case Order::release:
           take_over_.reset();
+          sync_loop_ = {};
           original_.reset();
           watched_.reset();
           break;
@@ -237,6 +242,7 @@ class Watchdog::Child {
   os::EndingSignals signals_;
   std::optional<WatchedConnection> watched_;
   os::FileDescriptor original_;  // of the device; the threads of `watched_` do not have it
+  SyncLoop sync_loop_;
   std::optional<TakeOver> take_over_;
   Bytes offer_;
   std::chrono::seconds cleanup_timeout_{};
@@ -270,6 +276,13 @@ Result<Watchdog> Watchdog::start(std::uint32_t daemon_id, const std::function<vo
 void Watchdog::watch(const Device& device) {
   if (register_.is_complete()) send(Order::keep, 0, device.fd());
   send(Order::watch, device.connection(), device.clone_fd());
+  keep(device.sync_loop());
+}
+
+void Watchdog::keep(const SyncLoop& loop) {
+  if (!register_.is_complete()) return;
+  const Status sent = loop.send(to_child_, static_cast<char>(Order::keep_loop));
+  if (!sent) log_warning("cannot reach the watchdog: " + sent.error().message());
 }
 
 void Watchdog::release() { send(Order::release); }

@@ -54,6 +54,9 @@ class Watchdog {
   // connection open, even beyond the daemon's death. A watchdog that can stand in also gets the
   // original, which keeps the daemon's unanswered requests alive.
   void watch(const Device& device);
+  // Gives a watchdog that can stand in the device's SyncLoop, as watch() does too. A sync(2) then
+  // waits for the successor of a dead daemon. It fails once the mount is given up.
+  void keep(const SyncLoop& loop);
   // Makes the watchdog close its descriptors, and leave the connection alone.
   void release();
   // These two cover the moments of a take-over at which the device is on its way. Each lasts until
@@ -72,7 +75,7 @@ class Watchdog {
   void arm(std::chrono::seconds timeout);
 
  private:
-  enum class Order : char { watch, keep, release, release_to, expect_from, offer, arm };
+  enum class Order : char { watch, keep, keep_loop, release, release_to, expect_from, offer, arm };
   class Child;
 
   Watchdog(CacheRegister shared, os::FileDescriptor to_child)

@@ -53,6 +53,7 @@ Task<void> Predecessor::converse(os::PacketSocket socket) {
   if (!admitted) co_return refuse(socket, admitted.error());
   const auto hello = expect<Hello>(co_await socket.receive(runtime_.executor, answer_timeout));
   admitted = hello ? check_is_free() : fail(hello.error());
+  if (admitted) admitted = session_.sync_loop().send(socket, Loop::letter);
   if (!admitted) co_return refuse(socket, admitted.error());
 
   log_info(absl::StrCat("process ", peer->process, " begins to take over"));

@@ -175,6 +175,7 @@ class StandIn {
   // The watchdog has no lease and no file locks, so it need not wait for anything after Go.
   Task<Status> pass_device(os::PacketSocket* socket) {
     State state{kept_.pause()};
+    CO_TRY_STATUS(kept_.sync_loop().send(*socket, Loop::letter));
     state.mount.is_read_only = true;  // A successor with any rights is better than none.
     CO_TRY_STATUS(send(*socket, state, kept_.spill().fd()));
     CO_TRY_STATUS(expect<Ready>(co_await socket->receive(executor_, preparation_timeout)));

@@ -161,6 +161,12 @@ Task<Status> Successor::negotiate(mount::Mount& mount, Duration lease_margin) {
   CO_TRY(const Offer offer, expect<Offer>(co_await socket_->receive(executor_, answer_timeout)));
   if (offer.pid != offer_.pid) co_return fail_because(Errc::busy, "another take-over came first");
   CO_TRY_STATUS(send(*socket_, Hello{settings_.mount.label, settings_.mount.daemon_id}));
+  for (fuse::SyncLoop& loop = session_.sync_loop(); offer.device.has_sync_page && !loop;) {
+    Result<os::Packet> part = co_await socket_->receive(executor_, preparation_timeout);
+    CO_TRY_STATUS(expect<Loop>(part));
+    loop.add(std::move(part->attached));
+  }
+  watchdog_.keep(session_.sync_loop());
   Result<os::Packet> packet = co_await socket_->receive(executor_, 2 * preparation_timeout);
   CO_TRY(State state, expect<State>(packet));
   packet->body = Bytes();

@@ -70,6 +70,7 @@ struct Offer {
     if (!journal.empty() && !codec::is_decoding(section)) section(death ? 64 : 63, journal);
     if (declines_survival || codec::is_decoding(section)) section(69, declines_survival);
     if (declines_syncclose || codec::is_decoding(section)) section(81, declines_syncclose);
+    if (device.has_sync_page || codec::is_decoding(section)) section(82, device.has_sync_page);
   }
 };
 
@@ -93,6 +94,8 @@ struct Step {
   static constexpr char letter = its_letter;
   void sections(auto&&) {}
 };
+// From the old daemon after Hello, if the mount has a sync page: the packets of fuse::SyncLoop.
+using Loop = Step<'l'>;
 // From the new daemon: it has restored the State.
 using Ready = Step<'r'>;
 // From the old daemon, with the descriptor of /dev/fuse attached. This is the point of no return.
