@@ -20,7 +20,7 @@ set(full
   applications/ccache applications/fio applications/nfs applications/postgresql
   applications/stress_ng applications/watchers
   coherence/events coherence/links coherence/moved_trees coherence/races coherence/serial
-  coherence/share coherence/trees
+  coherence/running_programs coherence/share coherence/trees
   commands/commands commands/discover commands/errors commands/examples commands/helper
   commands/lock_command commands/lock_library commands/manners commands/mount_table commands/observe
   commands/operations commands/quota_space commands/snapshot_directory commands/subdir

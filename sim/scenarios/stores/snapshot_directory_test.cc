@@ -128,7 +128,7 @@ TEST_F(SnapshotDirectoryTest, NothingCanBeChangedOrRunWithPrivileges) {
   EXPECT_EQ(error_of(router_->unlink(monday, "f", {})), Errc::read_only);
   EXPECT_EQ(error_of(router_->rename(fs::root_inode, "f", monday, "g", 0, {})), Errc::read_only);
   EXPECT_EQ(error_of(router_->link(old, fs::root_inode, "g", {})), Errc::cross_device);
-  EXPECT_EQ(error_of(router_->open(old, snapdir::open_for_execution)), Errc::access);
+  EXPECT_EQ(error_of(router_->open(old, fs::open_for_execution)), Errc::access);
 }
 
 TEST_F(SnapshotDirectoryTest, ClosingAnOldFileLeavesTheLiveOneOpen) {

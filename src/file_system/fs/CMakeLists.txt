@@ -10,6 +10,7 @@ add_layer(fs
     data/file/data_cache_prefetch.cc data/file/data_holds.cc data/file/deltas.cc data/file/file.cc
     data/file/file_table.cc data/file/file_view.cc data/file/logged_data.cc data/file/lost_data.cc
     data/file/journal_writer.cc data/file/listening.cc data/file/ordered_writes.cc
+    data/file/running_programs.cc
     data/ranges/range_choice.cc data/ranges/ranged_file.cc data/ranges/ranged_files.cc
     data/sharing/block_images.cc data/sharing/hand_over.cc data/sharing/related_locks.cc
     data/sharing/transfers.cc directory/ascending_runs.cc directory/directory.cc

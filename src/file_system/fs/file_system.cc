@@ -55,6 +55,7 @@ struct FileSystem::Parts {
   LostData lost_data{{log, cache, clerk, upcalls, files, inodes, options.on_authors_loss}};
   DataHolds holds{{world, clerk, lease, tasks, files}};
   Listening listening{{world, clerk, upcalls, lease, files}};
+  RunningPrograms programs{{clerk, upcalls, lease, files, inodes}};
   DataCache data_cache{{world, disk, cache, clerk, upcalls, lease, tasks, budget, files, inodes,
       options.cache_size}};
   Adoption adoption{{clerk, files, inodes, lost_data, data_cache}};
@@ -69,7 +70,7 @@ struct FileSystem::Parts {
   LookAhead look_ahead{{world, cache, clerk, upcalls, lease, tasks, files, inodes, data_cache,
       directories}};
   InodeLoader loader{{clerk, upcalls, files, inodes, look_ahead}};
-  HeldInodes held{{world, clerk, upcalls, lease, tasks, files, listening}};
+  HeldInodes held{{world, clerk, upcalls, lease, tasks, files, listening, programs}};
   Orphans orphans{{world, disk, log, cache, clerk, upcalls, lease, files, inodes, data_cache,
       allocator, xattr_store, directories, held, ledger, accounts}};
   Shares shares{{world, cache, clerk, lease, tasks, ledger, accounts, orphans}};
@@ -110,10 +111,11 @@ struct FileSystem::Parts {
 
   AccessTimes access_times{{clerk, upcalls, lease, files, inodes, options.has_access_times}};
   FileLocks file_locks{{world, clerk, lost_data, order}};
-  OpenFiles open_files{{clerk, files, inodes, lost_data, loader, orphans, ranged_files}};
+  OpenFiles open_files{{clerk, lease, files, inodes, lost_data, loader, orphans, ranged_files,
+      programs}};
   InodeAttributes attributes{{log, cache, clerk, upcalls, lease, budget, files, inodes, lost_data,
       holds, xattr_store, loader, extents, change_gate, committer, free_space, shares,
-      related_locks, journal}};
+      related_locks, journal, programs}};
   ExtendedAttributes xattrs{{cache, clerk, upcalls, lease, files, lost_data, holds, allocator,
       xattr_store, loader, change_gate, committer, free_space, shares, journal}};
   FileIo file_io{{world, disk, log, clerk, upcalls, lease, tasks, budget, files, inodes, lost_data,
@@ -125,7 +127,7 @@ struct FileSystem::Parts {
       related_locks, committer, attributes}};
   Creation creation{{cache, clerk, upcalls, lease, files, lost_data, allocator,
       xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
-      attributes, lookup, shares, journal, access_times}};
+      attributes, lookup, shares, journal, access_times, programs}};
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,
       loader, orphans, change_gate, committer, free_space, related_locks, lookup, shares,
       xattr_store, journal}};
@@ -414,6 +416,8 @@ Task<Status> FileSystem::protect_held() {
 void FileSystem::stop_reclaiming() { parts_->orphans.stop(); }
 
 void FileSystem::note_lost(InodeNumber inode) { parts_->lost_data.note_lost(inode); }
+
+void FileSystem::readmit_writers() { parts_->tasks.spawn(parts_->open_files.readmit_writers()); }
 
 void FileSystem::adopt_file_locks() { parts_->order.adopt_locks(); }
 

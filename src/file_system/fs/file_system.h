@@ -229,6 +229,9 @@ class FileSystem : public Operations {
   void note_lost(InodeNumber inode);
   // To be called when the clerk has taken file locks over from another lease.
   void adopt_file_locks();
+  // To be called after a lost lease and its redo. Finds out, in the background, whether other
+  // mounts have begun to run the files that are open for writing here.
+  void readmit_writers();
   // Notes that `author` is to be told if the change that it has just made is lost. To be called as
   // soon as the call has succeeded. `inode` is used only for a change of a file's data.
   void note_author(const Author& author, ChangeKind kind, InodeNumber inode);

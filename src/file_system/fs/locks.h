@@ -33,7 +33,11 @@ inline LockName location_lock(InodeNumber n) {
 // Held shared by a mount that has the file open without its lock, and is to be told when its size
 // or its owner changes (fs/data/file/listening.h).
 inline LockName listener_lock(InodeNumber n) { return lock::listener_lock_of(raw(n)); }
-// The inode of one of these three locks.
+// Held shared by a mount that runs the file without its lock, or has it open for writing without
+// its exclusive lock (fs/data/file/running_programs.h).
+inline LockName runner_lock(InodeNumber n) { return lock::runner_lock_of(raw(n)); }
+inline LockName writer_lock(InodeNumber n) { return lock::writer_lock_of(raw(n)); }
+// The inode of one of these five locks.
 inline InodeNumber inode_of(LockName name) { return InodeNumber{lock::inode_lock_of(name).number}; }
 inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
 // Covers the slot's orphan list and ledger. The mount that has the slot holds it exclusively.

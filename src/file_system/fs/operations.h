@@ -26,6 +26,8 @@
 // Notices      A change of a file's size or owner is announced to the mounts that have it open.
 //              The call that has made it may return only when pending_notice() has ended. Its pins
 //              must be dropped first, because those mounts may need the lock.
+// Programs     An open for writing, or a truncation, fails with Errc::text_busy if another mount
+//              runs the file. So does an open for execution if another has it open for writing.
 // Threads      The executor's.
 // Errors       The POSIX values of Errc. `fuse` turns Errc::lost and Errc::unavailable into EIO.
 #pragma once
@@ -59,6 +61,8 @@ constexpr std::size_t name_max = 255;      // bytes
 constexpr std::size_t symlink_max = 4095;  // bytes; what the kernel can ask for
 constexpr std::uint64_t file_size_max = (1ull << 63) - 1;
 constexpr std::size_t io_size_max = 1u << 20;  // longest read or write the kernel sends
+// Linux's __FMODE_EXEC, which is among the flags of an open for execve(2).
+constexpr std::uint32_t open_for_execution = 040;
 
 // The attributes that decide who may use a file. Its access control list is not among them.
 struct Permissions {

@@ -3,7 +3,8 @@
 // (What a mount asks of the kernel during a revoke is in mount/kernel_cache.h.)
 //
 // Invariant  A call may come while locks are pinned or a transaction is open. So no method but
-//            follow_directory() and follow_file() may suspend, or call back into the file system.
+//            follow_directory(), follow_file() and after_closes() may suspend, or call back into
+//            the file system.
 // Ownership  FileSystem borrows the object, which outlives it.
 // Threads    The executor's.
 // Errors     None. The default implementations suit a kernel that caches nothing. Methods on
@@ -68,6 +69,9 @@ class Upcalls {
   // the kernel the new ones, for which the kernel layer may call Operations, and then calls `done`.
   // That may be after the file system has ended. Requires: the caller has no pins.
   virtual void follow_file(const lock::FileChange&, Callback done) { done(); }
+  // Calls `done` when the file's handles that processes have closed by now are released. That may
+  // be after the file system has ended. It is not called if the handles are no longer this mount's.
+  virtual void after_closes(InodeNumber, Callback done) { done(); }
 
   // Another mount may have read the inode. The kernel is to show the new access time in a second.
   virtual void access_time_changed(InodeNumber) {}

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -10,6 +11,13 @@
 #include "file_system/fs/operations.h"
 
 namespace plumeria::fs {
+
+// What tells whether a program's file has been written to.
+struct ProgramVersion {
+  WallTime mtime{};
+  std::uint64_t size = 0;
+  friend bool operator==(const ProgramVersion&, const ProgramVersion&) = default;
+};
 
 // An open file or directory. A mount that gets a new lease makes a new FileSystem, and passes the
 // open files on to it in this form.
@@ -23,6 +31,9 @@ struct Handle {
   // The next two fields are common to all handles of the file (Handles in fs/data/file/file.h).
   bool may_be_linked = false;    // The file never had a name, and may get one.
   std::uint16_t loss_epoch = 0;  // Losses of earlier epochs need not be reported to it.
+  // The last two are not encoded. A successor learns `runs` from the kernel layer's records.
+  bool runs = false;                      // opened by execve(2)
+  std::optional<ProgramVersion> program;  // as this mount has last seen it
 
   void fields(auto& wire) {
     wire(id, inode, generation, writable, mappable, writes_synchronously, may_be_linked,

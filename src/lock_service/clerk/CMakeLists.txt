@@ -1,6 +1,6 @@
 add_layer(clerk
   SOURCES clerk.cc program_pin.cc changes/access_pages.cc changes/change_feed.cc changes/notices.cc
-    file_locks/file_lock_calls.cc file_locks/file_lock_client.cc
+    changes/use_questions.cc file_locks/file_lock_calls.cc file_locks/file_lock_client.cc
     file_locks/file_lock_session.cc
     lease/lease_client.cc locks/clerk_core.cc locks/clerk_core_unused.cc locks/deltas.cc
     locks/linger.cc locks/locks.cc ranges/file_range_core.cc ranges/program_range_core.cc

@@ -8,6 +8,7 @@
 #include "lock_service/clerk/changes/access_pages.h"
 #include "lock_service/clerk/changes/change_feed.h"
 #include "lock_service/clerk/changes/notices.h"
+#include "lock_service/clerk/changes/use_questions.h"
 #include "lock_service/clerk/file_locks/file_lock_calls.h"
 #include "lock_service/clerk/lease/lease_client.h"
 #include "lock_service/clerk/locks/locks.h"
@@ -74,6 +75,7 @@ struct Clerk::State {
   AccessPages access_pages{world, servers, lease_client};
   ChangeFeed changes{world, servers, lease_client};
   Notices notices{world, servers, locks, lease_client};
+  UseQuestions use_questions{world, servers, locks, lease_client};
   std::uint64_t messages_received = 0;
   // The newest epoch that a server has sent, and the highest count of recovered leases in that
   // epoch.
@@ -147,6 +149,14 @@ void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& head
     if (servers.has(server, listened->name, header.epoch)) {
       locks.granted(*listened, /*is_listened=*/true);
     }
+  } else if (const auto* used = std::get_if<lock::UsedGrant>(&item)) {
+    if (servers.has(server, used->grant.name, header.epoch)) {
+      locks.granted(used->grant, used->is_listened, used->users);
+    }
+  } else if (const auto* asked = std::get_if<lock::UseQuestionForwarded>(&item)) {
+    if (servers.has(server, asked->question.name, header.epoch)) use_questions.receive(*asked);
+  } else if (const auto* answer = std::get_if<lock::UseAnswer>(&item)) {
+    if (servers.has(server, answer->question.name, header.epoch)) use_questions.receive(*answer);
   } else if (const auto* listeners = std::get_if<lock::Listeners>(&item)) {
     const LockName name = lock::listener_lock_of(listeners->inode);
     if (servers.has(server, name, header.epoch)) notices.receive(*listeners);
@@ -317,6 +327,7 @@ Deltas& Clerk::deltas() { return state_->locks.deltas(); }
 AccessPages& Clerk::access_pages() { return state_->access_pages; }
 ChangeFeed& Clerk::changes() { return state_->changes; }
 Notices& Clerk::notices() { return state_->notices; }
+UseQuestions& Clerk::use_questions() { return state_->use_questions; }
 
 std::optional<Pin> Clerk::try_local(LockName name, Mode mode, std::source_location by) {
   if (!state_->pin_now(name, mode)) return std::nullopt;

@@ -73,6 +73,7 @@ class Clerk;
 class Deltas;
 class Notices;
 class Ranges;
+class UseQuestions;
 
 // The mount's reaction to revokes and to changes of the lease. All calls come from the executor.
 class RevokeHandler {
@@ -318,6 +319,8 @@ class Clerk final : public PinOwner {
   ChangeFeed& changes();
   // What other mounts are told of the files that they have open: clerk/changes/notices.h.
   Notices& notices();
+  // Whether other mounts run a file or write it: clerk/changes/use_questions.h.
+  UseQuestions& use_questions();
   // Whether this exclusive lock is being revoked for a client that takes a delta.
   bool may_transfer(LockName name) const;
   // The fence number of the grant that is held. It is greater than that of every earlier grant of

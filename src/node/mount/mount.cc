@@ -7,6 +7,7 @@
 #include "file_system/fs/locks.h"
 #include "file_system/fsck/scan/superblocks.h"
 #include "lock_service/clerk/changes/change_feed.h"
+#include "lock_service/clerk/changes/notices.h"
 #include "lock_service/clerk/ranges/ranges.h"
 #include "node/mount/changes/change_queue.h"
 #include "node/mount/mount_state.h"
@@ -19,9 +20,15 @@ namespace plumeria::mount {
 
 namespace {
 
+// Which of the files run or are written is not known yet, so each gets both use locks.
 Task<void> pin_open_locks(LeaseScope* scope, std::vector<fs::InodeNumber> inodes) {
   std::vector<lock::LockName> names(inodes.size());
   std::ranges::transform(inodes, names.begin(), fs::open_lock);
+  for (const fs::InodeNumber inode : inodes) {
+    if (!scope->clerk->notices().are_available()) break;
+    names.push_back(fs::runner_lock(inode));
+    if (!scope->clerk->join_result().is_read_only) names.push_back(fs::writer_lock(inode));
+  }
   if (!names.empty())
     (void)co_await scope->clerk->prefetch(names, lock::Mode::shared, clerk::Take::always);
   for (const lock::LockName name : names) {

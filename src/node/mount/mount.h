@@ -86,8 +86,8 @@ struct MountOptions {
   // Whether data are flowing (os::TransferMeter). Asked while the store is late; may be empty.
   std::function<bool(TimePoint now)> is_transferring;
   // The files that a dead predecessor had open. As soon as start() has a lease, it takes their open
-  // locks and calls `on_protected`. It keeps them until inherit(), so that nobody frees one of
-  // these files when the dead lease ends.
+  // locks and use locks, and calls `on_protected`. It keeps them until inherit(), so that nobody
+  // frees or overwrites one of these files when the dead lease ends.
   std::vector<fs::InodeNumber> inherited_files;
   std::function<void()> on_protected = [] {};
 };

@@ -193,6 +193,7 @@ Task<void> Mount::State::recover(Mutex::Guard held, bool invalidated_all) {
   guard.reset();
   if (has_failed) co_return give_up(given_up, disk_error->what);
   tasks.spawn(reclaim_file_locks());
+  if (rejoins > 0) file_system.readmit_writers();
   if (rejoins > 0) kernel.catch_up();  // A successor has begun that at its start.
   co_await invalidate_rest(invalidated_all);
 }

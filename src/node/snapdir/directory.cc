@@ -103,7 +103,7 @@ Task<Result<std::string>> Directory::readlink(InodeNumber inode) {
 // flag nosuid belongs to the whole mount, so the old program is not run at all.
 Task<Result<fs::HandleId>> Directory::open(InodeNumber inode, std::uint32_t flags) {
   if ((flags & O_ACCMODE) != O_RDONLY) co_return fail(Errc::read_only);
-  if ((flags & open_for_execution) != 0) {
+  if ((flags & fs::open_for_execution) != 0) {
     CO_TRY(const auto attributes, co_await getattr(inode));
     std::string name = "security.capability";
     CO_TRY(const std::optional<Bytes> capabilities, co_await getxattr(inode, std::move(name)));

@@ -22,9 +22,6 @@
 
 namespace plumeria::snapdir {
 
-// Linux's __FMODE_EXEC, which is among the flags of an open for execve(2).
-constexpr std::uint32_t open_for_execution = 040;
-
 class Directory {
  public:
   using LookupReply = fs::Operations::LookupReply;

@@ -84,6 +84,8 @@ std::string_view describe(Errc code) {
       return "quota exceeded";
     case Errc::needs_share:
       return "needs a share of its quota";
+    case Errc::text_busy:
+      return "text file busy";
   }
   return "unknown error";
 }

@@ -58,6 +58,7 @@ enum class Errc {
   // One attempt at a call has changed nothing, because this mount must first take a share of a
   // quota. The loop around the attempt does that (fs/space/shares.h), so the code never leaves fs.
   needs_share,
+  text_busy,  // ETXTBSY
 };
 
 // "no such file or directory", "lease is over", …: for messages to people.

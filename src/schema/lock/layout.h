@@ -26,9 +26,9 @@ constexpr std::size_t server_address_max = 255;  // bytes
 using GroupSet = std::bitset<group_count>;
 
 // The lock group of `name`. It is never 0, which is reserved for all file locks, so that one table
-// sees every deadlock among them. Whoever grants an inode's lock must know its listeners.
+// sees every deadlock among them. Whoever grants an inode's lock must know its users.
 inline std::size_t group_of(LockName name) {
-  if (is_listener_lock(name)) name = inode_lock_of(name);
+  if (is_listener_lock(name) || is_use_lock(name)) name = inode_lock_of(name);
   const std::uint64_t mixed =
       (name.number * 8 + static_cast<std::uint64_t>(name.lock_class)) * 0x9e3779b97f4a7c15;
   return 1 + ((mixed >> 32) * (group_count - 1) >> 32);

@@ -195,10 +195,10 @@ TEST(MessagesTest, ItemsOfTheOtherDirectionAreGarbage) {
 
 TEST(MessagesTest, AnUnknownItemIsNotSkippedButNamed) {
   Bytes bytes = encode_one({Ping{}, Ping{}}, Direction::from_clerk);
-  bytes.back() = std::byte{63};
+  bytes.back() = std::byte{62};
   const Error error = decode_message(bytes, Direction::from_clerk).error();
   EXPECT_EQ(error.code, Errc::version);
-  EXPECT_NE(error.message().find("item 63"), std::string::npos);
+  EXPECT_NE(error.message().find("item 62"), std::string::npos);
 }
 
 bool decodes(const Release& release) {

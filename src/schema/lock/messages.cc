@@ -86,6 +86,8 @@ std::string details(const Grant& i) {
   return about(i) + text_of(i.mode) + text_of(i.range) + text_of(i.delta);
 }
 std::string details(const ListenedGrant& i) { return details(static_cast<const Grant&>(i)); }
+std::string details(const UsedGrant& i) { return details(i.grant); }
+std::string details(const UseQuestion& i) { return " " + to_string(i.name); }
 std::string details(const Notice& i) {
   return StrCat(" #", i.serial, " inode=", i.change.inode, " size=", i.change.size);
 }

@@ -38,6 +38,7 @@
 #include "schema/lock/lease.h"
 #include "schema/lock/lease_clock.h"
 #include "schema/lock/name.h"
+#include "schema/lock/open_locks.h"
 #include "schema/lock/program_name.h"
 #include "schema/lock/range.h"
 #include "schema/lock/store_history.h"
@@ -422,6 +423,27 @@ struct NoticeTaken {
   void fields(auto& wire) { wire(inode, serial, peer); }
   friend bool operator==(const NoticeTaken&, const NoticeTaken&) = default;
 };
+// Asks whether another mount needs this use lock (docs/design/namespace.md, "Running programs").
+// The sender repeats it until a UseAnswer comes.
+struct UseQuestion {
+  static constexpr ItemType type{64, "use question"};
+  LockName name;
+  std::uint64_t generation = 0;  // of the file; 0: any
+  std::uint64_t serial = 0;      // from the clerk's own counter
+  void fields(auto& wire) {
+    wire(name, generation, serial);
+    wire.require(is_use_lock(name));
+  }
+  friend bool operator==(const UseQuestion&, const UseQuestion&) = default;
+};
+// A holder's answer to UseQuestionForwarded if it needs the lock. Otherwise it releases that.
+struct UseClaim {
+  static constexpr ItemType type{63, "use claim"};
+  UseQuestion question;
+  LeaseNumber asker{};
+  void fields(auto& wire) { wire(question, asker); }
+  friend bool operator==(const UseClaim&, const UseClaim&) = default;
+};
 
 // Reports reads to the coordinator (docs/design/access-times.md). It is repeated until
 // AccessesStored answers it, and the next one follows only then.
@@ -564,8 +586,8 @@ struct Grant {
   }
   friend bool operator==(const Grant&, const Grant&) = default;
 };
-// An exclusive grant of an inode's whole lock, under which other mounts may need a Notice. Under
-// any other such grant none does.
+// An exclusive grant of an inode's whole lock, under which other mounts may need a Notice. Under a
+// plain Grant none does.
 struct ListenedGrant : Grant {
   static constexpr ItemType type{104, "listened grant"};
 };
@@ -591,6 +613,36 @@ struct NoticeForwarded {
 // A NoticeTaken on its way to the writer. `peer` is the listener.
 struct NoticeConfirmed : NoticeTaken {
   static constexpr ItemType type{107, "notice confirmed"};
+};
+// A grant of an inode's whole lock, if other mounts may run the file or have it open for writing.
+// Only an exclusive one tells of runners. Under any other such grant no other mount does either.
+struct UsedGrant {
+  static constexpr ItemType type{255, "used grant"};
+  Grant grant;
+  bool is_listened = false;  // as a ListenedGrant
+  FileUsers users;
+  void fields(auto& wire) {
+    wire(grant, is_listened, users);
+    wire.require(is_whole_inode(grant.name, grant.range));
+  }
+  friend bool operator==(const UsedGrant&, const UsedGrant&) = default;
+};
+// A UseQuestion on its way to a holder of the lock. `sequence` is that of the holder's request.
+struct UseQuestionForwarded {
+  static constexpr ItemType type{254, "use question forwarded"};
+  UseQuestion question;
+  LeaseNumber asker{};
+  Sequence sequence{};
+  void fields(auto& wire) { wire(question, asker, sequence); }
+  friend bool operator==(const UseQuestionForwarded&, const UseQuestionForwarded&) = default;
+};
+// Says that a holder has claimed the lock of this UseQuestion, or that it has no other holder.
+struct UseAnswer {
+  static constexpr ItemType type{253, "use answer"};
+  UseQuestion question;
+  bool is_claimed = false;
+  void fields(auto& wire) { wire(question, is_claimed); }
+  friend bool operator==(const UseAnswer&, const UseAnswer&) = default;
 };
 // Precedes the grant with the same fence number, and is valid only for that.
 struct GrantImages : Images {
@@ -810,7 +862,8 @@ using Item =
                  Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases,
                  SilentLeases, Notice, NoticeTaken, ListenedGrant, Listeners, NoticeForwarded,
                  NoticeConfirmed, FileLockInquiry, AccessesMade, AccessesStored, AccessPageWanted,
-                 AccessPage, AccessesForwarded>;
+                 AccessPage, AccessesForwarded, UseQuestion, UseClaim, UsedGrant,
+                 UseQuestionForwarded, UseAnswer>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

@@ -323,12 +323,6 @@ class Comparison:
             return os.stat(file.local if isinstance(file, Held) else f"{self.local}/{file}")
         return None
 
-    def may_execute(self, found):
-        """ETXTBSY holds within one machine only (docs/guide/limits.md)."""
-        return not found or not any(held.flags & os.O_RDWR and
-                                    os.path.samestat(found, os.stat(held.local))
-                                    for held in self.held)
-
     def draw_change(self, found):
         """A call that changes who may do what, with its arguments."""
         pick = self.random.choice
@@ -358,7 +352,7 @@ class Comparison:
             calls += [(read,), (read,), (append, b"call %d" % len(self.history)),
                       (link, pick(NAMES)), (install, pick(FILE_MODES)),
                       pick([(os.truncate, size), (allocate, size + 9000)])]
-            calls += [(execute,)] * self.may_execute(found)
+            calls.append((execute,))
         if not isinstance(file, Held):
             calls.append((os.open, pick((os.O_RDONLY, os.O_RDONLY, os.O_RDWR | os.O_APPEND))))
         if file in NAMES:
@@ -400,7 +394,7 @@ class Comparison:
         if self.random.random() < 0.3:
             changes = [(os.chown, one.uid, one.gid) for one in (user, pick(USERS))]
         uses = [(read_inside, "f"), (listing,)] if stat.S_ISDIR(found.st_mode) else [(read,)]
-        uses += [(execute,)] * self.may_execute(found)
+        uses.append((execute,))
         for call, *arguments in changes * 3:
             self.compare(changer, ROOT, call, name, *arguments)
             if self.random.random() < 0.5:

@@ -256,7 +256,7 @@ class Table(Certified):
                          set(commands()) - rights_table.LOCAL_COMMANDS)
         self.assertEqual(first_column(rights_table.LOCK_ITEMS),
                          numbers(r"ItemType type\{(\d+),", "schema/lock/messages.h")
-                         & set(range(64)))
+                         & set(range(65)))
         self.assertEqual(first_column(rights_table.DISK_OPERATIONS),
                          numbers(r"(?m)^  \w+ = (\d+),", "virtual_disk/disk/wire.h"))
 

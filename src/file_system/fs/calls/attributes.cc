@@ -104,10 +104,14 @@ Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode)
 Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
                                                            Caller caller, Access access,
                                                            Growth* growth, bool* has_new_owners) {
-  const std::uint64_t request = caller.request;
-  return shares_.with_demand(request, [=, this, by = std::move(caller)](QuotaDemand& demand) {
-    return try_setattr(inode, changes, by, access, demand, growth, has_new_owners);
-  });
+  auto attempt = [=, this, by = std::move(caller)] {
+    return shares_.with_demand(by.request, [=, this](QuotaDemand& demand) {
+      return try_setattr(inode, changes, by, access, demand, growth, has_new_owners);
+    });
+  };
+  // A revoke cannot wait for other mounts. It needs a truncation only if the file has had a writer.
+  if (!changes.size || access == Access::under_revoke) return attempt();
+  return programs_.admit(inode, RunningPrograms::Use::write, std::move(attempt));
 }
 
 Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode, Changes changes,
@@ -136,6 +140,9 @@ Task<Result<Covered<Attributes>>> InodeAttributes::try_setattr(InodeNumber inode
   const InodeView view(block.bytes());
   OwnerChecks checks(upcalls_, caller, view);
   CO_TRY_STATUS(co_await checks.check_setattr(xattr_store_, block, changes));
+  if (changes.size && files_[inode].handles().writers == 0) {
+    CO_TRY_STATUS(programs_.check(block, RunningPrograms::Use::write));
+  }
   const bool changes_owners = changes.uid.value_or(view.uid()) != view.uid() ||
                               changes.gid.value_or(view.gid()) != view.gid();
   const bool is_announced = changes_owners && view.is_regular();

@@ -12,6 +12,7 @@
 #include "file_system/fs/data/commit/committer.h"
 #include "file_system/fs/data/file/data_holds.h"
 #include "file_system/fs/data/file/journal_writer.h"
+#include "file_system/fs/data/file/running_programs.h"
 #include "file_system/fs/data/sharing/related_locks.h"
 #include "file_system/fs/space/free_space.h"
 #include "file_system/fs/space/shares.h"
@@ -38,6 +39,7 @@ struct InodeAttributesUses {
   Shares& shares_;
   RelatedLocks& related_locks_;
   JournalWriter& journal_;
+  RunningPrograms& programs_;
 };
 
 class InodeAttributes : private InodeAttributesUses {

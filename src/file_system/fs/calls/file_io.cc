@@ -32,6 +32,9 @@ Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::u
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     // Such a handle may have been opened during the wait for the shared lock.
     if (!exclusive && open_files_.may_be_mapped(inode) && access == Access::normal) continue;
+    if (files_[inode].handles().runners > 0) {
+      CO_TRY_STATUS(co_await open_files_.check_program(inode));
+    }
     // Refilling a few pages costs little, and their reader may be polling for the writer.
     constexpr std::uint32_t many_pages = 64u << 10;  // in bytes
     if (size >= many_pages) clerk_.used_unseen(inode_lock(inode));

@@ -6,20 +6,24 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <vector>
 
+#include "file_system/fs/data/file/running_programs.h"
 #include "file_system/fs/data/ranges/ranged_files.h"
 
 namespace plumeria::fs {
 
 struct OpenFilesUses {
   clerk::Clerk& clerk_;
+  const Lease& lease_;
   FileTable& files_;
   Inodes& inodes_;
   LostData& lost_data_;
   InodeLoader& loader_;
   Orphans& orphans_;
   RangedFiles& ranged_files_;
+  RunningPrograms& programs_;
 };
 
 class OpenFiles : private OpenFilesUses {
@@ -45,7 +49,24 @@ class OpenFiles : private OpenFilesUses {
   std::vector<Handle> handles() const;
   void adopt(const std::vector<Handle>& handles);  // of another lease
 
+  // No lock protects a program between two leases. These two limit the harm, by making the file
+  // lost (fs/data/file/lost_data.h).
+  //
+  // Fails if a program that runs here may have been overwritten meanwhile. To be called before
+  // its pages are read, under the inode's lock.
+  Task<Status> check_program(InodeNumber inode);
+  // Checks the executable files that are open for writing, as if they were opened now.
+  Task<void> readmit_writers();
+
  private:
+  struct Program {
+    std::optional<ProgramVersion> version;
+    bool is_of_earlier_lease = false;
+  };
+  Task<Result<HandleId>> try_open(InodeNumber inode, std::uint32_t flags);
+  Status check_program(const BlockRef& block);
+
+  std::map<InodeNumber, Program> running_;  // the files that have runners
   std::map<HandleId, Handle> handles_;
   std::uint64_t next_handle_ = 1;
 };

@@ -216,7 +216,9 @@ Task<Result<Covered<Attributes>>> Creation::symlink(InodeNumber parent, std::str
 Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::string name,
                                                        std::uint32_t mode, std::uint32_t flags,
                                                        Caller caller) {
-  for (;;) {
+  for (std::optional<InodeNumber> may_run;;) {
+    if (may_run) CO_TRY_STATUS(co_await programs_.ask(*may_run, RunningPrograms::Use::write));
+    may_run.reset();
     NewInode kind{.mode = (mode & 07777) | S_IFREG, .caller = caller, .has_name = !name.empty()};
     auto made = co_await make(parent, name, std::move(kind));
     if (made) {
@@ -249,6 +251,10 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
     if (!may && caller.uid != 0) co_return fail(Errc::access);
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     CO_TRY_STATUS(files_.check_handles(existing.child));
+    if (writes && !programs_.check(existing.child, RunningPrograms::Use::write)) {
+      may_run = inode;
+      continue;
+    }
     if ((flags & O_TRUNC) != 0) {
       if (!journal_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
       const Caller* unprivileged = caller.uid != 0 ? &caller : nullptr;

@@ -37,6 +37,7 @@ struct CreationUses {
   Shares& shares_;
   JournalWriter& journal_;
   AccessTimes& access_times_;
+  RunningPrograms& programs_;
 };
 
 class Creation : private CreationUses {

@@ -29,6 +29,9 @@ std::vector<LockName> HeldInodes::missing_locks(InodeNumber inode) const {
   if (inode != root_inode && is_held(inode)) names.push_back(open_lock(inode));
   if (needs_location_lock(inode)) names.push_back(location_lock(inode));
   if (listening_.needs_lock(inode)) names.push_back(listener_lock(inode));
+  for (const LockName name : {runner_lock(inode), writer_lock(inode)}) {
+    if (programs_.needs(name)) names.push_back(name);
+  }
   std::erase_if(names, [this](LockName name) {
     return clerk_.held(name) == Mode::shared && !clerk_.revoking(name);
   });

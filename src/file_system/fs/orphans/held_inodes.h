@@ -4,7 +4,8 @@
 // A mount that has to release the lock of a held inode first takes its *open lock* shared. That
 // lock keeps nobody from using the inode, only from freeing it. For a directory the mount also
 // takes the *location lock*, by which it hears of renames (fs/namespace/directory_renames.h), and
-// for an open file the *listener lock* (fs/data/file/listening.h).
+// for an open file the *listener lock* (fs/data/file/listening.h) and the *use locks* that it
+// needs (fs/data/file/running_programs.h).
 //
 // Invariant  For each held inode this mount has the inode's lock or its open lock, except for a
 //            moment after a lost lease. A mount needs both exclusively to free an inode.
@@ -17,6 +18,7 @@
 
 #include "file_system/fs/data/file/file_table.h"
 #include "file_system/fs/data/file/listening.h"
+#include "file_system/fs/data/file/running_programs.h"
 #include "file_system/fs/upcalls.h"
 
 namespace plumeria::fs {
@@ -29,6 +31,7 @@ struct HeldInodesUses {
   TaskScope& tasks_;
   const FileTable& files_;
   const Listening& listening_;
+  const RunningPrograms& programs_;
 };
 
 class HeldInodes : private HeldInodesUses {
@@ -40,8 +43,8 @@ class HeldInodes : private HeldInodesUses {
   // is so for the directories that it holds, and for the root until it is unmounted.
   bool needs_location_lock(InodeNumber inode) const;
 
-  // Takes the open lock of a held inode, and its location lock or listener lock if it needs one. To
-  // be called last before the inode's lock is released.
+  // Takes the open lock of a held inode, and those of the other locks above that it needs. To be
+  // called last before the inode's lock is released.
   Task<void> protect(InodeNumber inode);
   // Requests the locks of protect() in the background, so that it need not wait a round trip.
   void prepare_to_protect(InodeNumber inode);

@@ -45,7 +45,7 @@ class Notices {
   Notices(const Notices&) = delete;
   Notices& operator=(const Notices&) = delete;
 
-  // Whether the store's release has notices and listener locks.
+  // Whether the store's release has notices, listener locks and use locks.
   bool are_available() const;
 
   // Tells the file's listeners, if it may have any. To be called in the same step as the change,

@@ -148,11 +148,19 @@ void Locks::send_images(LockName name, std::vector<lock::BlockImage> blocks) {
   if (fence != 0) servers_.send(name, lock::ReleaseImages{{name, fence, std::move(blocks)}});
 }
 
-void Locks::granted(const lock::Grant& grant, bool is_listened) {
+void Locks::nobody_holds(LockName use_lock) {
+  const auto found = users_.find(lock::inode_lock_of(use_lock));
+  if (found == users_.end()) return;
+  lock::FileUsers& users = found->second;
+  (lock::is_runner_lock(use_lock) ? users.runners : users.writers) = lock::Others::none;
+}
+
+void Locks::granted(const lock::Grant& grant, bool is_listened, lock::FileUsers users) {
   const Mode before = core_.held(grant.name);
   core_.grant(now(), grant, effects_);
   const Mode after = core_.held(grant.name);
   if (is_listened && after == Mode::exclusive) listened_.insert(grant.name);
+  if (after > before && users != lock::FileUsers()) users_[grant.name] = users;
   if (observer_ != nullptr && after > before) observer_->granted(grant.name, after);
   const bool is_intact = std::exchange(last_intact_, {}) == lock::Intact{grant.name, grant.fence};
   if (after > before) handler_->granted(grant.name, is_intact);
@@ -311,6 +319,7 @@ void Locks::carry_out(const Effect& effect) {
       ++(effect.mode == Mode::none ? counts_.revokes : counts_.downgrades);
       revoking_since_.erase(effect.name);
       listened_.erase(effect.name);
+      if (effect.mode == Mode::none) users_.erase(effect.name);
       handler_->revoke_ended(effect.name, effect.mode);
       break;
     case Effect::Kind::granted:

@@ -70,6 +70,12 @@ class Locks {
   // Whether the exclusive grant that is held was a lock::ListenedGrant, until nobody_listens().
   bool is_listened(LockName name) const { return listened_.contains(name); }
   void nobody_listens(LockName name) { listened_.erase(name); }
+  // What the grant of an inode's lock has said of other mounts, less what answers have ruled out.
+  lock::FileUsers users(LockName name) const {
+    const auto found = users_.find(name);
+    return found == users_.end() ? lock::FileUsers() : found->second;
+  }
+  void nobody_holds(LockName use_lock);
 
   // See Clerk.
   void on_images(Clerk::OnImages callback) { images_callback_ = std::move(callback); }
@@ -78,7 +84,7 @@ class Locks {
   // Messages of the server that has the lock. Images and lock::Intact precede a grant. They are
   // kept until the next grant, and count only if that has their name and fence number.
   void keep_for_grant(const lock::Images& images) { next_images_ = images; }
-  void granted(const lock::Grant& grant, bool is_listened);
+  void granted(const lock::Grant& grant, bool is_listened, lock::FileUsers users = {});
   void intact(const lock::Intact& item) { last_intact_ = item; }
   void refused(const lock::Refused& refused);
   void revoked(const lock::Revoke& revoke);
@@ -142,6 +148,7 @@ class Locks {
   absl::flat_hash_map<PrefetchId, Promise<std::size_t>> prefetches_;
   absl::flat_hash_map<LockName, TimePoint> revoking_since_;
   absl::flat_hash_set<LockName> listened_;
+  absl::flat_hash_map<LockName, lock::FileUsers> users_;  // by the held locks of inodes
   lock::Intact last_intact_;
   LockCounts counts_;
   Event handler_returned_;

@@ -215,12 +215,10 @@ void Groups::evict_late(LeaseNumber lease, const std::string& why) {
   if (!silent_leases_.contains(lease)) evict_(lease, why);
 }
 
-// ---- Notices ----
+// ---- Notices, and the users of a file ----
 
-// A lease that has run out or ended is left out, because its mount corrects its open files when it
-// is back. One that has not reported yet may hold any listener lock.
-std::vector<LeaseNumber> Groups::listeners_of(std::uint64_t inode, LeaseNumber writer) const {
-  const LockName name = lock::listener_lock_of(inode);
+// The live leases that hold the lock, followed by those that have not reported yet.
+std::vector<LeaseNumber> Groups::possible_holders(LockName name, LeaseNumber except) const {
   std::vector<LeaseNumber> leases;
   if (locks_.has(name)) {
     for (const LockTable::Party& one : locks_.parties(name).holders) leases.push_back(one.lease);
@@ -230,9 +228,21 @@ std::vector<LeaseNumber> Groups::listeners_of(std::uint64_t inode, LeaseNumber w
       if (reports_.known(lease) < layout_.of(name).since) leases.push_back(lease);
     }
   }
-  std::erase_if(leases, [&](LeaseNumber one) {
-    return one == writer || !reports_.live(one) || silent_leases_.contains(one);
-  });
+  std::erase_if(leases, [&](LeaseNumber one) { return one == except || !reports_.live(one); });
+  return leases;
+}
+
+lock::Others Groups::other_holders(LockName name, LeaseNumber except) const {
+  const std::vector<LeaseNumber> leases = possible_holders(name, except);
+  if (leases.empty()) return lock::Others::none;
+  const bool is_held = locks_.mode_of(leases.front(), name) != Mode::none;
+  return is_held ? lock::Others::some : lock::Others::unknown;
+}
+
+// A lease that has run out is left out, because its mount corrects its open files when it is back.
+std::vector<LeaseNumber> Groups::listeners_of(std::uint64_t inode, LeaseNumber writer) const {
+  std::vector<LeaseNumber> leases = possible_holders(lock::listener_lock_of(inode), writer);
+  std::erase_if(leases, [this](LeaseNumber one) { return silent_leases_.contains(one); });
   if (leases.size() > lock::listeners_max) leases.resize(lock::listeners_max);
   return leases;
 }
@@ -257,11 +267,39 @@ void Groups::forward(LeaseNumber from, const lock::Notice& notice) {
   send(from, listeners);
 }
 
+// A silent holder could come back and go on with the file. So its lease is ended, but only if no
+// other holder is left that could refuse the call anyway.
+void Groups::forward(LeaseNumber from, const lock::UseQuestion& question) {
+  const std::vector<LeaseNumber> holders = possible_holders(question.name, from);
+  if (holders.empty()) return send(from, lock::UseAnswer{question, /*is_claimed=*/false});
+  const auto is_silent = [this](LeaseNumber lease) { return silent_leases_.contains(lease); };
+  if (is_silent(from)) return;
+  const bool are_silent = std::ranges::all_of(holders, is_silent);
+  for (const LeaseNumber lease : holders) {
+    if (are_silent) {
+      evict_(lease,
+             absl::StrCat("it has not renewed its lease in time, and lease ", raw(from),
+                          " wants to run or write ", describe(lock::inode_lock_of(question.name))));
+    } else if (const auto sequence = locks_.sequence_of(lease, question.name)) {
+      relay(lease, lock::UseQuestionForwarded{question, from, *sequence});
+    }
+  }
+}
+
 void Groups::send_grant(const Decision& grant) {
-  const bool is_listened =
-      grant.mode == Mode::exclusive && lock::is_whole_inode(grant.name, grant.range) &&
-      !listeners_of(grant.name.number, grant.lease).empty() && knows_notices(grant.lease);
-  if (is_listened) {
+  const std::uint64_t inode = grant.name.number;
+  bool is_listened = false;
+  lock::FileUsers users;
+  if (lock::is_whole_inode(grant.name, grant.range)) {
+    users.writers = other_holders(lock::writer_lock_of(inode), grant.lease);
+    if (grant.mode == Mode::exclusive) {
+      users.runners = other_holders(lock::runner_lock_of(inode), grant.lease);
+      is_listened = !listeners_of(inode, grant.lease).empty();
+    }
+  }
+  if (users != lock::FileUsers() && knows_notices(grant.lease)) {
+    send(grant.lease, lock::UsedGrant{grant_of(grant), is_listened, users});
+  } else if (is_listened && knows_notices(grant.lease)) {
     send(grant.lease, lock::ListenedGrant{grant_of(grant)});
   } else {
     send(grant.lease, grant_of(grant));
@@ -371,6 +409,12 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     if (is_about_ours(epoch, lock::listener_lock_of(notice->change.inode))) forward(from, *notice);
   } else if (const auto* taken = std::get_if<lock::NoticeTaken>(&item)) {
     relay(taken->peer, lock::NoticeConfirmed{{taken->inode, taken->serial, from}});
+  } else if (const auto* question = std::get_if<lock::UseQuestion>(&item)) {
+    if (is_about_ours(epoch, question->name)) forward(from, *question);
+  } else if (const auto* claim = std::get_if<lock::UseClaim>(&item)) {
+    if (locks_.mode_of(from, claim->question.name) != Mode::none) {
+      relay(claim->asker, lock::UseAnswer{claim->question, /*is_claimed=*/true});
+    }
   } else if (const auto* page = std::get_if<lock::Report>(&item)) {
     if (epoch == epoch_) report(from, *page);
   } else if (const auto* call = std::get_if<lock::FileLockCall>(&item)) {

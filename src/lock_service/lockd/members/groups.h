@@ -137,10 +137,13 @@ class Groups {
   void report(LeaseNumber from, const lock::Report& report);
   template <class Call>
   void call_file_locks(LeaseNumber from, const Call& call);
+  std::vector<LeaseNumber> possible_holders(LockName name, LeaseNumber except) const;
+  lock::Others other_holders(LockName name, LeaseNumber except) const;
   std::vector<LeaseNumber> listeners_of(std::uint64_t inode, LeaseNumber writer) const;
   bool knows_notices(LeaseNumber lease) const;
   void relay(LeaseNumber to, const lock::Item& item);
   void forward(LeaseNumber from, const lock::Notice& notice);
+  void forward(LeaseNumber from, const lock::UseQuestion& question);
   void send_grant(const Decision& grant);
   void send_images(const Decision& grant);
   void prove_open_lock(LockName name, Decisions& out);

@@ -82,6 +82,11 @@ class ItemRights {
   // A notice changes the size that other kernels have.
   bool operator()(const lock::Notice&) const { return may(Right::write); }
   bool operator()(const lock::NoticeTaken&) const { return may(Right::read); }
+  // Only a writer has to know who runs a file.
+  bool operator()(const lock::UseQuestion& question) const {
+    return may(lock::is_runner_lock(question.name) ? Right::write : Right::read);
+  }
+  bool operator()(const lock::UseClaim&) const { return may(Right::read); }
 
   // A lock server can grant anything to anybody, and have any lease evicted.
   bool operator()(const lock::Serve&) const { return may(Right::administer); }
@@ -110,6 +115,7 @@ class ItemRights {
       if (item.name == of_scrubs) return may(Right::write);
       return may(mode == shared ? Right::inquire : Right::lock_programs);
     }
+    if (lock::is_writer_lock(item.name)) return may(Right::write);
     const bool is_for_reading = lock_class == lock::LockClass::inode ||
                                 lock_class == lock::LockClass::open ||
                                 lock_class == lock::LockClass::account;

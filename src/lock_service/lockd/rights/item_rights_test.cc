@@ -117,6 +117,9 @@ TEST(ItemRightsTest, OnlyWritersGetALogAndOnlyAdministratorsAreLockServers) {
   EXPECT_EQ(senders_of(lock::ChangesMade{}), "wa");
   EXPECT_EQ(senders_of(lock::Notice{}), "wa");
   EXPECT_EQ(senders_of(lock::NoticeTaken{}), "rwa");
+  EXPECT_EQ(senders_of(lock::UseQuestion{lock::writer_lock_of(7)}), "rwa");
+  EXPECT_EQ(senders_of(lock::UseQuestion{lock::runner_lock_of(7)}), "wa");
+  EXPECT_EQ(senders_of(lock::UseClaim{}), "rwa");
   EXPECT_EQ(senders_of(lock::Serve{}), "a");
   EXPECT_EQ(senders_of(lock::Evict{}), "a");
   EXPECT_EQ(senders_of(lock::Grant{}), "");

@@ -821,6 +821,13 @@ Mode LockTable::mode_of(LeaseNumber lease, LockName name) const {
   return Mode::none;
 }
 
+std::optional<Sequence> LockTable::sequence_of(LeaseNumber lease, LockName name) const {
+  const Entry* entry = entries_.find(name);
+  if (entry == nullptr) return {};
+  const auto holder = std::ranges::find(entry->holders, lease, &Holder::lease);
+  return holder == entry->holders.end() ? std::nullopt : std::optional(holder->sequence);
+}
+
 bool LockTable::waits(LeaseNumber lease, LockName name) const {
   const Entry* entry = entries_.find(name);
   if (entry == nullptr || !entry->contention) return false;

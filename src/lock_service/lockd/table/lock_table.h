@@ -176,6 +176,8 @@ class LockTable {
   std::size_t ranges_and_waiters(LockName name) const;
   // The mode in which the lease holds the lock as a whole. Byte ranges do not count.
   Mode mode_of(LeaseNumber lease, LockName name) const;
+  // The sequence number under which the lease holds the lock as a whole, if it does.
+  std::optional<Sequence> sequence_of(LeaseNumber lease, LockName name) const;
   bool waits(LeaseNumber lease, LockName name) const;
 
   // Aborts if an invariant is broken; walks the whole table.

@@ -228,6 +228,10 @@ void KernelCache::access_time_changed(fs::InodeNumber inode) {
   parts_->kernel.invalidate_when_made(inode);
 }
 
+void KernelCache::after_closes(fs::InodeNumber inode, Callback done) {
+  if (is_serving() && parts_->after_closes) parts_->after_closes(inode, std::move(done));
+}
+
 Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
   co_await until_thawed();
   if (!is_serving()) co_return true;

@@ -80,8 +80,9 @@ struct CacheParts {
   DentryCache dentries{kernel, sizes.reloader()};
   Pruner pruner{kernel, sizes};
   ReadTracker reads{kernel, gates, sizes};
-  // Set by FileNotices, for as long as that exists. See fs::Upcalls::follow_file().
+  // Set by FileNotices, for as long as that exists. See the same names in fs::Upcalls.
   std::function<void(const lock::FileChange&, Callback done)> follow_file;
+  std::function<void(fs::InodeNumber, Callback done)> after_closes;
   // The files of mount::KernelCache::catch_up() that are not corrected yet, and when it was called.
   std::size_t catching_up = 0;
   TimePoint catching_up_since{};
@@ -128,6 +129,7 @@ class KernelCache final : public mount::KernelCache {
   Task<void> follow_directory(fs::InodeNumber directory) override;
   void follow_file(const lock::FileChange& change, Callback done) override;
   void access_time_changed(fs::InodeNumber inode) override;
+  void after_closes(fs::InodeNumber inode, Callback done) override;
   bool caches_writes(fs::InodeNumber inode) const override;
   bool may_have_pages(fs::InodeNumber inode) const override;
   bool may_have_dirty_pages(fs::InodeNumber inode) const override;

@@ -1,6 +1,10 @@
 #include "node/fuse/handlers/file_notices.h"
 
+#include <algorithm>
 #include <utility>
+#include <vector>
+
+#include "node/fuse/protocol/call_kinds.h"
 
 namespace plumeria::fuse {
 
@@ -9,6 +13,34 @@ FileNotices::FileNotices(CacheParts& cache, AttributeRequests& attributes)
   cache_.follow_file = [this](const lock::FileChange& change, Callback done) {
     tasks_.spawn(follow(change, std::move(done)));
   };
+  cache_.after_closes = [this](fs::InodeNumber inode, Callback done) {
+    tasks_.spawn(wait_for_closes(inode, std::move(done)));
+  };
+}
+
+// The kernel queues RELEASE before close(2) returns or the process is reaped, unless read-ahead or
+// the write-back of a page still uses the handle. The reply to that queues it then. So the first
+// round waits for those requests, and the second for the RELEASEs that they have kept back.
+Task<void> FileNotices::wait_for_closes(fs::InodeNumber inode, Callback done) {
+  Connection& connection = kernel_.connection;
+  const auto is_answered = [&](std::uint64_t unique) {
+    return !connection.replies().unanswered().contains(unique);
+  };
+  co_await yield_to(connection.executor());  // The clerk is calling.
+  for (const bool is_first : {true, false}) {
+    co_await connection.until_thawed();
+    co_await connection.drain_waiting();
+    std::vector<std::uint64_t> awaited;
+    for (const auto& [unique, request] : connection.replies().unanswered()) {
+      const bool is_io = request.opcode == FUSE_READ || request.opcode == FUSE_WRITE;
+      const bool may_keep_open = request.opcode == FUSE_RELEASE ||
+                                 (is_first && is_io && !is_direct(request.opcode, request.arguments()));
+      if (request.inode == inode && may_keep_open) awaited.push_back(unique);
+    }
+    const auto are_answered = [&] { return std::ranges::all_of(awaited, is_answered); };
+    (void)co_await connection.poll(for_ever, are_answered);
+  }
+  if (!connection.has_ended()) done();
 }
 
 // No other machine is to wait for this one's CPU. So the writer does not wait for late readers, nor

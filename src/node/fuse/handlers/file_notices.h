@@ -1,5 +1,6 @@
 // Gives the kernel the size and the owner of an open file when another mount has changed them
 // (docs/design/kernel.md, "Notices"). No request asks for that, so it works as a GETATTR would.
+// When another mount asks whether a file is in use, it waits for the closes that are under way.
 //
 // Threads    The executor's.
 // Ownership  Borrows the arguments of its constructor. Owns its tasks.
@@ -17,13 +18,17 @@ namespace plumeria::fuse {
 class FileNotices : public Handler {
  public:
   FileNotices(CacheParts& cache, AttributeRequests& attributes);
-  ~FileNotices() { cache_.follow_file = nullptr; }
+  ~FileNotices() {
+    cache_.follow_file = nullptr;
+    cache_.after_closes = nullptr;
+  }
   FileNotices(const FileNotices&) = delete;
   FileNotices& operator=(const FileNotices&) = delete;
 
  private:
   Task<void> follow(lock::FileChange change, Callback done);
   Task<bool> follow_unlocked(lock::FileChange change);
+  Task<void> wait_for_closes(fs::InodeNumber inode, Callback done);
   Task<void> correct(fs::InodeNumber inode);
   Task<void> correct_now(fs::InodeNumber inode);
 

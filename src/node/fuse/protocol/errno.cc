@@ -62,6 +62,8 @@ int errno_of(Errc code) {
       return EMLINK;
     case Errc::cross_device:
       return EXDEV;
+    case Errc::text_busy:
+      return ETXTBSY;
     case Errc::quota:
     case Errc::needs_share:  // fs never returns it. It would mean that the call has done nothing.
       return EDQUOT;

@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -123,6 +124,17 @@ struct SavedSession {
   // still send the request of an echo. Only a dead daemon has such threads.
   std::optional<WallTime> events_complete_until;
   std::vector<std::uint32_t> echo_threads;
+
+  // `mount`, with what only the kernel's flags say of its handles.
+  mount::Inheritance inheritance() const {
+    std::set<fs::HandleId> running;
+    for (const SavedHandle& one : handles) {
+      if ((one.flags & fs::open_for_execution) != 0) running.insert(one.handle);
+    }
+    mount::Inheritance whole = mount;
+    for (fs::Handle& one : whole.handles) one.runs = running.contains(one.id);
+    return whole;
+  }
 
   void sections(auto&& section) {
     section(2, mount);

@@ -172,7 +172,7 @@ Task<Status> Successor::negotiate(mount::Mount& mount, Duration lease_margin) {
   packet->body = Bytes();
   session_.spill().inherit(std::move(packet->attached), state.spilled);
   co_await session_.restore(mount.operations(), lease_margin, &state);
-  CO_TRY_STATUS(co_await mount.inherit(state.mount));
+  CO_TRY_STATUS(co_await mount.inherit(state.inheritance()));
   if (state.lost) CO_TRY_STATUS(mount.suffer(*state.lost, state.mount.predecessor, lacks_journal_));
   prepare_for_death_();
   watchdog_.expect_from(*socket_, offer_.device.connection);

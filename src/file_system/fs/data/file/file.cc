@@ -74,6 +74,7 @@ void File::open(const Handle& handle) {
   const Transition transition(*this);
   if (++handles_.count == 1) handles_.loss_epoch = handle.loss_epoch;
   handles_.writers += handle.writable;
+  handles_.runners += handle.runs;
   handles_.mappers += handle.mappable;
   handles_.synchronous_writers += handle.writes_synchronously;
   handles_.generation = handle.generation;
@@ -84,6 +85,7 @@ bool File::close(const Handle& handle) {
   CHECK(is_open());
   const Transition transition(*this);
   handles_.writers -= handle.writable;
+  handles_.runners -= handle.runs;
   handles_.mappers -= handle.mappable;
   handles_.synchronous_writers -= handle.writes_synchronously;
   if (--handles_.count > 0) return false;

@@ -86,7 +86,7 @@ inline Errc cause_of(const InodeView& view) {
 
 // The handles of one file, taken together.
 struct Handles {
-  std::uint32_t count = 0, writers = 0;
+  std::uint32_t count = 0, writers = 0, runners = 0;
   std::uint32_t mappers = 0;              // writers that can also read, and so be mapped
   std::uint32_t synchronous_writers = 0;  // writers with O_DSYNC or O_SYNC
   std::uint64_t generation = 0;           // of the inode that they have opened; 0 if there are none

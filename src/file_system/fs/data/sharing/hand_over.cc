@@ -80,6 +80,8 @@ Task<Result<Transfers::Settled>> HandOver::settle(InodeLock lock) {
     if (lock.keep == Mode::none) {
       if (has_logged_data(inode)) CO_TRY_STATUS(co_await logged_data_.retire(inode));
       co_await held_.protect(inode);
+    } else if (is_written_program(inode)) {
+      co_await held_.protect(inode);
     }
     // A commit under the revoke may have begun and ended meanwhile.
     if (file->last_record() > prepared_at) continue;
@@ -112,6 +114,13 @@ void HandOver::release_data(InodeNumber inode, Mode keep) {
     retains = is_same && (data_cache_.retain(inode) || upcalls_.may_have_pages(inode));
   }
   if (is_same) clerk_.declare_unchanged(name, retains);
+}
+
+// Any other file needs its writer lock only at the release that a chmod(2) would cause.
+bool HandOver::is_written_program(InodeNumber inode) const {
+  if (files_[inode].handles().writers == 0) return false;
+  const BlockRef block = inodes_.cached(inode);
+  return !block || is_executable(block);
 }
 
 bool HandOver::has_logged_data(InodeNumber inode) const {

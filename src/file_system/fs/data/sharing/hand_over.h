@@ -72,6 +72,7 @@ class HandOver : private HandOverUses {
   static Duration back_off(const Ranges&, const Error&) { return Refusals::retry_pause; }
 
   void release_data(InodeNumber inode, Mode keep);
+  bool is_written_program(InodeNumber inode) const;
   bool has_logged_data(InodeNumber inode) const;
   Task<Status> prepare_for_snapshot();
 };

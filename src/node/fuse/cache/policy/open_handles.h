@@ -17,8 +17,10 @@
 
 namespace plumeria::fuse {
 
-// Whether the flags of an OPEN are those of an execve(2): Linux's __FMODE_EXEC.
-constexpr bool opens_for_execution(std::uint32_t flags) { return (flags & 0x20) != 0; }
+// Whether the flags of an OPEN are those of an execve(2).
+constexpr bool opens_for_execution(std::uint32_t flags) {
+  return (flags & fs::open_for_execution) != 0;
+}
 
 // Whether the file was written in the last old_file_age.
 bool is_recently_written(const fs::Attributes& file, WallTime now);
