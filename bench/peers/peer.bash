@@ -76,8 +76,10 @@ serve_plumeria() {
 
 # mount_plumeria TARGET DIRECTORY
 mount_plumeria() {
+  local separate=() # Each client stands for a machine. Earlier releases lack the option.
+  if "$plumeria" mount --fake none none -o separate 2>/dev/null; then separate=(-o separate); fi
   # shellcheck disable=SC2086 # The variable has several arguments.
-  mount_fuse "$2" "$plumeria" mount "$1" "$2" --foreground ${PLUMERIA_MOUNT:-}
+  mount_fuse "$2" "$plumeria" mount "$1" "$2" --foreground "${separate[@]}" ${PLUMERIA_MOUNT:-}
 }
 
 # Mounts an ext4 of the peer's own at STATE/disk, so that no peer shares a journal with the rest of

@@ -24,7 +24,7 @@ set(full
   commands/commands commands/discover commands/errors commands/examples commands/helper
   commands/lock_command commands/lock_library commands/manners commands/mount_table commands/observe
   commands/operations commands/quota_space commands/snapshot_directory commands/subdir
-  commands/successor commands/surroundings commands/upgrading
+  commands/second_mount commands/successor commands/surroundings commands/upgrading
   crash/bad_pages crash/broken_disk crash/failing_calls crash/killed_calls crash/lockd
   crash/lost_files crash/rollback crash/slow_disk crash/sound_files crash/standby
   harness/harness harness/scripts

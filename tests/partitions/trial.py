@@ -36,7 +36,8 @@ class Mount:
         if str(self.path) not in harness.mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
         host.plumeria("mount", trial.target, self.path, "-o", "nosyncfs", "--log", self.log,
-                      "--pid-file", self.pid_file, "--timeout", LIMIT_SECONDS, *trial.mount_options)
+                      "--pid-file", self.pid_file, "--timeout", LIMIT_SECONDS, *trial.mount_options,
+                      *harness.as_another_machine(harness.PLUMERIA))
         self.first_lease = self.lease()
 
     def start_load(self, *kinds):

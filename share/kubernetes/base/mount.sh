@@ -65,11 +65,12 @@ trap begin_to_leave TERM
 mkdir "$directory" 2>/dev/null
 # A plain mount replaces a dead one, and refuses to cover a live one. Two pods that both wait for
 # Ceph would each find the directory free, so they take turns. A daemon that dies at the end of its
-# take-over leaves the mount with its watchdog in this container.
+# take-over leaves the mount with its watchdog in this container. The daemon ends with its pod, so
+# no mount of the node's own may share it.
 new_options=${NEW_MOUNT_OPTIONS-idmap}
 (
   flock 9 || exit
-  start_daemon --take-over || await_daemon || start_daemon ${new_options:+-o "$new_options"}
+  start_daemon --take-over || await_daemon || start_daemon -o "separate,$new_options"
 ) 9>"$directory.lock" || exit
 has_daemon
 last_seen=$daemon

@@ -21,6 +21,7 @@ add_layer(fuse
     losses/lock_sharers.cc losses/loss_reporter.cc mounting/control_files.cc
     mounting/fusermount.cc mounting/mount_device.cc mounting/mount_flags.cc mounting/mount_table.cc
     mounting/outer_root.cc mounting/syncfs_route.cc protocol/call_kinds.cc
+    mounting/bind_mount.cc
     protocol/encode.cc protocol/errno.cc takeover/pause.cc watchdog/cache_register.cc
     watchdog/kept_connection.cc watchdog/name_register.cc watchdog/purge.cc
     watchdog/purge_of_users.cc

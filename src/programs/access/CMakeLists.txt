@@ -2,7 +2,7 @@ add_layer(access
   SOURCES asker.cc certificates.cc identity.cc location.cc offline_upgrade.cc open_store.cc
     restore.cc runtime.cc scrub.cc snapshot_series.cc store.cc directory/embedded_link.cc directory/open_directory.cc
     directory/store_in_directory.cc local/journal_file.cc local/mounts.cc
-    local/path_walk.cc local/quotas.cc
+    local/mount_note.cc local/path_walk.cc local/quotas.cc
     local/sockets.cc local/unmount.cc pool/candidate_starter.cc pool/ceph_access.cc
     pool/open_pool.cc pool/pool_link.cc pool/pool_look.cc pool/pool_trust.cc pool/store_on_pool.cc
     programs/locked_command.cc served/announced_store.cc served/contact.cc

@@ -27,7 +27,7 @@ Try it on one machine:
 Share it:
   plumeria serve ./store                 # listens on 127.0.0.1:7411
   plumeria mount 127.0.0.1:7411 /mnt/a
-  plumeria mount 127.0.0.1:7411 /mnt/b
+  plumeria mount 127.0.0.1:7411 /mnt/b -o separate  # as if on another machine
 Keep it in a Ceph pool, where it needs no server:
   plumeria mkfs rados://POOL/NAME
   plumeria mount rados://POOL/NAME /mnt  # on every machine

@@ -1,7 +1,6 @@
 #include "programs/csi/target.h"
 
 #include <fcntl.h>
-#include <sys/mount.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -10,6 +9,7 @@
 #include <future>
 #include <thread>
 
+#include "node/fuse/mounting/bind_mount.h"
 #include "node/fuse/mounting/control_files.h"
 #include "node/fuse/mounting/mount_flags.h"
 #include "programs/access/asker.h"
@@ -47,18 +47,8 @@ Status give_to_group(const Directory& data, std::uint32_t group) {
   return data.check(::fchmod(data.fd(), mode & ALLPERMS), "set the mode");
 }
 
-// The new mount leaves the peer group of its source. Otherwise one that covers it later would
-// propagate to the volume's other targets, which may be read-only.
 Status bind_mount(const Directory& data, const std::string& path, unsigned long flags) {
-  const os::FileDescriptor tree(
-      ::open_tree(data.fd(), "", AT_EMPTY_PATH | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC));
-  mount_attr wanted{.attr_set = fuse::mount_attributes(flags) & ~MOUNT_ATTR__ATIME,
-                    .propagation = MS_PRIVATE};
-  if (!tree || ::mount_setattr(tree.get(), "", AT_EMPTY_PATH, &wanted, sizeof wanted) != 0 ||
-      ::move_mount(tree.get(), "", AT_FDCWD, path.c_str(), MOVE_MOUNT_F_EMPTY_PATH) != 0) {
-    return fail(os::host_error(errno, "mount the volume", path));
-  }
-  return {};
+  return fuse::bind_mount(data.fd(), path, flags, fuse::BindFlags::added);
 }
 
 unsigned long flags_of(const fuse::MountEntry& entry) {

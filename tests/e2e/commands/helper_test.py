@@ -230,6 +230,23 @@ class Helper(harness.Case):
         run("umount", self.point, **environment)
         self.world.fsck(self.store)
 
+    def test_two_lines_of_one_store(self):
+        address, second = self.world.serve(self.store).address, self.world.directory / "second"
+        second.mkdir()
+        fstab = self.world.directory / "fstab"
+        fstab.write_text(f"{address} {self.point} fuse.plumeria log={self.log} 0 0\n"
+                         f"{address.replace('127.0.0.1', 'localhost')} {second} fuse.plumeria "
+                         f"ro,log={self.log} 0 0\n")
+        environment = {**os.environ, "LIBMOUNT_FSTAB": str(fstab)}
+        for _ in range(2):
+            self.assertNotIn("warning", run("mount", "-a", env=environment).stderr)
+        (self.point / "f").write_text("x")
+        self.assertTrue((self.point / "f").samefile(second / "f"))
+        self.assertTrue(os.statvfs(second).f_flag & os.ST_RDONLY)
+        for point in self.point, second:
+            self.assertIn("uhelper=fuse.plumeria,_netdev", run("findmnt", "-m", point).stdout)
+            run("umount", point, env=environment)
+
     def mount_by_fstab(self, source, options):
         """Returns the environment in which the line counts."""
         fstab = self.world.directory / "fstab"

@@ -230,7 +230,8 @@ class Syncfs(SyncCase):
         points = [self.world.directory / f"m{number}" for number in range(6)]
         for point in points:
             point.mkdir()
-            harness.Process(self.world, point.name, "mount", server.address, point, "--foreground")
+            harness.Process(self.world, point.name, "mount", server.address, point, "--foreground",
+                            "-o", "separate")
         for point in points:
             self.eventually(lambda p=point: run(PLUMERIA, "status", p, check=False).returncode == 0,
                             60, "it is mounted")

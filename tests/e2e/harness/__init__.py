@@ -32,6 +32,7 @@ Environment:
 import collections
 import contextlib
 import ctypes
+import functools
 import json
 import multiprocessing
 import os
@@ -367,6 +368,13 @@ def use_program(program):
     Process.command = (PLUMERIA,)
 
 
+@functools.cache
+def as_another_machine(program):
+    """The options with which a mount of this program stands for a machine of its own. Earlier
+    releases need none, and know none."""
+    return ("-o", "separate") if "\n  separate " in run(program, "mount", "--help").stdout else ()
+
+
 class LockServer(Process):
     """One more lock server of a store that is served."""
 
@@ -450,11 +458,12 @@ class Mount(Process):
             options = ("-o", "idmap", *options)
         if str(self.path) not in mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
+        separate = as_another_machine(str(self.command[-1]))
         if CONTAINED:
             self.command = ("unshare", "--propagation=unchanged", "--mount-proc", *self.command)
         with new_pid_namespace() if CONTAINED else contextlib.nullcontext():
             super().__init__(world, f"mount-{name}", "mount", target, self.path, "--foreground",
-                             *world.mount_options, *options)
+                             *separate, *world.mount_options, *options)
         if waits:
             self.wait_started()
 

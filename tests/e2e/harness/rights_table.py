@@ -24,7 +24,7 @@ COMMANDS = [
     ("lock", "shared name --store {at} -- true", "urwa", "a"),
     ("lock", "exclusive name --store {at} -- true", "uwa", "a"),
     ("bench lock", "{at} --count 10", "uwa", None),
-    ("mount", "{at} {new} " + DAEMON, "rwa", "a"),
+    ("mount", "{at} {new} -o separate " + DAEMON, "rwa", "a"),
     ("fsck", "{at} --snapshot s", "rwa", "ra"),
     ("scrub", "{at}", "a", "a"),
     ("snapshot list", "{at}", "rwa", "ra"),

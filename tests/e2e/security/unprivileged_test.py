@@ -22,7 +22,7 @@ EVERY_COMMAND = """
     plumeria umount a
     plumeria serve 'my,store' >/dev/null
     plumeria mount 127.0.0.1:7411 a
-    plumeria mount 127.0.0.1:7411 b
+    plumeria mount 127.0.0.1:7411 b -o separate
     plumeria snapshot create a monday >/dev/null
     echo served >a/file
     plumeria sync a

@@ -4,6 +4,7 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <optional>
@@ -127,6 +128,13 @@ Status remount(const std::string& directory, std::string_view options, bool is_u
                         absl::StrCat(directory,
                                      ": a snapshot, a store that was read-only, or a "
                                      "mount with a read-only certificate stays as it is"));
+  }
+  // The superblock is shared, and stays writable for as long as another of its mounts is.
+  const auto needs_writing = [&directory](const MountEntry& other) {
+    return other.directory != directory && other.options.starts_with("rw");
+  };
+  if (is_read_only(flags) && std::ranges::any_of(mounts_of(present->connection), needs_writing)) {
+    flags |= MS_BIND;
   }
   if (::mount(nullptr, directory.c_str(), nullptr, MS_REMOUNT | flags, nullptr) == 0) return {};
   const int error = errno;

@@ -61,7 +61,8 @@ std::vector<MountLine> mount_table() {
           .options = mount.mount_options + (is_synchronous ? ",sync" : ""),
           .source = mount.source,
           .owner = owner_in(mount.superblock_options),
-          .root = std::string(absl::StripSuffix(mount.root, "//deleted"))}});
+          .root = std::string(absl::StripSuffix(mount.root, "//deleted")),
+          .has_read_only_superblock = mount.superblock_options.starts_with("ro,")}});
   }
   return all;
 }

@@ -28,6 +28,7 @@ struct MountEntry {
   std::string source;
   std::uint32_t owner = 0;  // the user who has mounted it
   std::string root;         // the path within the file system that it shows, or showed last
+  bool has_read_only_superblock = false;  // Then none of its bind mounts can be written.
 };
 // The topmost mount at this path, if that is a Plumeria file system.
 std::optional<MountEntry> find_mount(const std::string& path);

@@ -24,13 +24,17 @@ std::string prefix_of(const std::string& directory) {
   return absl::StrCat(absl::Hex(checksum(as_bytes(directory))), "-");
 }
 
+std::string text_of(const JournalFile::Uuid& store) {
+  return absl::StrCat(absl::Hex(store[0] ^ store[1]), "-");
+}
+
 std::string unique_text() { return absl::StrCat(absl::Hex(os::RealRandom().next())); }
 
 // Returns one that has something in it. Those that are empty get removed on the way.
-std::unique_ptr<JournalFile> find_abandoned(const std::string& prefix) {
+std::unique_ptr<JournalFile> find_abandoned(const std::string& part_of_name) {
   const std::string sockets = os::socket_directory();
   for (const std::string& name : os::names_in(sockets).value_or(std::vector<std::string>())) {
-    if (!name.starts_with(prefix) || !name.ends_with(".journal")) continue;
+    if (!name.contains(part_of_name) || !name.ends_with(".journal")) continue;
     auto file = open_journal(absl::StrCat(sockets, "/", name), How::abandoned);
     if (file && (*file)->journal().has_contents()) return *std::move(file);
   }
@@ -40,15 +44,19 @@ std::unique_ptr<JournalFile> find_abandoned(const std::string& prefix) {
 }  // namespace
 
 Result<std::unique_ptr<JournalFile>> JournalFile::take(const std::string& directory,
-                                                       const Uuid& store, bool is_new) {
+                                                       const Uuid& store, bool is_new,
+ const std::string& shared_as) {
   os::make_socket_directory();
   if (!os::is_socket_directory_trusted()) {
     return fail_because(Errc::access, os::socket_directory() + " is not a directory of this user");
   }
-  const std::string prefix =
-      absl::StrCat(prefix_of(directory), absl::Hex(store[0] ^ store[1]), "-");
+  const std::string prefix = prefix_of(directory) + text_of(store);
   if (std::unique_ptr<JournalFile> left = is_new ? nullptr : find_abandoned(prefix)) return left;
-  const std::string name = absl::StrCat(prefix, unique_text(), ".journal");
+  const std::string sharing = shared_as.empty() ? "" : prefix_of(shared_as);
+  if (!is_new && !sharing.empty()) {
+    if (std::unique_ptr<JournalFile> left = find_abandoned(text_of(store) + sharing)) return left;
+  }
+  const std::string name = absl::StrCat(prefix, sharing, unique_text(), ".journal");
   return open_journal(absl::StrCat(os::socket_directory(), "/", name), How::create);
 }
 
@@ -59,7 +67,15 @@ Result<std::unique_ptr<JournalFile>> JournalFile::share(const std::string& path)
 }
 
 bool JournalFile::has_leftovers(const std::string& directory) {
-  return os::is_socket_directory_trusted() && find_abandoned(prefix_of(directory)) != nullptr;
+  return is_left_over(prefix_of(directory));
+}
+
+bool JournalFile::has_leftovers(const std::string& directory, const Uuid& store) {
+  return is_left_over(prefix_of(directory) + text_of(store));
+}
+
+bool JournalFile::is_left_over(const std::string& name) {
+  return !name.empty() && os::is_socket_directory_trusted() && find_abandoned(name) != nullptr;
 }
 
 JournalFile::JournalFile(os::MappedFile file)

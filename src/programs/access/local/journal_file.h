@@ -17,13 +17,17 @@ class JournalFile {
  public:
   using Uuid = std::array<std::uint64_t, 2>;
   // Takes the journal that a dead daemon has left for this place, or else, and if `is_new`, makes
-  // one.
+  // one. A mount that others may share gives the store's name as `shared_as`. Any of the places
+  // that have shared it may be mounted first after its death, so all of them find its journal.
   static Result<std::unique_ptr<JournalFile>> take(const std::string& directory, const Uuid& store,
-                                                   bool is_new);
+                                                   bool is_new, const std::string& shared_as);
   // Shares that of the daemon whose mount is being taken over. It is kept until keep(false).
   static Result<std::unique_ptr<JournalFile>> share(const std::string& path);
   // Whether dead daemons have left calls or losses for this mount point. Removes empty journals.
   static bool has_leftovers(const std::string& directory);
+  static bool has_leftovers(const std::string& directory, const Uuid& store);
+  // Whether the journal of this name() is abandoned, and has calls or losses.
+  static bool is_left_over(const std::string& name);
 
   explicit JournalFile(os::MappedFile file);
   // Removes the file, unless it has something for the next mount, or is to be kept.
@@ -31,6 +35,7 @@ class JournalFile {
 
   fs::Journal& journal() { return journal_; }
   const std::string& path() const { return file_.path(); }
+  std::string name() const { return path().substr(path().rfind('/') + 1); }
   void keep(bool is_kept) { is_kept_ = is_kept; }
 
  private:

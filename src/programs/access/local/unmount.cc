@@ -8,6 +8,7 @@
 
 #include "programs/access/asker.h"
 #include "programs/access/local/journal_file.h"
+#include "programs/access/local/mount_note.h"
 #include "programs/access/local/mounts.h"
 #include "programs/access/local/sockets.h"
 #include "programs/access/location.h"
@@ -110,9 +111,11 @@ class Unmount {
       process = os::process_at_socket(socket_path_of(address_));
     }
     const bool was_dead = fuse::is_dead_mount(path_);
+    // The journal may be named after another mount point of the daemon.
+    const std::string journal = note_of(mount_).value_or(MountNote()).journal;
     TRY_STATUS(detach());
     if (options_.lazy) return {};
-    if (was_dead && JournalFile::has_leftovers(mount_.directory)) {
+    if (was_dead && (JournalFile::has_leftovers(path_) || JournalFile::is_left_over(journal))) {
       return fail_because(Errc::io,
                           path_ +
                               " is unmounted, but not all is written: its daemon had died; mount "

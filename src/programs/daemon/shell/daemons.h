@@ -53,6 +53,8 @@ struct MountSettings {
   // Take the mount at `point.directory` over from its daemon. `target` may then be empty. The store
   // and all settings that are not given are inherited from that daemon.
   bool takes_over = false;
+  // -o separate: it shares no other mount of the store on this machine, and none shares it.
+  bool is_separate = false;
 };
 // `target` names the store, as the user has written it.
 Result<int> become_mount(std::string target, access::Context context, MountSettings settings,

@@ -17,6 +17,7 @@
 #include "node/mount/kernel_cache.h"
 #include "node/snapdir/in_process_snapshots.h"
 #include "programs/access/local/journal_file.h"
+#include "programs/access/local/mount_note.h"
 #include "programs/access/local/mounts.h"
 #include "programs/access/local/sockets.h"
 #include "programs/access/pool/ceph_access.h"
@@ -24,6 +25,7 @@
 #include "programs/daemon/mount_daemon.h"
 #include "programs/daemon/shell/launch.h"
 #include "programs/daemon/shell/predecessor.h"
+#include "programs/daemon/shell/second_mount.h"
 #include "programs/daemon/shell/stand_in.h"
 #include "programs/daemon/shell/successor.h"
 #include "runtime/base/checksum.h"
@@ -77,6 +79,10 @@ class MountShell final : public MountHost {
     });
     const TimePoint began = runtime_.executor.now();
     TRY(link_, join());
+    const Result<std::optional<fuse::MountEntry>> first = find_first_mount();
+    if (!first) (void)runtime_.run(link_->stop());
+    if (!first) return fail(first.error());
+    if (*first) return share(**first);
     if (!offer_) succeed_dead_daemon();
     if (offer_ && offer_->death && link_->traits().is_shared) tasks_.spawn(succeed_stand_in(began));
     if (offer_ && !may_be_same_store()) {
@@ -93,6 +99,7 @@ class MountShell final : public MountHost {
     TRY(session_,
         fuse::Session::open(runtime_.executor, watchdog_.cache_register(), session_options()));
     if (!offer_) watchdog_.watch(session_->device());
+    if (!offer_) publish_note();
     MountDaemonOptions options{.store = store_.name(),
                                .directory = settings_.point.directory,
                                .snapshot = settings_.snapshot,
@@ -149,6 +156,32 @@ class MountShell final : public MountHost {
     launch_.send_note(note);
   }
 
+  // An embedded mount is the only one of its store, and nothing can destroy a file of a snapshot.
+  bool may_be_shared() const { return !settings_.is_separate && link_->traits().is_shared; }
+
+  Result<std::optional<fuse::MountEntry>> find_first_mount() {
+    if (!may_be_shared()) return std::nullopt;
+    TRY(const format::Superblock superblock, runtime_.run(fsck::read_superblock(link_->disk())));
+    store_mark_ = access::store_mark(superblock.uuid, os::user_id());
+    if (offer_) return std::nullopt;
+    second_.emplace(SecondMountUses{process_, launch_, *link_, settings_, superblock.uuid});
+    return second_->find_first();
+  }
+
+  Status share(const fuse::MountEntry& first) {
+    const Status shared = second_->share(first);
+    link_->ending();
+    (void)runtime_.run(link_->stop());
+    TRY_STATUS(shared);
+    process_.ready("");
+    return launch_.is_supervised() ? second_->attend(first) : Status();
+  }
+
+  void publish_note() {
+    mount_note_ = access::publish_note(session_->connection(),
+                                       {store_mark_, journal_ != nullptr ? journal_->name() : ""});
+  }
+
   // If the superblock cannot be read, the start of the mount says why.
   Status take_journal() {
     if (offer_ && !offer_->journal.empty()) {
@@ -159,7 +192,7 @@ class MountShell final : public MountHost {
     const auto superblock = runtime_.run(fsck::read_superblock(link_->disk()));
     if (!superblock) return {};
     TRY(journal_, access::JournalFile::take(settings_.point.directory, superblock->uuid,
-                                            /*is_new=*/offer_.has_value()));
+                                            /*is_new=*/offer_.has_value(), may_be_shared() ? store_.name() : ""));
     return {};
   }
 
@@ -363,6 +396,7 @@ class MountShell final : public MountHost {
     predecessor_.emplace(take_over::PredecessorUses{runtime_, *link_, *session_, watchdog_,
                                                     *daemon_, [this] { return make_offer(); },
                                                     free_resources});
+    if (second_) second_->let_others_start();
   }
 
   // ---- observe::CallSource ----
@@ -433,6 +467,7 @@ class MountShell final : public MountHost {
     access::listen_for(transport_, settings_.point.directory, address);
     certificate_note_ = store_.context().identity.publish(address);
     id_note_ = access::publish_daemon_id(address, settings_.mount.daemon_id);
+    if (offer_) publish_note();
     if (!link_->traits().holds_store) return;
     access::listen_for(transport_, store_.name(), access::admin_address(store_.name()));
   }
@@ -460,11 +495,13 @@ class MountShell final : public MountHost {
   RealProcess process_{launch_};
   access::Runtime& runtime_ = process_.runtime();
   os::AsioTransport transport_{runtime_.executor, runtime_.random, {}};
-  std::unique_ptr<os::SocketNote> certificate_note_, id_note_;
+  std::unique_ptr<os::SocketNote> certificate_note_, id_note_, mount_note_;
+  std::uint64_t store_mark_ = 0;  // as in access::MountNote
   std::optional<os::LifeNote> life_note_;
   std::unique_ptr<access::JournalFile> journal_;
   bool lacks_journal_ = false;  // that the offer names
   std::unique_ptr<access::Link> link_;
+  std::optional<SecondMount> second_;
   std::optional<snapdir::InProcessSnapshots> snapshots_;
   std::unique_ptr<fuse::Session> session_;
   std::optional<MountDaemon> daemon_;

@@ -4,6 +4,7 @@
 
 #include "node/fuse/mounting/mount_flags.h"
 #include "programs/access/asker.h"
+#include "programs/access/local/mount_note.h"
 #include "programs/access/local/mounts.h"
 #include "programs/access/local/sockets.h"
 #include "programs/access/pool/ceph_access.h"
@@ -29,6 +30,8 @@ Result<os::PacketSocket> connect_to_daemon(std::uint32_t connection) {
   return socket;
 }
 
+}  // namespace
+
 Result<Offer> ask_for_offer(const fuse::MountEntry& mount) {
   Result<os::PacketSocket> socket = connect_to_daemon(mount.connection);
   if (socket) return expect<Offer>(socket->receive(answer_timeout));
@@ -42,8 +45,8 @@ Result<Offer> ask_for_offer(const fuse::MountEntry& mount) {
                                      ", which the two must share (see PLUMERIA_RUN)");
 }
 
-Status check_unchanged(const MountSettings& given, const fuse::MountEntry& mount,
-                       const Offer& old) {
+const char* changed_option(const MountSettings& given, const fuse::MountEntry& mount,
+                           const Offer& old) {
   const fuse::MountPoint& point = given.point;
   const std::pair<const char*, bool> changes[] = {
       {"the flags of a mount; -o remount does", !fuse::has_flags(mount.options, point.flags)},
@@ -58,10 +61,12 @@ Status check_unchanged(const MountSettings& given, const fuse::MountEntry& mount
       {"context",
        !point.selinux_options.empty() && point.selinux_options != old.device.selinux_options}};
   for (const auto& [what, is_changed] : changes) {
-    if (is_changed) return fail(Errc::invalid, absl::StrCat("a take-over cannot change ", what));
+    if (is_changed) return what;
   }
-  return {};
+  return nullptr;
 }
+
+namespace {
 
 void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   const auto inherit = [](std::string& value, const std::string& former) {
@@ -119,7 +124,10 @@ Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, Laun
   const std::optional<fuse::MountEntry> mount = fuse::find_mount(settings.point.directory);
   if (!mount) return fail_because(Errc::no_entry, "no Plumeria file system is mounted here");
   TRY(Offer offer, ask_for_offer(*mount));
-  TRY_STATUS(check_unchanged(settings, *mount, offer));
+  if (const char* const option = changed_option(settings, *mount, offer)) {
+    return fail(Errc::invalid, absl::StrCat("a take-over cannot change ", option));
+  }
+  if (const auto note = access::note_of(*mount)) settings.is_separate |= note->store == 0;
   fill_in(offer, settings, launch);
   access::adopt_server_user(offer.server_user);
   // For programs of 1.3, which turned it on unasked. Only a new mount can turn it off.

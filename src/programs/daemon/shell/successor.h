@@ -9,6 +9,7 @@
 #include <functional>
 #include <optional>
 
+#include "node/fuse/mounting/mount_table.h"
 #include "node/fuse/session.h"
 #include "node/fuse/watchdog/watchdog.h"
 #include "programs/daemon/shell/launch.h"
@@ -21,6 +22,12 @@ namespace plumeria::daemon::take_over {
 // Credentials in the environment count as set only if the user has named the store (`has_target`).
 Result<Offer> inherit_settings(bool has_target, MountSettings& settings, LaunchOptions& launch,
                                access::Context& context);
+
+// Asks the daemon of this mount how it was started, and leaves it serving. It blocks.
+Result<Offer> ask_for_offer(const fuse::MountEntry& mount);
+// An option that only a new mount can set, and that `given` has but the mount lacks; or null.
+const char* changed_option(const MountSettings& given, const fuse::MountEntry& mount,
+                           const Offer& old);
 
 struct SuccessorUses {
   os::RealExecutor& executor_;

@@ -80,6 +80,11 @@ std::string socket_directory() {
   return absl::StrCat("/tmp/plumeria-", ::geteuid());
 }
 
+std::vector<std::string> usual_socket_directories(std::uint32_t user) {
+  if (user == 0) return {"/run/plumeria"};
+  return {absl::StrCat("/run/user/", user, "/plumeria"), absl::StrCat("/tmp/plumeria-", user)};
+}
+
 void make_socket_directory() {
   ::mkdir(socket_directory().c_str(), ::geteuid() == 0 ? 0755 : 0700);
 }

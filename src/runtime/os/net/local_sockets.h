@@ -5,6 +5,7 @@
 
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "runtime/base/result.h"
 #include "runtime/base/world.h"
@@ -14,6 +15,8 @@ namespace plumeria::os {
 
 // $PLUMERIA_RUN; else /run/plumeria for root, and for other users a directory of their own.
 std::string socket_directory();
+// Where the daemons of this user have their sockets, unless its environment says otherwise.
+std::vector<std::string> usual_socket_directories(std::uint32_t user);
 // Errors are ignored: listening in the directory then fails and reports the reason.
 void make_socket_directory();
 // Whether only this user and root can have made the sockets in that directory. Anybody can create a

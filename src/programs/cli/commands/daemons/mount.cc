@@ -69,6 +69,7 @@ bool apply_switch(const std::string& option, MountArguments& arguments) {
       {"idmap", &settings.point.wants_idmap, true},
       {"trash", &settings.point.wants_plain_root, true},
       {"allow_other", &settings.point.allows_others, true},
+      {"separate", &settings.is_separate, true},
       {"nonempty", &settings.over_files, true}};
   for (const auto& [name, setting, value] : switches) {
     if (option != name) continue;
@@ -243,6 +244,7 @@ void add_mount(Command parent) {
       "  snapshot=NAME  mount a snapshot, read-only\n"
       "  subdir=PATH    mount only this directory of the store\n"
       "  nonempty       mount over a directory that is not empty\n"
+      "  separate       do not share this machine's mount of the store; act as another machine\n"
       "  allow_other    open a user's mount to other users\n"
       "  trash          let desktops move files to the trash; paths cost a request more\n"
       "  dirsync        make each change of a directory durable before its call returns\n"
