@@ -246,7 +246,8 @@ Task<void> Session::flush_mappings() {
 }
 
 Task<Status> Session::sync(std::uint32_t uid) {
-  return report_after(dispatcher_ != nullptr ? dispatcher_->sync(uid) : operations_->sync_everything());
+  return report_after(dispatcher_ != nullptr ? dispatcher_->sync(uid)
+                                             : operations_->sync_everything());
 }
 
 Task<Status> Session::report_after(Task<Status> syncing) {

@@ -50,7 +50,8 @@ constexpr std::uint64_t feature_access_times = 256;
 constexpr std::uint64_t basic_features =
     feature_long_links | feature_logged_data | feature_xattr_chains | feature_data_ranges |
     feature_accounts | feature_expected_data | feature_charged_blocks;
-constexpr std::uint64_t known_features = basic_features | feature_small_inodes | feature_access_times;
+constexpr std::uint64_t known_features =
+    basic_features | feature_small_inodes | feature_access_times;
 constexpr std::size_t label_max = 63;
 
 struct Superblock {

@@ -851,19 +851,17 @@ struct FileLockAnswer {
   friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
 };
 
-using Item =
-    std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined,
-                 JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived,
-                 Ready, FileLockAnswer, Named, Ping, Unreachable, Serve, Evict, Pong,
-                 MembershipList, Removed, RolledBack, Working, Denied, Figures, FiguresWanted,
-                 Evicted, Recall, StoreTime, Stalled, Withheld, DelegationRequest, DelegationReturn,
-                 DelegationRecall, ReleaseImages, ImagesWanted, GrantImages, Unchanged, Intact,
-                 StoreRelease, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
-                 Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases,
-                 SilentLeases, Notice, NoticeTaken, ListenedGrant, Listeners, NoticeForwarded,
-                 NoticeConfirmed, FileLockInquiry, AccessesMade, AccessesStored, AccessPageWanted,
-                 AccessPage, AccessesForwarded, UseQuestion, UseClaim, UsedGrant,
-                 UseQuestionForwarded, UseAnswer>;
+using Item = std::variant<
+    Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall, Joined, JoinRefused,
+    Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke, ReportReceived, Ready, FileLockAnswer,
+    Named, Ping, Unreachable, Serve, Evict, Pong, MembershipList, Removed, RolledBack, Working,
+    Denied, Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld,
+    DelegationRequest, DelegationReturn, DelegationRecall, ReleaseImages, ImagesWanted, GrantImages,
+    Unchanged, Intact, StoreRelease, FileLockCopy, Waiting, CountInodes, InodesCounted, ChangesMade,
+    Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases, SilentLeases,
+    Notice, NoticeTaken, ListenedGrant, Listeners, NoticeForwarded, NoticeConfirmed,
+    FileLockInquiry, AccessesMade, AccessesStored, AccessPageWanted, AccessPage, AccessesForwarded,
+    UseQuestion, UseClaim, UsedGrant, UseQuestionForwarded, UseAnswer>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

@@ -28,7 +28,8 @@ void decode_access(const std::vector<Result<Bytes>>& copies, std::size_t index, 
     if (copy &&
         load<std::uint32_t>(&entry[access_checksum_at]) == checksum_of_access(entry, inode)) {
       has_intact = true;
-      page.entries[index].merge({load<WallTime>(entry.data()), load<std::uint32_t>(&entry[8])}, now);
+      page.entries[index].merge({load<WallTime>(entry.data()), load<std::uint32_t>(&entry[8])},
+                                now);
     } else {
       has_damaged = true;
     }

@@ -313,7 +313,8 @@ Task<void> PageCache::wait_for_sent_pages(std::optional<fs::InodeNumber> inode) 
   const auto are_answered = [&connection, inode, sent_by = kernel_.now()] {
     return std::ranges::none_of(connection.replies().unanswered(), [=](const auto& entry) {
       const Replies::Unanswered& request = entry.second;
-      return request.opcode == FUSE_WRITE && (!inode || request.inode == inode) && request.since <= sent_by &&
+      return request.opcode == FUSE_WRITE && (!inode || request.inode == inode) &&
+             request.since <= sent_by &&
              (request.arguments().get<fuse_write_in>().write_flags & FUSE_WRITE_CACHE) != 0;
     });
   };

@@ -33,8 +33,9 @@ Task<void> FileNotices::wait_for_closes(fs::InodeNumber inode, Callback done) {
     std::vector<std::uint64_t> awaited;
     for (const auto& [unique, request] : connection.replies().unanswered()) {
       const bool is_io = request.opcode == FUSE_READ || request.opcode == FUSE_WRITE;
-      const bool may_keep_open = request.opcode == FUSE_RELEASE ||
-                                 (is_first && is_io && !is_direct(request.opcode, request.arguments()));
+      const bool may_keep_open =
+          request.opcode == FUSE_RELEASE ||
+          (is_first && is_io && !is_direct(request.opcode, request.arguments()));
       if (request.inode == inode && may_keep_open) awaited.push_back(unique);
     }
     const auto are_answered = [&] { return std::ranges::all_of(awaited, is_answered); };

@@ -79,7 +79,8 @@ SyncfsRoute syncfs_route_of(const fuse_init_in& init) {
   const bool has_flag = init.minor >= minor_with_syncfs_flag && (init.flags & FUSE_INIT_EXT) != 0 &&
                         (init.flags2 & has_syncfs_2) != 0;
   if (has_flag) return SyncfsRoute::init_flag;
-  return init.minor >= minor_with_fuseblk_syncfs ? SyncfsRoute::block_device : SyncfsRoute::sync_page;
+  return init.minor >= minor_with_fuseblk_syncfs ? SyncfsRoute::block_device
+                                                 : SyncfsRoute::sync_page;
 }
 
 SyncfsRoute probe_syncfs_route() {

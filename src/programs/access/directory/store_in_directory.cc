@@ -30,10 +30,12 @@ class StoreInDirectory final : public Store {
     if (opened) return start_embedded_link(runtime, std::move(store));
     store.reset();
     const Errc code = opened.error().code;
-    const bool is_for_mount = options.as == JoinOptions::As::mount || options.as == JoinOptions::As::read_only_mount;
+    const bool is_for_mount =
+        options.as == JoinOptions::As::mount || options.as == JoinOptions::As::read_only_mount;
     if (code == Errc::in_use && is_for_mount) {
       return fail_because(code, opened.error().message() +
-                                    " (`mount --bind` shows a mount at a second place, and -o separate needs the address of a server)");
+                                    " (`mount --bind` shows a mount at a second place, and -o "
+                                    "separate needs the address of a server)");
     }
     if (code != Errc::read_only && code != Errc::version) return fail(opened.error());
     if (options.as == JoinOptions::As::read_only_mount) return join_snapshot(runtime, "");

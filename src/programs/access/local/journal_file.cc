@@ -45,7 +45,7 @@ std::unique_ptr<JournalFile> find_abandoned(const std::string& part_of_name) {
 
 Result<std::unique_ptr<JournalFile>> JournalFile::take(const std::string& directory,
                                                        const Uuid& store, bool is_new,
- const std::string& shared_as) {
+                                                       const std::string& shared_as) {
   os::make_socket_directory();
   if (!os::is_socket_directory_trusted()) {
     return fail_because(Errc::access, os::socket_directory() + " is not a directory of this user");

@@ -72,8 +72,8 @@ Status SecondMount::take_turn() {
     if (locked) turn_ = *std::move(locked);
     if (locked || locked.error().code != Errc::again) return {};
     if (runtime_.executor.now() < deadline) continue;
-    return cannot_share(absl::StrCat("another mount of this store is still starting here",
-                                     separate_advice));
+    return cannot_share(
+        absl::StrCat("another mount of this store is still starting here", separate_advice));
   }
 }
 
@@ -170,9 +170,9 @@ Status SecondMount::share(const fuse::MountEntry& first) {
     launch_.still_waits(absl::StrCat(settings_.point.directory,
                                      " shares the daemon of the mount at ", first.directory));
   } else if (bound.error().code == Errc::busy) {
-    return cannot_share(absl::StrCat("the store is mounted at ", first.directory,
-                                     " already, and that mount cannot be shared: ",
-                                     bound.error().message(), separate_advice));
+    return cannot_share(absl::StrCat(
+        "the store is mounted at ", first.directory,
+        " already, and that mount cannot be shared: ", bound.error().message(), separate_advice));
   }
   return bound;
 }
