@@ -214,6 +214,21 @@ class Redone(Base):
         self.for_each(ANY, test)
 
     @harness.slow
+    def test_files_whose_quota_another_mount_has_filled(self):
+        def test():
+            quotas.quota("set", self.ours, "--bytes", "2M")
+            (self.ours / "filled").mkdir()
+            self.sync()
+            write_files(self.ours, range(10), 60_000)
+            self.suffer(lambda: fill(self.seen / "filled", errno.EDQUOT))
+            for number in range(10):
+                self.assertEqual((self.seen / str(number)).read_bytes(), small(number, 60_000))
+            self.assertEqual(quotas.usage(self.seen), quotas.counted(self.seen))
+            self.assertErrno(errno.EDQUOT, write_files, self.ours, [10], 200_000)
+            self.sync()
+        self.for_each(ANY, test)
+
+    @harness.slow
     @harness.not_on_a_pool("the store is on a small file system")
     def test_files_that_have_filled_the_store(self):
         for fault in ANY:

@@ -47,6 +47,8 @@ Task<Status> Shares::find_share(QuotaDemand& demand, Limit limit) {
     demand.denied_ = earlier.mapped().need;
   }
   if (demand.lacking_ == demand.denied_) co_return fail(Errc::quota);
+  // These calls have succeeded already, and their share went back with the lease.
+  if (lease_.is_redoing()) limit = Limit::ignored;
   CO_TRY(bool is_taken, co_await take(demand, Mode::shared, limit));
   if (!is_taken) {
     CO_TRY(is_taken, co_await take(demand, Mode::exclusive, limit));
