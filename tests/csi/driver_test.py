@@ -442,9 +442,8 @@ class LostFiles(DriverCase):
 
     @harness.not_on_a_pool("it stops the server")
     @unittest.skipIf(harness.KERNEL < (6, 9), "-o survive needs Linux 6.9")
-    def test_after_a_death_of_the_daemon_while_the_store_was_away(self):
-        time.sleep(1)  # Until then the watchdog counts the neighbour's new file as unsynced.
-        self.locked.write(b"unsynced")  # The lock alone would be reclaimed.
+    def test_none_after_a_death_of_the_daemon_while_the_store_was_away(self):
+        self.locked.write(b"unsynced")
         self.server.signal(signal.SIGSTOP)
         try:
             os.kill(self.root.popen.pid, signal.SIGKILL)
@@ -454,7 +453,10 @@ class LostFiles(DriverCase):
             self.server.signal(signal.SIGCONT)
         self.eventually(lambda: self.client.call("Probe")["ready"], 60, "a new daemon serves")
         self.end_with_the_world(self.root.status()["pid"])
-        self.check_only_the_volume_of_the_lost_file_is_abnormal()
+        self.locked.write(b", and more")
+        os.fsync(self.locked.fileno())
+        self.assertEqual((self.a / "database").read_bytes(), b"unsynced, and more")
+        self.eventually(lambda: not self.problem(self.a), 10, "the volume is healthy again")
         self.assertEqual(len(harness.mounts_below(self.pods)), 2)
 
     def end_with_the_world(self, daemon):
