@@ -191,6 +191,20 @@ class Served(Remote, Case):
     def test_shutdown_writes_back_a_mount_without_netdev(self):
         self.check_shutdown("true", options="nofail")
 
+    def test_shutdown_keeps_the_daemon_for_a_mount_that_shares_it(self):
+        self.machine.add_service("writer", WRITER.replace("seq", "sleep 8; seq"), wanted_by=UNIT)
+        self.machine.write("/etc/fstab", f"{self.source} /mnt/all fuse.plumeria _netdev 0 0\n"
+                           f"{self.source} {POINT} fuse.plumeria _netdev,noauto 0 0\n")
+        self.machine.boot()
+        self.wait_for("systemctl is-active /mnt/all")
+        self.sh(f"systemctl start {POINT}; [ /mnt/all -ef {POINT} ]")
+        self.wait_for("systemctl is-active writer")
+        self.machine.begin_shutdown()
+        self.machine.nspawn.wait(60)
+        mount = self.world.mount(self.source, "outside", *self.access)
+        self.assertEqual(len((mount / "last").read_text().split()), 1000000)
+        mount.umount()
+
     def test_retries_outlast_the_timeout_of_the_unit_but_not_its_stop(self):
         self.signal_store(signal.SIGSTOP)
         self.boot(self.source, "_netdev,nofail,timeout=1h,x-systemd.mount-timeout=3")

@@ -16,8 +16,9 @@ death_note_seconds=60
 successor_seconds=30
 idle_seconds=20  # less, so that this container can be the successor of its successor
 
+# The daemon ends with its pod, so no mount of the node's own may share it.
 start_daemon() {
-  plumeria mount "$@" "$STORE" "$directory" ${MOUNT_OPTIONS:+-o "$MOUNT_OPTIONS"} \
+  plumeria mount "$@" "$STORE" "$directory" -o "separate${MOUNT_OPTIONS:+,$MOUNT_OPTIONS}" \
     --coordinator-listen "[$NODE_IP]:${COORDINATOR_PORT:-7413}" \
     --pid-file $pid_file --log /proc/$$/fd/2 8>&-
 }
@@ -65,12 +66,11 @@ trap begin_to_leave TERM
 mkdir "$directory" 2>/dev/null
 # A plain mount replaces a dead one, and refuses to cover a live one. Two pods that both wait for
 # Ceph would each find the directory free, so they take turns. A daemon that dies at the end of its
-# take-over leaves the mount with its watchdog in this container. The daemon ends with its pod, so
-# no mount of the node's own may share it.
+# take-over leaves the mount with its watchdog in this container.
 new_options=${NEW_MOUNT_OPTIONS-idmap}
 (
   flock 9 || exit
-  start_daemon --take-over || await_daemon || start_daemon -o "separate,$new_options"
+  start_daemon --take-over || await_daemon || start_daemon ${new_options:+-o "$new_options"}
 ) 9>"$directory.lock" || exit
 has_daemon
 last_seen=$daemon

@@ -123,6 +123,9 @@ Status remount(const std::string& directory, std::string_view options, bool is_u
   apply_flags(present->options, flags);
   apply_flags(options, flags);
   if ((flags & atime_flags) == 0) flags |= MS_RELATIME;  // Else the kernel would keep noatime.
+  const std::vector<MountEntry> all = mounts_of(present->connection);
+  // That flag is the superblock's, so another mount may rely on it.
+  if (all.size() > 1 && present->options.ends_with(",sync")) flags |= MS_SYNCHRONOUS;
   if (!is_read_only(flags) && is_unchangeable) {
     return fail_because(Errc::read_only,
                         absl::StrCat(directory,
@@ -133,7 +136,7 @@ Status remount(const std::string& directory, std::string_view options, bool is_u
   const auto needs_writing = [&directory](const MountEntry& other) {
     return other.directory != directory && other.options.starts_with("rw");
   };
-  if (is_read_only(flags) && std::ranges::any_of(mounts_of(present->connection), needs_writing)) {
+  if (is_read_only(flags) && std::ranges::any_of(all, needs_writing)) {
     flags |= MS_BIND;
   }
   if (::mount(nullptr, directory.c_str(), nullptr, MS_REMOUNT | flags, nullptr) == 0) return {};

@@ -41,7 +41,7 @@ const char* unmet_option(MountSettings given, const fuse::MountEntry& first,
   const std::pair<const char*, bool> lacks[] = {
       {"syncfs", syncs_less},
       {"dirsync", given.mount.syncs_names && !daemon.syncs_names && !daemon.syncs_close},
-      {"syncclose", given.mount.syncs_close && !daemon.syncs_close},
+      {"syncclose", given.syncs_close == true && !daemon.syncs_close},
       {"no-transfer", !given.mount.transfers && daemon.transfers},
       {"onloss", given.fails_after_loss == !daemon.fails_after_loss},
       {"survive", given.survives == daemon.declines_survival},
@@ -146,9 +146,16 @@ Status SecondMount::bind_to(const fuse::MountEntry& first) {
                         ", which only a mount with a daemon of its own can write");
   }
   TRY_STATUS(check_lock_service(first));
-  return beside_executor([first, given = settings_]() -> Status {
-    const Result<take_over::Offer> daemon = take_over::ask_for_offer(first);
-    if (!daemon) return cannot_share(daemon.error().message());
+  // A daemon makes no offer while it takes the mount over, or hands it on.
+  const auto ask = [first] { return take_over::ask_for_offer(first); };
+  const TimePoint deadline = runtime_.executor.now() + settings_.mount.join_timeout;
+  Result<take_over::Offer> daemon = beside_executor(ask);
+  while (!daemon && runtime_.executor.now() < deadline) {
+    pause(first_mount_interval);
+    daemon = beside_executor(ask);
+  }
+  if (!daemon) return cannot_share(daemon.error().message());
+  return beside_executor([first, daemon, given = settings_]() -> Status {
     // Even the same subdir may be another directory by now, if the first one was renamed.
     if (!first.is_whole || !daemon->device.root_path.empty()) {
       return cannot_share("it shows only a part of the store (mount the whole store first)");

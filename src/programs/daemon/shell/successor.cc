@@ -50,7 +50,8 @@ const char* changed_option(const MountSettings& given, const fuse::MountEntry& m
   const fuse::MountPoint& point = given.point;
   const std::pair<const char*, bool> changes[] = {
       {"the flags of a mount; -o remount does", !fuse::has_flags(mount.options, point.flags)},
-      {"subdir", !given.subdirectory.empty() && given.subdirectory != old.device.root_path},
+      {"subdir", !given.subdirectory.empty() && given.subdirectory != old.device.root_path &&
+                     (mount.is_whole || !mount.root.ends_with(given.subdirectory))},
       {"snapshot", !given.snapshot.empty() && given.snapshot != old.snapshot},
       {"nosnapdir", !given.has_snapshot_directory && old.has_snapshot_directory},
       {"nosyncfs", !point.wants_syncfs && old.device.syncfs_route() != fuse::SyncfsRoute::none},
