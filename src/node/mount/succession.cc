@@ -1,5 +1,7 @@
 // How a mount succeeds another on the same kernel connection: in a take-over
 // (docs/design/take-over.md), and after the death of a daemon (docs/design/survival.md).
+#include <set>
+
 #include "file_system/fs/locks.h"
 #include "node/mount/mount_state.h"
 #include "runtime/base/check.h"
@@ -128,6 +130,15 @@ Task<Status> Mount::inherit(Inheritance inheritance) {
   state.scope->file_system->inherit(inheritance.handles, inheritance.losses,
                                     inheritance.unsynced_loss);
   state.scope->inherited_pins.clear();
+  // A needless writer lock would make a program look overwritten to a mount that rejoins.
+  std::set<fs::InodeNumber> only_read;
+  for (const fs::Handle& one : inheritance.handles) only_read.insert(one.inode);
+  for (const fs::Handle& one : inheritance.handles) {
+    if (one.writable) only_read.erase(one.inode);
+  }
+  for (const fs::InodeNumber inode : only_read) {
+    state.scope->clerk->give_back(fs::writer_lock(inode));
+  }
   state.lost_paths.inherit(inheritance.lost_paths);
   if (!state.open_journal()) state.options.journal->set_incomplete(true);
   co_return Status();

@@ -45,7 +45,7 @@ std::optional<InodeNumber> AccessTimes::add_to(Covered<std::vector<DirectoryEntr
 }
 
 // Under byte ranges, or long after the open, the inode is not in the cache. The read then counts
-// once a day, with the count of settings that the last one has seen.
+// once a day, with the count of settings that the last read or open has seen.
 bool AccessTimes::note_read(InodeNumber inode) {
   if (!is_enabled_ || lease_.is_stopping()) return false;
   const lock::AccessTime entry = pages_.find(raw(inode));
@@ -59,6 +59,9 @@ bool AccessTimes::note_read(InodeNumber inode) {
     file.atime = time_of(file, entry);
   } else if (!pages_.request(raw(inode)) || entry.is_lost()) {
     return false;
+  } else if (const Handles& open = files_[inode].handles();
+             open.count > 0 && static_cast<std::int16_t>(open.atime_sets - file.atime_sets) > 0) {
+    file = {.atime_sets = open.atime_sets};
   }
   const std::int64_t now = lease_.store_time();
   const WallTime long_ago{now - access_time_age_max.count()};

@@ -37,6 +37,7 @@ HandleId OpenFiles::add_handle(InodeNumber inode, std::uint64_t generation, std:
   const BlockRef block = inodes_.find(inode);
   handle.loss_epoch = block ? InodeView(block.bytes()).loss_epoch() : file->handles().loss_epoch;
   file->open(handle);
+  if (block) file->saw_atime_sets(InodeView(block.bytes()).atime_sets());
   handles_.emplace(handle.id, handle);
   return handle.id;
 }

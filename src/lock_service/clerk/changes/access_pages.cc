@@ -29,6 +29,9 @@ bool AccessPages::request(std::uint64_t inode) {
        own != unsent_.end() && lock::access_page_of(own->first) == number; ++own) {
     merge(page, {own->first, own->second});
   }
+  for (const lock::Access& own : sent_.accesses) {
+    if (lock::access_page_of(own.inode) == number) merge(page, own);
+  }
   ask(number, page);
   return false;
 }

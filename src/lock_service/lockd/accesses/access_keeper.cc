@@ -155,6 +155,7 @@ Task<Status> AccessKeeper::write_all() {
     pages[lock::access_page_of(inode)].push_back({inode, last});
   }
   CO_TRY_STATUS(co_await term_.fence_predecessors());  // A late write would undo ours.
+  Status has_fitted;  // Pages that exist need no space, and so are written all the same.
   for (auto page = pages.begin(); page != pages.end();) {
     if (term_.is_over()) co_return fail(Errc::shut_down);
     std::vector<Task<Status>> writes;
@@ -163,11 +164,13 @@ Task<Status> AccessKeeper::write_all() {
     }
     const std::vector<Status> written = co_await gather(world_.executor, std::move(writes));
     for (const Status& one : written) {
-      if (!one) co_return one;
+      if (!one && one.error().code != Errc::no_space) co_return one;
+      if (!one) has_fitted = one;
     }
   }
   std::vector<disk::Segment> segments(access_segments.begin(), access_segments.end());
   CO_TRY_STATUS(co_await disk_.flush_segments(std::move(segments)));
+  CO_TRY_STATUS(has_fitted);
   for (const auto& [number, accesses] : pages) {
     for (const lock::Access& access : accesses) {
       if (unwritten_.at(access.inode) == access.last) unwritten_.erase(access.inode);

@@ -50,7 +50,9 @@ Task<Result<StoredAccessPage>> read_access_page(Executor& executor, disk::Virtua
   }
   const std::vector<Result<Bytes>> copies = co_await gather(executor, std::move(reads));
   for (const Result<Bytes>& copy : copies) {
-    if (!copy && copy.error().code == Errc::unavailable) co_return fail(copy.error());
+    const bool is_passing =
+        !copy && copy.error().code != Errc::io && copy.error().code != Errc::corrupt;
+    if (is_passing) co_return fail(copy.error());
   }
   StoredAccessPage page{.number = number};
   for (std::size_t index = 0; index < lock::accesses_per_page; ++index) {

@@ -4,8 +4,8 @@
 // Invariant   An entry that neither copy has intact reads as lock::AccessTime::lost, with the
 //             present time. Only if both are zeros does it read as never written.
 // Threads     The executor's.
-// Errors      Those of the disk. A copy that cannot be read counts as damaged, unless the disk is
-//             merely unavailable.
+// Errors      Those of the disk. A copy whose read gives Errc::io or Errc::corrupt counts as
+//             damaged.
 #pragma once
 
 #include <array>

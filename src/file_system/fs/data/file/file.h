@@ -92,7 +92,8 @@ struct Handles {
   std::uint64_t generation = 0;           // of the inode that they have opened; 0 if there are none
   // The handles need no report of losses from before this loss epoch (fs/data/file/lost_data.h).
   std::uint16_t loss_epoch = 0;
-  bool may_be_linked = false;  // The file never had a name (O_TMPFILE), and may get one.
+  std::uint16_t atime_sets = 0;  // of the inode, at the last open
+  bool may_be_linked = false;    // The file never had a name (O_TMPFILE), and may get one.
 };
 
 class File {
@@ -128,6 +129,7 @@ class File {
   // A lost file fails until its last handle is closed (fs/data/file/lost_data.h).
   bool is_lost() const { return is_lost_; }
   void lose() { is_lost_ = is_open(); }
+  void saw_atime_sets(std::uint16_t sets) { handles_.atime_sets = sets; }
   void losses_reported(std::uint16_t before_epoch) { handles_.loss_epoch = before_epoch; }
 
   // ---- Changes in memory. All but the first three require that the file is dirty. ----

@@ -33,6 +33,7 @@ Status RunningPrograms::check(const BlockRef& inode, Use use) const {
   const lock::FileUsers users = clerk_.use_questions().users(raw(number_of(inode.bytes())));
   const lock::Others others = use == Use::run ? users.writers : users.runners;
   const bool is_clear = others == lock::Others::none || lease_.is_redoing() ||
+                        !clerk_.notices().are_available() ||
                         (others == lock::Others::unknown && !is_executable(inode));
   return is_clear ? Status() : fail(Errc::text_busy);
 }
