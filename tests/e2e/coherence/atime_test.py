@@ -48,9 +48,8 @@ def read_mapped(path):
 
 
 def read_and_restore(path):
-    """As tar --atime-preserve does."""
+    before = os.stat(path)  # The open of a cached file already counts as a read.
     with open(path, "rb") as file:
-        before = os.fstat(file.fileno())
         file.read()
         os.utime(file.fileno(), ns=(before.st_atime_ns, before.st_mtime_ns))
 
@@ -186,8 +185,6 @@ class AgainstExt4(harness.Case):
 
     @harness.slow
     def test_systemd_tmpfiles_deletes_the_same_files(self):
-        if not shutil.which("systemd-tmpfiles"):
-            self.skipTest("systemd-tmpfiles is not installed")
         self.clean_after_use("sh", "-c", 'echo "e $0 - - - aA:30d" | systemd-tmpfiles --clean -')
 
 
@@ -250,7 +247,7 @@ class Costs(harness.Case):
         run(PLUMERIA, "snapshot", "create", first.path, "monday")
 
         def counts(mounts):
-            locks = [mount.status()["locks"] for mount in mounts]
+            locks = [mount.status()["mount"]["locks"] for mount in mounts]
             disk = 0 if harness.ON_A_POOL else server.status()["server"]["disk"]["requests"]
             return (sum(one["revokes"] for one in locks), sum(one["requests"] for one in locks), disk)
 

@@ -95,7 +95,7 @@ class SecondMount(harness.Case):
     def test_what_the_first_mount_cannot_give_is_refused(self):
         self.mount(self.a)
         for option in "sync", "syncclose", "dirsync", "onloss=fail", "nosurvive", "asyncdio":
-            self.assert_refused(option.split("=")[0], self.b, "-o", option)
+            self.assert_refused(option.split("=")[0].removeprefix("no"), self.b, "-o", option)
         (self.a / "part").mkdir()
         for first, reason in ("subdir=part", "only a part"), ("ro", "rw"), ("asyncdio", "asyncdio"):
             run(PLUMERIA, "umount", self.a)
@@ -216,16 +216,16 @@ class OfUsers(UserCase):
         self.addCleanup(run, "umount", "-l", "/run")
         os.makedirs(f"/run/user/{harness.NOBODY}")
         os.chown(f"/run/user/{harness.NOBODY}", harness.NOBODY, harness.NOBODY)
-        self.server = self.world.serve(self.store)
+        self.address = self.serve()
 
     def test_the_mount_of_a_user_neither_shares_nor_is_shared(self):
         usual = ("env", "-u", "PLUMERIA_RUN", "-u", "XDG_RUNTIME_DIR")
         user, root = (*usual, *self.plumeria), (*usual, PLUMERIA)
-        other_name = self.server.address.replace("127.0.0.1", "localhost")
+        other_name = self.address.replace("/socket", "/./socket")
+        trust = ("--log", "/dev/null", "--server-user", harness.NOBODY)
         for first, second in (user, user), (root, user), (user, root):
-            run(*first, "mount", self.server.address, self.point("a"), "--log", "/dev/null")
-            done = run(*second, "mount", other_name, self.point("b"), "--log", "/dev/null",
-                       check=False)
+            run(*first, "mount", self.address, self.point("a"), *trust)
+            done = run(*second, "mount", other_name, self.point("b"), *trust, check=False)
             self.assertRegex(done.stderr, f"mounted at {self.home}/a already.*-o separate")
             run(*first, "umount", self.home / "a")
 

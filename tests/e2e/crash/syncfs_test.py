@@ -5,6 +5,7 @@ Only in a guest of tests/vm does a test call sync(2), which waits for the mounts
 """
 import ctypes
 import errno
+import json
 import mmap
 import os
 import pathlib
@@ -237,20 +238,27 @@ class Syncfs(SyncCase):
                             60, "it is mounted")
             self.assertEqual(self.world.status(point)["syncfs"], CAN_SYNCFS)
 
-    def in_namespace(self, script):
+    def in_namespace(self, script, *options):
         point = self.world.directory / "m"
         point.mkdir()
-        return ["unshare", "-m", "sh", "-ec", script, "sh", PLUMERIA, self.store, point]
+        return ["unshare", "-m", *options, "sh", "-ec", script, "sh", PLUMERIA, self.store, point]
 
-    def test_without_loop_devices_it_mounts_with_syncclose(self):
+    @harness.not_on_a_pool("needs an embedded mount, which starts no coordinator")
+    def test_without_loop_devices_closed_files_outlast_the_container(self):
         done = run(*self.in_namespace("""
+            export PLUMERIA_RUN=/run/plumeria; mount -t tmpfs -o mode=755 tmpfs /run
             if [ -e /dev/loop-control ]; then mount --bind /dev/null /dev/loop-control; fi
             "$1" mount "$2" "$3" --log /dev/null
             findmnt -no FSTYPE -M "$3"
-            "$1" umount "$3"
-        """))
-        self.assertEqual(done.stdout, "fuse.plumeria\n")
-        self.assertRegex(done.stderr, r"\A\Z" if KERNEL >= (7, 3) else r"\A.*-o syncclose.*\n\Z")
+            "$1" status --json "$3"
+            echo closed >"$3"/file; sync -f "$3"
+        """, "-pf", "--mount-proc"))
+        kind, status = done.stdout.split("\n", 1)
+        self.assertEqual(kind, "fuse.plumeria")
+        # From FUSE 7.47 on, root's mounts need no device.
+        said = r"\A\Z" if json.loads(status)["syncfs"] else r"\A.*-o syncclose.*\n\Z"
+        self.assertRegex(done.stderr, said)
+        self.assertEqual((self.world.mount(self.store, "again") / "file").read_text(), "closed\n")
 
     @harness.not_on_a_pool("needs an embedded mount, which starts no coordinator")
     def test_a_daemon_that_is_killed_as_the_last_process_of_its_namespace_ends(self):
@@ -381,24 +389,25 @@ class SyncPage(SyncCase):
 @harness.not_on_a_pool("the user has a store of its own")
 class WhereNoSyncArrives(UserCase):
     WORK = "mkdir new; echo 1 >new/a; echo 2 >new/b; chmod 640 new/a; mv new done; sync -f ."
-
-    def assert_saved(self, directory):
-        self.assertEqual(run(*AS_NOBODY, "sh", "-ec", 'cd "$0"/done; cat a b; stat -c %a a',
-                             directory).stdout.split(), ["1", "2", "640"])
+    LOOK = "cat done/a done/b; stat -c %a done/a"
 
     def test_a_user_s_closed_files_outlast_the_machine(self):
         mount = self.mount(self.store, "m")
         run(*AS_NOBODY, "sh", "-ec", f'cd "$0"; {self.WORK}', mount.path)
         mount.kill()
-        self.assert_saved(self.mount(self.store, "again").path)
+        again = self.mount(self.store, "again")
+        done = run(*AS_NOBODY, "sh", "-ec", f'cd "$0"; {self.LOOK}', again.path)
+        self.assertEqual(done.stdout.split(), ["1", "2", "640"])
 
     def test_so_do_those_of_a_container_with_a_user_namespace(self):
         """All its processes end with the first one, and its journal is in a tmpfs of its own."""
-        done = run(*AS_NOBODY, "unshare", "-rmpf", "--mount-proc", "sh", "-ec", f"""
-            export PLUMERIA_RUN=/run/plumeria; mount -t tmpfs -o mode=755 tmpfs /run
-            bin/plumeria mount store "$0" --log /dev/null; cd "$0"; {self.WORK}""",
-                   self.point("m"), cwd=self.home)
-        self.assert_saved(self.mount(self.store, "again").path)
+        def in_container(before, work):
+            return run(*AS_NOBODY, "unshare", "-rmpf", "--mount-proc", "sh", "-ec", f"""
+                export PLUMERIA_RUN=/run/plumeria; mount -t tmpfs -o mode=755 tmpfs /run
+                {before}; bin/plumeria mount own "$0" --log /dev/null; cd "$0"; {work}""",
+                       self.point("m"), cwd=self.home)
+        done = in_container("bin/plumeria mkfs own 2>&1", self.WORK)
+        self.assertEqual(in_container("true", self.LOOK).stdout.split(), ["1", "2", "640"])
         self.assertRegex(done.stderr, r"\A.*-o syncclose.*-o nosyncclose.*\n\Z")
 
     def test_an_option_turns_it_off_and_a_take_over_keeps_the_choice(self):

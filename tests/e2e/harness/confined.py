@@ -92,10 +92,15 @@ class UserCase(harness.Case):
         self.point(name)
         return UserMount(self.plumeria, self.world, target, name, *options)
 
-    def pair(self, *options):
+    def serve(self):
+        """Returns the address."""
         address = f"unix:{self.home}/socket"
         server = type("UserServer", (harness.Process,), {"command": self.plumeria})
         server(self.world, "serve", "serve", self.store, "--foreground", "--listen", address)
+        return address
+
+    def pair(self, *options):
+        address = self.serve()
         return self.mount(address, "a", *options), self.mount(address, "b", *options)
 
 
