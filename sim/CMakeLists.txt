@@ -134,6 +134,8 @@ add_unit_tests(sim_cluster NAME sim_full_pool
   SOURCES scenarios/space/full_pool_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_checkpoint
   SOURCES scenarios/sharing/checkpoint_test.cc world/tell_run.cc)
+add_unit_tests(sim_cluster NAME sim_uses
+  SOURCES scenarios/sharing/uses_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_events
   SOURCES scenarios/sharing/events_test.cc world/tell_run.cc)
 add_unit_tests(sim_cluster NAME sim_fsync
@@ -155,10 +157,10 @@ add_unit_tests(sim_cluster NAME sim_quotas
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)
 # The scenarios whose rounds depend on the tier (sim/world/by_tier.h), with the most of them.
-set(names damage repair worse_damage unreadable sweep order)
-set(programs sim_cluster sim_cluster sim_cluster sim_unreadable sim_sweep sim_sharing)
+set(names damage repair worse_damage unreadable sweep order uses)
+set(programs sim_cluster sim_cluster sim_cluster sim_unreadable sim_sweep sim_sharing sim_uses)
 set(filters */DamageTest.* */RepairTest.* WorseDamageTest.* */UnreadableTest.* */SweepTest.*
-  *Order*Test.*)
+  *Order*Test.* */UsesTest.*)
 foreach(name program filter IN ZIP_LISTS names programs filters)
   add_program_test(NAME sim.rounds.${name} PART scenarios LABELS sim TIMEOUT 5400 COST 600
     BUILDS ${program}_test COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_LONG=1

@@ -109,7 +109,7 @@ struct FileSystem::Parts {
       data_cache, logged_data, allocator, held, ranged_files, change_gate, write_back, transfers,
       related_locks, images}};
 
-  AccessTimes access_times{{clerk, upcalls, lease, files, inodes, options.has_access_times}};
+  AccessTimes access_times{{clerk, upcalls, lease, files, inodes}};
   FileLocks file_locks{{world, clerk, lost_data, order}};
   OpenFiles open_files{{clerk, lease, files, inodes, lost_data, loader, orphans, ranged_files,
       programs}};

@@ -61,7 +61,6 @@ struct FileSystemOptions {
   bool syncs_names = false;       // a change of a directory is durable when its call returns
   bool syncs_close = false;       // so is one of attributes, and a file that is closed or unlocked
   bool transfers = true;          // small changes of files travel with their locks
-  bool has_access_times = false;  // else attributes show only the atime of the inode itself
   OnLoss on_loss;                 // may be empty
   OnAuthorsLoss on_authors_loss;  // may be empty
   WritePagesBack write_pages_back;  // Required if Upcalls::may_have_dirty_pages() can be true.

@@ -236,8 +236,8 @@ class Operations {
   // Whether this mount has the inode's lock now. That is only a hint, because the lock is not
   // pinned.
   virtual bool has_lock(InodeNumber) const { return true; }
-  // The inode has just been read, or may be read from the kernel's cache. Updates its access time by
-  // the rule of relatime, and returns whether it has. No other operation does. Never waits.
+  // The inode has just been read, or may be read from the kernel's cache. Updates its access time
+  // by the rule of relatime, and returns whether it has. No other operation does. Never waits.
   virtual bool note_read(InodeNumber) { return false; }
   // See "Notices" at the top, and clerk/changes/notices.h. Null if there is nothing to wait for.
   virtual std::shared_ptr<clerk::Announcement> pending_notice(InodeNumber) const { return {}; }

@@ -89,7 +89,6 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   fs_options.syncs_names = options.syncs_names || options.syncs_close;
   fs_options.syncs_close = options.syncs_close;
   fs_options.transfers = options.transfers;
-  fs_options.has_access_times = options.has_access_times;
   fs_options.disk_is_remote = disk.is_remote();
   fs_options.on_loss = [this](fs::InodeNumber inode, const Error& why) {
     lost_paths.report(inode, "its data could not be written and are lost: " + why.message());

@@ -68,7 +68,6 @@ struct MountOptions {
   bool syncs_close = false;             // likewise; implies `syncs_names`
   bool transfers = true;                // see fs::FileSystemOptions
   bool is_read_only = false;            // all that a read-only certificate allows
-  bool has_access_times = false;        // see fs::FileSystemOptions
   bool fails_after_loss = false;        // -o onloss=fail
   Callers* callers = nullptr;           // null: authors are not told of losses
   LockHolders* lock_holders = nullptr;  // outlives the mount; null: no file lock is reclaimed

@@ -64,7 +64,6 @@ Task<Result<std::unique_ptr<OpenSnapshot>>> InProcessSnapshots::open(disk::Snaps
   mount::MountOptions options;
   options.label = absl::StrCat(options_.label, ", snapshot ", raw(id));
   options.cache_size = options_.cache_size;
-  options.has_access_times = true;
   options.is_read_only = true;  // Otherwise it would free the snapshot's orphans, in memory.
   auto snapshot = std::make_unique<InProcessSnapshot>(world_, disk_, id);
   const Status started = co_await snapshot->start(std::move(options));

@@ -241,7 +241,7 @@ class Costs(harness.Case):
             (writer / option).mkdir()
             make(writer / option, *names)
         writer.umount()
-        readers = {option: [self.world.mount(server, f"{option}{n}", "-o", option) for n in range(4)]
+        readers = {option: [self.world.mount(server, option + n, "-o", option) for n in "0123"]
                    for option in ("noatime", "relatime")}
         first = readers["noatime"][0]
         run(PLUMERIA, "snapshot", "create", first.path, "monday")
@@ -249,7 +249,7 @@ class Costs(harness.Case):
         def counts(mounts):
             locks = [mount.status()["mount"]["locks"] for mount in mounts]
             disk = 0 if harness.ON_A_POOL else server.status()["server"]["disk"]["requests"]
-            return (sum(one["revokes"] for one in locks), sum(one["requests"] for one in locks), disk)
+            return [sum(one[kind] for one in locks) for kind in ("revokes", "requests")] + [disk]
 
         costs = {}
         for option, mounts in readers.items():
@@ -336,7 +336,8 @@ class Lasting(harness.Case):
         server.kill()
         disk.cut_power()
         disk.power_on()
-        self.assertEqual(self.times_in(self.world.mount(self.world.serve(server.store), "b")), times)
+        b = self.world.mount(self.world.serve(server.store), "b")
+        self.assertEqual(self.times_in(b), times)
 
     @harness.not_on_a_pool("it restarts the server")
     def test_mounts_follow_a_new_server(self):

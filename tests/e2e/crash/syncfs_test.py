@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """syncfs(2) and `plumeria sync` make everything durable, and what it takes to receive syncfs(2).
 
-Only in a guest of tests/vm does a test call sync(2), which waits for the mounts of all other tests.
+Only under tests/vm/boot does a test call sync(2), which waits for the mounts of all other tests.
 """
 import ctypes
 import errno
@@ -23,7 +23,7 @@ from harness.survival import SurvivingMount, needs_resend
 KERNEL = tuple(map(int, re.match(r"(\d+)\.(\d+)", os.uname().release).groups()))
 CAN_SYNCFS = os.path.exists("/dev/loop-control")
 needs_syncfs = unittest.skipUnless(CAN_SYNCFS, "needs loop devices")
-in_a_guest = unittest.skipUnless(os.uname().nodename == "vm", "calls sync(2)")
+in_a_vm = unittest.skipUnless(os.uname().nodename == "vm", "calls sync(2)")
 CONTENTS = {f"file-{number}": bytes([number + 1]) * (1 + 7000 * number) for number in range(30)}
 MTIME = 1_000_000_000
 
@@ -100,7 +100,7 @@ class SyncCase(harness.Case):
 
 
 class Syncfs(SyncCase):
-    @in_a_guest
+    @in_a_vm
     def test_sync(self):
         self.survives(lambda mount: os.sync(), self.world.serve(self.store))
 
@@ -367,7 +367,7 @@ class SyncPage(SyncCase):
         mount.signal(signal.SIGKILL)
         self.assertErrno(errno.EIO, caller.result)
 
-    @in_a_guest
+    @in_a_vm
     def test_killed_processes_end_although_sync_holds_their_device(self):
         mount = self.world.mount(self.server, "m")
         caller = self.waiting_sync(mount, sync_all)

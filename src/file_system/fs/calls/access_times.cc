@@ -26,7 +26,6 @@ WallTime AccessTimes::time_of(const Attributes& file, const lock::AccessTime& en
 }
 
 std::optional<InodeNumber> AccessTimes::add_to(Attributes& file) {
-  if (!is_enabled_) return std::nullopt;
   const bool has_page = pages_.request(raw(file.inode));
   file.atime = time_of(file, pages_.find(raw(file.inode)));
   return has_page ? std::nullopt : std::optional(file.inode);
@@ -47,7 +46,7 @@ std::optional<InodeNumber> AccessTimes::add_to(Covered<std::vector<DirectoryEntr
 // Under byte ranges, or long after the open, the inode is not in the cache. The read then counts
 // once a day, with the count of settings that the last read or open has seen.
 bool AccessTimes::note_read(InodeNumber inode) {
-  if (!is_enabled_ || lease_.is_stopping()) return false;
+  if (lease_.is_stopping()) return false;
   const lock::AccessTime entry = pages_.find(raw(inode));
   Attributes file{.atime = entry.time, .atime_sets = static_cast<std::uint16_t>(entry.sets)};
   const bool has_lock = clerk_.held(inode_lock(inode)) != Mode::none;

@@ -22,7 +22,6 @@ struct AccessTimesUses {
   Lease& lease_;
   const FileTable& files_;
   Inodes& inodes_;
-  const bool is_enabled_;  // FileSystemOptions::has_access_times
 };
 
 class AccessTimes : private AccessTimesUses {
@@ -34,23 +33,12 @@ class AccessTimes : private AccessTimesUses {
 
   bool note_read(InodeNumber inode);  // See Operations::note_read().
   // The inode's lock has come, so its attributes will probably be asked for.
-  void prefetch(InodeNumber inode) {
-    if (is_enabled_) (void)pages_.request(raw(inode));
-  }
+  void prefetch(InodeNumber inode) { (void)pages_.request(raw(inode)); }
 
   // Makes a call that changes nothing, and gives the attributes in its reply their access times. If
   // a page of the table is missing, it waits for that without pins, and makes the call again.
   template <class Call>
   std::invoke_result_t<Call> shown_by(Call call) {
-    return is_enabled_ ? repeat_until_known(std::move(call)) : call();
-  }
-  // For the reply to a change, which cannot be repeated. If the page is missing, the attributes
-  // are marked as not to be cached.
-  void show(Attributes& file) { file.is_lasting &= !add_to(file); }
-
- private:
-  template <class Call>
-  std::invoke_result_t<Call> repeat_until_known(Call call) {
     for (;;) {
       auto reply = co_await call();
       const std::optional<InodeNumber> unknown = reply ? add_to(*reply) : std::nullopt;
@@ -59,6 +47,11 @@ class AccessTimes : private AccessTimesUses {
       co_await pages_.wait_for(raw(*unknown));
     }
   }
+  // For the reply to a change, which cannot be repeated. If the page is missing, the attributes
+  // are marked as not to be cached.
+  void show(Attributes& file) { file.is_lasting &= !add_to(file); }
+
+ private:
   // Each returns an inode whose page has yet to come, if there is any.
   std::optional<InodeNumber> add_to(Attributes& file);
   std::optional<InodeNumber> add_to(Covered<Attributes>& reply) { return add_to(reply.value); }

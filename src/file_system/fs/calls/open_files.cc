@@ -100,7 +100,7 @@ Task<void> OpenFiles::readmit_writers() {
       const Result<BlockRef> block = co_await inodes_.load(inode);
       if (!block || !is_executable(*block) || !is_written(files_[inode])) continue;
     }
-    const Result<HandleId> handle = co_await open(inode, O_WRONLY);
+    const Result<HandleId> handle = co_await this->open(inode, O_WRONLY);
     if (handle) (void)co_await release(*handle);
     if (!handle && handle.error().code == Errc::text_busy && is_written(files_[inode])) {
       files_.get(inode)->lose();

@@ -44,7 +44,7 @@ class SyncLoop {
   // otherwise 0. Fails if the connection has ended.
   Result<std::uint64_t> read_request() const;
   void answer_write(std::uint64_t request, int error) const;
-  // Has the kernel send a WRITE again that a dead daemon has read. It does nothing before Linux 6.9.
+  // Has the kernel send a WRITE again that a dead daemon has read. That needs Linux 6.9.
   void resend() const;
 
   // Makes the page dirty, unless that has been done for this WRITE, which is unanswered. Returns an

@@ -549,7 +549,6 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
   mount::MountOptions& mount = settings.mount;
   mount.cache_size = settings.cache_size.value_or(mount.cache_size);
   mount.fails_after_loss = settings.fails_after_loss.value_or(mount.fails_after_loss);
-  mount.has_access_times = true;
   mount.label = absl::StrCat(os::host_name(), ":", settings.point.directory);
   mount.daemon_id = static_cast<std::uint32_t>(os::RealRandom().next() | 1);
   mount.is_read_only = settings.snapshot.empty() && store->traits().is_read_only;
