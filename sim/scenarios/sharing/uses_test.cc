@@ -26,7 +26,8 @@ class UsesTest : public testing::TestWithParam<std::tuple<StoreKind, std::size_t
     return {.seed = seed,
             .store = std::get<0>(GetParam()),
             .mounts = mounts,
-            .lock_servers = std::get<1>(GetParam())};
+            .lock_servers = std::get<1>(GetParam()),
+            .simulation = {.wall_offset_max = lock::clock_difference_max / 3}};
   }
 };
 INSTANTIATE_TEST_SUITE_P(Stores, UsesTest,
@@ -41,9 +42,11 @@ InodeNumber make(Cluster& cluster, std::size_t mount, const std::string& name) {
   return cluster.run(mount, kernel.stat(name)).value().inode;
 }
 
+using Nemeses = std::vector<std::unique_ptr<Nemesis>>;  // Their timers outlast the healing.
+
 // Returns when all is well again.
-void suffer(Cluster& cluster, Trouble trouble, RandomStream& random) {
-  const std::unique_ptr<Nemesis> nemesis = make_nemesis(cluster, nullptr, trouble);
+void suffer(Cluster& cluster, Trouble trouble, RandomStream& random, Nemeses& nemeses) {
+  Nemesis* const nemesis = nemeses.emplace_back(make_nemesis(cluster, nullptr, trouble)).get();
   nemesis->reseed(random.next());
   for (std::uint64_t strikes = random.between(1, 3); strikes > 0; --strikes) {
     cluster.simulation().run_for(random.between(Duration(), Duration(1500ms)));
@@ -72,6 +75,7 @@ TEST_P(UsesTest, AllMountsShowAReadUnlessItsMountHasLostItsLeaseFirst) {
   for (std::uint64_t seed = 1; seed <= by_tier({4, 12, 100}); ++seed) {
     Cluster cluster(options(seed));
     cluster.start();
+    Nemeses nemeses;
     RandomStream random(seed);
     const auto time_at = [&](std::size_t mount, InodeNumber inode, bool reads = false) {
       return cluster.run(mount, look(&cluster.mount(mount).operations(), inode, reads));
@@ -100,7 +104,7 @@ TEST_P(UsesTest, AllMountsShowAReadUnlessItsMountHasLostItsLeaseFirst) {
         ASSERT_TRUE(cluster.run(reader, cluster.kernel(reader).sync()));
       }
       const LeaseNumber lease = cluster.lease_of(reader);
-      suffer(cluster, Trouble::all, random);
+      suffer(cluster, Trouble::all, random, nemeses);
       for (std::size_t i = 0; i < files; ++i) {
         const bool may_be_lost = !is_synced && cluster.lease_of(reader) != lease;
         const bool is_lost = may_be_lost && time_at(0, inodes[i]) == long_ago;
@@ -111,6 +115,20 @@ TEST_P(UsesTest, AllMountsShowAReadUnlessItsMountHasLostItsLeaseFirst) {
       }
     }
   }
+}
+
+TEST(AccessTimeTest, AReadCountsThoughTheFileWasMadeWhileTheClockWasFarAhead) {
+  Cluster cluster({.mounts = 1});
+  cluster.start();
+  cluster.server_node().step_wall_clock(24h);
+  cluster.simulation().run_for(cluster.options().lease);
+  const InodeNumber inode = make(cluster, 0, "file");
+  cluster.server_node().step_wall_clock(-24h);
+  cluster.simulation().run_for(cluster.options().lease);
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).utimens("file", WallTime{1}, {})));
+  const WallTime shown = cluster.run(0, look(&cluster.mount(0).operations(), inode, true));
+  EXPECT_GT(shown, WallTime{1});
+  EXPECT_LT(shown, cluster.run(0, cluster.kernel(0).stat("file")).value().btime);
 }
 
 // ---- Running programs ----
@@ -168,6 +186,7 @@ TEST_P(UsesTest, AFileIsBusyExactlyWhileAnotherMountUsesItTheOtherWay) {
     Users users;
     Cluster cluster(options(seed));
     cluster.start();
+    Nemeses nemeses;
     RandomStream random(seed);
     const InodeNumber inode = make(cluster, 0, "program");
     for (std::size_t mount = 0; mount < mounts; ++mount) {
@@ -175,7 +194,7 @@ TEST_P(UsesTest, AFileIsBusyExactlyWhileAnotherMountUsesItTheOtherWay) {
           mount, users.use(mount, &cluster.mount(mount).operations(), cluster.node(mount).world(),
                            inode, RandomStream(random.next())));
     }
-    for (int round = 0; round < 3; ++round) suffer(cluster, Trouble::calm, random);
+    for (int round = 0; round < 3; ++round) suffer(cluster, Trouble::calm, random, nemeses);
     users.must_end = true;
     ASSERT_TRUE(cluster.simulation().run_until([&] { return users.ended == mounts; }, limit));
     EXPECT_GT(users.opened, 50u);

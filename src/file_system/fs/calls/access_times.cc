@@ -18,10 +18,14 @@ AccessTimes::AccessTimes(AccessTimesUses uses) : AccessTimesUses(uses) {
 // An entry is void if it is of an earlier file of this number, or if the time has been set since.
 // A setting changes the ctime, so it cannot have followed a read that is clearly later than that.
 WallTime AccessTimes::time_of(const Attributes& file, const lock::AccessTime& entry) {
-  if (entry.empty() || entry.time <= std::max(file.btime, file.atime)) return file.atime;
-  const bool counts =
-      entry.is_lost() || static_cast<std::int16_t>(entry.sets - file.atime_sets) >= 0 ||
-      (entry.is_far_ahead_of(file.ctime) && !entry.is_far_ahead_of(WallTime{lease_.store_time()}));
+  if (entry.time <= file.atime || entry.empty()) return file.atime;
+  const WallTime now{lease_.store_time()};
+  // A birth time from a wrong clock would hide all reads until the right one has caught up.
+  const bool is_born_wrongly = lock::AccessTime{file.btime}.is_far_ahead_of(now);
+  if (entry.time <= file.btime && !is_born_wrongly) return file.atime;
+  const bool counts = entry.is_lost() ||
+                      static_cast<std::int16_t>(entry.sets - file.atime_sets) >= 0 ||
+                      (entry.is_far_ahead_of(file.ctime) && !entry.is_far_ahead_of(now));
   return counts ? entry.time : file.atime;
 }
 
