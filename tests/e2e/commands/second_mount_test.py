@@ -102,6 +102,28 @@ class SecondMount(harness.Case):
             self.mount(self.a, "-o", first)
             self.assert_refused(reason, self.b)
 
+    def test_the_mount_that_fits_is_shared(self):
+        for point, flag in (self.a, "relatime"), (self.b, "noatime"), (self.c, "relatime"):
+            self.mount(point, "-o", flag)
+        run(PLUMERIA, "umount", self.a)
+        self.mount(self.a)
+        self.assert_one_file(self.a / "x", self.b / "x")
+
+    def test_a_covered_mount_counts(self):
+        self.mount(self.a)
+        run("mount", "-t", "tmpfs", "cover", self.a)
+        self.addCleanup(run, "umount", "-i", self.a)
+        self.assert_refused("cover", self.b)
+
+    def test_a_detached_mount_counts_while_it_is_in_use(self):
+        for option in "syncfs", "nosyncfs":
+            self.mount(self.a, "-o", option)
+            user = os.open(self.a, os.O_RDONLY)
+            run(PLUMERIA, "umount", "--lazy", self.a)
+            self.assert_refused("detached", self.a)
+            os.close(user)
+        self.mount(self.a)
+
     def test_a_separate_mount_is_never_shared_and_a_take_over_keeps_either_kind(self):
         self.mount(self.a, "-o", "separate")
         run(PLUMERIA, "mount", "--take-over", self.a)
@@ -162,8 +184,9 @@ class SecondMount(harness.Case):
 
     @harness.not_on_a_pool("stops the server")
     def test_after_a_death_the_place_that_is_mounted_first_gets_the_journal(self):
-        for point in self.a, self.b:
-            self.mount(point, "-o", "nosurvive")
+        other_name = self.server.address.replace("127.0.0.1", "localhost")
+        self.mount(self.a, "-o", "nosurvive")
+        self.mount(self.b, "-o", "nosurvive", target=other_name)
         pid = self.pid(self.a)
         (self.b / "first").write_text("data")
         self.server.signal(signal.SIGSTOP)
@@ -172,7 +195,7 @@ class SecondMount(harness.Case):
         self.server.kill()
         self.assertIn("not all is written", run(PLUMERIA, "umount", self.b, check=False).stderr)
         self.server = self.world.serve(self.store, port=self.server.port)
-        self.mount(self.b)
+        self.mount(self.b, target=other_name)
         self.assertEqual((self.b / "late").read_text(), "data")
         self.mount(self.a)
         self.assert_one_file(self.a / "x", self.b / "x")

@@ -141,6 +141,19 @@ std::vector<MountEntry> mounts_of(std::uint32_t connection) {
   return found;
 }
 
+// See Documentation/ABI/testing/sysfs-class-bdi of Linux. Only the type fuseblk has a major number.
+bool has_superblock(std::uint32_t connection) {
+  const std::uint32_t major_number = connection >> 20U;
+  const std::string path = absl::StrCat("/sys/class/bdi/", major_number, ":", connection & 0xfffffU,
+                                        major_number != 0 ? "-fuseblk" : "");
+  return ::access(path.c_str(), F_OK) == 0;
+}
+
+std::uint64_t mount_namespace() {
+  struct stat status{};
+  return ::stat("/proc/self/ns/mnt", &status) == 0 ? status.st_ino : 0;
+}
+
 std::vector<MountEntry> named_like_snapshots_of(const MountEntry& mount) {
   if (!mount.source.starts_with('/')) return {};  // A server's snapshots do not need this mount.
   std::vector<MountEntry> found;

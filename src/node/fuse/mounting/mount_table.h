@@ -39,6 +39,9 @@ std::uint64_t bound_inode_of(const MountEntry& mount);
 bool lies_on(const std::string& path, std::uint32_t connection);
 // All mounts of this connection, also those that are covered, with the newest first.
 std::vector<MountEntry> mounts_of(std::uint32_t connection);
+// Whether the kernel still has the file system, even if all its mounts are detached.
+bool has_superblock(std::uint32_t connection);
+std::uint64_t mount_namespace();  // a number for that of this process
 // The mounts whose source is STORE@NAME, if `mount` is an embedded mount of STORE. They are its
 // snapshots, or other stores whose paths happen to look so.
 std::vector<MountEntry> named_like_snapshots_of(const MountEntry& mount);

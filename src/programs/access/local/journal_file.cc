@@ -45,15 +45,15 @@ std::unique_ptr<JournalFile> find_abandoned(const std::string& part_of_name) {
 
 Result<std::unique_ptr<JournalFile>> JournalFile::take(const std::string& directory,
                                                        const Uuid& store, bool is_new,
-                                                       const std::string& shared_as) {
+                                                       bool may_be_shared) {
   os::make_socket_directory();
   if (!os::is_socket_directory_trusted()) {
     return fail_because(Errc::access, os::socket_directory() + " is not a directory of this user");
   }
   const std::string prefix = prefix_of(directory) + text_of(store);
   if (std::unique_ptr<JournalFile> left = is_new ? nullptr : find_abandoned(prefix)) return left;
-  const std::string sharing = shared_as.empty() ? "" : prefix_of(shared_as);
-  if (!is_new && !sharing.empty()) {
+  const std::string sharing = may_be_shared ? "shared-" : "";
+  if (!is_new && may_be_shared) {
     if (std::unique_ptr<JournalFile> left = find_abandoned(text_of(store) + sharing)) return left;
   }
   const std::string name = absl::StrCat(prefix, sharing, unique_text(), ".journal");

@@ -17,10 +17,10 @@ class JournalFile {
  public:
   using Uuid = std::array<std::uint64_t, 2>;
   // Takes the journal that a dead daemon has left for this place, or else, and if `is_new`, makes
-  // one. A mount that others may share gives the store's name as `shared_as`. Any of the places
-  // that have shared it may be mounted first after its death, so all of them find its journal.
+  // one. Any of the places that have shared a mount may be mounted first after its death, under any
+  // name of the store. So all mounts that `may_be_shared` find each other's journals.
   static Result<std::unique_ptr<JournalFile>> take(const std::string& directory, const Uuid& store,
-                                                   bool is_new, const std::string& shared_as);
+                                                   bool is_new, bool may_be_shared);
   // Shares that of the daemon whose mount is being taken over. It is kept until keep(false).
   static Result<std::unique_ptr<JournalFile>> share(const std::string& path);
   // Whether dead daemons have left calls or losses for this mount point. Removes empty journals.

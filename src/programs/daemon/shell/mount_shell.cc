@@ -192,8 +192,7 @@ class MountShell final : public MountHost {
     const auto superblock = runtime_.run(fsck::read_superblock(link_->disk()));
     if (!superblock) return {};
     TRY(journal_, access::JournalFile::take(settings_.point.directory, superblock->uuid,
-                                            /*is_new=*/offer_.has_value(),
-                                            may_be_shared() ? store_.name() : ""));
+                                            /*is_new=*/offer_.has_value(), may_be_shared()));
     return {};
   }
 

@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
+#include <tuple>
 #include <vector>
 
 #include "node/fuse/mounting/bind_mount.h"
@@ -20,6 +21,13 @@ namespace plumeria::daemon {
 namespace {
 
 constexpr Duration turn_interval = 20ms, first_mount_interval = 500ms;
+// A daemon that is told to end while its mount is in use detaches that, and needs 5 s more.
+constexpr Duration detached_mount_timeout = 7s;
+
+bool is_on_top(const fuse::MountEntry& mount) {
+  const std::optional<fuse::MountEntry> top = fuse::find_mount(mount.directory);
+  return top && top->connection == mount.connection;
+}
 
 std::unexpected<Error> cannot_share(const std::string& why) {
   return fail_because(Errc::busy, why);
@@ -93,15 +101,24 @@ Result<std::optional<fuse::MountEntry>> SecondMount::find_first() {
                         settings_.point.directory + ": something is mounted here already");
   }
   std::vector<fuse::MountEntry> mounts = fuse::all_mounts();
-  std::ranges::stable_partition(mounts, &fuse::MountEntry::is_whole);
-  for (const fuse::MountEntry& mount : mounts) {
-    if (!shows_the_store(mount)) continue;
-    const auto is_usable = [mount] {
-      if (fuse::is_dead_mount(mount.directory)) return false;
-      const std::optional<fuse::MountEntry> top = fuse::find_mount(mount.directory);
-      return top && top->connection == mount.connection;
-    };
-    if (beside_executor(is_usable)) return mount;
+  std::erase_if(mounts, [this](const fuse::MountEntry& mount) {
+    return !shows_the_store(mount) || beside_executor([mount] {
+      return is_on_top(mount) && fuse::is_dead_mount(mount.directory);
+    });
+  });
+  const auto fitness = [this](const fuse::MountEntry& mount) {
+    return std::tuple(is_on_top(mount), mount.is_whole,
+                      fuse::flag_beyond(mount, settings_.point.flags) == nullptr);
+  };
+  if (!mounts.empty()) return std::ranges::max(mounts, {}, fitness);
+  const TimePoint deadline = runtime_.executor.now() + detached_mount_timeout;
+  while (access::has_detached_mount(access::store_mark(uuid_, os::user_id()))) {
+    if (runtime_.executor.now() >= deadline) {
+      return cannot_share(absl::StrCat(
+          "programs still use a mount of this store that was detached, so end them first",
+          separate_advice));
+    }
+    pause(first_mount_interval);
   }
   return std::nullopt;
 }
@@ -139,6 +156,7 @@ Status SecondMount::bind_to(const fuse::MountEntry& first) {
   if (first.owner != os::user_id()) {
     return cannot_share(absl::StrCat("user ", first.owner, " has mounted it"));
   }
+  if (!is_on_top(first)) return cannot_share("another mount covers it");
   if (os::user_id() != 0) return cannot_share("only root can make a bind mount");
   if (!launch_.metrics_address().empty()) return cannot_share("metrics need a daemon");
   if (access::JournalFile::has_leftovers(settings_.point.directory, uuid_)) {
