@@ -65,7 +65,7 @@ _plumeria_value() {
           syncclose nosnapdir idmap asyncdio noasyncdio allow_other onloss= subdir= ceph_conf=
           ceph_user= ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
           server-user= coordinator-listen= no-transfer survive nosurvive events noevents trash
-          nosyncclose separate" \
+          nosyncclose separate locallocks nolocallocks" \
         -- "${current##*,}")
       ;;
     --log)

@@ -6,6 +6,7 @@ packages_build="ccache ninja-build pkgconf git ca-certificates libabsl-dev libas
   libbenchmark-dev libcli11-dev libgmock-dev libgtest-dev libradospp-dev
   libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3 procps"
 packages_build+=" libavahi-client-dev libmicrohttpd-dev prometheus-cpp-dev"
+packages_build+=" clang libbpf-dev" # for the lock hook
 # For every tier of ./test.
 packages_test="clang-format-19 dpkg-dev e2fsprogs file gcc inotify-tools iproute2 libeatmydata1
   libsqlite3-dev make man-db mount openssl psmisc pyflakes3 python3 rsync shellcheck sqlite3 strace
@@ -57,7 +58,7 @@ packages_bench="cpio e2fsprogs git iproute2 make ninja-build postgresql qemu-sys
   time"
 packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
 # For the root of tools/cross_build, which also gets build_libraries for arm64.
-packages_cross_arm64="g++-aarch64-linux-gnu git ninja-build pkgconf:arm64 curl libexpat1"
+packages_cross_arm64="clang g++-aarch64-linux-gnu git ninja-build pkgconf:arm64 curl libexpat1"
 
 # The libraries among packages_build, one on a line.
 build_libraries() { grep -o '[^ ]*-dev\b' <<<"$packages_build"; }
@@ -112,10 +113,10 @@ describe_packages() {
   for list; do
     names=packages_$list
     [ "$list" != build ] || cat <<END
-Programs: GCC 16, CMake 4.4 (or later ones), Ninja, pkg-config, ps, fusermount3.
+Programs: GCC 16, CMake 4.4 (or later ones), clang, Ninja, pkg-config, ps, fusermount3.
 Libraries, with their headers: Abseil, Asio (standalone), Avahi's client, CLI11, GoogleTest with
-  GoogleMock, Google Benchmark, libmicrohttpd, nlohmann-json, OpenSSL 3, prometheus-cpp, spdlog,
-  xxHash and, for stores on Ceph, librados with its C++ API.
+  GoogleMock, Google Benchmark, libbpf, libmicrohttpd, nlohmann-json, OpenSSL 3, prometheus-cpp,
+  spdlog, xxHash and, for stores on Ceph, librados with its C++ API.
 END
     # shellcheck disable=SC2086 # Splitting removes the list's own line breaks.
     echo "Debian's names ($list):" ${!names} | fmt -t -w 100

@@ -77,7 +77,8 @@ serve_plumeria() {
 # mount_plumeria TARGET DIRECTORY
 mount_plumeria() {
   local separate=() # Each client stands for a machine. Earlier releases lack the option.
-  if "$plumeria" mount --fake none none -o separate 2>/dev/null; then separate=(-o separate); fi
+  local both=separate,locallocks
+  if "$plumeria" mount --fake none none -o $both 2>/dev/null; then separate=(-o "$both"); fi
   # shellcheck disable=SC2086 # The variable has several arguments.
   mount_fuse "$2" "$plumeria" mount "$1" "$2" --foreground "${separate[@]}" ${PLUMERIA_MOUNT:-}
 }

@@ -1,4 +1,5 @@
 add_subdirectory(cache/policy)
+add_subdirectory(hook)
 
 add_layer(fuse
   SOURCES page_size.cc session.cc cache/appends.cc cache/attribute_cache.cc cache/dentry_cache.cc
@@ -14,7 +15,7 @@ add_layer(fuse
     events/echo_calls.cc events/echo_gate.cc events/echo_series.cc events/echo_thread.cc
     events/events.cc events/watches.cc
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
-    handlers/file_notices.cc
+    handlers/directory_locks.cc handlers/file_notices.cc
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
     handlers/placeholders.cc handlers/statfs_requests.cc handlers/status_request.cc
     handlers/sync_requests.cc handlers/xattr_requests.cc
@@ -27,7 +28,7 @@ add_layer(fuse
     watchdog/purge_of_users.cc
     watchdog/register_keeper.cc watchdog/register_state.cc watchdog/risk_register.cc
     watchdog/watchdog.cc
-  LINKS base fuse_policy json lock mount os snapdir stats absl::btree absl::flat_hash_map
+  LINKS base fuse_policy json lock lock_hook mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse
   SOURCES connection/held_data_test.cc connection/kernel_locks_test.cc connection/spill_file_test.cc

@@ -4,6 +4,7 @@
 //   mounting/    mounting and unmounting, the mount table
 //   protocol/    the encoding of requests and replies
 //   connection/  the device, replies in flight, threads
+//   hook/        programs in the kernel that tell of locks on directories
 //   handlers/    one class for each group of requests
 //   cache/       what the kernel caches, and its invalidation
 //   events/      the inotify events of other mounts' changes

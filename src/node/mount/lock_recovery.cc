@@ -16,19 +16,23 @@ namespace {
 constexpr std::size_t reclaims_together = 256;
 
 // Errc::stale if the handle's file has been freed. After a success nobody can free it: the inode's
-// lock protects an open file until it is revoked, and then its open lock does.
-Task<Status> check_still_there(LeaseScope* scope, fs::HandleId handle) {
-  const fs::Handle* const found = scope->file_system->find_handle(handle);
-  if (found == nullptr) co_return fail(Errc::bad_handle);
-  const fs::Handle opened = *found;
-  const lock::LockName name = fs::inode_lock(opened.inode);
+// lock protects an open file until it is revoked, and then its open lock does. The file
+// system knows no handle of a directory, but protects one that the kernel has in the same way.
+Task<Status> check_still_there(LeaseScope* scope, fs::InodeNumber number, fs::HandleId handle,
+                               std::uint64_t cached_generation) {
+  if (number == fs::root_inode) co_return Status();
+  const fs::Handle* const opened = scope->file_system->find_handle(handle);
+  const bool has_handle = opened != nullptr;
+  const std::uint64_t generation = has_handle ? opened->generation : cached_generation;
+  const lock::LockName name = fs::inode_lock(number);
   CO_TRY(const clerk::Pin pin, co_await scope->clerk->acquire(name, lock::Mode::shared));
   CO_TRY(const cache::BlockRef block,
-         co_await scope->cache->get(format::inode_block(raw(opened.inode)), name));
+         co_await scope->cache->get(format::inode_block(raw(number)), name));
   const format::InodeView inode(block.bytes());
-  if ((*block).never_written() || inode.is_free() || inode.generation() != opened.generation) {
+  if ((*block).never_written() || inode.is_free() || inode.generation() != generation) {
     co_return fail(Errc::stale);
   }
+  if (!has_handle && !inode.is_directory()) co_return fail(Errc::bad_handle);
   co_return Status();
 }
 
@@ -57,7 +61,9 @@ Task<void> Mount::State::reclaim_file_locks() {
 
 // The coordinator knows a file only by its number, which may have gone to another file meanwhile.
 Task<Status> Mount::State::reclaim(LockHolder holder) {
-  Status held = co_await check_still_there(scope.get(), holder.handle);
+  const fs::InodeNumber inode{holder.owner.inode};
+  Status held = co_await check_still_there(scope.get(), inode, holder.handle,
+                                           kernel.cached_generation(inode));
   if (!held && held.error().code == Errc::lost) co_return held;
   if (!held || planted(Fault::locks_not_reclaimed)) {
     held = fail(Errc::again);

@@ -267,6 +267,7 @@ void StatusReport::json_fields(json::Coder coder) {
   coder.sparse("syncfs", receives_syncfs);
   coder.sparse("syncclose", syncs_close);
   coder.sparse("open_snapshots", open_snapshots);
+  coder.sparse("local_locks", has_local_locks);
   coder.sparse("kernel", kernel);
   coder.sparse("events", events);
   coder.sparse("snapshot", snapshot);

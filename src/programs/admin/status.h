@@ -104,6 +104,8 @@ struct StatusReport {
   std::optional<bool> receives_syncfs;
   bool syncs_close = false;  // -o syncclose is in effect.
   std::optional<std::uint64_t> open_snapshots;
+  // Whether locks on directories and leases are granted, although other mounts do not know of them.
+  std::optional<bool> has_local_locks;
   std::optional<Kernel> kernel;
   std::optional<Events> events;  // with -o events
   std::optional<Snapshot> snapshot;

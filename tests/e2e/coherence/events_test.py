@@ -365,7 +365,7 @@ class NoEffect(Base):
         self.assertIn("CLOSE_WRITE", {one.kind for one in heard})
 
     def test_a_late_close_breaks_no_lease(self):
-        self.start()
+        self.start("-o", "locallocks")
         append(self.a / "w/f")
         watcher = self.watch(self.b.path, "w", "w/f")
         self.drain(watcher)

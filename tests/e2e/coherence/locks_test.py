@@ -239,12 +239,13 @@ class Locks(harness.SharedCase):
         mount.umount()
 
     def test_a_flock_on_a_directory_holds_within_its_mount(self):
-        """The kernel keeps it: docs/reference/linux.md."""
+        """Without the lock hook, the kernel keeps it: docs/reference/linux.md."""
         held, beside, elsewhere = (self.open(side, os.O_RDONLY)
                                    for side in (self.a, self.a, self.b))
         fcntl.flock(held, EXCLUSIVE)
         self.assertTrue(self.refused(fcntl.flock, beside, EXCLUSIVE | NOW))
-        self.assertFalse(self.refused(fcntl.flock, elsewhere, EXCLUSIVE | NOW))
+        self.assertEqual(self.refused(fcntl.flock, elsewhere, EXCLUSIVE | NOW),
+                         not self.mounts[0].status()["local_locks"])
 
     def test_a_flock_is_that_of_the_open_file(self):
         """It is kept by a second descriptor of the same open."""

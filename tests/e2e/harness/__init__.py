@@ -62,6 +62,7 @@ WATCHED = os.environ.get("PLUMERIA_WATCHED") == "1"
 HAS_DIRECT_READERS = "fuse_readers_cached" not in os.environ.get("PLUMERIA_FAULT", "")
 SURVIVE = os.environ.get("PLUMERIA_SURVIVE") == "1"
 BUSY = int(os.environ.get("PLUMERIA_BUSY", 0))
+IN_A_VM = os.path.exists("/run/busybox")  # tests/vm/init puts it there.
 CLONE_NEWPID = 0x20000000
 POOL_BACKEND = os.environ.get("PLUMERIA_POOL")
 ON_A_POOL = bool(POOL_BACKEND)
@@ -369,10 +370,20 @@ def use_program(program):
 
 
 @functools.cache
+def knows_option(program, option):
+    return f"\n  {option} " in run(program, "mount", "--help").stdout
+
+
+def needs_local_locks(program):
+    """The lock hook goes into the whole kernel, so tests attach it only in a virtual machine."""
+    return not IN_A_VM and knows_option(program, "locallocks")
+
+
 def as_another_machine(program):
     """The options with which a mount of this program stands for a machine of its own. Earlier
     releases need none, and know none."""
-    return ("-o", "separate") if "\n  separate " in run(program, "mount", "--help").stdout else ()
+    separate = ("-o", "separate") if knows_option(program, "separate") else ()
+    return (*separate, "-o", "locallocks") if needs_local_locks(program) else separate
 
 
 class LockServer(Process):
@@ -980,6 +991,8 @@ def main():
         raise KeyboardInterrupt
 
     signal.signal(signal.SIGTERM, end_early)
+    if os.path.exists(PLUMERIA) and needs_local_locks(PLUMERIA):  # for mounts that are no Mount
+        os.environ["PLUMERIA_OPTIONS"] = os.environ.get("PLUMERIA_OPTIONS", "") + " locallocks"
     isolate()
     janitor = start_janitor()
     start_spinners()

@@ -3,14 +3,18 @@
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
 #include <sys/epoll.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
+#include <cstring>
 #include <set>
 #include <thread>
 
+#include "node/fuse/connection/thread_state.h"
+#include "node/fuse/hook/lock_hook.h"
 #include "node/fuse/mounting/outer_root.h"
 #include "node/fuse/page_size.h"
 #include "node/fuse/protocol/call_kinds.h"
@@ -60,6 +64,27 @@ void describe_handle(Request& request, Arguments arguments) {
     default:
       break;
   }
+}
+
+// If the request is a GETXATTR of the lock hook, this overwrites it with the SETLK or SETLKW that a
+// file would have caused, whose empty reply suits both. A flock needs no `owner`, so that member
+// has the caller's descriptor. Returns the request.
+MutableByteView translate_hooked_call(MutableByteView request) {
+  Arguments arguments(request);
+  auto header = arguments.get<fuse_in_header>();
+  if (header.opcode != FUSE_GETXATTR) return request;
+  const std::uint32_t size = arguments.get<fuse_getxattr_in>().size;
+  const std::optional<HookedCall> call = find_hooked_call(arguments.text(), size);
+  if (!call) return request;
+  fuse_lk_in in{.fh = call->handle, .owner = call->descriptor, .lk_flags = FUSE_LK_FLOCK};
+  const std::uint32_t kind = call->operation & ~LOCK_NB;
+  in.lk = {.end = INT64_MAX, .type = F_UNLCK, .pid = process_id_of(header.pid)};
+  if (kind != LOCK_UN) in.lk.type = kind == LOCK_SH ? F_RDLCK : F_WRLCK;
+  header.opcode = (call->operation & LOCK_NB) != 0 ? FUSE_SETLK : FUSE_SETLKW;
+  header.len = sizeof header + sizeof in;
+  std::memcpy(request.data(), &header, sizeof header);
+  std::memcpy(request.data() + sizeof header, &in, sizeof in);
+  return request.first(header.len);
 }
 
 }  // namespace
@@ -246,7 +271,7 @@ bool Connection::make_room(const Request& request, Arguments arguments, SharedBy
 
 void Connection::handle(MutableByteView bytes) {
   SharedBytes data = write_buffer_.take(bytes);
-  bytes = bytes.first(bytes.size() - data.size());
+  bytes = translate_hooked_call(bytes.first(bytes.size() - data.size()));
   Arguments arguments(bytes, &data);
   auto header = arguments.get<fuse_in_header>();
   if (!arguments.ok()) return log_error("the kernel has sent a request without a header");

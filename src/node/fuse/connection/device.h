@@ -136,6 +136,8 @@ class Device {
   // Puts the buffers, at most 1023, into the pages of a file, from its start on.
   int store(std::uint64_t inode, std::span<const ByteView> buffers) const;
 
+  // The number of the inode at this path, unless it belongs to another file system.
+  std::optional<std::uint64_t> inode_at(int directory, const std::string& name) const;
   // An O_PATH descriptor of the file system's root: where it was mounted, or has been moved or
   // bound to. It keeps that mount busy. If all of these are covered or gone, it is the result of
   // open_private_root(). It can block.
@@ -164,8 +166,6 @@ class Device {
 
   // `announced`: bytes that the header counts beyond those of `parts`.
   int notify(std::int32_t code, std::vector<iovec> parts, std::size_t announced = 0) const;
-  // The number of the inode at this path, unless it belongs to another file system.
-  std::optional<std::uint64_t> inode_at(int directory, const std::string& name) const;
   os::FileDescriptor open_if_root(int directory, const std::string& name) const;
 
   os::FileDescriptor fd_, clone_;

@@ -1,5 +1,5 @@
 // The flock and fcntl locks that the kernel keeps by itself, from /proc/locks (proc(5)). Those are
-// all file locks of a mounted snapshot, and the locks on directories of any mount.
+// all file locks of a mounted snapshot, and this machine's locks on directories.
 //
 // Threads  Any. No call waits for a daemon.
 #pragma once

@@ -139,11 +139,10 @@ Task<void> Dispatcher::handle_names(Request& request, Arguments& arguments) {
       return names_.lookup(request, arguments.text());
     // Without a reply to these the kernel would cache the listing.
     case FUSE_OPENDIR:
-      replies_.with(request, fuse_open_out{});
+      directory_locks_.open(request);
       return {};
     case FUSE_RELEASEDIR:
-      replies_.done(request);
-      return {};
+      return directory_locks_.release(request, arguments.get<fuse_release_in>());
     case FUSE_READDIR:
     case FUSE_READDIRPLUS:
       return names_.readdir(request, arguments.get<fuse_read_in>());
@@ -259,8 +258,11 @@ Task<void> Dispatcher::handle_rest(Request& request, Arguments& arguments) {
     case FUSE_GETLK:
       return locks_.test(request, arguments.get<fuse_lk_in>());
     case FUSE_SETLK:
-    case FUSE_SETLKW:
-      return locks_.set(request, arguments.get<fuse_lk_in>(), request.opcode == FUSE_SETLKW);
+    case FUSE_SETLKW: {
+      const auto in = arguments.get<fuse_lk_in>();
+      if (DirectoryLocks::is_its_handle(in.fh)) return directory_locks_.set(request, in);
+      return locks_.set(request, in, request.opcode == FUSE_SETLKW);
+    }
     case FUSE_STATFS:
       return statfs_.statfs(request);
     case FUSE_SYNCFS:

@@ -7,6 +7,7 @@
 #include "node/fuse/events/echo_gate.h"
 #include "node/fuse/handlers/attribute_requests.h"
 #include "node/fuse/handlers/data_requests.h"
+#include "node/fuse/handlers/directory_locks.h"
 #include "node/fuse/handlers/file_notices.h"
 #include "node/fuse/handlers/killed_callers.h"
 #include "node/fuse/handlers/lock_requests.h"
@@ -65,6 +66,7 @@ class Dispatcher : public Handler {
   FileNotices notices_{cache_, attributes_};
   events::EchoGate echo_gate_{cache_, attributes_};
   LockRequests locks_{kernel_.connection.executor(), operations_, replies_, attributes_, losses_};
+  DirectoryLocks directory_locks_{cache_, locks_, losses_.holders()};
   DataRequests data_{cache_, attributes_, locks_, losses_.holders()};
   Placeholders placeholders_{cache_};
   NameRequests names_{cache_, attributes_, placeholders_};

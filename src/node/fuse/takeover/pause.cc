@@ -28,8 +28,9 @@ bool may_block_pages(std::uint32_t opcode, Arguments arguments) {
 // such a request is still killable, it is known to have changed nothing.
 bool asks_before_effect(const Replies::Unanswered& request) {
   if (request.opcode == FUSE_WRITE) return !may_block_pages(FUSE_WRITE, request.arguments());
-  constexpr std::uint32_t others[] = {FUSE_FLUSH, FUSE_RELEASE,  FUSE_SETLK,  FUSE_SETLKW,
-                                      FUSE_FSYNC, FUSE_FSYNCDIR, FUSE_SYNCFS, FUSE_IOCTL};
+  constexpr std::uint32_t others[] = {FUSE_FLUSH,    FUSE_RELEASE, FUSE_RELEASEDIR,
+                                      FUSE_SETLK,    FUSE_SETLKW,  FUSE_FSYNC,
+                                      FUSE_FSYNCDIR, FUSE_SYNCFS,  FUSE_IOCTL};
   return std::ranges::count(others, request.opcode) == 0;
 }
 

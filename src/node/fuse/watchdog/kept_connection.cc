@@ -181,13 +181,13 @@ void KeptConnection::take(ByteView request) {
       if (kept != kept_.end()) kept->second.interrupt = to_bytes(request);
       return;
     }
-    case FUSE_RELEASE: {
+    case FUSE_RELEASE:
+    case FUSE_RELEASEDIR: {
       const std::uint64_t handle = arguments.get<fuse_release_in>().fh;
-      released_.insert(handle);
+      if (header.opcode == FUSE_RELEASE) released_.insert(handle);
       holders_.apply({mount::LockHolders::released, {raw(inode)}, fs::HandleId{handle}});
       return answer(header.unique, 0);
     }
-    case FUSE_RELEASEDIR:
     case FUSE_DESTROY:
       return answer(header.unique, 0);
     // A close does not wait through an outage, unless only the successor can tell its result.

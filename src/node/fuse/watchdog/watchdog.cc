@@ -161,6 +161,9 @@ class Watchdog::Child {
         case Order::keep_loop:
           sync_loop_.add(std::move(packet->attached));
           break;
+        case Order::hold:
+          held_.push_back(std::move(packet->attached));
+          break;
         case Order::release:
           take_over_.reset();
           sync_loop_ = {};
@@ -243,6 +246,7 @@ class Watchdog::Child {
   std::optional<WatchedConnection> watched_;
   os::FileDescriptor original_;  // of the device; the threads of `watched_` do not have it
   SyncLoop sync_loop_;
+  std::vector<os::FileDescriptor> held_;
   std::optional<TakeOver> take_over_;
   Bytes offer_;
   std::chrono::seconds cleanup_timeout_{};

@@ -68,6 +68,8 @@ class Watchdog {
   // The new daemon is waiting for the device. If it dies, the watchdog takes the device from the
   // socket, or else keeps the old daemon from sending it.
   void expect_from(const os::PacketSocket& socket, std::uint32_t connection);
+  // Has the watchdog keep a copy of the descriptor until it ends.
+  void hold(int descriptor) { send(Order::hold, 0, descriptor); }
   // Sets the offer. An empty one withdraws it.
   void set_offer(ByteView offer);
   // Enables the cleanup, and limits it to `timeout`, after which the watchdog is killed. A timeout
@@ -75,7 +77,17 @@ class Watchdog {
   void arm(std::chrono::seconds timeout);
 
  private:
-  enum class Order : char { watch, keep, keep_loop, release, release_to, expect_from, offer, arm };
+  enum class Order : char {
+    watch,
+    keep,
+    keep_loop,
+    hold,
+    release,
+    release_to,
+    expect_from,
+    offer,
+    arm
+  };
   class Child;
 
   Watchdog(CacheRegister shared, os::FileDescriptor to_child)

@@ -120,7 +120,11 @@ class PathWalk {
 // `own` describes the mount.
 void add_kernel_locks(stats::LockReport& report, const WalkedPath& walked,
                       const stats::Party& own) {
-  const auto locks = fuse::kernel_locks_of(walked.mount.connection, report.name.number);
+  auto locks = fuse::kernel_locks_of(walked.mount.connection, report.name.number);
+  // With the lock hook, the kernel repeats the flocks on a directory that the report has already.
+  if (std::ranges::contains(report.holders, stats::Party::Kind::flock, &stats::Party::kind)) {
+    std::erase_if(locks, [](const fuse::KernelLock& one) { return one.is_flock; });
+  }
   for (std::size_t i = 0; i < locks.size(); ++i) {
     const fuse::KernelLock& one = locks[i];
     stats::Party party = own;

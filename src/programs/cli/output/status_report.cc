@@ -138,6 +138,10 @@ class StatusText {
       line("kernel", report.kernel->failed_invalidations, " failed invalidations, ",
            report.kernel->expired_waits, " expired waits");
     }
+    if (report.has_local_locks) {
+      line("dir. locks", *report.has_local_locks ? "on this machine only, and so are leases"
+                                                 : "across machines; leases are refused");
+    }
     if (const auto& events = report.events) {
       line("events", events->raised, " raised, ", events->weakened, " weakened, ", events->gaps,
            " gaps");

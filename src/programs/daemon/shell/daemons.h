@@ -50,6 +50,7 @@ struct MountSettings {
   std::optional<bool> syncs_close;
   // -o events or noevents. Without either it is off, or stays as it is in a take-over.
   std::optional<bool> raises_events;
+  std::optional<bool> wants_local_locks;  // -o locallocks or nolocallocks; likewise
   // Take the mount at `point.directory` over from its daemon. `target` may then be empty. The store
   // and all settings that are not given are inherited from that daemon.
   bool takes_over = false;

@@ -9,6 +9,7 @@
 
 #include "file_system/fsck/scan/superblocks.h"
 #include "node/fuse/connection/thread_state.h"
+#include "node/fuse/hook/lock_hook.h"
 #include "node/fuse/mounting/mount_flags.h"
 #include "node/fuse/protocol/wire.h"
 #include "node/fuse/session.h"
@@ -100,6 +101,7 @@ class MountShell final : public MountHost {
         fuse::Session::open(runtime_.executor, watchdog_.cache_register(), session_options()));
     if (!offer_) watchdog_.watch(session_->device());
     if (!offer_) publish_note();
+    if (link_->traits().is_shared && settings_.wants_local_locks != true) hook_locks();
     MountDaemonOptions options{.store = store_.name(),
                                .directory = settings_.point.directory,
                                .snapshot = settings_.snapshot,
@@ -262,6 +264,16 @@ class MountShell final : public MountHost {
     return {};
   }
 
+  // The watchdog's copy stays attached while it stands in, until a successor has its own.
+  void hook_locks() {
+    Result<fuse::LockHook> hook = fuse::attach_lock_hook(session_->connection());
+    if (!hook) {
+      return log_debug("locks on directories are local, because " + hook.error().message());
+    }
+    lock_hook_ = *std::move(hook);
+    for (const os::FileDescriptor& one : lock_hook_) watchdog_.hold(one.get());
+  }
+
   void prepare_for_death() {
     session_->keep_register(daemon_->mount());
     if (survives()) watchdog_.set_offer(codec::encode_sections(make_offer()));
@@ -354,7 +366,8 @@ class MountShell final : public MountHost {
             .server_user = server_user_,
             .journal = journal_ != nullptr ? journal_->path() : "",
             .declines_survival = settings_.survives == false,
-            .declines_syncclose = settings_.syncs_close == false || !settings_.point.wants_syncfs};
+            .declines_syncclose = settings_.syncs_close == false || !settings_.point.wants_syncfs,
+            .wants_local_locks = settings_.wants_local_locks == true};
   }
 
   Task<Status> take_device(Duration lease_margin) override {
@@ -475,6 +488,7 @@ class MountShell final : public MountHost {
     const fuse::SessionStatistics all = session_->statistics();
     report.receives_syncfs = session_->receives_syncfs();
     report.syncs_close = syncs_close_;
+    if (link_->traits().is_shared) report.has_local_locks = lock_hook_.empty();
     report.server_user = server_user_;
     report.open_snapshots = all.open_snapshots;
     report.kernel =
@@ -504,6 +518,7 @@ class MountShell final : public MountHost {
   std::optional<SecondMount> second_;
   std::optional<snapdir::InProcessSnapshots> snapshots_;
   std::unique_ptr<fuse::Session> session_;
+  fuse::LockHook lock_hook_;
   std::optional<MountDaemon> daemon_;
   // This daemon in each of the two roles.
   std::optional<take_over::Successor> successor_;

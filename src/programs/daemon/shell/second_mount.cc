@@ -54,6 +54,7 @@ const char* unmet_option(MountSettings given, const fuse::MountEntry& first,
       {"onloss", given.fails_after_loss == !daemon.fails_after_loss},
       {"survive", given.survives == daemon.declines_survival},
       {"events", given.raises_events == true && !daemon.raises_events},
+      {"locallocks", given.wants_local_locks == !daemon.wants_local_locks},
       {"asyncdio",
        point.wants_async_dio.value_or(false) != ((daemon.device.flags & FUSE_ASYNC_DIO) != 0)},
       {"context", point.selinux_options != daemon.device.selinux_options}};

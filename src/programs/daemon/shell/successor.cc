@@ -91,6 +91,7 @@ void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   settings.mount.cache_size = old.cache_size;
   settings.mount.fails_after_loss = old.fails_after_loss;
   if (!settings.survives && old.declines_survival) settings.survives = false;
+  if (!settings.wants_local_locks) settings.wants_local_locks = old.wants_local_locks;
   if (!settings.raises_events) settings.raises_events = old.raises_events;
   inherit(settings.coordinator_listen, old.coordinator_listen);
   inherit(launch.log, old.log);

@@ -51,6 +51,7 @@ struct Offer {
   // -o nosurvive. Daemons of 1.3 do not send it, so their mounts get the default.
   bool declines_survival = false;
   bool declines_syncclose = false;  // -o nosyncclose or nosyncfs, which 1.3 does not send either
+  bool wants_local_locks = false;
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -71,6 +72,7 @@ struct Offer {
     if (declines_survival || codec::is_decoding(section)) section(69, declines_survival);
     if (declines_syncclose || codec::is_decoding(section)) section(81, declines_syncclose);
     if (device.has_sync_page || codec::is_decoding(section)) section(82, device.has_sync_page);
+    if (wants_local_locks || codec::is_decoding(section)) section(83, wants_local_locks);
   }
 };
 

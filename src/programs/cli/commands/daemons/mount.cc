@@ -107,6 +107,8 @@ Status apply_option(const fuse::MountOption& option, MountArguments& arguments) 
     arguments.settings.raises_events = name == "events";
   } else if (!option.value && (name == "asyncdio" || name == "noasyncdio")) {
     arguments.settings.point.wants_async_dio = name == "asyncdio";
+  } else if (!option.value && (name == "locallocks" || name == "nolocallocks")) {
+    arguments.settings.wants_local_locks = name == "locallocks";
   } else if (name == "snapshot") {
     if (value.empty()) return wrong_option("snapshot= needs the name of a snapshot");
     arguments.settings.snapshot = value;
@@ -255,6 +257,7 @@ void add_mount(Command parent) {
       "  events         experimental: let inotify watchers hear of other mounts\n"
       "  nosnapdir      leave out DIR/.snapshots, the hidden directory of snapshots\n"
       "  nosyncfs       keep sync(2) from reaching the daemon and waiting for it\n"
+      "  locallocks     load no BPF: directory locks and leases hold on this machine\n"
       "  idmap          allow idmapped mounts of it\n"
       "  asyncdio       deep queues for libaio and io_uring; needs explicit offsets\n"
       "  context=LABEL  give all files this SELinux context\n"
