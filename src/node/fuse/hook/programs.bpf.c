@@ -51,7 +51,7 @@ struct {
 } calls SEC(".maps");
 char reply_buffer[hook_ticket_max];  // Only its size is used.
 
-// The kernel loads no other programs for its security module.
+// The kernel's security module demands that, so this file may also be used under GPL-2.0.
 char program_license[] SEC("license") = "GPL";
 
 static int is_ours(const struct super_block* super) {

@@ -27,8 +27,8 @@ std::uint64_t store_mark(const std::array<std::uint64_t, 2>& uuid, std::uint32_t
 std::unique_ptr<os::SocketNote> publish_note(std::uint32_t connection, const MountNote& note);
 // Nothing for a daemon of release 1.3, or one whose sockets are in a directory of its own choice.
 std::optional<MountNote> note_of(const fuse::MountEntry& mount);
-// Whether this user's daemon still serves a mount with this store_mark() that has been detached from
-// this mount namespace, as by `umount -l`.
+// Whether this user's daemon still serves a mount with this store_mark() that has been detached
+// from this mount namespace, as by `umount -l`.
 bool has_detached_mount(std::uint64_t store);
 
 }  // namespace plumeria::access
