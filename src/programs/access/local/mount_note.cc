@@ -62,8 +62,9 @@ std::optional<MountNote> note_of(const fuse::MountEntry& mount) {
 bool has_detached_mount(std::uint64_t store) {
   const std::string sockets = os::socket_directory();
   const auto tells_of_one = [&](const std::string& name) {
-    if (!name.ends_with(".store")) return false;
-    const std::vector<std::string> words = words_of_note(absl::StrCat(sockets, "/", name));
+    if (!name.ends_with(".store.note")) return false;
+    const std::vector<std::string> words =
+        words_of_note(absl::StrCat(sockets, "/", name.substr(0, name.rfind('.'))));
     std::uint32_t connection = 0;
     return words[1] == absl::StrCat(store) && words[4] == absl::StrCat(fuse::mount_namespace()) &&
            absl::SimpleAtoi(words[3], &connection) && fuse::mounts_of(connection).empty() &&
