@@ -33,7 +33,8 @@ TEST(LossTest, TheLogOfAMountThatEndsWithAnErrorIsReplayed) {
   cluster.start();
   ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "file", 0, filled(100, 'a'))));
   cluster.simulation().run_for(100ms);  // The log has nothing more to write.
-  cluster.disk().fail_next(DiskOperation::write, Errc::no_space);
+  // A single error might hit the version table, whose writes may fail.
+  cluster.disk().fail_next(DiskOperation::write, Errc::no_space, 4);
   EXPECT_FALSE(cluster.stop_mount(0));
   const auto content = cluster.run(1, read_file(&cluster.kernel(1), "file", 100));
   ASSERT_TRUE(content) << content.error().message();

@@ -96,6 +96,7 @@ TEST_P(NoticesTest, EveryKernelHasTheSizeWhenTheCallReturnsThoughMessagesAreLost
 
 TEST_P(NoticesTest, AnAppendCostsTwoRoundTripsOnlyWhileTheFileIsOpenElsewhere) {
   SharedFile shared(options());
+  shared.cluster().simulation().run_for(1s);  // On a pool, a permanent coordinator takes over.
   const Descriptor log = shared.open(0, to_append);
   ASSERT_TRUE(shared.cluster().run(1, shared.cluster().kernel(1).stat("file")));
   shared.append(0, log);
