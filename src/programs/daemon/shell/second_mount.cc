@@ -78,8 +78,9 @@ Status SecondMount::take_turn() {
   const TimePoint deadline = runtime_.executor.now() + settings_.mount.join_timeout;
   for (;; pause(turn_interval)) {
     Result<os::FileDescriptor> locked = os::try_lock_directory(path);
+    const bool is_taken = !locked && locked.error().code == Errc::again;
     if (locked) turn_ = *std::move(locked);
-    if (locked || locked.error().code != Errc::again) return {};
+    if (!is_taken) return {};
     if (runtime_.executor.now() < deadline) continue;
     return cannot_share(
         absl::StrCat("another mount of this store is still starting here", separate_advice));
