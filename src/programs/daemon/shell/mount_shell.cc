@@ -125,6 +125,8 @@ class MountShell final : public MountHost {
     return runtime_.run(daemon_.emplace(process_, *this, *link_, std::move(options)).run());
   }
 
+  bool has_failed_start() const { return session_ != nullptr && !offer_ && !has_started_; }
+
  private:
   Result<std::unique_ptr<access::Link>> join() {
     if (!settings_.snapshot.empty()) return store_.join_snapshot(runtime_, settings_.snapshot);
@@ -443,6 +445,7 @@ class MountShell final : public MountHost {
     return session_->show_only(operations, std::move(path));
   }
   void start(fs::Operations& operations, Duration lease_margin, Callback ended) override {
+    has_started_ = true;
     session_->start(operations, lease_margin, std::move(ended));
     session_->set_events(raises_events_, daemon_->mount());
     if (!offer_) prepare_for_death();
@@ -504,7 +507,7 @@ class MountShell final : public MountHost {
   const std::optional<take_over::Offer>& offer_;
   const std::optional<std::uint32_t> server_user_ = os::named_server_user();
   bool awaits_metrics_port_ = false;  // The old daemon has it.
-  bool raises_events_ = false, syncs_close_ = false;
+  bool raises_events_ = false, syncs_close_ = false, has_started_ = false;
   bool is_link_stopped_ = false, are_open_files_protected_ = false;
   RealProcess process_{launch_};
   access::Runtime& runtime_ = process_.runtime();
@@ -589,8 +592,10 @@ Result<int> become_mount(std::string target, access::Context context, MountSetti
     return fuse::Watchdog::start(mount.daemon_id, clean_up);
   }();
   if (!watchdog) return launch.finish(fail(watchdog.error()));
-  MountShell shell(launch, *watchdog, *store, settings, offer);
-  const Status ended = shell.run();
+  auto shell = std::make_unique<MountShell>(launch, *watchdog, *store, settings, offer);
+  const Status ended = shell->run();
+  // The command that reports a failure must not leave a mount behind.
+  if (shell->has_failed_start()) shell.reset();
   return launch.finish(ended ? ended : fail(access::with_hint(ended.error(), store->location())));
 }
 

@@ -16,8 +16,7 @@ Result<Exit> run_sync(std::string& path, Invocation&) {
 void add_sync(Command parent) {
   Command command = parent.add(
       "sync", "Make everything durable that was written through a mount",
-      "As `sync -f PATH`, but on every mount, even with -o nosyncfs. It waits for a server that "
-      "is\n"
+      "As `sync -f PATH`, but on every mount, even with nosyncfs. It waits for a server that is\n"
       "away only if something is not durable yet. If changes of this user were lost, it names the\n"
       "files and fails, once. What other mounts have written is synced there.\n"
       "  plumeria sync /mnt\n");
