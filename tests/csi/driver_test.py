@@ -11,7 +11,6 @@ import pathlib
 import re
 import signal
 import socket
-import time
 import unittest
 
 import harness

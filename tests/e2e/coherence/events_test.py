@@ -486,7 +486,8 @@ class Deaths(Base):
                 self.b.wait_for_successor(self.b.kill_daemon())
         names = {f"w/{name}" for name in os.listdir(self.a / "w")}
         watcher.until(lambda _: names <= watcher.heard)
-        self.assertNotRegex(self.b.messages(), "(?i)changes .*lost|lost .*changes")
+        said = self.b.messages().replace("; 0 open files lost changes", "")
+        self.assertNotRegex(said, "(?i)changes .*lost|lost .*changes")
         os.fsync(self.open(self.b / "w", os.O_RDONLY))
 
     @harness.slow

@@ -159,7 +159,7 @@ class Unmounting(harness.Case):
         user = subprocess.Popen(["sleep", "600"], cwd=point)
         try:
             run(PLUMERIA, "umount", "--lazy", point)
-            run(PLUMERIA, "mount", server.address, point, "--log", log)
+            run(PLUMERIA, "mount", server.address, point, "--log", log, "-o", "separate")
             new = self.daemon_of(point)
             self.assertNotEqual(old, new)
             run(PLUMERIA, "umount", point)

@@ -992,7 +992,8 @@ def main():
 
     signal.signal(signal.SIGTERM, end_early)
     if os.path.exists(PLUMERIA) and needs_local_locks(PLUMERIA):  # for mounts that are no Mount
-        os.environ["PLUMERIA_OPTIONS"] = os.environ.get("PLUMERIA_OPTIONS", "") + " locallocks"
+        given = os.environ.get("PLUMERIA_OPTIONS", "")
+        os.environ["PLUMERIA_OPTIONS"] = f"{given},locallocks".lstrip(",")
     isolate()
     janitor = start_janitor()
     start_spinners()
