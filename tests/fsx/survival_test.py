@@ -300,6 +300,8 @@ class Kills(harness.Case):
                 self.kill_in_a_take_over(mount, choices)
             else:
                 mount.crash(choices.choice(SIGNALS))
+            # A load that has lost stores into a mapping goes on only after this.
+            run(harness.PLUMERIA, "sync", mount.path, check=False)
             go_on(*loads)
         for load in loads:
             load.stop()

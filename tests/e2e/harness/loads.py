@@ -19,7 +19,7 @@ class Load:
         self.process.start()
 
     def work(self):
-        os.setpgid(0, 0)  # A mount reports a loss to the whole process group.
+        os.setsid()  # A mount reports a loss to the whole session.
         try:
             os.makedirs(self.directory, exist_ok=True)
             self.prepare()
