@@ -16,6 +16,7 @@ import functools
 import itertools
 import os
 import pathlib
+import subprocess
 import sys
 import threading
 import time
@@ -54,7 +55,7 @@ def dirty_many_objects(root):
             os.pwrite(file.fileno(), b"x" * 16384, number * OBJECT_BYTES)
 
 
-def keep_writing(journal, root, writer, kind):
+def keep_writing(program, journal, root, writer, kind):
     fd = None
     # A writer that is started again must not repeat its numbers.
     for number in itertools.count(int(time.monotonic() * 1000)):
@@ -77,6 +78,8 @@ def keep_writing(journal, root, writer, kind):
             fd = None
         line = f"{writer} {kind} {number} {began:.3f} {time.monotonic():.3f} {outcome}\n"
         os.write(journal, line.encode())
+        if outcome == "EIO":  # A loss stops its whole session until it is acknowledged.
+            subprocess.run([program, "sync", root], stderr=subprocess.DEVNULL, check=False)
         time.sleep(PAUSE_SECONDS[kind])
 
 
@@ -123,10 +126,11 @@ def missing(root, writes):
     return lost
 
 
-def main(journal, root, writer, *kinds):
+def main(program, journal, root, writer, *kinds):
     fd = os.open(journal, os.O_WRONLY | os.O_APPEND)
     for kind in kinds:
-        threading.Thread(target=keep_writing, args=(fd, pathlib.Path(root), writer, kind)).start()
+        arguments = (program, fd, pathlib.Path(root), writer, kind)
+        threading.Thread(target=keep_writing, args=arguments).start()
 
 
 if __name__ == "__main__":

@@ -42,8 +42,9 @@ class Mount:
 
     def start_load(self, *kinds):
         self.kinds += kinds
-        self._loads.append(self.host.start(sys.executable, "-BS", load.__file__, self._journal.path,
-                                           self.path, self.name, *kinds, output=None))
+        self._loads.append(self.host.start(sys.executable, "-BS", load.__file__, harness.PLUMERIA,
+                                           self._journal.path, self.path, self.name, *kinds,
+                                           output=None))
 
     def stop_load(self):
         for process in self._loads:

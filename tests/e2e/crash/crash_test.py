@@ -412,6 +412,8 @@ class Crash(harness.Case):
                 os.fsync(fd)
             self.assertRaises(OSError, os.close, fd)
             self.assertIn("lost", self.a.messages())
+            synced = harness.run(harness.PLUMERIA, "sync", self.a.path, check=False)
+            self.assertIn("/f", synced.stderr)
             for mount in (self.b, self.a):
                 self.assertEqual((mount / "f").read_bytes(), b"n" * 200_000)
                 self.check_all(loads, mount)
