@@ -6,7 +6,7 @@
 # to take over, and for as long as a pod of this node has a volume.
 #
 # MOUNT_OPTIONS      for every daemon
-# NEW_MOUNT_OPTIONS  only for a new mount, because a take-over cannot add them; by default idmap
+# NEW_MOUNT_OPTIONS  only for a new mount, because a take-over cannot add them, such as idmap
 # COORDINATOR_PORT   of a provisional coordinator; by default 7413
 set -u
 directory=$1
@@ -67,10 +67,10 @@ mkdir "$directory" 2>/dev/null
 # A plain mount replaces a dead one, and refuses to cover a live one. Two pods that both wait for
 # Ceph would each find the directory free, so they take turns. A daemon that dies at the end of its
 # take-over leaves the mount with its watchdog in this container.
-new_options=${NEW_MOUNT_OPTIONS-idmap}
 (
   flock 9 || exit
-  start_daemon --take-over || await_daemon || start_daemon ${new_options:+-o "$new_options"}
+  start_daemon --take-over || await_daemon ||
+    start_daemon ${NEW_MOUNT_OPTIONS:+-o "$NEW_MOUNT_OPTIONS"}
 ) 9>"$directory.lock" || exit
 has_daemon
 last_seen=$daemon

@@ -25,7 +25,7 @@ Environment:
   PLUMERIA_ORIGINAL    The tests get copies of this store, and make none (harness/copies.py).
   PLUMERIA_CONTAINED=1 Each mount has a PID namespace of its own, and cannot see its callers.
   PLUMERIA_WATCHED=1   Each mount that can have -o events has it, and a recursive watcher.
-  PLUMERIA_SURVIVE=1   Each mount that can has -o idmap, as on Kubernetes, and must have survive.
+  PLUMERIA_SURVIVE=1   Each mount that can has -o idmap, and must have survive.
   PLUMERIA_BUSY        The number of processes that spin beside the tests.
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
 """
