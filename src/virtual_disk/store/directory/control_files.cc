@@ -154,14 +154,16 @@ Status make_anew(const std::string& store, std::vector<std::string> directories,
   return {};
 }
 
-// Warns if other users can enter the store, as they may in a copy or in one made by an earlier
+// Fails if other users can enter the store, as they may in a copy or in one made by an earlier
 // version. The modes of the files in a mount then protect nothing.
-void warn_if_open_to_all(const std::string& path) {
+Status check_closed_to_others(const std::string& path) {
   for (const std::string& dir : {path, path + "/segments"}) {
     struct stat status{};
-    if (::stat(dir.c_str(), &status) != 0 || (status.st_mode & S_IXOTH) == 0) return;
+    if (::stat(dir.c_str(), &status) != 0 || (status.st_mode & S_IXOTH) == 0) return {};
   }
-  log_warning(absl::StrCat("other users may be able to read all files; chmod 700 ", path));
+  return fail_because(
+      Errc::access,
+      absl::StrCat("other users may be able to read all files; run `chmod 700 ", path, "`"));
 }
 
 }  // namespace
@@ -211,7 +213,7 @@ Result<ControlFiles> ControlFiles::open(std::string path, bool read_only, const 
   }
   TRY(const std::vector<std::string> missing, store.missing_directories());
   if (!missing.empty() && !salvage) return fail(directory_is_missing(missing.front()));
-  if (!read_only) warn_if_open_to_all(store.path_);
+  if (!read_only) TRY_STATUS(check_closed_to_others(store.path_));
   TRY_STATUS(store.read_state(read_only));
   TRY_STATUS(store.read_leases(read_only));
   TRY_STATUS(store.read_registers(read_only));
