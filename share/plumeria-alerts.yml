@@ -132,7 +132,7 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            The certificate of {{ $labels.instance }} has less than 30 days left;
+            The certificate of {{ $labels.instance }} or its authority has less than 30 days left;
             see `plumeria cert renew`.
 
       # It suits snapshots that are made at least daily. A store without any raises no alarm.

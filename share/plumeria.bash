@@ -4,7 +4,7 @@
 _plumeria_options() {
   local daemon="--foreground -f --log --pid-file --nice"
   local ceph="--ceph-conf --ceph-user --ceph-keyring --timeout"
-  local trust="--tls --server-user"
+  local trust="--tls --server-user --insecure"
   case $1 in
     "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
       "top dashboard evict coordinator fsck logdump bench scrub discover upgrade version help" \
@@ -19,7 +19,7 @@ _plumeria_options() {
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --no-announce --listen --lease --revoke-deadline --metrics" \
       "--silence-limit $daemon" ;;
-    lockd) echo "$trust --insecure --store --listen --address --revoke-deadline --metrics" \
+    lockd) echo "$trust --store --listen --address --revoke-deadline --metrics" \
       "--silence-limit $ceph $daemon" ;;
     snapshot) echo "$trust" ;;
     cert | coordinator | quota | sync) ;;
@@ -64,7 +64,7 @@ _plumeria_value() {
           remount nonempty nosyncfs snapshot= dirsync
           syncclose nosnapdir idmap asyncdio noasyncdio allow_other onloss= subdir= ceph_conf=
           ceph_user= ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
-          server-user= coordinator-listen= no-transfer survive nosurvive events noevents trash
+          server-user= insecure coordinator-listen= no-transfer survive nosurvive events noevents trash
           nosyncclose separate locallocks nolocallocks" \
         -- "${current##*,}")
       ;;

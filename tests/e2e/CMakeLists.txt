@@ -30,7 +30,7 @@ set(full
   harness/harness harness/scripts
   monitoring/browser monitoring/dashboard monitoring/metrics monitoring/prometheus
   posix/exec posix/failed_writes posix/new_files posix/offsets posix/overload posix/space_back
-  security/containers security/rights security/security)
+  security/cleartext security/containers security/expiry security/rights security/security)
 # These can also run side by side, but are too slow for ./test --full.
 set(slowest coherence/claims crash/damage)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
@@ -103,7 +103,7 @@ foreach(name data logs model)
   add_variant(cached ${name} TIER full SAMPLE ${cached})
 endforeach()
 
-# With -o idmap, which the manifests for Kubernetes give to every mount.
+# With -o idmap, which pods with user namespaces need.
 foreach(name data names)
   add_variant(survive ${name} TIER full SAMPLE ENVIRONMENT PLUMERIA_SURVIVE=1)
 endforeach()

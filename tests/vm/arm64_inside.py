@@ -32,7 +32,8 @@ class Inside(harness.Case):
         run("modprobe", "virtio_net")
         run("ip", "address", "add", "10.0.2.15/24", "dev", "eth0")
         run("ip", "link", "set", "eth0", "up")
-        mount = self.world.mount(f"{HOST_LOOPBACK}:{os.environ['PLUMERIA_HOST_PORT']}", "m")
+        mount = self.world.mount(f"{HOST_LOOPBACK}:{os.environ['PLUMERIA_HOST_PORT']}", "m",
+                                 "-o", "insecure")
         both_machines.Player(self, mount, side=1).play()
         self.assertEqual(mount.status()["mount"]["rejoins"], 0)
         mount.umount()

@@ -2,7 +2,6 @@
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
-#include <absl/time/time.h>
 
 #include <algorithm>
 #include <functional>
@@ -10,6 +9,7 @@
 
 #include "runtime/base/number.h"
 #include "runtime/os/file/host_file.h"
+#include "runtime/os/file/host_path.h"
 
 namespace plumeria::access {
 namespace {
@@ -19,9 +19,29 @@ using Certificates = std::vector<os::CertificateFacts>;
 Result<os::Authority> open_authority(const std::string& authority, const Context& context) {
   TRY(const std::unique_ptr<Store> store, find_store(authority, Naming::unchecked, context));
   if (store->location().kind != Location::Kind::directory) return store->authority();
-  const std::string exposed = os::exposed_key_warning(authority + "/ca.key");
-  if (!exposed.empty()) context.tell("warning: " + exposed);
   return os::read_authority(authority);
+}
+
+// As open_authority(), and refuses one whose certificates no peer would accept.
+Result<os::Authority> open_to_sign(const std::string& authority, const Context& context) {
+  TRY(os::Authority issuer, open_authority(authority, context));
+  TRY(const os::CertificateFacts facts, os::facts_in(issuer.certificate, issuer.certificate));
+  if (!os::has_passed(facts.end())) return issuer;
+  return fail(Errc::invalid, absl::StrCat("the authority ", authority, " has expired, on ",
+                                          os::date_of(facts.end()),
+                                          "; first run `plumeria cert renew ", authority, "`"));
+}
+
+// The facts of a certificate that has just been signed.
+Result<os::CertificateFacts> facts_of_signed(const std::string& certificate,
+                                             const os::Authority& issuer, const Context& context) {
+  TRY(os::CertificateFacts facts, os::facts_in(certificate, issuer.certificate));
+  if (facts.end() < facts.expires) {
+    context.tell(absl::StrCat("warning: the authority expires on ", os::date_of(facts.end()),
+                              ", and this certificate with it; `plumeria cert renew AUTHORITY` "
+                              "extends the authority"));
+  }
+  return facts;
 }
 
 // An authority on a pool keeps no copies.
@@ -32,7 +52,7 @@ void keep_copy(const std::string& certificate, const std::string& authority,
 }
 
 Result<Certificates> certificates_in(const std::string& directory) {
-  const Result<os::CertificateFacts> one = os::read_facts(directory + "/node.crt");
+  const Result<os::CertificateFacts> one = os::read_facts(directory + "/node.crt", directory);
   if (one) return Certificates{*one};
   const Errc code = one.error().code;
   if (code != Errc::no_entry && code != Errc::not_directory) return fail(one.error());
@@ -106,17 +126,33 @@ Result<os::CertificateFacts> issue_certificate(const std::string& authority,
                                                const CertificateRequest& request,
                                                const std::string& directory,
                                                const Context& context) {
-  TRY(const os::Authority issuer, open_authority(authority, context));
+  TRY(const os::Authority issuer, open_to_sign(authority, context));
   TRY(const os::Credentials credentials,
       os::issue_credentials(issuer, request.machine, request.hosts, request.days, request.role));
   TRY_STATUS(os::write_credentials(credentials, directory));
   keep_copy(credentials.certificate, authority, context);
-  return os::facts_in(credentials.certificate);
+  return facts_of_signed(credentials.certificate, issuer, context);
+}
+
+bool names_authority(const std::string& authority, const std::string& whom) {
+  if (whom.empty()) return true;
+  const std::string own = os::normal_path(os::absolute_path(authority));
+  const std::string named = os::normal_path(os::absolute_path(whom));
+  return named == own + "/ca.crt" || (named == own && !os::length_of(own + "/node.crt"));
+}
+
+Result<Renewed> renew_authority(const std::string& authority, int days) {
+  if (!may_be_path(authority)) {
+    return fail(Errc::invalid, "the authority of a pool never expires; name a certificate");
+  }
+  TRY(const os::Authority renewed, os::renew_authority(authority, days));
+  TRY(const os::CertificateFacts facts, os::facts_in(renewed.certificate));
+  return Renewed{facts, authority + "/ca.crt"};
 }
 
 Result<Renewed> renew_certificate(const std::string& authority, const std::string& whom, int days,
                                   const Context& context) {
-  TRY(const os::Authority issuer, open_authority(authority, context));
+  TRY(const os::Authority issuer, open_to_sign(authority, context));
   TRY(const Certificates issued,
       may_be_path(authority) ? os::read_issued(authority) : Result<Certificates>());
   const auto is_revoked = [&](CertificateId id) {
@@ -131,8 +167,12 @@ Result<Renewed> renew_certificate(const std::string& authority, const std::strin
   const std::string file = own_file.value_or(os::issued_path(old.id, authority));
   TRY(const std::string certificate, os::renew_file(issuer, file, days));
   if (own_file) keep_copy(certificate, authority, context);
-  TRY(const os::CertificateFacts facts, os::facts_in(certificate));
-  return Renewed{facts, file};
+  TRY(const os::CertificateFacts facts, facts_of_signed(certificate, issuer, context));
+  Renewed renewed{facts, file};
+  if (own_file && *own_file != whom) {
+    TRY(renewed.has_new_authority, os::update_trusted(issuer, whom + "/ca.crt"));
+  }
+  return renewed;
 }
 
 Result<std::vector<admin::CertificateReport>> list_certificates(const std::string& directory,
@@ -184,9 +224,17 @@ Result<Store::Revoked> revoke_certificate(Store& store, const std::string& whom,
 }
 
 admin::CertificateReport report_certificate(const os::CertificateFacts& certificate) {
-  const absl::Time expires = absl::FromUnixNanos(raw(certificate.expires));
-  return {to_string(certificate.id), certificate.name, role_name(certificate.role),
-          absl::FormatTime("%Y-%m-%d", expires, absl::UTCTimeZone())};
+  const bool ends_early = certificate.end() < certificate.expires;
+  return {.id = to_string(certificate.id),
+          .name = certificate.name,
+          .rights = role_name(certificate.role),
+          .expires = os::date_of(certificate.expires),
+          .authority_expires = ends_early ? os::date_of(certificate.end()) : "",
+          .warning = os::expiry_notice(certificate, "the certificate of " + certificate.name)};
+}
+
+std::string expiry_warning(const os::CertificateFacts& own) {
+  return os::expiry_notice(own, "this machine's certificate");
 }
 
 }  // namespace plumeria::access

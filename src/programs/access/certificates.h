@@ -25,7 +25,8 @@ struct CertificateRequest {
 };
 
 // Writes the credentials into the new `directory`. `authority` is the directory that
-// os::make_authority() has made, or a store that is its own authority.
+// os::make_authority() has made, or a store that is its own authority. An authority that has
+// expired is refused, and the context is told if it expires before the certificate.
 Result<os::CertificateFacts> issue_certificate(const std::string& authority,
                                                const CertificateRequest& request,
                                                const std::string& directory,
@@ -34,9 +35,14 @@ Result<os::CertificateFacts> issue_certificate(const std::string& authority,
 struct Renewed {
   os::CertificateFacts facts;
   std::string file;  // the machine's if `whom` is a path, and otherwise the authority's copy
+  bool has_new_authority = false;  // The ca.crt in the machine's directory was renewed too.
 };
 Result<Renewed> renew_certificate(const std::string& authority, const std::string& whom, int days,
                                   const Context& context);
+
+// Whether `whom` stands for the authority itself: it is empty, its directory or its ca.crt.
+bool names_authority(const std::string& authority, const std::string& whom);
+Result<Renewed> renew_authority(const std::string& authority, int days);
 
 // Lists the certificate in a machine's directory, or those that the authority in `directory` has
 // issued. `store` is asked which are revoked. If it is null, the authority's own notes decide.
@@ -49,5 +55,7 @@ Result<Store::Revoked> revoke_certificate(Store& store, const std::string& whom,
                                           const std::string& authority);
 
 admin::CertificateReport report_certificate(const os::CertificateFacts& certificate);
+// os::expiry_notice() for this machine's certificate.
+std::string expiry_warning(const os::CertificateFacts& own);
 
 }  // namespace plumeria::access

@@ -21,7 +21,7 @@ Status MachineIdentity::load(const std::string& directory, const Tell& tell) {
   TRY(tls_, os::TlsIdentity::load(directory));
   directory_ = absolute;
   os::pass_on_variable(tls_variable, absolute);
-  if (const std::string warning = key_warning(); !warning.empty()) tell("warning: " + warning);
+  if (const std::string warning = expiry_warning(); !warning.empty()) tell("warning: " + warning);
   return {};
 }
 
@@ -69,15 +69,8 @@ Status MachineIdentity::adopt_from_mount(const std::string& admin_address, const
                                  "); name one with --tls");
 }
 
-std::string MachineIdentity::key_warning() const {
-  if (tls_ == nullptr) return {};
-  return os::exposed_key_warning(directory_ + "/node.key");
-}
-
 std::string MachineIdentity::expiry_warning() const {
-  if (tls_ == nullptr || !tls_->expires_within(30)) return {};
-  const std::string when = tls_->expires_within(0) ? "has expired" : "expires within 30 days";
-  return "this machine's certificate " + when + "; see `plumeria cert renew`";
+  return tls_ == nullptr ? "" : access::expiry_warning(tls_->facts());
 }
 
 Status MachineIdentity::check_may_serve(const std::string& address, bool is_reached_there) const {
@@ -98,6 +91,11 @@ Status trust_server_of(const std::string& user) {
   if (!uid) return fail(Errc::invalid, "this machine has no user \"" + user + "\"");
   os::pass_on_variable(os::server_user_variable, std::to_string(*uid));
   return {};
+}
+
+void allow_insecure(const std::string& servers) {
+  if (os::insecure_servers() == os::all_servers) return;
+  os::pass_on_variable(os::insecure_variable, servers);
 }
 
 void adopt_server_user(std::optional<std::uint32_t> of_mount) {

@@ -30,7 +30,7 @@ constexpr const char* tls_variable = "PLUMERIA_TLS";
 class MachineIdentity {
  public:
   // --tls takes precedence over a mount, and a mount over the environment. `tell` gets the
-  // key_warning().
+  // expiry_warning().
   Status load_named(const std::string& directory, const Tell& tell);
   Status load_from_environment(const Tell& tell);
   // Takes the certificate of the mount with this admin socket, or none if the mount has none.
@@ -43,10 +43,8 @@ class MachineIdentity {
   std::optional<admin::CertificateReport> report() const;
   // The certificate that the server at `address` is shown, if any.
   std::optional<os::CertificateFacts> shown_at(const std::string& address) const;
-  // A warning if the certificate has expired or soon will; otherwise empty.
+  // A warning if the certificate or its authority has expired or soon will; otherwise empty.
   std::string expiry_warning() const;
-  // A warning if other users can read the key; otherwise empty.
-  std::string key_warning() const;
   // Errc::invalid if clients would reject the certificate of a server that listens at `address`. If
   // `is_reached_there`, clients connect by that host name, so the certificate must list it.
   Status check_may_serve(const std::string& address, bool is_reached_there) const;
@@ -62,6 +60,9 @@ class MachineIdentity {
 // Makes this process and its children trust the servers that `user`, a name or a uid, runs on this
 // machine. Errc::invalid if there is no such user.
 Status trust_server_of(const std::string& user);
+// Lets this process and its children use servers beyond loopback without TLS: os::all_servers, or
+// the one at the address that a mount of this machine uses already.
+void allow_insecure(const std::string& servers);
 // Trusts the user whom a mount of this machine trusts, unless one has been named.
 void adopt_server_user(std::optional<std::uint32_t> of_mount);
 

@@ -53,6 +53,8 @@ class Link {
 
   // False while the process that grants the lease is known to be out of reach.
   virtual bool is_connected() const { return true; }
+  // Why this process and its server do not accept each other, such as an expired certificate.
+  virtual std::string refusal() const { return ""; }
   // Empty while there is no coordinator.
   virtual std::string coordinator_address() const { return ""; }
   // A further transport to the lock servers, for an admin::Client.

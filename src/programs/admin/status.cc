@@ -220,6 +220,8 @@ void CertificateReport::json_fields(json::Coder coder) {
   coder.field("name", name);
   coder.field("rights", rights);
   coder.field("expires", expires);
+  coder.sparse("authority_expires", authority_expires);
+  coder.sparse("warning", warning);
   coder.sparse("directory", directory);
   coder.sparse("revoked", is_revoked);
 }

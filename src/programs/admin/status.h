@@ -65,6 +65,8 @@ struct RecordedLease {
 
 struct CertificateReport {
   std::string id, name, rights, expires;
+  std::string authority_expires;   // only if that is sooner
+  std::string warning;             // see os::expiry_notice()
   std::string directory;           // only of a mount's own
   std::optional<bool> is_revoked;  // only in a list
   void json_fields(json::Coder coder);

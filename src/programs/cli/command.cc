@@ -112,12 +112,16 @@ void add_data_pool_option(Command command) {
       .not_empty();
 }
 
-void add_server_user_option(Command command) {
+void add_cleartext_options(Command command) {
   command
       .setting("--server-user", "USER", {},
                "without TLS, also trust this user's server on this machine, besides root's and "
                "your own")
       .check([](const std::string& user) { return what_is_wrong(access::trust_server_of(user)); });
+  if (command.has_option("--insecure")) return;  // That of lockd is for listening too.
+  command.flag(
+      "--insecure", [] { access::allow_insecure(os::all_servers); },
+      "use a server on the network without TLS: anybody there can pass for it");
 }
 
 void add_tls_option(Command command) {
@@ -137,7 +141,7 @@ void add_tls_option(Command command) {
 void add_access_options(Command command) {
   add_ceph_options(command);
   add_tls_option(command);
-  add_server_user_option(command);
+  add_cleartext_options(command);
 }
 
 void add_launch_options(Command command, daemon::LaunchOptions& options, bool raises_priority) {

@@ -51,8 +51,8 @@ void add_ceph_options(Command command);
 void add_data_pool_option(Command command);
 // --tls, and PLUMERIA_TLS.
 void add_tls_option(Command command);
-// --server-user, for a command that connects to servers.
-void add_server_user_option(Command command);
+// --server-user and --insecure, for a command that connects to servers.
+void add_cleartext_options(Command command);
 // Both of these, for a command that reaches any kind of store.
 void add_access_options(Command command);
 // --foreground, --log, --pid-file and --nice.

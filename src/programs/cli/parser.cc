@@ -284,6 +284,10 @@ Option Command::flag(const char* name, bool& variable, const char* help) {
   return Option(app_->add_flag(name, variable, help));
 }
 
+Option Command::flag(const char* name, const std::function<void()>& act, const char* help) {
+  return Option(app_->add_flag_callback(name, act, help));
+}
+
 bool Command::has_option(const char* name) const {
   return app_->get_option_no_throw(name) != nullptr;
 }

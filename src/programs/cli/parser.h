@@ -92,6 +92,7 @@ class Command {
   // A positional argument that must be given.
   Option argument(const char* name, std::string& variable, const char* help);
   Option flag(const char* name, bool& variable, const char* help);
+  Option flag(const char* name, const std::function<void()>& act, const char* help);
   bool has_option(const char* name) const;
   // Whether the command line has this option, or one that excludes it.
   bool is_decided(const std::string& name) const;

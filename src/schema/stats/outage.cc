@@ -86,6 +86,11 @@ std::optional<Outage> diagnose(const Symptoms& seen) {
     const Duration silence =
         std::max(seen.store_silence, misses_server ? seen.coordinator_silence : Duration());
     const std::string how_long = lasting(silence, seen.awaited);
+    if (!seen.refusal.empty()) {
+      return Outage{Cause::store_unreachable, silence,
+                    absl::StrCat("the connection to the server at ", seen.coordinator,
+                                 " is refused", how_long, ": ", seen.refusal)};
+    }
     if (seen.view != nullptr && is_store_down(*seen.view)) {
       return Outage{Cause::store_down, silence, down_text(seen.is_on_pool, how_long)};
     }

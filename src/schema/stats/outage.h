@@ -42,6 +42,7 @@ struct Symptoms {
   std::string awaited;                // the daemons of Ceph that it waits for, if known
   Duration coordinator_silence{};     // for how long it has lacked a connection or a due renewal
   const ClusterView* view = nullptr;  // the coordinator's answer; null if it has given none
+  std::string refusal;  // why it and its server, which is there, do not accept each other
 };
 // Returns nothing if the symptoms do not amount to an outage.
 std::optional<Outage> diagnose(const Symptoms& symptoms);

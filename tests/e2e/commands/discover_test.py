@@ -61,7 +61,6 @@ class Discovery(harness.Case):
             self.assertRegex(text, rf"(?m)^home +{self.host}:{home.port} +insecure +disk1.local$")
             self.assertNotIn("\033", text)
             mount = self.world.mount("home", "m")
-        self.assertIn("anybody on the network can claim that", mount.messages())
         self.assertEqual(mount.status()["source"], f"{self.host}:{home.port}")
         (mount / "f").write_text("x")
         mount.umount()
@@ -86,10 +85,13 @@ class Discovery(harness.Case):
         for label in ("foreign", "plain"):
             self.assertIn("TLS", self.refusal(label, *ours))
         self.assertIn("TLS", self.refusal("home"))
+        del os.environ["PLUMERIA_INSECURE"]
+        self.assertRegex(self.refusal("plain"), "can claim to be plain.*--tls.*--insecure")
         with self.node:
             mount = self.world.mount("home", "m", *ours)
         self.assertEqual(mount.status()["source"], genuine.address)
-        self.assertNotIn("warning", mount.messages())
+        with self.node:
+            self.world.mount("plain", "n", "-o", "insecure")
 
     def test_an_announcement_cannot_lead_to_another_store(self):
         scratch = self.serve("scratch", "scratch", "--no-announce")

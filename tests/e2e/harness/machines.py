@@ -102,7 +102,10 @@ class Machine(Namespace):
 
 
 class Network:
+    """While it exists, mounts and commands may use servers on it without TLS."""
+
     def __init__(self):
+        os.environ["PLUMERIA_INSECURE"] = "1"
         self.switch = Namespace()
         self.machines = []
         with self.switch:
@@ -114,5 +117,6 @@ class Network:
         return self.machines[-1]
 
     def close(self):
+        os.environ.pop("PLUMERIA_INSECURE", None)
         for namespace in (*self.machines, self.switch):
             namespace.close()

@@ -248,7 +248,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: bad, severity: warning}
             exp_annotations:
-              summary: The certificate of bad has less than 30 days left; see `plumeria cert renew`.
+              summary: >-
+                The certificate of bad or its authority has less than 30 days left;
+                see `plumeria cert renew`.
 
   - interval: 1m
     input_series:

@@ -9,6 +9,7 @@ import socket
 import struct
 import subprocess
 import time
+from unittest import mock
 
 import harness
 from harness import NOBODY, PLUMERIA, nobody, run, wire
@@ -81,7 +82,12 @@ class LocalUsers(harness.Case):
             for path in paths:
                 self.assertErrno(errno.EACCES, os.open, path, os.O_RDONLY)
         run("chmod", "-R", "a+rX", store)
-        self.assertIn(f"chmod 700 {store}", self.world.mount(store, "m").messages())
+        for words in (["mount", store, mount.path], ["serve", store]):
+            done = run(PLUMERIA, *words, "--foreground", check=False, timeout=20)
+            self.assertEqual(done.returncode, 1)
+            self.assertIn(f"chmod 700 {store}", done.stderr)
+        store.chmod(0o700)
+        self.world.mount(store, "m")
 
     def test_of_a_server_on_loopback_a_user_gets_locks_and_not_the_disk(self):
         server = self.world.serve(self.world.mkfs())
@@ -160,7 +166,10 @@ class LocalUsers(harness.Case):
         homes = [self.world.directory / f"home{number}" for number in range(4)]
         for home, address in zip(homes, (f"127.0.0.1:{port}", f"[::1]:{port}",
                                          f"unix:{homes[2]}/socket", f"192.0.2.7:{port}")):
-            self.serve_as_user(home, address, *["--insecure"] * address.startswith("192"))
+            is_remote = address.startswith("192")
+            if is_remote:
+                self.enterContext(mock.patch.dict(os.environ, PLUMERIA_INSECURE="1"))
+            self.serve_as_user(home, address, *["--insecure"] * is_remote)
             for command in (["mount", address, point, "-f"], ["status", address],
                             ["snapshot", "create", address, "s"],
                             ["lock", "exclusive", "n", "--store", address, "--", "true"],

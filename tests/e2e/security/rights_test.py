@@ -221,15 +221,26 @@ class Rights(Certified):
         run(PLUMERIA, "evict", admin.path, "--now")
         self.assertRegex(self.server.messages(), f"audit: evict lease={lease} .*by admin .*: done")
 
-    def test_a_key_that_others_can_read_is_warned_of(self):
-        self.assertEqual(self.command("reader", "status", self.server.address).stderr, "")
-        for key in ("reader/node.key", "ca/ca.key"):
-            self.path(key).chmod(0o640)
-        done = self.command("reader", "status", self.server.address)
-        self.assertEqual((done.returncode, done.stderr.count("chmod 600")), (0, 1))
-        self.assertEqual(self.mount("reader").messages().count("chmod 600"), 1)
-        self.assertIn("ca.key", run(PLUMERIA, "cert", "issue", self.path("ca"),
-                                    self.path("next")).stderr)
+    def test_a_key_that_others_can_read_is_refused(self):
+        for mode in (0o640, 0o604):
+            for key in ("reader/node.key", "ca/ca.key"):
+                self.path(key).chmod(mode)
+            for done in (self.command("reader", "status", self.server.address),
+                         run(PLUMERIA, "cert", "issue", self.path("ca"), self.path("next"),
+                             check=False)):
+                self.assertEqual((done.returncode, done.stderr.count("chmod 600")), (2, 1))
+        self.assertFalse(self.path("next").exists())
+
+    def test_a_read_only_secret_may_have_a_group(self):
+        """Kubernetes' fsGroup and systemd's credentials give a key the mode 440."""
+        directory = self.path("reader")
+        for mode, refusal in ((0o440, ""), (0o644, "defaultMode: 0400")):
+            (directory / "node.key").chmod(mode)
+            run("mount", "--bind", "-o", "ro", directory, directory)
+            done = self.command("reader", "status", self.server.address)
+            run("umount", directory)
+            self.assertEqual(done.returncode, 2 if refusal else 0, done.stderr)
+            self.assertIn(refusal, done.stderr)
 
 
 class Table(Certified):
@@ -440,7 +451,8 @@ class Renewal(Certified):
         renewed = self.renew("writer")
         shutil.copy(renewed["file"], self.path("writer/node.crt"))
         self.assertGreater(renewed["expires"], before["expires"])
-        self.assertEqual(mount.status()["certificate"], before | {"expires": renewed["expires"]})
+        self.assertEqual(mount.status()["certificate"],
+                         before | {key: renewed[key] for key in ("expires", "authority_expires")})
 
         self.renew(self.path("server"))
         file = self.path("server/node.crt")

@@ -51,6 +51,7 @@ Result<Evictee> evictee_at(const fuse::MountEntry& mount, std::string store, Con
   if (store.empty()) {  // A store that is named may be another one, with other leases.
     if (status && status->mount) client.lease = status->mount->clerk.join_result.lease;
     if (!status) TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
+    if (!status && mount.owner == os::user_id()) allow_insecure(mount.source);
     store = status ? mount.directory : mount.source;
   }
   TRY(auto found, find_store(store, Naming::lock_service, std::move(context)));

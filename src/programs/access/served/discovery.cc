@@ -87,12 +87,13 @@ Result<std::string> resolve_label(const std::string& text, Duration timeout, Con
     return fail_because(unknown.code, absl::StrCat(unknown.message(), "; ", why));
   }
   if (found->size() > 1) return fail_as_ambiguous(*found);
-  TRY(const std::string address, address_that_answers(found->front(), context.identity.tls()));
-  if (context.identity.tls() == nullptr) {
-    context.tell(absl::StrCat("warning: ", address, " claims to be ", text,
-                              ", and without --tls anybody on the network can claim that"));
+  if (context.identity.tls() == nullptr && os::insecure_servers() != os::all_servers) {
+    return fail_because(Errc::not_permitted,
+                        absl::StrCat("without TLS anybody on the network can claim to be ", text,
+                                     "; give --tls DIRECTORY, or on a network that you trust "
+                                     "--insecure (in fstab tls= or insecure)"));
   }
-  return address;
+  return address_that_answers(found->front(), context.identity.tls());
 }
 
 }  // namespace plumeria::access

@@ -30,7 +30,8 @@ Result<std::vector<AnnouncedStore>> discover_stores(Duration timeout);
 // Returns `text` if it names a directory, a file in a mount, a pool or a server (see locate()).
 // Otherwise it is taken for a label, which is looked for until `timeout`, and the result is the
 // address at which the one store of that label has answered. Errc::exist: several stores have it.
-// If none has, the error is that of locate().
+// Errc::not_permitted: there is neither TLS nor --insecure. If none has the label, the error is
+// that of locate().
 Result<std::string> resolve_label(const std::string& text, Duration timeout, Context context);
 
 }  // namespace plumeria::access

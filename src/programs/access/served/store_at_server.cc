@@ -80,6 +80,14 @@ class ServedLink final : public Link {
     return store_->disk().counters().connected &&
            transport_.contact(lock_server_) == os::AsioTransport::Contact::standing;
   }
+  std::string refusal() const override {
+    using enum os::AsioTransport::Failure::Cause;
+    for (const net::PeerId server : {lock_server_, store_->disk().server()}) {
+      const os::AsioTransport::Failure failure = transport_.last_failure(server);
+      if (failure.cause != other && failure.cause != unknown_host) return failure.reason;
+    }
+    return "";
+  }
   std::string coordinator_address() const override { return address_; }
   net::Transport* admin_transport() override { return &admin_transport_; }
   void report_to(admin::StatusReport& to) override {

@@ -130,7 +130,7 @@ void add_bench_lock(Command parent) {
   add_json_flag(command);
   command.option("--contend", "", arguments.contended, "").hidden();
   add_tls_option(command);
-  add_server_user_option(command);
+  add_cleartext_options(command);
 }
 
 }  // namespace

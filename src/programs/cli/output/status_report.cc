@@ -40,8 +40,9 @@ class StatusText {
       line("pool", "last answered ", *report.mount->pool_answer_age / 1s, " s ago");
     }
     if (const auto& own = report.certificate) {
-      line("certificate", own->id, " of ", own->name, ", ", own->rights, ", expires ",
-           own->expires);
+      line("certificate", own->id, " of ", own->name, ", ", own->rights, ", expires ", own->expires,
+           own->authority_expires.empty() ? "" : ", its authority ", own->authority_expires);
+      if (!own->warning.empty()) line("WARNING", own->warning);
     }
     if (!report.error.empty()) line("ERROR", report.error);
     if (report.store) add(*report.store);

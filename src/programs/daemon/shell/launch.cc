@@ -1,5 +1,7 @@
 #include "programs/daemon/shell/launch.h"
 
+#include <algorithm>
+
 #include "programs/access/certificates.h"
 #include "runtime/base/log/log.h"
 
@@ -19,11 +21,9 @@ Launch::Launch(const LaunchOptions& options, const std::string& name, access::Co
       settings_(options),
       tls_(context.identity.tls()) {
   context.tell = [this](std::string_view text) { still_waits(text); };
-  // The terminal has had this warning already, when the key was loaded.
-  const std::string exposed = context.identity.key_warning();
-  if (!exposed.empty() && !options.foreground) log_warning(exposed);
+  // The terminal has had this warning already, when the certificate was loaded.
   const std::string warning = context.identity.expiry_warning();
-  if (!warning.empty()) still_waits(warning);
+  if (!warning.empty() && !options.foreground) log_warning(warning);
 }
 
 int Launch::finish(const Status& outcome) {
@@ -43,6 +43,18 @@ void RealProcess::on_stop(std::function<void(int)> handler) {
 
 RealProcess::RealProcess(Launch& launch) : launch_(launch) {
   runtime_.executor.on_slow_step(std::bind_front(&RealProcess::note_slow_step, this));
+  if (launch_.tls() != nullptr) watch_certificate(launch_.tls()->facts().end());
+}
+
+// Looks once a day, and just after `end`.
+void RealProcess::watch_certificate(WallTime end) {
+  const Duration left(raw(end) - raw(runtime_.executor.wall()));
+  const Duration pause = left > 0s ? std::min<Duration>(left + 1s, 24h) : 24h;
+  runtime_.executor.at(runtime_.executor.now() + pause, [this] {
+    const os::CertificateFacts facts = launch_.tls()->facts();
+    if (const std::string text = access::expiry_warning(facts); !text.empty()) log_warning(text);
+    watch_certificate(facts.end());
+  });
 }
 
 // A slow step is logged as information and not as a warning, because its usual cause is a busy
@@ -61,7 +73,7 @@ std::optional<admin::CertificateReport> RealProcess::certificate() const {
 void RealProcess::offer_metrics(std::function<observe::DaemonSample()> sample) {
   metrics_.offer([this, of_daemon = std::move(sample)] {
     observe::DaemonSample taken = of_daemon();
-    if (launch_.tls() != nullptr) taken.certificate_expires = launch_.tls()->facts().expires;
+    if (launch_.tls() != nullptr) taken.certificate_expires = launch_.tls()->facts().end();
     taken.slow_steps = slow_steps_;
     return taken;
   });

@@ -62,6 +62,7 @@ class RealProcess final : public Process {
 
  private:
   void note_slow_step(const char* kind, Duration took);
+  void watch_certificate(WallTime end);
 
   Launch& launch_;
   std::uint64_t slow_steps_ = 0;

@@ -17,6 +17,7 @@ Status run_member(Launch& launch, access::Store& store, const LockdSettings& set
   access::Runtime& runtime = process.runtime();
   os::AsioTransport::Options secure = access::client_options(context.identity.tls());
   secure.listens_in_the_clear = settings.is_insecure;
+  if (settings.is_insecure) secure.insecure = os::all_servers;
   os::AsioTransport transport(runtime.executor, runtime.random, secure);
   std::optional<MemberDaemon> member;
   process.on_stop([&member](int) { member->stop(); });

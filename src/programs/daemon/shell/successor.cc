@@ -132,6 +132,7 @@ Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, Laun
   if (const auto note = access::note_of(*mount)) settings.is_separate |= note->store == 0;
   fill_in(offer, settings, launch);
   access::adopt_server_user(offer.server_user);
+  access::allow_insecure(offer.store);
   // For programs of 1.3, which turned it on unasked. Only a new mount can turn it off.
   if (!offer.death && !settings.point.wants_async_dio &&
       (offer.device.flags & FUSE_ASYNC_DIO) != 0) {

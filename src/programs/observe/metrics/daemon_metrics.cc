@@ -227,7 +227,7 @@ std::string to_metrics_text(const DaemonSample& sample) {
               sample.slow_steps);
   if (sample.certificate_expires) {
     all.gauge("certificate_expiry_timestamp_seconds",
-              "When this daemon's certificate expires, since 1970.",
+              "When this daemon's certificate or its authority expires, since 1970.",
               Duration(raw(*sample.certificate_expires)));
   }
   if (sample.last_snapshot_age) {

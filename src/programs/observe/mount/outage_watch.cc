@@ -46,7 +46,8 @@ std::optional<stats::Outage> OutageWatch::outage() const {
   stats::Symptoms seen{.is_on_pool = link_.traits().is_on_pool,
                        .coordinator = asked_,
                        .store_silence = status.store_silence,
-                       .awaited = link_.awaited_daemons()};
+                       .awaited = link_.awaited_daemons(),
+                       .refusal = link_.refusal()};
   if (misses_coordinator_since_ && misses_coordinator(status)) {
     seen.coordinator_silence = clock_.now() - *misses_coordinator_since_;
   }
@@ -56,7 +57,8 @@ std::optional<stats::Outage> OutageWatch::outage() const {
 
 void OutageWatch::log_change() {
   const std::optional<stats::Outage> present = outage();
-  if (present && present->cause != logged_) {
+  if (present && (present->cause != logged_ || link_.refusal() != logged_refusal_)) {
+    logged_refusal_ = link_.refusal();
     if (!logged_) began_at_ = clock_.now() - present->duration;
     logged_ = present->cause;
     log_warning("outage: " + present->text);

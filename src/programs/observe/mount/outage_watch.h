@@ -44,6 +44,7 @@ class OutageWatch {
   std::optional<Result<stats::ClusterView>> answer_;  // the last one during the present trouble
   std::string asked_;                                 // the address that `answer_` is about
   std::optional<stats::Outage::Cause> logged_;
+  std::string logged_refusal_;
   TimePoint began_at_{};  // of the outage that was logged
   bool is_asking_ = false, is_stopped_ = false;
   TaskScope tasks_;

@@ -86,6 +86,21 @@ bool is_of_this_machine(const Endpoint& endpoint) {
   return IN6_IS_ADDR_LOOPBACK(&reinterpret_cast<const sockaddr_in6*>(address)->sin6_addr) != 0;
 }
 
+// Whether a connection to the endpoint can leave this machine. One to 0.0.0.0 goes to loopback.
+bool is_remote(const asio::ip::tcp::endpoint& endpoint) {
+  return !endpoint.address().is_unspecified() && !is_of_this_machine(endpoint);
+}
+
+Status check_tells_users(Acceptor& acceptor, std::string_view address) {
+  const Status told = check_users_are_told(acceptor.native_handle());
+  if (told || told.error().code != Errc::not_supported) return told;
+  return fail_because(
+      Errc::not_permitted,
+      absl::StrCat("without the kernel's ", told.error().what,
+                   " all users of this machine would have full access at ", std::string(address),
+                   "; load the module tcp_diag and allow AF_NETLINK, or listen at unix:PATH"));
+}
+
 }  // namespace
 
 struct AsioTransport::State final : public ConnectionOwner,
@@ -106,6 +121,7 @@ struct AsioTransport::State final : public ConnectionOwner,
     Identity who = Identity::unknown();
     bool has_refused_as_revoked = false;
     bool was_here = false;  // a trusted server's socket has been found in this network namespace
+    bool may_be_remote = false;  // Its address need not be one of loopback.
   };
   struct Listener {
     Acceptor acceptor;
@@ -170,7 +186,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   LimitedLog strangers_log, clients_log;
   std::vector<std::shared_ptr<Listener>> listeners;
   TimerId timeout_timer{};
-  bool has_warned_of_users = false;
+  bool has_met_server = false;
 };
 
 AsioTransport::AsioTransport(RealExecutor& executor, Random& random, Options options)
@@ -249,6 +265,9 @@ Result<std::string> AsioTransport::State::listen(std::string_view address) {
     if (!error && !place.unix_path.empty()) (void)::chmod(place.unix_path.c_str(), 0600);
     if (!error) acceptor.listen(Acceptor::max_listen_connections, error);
     if (error) continue;
+    if (!options.tls && !options.listens_in_the_clear && place.unix_path.empty()) {
+      TRY_STATUS(check_tells_users(acceptor, address));
+    }
     if (listeners.empty()) look_for_timeout();
     listener->unix_inode = inode_at(place.unix_path);
     listener->address = place.unix_path.empty() ? describe_endpoint(acceptor.local_endpoint())
@@ -342,6 +361,10 @@ PeerId AsioTransport::connect_to_store(std::string_view address, std::uint64_t i
   State::Peer& peer = state_->peers[id];
   peer.address = peer.description = std::string(address);
   peer.identity = identity;
+  // Once a server has been accepted, further addresses are those of the lock servers that it names.
+  const Options& options = state_->options;
+  peer.may_be_remote = options.tls || options.insecure == all_servers ||
+                       options.insecure == address || state_->has_met_server;
   peer.retry = state_->options.retry_min;
   state_->executor.post([weak = std::weak_ptr<State>(state_), id] {
     if (const auto state = weak.lock()) state->begin_attempt(id);
@@ -371,14 +394,24 @@ void AsioTransport::State::begin_attempt(PeerId id) {
                          asio::error_code error,
                          const asio::ip::tcp::resolver::results_type& results) {
     const auto state = weak.lock();
-    if (!state) return;
+    const Peer* const server = state ? state->find(id, attempt) : nullptr;
+    if (server == nullptr) return;
     if (error) {
       return state->attempt_failed(id, attempt,
                                    absl::StrCat("cannot find host ", host, ": ", error.message()),
                                    Failure::Cause::unknown_host);
     }
     for (const auto& entry : results) {
-      endpoints->emplace_back(entry.endpoint());
+      if (server->may_be_remote || !is_remote(entry)) endpoints->emplace_back(entry.endpoint());
+    }
+    if (endpoints->empty() && !results.empty()) {
+      return state->attempt_failed(
+          id, attempt,
+          absl::StrCat("without TLS anybody on the network could read the files, or pass for the "
+                       "server; give --tls DIRECTORY, or on a network that you trust --insecure "
+                       "(in fstab tls= or insecure; for a program PLUMERIA_TLS or ",
+                       insecure_variable, "=1)"),
+          Failure::Cause::user);
     }
     state->try_endpoints(id, attempt, endpoints, 0);
   };
@@ -431,7 +464,7 @@ void AsioTransport::State::attempt_failed(PeerId id, std::uint64_t attempt, cons
   }
   peer->last_error = why;
   peer->last_failure = {cause, why};
-  peer->is_foreign = false;
+  peer->is_foreign = cause == Failure::Cause::user;
   retry_later(id);
 }
 
@@ -493,12 +526,6 @@ Result<Identity> AsioTransport::State::look_at_client(const Peer& client, Socket
       Identity::of(PeerRole::administrator, "anonymous", {}, client.description);
   if (options.listens_in_the_clear || !is_of_this_machine(ours)) return anybody;
   const Result<std::uint32_t> user = user_of_peer(socket.native_handle());
-  if (!user && user.error().code == Errc::not_supported) {
-    if (std::exchange(has_warned_of_users, true)) return anybody;
-    log_warning(absl::StrCat("without the kernel's ", user.error().what, " all users of this ",
-                             "machine can change the store; use a Unix socket, or --tls"));
-    return anybody;
-  }
   if (!user && user.error().code != Errc::no_entry && user.error().code != Errc::unavailable) {
     return fail(Errc::unavailable, "cannot tell whose it is: " + user.error().message());
   }
@@ -536,10 +563,11 @@ Status AsioTransport::State::check_server(Peer& server, Socket& socket) const {
     return fail(Errc::unavailable, "cannot tell whose the server is: " + user.error().message());
   }
   if (!is_loopback && !have_same_host(ours, theirs)) return {};
-  if (options.server_user) return {};
-  return fail(Errc::access, absl::StrCat("without the kernel's ", user.error().what,
-                                         " nobody can tell whose the server is; use a Unix socket "
-                                         "or --tls, or vouch for it with --server-user"));
+  if (options.server_user || options.insecure == all_servers) return {};
+  return fail(Errc::access,
+              absl::StrCat("without the kernel's ", user.error().what,
+                           " nobody can tell whose the server is; use a Unix socket "
+                           "or --tls, or vouch for it with --server-user or --insecure"));
 }
 
 void AsioTransport::State::established(Connection& connection) {
@@ -550,6 +578,7 @@ void AsioTransport::State::established(Connection& connection) {
   peer.retry = options.retry_min;
   pending.remove(connection.peer());
   if (peer.address.empty()) ++established_by[peer.who.principal];
+  has_met_server |= !peer.address.empty();
   log_debug(absl::StrCat("connected: ", peer.description));
   report(connection.peer(), true);
 }

@@ -11,8 +11,9 @@
 // Security    With a TLS identity (tls.h) everything but Unix sockets is encrypted, and both sides
 //             present a certificate before the handshake. Without one, the transport by default
 //             listens only on addresses that other machines cannot reach, and all local users
-//             except root and its own are unprivileged clients. A server on this machine without
-//             TLS must be root's, this user's or Options::server_user's. Peers that have not
+//             except root and its own are unprivileged clients. It connects only to such
+//             addresses too, until it has met a server. A server on this machine without TLS must
+//             be root's, this user's or Options::server_user's. Peers that have not
 //             authenticated get few lines in the log, and give way to new connections.
 // Threads     Every call comes from the executor's thread, whose loop also serves the sockets.
 // Ownership   Borrows the executor and `random`. No handler is called after destruction.
@@ -47,6 +48,7 @@ class AsioTransport final : public net::Transport {
     std::shared_ptr<const TlsIdentity> tls;
     bool listens_in_the_clear = false;  // accept other machines even without `tls`
     std::optional<std::uint32_t> server_user = named_server_user();
+    std::string insecure = insecure_servers();
   };
 
   AsioTransport(RealExecutor& executor, Random& random, Options options);
@@ -55,7 +57,7 @@ class AsioTransport final : public net::Transport {
   // Accepts connections at HOST:PORT, [V6]:PORT, HOST (default port) or unix:PATH, and returns the
   // actual address; port 0 picks a free port. A Unix socket's file is replaced if nobody answers
   // there, and is removed at the end. Errors: Errc::in_use, invalid, access, and not_permitted
-  // (other machines could connect without TLS).
+  // (other machines could connect without TLS, or the kernel does not tell local users apart).
   Result<std::string> listen(std::string_view address);
 
   net::PeerId connect(std::string_view address) override;

@@ -11,13 +11,16 @@
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <ctime>
+#include <functional>
 #include <limits>
 #include <tuple>
+#include <utility>
 
 #include "runtime/base/check.h"
 #include "runtime/base/number.h"
@@ -113,6 +116,31 @@ WallTime expiry_of(const X509& certificate) {
   return WallTime{std::clamp<std::int64_t>(::timegm(&parts), 0, seconds_max) * second};
 }
 
+// When the first link of the chain above `certificate` expires. Of several copies of an authority,
+// peers use one that is valid, so the latest counts.
+std::optional<WallTime> end_of_authorities(X509& certificate, const std::string& issuers) {
+  if (issuers.empty()) return std::nullopt;
+  std::vector<Certificate> unused;
+  for (const std::string& one : split_certificates(issuers)) unused.push_back(certificate_in(one));
+  std::ranges::sort(unused, std::greater(), [](const Certificate& one) { return expiry_of(*one); });
+  std::optional<WallTime> end;
+  Certificate link;
+  for (X509* last = &certificate; ::X509_self_signed(last, 0) != 1; last = link.get()) {
+    const auto issuer = std::ranges::find_if(unused, [last](const Certificate& one) {
+      return ::X509_check_issued(one.get(), last) == X509_V_OK;
+    });
+    if (issuer == unused.end()) break;
+    link = std::move(*issuer);
+    unused.erase(issuer);
+    end = std::min(expiry_of(*link), end.value_or(expiry_of(*link)));
+  }
+  return end;
+}
+
+bool is_within(WallTime time, int days) {
+  return raw(time) / 1'000'000'000 <= std::time(nullptr) + (std::time_t{days} * 86400);
+}
+
 void set_serial_and_validity(X509& certificate, std::optional<int> days) {
   std::uint64_t serial = 0;
   CHECK(::RAND_bytes(reinterpret_cast<unsigned char*>(&serial), sizeof serial) == 1);
@@ -140,12 +168,16 @@ Certificate begin_certificate(const std::string& name, EVP_PKEY& key, std::optio
 }
 
 // False if the key cannot sign.
+bool add_signature(X509& certificate, EVP_PKEY& key) {
+  const bool has_own_digest = ::EVP_PKEY_get_id(&key) == EVP_PKEY_ED25519;
+  return ::X509_sign(&certificate, &key, has_own_digest ? nullptr : ::EVP_sha256()) > 0;
+}
+
 bool sign(X509& certificate, X509& issuer, EVP_PKEY& key) {
   ::X509_set_issuer_name(&certificate, ::X509_get_subject_name(&issuer));
   add_extension(certificate, issuer, NID_subject_key_identifier, "hash");
   add_extension(certificate, issuer, NID_authority_key_identifier, "keyid");
-  const bool has_own_digest = ::EVP_PKEY_get_id(&key) == EVP_PKEY_ED25519;
-  return ::X509_sign(&certificate, &key, has_own_digest ? nullptr : ::EVP_sha256()) > 0;
+  return add_signature(certificate, key);
 }
 
 std::string text_of(const Buffer& buffer) {
@@ -226,6 +258,30 @@ std::string lacks_role(const std::string& certificate) {
          " names no role, and so has no rights; make a new one with `plumeria cert issue`, or have "
          "your authority put OU=plumeria-read-only, OU=plumeria-read-write or (as a server needs) "
          "OU=plumeria-administrator into its subject";
+}
+
+bool has_passed(WallTime time) { return is_within(time, 0); }
+
+std::string date_of(WallTime time) {
+  const std::time_t seconds = raw(time) / 1'000'000'000;
+  std::tm parts{};
+  std::array<char, sizeof "2031-05-17"> text{};
+  return {text.data(), std::strftime(text.data(), text.size(), "%F", ::gmtime_r(&seconds, &parts))};
+}
+
+std::string expiry_notice(const CertificateFacts& facts, const std::string& certificate) {
+  std::vector<std::string> parts;
+  const auto look_at = [&parts](WallTime end, const std::string& what, const char* remedy) {
+    if (!is_within(end, 30)) return;
+    parts.push_back(absl::StrCat(what, has_passed(end) ? " has expired" : " expires within 30 days",
+                                 ", on ", date_of(end), "; ", remedy));
+  };
+  if (facts.authority_expires) {
+    look_at(*facts.authority_expires, "the authority of " + certificate,
+            "run `plumeria cert renew AUTHORITY`, and copy its ca.crt to every machine");
+  }
+  look_at(facts.expires, certificate, "see `plumeria cert renew`");
+  return absl::StrJoin(parts, "; ");
 }
 
 Authority new_authority(int days) {
@@ -316,22 +372,63 @@ Result<std::string> renew_file(const Authority& authority, const std::string& pa
   return text;
 }
 
-CertificateFacts facts_of(const X509& certificate) {
-  const std::vector<std::string> names = values_in_subject(certificate, NID_commonName);
-  return {id_of(certificate), names.empty() ? "unnamed" : printable(names.back()),
-          role_in(certificate), expiry_of(certificate),
-          ::X509_get_ext_by_NID(&certificate, NID_subject_alt_name, -1) >= 0};
+// The serial number stays too, because certificates of other tools name their issuer by it.
+Result<Authority> renew_authority(const std::string& directory, int days) {
+  TRY(const Authority old, read_authority(directory));
+  const std::string path = directory + "/ca.crt";
+  const Certificate certificate = certificate_in(old.certificate);
+  if (::X509_self_signed(certificate.get(), 1) != 1) {
+    return fail(Errc::invalid, path + " is signed by another authority, which has to renew it");
+  }
+  ::ASN1_TIME_adj(::X509_getm_notAfter(certificate.get()), std::time(nullptr), days, 0);
+  const Key key = key_in(old.key);
+  if (::X509_check_private_key(certificate.get(), key.get()) != 1 ||
+      !add_signature(*certificate, *key)) {
+    return fail(Errc::corrupt, "the key of the certificate authority");
+  }
+  Authority renewed{to_text(*certificate), old.key};
+  TRY_STATUS(update_trusted(renewed, path));
+  return renewed;
 }
 
-Result<CertificateFacts> facts_in(const std::string& certificate) {
+Result<bool> update_trusted(const Authority& authority, const std::string& path) {
+  const Certificate own = certificate_in(authority.certificate);
+  std::vector<std::string> all = split_certificates(certificates_at(path));
+  bool has_changed = false;
+  for (std::string& text : all) {
+    const Certificate one = certificate_in(text);
+    if (id_of(*one) != id_of(*own) || ::X509_subject_name_cmp(one.get(), own.get()) != 0) continue;
+    const std::string before = std::exchange(text, to_text(*own));
+    has_changed |= before != text;
+  }
+  if (has_changed) TRY_STATUS(replace_public(path, absl::StrJoin(all, "")));
+  return has_changed;
+}
+
+std::string certificates_at(const std::string& path) {
+  return std::string(as_text(read_file(path, file_size_max).value_or(Bytes())));
+}
+
+CertificateFacts facts_of(X509& certificate, const std::string& issuers) {
+  const std::vector<std::string> names = values_in_subject(certificate, NID_commonName);
+  return {id_of(certificate),
+          names.empty() ? "unnamed" : printable(names.back()),
+          role_in(certificate),
+          expiry_of(certificate),
+          ::X509_get_ext_by_NID(&certificate, NID_subject_alt_name, -1) >= 0,
+          end_of_authorities(certificate, issuers)};
+}
+
+Result<CertificateFacts> facts_in(const std::string& certificate, const std::string& trusted) {
   const Certificate decoded = certificate_in(certificate);
   if (decoded == nullptr) return fail(Errc::invalid, "no certificate");
-  return facts_of(*decoded);
+  return facts_of(*decoded, trusted);
 }
 
-Result<CertificateFacts> read_facts(const std::string& path) {
+Result<CertificateFacts> read_facts(const std::string& path, const std::string& directory) {
   TRY(const Certificate certificate, read_of_machine(path));
-  return facts_of(*certificate);
+  if (directory.empty()) return facts_of(*certificate);
+  return facts_of(*certificate, certificates_at(path) + certificates_at(directory + "/ca.crt"));
 }
 
 Status make_authority(const std::string& directory, int days) {
@@ -344,6 +441,7 @@ Status make_authority(const std::string& directory, int days) {
 Result<Authority> read_authority(const std::string& directory) {
   const std::string certificate_path = directory + "/ca.crt", key_path = directory + "/ca.key";
   TRY(const Bytes certificate, read_file(certificate_path, file_size_max));
+  TRY_STATUS(check_key_is_private(key_path));
   TRY(const Bytes key_text, read_file(key_path, file_size_max));
   const std::string certificate_text(as_text(certificate));
   if (certificate_in(certificate_text) == nullptr) {
@@ -390,7 +488,7 @@ Result<std::vector<CertificateFacts>> read_issued(const std::string& directory) 
   if (!names) return fail(names.error());
   for (const std::string& name : *names) {
     if (!name.ends_with(".crt")) continue;
-    TRY(CertificateFacts facts, read_facts(absl::StrCat(issued, "/", name)));
+    TRY(CertificateFacts facts, read_facts(absl::StrCat(issued, "/", name), directory));
     all.push_back(std::move(facts));
   }
   std::ranges::sort(all, [](const CertificateFacts& a, const CertificateFacts& b) {
@@ -399,10 +497,16 @@ Result<std::vector<CertificateFacts>> read_issued(const std::string& directory) 
   return all;
 }
 
-std::string exposed_key_warning(const std::string& path) {
-  struct stat status{};
-  if (::stat(path.c_str(), &status) != 0 || (status.st_mode & (S_IRGRP | S_IROTH)) == 0) return {};
-  return absl::StrCat("the key ", path, " is readable by other users; run `chmod 600 ", path, "`");
+Status check_key_is_private(const std::string& path) {
+  struct stat file{};
+  if (::stat(path.c_str(), &file) != 0) return {};  // Whoever reads the key reports that.
+  struct statvfs mount{};
+  const bool is_read_only = ::statvfs(path.c_str(), &mount) == 0 && (mount.f_flag & ST_RDONLY) != 0;
+  const bool may_have_group = file.st_uid == 0 && (::geteuid() != 0 || is_read_only);
+  if ((file.st_mode & (may_have_group ? S_IROTH : S_IROTH | S_IRGRP)) == 0) return {};
+  return fail(Errc::invalid,
+              absl::StrCat("the key ", path, " is readable by other users; run `chmod 600 ", path,
+                           "`", is_read_only ? ", or give its secret `defaultMode: 0400`" : ""));
 }
 
 }  // namespace plumeria::os

@@ -9,6 +9,7 @@
 // Errors      The message names the file. No existing directory is overwritten (Errc::exist).
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <optional>
 #include <string>
@@ -41,7 +42,19 @@ struct CertificateFacts {
   PeerRole role = PeerRole::none;
   WallTime expires{};
   bool has_hosts = false;  // It has subject alternative names, which a server needs.
+  // When the first of the authorities above it expires; nothing if they are not known.
+  std::optional<WallTime> authority_expires;
+
+  // When peers stop accepting the certificate.
+  WallTime end() const { return std::min(expires, authority_expires.value_or(expires)); }
 };
+
+bool has_passed(WallTime time);
+// Such as "2031-05-17", in UTC.
+std::string date_of(WallTime time);
+// Says which of a certificate and its authority has expired, or will within 30 days, and how to
+// renew it; otherwise empty. `certificate` is such as "this machine's certificate".
+std::string expiry_notice(const CertificateFacts& facts, const std::string& certificate);
 
 // Why `certificate`, such as "the server's certificate", is refused if its role is PeerRole::none,
 // and what to do about it.
@@ -66,14 +79,22 @@ Result<Credentials> issue_credentials(const Authority& authority, const std::str
 // in one step. Key, ID, name, hosts and role stay. Returns the new text. Errc::invalid unless one
 // of the authority's certificates has signed the old one, and that has a role.
 Result<std::string> renew_file(const Authority& authority, const std::string& path, int days);
+// Extends the authority in `directory` until `days` from now, and returns it. All else stays, so
+// what it has signed remains valid. Errc::invalid if another authority has signed it.
+Result<Authority> renew_authority(const std::string& directory, int days);
+// Replaces earlier copies of the authority's own certificate in this file of trusted ones. Returns
+// whether there were any.
+Result<bool> update_trusted(const Authority& authority, const std::string& path);
 // The single certificates in a text that has any number of them.
 std::vector<std::string> split_certificates(const std::string& text);
-// Errc::invalid if the text or the file has no certificate.
-Result<CertificateFacts> facts_in(const std::string& certificate);
-Result<CertificateFacts> read_facts(const std::string& path);
+// Errc::invalid if the text or the file has no certificate. Its authorities are looked for in the
+// text `trusted`, or in the ca.crt of `directory`.
+Result<CertificateFacts> facts_in(const std::string& certificate, const std::string& trusted = {});
+Result<CertificateFacts> read_facts(const std::string& path, const std::string& directory = {});
 
 // Creates `directory` with ca.crt and ca.key.
 Status make_authority(const std::string& directory, int days);
+// Errc::invalid also as for check_key_is_private().
 Result<Authority> read_authority(const std::string& directory);
 // Creates `directory` with ca.crt, node.crt and node.key.
 Status write_credentials(const Credentials& credentials, const std::string& directory);
@@ -86,7 +107,9 @@ std::string issued_path(CertificateId id, const std::string& directory);
 Status record_revoked(CertificateId id, const std::string& directory);
 bool is_recorded_as_revoked(CertificateId id, const std::string& directory);
 
-// A warning if the mode of the key's file lets other users read it; otherwise empty.
-std::string exposed_key_warning(const std::string& path);
+// Errc::invalid if the mode of the key's file lets other users read it. Root may share a key with a
+// group, as systemd's credentials and Kubernetes' fsGroup do: for a process that is not root's, or
+// on a read-only mount.
+Status check_key_is_private(const std::string& path);
 
 }  // namespace plumeria::os

@@ -42,6 +42,7 @@ Error netlink_error(int number) {
 }
 
 // Looks up the socket at `from` that is connected to `to`, if it is bound to `device` or to none.
+// If `to` has no port, it looks up the socket that listens at `from`.
 Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& to,
                                        unsigned device) {
   const FileDescriptor kernel(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
@@ -65,7 +66,9 @@ Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& t
       ::recv(kernel.get(), &answer, sizeof answer, MSG_DONTWAIT) < 0) {
     return fail(netlink_error(errno));
   }
-  if (answer.header.nlmsg_type != SOCK_DIAG_BY_FAMILY || answer.found.idiag_state == TCP_LISTEN) {
+  const bool wants_listener = id.idiag_dport == 0;
+  if (answer.header.nlmsg_type != SOCK_DIAG_BY_FAMILY ||
+      (answer.found.idiag_state == TCP_LISTEN && !wants_listener)) {
     return fail(Errc::no_entry, "its socket");
   }
   return answer.found;
@@ -110,6 +113,17 @@ Result<std::uint32_t> user_of_peer(int socket) {
   return fail(other.error());
 }
 
+Status check_users_are_told(int listener) {
+  SocketEnd ours{}, nobody{};
+  socklen_t length = sizeof ours;
+  if (::getsockname(listener, &ours.any, &length) != 0) return fail(netlink_error(errno));
+  nobody.any.sa_family = ours.any.sa_family;
+  const Result<inet_diag_msg> own = ask_about_socket(ours, nobody);
+  if (own) return {};
+  if (own.error().code == Errc::no_entry) return fail(Errc::not_supported, "tcp_diag");
+  return fail(own.error());
+}
+
 Result<LocalPeer> local_peer_of(int socket) {
   ucred peer{};
   socklen_t size = sizeof peer;
@@ -122,6 +136,11 @@ Result<LocalPeer> local_peer_of(int socket) {
 std::optional<std::uint32_t> named_server_user() {
   const char* const named = std::getenv(server_user_variable);
   return named == nullptr ? std::nullopt : find_user(named);
+}
+
+std::string insecure_servers() {
+  const char* const named = std::getenv(insecure_variable);
+  return named == nullptr ? "" : named;
 }
 
 }  // namespace plumeria::os

@@ -44,6 +44,9 @@ inline Key key_in(const std::string& text) {
 }
 
 // Reads what the certificate says, without verifying it. certificates.h has the rules for its role.
-CertificateFacts facts_of(const X509& certificate);
+// Its authorities are looked for in the text `issuers`.
+CertificateFacts facts_of(X509& certificate, const std::string& issuers = {});
+// The text of a file of certificates; empty if it cannot be read.
+std::string certificates_at(const std::string& path);
 
 }  // namespace plumeria::os

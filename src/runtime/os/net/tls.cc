@@ -79,15 +79,17 @@ Result<TlsContext> read_context(const std::string& directory, bool may_ask_for_p
   if (::SSL_CTX_use_certificate_chain_file(context, certificate.c_str()) != 1) {
     return wrong(certificate);
   }
+  TRY_STATUS(check_key_is_private(key));
   if (::SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) != 1) return wrong(key);
   if (::SSL_CTX_check_private_key(context) != 1) return wrong(key);
   return owned;
 }
 
-bool certificate_expires(const TlsContext& context, int within_days) {
-  std::time_t then = std::time(nullptr) + std::time_t{within_days} * 86400;
-  return ::X509_cmp_time(::X509_get0_notAfter(::SSL_CTX_get0_certificate(context.get())), &then) <
-         0;
+// The facts of the certificate that read_context() has found in `directory`.
+CertificateFacts facts_of_files(const TlsContext& context, const std::string& directory) {
+  return facts_of(
+      *::SSL_CTX_get0_certificate(context.get()),
+      certificates_at(directory + "/node.crt") + certificates_at(directory + "/ca.crt"));
 }
 
 bool is_of_a_server(const TlsContext& context) {
@@ -173,7 +175,7 @@ struct TlsIdentity::State {
     const std::time_t now = std::time(nullptr);
     // At most once a second, because any stranger can make sessions fail.
     if (directory && now != read_again_at &&
-        (has_failed.exchange(false) || certificate_expires(context, 0))) {
+        (has_failed.exchange(false) || has_passed(facts.end()))) {
       read_again_at = now;
       tell(renew(/*takes_any=*/true));
     }
@@ -183,7 +185,7 @@ struct TlsIdentity::State {
 
   void follow_files() {
     if (directory && directory->check() && stamp_of(directory->name()) != stamp) {
-      tell(renew(/*takes_any=*/false));
+      tell(renew(/*takes_any=*/has_passed(facts.end())));
     }
   }
 
@@ -201,14 +203,16 @@ struct TlsIdentity::State {
     if (serves && !is_of_a_server(found)) {
       return fail(Errc::invalid, "that in " + directory->name() + " is not one of a server");
     }
-    if (certificate_expires(found, 0) && !certificate_expires(context, 0)) {
-      return fail(Errc::invalid, "that in " + directory->name() + " has expired");
+    CertificateFacts found_facts = facts_of_files(found, directory->name());
+    if (has_passed(found_facts.end()) && !has_passed(facts.end())) {
+      return fail(Errc::invalid, expiry_notice(found_facts, "that in " + directory->name()));
     }
     if (!takes_any && !is_renewal(found, context)) {
       return fail(Errc::invalid, "that in " + directory->name() +
                                      " differs in name, rights or authority, or is not valid now");
     }
     context = std::move(found);  // Sessions keep the one that they began with.
+    facts = std::move(found_facts);
     return {};
   }
 
@@ -218,6 +222,7 @@ struct TlsIdentity::State {
   std::atomic<bool> has_failed = false;
   std::mutex mutex;  // for what follows
   TlsContext context;
+  CertificateFacts facts;  // of `context`
   std::time_t read_again_at = 0, looked_at = 0;
   std::string stamp;  // of the files when they were last read
   bool serves = false;
@@ -232,6 +237,7 @@ Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& 
   state->directory.emplace(directory);
   state->stamp = stamp_of(directory);
   TRY(state->context, read_context(directory, /*may_ask_for_password=*/true));
+  state->facts = facts_of_files(state->context, directory);
   return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
 }
 
@@ -248,6 +254,7 @@ Status TlsIdentity::present(const Credentials& credentials) {
   TRY(TlsContext context, context_of(credentials));
   {
     const std::lock_guard lock(state_->mutex);
+    state_->facts = facts_of(*::SSL_CTX_get0_certificate(context.get()), credentials.authority);
     state_->context = std::move(context);
   }
   trust(credentials.authority);
@@ -278,28 +285,29 @@ bool TlsIdentity::may_serve(const std::string& host) const {
          ::X509_check_host(certificate, host.data(), host.size(), 0, nullptr) == 1;
 }
 
-bool TlsIdentity::expires_within(int days) const {
-  const std::lock_guard lock(state_->mutex);
-  return certificate_expires(state_->context, days);
-}
-
 CertificateFacts TlsIdentity::facts() const {
   const std::lock_guard lock(state_->mutex);
   state_->follow_files();
-  return facts_of(*::SSL_CTX_get0_certificate(state_->context.get()));
+  return state_->facts;
 }
 
 struct TlsSession::State {
   // OpenSSL calls this for each certificate of the peer's chain, the peer's own last. The error
   // chooses the alert that it sends.
   static int check_peer(int is_valid, X509_STORE_CTX* check) {
-    if (is_valid != 1 || ::X509_STORE_CTX_get_error_depth(check) != 0) return is_valid;
     const auto* const ssl = static_cast<const SSL*>(
         ::X509_STORE_CTX_get_ex_data(check, ::SSL_get_ex_data_X509_STORE_CTX_idx()));
     State& self = *static_cast<State*>(SSL_get_app_data(ssl));
+    if (is_valid != 1 && ::X509_STORE_CTX_get_error(check) == X509_V_ERR_CERT_HAS_EXPIRED) {
+      self.peer = facts_of(*::X509_STORE_CTX_get0_cert(check));
+      if (::X509_STORE_CTX_get_error_depth(check) != 0) {
+        self.peer.authority_expires = facts_of(*::X509_STORE_CTX_get_current_cert(check)).expires;
+      }
+    }
+    if (is_valid != 1 || ::X509_STORE_CTX_get_error_depth(check) != 0) return is_valid;
     self.peer = facts_of(*::X509_STORE_CTX_get_current_cert(check));
     const auto* const chain = ::X509_STORE_CTX_get0_chain(check);
-    const X509* const root = sk_X509_value(chain, sk_X509_num(chain) - 1);
+    X509* const root = sk_X509_value(chain, sk_X509_num(chain) - 1);
     if (self.identity->readers && ::X509_cmp(root, self.identity->readers.get()) == 0) {
       // A name of its own choice would give it the leases of that machine, and a further quota.
       self.peer.name = facts_of(*root).name;
@@ -312,6 +320,19 @@ struct TlsSession::State {
     ::X509_STORE_CTX_set_error(check,
                                is_revoked ? X509_V_ERR_CERT_REVOKED : X509_V_ERR_INVALID_PURPOSE);
     return 0;
+  }
+
+  // As ssl_error(). An alert about an expiry does not say what has expired.
+  std::string explain_error() const {
+    const int reason = ERR_GET_REASON(::ERR_peek_last_error());
+    std::string why = ssl_error();
+    if (reason != SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED) return why;
+    const std::lock_guard lock(identity->mutex);
+    if (has_passed(identity->facts.end())) {
+      return expiry_notice(identity->facts, "this machine's certificate");
+    }
+    return "the other machine finds that this one's certificate or its authority has expired; give "
+           "it the authority's renewed ca.crt, or compare the clocks";
   }
 
   CertificateFacts peer;
@@ -372,8 +393,13 @@ Status TlsSession::proceed() {
   if (error == SSL_ERROR_NONE || error == SSL_ERROR_WANT_READ) return {};
   const long verified = ::SSL_get_verify_result(session);
   const std::string why =
-      verified != X509_V_OK ? ::X509_verify_cert_error_string(verified) : ssl_error();
+      verified != X509_V_OK ? ::X509_verify_cert_error_string(verified) : state_->explain_error();
   ::ERR_clear_error();
+  if (verified == X509_V_ERR_CERT_HAS_EXPIRED) {
+    const char* const whose = ::SSL_is_server(session) == 1 ? "the client's" : "the server's";
+    return fail(failure(expiry_notice(
+        state_->peer, absl::StrCat(whose, " certificate (", state_->peer.name, ")"))));
+  }
   if (state_->peer_lacks_role) {
     return fail(failure(lacks_role("the certificate of " + state_->peer.name)));
   }
@@ -400,7 +426,7 @@ Result<std::size_t> TlsSession::read(MutableByteView into) {
   // A client's half of the handshake ends before the server looks at its certificate. So the alert
   // comes here, encrypted, and nobody on the way can forge it.
   const int reason = ::ERR_GET_REASON(::ERR_peek_last_error());
-  std::string why = ssl_error();
+  std::string why = state_->explain_error();
   if (reason == SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE &&
       facts_of(*::SSL_get_certificate(session)).role == PeerRole::none) {
     why = lacks_role("this machine's certificate");

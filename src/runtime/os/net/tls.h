@@ -12,7 +12,8 @@
 // Renewal     The files can be replaced under a running process. facts() looks at them, and so does
 //             a new session, at most once a second. A valid certificate of the same name, role and
 //             authority is taken at once. Any other is taken only after a session has failed or the
-//             old one has expired, unless it has expired itself, or a server finds a client's.
+//             old one has expired, unless it has expired itself, or a server finds a client's. A
+//             certificate expires with the first authority above it, at the latest.
 // I/O         A session owns no socket and never waits. It takes the bytes that were received, and
 //             produces the bytes to send.
 // Threads     Any, one at a time.
@@ -34,7 +35,8 @@ using RevokedCertificates = std::set<CertificateId>;
 
 class TlsIdentity {
  public:
-  // Errc::no_entry, access, invalid: the message names the file.
+  // Errc::no_entry, access, invalid: the message names the file. A key that other users can read is
+  // refused (check_key_is_private()).
   static Result<std::shared_ptr<const TlsIdentity>> load(const std::string& directory);
   // An identity without files, which is never renewed. Errc::invalid if a part does not decode.
   // `readers` may be the certificate of a further authority, which is trusted less: whatever its
@@ -54,8 +56,6 @@ class TlsIdentity {
 
   // Whether the certificate is a server's and, unless `host` is empty, valid for that host.
   bool may_serve(const std::string& host) const;
-  // Whether the certificate has expired, or will within `days` days.
-  bool expires_within(int days) const;
   // Describes the certificate that the next session will show.
   CertificateFacts facts() const;
 

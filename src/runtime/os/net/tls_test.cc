@@ -211,7 +211,7 @@ TEST_F(TlsTest, OthersGetAClosedConnectionAndALineInTheLog) {
     const char* line;
   } rows[] = {
       {nullptr, "TLS: wrong version number"},
-      {issue("late", {}, -1), "TLS: certificate has expired"},
+      {issue("late", {}, -1), "TLS: the client's certificate (late) has expired"},
   };
   for (const auto& row : rows) {
     warnings.clear();

@@ -282,7 +282,7 @@ void add_mount(Command parent) {
                "are left out stay as they are");
   add_metrics_option(command, arguments.launch);
   add_tls_option(command);
-  add_server_user_option(command);
+  add_cleartext_options(command);
 }
 
 void add_mount_of_snapshot(Command parent) {
@@ -296,7 +296,7 @@ void add_mount_of_snapshot(Command parent) {
   command.argument("NAME", arguments.settings.snapshot, "of the snapshot");
   add_arguments(command, arguments).required();
   add_tls_option(command);
-  add_server_user_option(command);
+  add_cleartext_options(command);
 }
 
 }  // namespace plumeria::cli

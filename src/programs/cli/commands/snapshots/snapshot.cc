@@ -162,7 +162,7 @@ void add_snapshot(Command parent) {
     add(group);
   }
   add_tls_option(group);
-  add_server_user_option(group);
+  add_cleartext_options(group);
 }
 
 }  // namespace plumeria::cli

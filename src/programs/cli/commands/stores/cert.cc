@@ -14,7 +14,7 @@
 namespace plumeria::cli {
 namespace {
 
-constexpr int usual_days = 825;
+constexpr int usual_days = 825, usual_authority_days = 3650;
 
 struct CertArguments {
   std::string authority, directory, machine, store, certificate;
@@ -77,15 +77,34 @@ Result<Exit> run_cert_issue(CertArguments& arguments, Invocation& invocation) {
   return invocation.show_value(text, made);
 }
 
+Result<Exit> run_authority_renewal(const CertArguments& arguments, const Invocation& invocation) {
+  const int days = arguments.days != 0 ? arguments.days : usual_authority_days;
+  TRY(const access::Renewed renewed, access::renew_authority(arguments.authority, days));
+  const std::string expires = os::date_of(renewed.facts.expires);
+  const std::string text = absl::StrFormat(
+      "the authority now expires %s; its certificates and revocations stay valid\n"
+      "every machine needs %s as its ca.crt, and no restart\n",
+      expires, renewed.file);
+  return invocation.show(text, [&](json::Coder to) {
+    to.put("expires", expires);
+    to.put("file", renewed.file);
+  });
+}
+
 Result<Exit> run_cert_renew(CertArguments& arguments, Invocation& invocation) {
+  if (access::names_authority(arguments.authority, arguments.certificate)) {
+    return run_authority_renewal(arguments, invocation);
+  }
+  const int days = arguments.days != 0 ? arguments.days : usual_days;
   TRY(const access::Renewed renewed,
-      access::renew_certificate(arguments.authority, arguments.certificate, arguments.days,
+      access::renew_certificate(arguments.authority, arguments.certificate, days,
                                 invocation.context));
   const admin::CertificateReport made = access::report_certificate(renewed.facts);
   const std::string text = absl::StrFormat(
       "certificate %s of %s now expires %s\n"
-      "its machine needs %s as its node.crt, and no restart\n",
-      made.id, made.name, made.expires, renewed.file);
+      "its machine needs %s as its node.crt, %sand no restart\n",
+      made.id, made.name, made.expires, renewed.file,
+      renewed.has_new_authority ? "the renewed ca.crt beside it, " : "");
   return invocation.show(text, [&](json::Coder to) {
     to.put(made);
     to.put("file", renewed.file);
@@ -100,8 +119,12 @@ Result<Exit> run_cert_list(CertArguments& arguments, Invocation& invocation) {
   TRY(const auto listed, access::list_certificates(arguments.directory, store.get()));
   std::string text;
   for (const admin::CertificateReport& one : listed) {
-    absl::StrAppendFormat(&text, "%s  %-14s  expires %s  %s%s\n", one.id, one.rights, one.expires,
-                          one.name, one.is_revoked == true ? "  (revoked)" : "");
+    absl::StrAppendFormat(&text, "%s  %-14s  expires %s  %s%s%s\n", one.id, one.rights, one.expires,
+                          one.name, one.is_revoked == true ? "  (revoked)" : "",
+                          one.authority_expires.empty()
+                              ? ""
+                              : "  (its authority expires " + one.authority_expires + ")");
+    if (!one.warning.empty() && one.is_revoked != true) complain("warning: " + one.warning);
   }
   return invocation.show_value(text, listed);
 }
@@ -134,7 +157,7 @@ void add_cert_init(Command parent) {
   Command command = parent.add("init", "Make an authority", "  plumeria cert init ca\n");
   auto& arguments = command.runs(run_cert_init);
   command.option("DIRECTORY", "", arguments.authority, "the directory to create").required();
-  add_days(command, arguments.days, 3650);
+  add_days(command, arguments.days, usual_authority_days);
 }
 
 void add_cert_issue(Command parent) {
@@ -171,15 +194,21 @@ void add_cert_issue(Command parent) {
 
 void add_cert_renew(Command parent) {
   Command command = parent.add(
-      "renew", "Extend the validity of a certificate",
+      "renew", "Extend the validity of a certificate, or of the authority",
       "Its key and ID stay, so only node.crt has to reach the machine. Daemons need no restart.\n"
-      "  plumeria cert renew ca node7.tls\n");
+      "Without CERTIFICATE it renews the authority, whose ca.crt every machine then needs.\n"
+      "  plumeria cert renew ca node7.tls\n"
+      "  plumeria cert renew ca\n");
   auto& arguments = command.runs(run_cert_renew);
   command.argument("AUTHORITY", arguments.authority,
                    "the directory that init made, or rados://POOL/NAME");
-  command.argument("CERTIFICATE", arguments.certificate,
-                   "the machine's directory, its node.crt, or a name or ID that `cert list` shows");
-  add_days(command, arguments.days, usual_days);
+  command
+      .option("CERTIFICATE", "", arguments.certificate,
+              "the machine's directory, its node.crt, or a name or ID that `cert list` shows")
+      .not_empty();
+  command.option("--days", "N", arguments.days, "how long it is valid, 1 to 36500")
+      .between(1, 36500)
+      .shows_default("825, or 3650 for the authority");
   add_json_flag(command);
   add_ceph_options(command);
 }
@@ -193,7 +222,7 @@ void add_cert_list(Command parent) {
       .not_empty();
   add_json_flag(command);
   add_tls_option(command);
-  add_server_user_option(command);
+  add_cleartext_options(command);
 }
 
 void add_cert_revoke(Command parent) {
