@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 import ssl
+import subprocess
 import time
 
 import harness
@@ -27,10 +28,12 @@ class Expiry(harness.Case):
         code = ssl.PEM_cert_to_DER_cert(path.read_text())
         old = re.findall(rb"\x17\x0d(\d{12}Z)", code)[1]
         code = code.replace(old, time.strftime("%y%m%d%H%M%SZ", end).encode())
-        path.write_text(ssl.DER_cert_to_PEM_cert(code))
-        signer = (["-key"] if path.name == "ca.crt" else ["-CA", self.ca / "ca.crt", "-CAkey"])
-        path.write_text(run("openssl", "x509", "-in", path, "-preserve_dates", *signer,
-                            self.ca / "ca.key").stdout)
+        signed = code[4:8 + int.from_bytes(code[6:8])]
+        signature = subprocess.check_output(
+            ["openssl", "dgst", "-sha256", "-sign", self.ca / "ca.key"], input=signed)
+        # In DER: what is signed, the 12 bytes that name the algorithm, and a string of bits.
+        body = code[4:4 + len(signed) + 12] + bytes([3, len(signature) + 1, 0]) + signature
+        path.write_text(ssl.DER_cert_to_PEM_cert(code[:2] + len(body).to_bytes(2) + body))
         return time.strftime("%Y-%m-%d", end)
 
     def hand_out_authority(self, *machines):
