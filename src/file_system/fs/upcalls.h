@@ -31,9 +31,10 @@ struct Credentials {
   bool keeps_set_id = false;    // CAP_FSETID
   bool overrides_mode = false;  // CAP_DAC_OVERRIDE
   bool links_any_file = false;  // CAP_FOWNER, or the sysctl fs.protected_hardlinks is off
+  bool reads_any_file = false;  // CAP_DAC_OVERRIDE or CAP_DAC_READ_SEARCH
   std::vector<std::uint32_t> groups;
 
-  static Credentials of_root() { return {true, true, true, true, true, true}; }
+  static Credentials of_root() { return {true, true, true, true, true, true, true}; }
 };
 
 class Upcalls {

@@ -15,7 +15,7 @@ add_layer(fuse
     events/echo_calls.cc events/echo_gate.cc events/echo_series.cc events/echo_thread.cc
     events/events.cc events/watches.cc
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
-    handlers/directory_locks.cc handlers/file_notices.cc
+    handlers/directory_locks.cc handlers/file_notices.cc handlers/live_permissions.cc
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
     handlers/placeholders.cc handlers/statfs_requests.cc handlers/status_request.cc
     handlers/sync_requests.cc handlers/xattr_requests.cc

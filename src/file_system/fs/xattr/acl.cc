@@ -97,6 +97,12 @@ std::uint32_t mode_of(const Acl& acl) {
 
 bool is_minimal(const Acl& acl) { return acl.size() == 3; }
 
+Acl minimal_acl(std::uint32_t mode) {
+  Acl acl{{.tag = user_obj}, {.tag = group_obj}, {.tag = other}};
+  change_mode(acl, mode);
+  return acl;
+}
+
 void change_mode(Acl& acl, std::uint32_t mode) {
   find(acl, user_obj)->permissions = mode >> 6 & 7;
   group_class(acl)->permissions = mode >> 3 & 7;

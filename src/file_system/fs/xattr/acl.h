@@ -36,6 +36,8 @@ Bytes encode_acl(const Acl& acl);
 std::uint32_t mode_of(const Acl& acl);
 // Whether it says no more than permission bits can.
 bool is_minimal(const Acl& acl);
+// The list that says what these permission bits say.
+Acl minimal_acl(std::uint32_t mode);
 // What chmod(2) to these bits makes of it.
 void change_mode(Acl& acl, std::uint32_t mode);
 // Makes the default list of a directory the access list of a file that is created there with

@@ -265,7 +265,7 @@ void identify(fs::Caller& caller) {
   if (caller.uid != unknown_id) return;
   const StatusText status(caller.thread, Need::certain);
   const std::vector<std::uint32_t> users = status.ids("Uid"), groups = status.ids("Gid");
-  if (users.empty() || groups.empty()) return;
+  if (users.empty() || groups.empty() || status.field("Kthread") == "1") return;
   caller.uid = users.back();
   caller.gid = groups.back();
 }
@@ -293,6 +293,7 @@ fs::Credentials credentials_of(const fs::Caller& caller, const fs::Permissions& 
     found.changes_owners = maps_group && has(CAP_CHOWN);
     found.keeps_set_id = maps_group && has(CAP_FSETID);
     found.overrides_mode = maps_group && has(CAP_DAC_OVERRIDE);
+    found.reads_any_file = found.overrides_mode || (maps_group && has(CAP_DAC_READ_SEARCH));
   }
   found.links_any_file =
       found.acts_as_owner || std::ifstream("/proc/sys/fs/protected_hardlinks").get() == '0';

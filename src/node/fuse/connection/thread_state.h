@@ -82,7 +82,7 @@ Status check_proc();
 Status check_successor(std::uint32_t process, std::uint32_t uid);
 
 // Fills in the user and the group of a caller whose request has none (-o idmap), if its thread can
-// be seen. No mount's mapping is applied to them.
+// be seen, and is not one of the kernel, which acts for others. No mount's mapping is applied.
 void identify(fs::Caller& caller);
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);

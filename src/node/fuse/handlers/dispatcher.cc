@@ -2,22 +2,42 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 
 #include "node/fuse/connection/thread_state.h"
 #include "node/fuse/events/ghosts.h"
+#include "node/fuse/handlers/live_permissions.h"
 
 namespace plumeria::fuse {
 namespace {
+
+bool needs_live_permissions(const Request& request) {
+  constexpr std::uint32_t opcodes[] = {FUSE_LOOKUP, FUSE_OPEN, FUSE_OPENDIR, FUSE_GETXATTR};
+  return is_in_snapshots(request.inode) && request.inode != snapdir::snapshot_directory &&
+         request.caller.uid != 0 && std::ranges::contains(opcodes, request.opcode);
+}
+
+Task<Status> check_request(LivePermissions& live, const Request& request, Arguments arguments) {
+  if (request.opcode == FUSE_LOOKUP) return live.check_lookup(request.inode, arguments.text());
+  if (request.opcode == FUSE_GETXATTR) {
+    arguments.get<fuse_getxattr_in>();
+    // Linux gives the others to whoever finds the file.
+    if (!arguments.text().starts_with("user.")) return Task<Status>::ready();
+  }
+  const bool executes = (request.open_flags & fs::open_for_execution) != 0;
+  return live.check_access(request.inode, executes ? X_OK : R_OK);
+}
 
 bool may_read_credentials(const Request& request) {
   constexpr std::uint32_t opcodes[] = {
       FUSE_SETATTR,  FUSE_WRITE,       FUSE_FALLOCATE, FUSE_CREATE, FUSE_TMPFILE, FUSE_MKNOD,
       FUSE_MKDIR,    FUSE_LINK,        FUSE_UNLINK,    FUSE_RMDIR,  FUSE_RENAME,  FUSE_RENAME2,
       FUSE_SETXATTR, FUSE_REMOVEXATTR, FUSE_LISTXATTR, FUSE_SETLK,  FUSE_SETLKW};
-  return request.thread != 0 && std::ranges::contains(opcodes, request.opcode);
+  return request.thread != 0 &&
+         (std::ranges::contains(opcodes, request.opcode) || needs_live_permissions(request));
 }
 
 }  // namespace
@@ -64,8 +84,10 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
 
   Arguments unread = arguments;
   const std::optional<fs::InodeNumber> node = placeholders_.named_by(request, arguments);
-  Task<void> handler =
-      node ? placeholders_.answer(request, *node) : handle_names(request, arguments);
+  Task<void> handler = node ? placeholders_.answer(request, *node)
+                       : needs_live_permissions(request)
+                           ? handle_if_permitted(request, to_bytes(arguments.rest()))
+                           : handle_names(request, arguments);
   if (!arguments.ok()) {
     return replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").error());
   }
@@ -95,6 +117,18 @@ Task<void> Dispatcher::within_ration(Request request, Task<void> handler) {
   };
   (void)co_await kernel_.connection.poll(for_ever, may_begin);
   co_await handler;
+}
+
+Task<void> Dispatcher::handle_if_permitted(Request request, Bytes bytes) {
+  Arguments arguments(bytes);
+  identify(request.caller);
+  if (request.caller.uid != 0) {
+    Connection& connection = kernel_.connection;
+    LivePermissions live(operations_, connection.executor(), connection.root(), request.caller);
+    const Status permitted = co_await check_request(live, request, arguments);
+    if (!permitted) co_return replies_.failed(request, permitted.error());
+  }
+  co_await handle_names(request, arguments);
 }
 
 // After ENOSYS the kernel never sends the request again, nor the matching release. It then keeps

@@ -53,6 +53,8 @@ class Dispatcher : public Handler {
   bool dispatch_unanswered(const Request& request, Arguments& arguments);
   bool is_skipped(std::uint32_t opcode) const;
   Task<void> within_ration(Request request, Task<void> handler);
+  // For a request below .snapshots. `bytes` are its arguments.
+  Task<void> handle_if_permitted(Request request, Bytes bytes);
   void forget(fs::InodeNumber inode, std::uint64_t count);
   // Each returns the handler, not yet started, and leaves what is not of its group to the next.
   Task<void> handle_names(Request& request, Arguments& arguments);

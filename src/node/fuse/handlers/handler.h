@@ -21,10 +21,11 @@ namespace plumeria::fuse {
 
 using snapdir::is_in_snapshots;
 
-// For an inode of .snapshots: how long the kernel may cache the names in it, and its attributes.
+// For an inode of .snapshots: how long the kernel may cache the names in it, and its attributes. A
+// cached name would serve callers that handlers/live_permissions.h has not checked.
 inline Timeouts timeouts_in_snapshots(fs::InodeNumber inode) {
-  if (inode == snapdir::snapshot_directory) return {.name = {}, .attributes = cache_timeout_max};
-  return {.name = for_ever, .attributes = for_ever};
+  const bool changes = inode == snapdir::snapshot_directory;
+  return {.name = {}, .attributes = changes ? cache_timeout_max : for_ever};
 }
 
 class Handler {
