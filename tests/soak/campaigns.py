@@ -175,6 +175,8 @@ CAMPAIGNS = [
              "PLUMERIA_ROUNDS=3"),
     *mounted("living_nearly_full", 0.5, "e2e/crash/living", "Living.test_on_a_nearly_full_store",
              [PLAIN], "PLUMERIA_ROUNDS=3"),
+    *mounted("leaks", 2, "e2e/security/leaks", "Leaks", [PLAIN, PLAIN, SURVIVE, POOL],
+             "PLUMERIA_ROUNDS=4"),
     *mounted("lease", 0.5, "e2e/crash/lease", "Lease.test_nothing_of_a_lost_lease_lands", [PLAIN]),
     # Processes that spin would starve other runs, and `sizes` lines calls up by time.
     *varied("harsh", 1.5, HARSH, "logs old_files order starved", is_alone=True),

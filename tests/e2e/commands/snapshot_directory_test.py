@@ -13,6 +13,7 @@ import stat
 import struct
 import subprocess
 import time
+from unittest import mock
 
 import harness
 from commands.snapshot_test import (bytes_moved_by, change_everything, create, describe, make_tree,
@@ -27,6 +28,12 @@ ACCESS = "system.posix_acl_access"
 READABLE_BY_NOBODY = struct.pack("<I" + "HHi" * 5, 2, 1, 6, -1, 2, 4, NOBODY, 4, 0, -1, 16, 4, -1,
                                  32, 0, -1)
 CAPABILITY = struct.pack("<IIIII", 0x02000001, 1 << 13, 0, 0, 0)
+AS_NOBODY = ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups")
+
+
+def readable(directory, *prefix):
+    """The programs below it that a command with that prefix can find and read."""
+    return sorted(run(*prefix, "grep", "-rl", "ELF", cwd=directory, check=False).stdout.split())
 
 
 def numbers(directory):
@@ -154,6 +161,57 @@ class Shared(OnOneMount, harness.Case):
             self.assertEqual(os.listxattr(self.past / "monday/open"), ["user.a"])
         self.assertEqual((self.mount / "open").read_text(), "open")
         self.assertEqual(os.getxattr(self.mount / "open", "user.a"), b"value")
+
+    def make_open_files(self, *paths):
+        """Programs of root that everybody can reach."""
+        self.addCleanup(os.umask, os.umask(0o022))
+        for directory in self.world.directory.parent, self.world.directory:
+            directory.chmod(0o755)
+        for path in paths:
+            (self.mount / path).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy("/bin/true", self.mount / path)
+
+    def test_the_present_binds_all_but_root_the_owner_and_backup_programs(self):
+        self.make_open_files("closed", "own", "runs", "moved")
+        os.chown(self.mount / "own", NOBODY, NOBODY)
+        create(self.mount.path, "monday")
+        for name, mode in ("closed", 0o700), ("own", 0), ("runs", 0o711):
+            (self.mount / name).chmod(mode)
+        (self.mount / "private").mkdir(0o700)
+        (self.mount / "moved").rename(self.mount / "private/moved")
+        monday = self.past / "monday"
+        self.assertEqual(readable(monday, *AS_NOBODY), ["own"])
+        run(*AS_NOBODY, "env", monday / "runs")
+        self.assertEqual(run(*AS_NOBODY, "env", monday / "closed", check=False).returncode, 126)
+        capable = [f"--{kind}-caps=+dac_read_search" for kind in ("inh", "ambient")]
+        for prefix in (), (*AS_NOBODY, *capable):
+            self.assertEqual(readable(monday, *prefix), ["closed", "moved", "own", "runs"])
+
+    def test_a_mount_of_a_subdirectory_counts_the_present_from_its_own_root(self):
+        self.make_open_files("up/sub/stays/f", "up/sub/leaves/f", "up/sub/moves/f")
+        create(self.mount.path, "monday")
+        (self.mount / "up").chmod(0o700)
+        (self.mount / "up/sub/leaves").rename(self.mount / "left")
+        (self.mount / "up/sub/moves").rename(self.mount / "up/sub/stays/moved")
+        monday = self.world.mount(self.server, "sub", "-o", "subdir=up/sub") / ".snapshots/monday"
+        self.assertEqual(readable(monday, *AS_NOBODY), ["moves/f", "stays/f"])
+        self.assertEqual(readable(self.past / "monday", *AS_NOBODY), [])
+
+    def test_the_groups_of_an_unseen_caller_count_only_where_nothing_has_changed(self):
+        modes = {"same": (0o640, 0o640), "to-group": (0o644, 0o640), "to-others": (0o644, 0o604)}
+        self.make_open_files(*modes)
+        for name, (mode, _) in modes.items():
+            os.chown(self.mount / name, 0, 2000)
+            (self.mount / name).chmod(mode)
+        create(self.mount.path, "monday")
+        for name, (_, mode) in modes.items():
+            (self.mount / name).chmod(mode)
+        with mock.patch("harness.CONTAINED", True):
+            run("mount", "--make-rshared", "/")
+            contained = self.world.mount(self.server, "contained")
+        member = (*AS_NOBODY[:-1], "--groups=2000")
+        self.assertEqual(readable(self.past / "monday", *member), ["same", "to-group"])
+        self.assertEqual(readable(contained / ".snapshots/monday", *member), ["same"])
 
     def test_nothing_can_be_changed(self):
         (self.mount / "d").mkdir()

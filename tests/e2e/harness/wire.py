@@ -33,8 +33,15 @@ class Client:
 
     def __init__(self, address, directory, version=PROTOCOL_VERSION, release=0):
         host, port = address.rsplit(":", 1)
-        self.socket = socket.create_connection((host, int(port)), timeout=30)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if host == "unix":
+            self.socket = socket.socket(socket.AF_UNIX)
+            self.socket.settimeout(30)
+            if code := self.socket.connect_ex(port):
+                self.close()
+                raise OSError(code, f"cannot connect to {port}")
+        else:
+            self.socket = socket.create_connection((host, int(port)), timeout=30)
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if directory:
             context = ssl.create_default_context(cafile=str(directory / "ca.crt"))
             context.load_cert_chain(directory / "node.crt", directory / "node.key")
