@@ -182,8 +182,8 @@ class ObjectStore {
   virtual Task<Result<bool>> may_differ(ObjectName object, PoolSnapshot older,
                                         PoolSnapshot newer) = 0;
   virtual Task<Status> change(ObjectName object, ObjectChange change) = 0;
-  // Returns up to `limit` names of the namespace, in no order. It scans the whole pool, so it is
-  // only for making and removing a store.
+  // Returns up to `limit` names of the namespace, in no order. They may include removed objects of
+  // which a snapshot has a clone, or had one a moment ago. It scans the whole pool.
   virtual Task<Result<std::vector<std::string>>> list_objects(Pool which, std::size_t limit) = 0;
 
   // Connects a new instance to the same namespace. It has another address.

@@ -14,9 +14,9 @@
 namespace plumeria::disk::object {
 namespace {
 
-constexpr std::size_t inspected_names_max = 1024;
+constexpr std::size_t names_inspected_first = 1024;
 constexpr std::size_t names_per_scan = 1u << 16;
-constexpr std::size_t destroyed_together = 64;
+constexpr std::size_t requests_together = 64;
 
 ObjectName owner_mark() { return {std::string(control_name), Pool::data}; }
 
@@ -27,19 +27,29 @@ std::unexpected<Error> namespace_is_taken(Pool pool, const std::string& name) {
                                            "that name (choose another name for the store)");
 }
 
+Task<Status> check_absent(ObjectStore& store, ObjectName object, std::string name) {
+  ObjectRead question;
+  const Result<ObjectContent> content = co_await store.read(object, std::move(question));
+  if (content) co_return namespace_is_taken(object.pool, name);
+  if (content.error().code != Errc::no_entry) co_return fail(content.error());
+  co_return Status();
+}
+
 // It fails if the namespace has an object. A pool goes on listing a removed object until it has
 // freed the object's clones, so each name is tried.
-Task<Status> check_namespace_empty(ObjectStore& store, Pool pool, std::string name) {
-  CO_TRY(const std::vector<std::string> names,
-         co_await store.list_objects(pool, inspected_names_max));
-  for (const std::string& listed : names) {
-    ObjectRead question;
-    const Result<ObjectContent> content =
-        co_await store.read(ObjectName(listed, pool), std::move(question));
-    if (content) co_return namespace_is_taken(pool, name);
-    if (content.error().code != Errc::no_entry) co_return fail(content.error());
+Task<Status> check_namespace_empty(Executor& executor, ObjectStore& store, Pool pool,
+                                   std::string name) {
+  for (std::size_t limit = names_inspected_first;; limit *= 16) {
+    CO_TRY(const std::vector<std::string> names, co_await store.list_objects(pool, limit));
+    for (auto next = names.begin(); next != names.end();) {
+      std::vector<Task<Status>> trials;
+      for (; next != names.end() && trials.size() < requests_together; ++next) {
+        trials.push_back(check_absent(store, {*next, pool}, name));
+      }
+      CO_TRY_STATUS(co_await run_all(executor, std::move(trials)));
+    }
+    if (names.size() < limit) co_return Status();
   }
-  co_return Status();
 }
 
 // Removes the new store again if it surely has not got the namespace.
@@ -107,7 +117,7 @@ Task<Status> remove_data_and_index(Executor& executor, const ControlObject& cont
       CO_TRY(const bool is_ours, co_await may_remove_from(control, pool));
       if (!is_ours) co_return Status();
       std::vector<Task<Status>> removals;
-      for (; next != names.end() && removals.size() < destroyed_together; ++next) {
+      for (; next != names.end() && removals.size() < requests_together; ++next) {
         if (handled.contains(*next) || !is_data_or_index_name(*next)) continue;
         removals.push_back(remove_if_present(store, {*next, pool}));
       }
@@ -122,7 +132,7 @@ Task<Status> remove_data_and_index(Executor& executor, const ControlObject& cont
 
 Task<Result<ControlObject>> create_store(World world, ObjectStore& store, std::string name) {
   for (const Pool pool : store.pools()) {
-    CO_TRY_STATUS(co_await check_namespace_empty(store, pool, name));
+    CO_TRY_STATUS(co_await check_namespace_empty(world.executor, store, pool, name));
   }
   // A removed store of this name may have had snapshots. An OSD remembers their sequence for a
   // while even for objects that it no longer lists, and refuses writes with an older one.

@@ -21,6 +21,7 @@ constexpr std::size_t keys_per_read = 1024;  // An OSD returns no more.
 constexpr std::size_t spans_per_read = 4;
 constexpr std::size_t groups_per_read = 64;
 constexpr std::size_t spans_checked_together = 64;
+constexpr std::size_t objects_tried_together = 32;  // of each of those spans
 // allocated() asks this many objects for their extents. It takes those of a longer segment as full.
 constexpr std::size_t measured_objects_max = 16;
 
@@ -244,14 +245,25 @@ Task<Status> SegmentReader::add_unindexed(ObjectId span, bool is_listed,
   if (is_listed && !candidates.empty()) {
     CO_TRY(indexed, co_await objects(span, 0, objects_per_span));
   }
-  for (const ObjectId& object : candidates) {
-    if (std::ranges::binary_search(indexed.entries, object)) continue;
-    ObjectRead question{.snapshot = snapshot_[object.pool()]};
-    const Result<ObjectContent> content =
-        co_await store_.read(object.full_name(), std::move(question));
-    if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
-    if (content) found->push_back(object);
+  std::erase_if(candidates, [&](const ObjectId& object) {
+    return std::ranges::binary_search(indexed.entries, object);
+  });
+  for (auto next = candidates.begin(); next != candidates.end();) {
+    std::vector<Task<Status>> trials;
+    for (; next != candidates.end() && trials.size() < objects_tried_together; ++next) {
+      trials.push_back(add_if_present(*next, found));
+    }
+    CO_TRY_STATUS(co_await run_all(executor_, std::move(trials)));
   }
+  co_return Status();
+}
+
+Task<Status> SegmentReader::add_if_present(ObjectId object, std::vector<ObjectId>* found) const {
+  ObjectRead question{.snapshot = snapshot_[object.pool()]};
+  const Result<ObjectContent> content =
+      co_await store_.read(object.full_name(), std::move(question));
+  if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
+  if (content) found->push_back(object);
   co_return Status();
 }
 

@@ -62,6 +62,7 @@ class SegmentReader {
                           std::vector<ObjectId>* found) const;
   Task<Status> add_unindexed(ObjectId span, bool is_listed, std::vector<ObjectId> candidates,
                              std::vector<ObjectId>* found) const;
+  Task<Status> add_if_present(ObjectId object, std::vector<ObjectId>* found) const;
   Task<Result<std::vector<ObjectId>>> objects_of(Segment segment, std::uint64_t first,
                                                  std::size_t limit) const;
   Task<Result<Bytes>> read_parts(Address from, std::uint64_t length, bool pads) const;
