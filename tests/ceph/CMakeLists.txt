@@ -15,9 +15,10 @@ function(add_ceph_test name filter options)
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/with ${options} --
       $<TARGET_FILE:ceph_test> --gtest_filter=${filter})
 endfunction()
-add_ceph_test(memstore -Fence.*:Erasure* --memstore)
-add_ceph_test(bluestore -Fence.*:Erasure* --bluestore PART bluestore)
+add_ceph_test(memstore -Fence.*:Erasure*:BusyOsd.*:Librados20.* --memstore)
+add_ceph_test(bluestore -Fence.*:Erasure*:BusyOsd.*:Librados20.* --bluestore PART bluestore)
 add_ceph_test(fence Fence.* "--osds;3;--no-manager" TIER full)
+add_ceph_test(busy BusyOsd.* --no-manager PART pool)
 add_ceph_test(erasure Erasure* --erasure PART erasure)
 
 # The table "Releases of Ceph" in docs/guide/pool.md. Each entry is CLUSTER.LIBRADOS.

@@ -1,4 +1,6 @@
 // How a store finds its cluster, and what it says to bad input. The cluster has one OSD.
+#include <sstream>
+
 #include "tests/ceph/test_cluster.h"
 #include "virtual_disk/disk/object/control/snapshot_records.h"
 #include "virtual_disk/disk/object/object_id.h"
@@ -60,7 +62,9 @@ TEST_F(Connect, DocumentedCapabilitiesSufficeAndTheirCheckLeavesNothing) {
   for (const char* monitor : {may_blocklist, "profile rbd"}) {
     const auto store = must(try_to_connect(user_with(monitor, only_this_store())));
     const std::string blocklist = ceph_command("osd blocklist ls");
+    const std::string pools = ceph_command("osd pool ls", R"("detail": "detail")");
     must(wait(check_may_fence(*store)));
+    EXPECT_EQ(ceph_command("osd pool ls", R"("detail": "detail")"), pools);
     EXPECT_EQ(ceph_command("osd blocklist ls"), blocklist);
     EXPECT_THAT(must(wait(store->list_objects(Pool::main, 1))), testing::IsEmpty());
     EXPECT_GT(must(wait(store->usage())).available, 0u);
@@ -127,12 +131,93 @@ TEST_F(ErasureClearedBlocklist, NewerDataStayWithTheDocumentedCapabilities) {
 }
 
 // The monitors give snapshot ids only to a key whose capability names the pool. This also shows
-// that nothing but the sequence stops the victim in the tests above.
+// that nothing but the sequence stops the victim in the tests above. check_may_fence() refuses such
+// a key, so only a process that loses the capability while it runs gets here.
 TEST_F(ClearedBlocklist, KeyThatMayNotCreateSnapshotsStillFencesButWarns) {
   open(user_with(may_blocklist, "allow rw namespace=" + url.name));
   testing::internal::CaptureStderr();
   EXPECT_EQ(fence_and_clear(), "4");
   EXPECT_THAT(testing::internal::GetCapturedStderr(), testing::HasSubstr("only Ceph's blocklist"));
+}
+
+TEST_F(Connect, KeyThatMayNotCreateSnapshotsIsRefused) {
+  expect_refusal(user_with(may_blocklist, "allow rw namespace=" + url.name), Errc::access,
+                 {"lacks the capability to make the snapshots", only_this_store()});
+}
+
+TEST_F(Connect, ByteOrderMarkIsRefusedInTheConfigurationAndSkippedInAKeyring) {
+  const auto marked = [](const std::string& path) {
+    std::ostringstream text;
+    text << "\xef\xbb\xbf" << std::ifstream(path).rdbuf();
+    return file_with(text.str());
+  };
+  const std::string configuration = marked(cluster_directory() / "ceph.conf");
+  expect_refusal({.config = configuration}, Errc::invalid, {"line 1 of " + configuration});
+  CephOptions user = user_with(may_blocklist, only_this_store());
+  const ScopedVariable keyring("CEPH_KEYRING", marked(std::exchange(user.keyring, "")));
+  must(wait(must(try_to_connect(user))->connect_another()));
+  expect_refusal({}, Errc::invalid, {"byte order mark"});  // It has no key of client.admin.
+}
+
+// tests/ceph/release runs this with a librados that has the option.
+TEST(Librados20, ReadsGoToPrimariesWhateverTheConfigurationSays) {
+  const ScopedVariable arguments("CEPH_ARGS", "--rados_replica_read_policy=balance");
+  std::string policy;
+  admin_client()->cluster().conf_get("rados_replica_read_policy", policy);
+  EXPECT_EQ(policy, "default");
+}
+
+TEST_F(Connect, IdleTimeoutRisesAndFallsUnlessTheUserHasSetIt) {
+  const auto after = [](CephClient& client, Duration wait) {
+    client.set_idle_timeout_above(wait);
+    std::string timeout;
+    client.cluster().conf_get("ms_connection_idle_timeout", timeout);
+    return timeout;
+  };
+  const SharedClient ours = admin_client();
+  EXPECT_EQ(after(*ours, 20s), "35");
+  EXPECT_EQ(after(*ours, 0s), "8");
+  const ScopedVariable arguments("CEPH_ARGS", "--ms_connection_idle_timeout=16");
+  EXPECT_EQ(after(*admin_client(), 20s), "16");
+}
+
+// Each request takes longer than a connection with the usual idle timeout can last, which is twice
+// that timeout.
+class BusyOsd : public Connect {
+ protected:
+  BusyOsd() {
+    inject("duration 9");  // twice for each request
+    inject("probability 1");
+  }
+  ~BusyOsd() override { inject("probability 0"); }
+  static void inject(const std::string& setting) {
+    const std::string command =
+        absl::StrCat("ceph daemon ", (cluster_directory() / "log/osd.0.asok").string(),
+                     " config set osd_debug_inject_dispatch_delay_", setting, " >/dev/null");
+    EXPECT_EQ(std::system(command.c_str()), 0);  // NOLINT(bugprone-command-*)
+  }
+  Task<void> read() { answer = error_of(co_await store->read("o", {})); }
+
+  const std::unique_ptr<disk::ObjectStore> store = connect();
+  std::optional<Errc> answer;
+};
+
+TEST_F(BusyOsd, AnswersARead) {
+  TaskScope reading;
+  reading.spawn(read());
+  ASSERT_TRUE(eventually([&] { return reading.running() == 0; }));
+  EXPECT_EQ(answer, Errc::no_entry);
+}
+
+TEST_F(BusyOsd, LetsAStoreConnect) { EXPECT_TRUE(try_to_connect({.timeout = generous_timeout})); }
+
+TEST_F(Connect, EncryptionIsPreferredUnlessTheConfigurationSaysOtherwise) {
+  std::string modes;
+  admin_client()->cluster().conf_get("ms_client_mode", modes);
+  EXPECT_EQ(modes, "secure crc");
+  const ScopedVariable arguments("CEPH_ARGS", "--ms_client_mode=crc");
+  admin_client()->cluster().conf_get("ms_client_mode", modes);
+  EXPECT_EQ(modes, "crc");
 }
 
 TEST_F(Connect, SettingsOfTheClusterOverrideOurTimeouts) {

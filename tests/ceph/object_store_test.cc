@@ -147,6 +147,37 @@ TEST_F(Objects, NamespacesAreApart) {
   EXPECT_EQ(error_of(read({})), Errc::no_entry);
 }
 
+TEST_F(Objects, ListingHasEachNameOnceHoweverManyGroupsThePoolHas) {
+  for (const char* groups : {"1", "3", "40"}) {
+    const ExtraPool pool(absl::StrCat(R"("pg_num": )", groups));
+    move_to(pool);
+    std::vector<std::string> names;
+    for (int i = 0; i < 200; ++i) {
+      must(change({.steps = {Change::Create{}}}, names.emplace_back(absl::StrCat(i))));
+    }
+    EXPECT_THAT(must(wait(store->list_objects(Pool::main, 999))),
+                testing::UnorderedElementsAreArray(names));
+  }
+}
+
+// Until the manager's next report, `ceph df` has no space for a rule that no pool has had.
+TEST_F(Objects, NewCrushRuleDoesNotMakeAPoolFull) {
+  const ExtraPool pool;
+  move_to(pool);
+  int gaps = 0;
+  for (int i = 0; i < 50 && gaps == 0; ++i) {
+    ASSERT_TRUE(eventually([&] { return wait(store->usage()).has_value(); }));
+    const std::string rule = "\"" + fresh_name() + "\"";
+    ceph_command("osd crush rule create-replicated",
+                 R"("root": "default", "type": "osd", "name": )" + rule);
+    pool.command("osd pool set", R"("var": "crush_rule", "val": )" + rule);
+    const Result<disk::Usage> usage = wait(store->usage());
+    EXPECT_TRUE(!usage || usage->available > 0);
+    gaps += error_of(usage) == Errc::unavailable;
+  }
+  EXPECT_GT(gaps, 0);
+}
+
 TEST_F(Objects, SnapshotKeepsWhatALaterContextChanges) {
   must(change({.steps = {writing(0, "old")}}));
   const PoolSnapshot id = must(wait(store->create_snapshot_id(Pool::main)));
@@ -156,7 +187,8 @@ TEST_F(Objects, SnapshotKeepsWhatALaterContextChanges) {
   EXPECT_EQ(error_of(change({.steps = {writing(0, "x")}, .checks_context = true})), Errc::stale);
   must(change({.steps = {Change::Remove{}}, .context = {id, {id}}}));
   EXPECT_THAT(must(wait(store->extents("o", {0, 100}, id))), ElementsAre(Extent{0, 3}));
-  EXPECT_THAT(must(wait(store->list_objects(Pool::main, 9))), IsEmpty());
+  EXPECT_EQ(error_of(read({})), Errc::no_entry);
+  EXPECT_THAT(must(wait(store->list_objects(Pool::main, 9))), ElementsAre("o"));
   must(wait(store->remove_snapshot_id(Pool::main, id)));
   must(wait(store->remove_snapshot_id(Pool::main, id)));
 }

@@ -62,10 +62,9 @@ inline std::string ceph_command(const std::string& prefix, const std::string& ar
   static const std::shared_ptr<CephClient> admin = admin_client();
   const std::string request =
       absl::StrCat(R"({"prefix": ")", prefix, "\"", arguments.empty() ? "" : ", ", arguments, "}");
-  librados::bufferlist output;
-  std::string remark;
-  EXPECT_EQ(admin->cluster().mon_command(request, {}, &output, &remark), 0) << request << remark;
-  return output.to_str();
+  std::string output;
+  EXPECT_EQ(admin->ask_monitors(request, output), 0) << request;
+  return output;
 }
 
 // A further pool, which exists as long as this object does.

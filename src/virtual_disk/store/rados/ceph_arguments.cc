@@ -2,7 +2,9 @@
 
 #include <absl/strings/escaping.h>
 #include <absl/strings/str_join.h>
+#include <absl/strings/str_replace.h>
 #include <absl/strings/str_split.h>
+#include <absl/strings/strip.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -14,6 +16,8 @@
 
 namespace plumeria::stores {
 namespace {
+
+constexpr const char* byte_order_mark = "\xef\xbb\xbf";
 
 std::vector<std::string> words_of(const std::string& text) {
   return absl::StrSplit(text, ' ', absl::SkipEmpty());
@@ -83,7 +87,7 @@ void make_ceph_environment_absolute() {
 
 std::string key_in_keyring(const std::string& text, const std::string& user) {
   std::string section, key;
-  for (const auto& whole_line : absl::StrSplit(text, '\n')) {
+  for (const auto& whole_line : absl::StrSplit(absl::StripPrefix(text, byte_order_mark), '\n')) {
     std::string line(whole_line.substr(0, whole_line.find_first_of("#;")));
     std::erase_if(line, [](char c) { return std::string_view(" \t\r\"'").contains(c); });
     if (line.starts_with('[')) section = line;
@@ -91,6 +95,22 @@ std::string key_in_keyring(const std::string& text, const std::string& user) {
   }
   // What is left of a key that is continued on the next line could be guessed.
   return key.ends_with('\\') ? "" : key;
+}
+
+std::optional<int> line_with_bare_non_ascii(const std::string& text) {
+  int number = 0;
+  for (const auto& whole_line : absl::StrSplit(text, '\n')) {
+    ++number;
+    std::string line = absl::StrReplaceAll(whole_line, {{"\\#", ""}, {"\\;", ""}, {"\\\"", ""}});
+    line = line.substr(0, line.find_first_of("#;"));
+    const std::size_t value = line.find_first_not_of("= \t", line.find('='));
+    if (value != std::string::npos && (line[value] == '"' || line[value] == '\'')) {
+      const std::size_t end = line.find(line[value], value + 1);
+      if (end != std::string::npos) line.erase(value, end - value);
+    }
+    if (std::ranges::any_of(line, [](unsigned char c) { return c > 127; })) return number;
+  }
+  return std::nullopt;
 }
 
 // A key has two bytes for its type, eight for its time, two for the secret's size, and the secret.

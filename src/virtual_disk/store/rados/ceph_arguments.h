@@ -1,4 +1,4 @@
-// Parses the environment variable CEPH_ARGS, and Ceph's keyrings and keys.
+// Parses the environment variable CEPH_ARGS, and Ceph's configuration, keyrings and keys.
 //
 // librados reads most options in CEPH_ARGS, such as --keyring. It leaves to the program those that
 // say who the user is and where the configuration is.
@@ -27,6 +27,10 @@ std::string with_absolute_paths(const std::string& text);
 // Returns the key of `user`, such as "client.admin", in base64. `text` is the contents of a keyring
 // file. The result is empty if that has no such key, or continues it on a second line.
 std::string key_in_keyring(const std::string& text, const std::string& user);
+
+// Returns the number, from 1, of the first line of a configuration or keyring that has a byte
+// beyond ASCII outside of comments and quoted values.
+std::optional<int> line_with_bare_non_ascii(const std::string& text);
 
 // The cipher of a key, by Ceph's numbers. Later releases may add others.
 enum class KeyType : std::uint16_t { aes = 1, aes256k = 2 };

@@ -44,5 +44,15 @@ TEST(CephKeyring, OnlyAWholeKeyHasAType) {
   for (const std::size_t size : {0, 4, 16, 17, 56}) EXPECT_FALSE(type_of_key(key.substr(0, size)));
 }
 
+TEST(CephArguments, FindsTheCharactersAtWhichCephAborts) {
+  for (const char* line : {"# é", "a = b ; é", "a = \"x é\"", "a='é' #é", ""}) {
+    EXPECT_EQ(line_with_bare_non_ascii(std::string("[global]\n") + line), std::nullopt) << line;
+  }
+  for (const char* line : {"[é]", "é = b", "a = é", "a = \"b\"é", "a = b \"é\"", "a = \\#é"}) {
+    EXPECT_EQ(line_with_bare_non_ascii(std::string("[global]\n") + line), 2) << line;
+  }
+  EXPECT_EQ(line_with_bare_non_ascii("\xef\xbb\xbf# a comment\n"), 1);
+}
+
 }  // namespace
 }  // namespace plumeria::stores

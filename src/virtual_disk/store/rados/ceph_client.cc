@@ -4,6 +4,7 @@
 #include <absl/strings/match.h>
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_replace.h>
 #include <absl/strings/str_split.h>
 #include <netdb.h>
 #include <sys/socket.h>
@@ -19,6 +20,7 @@
 #include "runtime/os/file/host_file.h"
 #include "virtual_disk/store/rados/bridge.h"
 #include "virtual_disk/store/rados/ceph_arguments.h"
+#include "virtual_disk/store/rados/librados_loader.h"
 #include "virtual_disk/store/rados/monitor_requests.h"
 
 namespace plumeria::stores {
@@ -29,17 +31,15 @@ constexpr int blocklisted = -ESHUTDOWN;
 constexpr int old_snapshot_context = -ERESTART;
 
 // The options of librados that a KnownAccess carries. It also has the ids of the cluster and of the
-// pool, the monitors, and the key.
-constexpr const char* known_options[] = {"auth_client_required",
-                                         "ms_client_mode",
-                                         "ms_mon_client_mode",
-                                         "ms_bind_ipv4",
-                                         "ms_bind_ipv6",
-                                         "keyring",
-                                         "keyfile"};
+// pool, the monitors, the keyrings and the key.
+constexpr const char* known_options[] = {"auth_client_required", "ms_client_mode",
+                                         "ms_mon_client_mode",   "ms_bind_ipv4",
+                                         "ms_bind_ipv6",         "keyfile"};
 constexpr Duration monitors_refresh_interval = std::chrono::minutes(5);
 // librados renews its tickets by the wall clock, by default a quarter of an hour before they end.
 constexpr Duration clock_step_max = 60s;
+// In seconds: the usual one, and the raised ones. Those are odd, to tell them from a user's choice.
+constexpr int idle_timeouts[] = {8, 17, 35, 71, 143, 287, 575, 1151};
 
 Duration wall_clock_offset() {
   return std::chrono::system_clock::now().time_since_epoch() -
@@ -67,6 +67,45 @@ std::string reason(int code) { return std::generic_category().message(-code); }
 
 bool is_refusal(int code) { return code == -EPERM || code == -EACCES; }
 
+std::string text_in(const std::string& path) {
+  constexpr std::size_t size_max = 16u << 20;
+  return std::string(as_text(os::read_file(path, size_max).value_or(Bytes())));
+}
+
+// The file that Ceph takes from a list of paths; empty if none can be read.
+std::string first_readable(const std::string& list) {
+  const std::vector<std::string> paths = absl::StrSplit(list, absl::ByAnyChar(",; \t"));
+  const auto found = std::ranges::find_if(
+      paths, [](const std::string& path) { return ::access(path.c_str(), R_OK) == 0; });
+  return found == paths.end() ? "" : *found;
+}
+
+// librados must not see a file that fails this check, because its parser may abort the process.
+Status check_characters(const std::string& path) {
+  const std::optional<int> line = line_with_bare_non_ascii(text_in(path));
+  if (!line) return {};
+  return fail(Errc::invalid,
+              absl::StrCat("line ", *line, " of ", path, " has a byte order mark or another ",
+                           "character beyond ASCII, which Ceph cannot parse (remove it, or put ",
+                           "the value in quotes)"));
+}
+
+// The option `keyring`, as the configuration and the environment set it. An instance that may use
+// cephx would parse the keyring as soon as it knows its name.
+std::string configured_keyrings(const std::string& user, const std::string& cluster_name,
+                                const char* file) {
+  librados::Rados trial;
+  std::string keyrings;
+  if (trial.init2(user.c_str(), cluster_name.c_str(), 0) < 0) return keyrings;
+  for (const char* name : {"auth_supported", "auth_client_required", "auth_cluster_required",
+                           "auth_service_required"}) {
+    (void)trial.conf_set(name, "none");
+  }
+  (void)trial.conf_read_file(file);
+  (void)trial.conf_get("keyring", keyrings);
+  return keyrings;
+}
+
 // librados tells neither its release nor its ciphers, and has the same codes for a bad key and for
 // bad addresses. So an instance tries the key with a valid address at which no monitor is. Blocks
 // for a second if it can read the key.
@@ -91,19 +130,22 @@ SharedClient CephClient::make(RadosUrl url, CephOptions options) {
 
 Result<SharedClient> CephClient::configure(RadosUrl url, const CephOptions& options,
                                            const KnownAccess& known) {
+  TRY_STATUS(load_librados());
   const CephArguments arguments = parse_ceph_arguments(variable("CEPH_ARGS"));
   const SharedClient client = make(std::move(url), options);
   client->user_ = arguments.name.empty() ? "client.admin" : arguments.name;
   if (!options.user.empty()) {
     client->user_ = options.user.starts_with("client.") ? options.user : "client." + options.user;
   }
-  if (client->cluster_.init2(client->user_.c_str(), arguments.cluster.c_str(), 0) < 0) {
+  rados_t handle = nullptr;
+  if (rados_create2(&handle, arguments.cluster.c_str(), client->user_.c_str(), 0) < 0) {
     return fail(Errc::invalid, absl::StrCat("the Ceph user ", client->user_,
                                             " in CEPH_ARGS (write --name client.ID, or --id ID)"));
   }
+  client->adopt(handle);
   std::string file = options.config.empty() ? arguments.config : options.config;
   if (file.empty()) file = variable("CEPH_CONF");
-  const Status read = client->read_configuration(file);
+  const Status read = client->read_configuration(file, arguments.cluster);
   if (known.empty()) TRY_STATUS(read);
   client->configured_key_ = client->setting("key");
   for (const auto& [name, value] : known) {
@@ -113,11 +155,32 @@ Result<SharedClient> CephClient::configure(RadosUrl url, const CephOptions& opti
     }
     // The configuration may name a new place for the key.
     if (read && (name == "keyring" || name == "keyfile")) continue;
-    (void)client->cluster_.conf_set(name.c_str(), value.c_str());
+    if (name == "keyring") {
+      client->keyrings_ = value;
+    } else {
+      (void)client->cluster_.conf_set(name.c_str(), value.c_str());
+    }
   }
   if (known.contains("mon_host")) client->monitors_ = "the monitors at " + known.at("mon_host");
-  client->apply(options);
+  TRY_STATUS(client->apply(options));
   return client;
+}
+
+void CephClient::adopt(rados_t handle) {
+  handle_.reset(handle);
+  librados::Rados::from_rados_t(handle, cluster_);
+}
+
+// Ceph 21 has changed the parameters of the C++ method for this, and so its symbol.
+int CephClient::ask_monitors(const std::string& command, std::string& answer) {
+  const char* commands[] = {command.c_str()};
+  char* output = nullptr;
+  std::size_t size = 0;
+  const int code =
+      rados_mon_command(handle_.get(), commands, 1, "", 0, &output, &size, nullptr, nullptr);
+  answer = std::string_view(output, size);
+  rados_buffer_free(output);
+  return code;
 }
 
 Result<SharedClient> CephClient::reconnect(const RadosUrl& url, const CephOptions& options,
@@ -171,6 +234,7 @@ Result<SharedClient> CephClient::connect_successor() {
 KnownAccess CephClient::known_access() {
   KnownAccess known;
   for (const char* name : known_options) known[name] = setting(name);
+  known["keyring"] = keyrings_;
   (void)cluster_.cluster_fsid(&known["fsid"]);
   known["pool_id"] = absl::StrCat(pool_.get_id());
   if (!secret_.value_or("").empty()) known["key"] = *secret_;
@@ -212,8 +276,16 @@ std::string CephClient::why_outdated() {
   return read_secret().value_or(*secret_) != *secret_ ? key_has_changed : "";
 }
 
-Status CephClient::read_configuration(const std::string& named_file) {
-  const int code = cluster_.conf_read_file(named_file.empty() ? nullptr : named_file.c_str());
+Status CephClient::read_configuration(const std::string& named_file,
+                                      const std::string& cluster_name) {
+  set("keyring", "");  // See apply().
+  constexpr const char* usual = "/etc/ceph/$cluster.conf,$home/.ceph/$cluster.conf,$cluster.conf";
+  TRY_STATUS(check_characters(first_readable(absl::StrReplaceAll(
+      named_file.empty() ? usual : named_file,
+      {{"$cluster", cluster_name.empty() ? "ceph" : cluster_name}, {"$home", variable("HOME")}}))));
+  const char* const path = named_file.empty() ? nullptr : named_file.c_str();
+  keyrings_ = configured_keyrings(user_, cluster_name, path);
+  const int code = cluster_.conf_read_file(path);
   const std::string file = named_file.empty() ? "/etc/ceph/ceph.conf" : named_file;
   const std::string hosts = setting("mon_host");
   monitors_ = hosts.empty() ? "the monitors of " + file : "the monitors at " + hosts;
@@ -228,7 +300,7 @@ Status CephClient::read_configuration(const std::string& named_file) {
                                  " --list-all-sections` shows why)");
 }
 
-void CephClient::apply(const CephOptions& options) {
+Status CephClient::apply(const CephOptions& options) {
   const auto seconds = std::chrono::ceil<std::chrono::seconds>(options.timeout).count();
   // A write that has timed out could still land, after its lock has moved on.
   set("rados_osd_op_timeout", "0");
@@ -238,17 +310,26 @@ void CephClient::apply(const CephOptions& options) {
   // memory that they have in flight.
   set("objecter_inflight_ops", "0");
   set("objecter_inflight_op_bytes", "0");
-  // With Ceph's defaults a connection that an outage has killed is kept for longer than a lease.
-  // As defaults, these yield to ceph.conf, CEPH_ARGS and `ceph config set`.
+  // The reads of a fence must reach the primaries, which take the writes. librados has this option
+  // from release 20 on.
+  (void)cluster_.conf_set("rados_replica_read_policy", "default");
+  // With Ceph's defaults a connection that an outage has killed is kept for longer than a lease,
+  // and file data are not encrypted. As defaults, these yield to ceph.conf, CEPH_ARGS and
+  // `ceph config set`.
   const char* defaults[] = {"plumeria", "--default-ms_connection_idle_timeout=8",
-                            "--default-ms_connection_ready_timeout=3",
-                            "--default-ms_max_backoff=1"};
+                            "--default-ms_connection_ready_timeout=3", "--default-ms_max_backoff=1",
+                            "--default-ms_client_mode=secure crc"};
   CHECK(cluster_.conf_parse_argv(std::size(defaults), defaults) == 0);
   set("client_mount_timeout", absl::StrCat(seconds));
-  if (!options.keyring.empty()) set("keyring", options.keyring);
+  if (!options.keyring.empty()) keyrings_ = options.keyring;
   // From now on neither this instance nor those that it connects need the key's file.
   if (has_key()) secret_ = setting("key").empty() ? read_secret() : setting("key");
-  if (secret_) set("key", *secret_);
+  if (secret_) {
+    set("key", *secret_);
+  } else {
+    TRY_STATUS(check_characters(readable_keyring()));
+    set("keyring", keyrings_);
+  }
   // Without a key nothing can be encrypted, and librados would keep trying instead of saying so. A
   // cluster that then lets the client in has no secrets from anybody.
   if (options.encrypts && has_key()) {
@@ -259,12 +340,19 @@ void CephClient::apply(const CephOptions& options) {
     set("auth_client_required", "none");  // A key that appears just now must not let it in.
     secret_ = "";
   }
+  return {};
 }
 
-bool CephClient::set_idle_timeout(bool is_long) {
-  constexpr const char *name = "ms_connection_idle_timeout", *usual = "8", *raised = "299";
-  return setting(name) == (is_long ? usual : raised) &&
-         cluster_.conf_set(name, is_long ? raised : usual) == 0;
+void CephClient::set_idle_timeout_above(Duration wait) {
+  constexpr const char* name = "ms_connection_idle_timeout";
+  int present = 0, wanted = 0;
+  if (!absl::SimpleAtoi(setting(name), &present)) return;
+  for (const int timeout : idle_timeouts) {
+    if (std::chrono::seconds(wanted) <= wait) wanted = timeout;
+  }
+  if (wanted != present && std::ranges::contains(idle_timeouts, present)) {
+    set(name, absl::StrCat(wanted));
+  }
 }
 
 bool CephClient::has_key() {
@@ -272,20 +360,10 @@ bool CephClient::has_key() {
   return !setting("key").empty() || !setting("keyfile").empty() || !readable_keyring().empty();
 }
 
-std::string CephClient::readable_keyring() {
-  const std::vector<std::string> keyrings =
-      absl::StrSplit(setting("keyring"), absl::ByAnyChar(",; \t"));
-  const auto found = std::ranges::find_if(
-      keyrings, [](const std::string& path) { return ::access(path.c_str(), R_OK) == 0; });
-  return found == keyrings.end() ? "" : *found;
-}
+std::string CephClient::readable_keyring() { return first_readable(keyrings_); }
 
 // librados does not tell which key it uses, so this looks in the same places, in the same order.
 std::optional<std::string> CephClient::read_secret() {
-  const auto text_in = [](const std::string& path) {
-    constexpr std::size_t size_max = 16u << 20;
-    return std::string(as_text(os::read_file(path, size_max).value_or(Bytes())));
-  };
   std::string secret = configured_key_;
   if (secret.empty()) secret = text_in(setting("keyfile"));
   if (secret.empty()) secret = key_in_keyring(text_in(readable_keyring()), user_);
@@ -297,7 +375,7 @@ std::optional<std::string> CephClient::read_secret() {
 std::string CephClient::key_source() {
   if (!configured_key_.empty()) return "ceph.conf or CEPH_ARGS";
   if (!setting("keyfile").empty()) return setting("keyfile");
-  return readable_keyring().empty() ? setting("keyring") : readable_keyring();
+  return readable_keyring().empty() ? keyrings_ : readable_keyring();
 }
 
 std::string CephClient::explain_unreadable_key() {
@@ -414,10 +492,13 @@ std::string CephClient::ip_address() const {
 Result<SharedClient> CephClient::connect_another() {
   const SharedClient other = make(url_, options_);
   other->configured_key_ = configured_key_;
+  other->keyrings_ = keyrings_;
   other->secret_ = secret_;
   other->user_ = user_;
   other->monitors_ = monitors_;
-  CHECK(other->cluster_.init_with_context(cluster_.cct()) == 0);
+  rados_t handle = nullptr;
+  CHECK(rados_create_with_context(&handle, cluster_.cct()) == 0);
+  other->adopt(handle);
   Status connected = other->connect();
   while (!connected && connected.error().code == Errc::unavailable) connected = other->connect();
   TRY_STATUS(connected);

@@ -63,6 +63,8 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   std::string why_outdated();
 
   librados::Rados& cluster() { return cluster_; }
+  // Sends a command in JSON to the monitors, and returns their code. Blocks.
+  int ask_monitors(const std::string& command, std::string& answer);
   librados::IoCtx& pool(disk::Pool which = disk::Pool::main) {
     return is_data_pool(which) ? data_objects_ : pool_;
   }
@@ -97,9 +99,9 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   // Tells where the client's current OSD map puts a name.
   Place placement(disk::Pool which = disk::Pool::main);
 
-  // Switches between two idle timeouts, for the connections that are made from now on. Returns
-  // false if it had that one already, or if the user has chosen a third.
-  bool set_idle_timeout(bool is_long);
+  // Gives the connections that are made from now on an idle timeout that is longer than `wait`,
+  // unless the user has chosen one. With zero it is the usual one again.
+  void set_idle_timeout_above(Duration wait);
 
   // Only for the executor.
   LentBuffers& lent_buffers() { return lent_buffers_; }
@@ -121,8 +123,9 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   bool is_data_pool(disk::Pool which) const { return which == disk::Pool::data && has_data_pool_; }
   Status open_pools_of(const CephClient& other);
   void confine(librados::IoCtx& objects, disk::Pool which);
-  Status read_configuration(const std::string& named_file);
-  void apply(const CephOptions& options);
+  void adopt(rados_t handle);
+  Status read_configuration(const std::string& named_file, const std::string& cluster_name);
+  Status apply(const CephOptions& options);
   std::shared_future<void> refresh_monitors();
   // Whether the configuration names a key, or a keyring that can be read, and lets cephx use it.
   bool has_key();
@@ -140,6 +143,7 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   const CephOptions options_;
   std::string user_, monitors_, address_, unreadable_key_;
   std::string configured_key_;  // the option `key`, as the user has set it
+  std::string keyrings_;        // likewise the option `keyring`
   std::optional<std::string> secret_;
   // For why_outdated().
   bool had_own_address_ = false;  // not behind NAT
@@ -152,6 +156,8 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   // The first two are destroyed after librados has shut down.
   LentBuffers lent_buffers_;
   std::unique_ptr<librados::WatchCtx2> listener_;
+  // The same instance twice, for Ceph's C interface and for its C++ interface.
+  std::unique_ptr<void, void (*)(rados_t)> handle_{nullptr, rados_shutdown};
   librados::Rados cluster_;
   // The pool's id, if an earlier instance has passed it on.
   std::optional<std::int64_t> known_pool_;

@@ -15,6 +15,10 @@ namespace {
 constexpr Duration tick_interval = 1s;
 constexpr Duration slow_call = 2s;  // A healthy cluster answers sooner.
 constexpr Duration stuck_call = 5s;
+constexpr Duration slow_upload = 280s;
+// If the monitors are silent too, the network is probably down. The connection that replaces the
+// idle one within this time keeps the short timeout, because it stays in use after the outage.
+constexpr Duration outage_reconnection = 20s;
 constexpr Duration question_interval = 5s;
 // Between trials of a new instance. Within this time an intact instance gets over an outage.
 constexpr Duration trial_interval = 10s;
@@ -85,18 +89,25 @@ void CephLink::tick() {
   }
   if (now() >= findings_.next_probe) look_for_lost_change();
   if (!is_examining_ && now() >= findings_.next_trial) examine();
-  allow_slow_uploads();
+  adapt_idle_timeout();
 }
 
-// To Ceph a connection is idle while nothing comes back, even if a request is still going out. On a
-// slow link that request would start over for ever. The longer timeout holds for the next attempt.
-void CephLink::allow_slow_uploads() {
-  if (uploads_slowly_ != nullptr) {
-    if (calls_.empty()) std::exchange(uploads_slowly_, {})->set_idle_timeout(/*is_long=*/false);
-  } else if (longest_wait() >= stuck_call && meter_.is_transferring(now()) &&
-             client_->set_idle_timeout(/*is_long=*/true)) {
-    uploads_slowly_ = client_;
+// To Ceph a connection is idle while nothing comes back, even if a request is still going out or is
+// queued at a busy OSD. An OSD discards the requests of a closed connection, so such a request
+// would start over for ever. The longer timeout holds for the next attempt.
+void CephLink::adapt_idle_timeout() {
+  const Duration wait = longest_wait();
+  if (wait < stuck_call) {
+    if (calls_.empty() || expected_silence_ < slow_upload) expected_silence_ = {};
+  } else if (meter_.is_transferring(now()) || expected_silence_ >= slow_upload) {
+    expected_silence_ = std::max(wait + stuck_call, slow_upload);
+  } else if (!findings_.asked_at || wait >= outage_reconnection) {
+    expected_silence_ = wait + stuck_call;
   }
+  Duration longest{};  // The instances of a family may share their configuration.
+  for (const CephLink* link : *family_) longest = std::max(longest, link->expected_silence_);
+  const bool was_raised = std::exchange(has_raised_timeout_, longest > Duration());
+  if (was_raised || has_raised_timeout_) client_->set_idle_timeout_above(longest);
 }
 
 void CephLink::abandon_calls(Duration age) {

@@ -51,6 +51,8 @@ class CephLink {
     }
   }
 
+  // Counts a call as waiting until the promise is set, which the link may do with `abandoned`.
+  Promise<int> add_call(disk::ObjectName object, bool is_forced = false);
   // Abandons the calls of former instances that have waited for at least `age`.
   void abandon_calls(Duration age);
 
@@ -77,11 +79,10 @@ class CephLink {
   };
 
   TimePoint now() const { return bridge_.executor().now(); }
-  Promise<int> add_call(disk::ObjectName object, bool is_forced = false);
   Future<int> start(std::function<void(CephClient&)> work);
   Duration longest_wait() const;
   void tick();
-  void allow_slow_uploads();
+  void adapt_idle_timeout();
   void ask_monitors();
   void look_for_lost_change();
   Task<void> probe_behind(Call change);
@@ -95,7 +96,8 @@ class CephLink {
   std::deque<Call> calls_, former_calls_;  // oldest first; some may have ended
   Findings findings_;
   os::TransferMeter meter_;
-  SharedClient uploads_slowly_;  // the instance whose idle timeout is raised, if any
+  Duration expected_silence_{};  // of a connection that works; zero if no call is slow
+  bool has_raised_timeout_ = false;
   bool is_examining_ = false;
   Alarm alarm_;
   TaskScope probes_;

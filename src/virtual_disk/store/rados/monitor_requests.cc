@@ -38,11 +38,11 @@ Result<std::string> ask_for_text(CephClient& client, const std::string& command,
                                  Json request = {}) {
   request["prefix"] = command;
   const std::string sent = request.dump(-1, ' ', false, Json::error_handler_t::replace);
-  librados::bufferlist answer;
-  if (const int code = client.cluster().mon_command(sent, {}, &answer, nullptr); code < 0) {
+  std::string answer;
+  if (const int code = client.ask_monitors(sent, answer); code < 0) {
     return fail(client.monitor_error(code, "ask the monitors for `" + command + "`"));
   }
-  return answer.to_str();
+  return answer;
 }
 
 Result<Json> ask(CephClient& client, const std::string& command, Json request = {}) {
@@ -90,13 +90,16 @@ const char* objection_to(const Json& pool, disk::Pool role) {
   return nullptr;
 }
 
-// `answer` is that to `df`.
-Result<disk::Usage> usage_in(const Json& answer, CephClient& client, disk::Pool which) {
+// `answer` is that to `df`. It has 0 for `max_avail` also while the manager has not yet reported on
+// the pool's CRUSH rule, so that counts only if the monitors know that space is short.
+Result<disk::Usage> usage_in(const Json& answer, CephClient& client, disk::Pool which,
+                             bool is_space_short) {
   const Json& pools = member(answer, "pools");
   const auto pool = std::find_if(pools.begin(), pools.end(), [&](const Json& one) {
     return member(one, "id") == client.pool(which).get_id();
   });
-  if (pool == pools.end() || number(member(answer, "stats"), "total_bytes") == 0) {
+  if (pool == pools.end() || number(member(answer, "stats"), "total_bytes") == 0 ||
+      (number(member(*pool, "stats"), "max_avail") == 0 && !is_space_short)) {
     return fail(Errc::unavailable,
                 client.url().text() + ": the cluster has no figures of usage (does ceph-mgr run?)");
   }
@@ -108,11 +111,11 @@ Result<disk::Usage> usage_in(const Json& answer, CephClient& client, disk::Pool 
                      .available = available};
 }
 
-Result<disk::Usage> ask_figures(CephClient& client) {
+Result<disk::Usage> ask_figures(CephClient& client, bool is_space_short) {
   TRY(const Json answer, ask_in_detail(client, "df"));
-  TRY(const disk::Usage main, usage_in(answer, client, disk::Pool::main));
+  TRY(const disk::Usage main, usage_in(answer, client, disk::Pool::main, is_space_short));
   if (!client.data_pool()) return main;
-  TRY(const disk::Usage data, usage_in(answer, client, disk::Pool::data));
+  TRY(const disk::Usage data, usage_in(answer, client, disk::Pool::data, is_space_short));
   return disk::usage_of_both(main, data);
 }
 
@@ -163,12 +166,16 @@ Result<DataPool> check_data_pool(CephClient& client, disk::PoolId id) {
 // objects, and so can be reached before the figures show that.
 Result<disk::Usage> ask_usage(CephClient& client) {
   TRY(const Json pools, ask_in_detail(client, "osd pool ls"));
-  const bool is_full = std::any_of(pools.begin(), pools.end(), [&](const Json& pool) {
-    const Json& id = member(pool, "pool_id");
-    return (id == client.pool().get_id() || id == client.pool(disk::Pool::data).get_id()) &&
-           has_flag(pool, "full");
-  });
-  const Result<disk::Usage> figures = ask_figures(client);
+  const auto either_has = [&](const char* flag) {
+    return std::any_of(pools.begin(), pools.end(), [&](const Json& pool) {
+      const Json& id = member(pool, "pool_id");
+      return (id == client.pool().get_id() || id == client.pool(disk::Pool::data).get_id()) &&
+             has_flag(pool, flag);
+    });
+  };
+  const bool is_full = either_has("full");
+  const Result<disk::Usage> figures =
+      ask_figures(client, is_full || either_has("backfillfull") || either_has("nearfull"));
   if (!is_full) return figures;
   return disk::Usage{.total = figures ? figures->total : 0, .available = 0};
 }
@@ -196,9 +203,18 @@ Result<std::vector<std::string>> ask_not_blocklisted(CephClient& client,
 // address tells, without leaving an entry. The address has the form that `profile rbd` allows.
 Status check_may_blocklist(CephClient& client) {
   const char* const request = R"({"prefix": "osd blocklist", "blocklistop": "add", "addr": "x/1"})";
-  const int code = client.cluster().mon_command(request, {}, nullptr, nullptr);
+  std::string answer;
+  const int code = client.ask_monitors(request, answer);
   if (code >= 0 || code == -EINVAL) return {};
   return fail(client.monitor_error(code, "blocklist a dead mount"));
+}
+
+// A monitor checks the same capability for removing a snapshot as for creating one, and it does so
+// before it finds that the id was never given out.
+Status check_may_snapshot(CephClient& client, disk::Pool which) {
+  const int code = client.pool(which).selfmanaged_snap_remove(std::uint64_t{1} << 62);
+  if (code >= 0 || code == -ENOENT) return {};
+  return fail(client.monitor_error(code, "make the snapshots that fence a dead mount"));
 }
 
 std::string ask_monitor_addresses(CephClient& client) {

@@ -27,6 +27,8 @@ Result<std::vector<std::string>> ask_not_blocklisted(CephClient& client,
                                                      std::vector<std::string> addresses);
 // Errc::access unless the user may blocklist. Changes nothing.
 Status check_may_blocklist(CephClient& client);
+// Errc::access unless the user may create and remove snapshots in the pool. Changes nothing.
+Status check_may_snapshot(CephClient& client, disk::Pool which);
 // A value for mon_host; empty after an error.
 std::string ask_monitor_addresses(CephClient& client);
 // Names the OSD to which requests for `object` go; empty after an error.

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <future>
 #include <limits>
 #include <mutex>
 #include <nlohmann/json.hpp>
@@ -32,6 +33,8 @@ using disk::PoolSnapshot;
 constexpr const char* trial_object = "control";
 // librados can map extents only by a blocking call, so each call in flight takes a thread.
 constexpr std::uint64_t extent_threads_max = 32;
+// A listing asks one placement group after another, so several threads each list a slice.
+constexpr std::size_t listed_slices = 16;
 constexpr Duration retry_pause = 1s;
 
 librados::IoCtx view_of(CephClient& client, Pool which, PoolSnapshot snapshot) {
@@ -57,21 +60,19 @@ Result<std::vector<Extent>> map_extents(CephClient& client, const ObjectName& ob
 }
 
 // Blocks.
-Result<std::vector<std::string>> list_names(CephClient& client, Pool which, std::size_t limit) {
+Result<std::vector<std::string>> list_names(CephClient& client, Pool which, std::size_t slice,
+                                            std::size_t limit) {
   constexpr std::size_t batch_max = 1024;
   librados::IoCtx& pool = client.pool(which);
   std::vector<std::string> names;
-  librados::ObjectCursor cursor = pool.object_list_begin();
-  while (names.size() < limit && !pool.object_list_is_end(cursor)) {
+  librados::ObjectCursor cursor, end;
+  pool.object_list_slice(pool.object_list_begin(), pool.object_list_end(), slice, listed_slices,
+                         &cursor, &end);
+  while (names.size() < limit && cursor < end) {
     std::vector<librados::ObjectItem> items;
-    const int code =
-        pool.object_list(cursor, pool.object_list_end(), batch_max, {}, &items, &cursor);
+    const int code = pool.object_list(cursor, end, batch_max, {}, &items, &cursor);
     if (code < 0) return fail(client.osd_error(code, {"(listing)", which}));
-    for (const librados::ObjectItem& item : items) {
-      if (names.size() == limit) break;
-      // A removed object is listed for as long as a snapshot has a clone of it.
-      if (pool.stat(item.oid, nullptr, nullptr) != -ENOENT) names.push_back(item.oid);
-    }
+    for (librados::ObjectItem& item : items) names.push_back(std::move(item.oid));
   }
   return names;
 }
@@ -184,8 +185,19 @@ class RadosStore final : public disk::ObjectStore {
   }
 
   Task<Result<std::vector<std::string>>> list_objects(Pool which, std::size_t limit) override {
-    return link_.run(
-        [which, limit](CephClient& client) { return list_names(client, which, limit); });
+    std::vector<Task<Result<std::vector<std::string>>>> listings;
+    for (std::size_t slice = 0; slice < listed_slices; ++slice) {
+      listings.push_back(
+          link_.run([=](CephClient& client) { return list_names(client, which, slice, limit); }));
+    }
+    auto slices = co_await gather(executor_, std::move(listings));
+    std::vector<std::string> names;
+    for (Result<std::vector<std::string>>& slice : slices) {
+      if (!slice) co_return fail(slice.error());
+      names.append_range(*std::move(slice));
+    }
+    names.resize(std::min(names.size(), limit));
+    co_return names;
   }
 
   Task<Result<std::unique_ptr<ObjectStore>>> connect_another() override {
@@ -298,17 +310,22 @@ class RadosStore final : public disk::ObjectStore {
   }
 
   Task<Status> check_may_fence() {
+    const Promise<int> call = link_.add_call(trial_object);
     Future<Status> done = link_.bridge().run_within(
         timeout_,
         [client = client_, all = pools()]() -> Status {
           for (const Pool which : all) TRY_STATUS(check_may_write(*client, which));
-          return check_may_blocklist(*client);
+          TRY_STATUS(check_may_blocklist(*client));
+          for (const Pool which : all) TRY_STATUS(check_may_snapshot(*client, which));
+          return {};
         },
         [name = client_->url().text()] {
           return fail(Errc::unavailable,
                       name + ": the cluster does not answer (see `ceph health`)");
         });
-    co_return co_await done;
+    const Status allowed = co_await done;
+    if (!call.is_set()) call.set(0);
+    co_return allowed;
   }
 
  private:
@@ -456,7 +473,7 @@ class Connecting {
     if (!client->knows_pool()) TRY_STATUS(check_pool(*client));
     TRY_STATUS(client->open_pool());
     wait_for("the OSDs", "`ceph health detail` shows what is down; also check the network");
-    const int code = client->pool().stat(trial_object, nullptr, nullptr);
+    const int code = stat_at_busy_osd(*client);
     if (code < 0 && code != -ENOENT) return fail(client->osd_error(code, trial_object));
     return client;
   }
@@ -470,6 +487,18 @@ class Connecting {
   }
 
  private:
+  // No link exists yet that would raise the idle timeout (CephLink::adapt_idle_timeout()).
+  static int stat_at_busy_osd(CephClient& client) {
+    constexpr Duration step = 4s;
+    std::future<int> code = std::async(
+        std::launch::async, [&] { return client.pool().stat(trial_object, nullptr, nullptr); });
+    for (Duration wait = step; code.wait_for(step) != std::future_status::ready; wait += step) {
+      client.set_idle_timeout_above(wait + step);
+    }
+    client.set_idle_timeout_above({});
+    return code.get();
+  }
+
   Result<SharedClient> connect() {
     TRY(const SharedClient client, CephClient::configure(url_, options_));
     wait_for(client->monitors(),

@@ -53,7 +53,8 @@ bool has_librados();
 // Connects, and checks that the pool can hold a store and that the user may read it. Writes
 // nothing.
 // Errors: Errc::unavailable (no answer in time), access (wrong key, missing capability), no_entry
-// (no configuration, no such pool), not_supported (erasure-coded, has pool snapshots, of CephFS).
+// (no configuration, no such pool), not_supported (erasure-coded, has pool snapshots, of CephFS; or
+// librados cannot be loaded).
 Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecutor& executor,
                                                                  RadosUrl url, CephOptions options);
 
@@ -63,8 +64,8 @@ Task<Status> choose_data_pool(disk::ObjectStore& store, std::string name);
 // Nothing if it uses no data pool. Requires: `store` came from connect_to_pool().
 std::optional<std::string> data_pool_name(const disk::ObjectStore& store);
 
-// Errc::access unless the user may write in each pool and may blocklist, which a coordinator
-// needs. Leaves no object. Requires: `store` came from connect_to_pool().
+// Errc::access unless the user may write and make snapshots in each pool and may blocklist, which a
+// fence needs. Changes nothing. Requires: `store` came from connect_to_pool().
 Task<Status> check_may_fence(disk::ObjectStore& store);
 
 struct CephKey {
