@@ -109,6 +109,9 @@ class Gateways(harness.Case):
             clients[0].lock(handles[0], F_ULOCK)
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
+    def test_it_has_no_grace_period_in_which_locks_could_be_reclaimed(self):
+        self.assertIn("skipping GRACE", self.gateways[0].messages())  # libnfs never reclaims.
+
     def test_neither_root_nor_a_stranger_gets_at_private_files(self):
         (self.home / "private").write_bytes(b"secret")
         os.chown(self.home / "private", USER, USER)
