@@ -431,6 +431,18 @@ TEST_F(SpaceBackTest, ASnapshotKeepsWhatIsDiscarded) {
   EXPECT_EQ(after.tree, before.tree);
 }
 
+TEST_F(SpaceBackTest, FilesThatAreMadeTogetherHaveUnrelatedGenerations) {
+  start({.mounts = 1});
+  make(0, "f", 100);
+  std::set<std::uint64_t> steps;
+  std::uint64_t last = 0;
+  for (int i = 0; i < 100; ++i) {
+    const fs::Attributes file = cluster_->run(0, kernel(0).stat(absl::StrCat("f", i))).value();
+    steps.insert(file.generation - std::exchange(last, file.generation));
+  }
+  EXPECT_EQ(steps.size(), 100u);
+}
+
 TEST_F(SpaceBackTest, ADiscardedInodeGetsANewGeneration) {
   start({.mounts = 1});
   make(0, "f", 100);

@@ -125,7 +125,7 @@ struct FileSystem::Parts {
   DirectoryRenames directory_renames{{world, clerk, upcalls, lease, tasks, files, held}};
   NameLookup lookup{{clerk, upcalls, files, inodes, lost_data, directories, look_ahead, loader,
       related_locks, committer, attributes}};
-  Creation creation{{cache, clerk, upcalls, lease, files, lost_data, allocator,
+  Creation creation{{world.random, cache, clerk, upcalls, lease, files, lost_data, allocator,
       xattr_store, directories, loader, orphans, change_gate, free_space, related_locks, open_files,
       attributes, lookup, shares, journal, access_times, programs}};
   Links links{{cache, clerk, upcalls, lease, files, lost_data, allocator, directories, look_ahead,

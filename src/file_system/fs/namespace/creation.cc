@@ -18,13 +18,13 @@ namespace {
 // How often a creation on a full disk searches for a usable inode. Others may take what it finds.
 constexpr int inode_searches_max = 8;
 
-// The generation of a new inode: never 0, and of 32 bits like the kernel's. A creation that is lost
-// with its lease leaves no trace, so the same version may come again, and the lease is mixed in.
-// The golden ratio keeps leases apart: two generations are equal only if the distance of the leases
-// times the distance of the versions exceeds 2^28.
-std::uint64_t new_generation(std::uint64_t first_version, lock::LeaseNumber lease) {
-  constexpr std::uint64_t prime = 4'294'967'291, golden_part = 2'654'435'766;
-  return 1 + (first_version - 1 + raw(lease) % prime * golden_part) % prime;
+// The generation of a new inode: never 0, and of 32 bits like the kernel's. It is random, as on
+// ext4, so that a file handle cannot be guessed. It is not `last`, that of the number's last file.
+std::uint64_t new_generation(Random& random, std::uint64_t last) {
+  while (true) {
+    const std::uint64_t generation = random.next() >> 32;
+    if (generation != 0 && generation != last) return generation;
+  }
 }
 
 }  // namespace
@@ -35,6 +35,7 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
                                 const NewInode& kind) {
   const std::uint64_t number = block->id().number, version = alloc_group.next_version();
   MutableByteView bytes = transaction.edit(block);
+  const std::uint64_t last_generation = InodeView(bytes).generation();
   format::format_block(bytes, format::BlockType::inode, number, version);
   const bool directory = S_ISDIR(kind.mode);
   const bool inherits_group = (parent.mode() & S_ISGID) != 0;
@@ -51,7 +52,7 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
   const InodeState* const redone = lease_.redone(InodeNumber{number});
   InodeEditor editor(bytes);
   editor.stored_size(parent.stored_size());
-  editor.generation(redone ? redone->generation : new_generation(version, lease_.number()));
+  editor.generation(redone ? redone->generation : new_generation(random_, last_generation));
   editor.mode(mode);
   editor.links(directory ? 2 : kind.has_name ? 1 : 0);
   editor.uid(kind.caller.uid);

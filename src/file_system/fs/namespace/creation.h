@@ -17,6 +17,7 @@
 namespace plumeria::fs {
 
 struct CreationUses {
+  Random& random_;
   cache::BlockCache& cache_;
   clerk::Clerk& clerk_;
   Upcalls& upcalls_;

@@ -90,7 +90,7 @@ Bytes TreeRepair::new_inode(std::uint64_t number, std::uint64_t version, std::ui
   format::format_block(block, BlockType::inode, number, version);
   InodeEditor inode(block);
   inode.stored_size(parts_.reader.geometry().inode_size);
-  inode.generation(version);
+  inode.generation(number == root_inode ? version : 1 + parts_.world.random.below(UINT32_MAX));
   inode.mode(mode);
   inode.uid(parts_.uid);
   inode.gid(parts_.gid);

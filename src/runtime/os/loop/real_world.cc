@@ -363,25 +363,13 @@ void RealExecutor::expect_work() { expects_until_ = now() + spin_time; }
 
 asio::io_context& RealExecutor::io_context() { return reactor_->io; }
 
-RealRandom::RealRandom() {
-  for (std::span<std::byte> left = std::as_writable_bytes(std::span(state_)); !left.empty();) {
-    const ssize_t got = getrandom(left.data(), left.size(), 0);
-    CHECK(got > 0 || errno == EINTR);
-    if (got > 0) left = left.subspan(static_cast<std::size_t>(got));
-  }
-}
-
-// xoshiro256**, Blackman and Vigna 2018.
 std::uint64_t RealRandom::next() {
-  const std::uint64_t result = std::rotl(state_[1] * 5, 7) * 9;
-  const std::uint64_t shifted = state_[1] << 17;
-  state_[2] ^= state_[0];
-  state_[3] ^= state_[1];
-  state_[1] ^= state_[2];
-  state_[0] ^= state_[3];
-  state_[2] ^= shifted;
-  state_[3] = std::rotl(state_[3], 45);
-  return result;
+  while (left_ == 0) {
+    const ssize_t got = getrandom(fetched_, sizeof fetched_, 0);
+    CHECK(got > 0 || errno == EINTR);
+    if (got > 0) left_ = static_cast<std::size_t>(got) / sizeof(std::uint64_t);
+  }
+  return fetched_[--left_];
 }
 
 ThreadPool::ThreadPool(RealExecutor& executor, std::size_t threads) : executor_(executor) {

@@ -162,14 +162,14 @@ class RealExecutor final : public Executor, public Clock {
   std::atomic<bool> stopping_ = false;
 };
 
-// A pseudo-random generator seeded by the kernel's. Not for secrets.
+// The kernel's random numbers, so that none can be guessed from others. Not for several threads.
 class RealRandom final : public Random {
  public:
-  RealRandom();
   std::uint64_t next() override;
 
  private:
-  std::uint64_t state_[4];
+  std::uint64_t fetched_[32] = {};
+  std::size_t left_ = 0;
 };
 
 // A fixed number of threads for blocking calls. Jobs start in the order in which they were
