@@ -50,7 +50,8 @@ add_layer(sim_cluster
 # Send, receive and rollback (src/file_system/backup), between simulated stores of both kinds.
 add_unit_tests(backup
   SOURCES ../src/file_system/backup/stream_test.cc backup/changes_test.cc backup/leftovers_test.cc
-    backup/missing_data_test.cc backup/receive_test.cc backup/rollback_test.cc world/tell_run.cc
+    backup/missing_data_test.cc backup/receive_test.cc backup/redaction_test.cc
+    backup/rollback_test.cc world/tell_run.cc
   LINKS sim_cluster)
 
 # The directory .snapshots (src/node/snapdir).

@@ -16,6 +16,7 @@
 #include "file_system/fsck/scan/superblocks.h"
 #include "runtime/net/loopback.h"
 #include "sim/backup/full_search.h"
+#include "sim/backup/visible_bytes.h"
 #include "sim/cluster/cluster.h"
 #include "sim/workloads/tree_run.h"
 #include "virtual_disk/disk/object/object_disk.h"
@@ -163,6 +164,21 @@ class LoneStore {
     const Status looked = mounted(view, describe, /*unmounts=*/false);
     return looked ? described : looked.error().message();
   }
+  // For a store that has only received. Errc::mismatch unless its disk has exactly as many bytes of
+  // file data that are not zero as its files have. Changes nothing.
+  Status check_no_stale_bytes() {
+    disk::SnapshotView view(*disk_, std::nullopt);
+    TRY(const std::uint64_t stored, run(counting_data()));
+    VisibleBytes visible;
+    const auto collect = [&](EmbeddedMount& one) {
+      return collect_visible(&one.kernel(), "", &visible);
+    };
+    TRY_STATUS(mounted(view, collect, /*unmounts=*/false));
+    const std::uint64_t shown = visible.contents.size() - std::ranges::count(visible.contents, 0);
+    if (stored == shown) return {};
+    return fail_because(Errc::mismatch,
+                        absl::StrCat("the disk has ", stored, " bytes, and the files ", shown));
+  }
   // What fsck finds, unused space included.
   std::vector<std::string> findings() {
     Result<fsck::Report> report = run(fsck::run(node.world(), *disk_, {}));
@@ -198,6 +214,28 @@ class LoneStore {
   }
   backup::RestoreOptions options() const { return {.is_shared = pool.has_value(), .label = "us"}; }
 
+  Task<Result<std::uint64_t>> counting_data() {
+    backup::Image image(*disk_, disk::SnapshotId::none);
+    CO_TRY_STATUS(co_await image.recover(node.world()));
+    std::uint64_t count = 0;
+    const auto add = [&count](ByteView bytes) {
+      count += bytes.size() - std::ranges::count(bytes, std::byte{0});
+    };
+    const backup::ChangeConsumer add_data = [&add](std::vector<backup::Change> changes) {
+      for (const auto& [range, data] : changes) {
+        if (format::holds_file_data(raw(range.segment))) add(data.view());
+      }
+      return Task<Status>::ready();
+    };
+    CO_TRY_STATUS(co_await backup::compare(node.world().executor, nullptr, image, add_data));
+    const backup::InodeVisitor add_inline = [&add](format::BlockId, ByteView block) {
+      const format::InodeView inode(block);
+      if (inode.is_regular() && inode.inline_length() > 0) add(inode.inline_area());
+    };
+    CO_TRY_STATUS(co_await backup::visit_inodes(node.world(), image, image.superblock().geometry,
+                                                std::vector(1, backup::all_inodes), add_inline));
+    co_return count;
+  }
   Task<Status> receiving(ByteView bytes) {
     MemorySource source(bytes);
     backup::StreamReader stream(source);

@@ -101,6 +101,7 @@ class SendAndReceive final : public Feature {
   }
   void check_copy(Run& run, const KnownSnapshot& snapshot) {
     run.expect(copy_->tree() == snapshot.look.tree, "the copy differs from " + snapshot.name);
+    run.expect(copy_->check_no_stale_bytes(), "the copy of " + snapshot.name);
     std::vector<std::string> findings = copy_->findings();
     for (const std::string& leak : snapshot.look.leaks) std::erase(findings, leak);
     run.expect(findings.empty(),

@@ -334,7 +334,7 @@ TEST_F(UnreadableBackupTest, AFreeBlockThatWasNotSentIsSentWhenAFileGetsIt) {
   const auto [full, complaint] = failing.send({.name = "free"});
   ASSERT_EQ(complaint, "");
   ASSERT_EQ(error_of(copy_.receive(full)), "");
-  ASSERT_EQ(copy_.medium->peek(first_page, format::block_size), disk::filler(format::block_size));
+  ASSERT_EQ(copy_.medium->peek(first_page, format::block_size), Bytes(format::block_size));
 
   ASSERT_TRUE(store_.start());
   write_victim();

@@ -5,11 +5,14 @@
 // its own.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
+#include <vector>
 
 #include "runtime/base/bytes.h"
 #include "runtime/base/number.h"
+#include "runtime/base/rights.h"
 #include "schema/format/layout.h"
 #include "virtual_disk/disk/disk.h"
 #include "virtual_disk/disk/restore_mark.h"
@@ -43,6 +46,14 @@ constexpr bool holds_contents(disk::Segment segment) {
   const bool is_of_quotas = number == format::account_segment || format::is_ledger_segment(number);
   return is_region || is_orphan_list || is_of_quotas || format::is_access_segment(number) ||
          format::is_data_segment(number);
+}
+
+// Appends to `revoked` those of `more` that it lacks.
+inline void add_revoked(std::vector<CertificateId>& revoked,
+                        const std::vector<CertificateId>& more) {
+  for (const CertificateId one : more) {
+    if (!std::ranges::contains(revoked, one)) revoked.push_back(one);
+  }
 }
 
 // Is told now and then how many bytes have been dealt with so far. May be empty.

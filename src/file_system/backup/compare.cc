@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <optional>
 #include <utility>
 
 #include "file_system/backup/pipeline.h"
@@ -45,8 +46,8 @@ void add_stretches(disk::Segment segment, const Ranges& from, const Ranges& to, 
   }
 }
 
-// `before` is empty if the range was a hole.
-std::vector<Change> differing_blocks(SegmentRange range, ByteView before,
+// `before` is empty if the range was a hole, and nothing if every block counts as changed.
+std::vector<Change> differing_blocks(SegmentRange range, std::optional<ByteView> before,
                                      const SharedBytes& after) {
   enum class Block { same, zeros, data };
   const auto classify = [&](std::uint64_t at) {
@@ -54,7 +55,8 @@ std::vector<Change> differing_blocks(SegmentRange range, ByteView before,
         after.view().subspan(at, std::min(format::block_size, after.size() - at));
     const bool is_zeros = all_zero(block);
     const bool is_same =
-        before.empty() ? is_zeros : std::memcmp(&before[at], block.data(), block.size()) == 0;
+        before &&
+        (before->empty() ? is_zeros : std::memcmp(&(*before)[at], block.data(), block.size()) == 0);
     return is_same ? Block::same : is_zeros ? Block::zeros : Block::data;
   };
   std::vector<Change> changes;
@@ -155,7 +157,7 @@ class Comparison {
       CO_TRY(before, co_await from_->read(chunk.range));
     }
     CO_TRY(Bytes after, co_await to_.read(chunk.range));
-    co_return differing_blocks(chunk.range, before, SharedBytes(std::move(after)));
+    co_return differing_blocks(chunk.range, ByteView(before), SharedBytes(std::move(after)));
   }
 
   Image* const from_;
@@ -215,6 +217,37 @@ Task<Result<Ranges>> list_extents(Executor& executor, Image& image, Ranges range
   }
   CO_TRY_STATUS(co_await listings.finish(status));
   co_return all;
+}
+
+Task<Status> read_data(Executor& executor, Image& image, Ranges ranges, ChangeConsumer consumer) {
+  Comparison comparison(executor, nullptr, image, std::move(consumer));
+  co_return co_await comparison.run(joined(std::move(ranges)));
+}
+
+std::vector<Change> data_and_holes(SegmentRange range, const SharedBytes& bytes) {
+  return differing_blocks(range, std::nullopt, bytes);
+}
+
+Task<Status> visit_inodes(World world, Image& image, format::Geometry geometry, Ranges ranges,
+                          InodeVisitor visit) {
+  CO_TRY(ranges, co_await list_extents(world.executor, image, ranges));
+  Pipeline<Change> reads(world.executor, chunks_in_flight, [&](Change part) {
+    format::BlockId id{format::inode_segment, part.range.offset / geometry.inode_size};
+    const Bytes blocks = geometry.unpack(id.segment, to_bytes(part.data.view()));
+    for (std::size_t at = 0; at < blocks.size(); at += format::block_size, ++id.number) {
+      visit(id, ByteView(blocks).subspan(at, format::block_size));
+    }
+    return Task<Status>::ready();
+  });
+  Status status;
+  for (const SegmentRange& range : ranges) {
+    for (std::uint64_t at = range.offset; status && at < range.end; at += change_data_max) {
+      const Difference part{{range.segment, at, std::min(range.end, at + change_data_max)}};
+      if (part.range.length() % format::block_size != 0) break;  // the very end of the segment
+      status = co_await reads.push(read_change(image, part));
+    }
+  }
+  co_return co_await reads.finish(status);
 }
 
 }  // namespace plumeria::backup

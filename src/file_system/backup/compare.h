@@ -40,4 +40,18 @@ Task<Result<std::vector<disk::SegmentRange>>> list_all_changes(Image& one, Image
 Task<Result<std::vector<disk::SegmentRange>>> list_extents(Executor& executor, Image& image,
                                                            std::vector<disk::SegmentRange> ranges);
 
+// Gives the consumer the blocks within `ranges` that are not zeros.
+Task<Status> read_data(Executor& executor, Image& image, std::vector<disk::SegmentRange> ranges,
+                       ChangeConsumer consumer);
+// Cuts the contents of `range` into runs of blocks with data, and holes for the blocks of zeros.
+std::vector<Change> data_and_holes(disk::SegmentRange range, const SharedBytes& bytes);
+
+constexpr disk::SegmentRange all_inodes{disk::Segment{format::inode_segment}, 0,
+                                        disk::segment_limit};
+using InodeVisitor = std::function<void(format::BlockId, ByteView)>;
+// Calls `visit` for the inode blocks that the image has within `ranges`, which are ranges of the
+// segment of inodes. It may be called for blocks of zeros too.
+Task<Status> visit_inodes(World world, Image& image, format::Geometry geometry,
+                          std::vector<disk::SegmentRange> ranges, InodeVisitor visit);
+
 }  // namespace plumeria::backup

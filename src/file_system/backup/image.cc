@@ -53,6 +53,7 @@ Task<Status> Image::recover(World world) {
     superblock_.features |= format::feature_access_times;
   }
   CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(stored_));
+  revoked_ = seen.view.revoked;
   std::vector<std::uint32_t> slots;
   for (const lock::LeaseRecord& lease : seen.view.leases) {
     if (lease.slot != lock::no_slot) slots.push_back(lease.slot);

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "file_system/backup/change.h"
+#include "runtime/base/rights.h"
 #include "runtime/base/world.h"
 #include "schema/format/superblock.h"
 #include "virtual_disk/disk/snapshot_view.h"
@@ -32,7 +33,8 @@ class Image {
   Image(disk::VirtualDisk& disk, disk::SnapshotId id, Activity activity = {});
 
   Task<Status> recover(World world);
-  const format::Superblock& superblock() const { return superblock_; }  // Requires: recover().
+  const format::Superblock& superblock() const { return superblock_; }    // Requires: recover().
+  const std::vector<CertificateId>& revoked() const { return revoked_; }  // Requires: recover().
 
   disk::VirtualDisk& disk() const { return disk_; }
   disk::VirtualDisk& recovered() { return recovered_; }
@@ -85,6 +87,7 @@ class Image {
   // ask the disk each time.
   disk::SnapshotView stored_, recovered_;
   format::Superblock superblock_;
+  std::vector<CertificateId> revoked_;
   std::vector<disk::SegmentRange> replayed_;
   std::map<disk::SnapshotId, std::vector<disk::SegmentRange>> changes_;
   Tolerance tolerance_ = Tolerance::none;

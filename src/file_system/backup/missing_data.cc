@@ -19,31 +19,6 @@ namespace plumeria::backup {
 namespace {
 
 using Ranges = std::vector<disk::SegmentRange>;
-using InodeVisitor = std::function<void(format::BlockId, ByteView)>;
-
-constexpr disk::SegmentRange all_inodes{disk::Segment{format::inode_segment}, 0,
-                                        disk::segment_limit};
-
-// Calls `visit` for each inode block that the image has within `ranges`, which are ranges of the
-// segment of inodes.
-Task<Status> visit_inodes(World world, Image& image, format::Geometry geometry, Ranges ranges,
-                          InodeVisitor visit) {
-  CO_TRY(ranges, co_await list_extents(world.executor, image, ranges));
-  for (const disk::SegmentRange& range : ranges) {
-    format::BlockId id = format::inode_block(range.offset / geometry.inode_size);
-    for (std::uint64_t from = range.offset; from < range.end; from += change_data_max) {
-      const disk::SegmentRange part{range.segment, from,
-                                    std::min(range.end, from + change_data_max)};
-      if (part.length() % format::block_size != 0) break;  // the very end of the segment
-      CO_TRY(Bytes stored, co_await image.read(part));
-      const Bytes blocks = geometry.unpack(id.segment, std::move(stored));
-      for (std::size_t at = 0; at < blocks.size(); at += format::block_size, ++id.number) {
-        visit(id, ByteView(blocks).subspan(at, format::block_size));
-      }
-    }
-  }
-  co_return Status();
-}
 
 // Returns the places of the inodes that differ between the images, and of their neighbours that own
 // one of `segments`, which are taken out of that set. The disk may list a thousand inodes for one.
@@ -183,6 +158,34 @@ Task<Status> check_index(World world, Image& image, Image* other) {
       absl::StrCat("the pool's index lacks objects of segment ", absl::Hex(raw(unindexed.front())),
                    ", which would become zeros; run `plumeria fsck --repair`, "
                    "and use a snapshot made after that"));
+}
+
+Task<Status> check_nothing_lost(World world, Image& base, Change inodes) {
+  const format::Geometry geometry = base.superblock().geometry;
+  if ((inodes.range.offset | inodes.range.end) % format::block_size != 0) co_return Status();
+  Result<Ranges> lost = co_await missing_in(world, base, geometry, Ranges(1, inodes.range),
+                                            /*with_small_blocks=*/true);
+  // The stream replaces an inode that cannot be read.
+  if (!lost) co_return lost.error().code == Errc::io ? Status() : fail(lost.error());
+  if (lost->empty()) co_return Status();
+  *lost = joined(*std::move(lost));
+  const Bytes blocks = geometry.unpack(format::inode_segment, to_bytes(inodes.data.view()));
+  for (std::size_t at = 0; at < blocks.size(); at += format::block_size) {
+    const format::InodeView inode(ByteView(blocks).subspan(at, format::block_size));
+    if (!inode.is_regular() || inode.links() == 0) continue;
+    Ranges kept(1, {disk::Segment{inode.data_segment()}, 0, inode.size()});
+    for (std::size_t page = 0; page < format::small_count; ++page) {
+      const std::uint64_t offset = format::small_block(inode.small(page)).offset();
+      kept.push_back({disk::Segment{format::small_segment}, offset, offset + format::block_size});
+    }
+    if (std::ranges::all_of(kept, [&](auto one) { return clipped(*lost, one).empty(); })) continue;
+    co_return fail_because(
+        Errc::corrupt,
+        absl::StrCat("the store has lost data of inode ", inode.number(),
+                     ", which the stream builds on; `plumeria scrub` names the file; send a full "
+                     "stream to a new store"));
+  }
+  co_return Status();
 }
 
 Task<Result<Ranges>> find_short_files(World world, disk::VirtualDisk& disk, Image& snapshot) {

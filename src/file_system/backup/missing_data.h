@@ -33,6 +33,10 @@ Task<Result<std::vector<disk::Segment>>> find_unindexed(World world, Image& imag
 // Errc::corrupt if find_unindexed() finds any. Requires: recover() has been called on `image`.
 Task<Status> check_index(World world, Image& image, Image* other);
 
+// For an incremental stream, which has `inodes` for the segment of inodes. Errc::corrupt, with the
+// way out, if one of those files keeps data that `base`, the receiver's snapshot, has lost.
+Task<Status> check_nothing_lost(World world, Image& base, Change inodes);
+
 // For a rollback to `snapshot`. Returns the ranges of data segments that the snapshot has lost.
 // Only the files whose inodes differ between the snapshot and the live disk are examined.
 Task<Result<std::vector<disk::SegmentRange>>> find_short_files(World world, disk::VirtualDisk& disk,

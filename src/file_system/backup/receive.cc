@@ -103,7 +103,9 @@ class Receiver {
     // Since the base, the sender may have been upgraded, or rolled back to old files.
     goal.superblock.features &= ~format::feature_charged_blocks;
     goal.superblock.features |= header_.superblock.features & ~format::feature_small_inodes;
+    goal.superblock.is_redacted |= header_.superblock.is_redacted;
     goal.incoming = header_.data;
+    CO_TRY_STATUS(restore_.revoke(header_.revoked));
     CO_TRY_STATUS(co_await restore_.plan(goal, /*is_repair=*/false));
     disk::RestoreMark mark{.target = header_.snapshot.name};
     if (header_.base) mark.base = header_.base->name;
@@ -123,6 +125,13 @@ class Receiver {
     }
     if (!header_.base) co_return co_await check_empty(mark.has_value());
     CO_TRY_STATUS(co_await open_base());
+    // An older sender takes the receiver to have every byte of the base, also the unused ones.
+    if (base_->superblock().is_redacted && !header_.superblock.is_redacted) {
+      co_return fail_because(
+          Errc::mismatch,
+          absl::StrCat("the stream is from Plumeria 1.3 or earlier, and cannot build on snapshot ",
+                       header_.base->name, ", which a later release has sent; send it with that"));
+    }
     if (!mark) CO_TRY_STATUS(co_await check_unchanged());
     co_return Status();
   }

@@ -3,7 +3,7 @@
 // A full stream needs an empty disk, or one whose first receive has not finished. An incremental
 // stream needs the snapshot that it is based on, and files that have not been changed since that
 // snapshot. Mounting and reading do not count as such. A half-restored store has nothing to lose,
-// and takes any stream whose base it has.
+// and takes any stream whose base it has. The stream's revocations are added to the store's.
 //
 // Ownership   Borrows the disk and the stream until the call returns.
 // Threads     The executor's.

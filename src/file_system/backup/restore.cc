@@ -61,6 +61,17 @@ Task<Status> Restore::check_unused() {
   co_return Status();
 }
 
+Status Restore::revoke(std::vector<CertificateId> certificates) {
+  revoked_ = std::move(certificates);
+  std::vector<CertificateId> all = use_.view.revoked;
+  add_revoked(all, revoked_);
+  if (all.size() <= lock::revoked_max) return {};
+  return fail_because(
+      Errc::invalid,
+      absl::StrCat("the stream and the store have revoked ", all.size(), " certificates, and ",
+                   lock::revoked_max, " are the limit; send a full stream to a new store"));
+}
+
 Task<Status> Restore::plan(Goal goal, bool is_repair) {
   goal_ = std::move(goal);
   is_repair_ = is_repair;
@@ -133,7 +144,9 @@ Task<Status> Restore::end_other_leases() {
   // A first receive makes a new store, which gets the release that mkfs would give it.
   const ReleaseNumber release =
       mark_.base.empty() && !mark_.arrival ? own_release : ReleaseNumber::older;
-  std::function<void(lock::View&)> keep_own = [own = claim_.lease(), release](lock::View& view) {
+  std::function<void(lock::View&)> keep_own = [this, release](lock::View& view) {
+    const lock::LeaseNumber own = claim_.lease();
+    add_revoked(view.revoked, revoked_);
     view.release = std::max(view.release, release);
     std::erase_if(view.leases, [own](const lock::LeaseRecord& one) { return one.lease != own; });
   };
@@ -194,15 +207,27 @@ Task<Status> Restore::apply(StreamReader& stream) {
 }
 
 Task<Status> Restore::push_rest_of(StreamReader& stream, std::vector<disk::SegmentRange>& holes) {
-  while (true) {
+  for (bool follows_inodes = false;;) {
     CO_TRY(std::optional<Change> change, co_await stream.next());
     if (!change) co_return Status();
+    const bool is_of_inodes = change->range.segment == all_inodes.segment;
+    // A write behind lost data could hide their loss, so all inodes are checked first.
+    if (std::exchange(follows_inodes, is_of_inodes) && !is_of_inodes) {
+      CO_TRY_STATUS(co_await writes_.finish(Status()));
+    }
     if (change->data.empty()) {
       holes.push_back(change->range);
+    } else if (is_of_inodes && goal_.snapshot != nullptr) {
+      CO_TRY_STATUS(co_await push(write_inodes(*std::move(change))));
     } else {
       CO_TRY_STATUS(co_await push(write(*std::move(change), disk::Durability::retain)));
     }
   }
+}
+
+Task<Status> Restore::write_inodes(Change change) {
+  CO_TRY_STATUS(co_await check_nothing_lost(world_, *goal_.snapshot, change));
+  co_return co_await write(std::move(change), disk::Durability::retain);
 }
 
 Task<Status> Restore::save_holes(std::vector<disk::SegmentRange> holes) {

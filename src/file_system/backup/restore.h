@@ -11,8 +11,8 @@
 //             (disk/restore_mark.h), and nobody uses it. Its snapshots are never changed, so a
 //             rollback to any of them repairs whatever a crash has left.
 // Space       A repair needs only the space that begin() has reserved (backup/reserve.h).
-// Leases      Lease numbers, epochs and fences are not restored: they only grow. All leases of the
-//             earlier state are fenced, so none of their writes reaches the restored one.
+// Leases      Lease numbers, epochs, fences and revocations are not restored: they only grow. All
+//             leases of the earlier state are fenced, so none of their writes reaches the new one.
 // Ownership   Borrows the disk.
 // Threads     Every call comes from the executor's thread, one at a time.
 // Errors      Those of the disk. Errc::fenced: this process has stalled, and another one has taken
@@ -49,6 +49,9 @@ class Restore {
 
   // Writes nothing. Errc::in_use if somebody uses the store.
   Task<Status> check_unused();
+  // Has begin() revoke these certificates too. Errc::invalid if the store cannot hold that many.
+  // Requires: check_unused() has succeeded.
+  Status revoke(std::vector<CertificateId> certificates);
   // Works out what carry_out() will discard and write. Writes nothing, and borrows the goal's
   // snapshot. Errc::no_space if the goal does not fit. A repair skips that check, because its space
   // is reserved, and a half-restored store has nothing left to lose.
@@ -62,7 +65,8 @@ class Restore {
   Task<Status> carry_out();
   // Writes the data of the stream, whose header has been read. It only records the stream's holes,
   // and leaves them to finish(). If this call fails, another plan() and carry_out() can therefore
-  // bring the base back without further space.
+  // bring the base back without further space. Errc::corrupt, before any data of files are written,
+  // if the stream changes a file that would still lack data which the base has lost.
   Task<Status> apply(StreamReader& stream);
   // In a receive, punches the stream's holes and creates its snapshot. In any restore, makes
   // everything durable, and clears the mark.
@@ -91,6 +95,7 @@ class Restore {
   Task<Status> write_missing_ends();
   Task<Status> create_snapshot();
   Task<Status> push_rest_of(StreamReader& stream, std::vector<disk::SegmentRange>& holes);
+  Task<Status> write_inodes(Change change);
   Task<Status> copy(Plan::Write planned);
   Task<Status> write_reserved(Change change);
   Task<Status> write(Change change, disk::Durability durability);
@@ -101,6 +106,7 @@ class Restore {
   const RestoreOptions options_;
   fsck::StoreUse use_;
   fsck::StoreClaim claim_;
+  std::vector<CertificateId> revoked_;
   Goal goal_;
   Plan plan_;
   bool is_repair_ = true;

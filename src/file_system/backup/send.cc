@@ -8,9 +8,11 @@
 #include "file_system/backup/compare.h"
 #include "file_system/backup/missing_data.h"
 #include "file_system/backup/pipeline.h"
+#include "file_system/backup/redaction.h"
 #include "file_system/backup/source_check.h"
 #include "file_system/backup/unreadable_files.h"
 #include "file_system/fsck/scan/data_scan.h"
+#include "lock_service/lockd/election/term.h"
 #include "runtime/base/number.h"
 
 namespace plumeria::backup {
@@ -21,32 +23,41 @@ constexpr std::size_t reads_in_flight = 32;
 // The header tells how much follows, so that the receiver can find out whether it has room.
 class Sender {
  public:
-  Sender(Executor& executor, ByteSink& sink, SourceCheck& check, Progress progress)
-      : executor_(executor), sink_(sink), check_(check), progress_(std::move(progress)) {}
+  Sender(World world, StreamHeader header, Image& image, ByteSink& sink, SourceCheck& check,
+         Progress progress)
+      : executor_(world.executor),
+        header_(std::move(header)),
+        image_(image),
+        sink_(sink),
+        check_(check),
+        progress_(std::move(progress)),
+        redaction_(world, image),
+        encoder_(!header_.revoked.empty()) {}
 
   // Goes by extents, and so counts blocks of zeros too, rather than read the whole store twice.
-  Task<Status> send_all(StreamHeader header, Image& image) {
-    CO_TRY(std::vector<disk::SegmentRange> ranges, co_await image.whole_segments());
-    CO_TRY(ranges, co_await list_extents(executor_, image, joined(std::move(ranges))));
+  Task<Status> send_all() {
+    CO_TRY_STATUS(co_await redaction_.survey_all());
+    CO_TRY(std::vector<disk::SegmentRange> ranges, co_await image_.whole_segments());
+    CO_TRY(ranges, co_await list_extents(executor_, image_, joined(std::move(ranges))));
+    CO_TRY(ranges, co_await redaction_.blocks_in_use(std::move(ranges)));
     for (const disk::SegmentRange& extent : ranges) {
-      if (holds_contents(extent.segment)) header.data.add(extent.segment, extent.length());
+      if (holds_contents(extent.segment)) header_.data.add(extent.segment, extent.length());
     }
-    CO_TRY_STATUS(co_await begin(header));
+    CO_TRY_STATUS(co_await begin());
     ChangeConsumer encode = [this](std::vector<Change> changes) { return add(std::move(changes)); };
-    co_return co_await compare(executor_, nullptr, image, std::move(encode));
+    co_return co_await compare(executor_, nullptr, image_, std::move(encode));
   }
 
-  Task<Status> send_differences(StreamHeader header, Image& base, Image& image) {
-    CO_TRY(std::vector<Difference> all, co_await list_differences(executor_, base, image));
-    CO_TRY_STATUS(co_await add_new_small_blocks(executor_, base, image, all));
+  Task<Status> send_differences(Image& base) {
+    CO_TRY(const std::vector<Difference> all, co_await redaction_.differences_from(base));
     for (const Difference& one : all) {
-      if (!one.is_hole) header.data.add(one.range.segment, one.range.length());
+      if (!one.is_hole) header_.data.add(one.range.segment, one.range.length());
     }
-    Status status = co_await begin(header);
+    Status status = co_await begin();
     Pipeline<Change> reads(executor_, reads_in_flight,
                            [this](Change change) { return add({std::move(change)}); });
     for (auto one = all.begin(); status && one != all.end(); ++one) {
-      status = co_await reads.push(read_change(image, *one));
+      status = co_await reads.push(read_change(image_, *one));
     }
     co_return co_await reads.finish(status);
   }
@@ -58,13 +69,16 @@ class Sender {
 
  private:
   Task<Status> add(std::vector<Change> changes) {
-    for (const Change& change : changes) encoder_.add(change);
-    CO_TRY_STATUS(co_await check_.see(std::move(changes)));
+    CO_TRY_STATUS(co_await check_.see(changes));
+    CO_TRY(changes, co_await redaction_.apply(std::move(changes)));
+    for (const Change& change : changes) {
+      if (header_.base || !change.data.empty()) encoder_.add(change);
+    }
     co_return co_await write_encoded();
   }
 
-  Task<Status> begin(const StreamHeader& header) {
-    encoder_.begin(header);
+  Task<Status> begin() {
+    encoder_.begin(header_);
     return write_encoded();
   }
   Task<Status> write_encoded() {
@@ -75,9 +89,12 @@ class Sender {
   }
 
   Executor& executor_;
+  StreamHeader header_;
+  Image& image_;
   ByteSink& sink_;
   SourceCheck& check_;
   const Progress progress_;
+  Redaction redaction_;
   StreamEncoder encoder_;
 };
 
@@ -85,11 +102,25 @@ class Sender {
 // file that has unreadable or missing data. That takes a pass of its own, because a stream has the
 // inodes before the data.
 Task<Result<Unreadable>> spoil_unreadable_files(World world, Image* base, Image& image) {
-  ChangeConsumer ignore = [](std::vector<Change>) { return Task<Status>::ready(); };
-  CO_TRY_STATUS(co_await compare(world.executor, base, image, std::move(ignore)));
+  if (base == nullptr) {
+    ChangeConsumer ignore = [](std::vector<Change>) { return Task<Status>::ready(); };
+    CO_TRY_STATUS(co_await compare(world.executor, nullptr, image, std::move(ignore)));
+  } else {
+    Redaction redaction(world, image);
+    CO_TRY_STATUS(co_await redaction.differences_from(*base));
+  }
   CO_TRY(const Unreadable unreadable, co_await find_unreadable(world, image));
   for (const auto& file : unreadable.files) CO_TRY_STATUS(co_await image.spoil_inode(file.first));
   co_return unreadable;
+}
+
+// Those since the snapshot count too. A snapshot must outlast damage to the present view, though.
+Task<Result<std::vector<CertificateId>>> revoked_by_now(Image& image) {
+  std::vector<CertificateId> revoked = image.revoked();
+  const Result<lockd::Sighting> seen = co_await lockd::read_view(image.disk());
+  if (!seen && seen.error().code != Errc::corrupt) co_return fail(seen.error());
+  if (seen) add_revoked(revoked, seen->view.revoked);
+  co_return revoked;
 }
 
 }  // namespace
@@ -115,6 +146,8 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   image.tolerate(Image::Tolerance::segments);
   CO_TRY_STATUS(co_await check_index(world, image, base ? &*base : nullptr));
   header.superblock = image.superblock();
+  header.superblock.is_redacted = true;
+  CO_TRY(header.revoked, co_await revoked_by_now(image));
   CO_TRY(const auto missing, co_await find_missing_data(world, base ? &*base : nullptr, image));
   for (const disk::SegmentRange& range : missing)
     image.add_failure(range, fsck::missing_data_reason);
@@ -131,9 +164,8 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   if (spoiled.any()) header.snapshot.created = WallTime{raw(snapshot.created) + 1};
 
   SourceCheck check(image);
-  Sender sender(world.executor, sink, check, std::move(options.progress));
-  Task<Status> sending =
-      base ? sender.send_differences(header, *base, image) : sender.send_all(header, image);
+  Sender sender(world, std::move(header), image, sink, check, std::move(options.progress));
+  Task<Status> sending = base ? sender.send_differences(*base) : sender.send_all();
   CO_TRY_STATUS(co_await sending);
   CO_TRY(const Unreadable unreadable, co_await find_unreadable(world, image));
   if (options.is_forced && unreadable != spoiled) {

@@ -1,4 +1,5 @@
-// Writes a snapshot as a stream: all of it, or what has changed since an older one.
+// Writes a snapshot as a stream: all of it, or what has changed since an older one. It has only
+// what the snapshot's files have (redaction.h), and the certificates that the store has revoked.
 //
 // It needs no lease and changes nothing, so the store may be in use meanwhile.
 //

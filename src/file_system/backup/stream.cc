@@ -9,7 +9,7 @@ namespace plumeria::backup {
 namespace {
 
 constexpr std::string_view stream_magic = "PLUMSEND";
-constexpr std::uint64_t stream_version = 1;
+constexpr std::uint64_t plain_stream_version = 1, stream_version = 2;  // 2 has revocations
 constexpr std::size_t preamble_size = 16, record_header_size = 48;
 
 void put_name(Writer& writer, const SnapshotName& snapshot) {
@@ -24,13 +24,16 @@ SnapshotName get_name(Reader& reader) {
   return snapshot;
 }
 
-Result<StreamHeader> decode_stream_header(ByteView payload) {
+Result<StreamHeader> decode_stream_header(ByteView payload, bool has_revocations) {
   Reader reader(payload);
   StreamHeader header;
   header.snapshot = get_name(reader);
   const SnapshotName base = get_name(reader);
   if (!base.name.empty()) header.base = base;
   const ByteView superblock = reader.get_raw(format::block_size);
+  while (has_revocations && reader.left() >= sizeof(CertificateId)) {
+    header.revoked.push_back(reader.get<CertificateId>());
+  }
   if (!reader.finished() || !disk::check_snapshot_name(header.snapshot.name) ||
       (header.base && !disk::check_snapshot_name(base.name))) {
     return fail(Errc::corrupt);
@@ -41,10 +44,10 @@ Result<StreamHeader> decode_stream_header(ByteView payload) {
 
 }  // namespace
 
-StreamEncoder::StreamEncoder() {
+StreamEncoder::StreamEncoder(bool has_revocations) {
   Writer writer(preamble_size);
   writer.put_raw(as_bytes(stream_magic));
-  writer.put(stream_version);
+  writer.put(has_revocations ? stream_version : plain_stream_version);
   last_checksum_ = checksum(writer.view());
   append(SharedBytes(writer.take()));
 }
@@ -54,6 +57,7 @@ void StreamEncoder::begin(const StreamHeader& header) {
   put_name(writer, header.snapshot);
   put_name(writer, header.base.value_or(SnapshotName()));
   writer.put_raw(format::encode_superblock(header.superblock));
+  for (const CertificateId certificate : header.revoked) writer.put(certificate);
   // The amount takes the place of an address, which this record does not need.
   const disk::Address amount{disk::Segment{header.data.bytes}, header.data.region_bytes};
   const RecordHeader record{RecordKind::begin, amount, writer.size()};
@@ -121,7 +125,8 @@ Status StreamDecoder::take_preamble(ByteView bytes) {
     return fail_because(Errc::corrupt, "the input is not a stream of `plumeria snapshot send`");
   }
   const auto version = reader.get<std::uint64_t>();
-  if (version != stream_version) {
+  has_revocations_ = version == stream_version;
+  if (!has_revocations_ && version != plain_stream_version) {
     return fail_because(Errc::version,
                         absl::StrCat("the stream has format ", version, ", and this program knows ",
                                      stream_version, "; it is damaged, or of a newer Plumeria"));
@@ -165,7 +170,7 @@ Result<std::optional<Change>> StreamDecoder::take_payload(Bytes bytes) {
   if (checksum(bytes) != payload_checksum_) return damaged("a record's data have a wrong checksum");
   state_ = State::record_header;
   if (record_.kind == RecordKind::data) return change_of_record(SharedBytes(std::move(bytes)));
-  Result<StreamHeader> header = decode_stream_header(bytes);
+  Result<StreamHeader> header = decode_stream_header(bytes, has_revocations_);
   if (!header && header.error().code == Errc::version) return fail(header.error());
   if (!header) return damaged("its header makes no sense");
   header_ = *std::move(header);

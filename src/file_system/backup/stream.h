@@ -18,6 +18,7 @@
 
 #include "file_system/backup/change.h"
 #include "runtime/base/result.h"
+#include "runtime/base/rights.h"
 #include "runtime/base/time.h"
 #include "schema/format/superblock.h"
 
@@ -33,9 +34,10 @@ struct SnapshotName {
 
 struct StreamHeader {
   SnapshotName snapshot;
-  std::optional<SnapshotName> base;  // of an incremental stream
-  format::Superblock superblock;     // of the sender
-  Amount data = {};                  // at most this much follows
+  std::optional<SnapshotName> base;         // of an incremental stream
+  format::Superblock superblock;            // of the sender
+  Amount data = {};                         // at most this much follows
+  std::vector<CertificateId> revoked = {};  // by the sender's store
 };
 
 enum class RecordKind : std::uint64_t { begin = 1, data = 2, hole = 3, end = 4 };
@@ -48,8 +50,10 @@ struct RecordHeader {
 
 class StreamEncoder {
  public:
-  StreamEncoder();  // Adds the preamble.
+  // Adds the preamble. Revocations need a format that release 1.3 refuses.
+  explicit StreamEncoder(bool has_revocations = false);
 
+  // Requires: the header has revocations if and only if the constructor was told so.
   void begin(const StreamHeader& header);
   // Requires: it lies behind the one before, and has at most change_data_max bytes of data.
   void add(const Change& change);
@@ -93,6 +97,7 @@ class StreamDecoder {
   std::unexpected<Error> damaged(const std::string& why) const;
 
   State state_ = State::preamble;
+  bool has_revocations_ = false;
   std::optional<StreamHeader> header_;
   RecordHeader record_;
   std::uint64_t record_position_ = 0, payload_checksum_ = 0;

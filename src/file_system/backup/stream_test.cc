@@ -106,6 +106,15 @@ TEST(Stream, NothingMayFollowTheEnd) {
   EXPECT_THAT(complaint_about(bytes), HasSubstr("follows its last record"));
 }
 
+TEST(Stream, ItsHeaderCarriesRevocations) {
+  StreamHeader header = some_header();
+  header.revoked = {CertificateId{7}, CertificateId{3}};
+  StreamEncoder encoder(/*has_revocations=*/true);
+  encoder.begin(header);
+  encoder.end();
+  EXPECT_EQ(decode(flattened(encoder.take())).value().header.revoked, header.revoked);
+}
+
 TEST(Stream, AnIntactRecordThatNoSenderWritesIsRefused) {
   const RecordHeader refused[] = {
       {RecordKind::hole, {Segment{format::superblock_segment}, 0}, 4096},

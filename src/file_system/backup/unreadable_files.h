@@ -1,6 +1,6 @@
 // Finds out which files are affected by the pages that a send could not read from its snapshot
 // (Image::failures()). An unreadable page of metadata, or of a file's data, makes the send fail. An
-// unreadable page in free space for data does no harm, and is sent as disk::filler().
+// unreadable page in free space for data does no harm, and is left out.
 //
 // Threads  The executor's.
 // Errors   Those of the image, and of fsck::run().
@@ -9,9 +9,7 @@
 #include <cstdint>
 #include <map>
 #include <string>
-#include <vector>
 
-#include "file_system/backup/compare.h"
 #include "file_system/backup/image.h"
 
 namespace plumeria::backup {
@@ -32,11 +30,5 @@ Task<Result<Unreadable>> find_unreadable(World world, Image& image);
 // Logs a warning for each affected file, and returns an Errc::corrupt that sums up the damage.
 // Requires: `unreadable` came from this image, and unreadable.any() is true.
 Error report_unreadable(const Unreadable& unreadable, const Image& image);
-
-// For an incremental stream. Adds to `differences` each small block that a file has gained between
-// `base` and `image`, even if its bytes are the same in both. The block may have been free and
-// unreadable when `base` was sent, and the receiver then has filler in its place.
-Task<Status> add_new_small_blocks(Executor& executor, Image& base, Image& image,
-                                  std::vector<Difference>& differences);
 
 }  // namespace plumeria::backup

@@ -84,27 +84,6 @@ bool insert_into_gap(MutableByteView area, const EntryView& entry) {
   return done;
 }
 
-void compact(MutableByteView area) {
-  const Bytes old = to_bytes(area);
-  const std::vector<EntryView> entries = [&] {
-    std::vector<EntryView> list;
-    walk(old, [&](std::size_t at) {
-      if (inode_at(old.data() + at) != 0) list.push_back(view_at(old.data() + at));
-      return false;
-    });
-    return list;
-  }();
-  std::fill(area.begin(), area.end(), std::byte{0});
-  std::size_t at = 0;
-  for (std::size_t i = 0; i < entries.size(); ++i) {
-    const bool last = i + 1 == entries.size();
-    const std::size_t length = last ? area.size() - at : needed(entries[i].name.size());
-    write_entry(area.data() + at, entries[i], length);
-    at += length;
-  }
-  if (entries.empty()) store(area.data() + 16, static_cast<std::uint16_t>(area.size()));
-}
-
 }  // namespace
 
 std::uint64_t cookie_base(std::string_view name, std::uint64_t hash_seed) {
@@ -140,6 +119,27 @@ std::optional<std::uint64_t> free_cookie(ByteView area, std::uint64_t base) {
   return std::nullopt;
 }
 
+void compact_entries(MutableByteView area) {
+  const Bytes old = to_bytes(area);
+  const std::vector<EntryView> entries = [&] {
+    std::vector<EntryView> list;
+    walk(old, [&](std::size_t at) {
+      if (inode_at(old.data() + at) != 0) list.push_back(view_at(old.data() + at));
+      return false;
+    });
+    return list;
+  }();
+  std::fill(area.begin(), area.end(), std::byte{0});
+  std::size_t at = 0;
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    const bool last = i + 1 == entries.size();
+    const std::size_t length = last ? area.size() - at : needed(entries[i].name.size());
+    write_entry(area.data() + at, entries[i], length);
+    at += length;
+  }
+  if (entries.empty()) store(area.data() + 16, static_cast<std::uint16_t>(area.size()));
+}
+
 bool insert_entry(MutableByteView area, const EntryView& entry) {
   CHECK(entry.inode != 0);
   CHECK(!entry.name.empty() && entry.name.size() <= 255);
@@ -151,7 +151,7 @@ bool insert_entry(MutableByteView area, const EntryView& entry) {
     return false;
   });
   if (area.size() - used < needed(entry.name.size())) return false;
-  compact(area);
+  compact_entries(area);
   return insert_into_gap(area, entry);
 }
 

@@ -62,6 +62,8 @@ std::optional<EntryView> find_entry(ByteView area, std::uint64_t base, std::stri
 std::optional<std::uint64_t> free_cookie(ByteView area, std::uint64_t base);
 // Returns false, and changes nothing, if the entry does not fit.
 bool insert_entry(MutableByteView area, const EntryView& entry);
+// Moves the entries together, and zeroes the free bytes, in which removed names remain.
+void compact_entries(MutableByteView area);
 // Requires: an entry with this cookie exists.
 void remove_entry(MutableByteView area, std::uint64_t cookie);
 // Makes the entry name another inode. Requires: an entry with this cookie exists.

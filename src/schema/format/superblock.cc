@@ -23,6 +23,7 @@ Bytes encode_superblock(const Superblock& superblock) {
   std::memcpy(block.data() + 97, superblock.label.data(), superblock.label.size());
   store(block.data() + 160, std::uint8_t{superblock.has_spare});
   store(block.data() + 161, std::uint8_t{superblock.upgrades_on_demand});
+  store(block.data() + 162, std::uint8_t{superblock.is_redacted});
   seal(block, superblock_id);
   return block;
 }
@@ -65,6 +66,7 @@ Result<Superblock> decode_superblock(ByteView block) {
   superblock.label = std::string(as_text(block.subspan(97, label_size)));
   superblock.has_spare = load<std::uint8_t>(block.data() + 160) != 0;
   superblock.upgrades_on_demand = load<std::uint8_t>(block.data() + 161) != 0;
+  superblock.is_redacted = load<std::uint8_t>(block.data() + 162) != 0;
   return superblock;
 }
 

@@ -12,6 +12,7 @@
 //  96  u8 label length, then up to 63 bytes of label
 // 160  u8 has_spare              1: these very bytes are also at spare_superblock_id
 // 161  u8 upgrades_on_demand     only for version 1.2, and otherwise kept as it is
+// 162  u8 is_redacted            1: of a stream that leaves unused bytes out, or of its receiver
 #pragma once
 
 #include <array>
@@ -65,6 +66,7 @@ struct Superblock {
   Geometry geometry;
   bool has_spare = false;
   bool upgrades_on_demand = false;
+  bool is_redacted = false;
 };
 
 constexpr BlockId superblock_id{superblock_segment, 0};

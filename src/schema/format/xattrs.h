@@ -68,7 +68,8 @@ class XattrChain {
   Status add(ByteView block);
   // Whether no further block can change what xattrs() says about this name.
   bool has_passed(const std::string& name) const;
-  Xattrs& xattrs() { return xattrs_; }  // the attributes that were read completely so far
+  bool has_ended() const { return has_ended_; }  // The contents of further blocks do not count.
+  Xattrs& xattrs() { return xattrs_; }           // the attributes that were read completely so far
 
  private:
   const char* take_entries();  // what is wrong, or nullptr

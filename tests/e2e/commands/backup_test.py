@@ -73,6 +73,37 @@ class Backups:
             self.assertEqual(done.returncode, 4, f"{words}: {done.stderr}")
             self.assertIn(advice, done.stderr)
 
+    def check_only_files_travel(self, store, copy):
+        mount = self.world.mount(store, "marked")
+        since = None
+        for name in ("monday", "tuesday"):
+            top = mount / name
+            top.mkdir()
+            for size in (100, 9000, 300_000):
+                for kind in ("secret", "open", "cut"):
+                    kept = b"kept" * (size // 8) if kind == "cut" else b""
+                    (top / f"{kind}{size}").write_bytes(kept + b"secret" * (size // 6))
+                    os.setxattr(top / f"{kind}{size}", "user.secret", b"secret" * 1000)
+            os.symlink("secret" * 680, top / "link")
+            run(PLUMERIA, "sync", mount.path)
+            held = [os.open(path, os.O_PATH | os.O_NOFOLLOW)
+                    for path in (*top.glob("open*"), top / "link")]
+            for path in list(top.iterdir()):
+                if path.name.startswith("cut"):
+                    os.truncate(path, int(path.name[3:]) // 8 * 4)
+                    os.removexattr(path, "user.secret")
+                else:
+                    path.unlink()
+            create(mount.path, name)
+            for fd in held:
+                os.close(fd)
+            stream = send(mount.path, name, since)
+            self.assertIn(b"kept" * 1000, stream)
+            self.assertEqual(stream.count(b"secret"), 0)
+            self.receives(copy, stream)
+            since = name
+        self.assert_holds(copy, describe(mount.path))
+
     def assert_needed(self, store, name):
         refused = snapshot("delete", store, name, check=False)
         self.assertEqual(refused.returncode, 3, refused.stderr)
@@ -109,6 +140,21 @@ class Commands(Backups, harness.Case):
         identities = {(store / "store").read_text().splitlines()[2]
                       for store in (self.store, self.copy)}
         self.assertEqual(len(identities), 2)
+
+    def test_a_stream_has_nothing_that_was_removed(self):
+        self.check_only_files_travel(self.world.mkfs("other", "--log-size", "1M"), self.copy)
+
+    def test_a_copy_that_has_lost_data_refuses_to_build_on_them(self):
+        self.receives(self.copy, self.full)
+        self.receives(self.copy, self.incremental)
+        for path in self.copy.glob("segments/??/*"):
+            os.truncate(path, 0)
+        with open(self.mount / "large", "ab") as file:
+            file.write(b"more")
+        create(self.mount.path, "wednesday")
+        self.refuses(self.copy, send(self.mount.path, "wednesday", "tuesday"), 4,
+                     "send a full stream to a new store")
+        self.assertEqual(names(self.copy), ["monday", "tuesday"])
 
     def test_the_stream_is_the_same_however_the_store_is_reached(self):
         self.mount.umount()

@@ -68,10 +68,10 @@ class LastRelease(harness.Case):
             self.assertRegex(self.world.fsck(self.store).stdout, r"which change [1-9]\d* blocks")
             self.check_and_use(self.store, expected)
 
-    def check_streams(self, sender, receiver):
+    def check_streams(self, senders, receiver):
         self.start(self.previous)
         trees, copy = self.make_snapshots_and_stop(), f"{self.store}-copy"
-        for which in ("monday", "tuesday --since monday"):
+        for sender, which in zip(senders, ("monday", "tuesday --since monday"), strict=True):
             run("bash", "-o", "pipefail", "-c",
                 f'"$0" snapshot send "$1" {which} | "$2" snapshot receive "$3"',
                 sender, self.store, receiver, copy)
@@ -108,10 +108,13 @@ class LastRelease(harness.Case):
         self.world.fsck(self.store)
 
     def test_its_streams(self):
-        self.check_streams(self.previous, PLUMERIA)
+        self.check_streams([self.previous] * 2, PLUMERIA)
+
+    def test_a_stream_of_this_program_builds_on_one_of_its(self):
+        self.check_streams([self.previous, PLUMERIA], PLUMERIA)
 
     def test_a_copy_that_it_has_received(self):
-        self.check_streams(PLUMERIA, self.previous)
+        self.check_streams([PLUMERIA] * 2, self.previous)
 
     def test_it_refuses_a_new_store(self):
         store = self.world.mkfs()

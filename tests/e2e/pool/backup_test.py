@@ -44,6 +44,9 @@ class Commands(Backups, PoolCase):
         self.receives(fresh, send(pool, "wednesday"))
         self.assert_holds(fresh, wednesday)
 
+    def test_a_stream_has_nothing_that_was_removed(self):
+        self.check_only_files_travel(self.world.mkfs(), self.world.new_url())
+
     def test_rollback_and_an_interrupted_receive(self):
         store, copy = self.world.mkfs(), self.world.new_url()
         mount = self.make_original(store)

@@ -376,6 +376,30 @@ class Revocation(Certified):
         run(PLUMERIA, "snapshot", "rollback", self.store, "before")
         self.assertShutOut("stolen", self.serve().address)
 
+    def test_revocations_travel_with_streams_and_none_is_undone(self):
+        original, copy = self.store, self.path("copy")
+
+        def back_up(name, *since):
+            run("bash", "-o", "pipefail", "-c",
+                'p=$0 copy=$1; shift; "$p" snapshot send "$@" | "$p" snapshot receive "$copy"',
+                PLUMERIA, copy, original, name, *since)
+
+        for name in ("early", "late", "of_copy"):
+            self.issue(name)
+        run(PLUMERIA, "cert", "revoke", original, self.path("early"))
+        for name in ("monday", "tuesday"):
+            run(PLUMERIA, "snapshot", "create", original, name)
+        back_up("monday")
+        run(PLUMERIA, "cert", "revoke", copy, self.path("of_copy"))
+        run(PLUMERIA, "cert", "revoke", original, self.path("late"))
+        back_up("tuesday", "--since", "monday")
+        run(PLUMERIA, "snapshot", "rollback", copy, "monday")
+        self.store = copy
+        address = self.serve().address
+        for name in ("early", "late", "of_copy"):
+            self.assertShutOut(name, address)
+        self.assertEqual(self.command("reader", "status", address).returncode, 0)
+
     def test_a_name_will_do_and_the_list_marks_it(self):
         def cert(*words):
             return run(PLUMERIA, "cert", *words, cwd=self.world.directory, check=False)
