@@ -89,7 +89,9 @@ fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks, bool 
   out.max_background = 65535;
   out.congestion_threshold = 49151;
   out.max_write = fs::io_size_max;
-  out.max_pages = fs::io_size_max / page_size;
+  // Each buffer of a writev(2) takes one of these, however large a page is. cache/appends.cc relies
+  // on that number, and max_write and max_read bound the bytes.
+  out.max_pages = 256;
   out.time_gran = 1;
   return out;
 }
