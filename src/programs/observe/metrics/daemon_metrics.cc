@@ -171,6 +171,13 @@ void add_reports_of_mounts(MetricFamilies& to, const std::vector<stats::ClientVi
   }
 }
 
+void add_recoveries(MetricFamilies& to, const serve::ServerStatus& status) {
+  to.counter("leases_expired_total", "Leases that ended without their holder having left.",
+             status.locks.expired);
+  to.counter("recoveries_total", "Logs of dead mounts that were replayed.", status.replays);
+  to.counter("recovery_errors_total", "Replays that have failed.", status.replay_errors);
+}
+
 void add_coordinator(MetricFamilies& to, const CoordinatorSample& coordinator) {
   const serve::ServerStatus& status = coordinator.status;
   add_lock_server(to, status.locks);
@@ -184,10 +191,7 @@ void add_coordinator(MetricFamilies& to, const CoordinatorSample& coordinator) {
         {{"server", one.address.empty() ? "coordinator" : one.address}, {"version", one.version}});
   }
   add_leases(to, coordinator.clients);
-  to.counter("leases_expired_total", "Leases that ended without their holder having left.",
-             status.locks.expired);
-  to.counter("recoveries_total", "Logs of dead mounts that were replayed.", status.replays);
-  to.counter("recovery_errors_total", "Replays that have failed.", status.replay_errors);
+  add_recoveries(to, status);
   to.gauge("last_recovery_duration_seconds", "Time that the latest replay took.", status.last.took);
   add_reports_of_mounts(to, coordinator.clients);
   if (!coordinator.serves_disk) return;
@@ -242,6 +246,9 @@ std::string to_metrics_text(const DaemonSample& sample) {
   }
   if (sample.coordinator) add_coordinator(all, *sample.coordinator);
   if (sample.member) add_lock_server(all, *sample.member);
+  // A standby can take over and recover a mount between two scrapes, and increase() sees that only
+  // if the series was there before.
+  if (!sample.mount && !sample.coordinator) add_recoveries(all, {});
   if (sample.space) {
     all.gauge("space_size_bytes", "Size of the file system or pool that has the store.",
               sample.space->total);

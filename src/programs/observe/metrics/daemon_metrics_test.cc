@@ -88,7 +88,12 @@ TEST(DaemonMetrics, AQuotaHasOnlyTheLimitsThatAreSet) {
 
 TEST(DaemonMetrics, WhatIsNotKnownIsLeftOutAndNotZero) {
   EXPECT_THAT(to_metrics_text({}),
-              AllOf(has_line("coordinator 0"), Not(HasSubstr("space")), Not(HasSubstr("leases"))));
+              AllOf(has_line("coordinator 0"), Not(HasSubstr("space")), Not(HasSubstr("leases{"))));
+}
+
+TEST(DaemonMetrics, AStandbyCountsRecoveriesFromZero) {
+  EXPECT_THAT(to_metrics_text({}), has_line("recoveries_total 0"));
+  EXPECT_THAT(to_metrics_text({.member = lockd::MemberStatus()}), has_line("recoveries_total 0"));
 }
 
 }  // namespace
