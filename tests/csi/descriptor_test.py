@@ -40,9 +40,11 @@ def facts_of_messages(messages, scope=""):
 
 
 def facts(file):
-    return set(facts_of_messages(file.message_type)) | {
+    """Leaves out NodeGetVolumeHealth, which came with CSI 1.13, after this kubelet."""
+    declared = set(facts_of_messages(file.message_type)) | {
         (service.name, call.name, call.input_type, call.output_type, call.client_streaming,
          call.server_streaming) for service in file.service for call in service.method}
+    return {fact for fact in declared if not re.search("VolumeHealth|VOLUME_HEALTH", str(fact))}
 
 
 class Descriptors(unittest.TestCase):

@@ -383,9 +383,11 @@ class Deadlines(DriverCase):
         self.stop(process)
         self.eventually(lambda: self.problem(self.b, client=self.impatient), 30,
                         "the volume is abnormal, and each answer comes in time")
+        self.assertEqual(self.impatient.health("v", self.b), ["INACCESSIBLE"])
         self.assertRefused("DEADLINE_EXCEEDED", self.impatient.publish, "w", self.a)
         self.impatient.unpublish("w", self.a)
         self.impatient.unpublish("v", self.b)
+        self.assertEqual(self.impatient.health("v", self.b), ["INACCESSIBLE"])
         self.resume(process)
         self.assertEqual(os.listdir(self.pods), [])
         self.assertTrue(self.client.publish("w", self.a).is_mount())
@@ -426,6 +428,10 @@ class LostFiles(DriverCase):
         self.assertErrno(errno.EIO, self.locked.write, b"x")
         self.assertEqual(int(self.client.stats("v", self.a)["usage"][0]["total"]), MIB)
         self.assertEqual(self.problem(self.b, "neighbour"), "")
+        self.assertEqual(self.client.health("v", self.a), ["DEGRADED"])
+        self.assertEqual(self.client.health("neighbour", self.b), [])
+        self.assertEqual(self.client.health("neighbour"), [])
+        self.assertRefused("NOT_FOUND", self.client.health, "missing")
         self.close_locked()
         self.eventually(lambda: not self.problem(self.a), 10, "the volume is healthy again")
 

@@ -29,12 +29,12 @@ spec:
             - {name: sockets, mountPath: /run/plumeria}
             - {name: csi, mountPath: /csi}
         - name: provisioner
-          image: registry.k8s.io/sig-storage/csi-provisioner:v6.0.0
+          image: registry.k8s.io/sig-storage/csi-provisioner:v6.4.1
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=60s]
           volumeMounts:
             - {name: csi, mountPath: /csi}
         - name: resizer
-          image: registry.k8s.io/sig-storage/csi-resizer:v2.0.0
+          image: registry.k8s.io/sig-storage/csi-resizer:v2.3.1
           args:
             - --csi-address=/csi/csi.sock
             - --leader-election
@@ -44,7 +44,7 @@ spec:
             - {name: csi, mountPath: /csi}
         # The driver has nothing to attach, so this one confirms each attachment by itself.
         - name: attacher
-          image: registry.k8s.io/sig-storage/csi-attacher:v4.10.0
+          image: registry.k8s.io/sig-storage/csi-attacher:v4.13.1
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=60s]
           volumeMounts:
             - {name: csi, mountPath: /csi}

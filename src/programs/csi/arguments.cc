@@ -70,11 +70,12 @@ Result<PublishOptions> PublishOptions::parse(std::string_view flags, const std::
   for (const auto& [name, value] : fuse::split_options(flags)) {
     if (value || name == "sync" || !fuse::apply_flag(name, options.flags)) {
       return fail(Errc::invalid, "a volume has no mount option " + name +
-                                     "; it takes ro, nosuid, nodev and noexec, and shares all "
-                                     "others with the node's `plumeria mount`");
+                                     "; it takes ro, nosuid, nodev, noexec and nosymfollow, and "
+                                     "shares all others with the node's `plumeria mount`");
     }
   }
-  options.flags &= MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;  // The node decides on atime.
+  // The node decides on access times.
+  options.flags &= MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC | MS_NOSYMFOLLOW;
   if (!group.empty() && !absl::SimpleAtoi(group, &options.group.emplace())) {
     return fail(Errc::invalid, "the group " + group + " is not a number");
   }

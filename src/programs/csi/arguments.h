@@ -56,7 +56,7 @@ struct PublishOptions {
   // `flags` are options of mount(8), separated by commas. `group` is a number, or empty.
   static Result<PublishOptions> parse(std::string_view flags, const std::string& group);
 
-  unsigned long flags = 0;  // only MS_RDONLY, MS_NOSUID, MS_NODEV and MS_NOEXEC of mount(2)
+  unsigned long flags = 0;  // only MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC and MS_NOSYMFOLLOW
   // The group to which a writable publication gives the volume's directory.
   std::optional<std::uint32_t> group;
 };

@@ -27,7 +27,7 @@ namespace plumeria::csi {
 
 class Call {
  public:
-  enum class Kind { ordinary, statistics, unpublish };
+  enum class Kind { ordinary, statistics, health, unpublish };
   // For how long the caller will still wait; zero or less if it has given up.
   using TimeLeft = std::function<Duration()>;
 

@@ -253,8 +253,8 @@ class Node final : public v1::Node::Service {
   grpc::Status NodeGetCapabilities(ServerContext*, const v1::NodeGetCapabilitiesRequest*,
                                    v1::NodeGetCapabilitiesResponse* reply) override {
     using Rpc = v1::NodeServiceCapability::RPC;
-    for (const auto type :
-         {Rpc::GET_VOLUME_STATS, Rpc::VOLUME_CONDITION, Rpc::VOLUME_MOUNT_GROUP}) {
+    for (const auto type : {Rpc::GET_VOLUME_STATS, Rpc::VOLUME_CONDITION, Rpc::VOLUME_MOUNT_GROUP,
+                            Rpc::GET_VOLUME_HEALTH}) {
       reply->add_capabilities()->mutable_rpc()->set_type(type);
     }
     return {};
@@ -300,16 +300,34 @@ class Node final : public v1::Node::Service {
                   run(*context, Call::Kind::statistics, request->volume_id(), path, examine));
   }
 
+  grpc::Status NodeGetVolumeHealth(ServerContext* context,
+                                   const v1::NodeGetVolumeHealthRequest* request,
+                                   v1::NodeGetVolumeHealthResponse* reply) override {
+    const std::string& path = request->volume_publish_path();
+    const auto examine = [&](const Target& target) -> Status {
+      TRY(const Target::Condition condition, target.health());
+      reply->mutable_volume_health()->set_volume_id(request->volume_id());
+      if (condition.problem.empty()) return {};
+      auto& entry = *reply->mutable_volume_health()->add_health_statuses();
+      entry.set_status(condition.is_usable ? v1::DEGRADED : v1::INACCESSIBLE);
+      entry.set_reason(condition.is_usable ? "OpenFileLost" : "Unavailable");
+      entry.set_message(condition.problem);
+      return {};
+    };
+    return answer("examine", request->volume_id(),
+                  run(*context, Call::Kind::health, request->volume_id(), path, examine));
+  }
+
  private:
   Status run(const ServerContext& context, Call::Kind kind, const std::string& handle,
              const std::string& path, absl::FunctionRef<Status(const Target&)> body) {
     TRY(const VolumePath volume, VolumePath::parse(handle));
-    TRY_STATUS(require(!path.empty(), "path"));
+    TRY_STATUS(require(!path.empty() || kind == Call::Kind::health, "path"));
     const auto time_left = [&context]() -> Duration {
       if (context.IsCancelled()) return Duration::zero();
       return context.deadline() - std::chrono::system_clock::now();
     };
-    return calls_.run(path, kind, time_left,
+    return calls_.run(path.empty() ? handle : path, kind, time_left,
                       [&](const Call& call) { return body(Target(volumes_, call, volume, path)); });
   }
 

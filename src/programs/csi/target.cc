@@ -73,6 +73,17 @@ Result<Usage> usage_of(const std::string& path, Duration timeout) {
   return fail_because(Errc::unavailable, "the store does not answer");
 }
 
+// The error's message says what keeps the mount's daemon from serving.
+Result<admin::StatusReport> status_if_serving(const fuse::MountEntry& mount, const Call& call) {
+  auto status = access::ask_daemon(access::admin_address(mount.connection), admin::AskStatus(),
+                                   call.timeout(access::status_timeout));
+  const std::string problem =
+      status ? problem_of_daemon(*status)
+             : "the node's daemon does not answer: " + status.error().message();
+  if (!problem.empty()) return fail_because(Errc::unavailable, problem);
+  return status;
+}
+
 }  // namespace
 
 Status Target::check_path() const {
@@ -162,14 +173,8 @@ Result<Target::Condition> Target::examine() const {
     return Condition{.problem = "the node's daemon has died: " + covered.error().message()};
   }
   const fuse::MountEntry top = find().value_or(*entry);
-  const auto status = access::ask_daemon(access::admin_address(top.connection), admin::AskStatus(),
-                                         call_.timeout(access::status_timeout));
-  if (!status) {
-    return Condition{.problem = "the node's daemon does not answer: " + status.error().message()};
-  }
-  if (const std::string problem = problem_of_daemon(*status); !problem.empty()) {
-    return Condition{.problem = problem};
-  }
+  const auto status = status_if_serving(top, call_);
+  if (!status) return Condition{.problem = status.error().message()};
   const Result<Usage> usage = usage_of(path_, call_.timeout(usage_timeout));
   if (!usage) return Condition{.problem = usage.error().message()};
   if (std::ranges::count(fuse::all_mounts(), path_, &fuse::MountEntry::directory) > 1) {
@@ -178,7 +183,18 @@ Result<Target::Condition> Target::examine() const {
                          "the node's daemon has died, and containers that were running then "
                          "have lost the volume; replace the pod"};
   }
-  return Condition{.usage = *usage, .problem = problem_of_lost_files(*status, top.root)};
+  return Condition{
+      .usage = *usage, .problem = problem_of_lost_files(*status, top.root), .is_usable = true};
+}
+
+Result<Target::Condition> Target::health() const {
+  if (find()) return examine();
+  const auto mount = fuse::mount_leading_to(volumes_.root(), call_.timeout(usage_timeout));
+  if (!mount || !*mount) return Condition{.problem = "no daemon serves the store"};
+  const auto status = status_if_serving(**mount, call_);
+  if (!status) return Condition{.problem = status.error().message()};
+  TRY_STATUS(volumes_.open_data(volume_));
+  return Condition{.is_usable = true};
 }
 
 }  // namespace plumeria::csi

@@ -30,6 +30,7 @@ class Target {
   struct Condition {
     struct statvfs usage{};  // all zeros if it is not known
     std::string problem;     // empty if the volume is healthy
+    bool is_usable = false;  // whether the pod's other files work in spite of the problem
   };
 
   Target(const Volumes& volumes, const Call& call, VolumePath volume, std::string path)
@@ -44,6 +45,9 @@ class Target {
   // Returns the volume's usage and health, and covers the mount if it is dead. Errc::no_entry: the
   // volume is not published here.
   Result<Condition> examine() const;
+  // Like examine(), but a volume that is not published here is judged by the node's daemon alone.
+  // Errc::no_entry: the volume does not exist.
+  Result<Condition> health() const;
 
  private:
   Status check_path() const;

@@ -28,6 +28,7 @@ class Volumes {
  public:
   explicit Volumes(std::string root) : root_(std::move(root)) {}
 
+  const std::string& root() const { return root_; }
   // Whether the store is mounted, and its daemon listens.
   bool is_ready() const;
   // Both return the capacity in bytes, and never reduce it. create() of a volume that exists

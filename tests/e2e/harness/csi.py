@@ -58,5 +58,11 @@ class Client:
     def unpublish(self, name, path):
         self.call("NodeUnpublishVolume", volume_id=name, target_path=path)
 
+    def health(self, name, path=""):
+        """The status of each problem."""
+        reply = self.call("NodeGetVolumeHealth", volume_id=name, volume_publish_path=path)
+        assert reply["volume_health"]["volume_id"] == name, reply
+        return [entry["status"] for entry in reply["volume_health"]["health_statuses"]]
+
     def stats(self, name, path):
         return self.call("NodeGetVolumeStats", volume_id=name, volume_path=path)
