@@ -60,7 +60,7 @@ _plumeria_value() {
       [[ $current == *,* ]] && before=${current%,*},
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
-        -W "ro rw suid nosuid dev nodev exec noexec noatime relatime nodiratime
+        -W "ro rw suid nosuid dev nodev exec noexec nosymfollow noatime relatime nodiratime
           remount nonempty nosyncfs snapshot= dirsync
           syncclose nosnapdir idmap asyncdio noasyncdio allow_other onloss= subdir= ceph_conf=
           ceph_user= ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=

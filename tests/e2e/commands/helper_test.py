@@ -2,12 +2,14 @@
 """Starting mounts and servers at boot: the mount(8) and umount(8) helpers for the type
 fuse.plumeria (share/mount.fuse.plumeria), and the systemd unit of the server."""
 import contextlib
+import errno
 import json
 import os
 import pathlib
 import re
 import shlex
 import signal
+import subprocess
 import sys
 
 import harness
@@ -195,6 +197,51 @@ class Helper(harness.Case):
             self.assertIsNone(self.options())
         notes = pathlib.Path("/run/mount/utab")
         self.assertNotIn(str(self.point), notes.read_text())
+
+    def namespace(self, *options, prepare=":"):
+        """Returns the pid of a process in a new mount namespace."""
+        process = self.enterContext(subprocess.Popen(
+            ["unshare", "-m", *options, "sh", "-ec", f"{prepare}; echo ready; read -r line"],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        self.assertEqual(process.stdout.readline(), b"ready\n")
+        return process.pid
+
+    def test_mount_8_and_umount_8_in_another_namespace(self):
+        pid = self.namespace()
+        inside = pathlib.Path(f"/proc/{pid}/root{self.point}")
+        run("mount", "-N", pid, "-t", "fuse.plumeria", self.store, self.point, "-o",
+            f"log={self.log}")
+        self.assertIsNone(self.options())
+        (inside / "f").write_text("x")
+        run("mount", "-N", pid, "-o", "remount,ro", self.point)
+        self.assertErrno(errno.EROFS, (inside / "d").mkdir)
+        run("umount", "-N", pid, self.point)
+        self.assertEqual(os.listdir(inside), [])
+        self.world.fsck(self.store)
+        self.helper(self.store, self.point, "-o", f"log={self.log}")
+        self.helper(self.point, "-N", pid, name="umount.fuse.plumeria", code=32)
+        self.assertEqual((self.point / "f").read_text(), "x")
+
+    def test_a_namespace_with_its_own_root_or_users_is_refused(self):
+        root = self.world.directory / "root"
+        root.mkdir()
+        pivot = f"mount -t tmpfs root {root}; cd {root}; mkdir old; pivot_root . old"
+        for pid in (self.namespace("-Ur"), self.namespace(prepare=pivot)):
+            self.assertIn("bind mount",
+                          self.helper(self.store, self.point, "-N", pid, code=1).stderr)
+        self.assertIn("/none", self.helper(self.store, self.point, "-N/none", code=1).stderr)
+        self.assertIsNone(self.options())
+
+    def test_nosymfollow(self):
+        run("mount", "-t", "fuse.plumeria", self.store, self.point, "-o",
+            f"nosymfollow,log={self.log}")
+        (self.point / "f").write_text("x")
+        (self.point / "link").symlink_to("f")
+        self.assertErrno(errno.ELOOP, (self.point / "link").read_text)
+        run("mount", "-o", "remount,ro", self.point)
+        self.assertErrno(errno.ELOOP, (self.point / "link").read_text)
+        run("mount", "-o", "remount,symfollow", self.point)
+        self.assertEqual((self.point / "link").read_text(), "x")
 
     def test_fstab(self):
         self.use_fstab("defaults")

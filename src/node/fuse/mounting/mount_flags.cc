@@ -30,6 +30,8 @@ constexpr Flag flags_by_name[] = {
     {"dev", 0, MS_NODEV},
     {"noexec", MS_NOEXEC, 0, MOUNT_ATTR_NOEXEC},
     {"exec", 0, MS_NOEXEC},
+    {"nosymfollow", MS_NOSYMFOLLOW, 0, MOUNT_ATTR_NOSYMFOLLOW},
+    {"symfollow", 0, MS_NOSYMFOLLOW},
     {"sync", MS_SYNCHRONOUS, 0},
     {"async", 0, MS_SYNCHRONOUS},
     {"noatime", MS_NOATIME, atime_flags, MOUNT_ATTR_NOATIME},
@@ -105,9 +107,11 @@ unsigned mount_attributes(unsigned long flags) {
 }
 
 std::string fusermount_options(unsigned long flags) {
+  constexpr unsigned long passed =
+      MS_RDONLY | MS_NOEXEC | MS_NOSYMFOLLOW | MS_SYNCHRONOUS | MS_NOATIME;
   std::string options;
   for (const Flag& flag : flags_by_name) {
-    if ((flags & flag.set & (MS_RDONLY | MS_NOEXEC | MS_SYNCHRONOUS | MS_NOATIME)) == 0) continue;
+    if ((flags & flag.set & passed) == 0) continue;
     options.append(flag.name).push_back(',');
   }
   return options;

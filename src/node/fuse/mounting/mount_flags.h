@@ -34,7 +34,8 @@ bool has_flags(const std::string& options, unsigned long flags);
 // Those flags that belong to a mount, and not to its file system, as fsmount(2) takes them.
 unsigned mount_attributes(unsigned long flags);
 // The options that make fusermount3 set these flags, each followed by a comma. It always adds
-// nosuid and nodev, and of the flags on access times it knows only noatime.
+// nosuid and nodev, and of the flags on access times it knows only noatime. An older one refuses
+// nosymfollow.
 std::string fusermount_options(unsigned long flags);
 
 // Applies `options`, which are separated by commas, to the flags of the mount at `directory`.
