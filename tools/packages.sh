@@ -34,6 +34,8 @@ packages_full+=" avahi-daemon dbus-daemon libnfs-dev nfs-ganesha nfs-ganesha-vfs
 packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 # A host with checksums below a scrub, and the guide's encrypted backup.
 packages_full+=" age btrfs-progs"
+# The other host of tests/on_host.
+packages_full+=" xfsprogs"
 # Further watchers of -o events.
 packages_full+=" nodejs python3-watchdog"
 # gio, which moves files to the trash as desktops do.

@@ -30,6 +30,7 @@ set(full
   harness/harness harness/scripts
   monitoring/browser monitoring/dashboard monitoring/metrics monitoring/prometheus
   posix/exec posix/failed_writes posix/new_files posix/offsets posix/overload posix/space_back
+  posix/hosts
   security/cleartext security/containers security/expiry security/leaks security/rights
   security/security)
 # These can also run side by side, but are too slow for ./test --full.
@@ -107,6 +108,12 @@ endforeach()
 # With -o idmap, which pods with user namespaces need.
 foreach(name data names)
   add_variant(survive ${name} TIER full SAMPLE ENVIRONMENT PLUMERIA_SURVIVE=1)
+endforeach()
+
+# The directory store on the other file systems that hosts have.
+foreach(host xfs btrfs)
+  add_program_test(NAME unit.store.${host} TIER full LABELS e2e BUILDS store_test WAITS
+    COMMAND ${CMAKE_SOURCE_DIR}/tests/on_host ${host} $<TARGET_FILE:store_test>)
 endforeach()
 
 # No unit test has a kernel, and with it the threads that invalidate its caches.

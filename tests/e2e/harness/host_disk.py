@@ -1,4 +1,4 @@
-"""A host's file system whose power can be cut: ext4 on a loop device."""
+"""A host's file system whose power can be cut: by default ext4, on a loop device."""
 import fcntl
 import os
 import struct
@@ -22,10 +22,12 @@ def shut_down(path, device=None):
 
 
 class HostDisk:
-    def __init__(self, world, size="1G"):
+    def __init__(self, world, size="1G", kind=os.environ.get("PLUMERIA_HOST", "ext4")):
         self.image, self.path = world.directory / "image", world.directory / "disk"
         self.path.mkdir()
-        run("mkfs.ext4", "-q", "-F", self.image, size)
+        self.image.unlink(missing_ok=True)
+        run("truncate", "-s", size, self.image)
+        run(f"mkfs.{kind}", "-q", self.image)
         run("mount", "-o", "loop", self.image, self.path)
 
     def cut_power(self):

@@ -23,4 +23,10 @@ bool has_data_checksums(const std::string& path) {
   return type == btrfs || type == zfs || type == bcachefs;
 }
 
+bool is_on_xfs(const std::string& path) {
+  constexpr std::uint32_t xfs = 0x58465342;
+  struct statfs found{};
+  return ::statfs(path.c_str(), &found) == 0 && static_cast<std::uint32_t>(found.f_type) == xfs;
+}
+
 }  // namespace plumeria::os

@@ -15,5 +15,7 @@ Result<FileDescriptor> try_lock_directory(const std::string& path);
 // Whether `path` is on a kind of file system that has checksums of file data: Btrfs, ZFS or
 // bcachefs. False if the path cannot be examined.
 bool has_data_checksums(const std::string& path);
+// Whether `path` is on XFS. False if the path cannot be examined.
+bool is_on_xfs(const std::string& path);
 
 }  // namespace plumeria::os

@@ -31,11 +31,13 @@ namespace {
 
 // Beyond this many files one syncfs() is cheaper than so many fdatasync()s.
 constexpr std::size_t files_synced_singly = 32;
-// Freeing more than this at once goes to the pool.
+// Freeing more than this at once goes to the pool. On ZFS freeing anything can wait for a
+// transaction group, so on such hosts all of it does.
 constexpr std::uint64_t inline_discard_max = 16u << 20;
 // After this many syncs a region is filled with zeros ahead of its writer, in steps of fill_step.
 constexpr std::uint32_t syncs_to_fill = 4;
 constexpr std::uint64_t fill_step = 256u << 10;
+constexpr std::size_t filled_steps_max = 1u << 16;  // that one file remembers
 constexpr std::uint64_t write_behind_step = 4u << 20, write_behind_least = 64u << 10;
 // So many inodes of the host are left for new logs and the store's own files.
 constexpr fsfilcnt_t inodes_kept_back = 32;
@@ -102,34 +104,25 @@ void write_behind(os::ThreadPool& pool, const std::shared_ptr<bool>& is_busy,
               [is_busy] { *is_busy = false; });
 }
 
-// Fills holes that are about to be written and synced with zeros, many blocks at a time. The first
-// sync of a block has to commit the host's journal, even if the space was preallocated: on ext4
-// that takes 0.8 to 1.2 ms instead of 0.2 ms. This runs on the executor's thread like every write,
-// so it cannot race with one.
-void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
-  if (from >= file.filled_from && end <= file.filled_end) return;
-  const int fd = file.file.get();
-  const off_t begin = ::lseek(fd, static_cast<off_t>(from), SEEK_HOLE);
-  if (begin < 0 && errno != ENXIO) return;
-  // Beyond the end of the file all is a hole.
-  const std::uint64_t hole =
-      begin < 0 ? from / os::host_block * os::host_block : static_cast<std::uint64_t>(begin);
-  std::uint64_t filled_end = hole;
-  if (hole < end) {
-    const off_t data = ::lseek(fd, static_cast<off_t>(hole), SEEK_DATA);
-    if (data < 0 && errno != ENXIO) return;
-    filled_end = (end + fill_step - 1) / fill_step * fill_step;
-    if (data >= 0) filled_end = std::min(filled_end, static_cast<std::uint64_t>(data));
-    static const Bytes zeros(fill_step);
-    for (std::uint64_t at = hole; at < filled_end; at += fill_step) {
-      const ByteView part = ByteView(zeros).first(std::min(fill_step, filled_end - at));
-      // If the disk is full, stop filling. The caller's own write may still fit.
-      if (!os::write_at(fd, file.path, at, part)) return;
-    }
-    file.length = std::max(file.length, filled_end);
+// Returns the offset of the first step of `write` that fill_ahead() has yet to examine.
+std::optional<std::uint64_t> unfilled_step(const SegmentFile& file, Range write) {
+  for (std::uint64_t at = write.from / fill_step * fill_step; at < write.end; at += fill_step) {
+    if (!file.filled.contains(at)) return at;
   }
-  file.filled_from = from;
-  file.filled_end = filled_end;
+  return std::nullopt;
+}
+
+// Returns the first hole that begins in `range`, up to `limit`. It is empty if there is none, or
+// after an error.
+Range first_hole(const SegmentFile& file, Range range, std::uint64_t limit) {
+  const off_t begin = ::lseek(file.file.get(), static_cast<off_t>(range.from), SEEK_HOLE);
+  if (begin < 0 && errno != ENXIO) return {};
+  // Beyond the end of the file all is a hole.
+  const std::uint64_t hole = begin < 0 ? range.from : static_cast<std::uint64_t>(begin);
+  if (hole >= range.end) return {};
+  const off_t data = ::lseek(file.file.get(), static_cast<off_t>(hole), SEEK_DATA);
+  if (data < 0 && errno != ENXIO) return {};
+  return {hole, data < 0 ? limit : std::min(limit, static_cast<std::uint64_t>(data))};
 }
 
 // Finds the maximum file size of the host's file system, 16 TiB on ext4. A seek beyond it fails
@@ -211,6 +204,48 @@ Status DirectoryStore::State::check_inode_for(Segment segment) {
   const Result<disk::Usage> left = usage();
   if (!left || !left->inodes || left->inodes->available > 0) return {};
   return fail(Errc::no_space, path + ": its file system has no free inodes");
+}
+
+// The first sync of a block has to commit the host's journal, even if the space was preallocated:
+// on ext4 that takes 0.8 to 1.2 ms instead of 0.2 ms. So many blocks are filled at a time.
+//
+// The zeros cannot overwrite data: every write to a step that is not filled waits here first.
+Task<void> DirectoryStore::State::fill_ahead(SegmentFilePointer file, std::uint64_t step,
+                                             Range write) {
+  if (!file->filling.insert(step).second) co_return co_await fill_ended.next();
+  const std::uint64_t limit = step + fill_step;
+  const Range part{std::max(write.from, step), std::min(write.end, limit)};
+  Task<Range> seeking = seekers.run([file, part, limit] { return first_hole(*file, part, limit); });
+  const Range hole = co_await seeking;
+  const Result<SegmentFilePointer> live = files.find(file->segment);
+  if (hole.from < hole.end && !broken && live && *live == file) {
+    static const Bytes zeros(fill_step);
+    if (is_on_xfs) lengthen(*file, hole.end);
+    // If the disk is full, the caller's own write may still fit.
+    const ByteView filler = ByteView(zeros).first(hole.end - hole.from);
+    if (os::write_at(file->file.get(), file->path, hole.from, filler)) {
+      file->length = std::max(file->length, hole.end);
+    }
+  }
+  file->filling.erase(step);
+  if (file->filled.size() >= filled_steps_max) file->filled.clear();
+  file->filled.insert(step);
+  fill_ended.notify_all();
+}
+
+Task<Status> DirectoryStore::State::free_range(SegmentFilePointer file, Range range) {
+  file->filled.erase(file->filled.lower_bound(range.from / fill_step * fill_step),
+                     file->filled.lower_bound(range.end));
+  if (!copies_on_write && range.end - range.from <= inline_discard_max) {
+    mark_dirty(file);
+    co_return punch(*file, range.from, range.end);
+  }
+  const ChangeInPool changing(*this);
+  Task<Status> punching = pool.run([file, range] { return punch(*file, range.from, range.end); });
+  const Status punched = co_await punching;
+  bytes_changed += std::min(range.end - range.from, change_counted_max);
+  mark_dirty(file);
+  co_return punched;
 }
 
 DirectoryStore::DirectoryStore(std::unique_ptr<State> state) : state_(std::move(state)) {}
@@ -338,18 +373,28 @@ Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lea
   const bool is_promised = is_region || durability == disk::Durability::logged;
   if (!is_promised) CO_TRY_STATUS(state.check_inode_for(to.segment));
   std::optional<State::UnderWay> guard;
-  while (state.snapshots.needs(to.segment, {to.offset, end})) {
+  SegmentFilePointer file;
+  for (;;) {
+    while (state.snapshots.needs(to.segment, {to.offset, end})) {
+      if (!guard) guard.emplace(state, lease);
+      const Status kept = co_await state.keep(to.segment, {to.offset, end});
+      if (!is_promised || !state.ballast.makes_room_for(kept)) CO_TRY_STATUS(kept);
+    }
+    CO_TRY(file, state.find_or_make(to.segment));
+    // A host that copies on write allocates for every write, and gains nothing from the zeros.
+    const bool fills = is_region && !state.copies_on_write &&
+                       file->syncs.load(std::memory_order_relaxed) >= syncs_to_fill;
+    const auto step = fills ? unfilled_step(*file, {to.offset, end}) : std::nullopt;
+    if (!step) break;
     if (!guard) guard.emplace(state, lease);
-    const Status kept = co_await state.keep(to.segment, {to.offset, end});
-    if (!is_promised || !state.ballast.makes_room_for(kept)) CO_TRY_STATUS(kept);
+    co_await state.fill_ahead(file, *step, {to.offset, end});
+    CO_TRY_STATUS(state.may_change(lease));
   }
-  CO_TRY(const SegmentFilePointer file, state.find_or_make(to.segment));
+  if (state.is_on_xfs) lengthen(*file, end);
   // Update the length even after an error, because part of the data may have been written.
   file->length = std::max(file->length, end);
   state.mark_dirty(file);
-  if (is_region && file->syncs.load(std::memory_order_relaxed) >= syncs_to_fill) {
-    fill_ahead(*file, to.offset, end);
-  }
+  state.bytes_changed += data.size();
   Status written;
   do {
     written = write_cached(*file, to.offset, data.view());
@@ -383,11 +428,13 @@ Task<Status> DirectoryStore::discard(Address from, std::uint64_t length, LeaseNu
     CO_TRY(SegmentFilePointer gone, state.files.unlink(from.segment));
     if (!gone) co_return Status();
     state.file_gone(from.segment);
+    const std::uint64_t freed = std::min(gone->length, change_counted_max);
     Task<bool> freeing = state.pool.run([file = std::move(gone)]() mutable {
       file.reset();
       return true;
     });
     (void)co_await freeing;  // Wait, so that the space is available on return.
+    state.bytes_changed += freed;
     co_return Status();
   }
   CO_TRY(SegmentFilePointer file, state.files.find(from.segment));
@@ -401,22 +448,12 @@ Task<Status> DirectoryStore::discard(Address from, std::uint64_t length, LeaseNu
     if (!file || from.offset >= std::min(end, file->length)) co_return Status();
     stored_end = std::min(end, file->length);
   }
-  file->filled_end = file->filled_from;
   // Round up to a page: only ext4 frees a file's last page for a hole that ends inside that page,
   // at the end of the file.
   const std::uint64_t page_end =
       (stored_end + os::host_block - 1) / os::host_block * os::host_block;
   stored_end = std::max(stored_end, std::min({end, page_end, state.overflow.reach()}));
-  if (stored_end - from.offset <= inline_discard_max) {
-    state.mark_dirty(file);
-    co_return punch(*file, from.offset, stored_end);
-  }
-  const State::ChangeInPool changing(state);
-  Task<Status> punching =
-      state.pool.run([file, from, stored_end] { return punch(*file, from.offset, stored_end); });
-  const Status punched = co_await punching;
-  state.mark_dirty(file);
-  co_return punched;
+  co_return co_await state.free_range(file, {from.offset, stored_end});
 }
 
 Task<Status> DirectoryStore::preallocate(Address from, std::uint64_t length, LeaseNumber lease) {
@@ -444,12 +481,15 @@ Task<Status> DirectoryStore::preallocate(Address from, std::uint64_t length, Lea
   if (state.snapshots.any()) CO_TRY_STATUS(co_await state.keep_end(from.segment));
   CO_TRY(const SegmentFilePointer file, state.find_or_make(from.segment));
   const std::uint64_t length_before = file->length;
+  ++file->preallocations;
   Task<int> allocating = state.pool.run([file, from, length] {
     const int result = ::fallocate(file->file.get(), 0, static_cast<off_t>(from.offset),
                                    static_cast<off_t>(length));
     return result == 0 ? 0 : errno;
   });
   const int error_number = co_await allocating;
+  --file->preallocations;
+  state.bytes_changed += std::min(length, change_counted_max);
   state.mark_dirty(file);
   if (error_number == 0) {
     file->length = std::max(file->length, end);
@@ -609,19 +649,16 @@ Task<Status> DirectoryStore::State::sync_heirs() {
 
 Task<Result<std::optional<Extent>>> DirectoryStore::next_extent(Segment segment,
                                                                 std::uint64_t from) {
-  std::optional<Extent> extent;
-  CO_TRY(const SegmentFilePointer file, state_->find(segment));
-  const int fd = file && from < file->length ? file->file.get() : -1;
-  const off_t begin = fd < 0 ? -1 : ::lseek(fd, static_cast<off_t>(from), SEEK_DATA);
-  if (fd < 0 || (begin < 0 && errno == ENXIO)) {
-    const State::Runs runs = state_->overflow.overflow_runs({segment, from});
-    co_return co_await State::first_extent(*this, disk::SnapshotId::none, runs);
+  State& state = *state_;
+  CO_TRY(const SegmentFilePointer file, state.find(segment));
+  if (file && from < file->length) {
+    Task<Result<std::optional<Extent>>> seeking =
+        state.seekers.run([file, from] { return seek_data(file->file.get(), file->path, from); });
+    CO_TRY(const std::optional<Extent> extent, co_await seeking);
+    if (extent) co_return extent;
   }
-  if (begin < 0) co_return fail(os::host_error(errno, "seek", place_in(*file, from)));
-  const off_t end = ::lseek(fd, begin, SEEK_HOLE);
-  if (end < 0) co_return fail(os::host_error(errno, "seek", place_in(*file, from)));
-  extent = Extent{static_cast<std::uint64_t>(begin), static_cast<std::uint64_t>(end - begin)};
-  co_return extent;
+  const State::Runs runs = state.overflow.overflow_runs({segment, from});
+  co_return co_await State::first_extent(*this, disk::SnapshotId::none, runs);
 }
 
 Task<Result<std::uint64_t>> DirectoryStore::allocated(Segment segment) {
@@ -659,7 +696,20 @@ Result<disk::Usage> DirectoryStore::State::usage() const {
   return space;
 }
 
+// Btrfs shows writes and removals in statvfs only once it has committed them, up to 30 s later.
+// Mounts would accept data that do not fit, and refuse data that do. So where the difference can
+// matter, the host is made to commit first.
 Task<Result<disk::Usage>> DirectoryStore::usage() {
+  constexpr std::uint64_t negligible = 1u << 20, ample = 1u << 30;  // bytes
+  const std::uint64_t changed = state_->bytes_changed;
+  if (State& state = *state_; state.copies_on_write && changed - state.bytes_shown > negligible) {
+    CO_TRY(const disk::Usage shown, state.usage());
+    if (shown.available < changed - state.bytes_shown + ample) {
+      state.too_many_dirty = true;
+      const Status flushed = co_await state.flush();
+      if (flushed) state.bytes_shown = std::max(state.bytes_shown, changed);
+    }
+  }
   CO_TRY(disk::Usage usage, state_->usage());
   usage.available -= state_->ballast.refill(usage.total, usage.available);
   co_return usage;

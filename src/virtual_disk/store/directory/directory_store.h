@@ -4,8 +4,9 @@
 //
 // Writes, and reads of cached pages, run inline on the executor's thread, because a hand-off to
 // another CPU (40 to 80 us) costs more than they do. Calls that must wait for the device go to the
-// thread pool. Inline calls can still block when the host's disk is slow, so an executor that has
-// to stay responsive gives the store one of its own (os/loop/nested_executor.h).
+// thread pool, and so do all seeks for holes. Inline calls can still block when the host's disk is
+// slow, so an executor that has to stay responsive gives the store one of its own
+// (os/loop/nested_executor.h).
 //
 // After every 4 MiB of large writes to a file the store asks the host to start writing them out.
 // The device then works while more data arrive, and not only when a caller waits for a flush.

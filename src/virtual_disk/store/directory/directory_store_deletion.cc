@@ -292,6 +292,7 @@ Task<Status> DirectoryStore::State::finish_deletions() {
         CO_TRY_STATUS(check_path());
         Task<bool> removing = pool.run([removal] { return removal->step(files_per_step); });
         goes_on = co_await removing;
+        bytes_changed += change_counted_max;
       }
       continue;
     }

@@ -172,7 +172,9 @@ Task<Status> DirectoryStore::State::keep_in(StoredSnapshotPointer to, std::vecto
   if (!done && done.error().code == Errc::io) co_return break_down(done.error());
   if (!done && done.error().code == Errc::corrupt) co_return fail(Errc::io, done.error().what);
   if (!done) co_return fail(done.error());
+  const std::uint64_t bytes_before = to->kept_bytes;
   for (const NowKept& one : *done) to->add(one);
+  bytes_changed += to->kept_bytes - bytes_before;
   co_return Status();
 }
 
@@ -189,19 +191,24 @@ Task<Result<std::uint64_t>> DirectoryStore::State::keep_and_discard_some(Segment
     CO_TRY_STATUS(may_change(lease));
     CO_TRY(const SegmentFilePointer file, files.find(segment));
     if (!file) co_return range.end;
-    const off_t found = ::lseek(file->file.get(), static_cast<off_t>(range.from), SEEK_DATA);
-    if (found < 0 && errno != ENXIO) co_return fail(os::host_error(errno, "seek", file->path));
-    const std::uint64_t data =
-        found < 0 ? range.end : std::min(static_cast<std::uint64_t>(found), range.end);
+    // No snapshot may come or go between the seek and the punch.
+    std::optional<ChangeInPool> changing(std::in_place, *this);
+    Task<Result<std::uint64_t>> seeking = seekers.run([file, range]() -> Result<std::uint64_t> {
+      const off_t found = ::lseek(file->file.get(), static_cast<off_t>(range.from), SEEK_DATA);
+      if (found < 0 && errno != ENXIO) return fail(os::host_error(errno, "seek", file->path));
+      return found < 0 ? range.end : std::min(static_cast<std::uint64_t>(found), range.end);
+    });
+    CO_TRY(const std::uint64_t data, co_await seeking);
+    CO_TRY(const SegmentFilePointer live, files.find(segment));
+    if (live != file) continue;  // It may belong to a snapshot now.
     const Range step{data,
                      std::min(range.end, data / os::host_block * os::host_block + discard_step)};
     if (step.from < step.end && snapshots.needs(segment, step)) {
+      changing.reset();
       CO_TRY_STATUS(co_await keep(segment, step));
       continue;
     }
-    file->filled_end = file->filled_from;
-    mark_dirty(file);
-    CO_TRY_STATUS(punch(*file, range.from, step.end));
+    CO_TRY_STATUS(co_await free_range(file, {range.from, step.end}));
     co_return step.end;
   }
 }
@@ -439,31 +446,32 @@ Task<Result<std::optional<Extent>>> DirectoryStore::next_snapshot_extent(disk::S
   for (std::uint64_t at = from; at < disk::segment_limit;) {
     if (!state.snapshots.find(id)) co_return fail(state.no_snapshot(id));
     const SnapshotFiles::Source source = state.snapshots.where(id, segment, at);
-    const std::uint64_t end = std::min(source.end, disk::segment_limit);
+    std::uint64_t end = std::min(source.end, disk::segment_limit);
     if (source.kind == Kind::data || source.kind == Kind::unreadable) {
       extent = Extent{at, end - at};
       break;
     }
     if (source.kind != Kind::zeros) {
-      os::FileDescriptor whole;
       SegmentFilePointer present;
-      std::string where;
-      if (source.kind == Kind::whole) {
-        where = source.path;
-        CO_TRY(whole, os::open_file(where, O_RDONLY));
-      } else {
+      if (source.kind == Kind::present) {
         CO_TRY(present, state.find(segment));
-        if (present) where = present->path;
       }
-      const int fd = present ? present->file.get() : whole.get();
-      const off_t begin = fd < 0 ? -1 : ::lseek(fd, static_cast<off_t>(at), SEEK_DATA);
-      if (fd >= 0 && begin < 0 && errno != ENXIO)
-        co_return fail(os::host_error(errno, "seek", where));
-      if (begin >= 0 && static_cast<std::uint64_t>(begin) < end) {
-        const off_t hole = ::lseek(fd, begin, SEEK_HOLE);
-        if (hole < 0) co_return fail(os::host_error(errno, "seek", where));
-        const auto first = static_cast<std::uint64_t>(begin);
-        extent = Extent{first, std::min(static_cast<std::uint64_t>(hole), end) - first};
+      Task<Result<std::optional<Extent>>> seeking =
+          state.seekers.run([source, present, at]() -> Result<std::optional<Extent>> {
+            if (present) return seek_data(present->file.get(), present->path, at);
+            if (source.kind != Kind::whole) return std::nullopt;
+            TRY(const os::FileDescriptor whole, os::open_file(source.path, O_RDONLY));
+            return seek_data(whole.get(), source.path, at);
+          });
+      const Result<std::optional<Extent>> sought = co_await seeking;
+      // Data may have been copied and discarded meanwhile. The answer holds for what has stayed.
+      if (!state.snapshots.find(id)) co_return fail(state.no_snapshot(id));
+      const SnapshotFiles::Source after = state.snapshots.where(id, segment, at);
+      if (after.kind != source.kind || after.path != source.path) continue;
+      end = std::min(end, after.end);
+      CO_TRY(const std::optional<Extent> data, sought);
+      if (data && data->offset < end) {
+        extent = Extent{data->offset, std::min(data->length, end - data->offset)};
         break;
       }
     }

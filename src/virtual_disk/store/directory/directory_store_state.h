@@ -13,6 +13,7 @@
 
 #include "runtime/base/coro/async.h"
 #include "runtime/base/number.h"
+#include "runtime/os/file/host_directory.h"
 #include "virtual_disk/store/directory/ballast.h"
 #include "virtual_disk/store/directory/control_files.h"
 #include "virtual_disk/store/directory/directory_store.h"
@@ -29,6 +30,9 @@ using disk::Address;
 using disk::Extent;
 using disk::LeaseNumber;
 using disk::Segment;
+
+// What one change adds to State::bytes_changed at most, and what one of unknown size adds.
+constexpr std::uint64_t change_counted_max = std::uint64_t{1} << 36;
 
 inline std::uint64_t end_of(Address from, std::uint64_t length) {
   return from.offset > no_end - length ? no_end : from.offset + length;
@@ -129,6 +133,12 @@ struct DirectoryStore::State {
   // Errc::no_space if this data segment would take one of the host's inodes that are kept back.
   Status check_inode_for(Segment segment);
 
+  // Fills the hole that `write` meets in the step at `step` with zeros, up to the step's end.
+  // If another call is at that step, it only waits. The caller must then check everything again.
+  Task<void> fill_ahead(SegmentFilePointer file, std::uint64_t step, Range write);
+  // Punches a hole. Requires: no snapshot needs data of the range, and none waits.
+  Task<Status> free_range(SegmentFilePointer file, Range range);
+
   // Runs `make_durable` in the pool and, if it succeeds, advances the history on the same thread.
   template <class Function>
   Task<std::invoke_result_t<Function&>> run_and_count(Function make_durable) {
@@ -228,8 +238,15 @@ struct DirectoryStore::State {
   // Reads of data have threads of their own, so that they neither wait for syncs nor hold those up.
   // A disk needs many reads at once to reach its speed.
   os::ThreadPool readers{executor, 16};
+  // Seeks for data and holes can wait for seconds (seek_data()), and must hold up nothing else.
+  os::ThreadPool seekers{executor, 4};
   const std::string path;
   const Options options;
+  const bool is_on_xfs = os::is_on_xfs(path);
+  const bool copies_on_write = os::has_data_checksums(path);  // The same hosts do both.
+  Event fill_ended{executor};
+  // Bytes that were ever written or freed, and how many of those statvfs surely shows (usage()).
+  std::uint64_t bytes_changed = 0, bytes_shown = 0;
   ControlFiles directory;
   std::unique_ptr<HistoryFile> history;  // null if read-only
   SnapshotFiles snapshots;

@@ -42,6 +42,25 @@ Status punch(const SegmentFile& file, std::uint64_t from, std::uint64_t end) {
   return {};
 }
 
+void lengthen(SegmentFile& file, std::uint64_t end) {
+  // ftruncate() would cut off what a preallocation has just added.
+  if (end <= file.length || file.preallocations > 0) return;
+  const std::uint64_t length = (end + os::host_block - 1) / os::host_block * os::host_block;
+  if (::ftruncate(file.file.get(), static_cast<off_t>(length)) == 0) file.length = length;
+}
+
+Result<std::optional<disk::Extent>> seek_data(int fd, const std::string& path, std::uint64_t from) {
+  for (;;) {
+    const off_t begin = ::lseek(fd, static_cast<off_t>(from), SEEK_DATA);
+    const off_t end = begin < 0 ? begin : ::lseek(fd, begin, SEEK_HOLE);
+    if (end < 0 && errno == ENXIO) return std::nullopt;
+    if (end < 0) return fail(os::host_error(errno, "seek", absl::StrCat(path, " at ", from)));
+    from = static_cast<std::uint64_t>(begin);
+    // Otherwise the data were discarded between the two calls.
+    if (end > begin) return disk::Extent{from, static_cast<std::uint64_t>(end - begin)};
+  }
+}
+
 // The host reports a failed write only once for each descriptor. The failure is remembered here, so
 // that the next caller that syncs this file also learns that its data may be lost.
 Status sync_segment(SegmentFile& file, const std::string& path) {

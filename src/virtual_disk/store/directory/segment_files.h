@@ -5,6 +5,7 @@
 //             to which they hold a pointer.
 #pragma once
 
+#include <absl/container/btree_set.h>
 #include <absl/container/flat_hash_map.h>
 
 #include <atomic>
@@ -13,6 +14,7 @@
 #include <list>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 
 #include "runtime/os/file/host_file.h"
@@ -27,8 +29,10 @@ struct SegmentFile {
   std::uint64_t length = 0;  // only grows, until the file is unlinked
   std::mutex sync_mutex;     // guards sync_segment() and sync_failed
   bool sync_failed = false;
-  std::atomic<std::uint32_t> syncs = 0;           // how often sync_segment() has synced it
-  std::uint64_t filled_from = 0, filled_end = 0;  // known to have no holes; see fill_ahead()
+  std::atomic<std::uint32_t> syncs = 0;  // how often sync_segment() has synced it
+  // The offsets of the steps that fill_ahead() has filled, and of those that it is examining.
+  absl::btree_set<std::uint64_t> filled, filling;
+  std::uint32_t preallocations = 0;       // that are running in the pool, and may lengthen the file
   std::atomic<std::uint64_t> unsent = 0;  // bytes written since the host last began to write it out
 };
 using SegmentFilePointer = std::shared_ptr<SegmentFile>;
@@ -37,6 +41,17 @@ using SegmentFilePointer = std::shared_ptr<SegmentFile>;
 std::string place_in(const SegmentFile& file, std::uint64_t offset);
 // Frees the space of [from, end), which then reads as zeros.
 Status punch(const SegmentFile& file, std::uint64_t from, std::uint64_t end);
+// Lengthens the file to the page that has `end`, if it is shorter. Errors are ignored.
+//
+// XFS answers a write beyond the end of a file by allocating up to as much again behind it. That
+// space counts in st_blocks and statvfs for as long as the file is open, and for good once a later
+// write leaves it in a hole. A write into a file that is long enough gets only what it needs. The
+// length is a whole number of pages because XFS would otherwise wait for the last page's write-out
+// at the next lengthening.
+void lengthen(SegmentFile& file, std::uint64_t end);
+// Returns the first run of data at or after `from` in a host file. On ZFS this waits for a
+// transaction group if the file has changed, so it must not run on the executor's thread.
+Result<std::optional<disk::Extent>> seek_data(int fd, const std::string& path, std::uint64_t from);
 // Makes the writes to the file durable. Errc::io if an earlier sync of it has failed. `path` is the
 // file's current location.
 Status sync_segment(SegmentFile& file, const std::string& path);

@@ -16,6 +16,7 @@
 #include "runtime/base/checksum.h"
 #include "runtime/base/log/log.h"
 #include "runtime/base/number.h"
+#include "runtime/os/file/host_directory.h"
 #include "virtual_disk/store/directory/control_files.h"
 
 namespace plumeria::stores {
@@ -260,7 +261,11 @@ Result<std::vector<NowKept>> copy_round(StoredSnapshot& snapshot, const std::vec
   TRY(data.file, os::open_file(data.path, O_WRONLY));
   for (const ToKeep& part : all) TRY_STATUS(copy_part(data, part, kept));
   // Sync the data first, so that no index record is ever durable without its bytes.
-  if (data.end > snapshot.data_length) TRY_STATUS(os::sync_data(data.file.get(), data.path));
+  if (data.end > snapshot.data_length) {
+    TRY_STATUS(os::sync_data(data.file.get(), data.path));
+    // XFS has allocated up to as much again behind the end, and frees that only at the first close.
+    if (os::is_on_xfs(data.path)) (void)!::ftruncate(data.file.get(), static_cast<off_t>(data.end));
+  }
   TRY_STATUS(write_index(snapshot, kept));
   snapshot.data_length = data.end;
   return kept;
