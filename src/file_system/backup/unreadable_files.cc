@@ -1,6 +1,5 @@
 #include "file_system/backup/unreadable_files.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -30,7 +29,7 @@ Task<Result<Unreadable>> find_unreadable(World world, Image& image) {
 
 Error report_unreadable(const Unreadable& unreadable, const Image& image) {
   for (const auto& [inode, path] : unreadable.files) {
-    log_warning(absl::StrCat("unreadable: inode ", inode, " (", absl::Utf8SafeCEscape(path), ")"));
+    log_warning(absl::StrCat("unreadable: inode ", inode, " (", path, ")"));
   }
   const std::size_t count = unreadable.files.size();
   std::string what = unreadable.has_metadata ? "metadata" : "";

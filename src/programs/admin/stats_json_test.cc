@@ -19,7 +19,7 @@ TEST(StatsJsonTest, AViewSurvivesTheWire) {
   EXPECT_TRUE(figures.total == some_figures().total);
   EXPECT_TRUE(figures.contended == some_figures().contended);
   const stats::WaitingCall& call = figures.waiting.at(0);
-  EXPECT_EQ(call.path, "/not UTF-8: \uFFFD");
+  EXPECT_EQ(call.path, "/not UTF-8: \xff");
   EXPECT_TRUE(call.waited == 1500us && call.process.uid == 1000u);
   EXPECT_TRUE(call.lock == some_figures().waiting[0].lock);
 }

@@ -1,8 +1,13 @@
 #include "programs/cli/exit.h"
 
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_replace.h>
 
 #include <cstdio>
+#include <ranges>
+
+#include "node/mount/losses/unacknowledged_losses.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 
@@ -32,11 +37,20 @@ std::string exit_codes() {
 }
 
 void complain(std::string_view text) {
-  std::fprintf(stderr, "plumeria: %.*s\n", static_cast<int>(text.size()), text.data());
+  std::fprintf(stderr, "plumeria: %s\n", visible(text).c_str());
 }
 
 Exit complain(const Error& error) {
-  complain(error.message());
+  // A mount lists lost files one to a line, and has escaped their names already.
+  constexpr std::string_view heading = mount::UnacknowledgedLosses::list_heading;
+  const std::string text = error.message();
+  const std::size_t found = text.find(std::string(heading) + "\n");
+  const std::size_t end = found == std::string::npos ? text.size() : found + heading.size();
+  complain(text.substr(0, end));
+  for (const auto line : text.substr(end) | std::views::split('\n') | std::views::drop(1)) {
+    const std::string once = absl::StrReplaceAll(visible(std::string_view(line)), {{"\\\\", "\\"}});
+    std::fprintf(stderr, "%s\n", once.c_str());
+  }
   return exit_of(error);
 }
 

@@ -26,7 +26,7 @@ enum class Exit : int {
 Exit exit_of(const Error& error);
 // The list of exit codes, for the end of each command's help.
 std::string exit_codes();
-// Prints "plumeria: <text>" on standard error.
+// Prints "plumeria: <text>" on standard error, escaped by visible().
 void complain(std::string_view text);
 // Prints the error as complain() does, and returns its exit code.
 Exit complain(const Error& error);

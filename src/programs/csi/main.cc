@@ -42,9 +42,7 @@ constexpr option known_options[] = {{"root", required_argument, nullptr, 'r'},
 
 void print_message(Severity severity, std::string_view text) {
   if (severity == Severity::debug) return;
-  std::string line(text);  // It may quote a request.
-  std::ranges::replace_if(line, absl::ascii_iscntrl, '?');
-  std::fprintf(stderr, "plumeria-csi: %s\n", line.c_str());
+  std::fprintf(stderr, "plumeria-csi: %s\n", std::string(text).c_str());
 }
 
 void print_json_message(Severity severity, std::string_view text) {

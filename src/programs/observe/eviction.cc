@@ -4,7 +4,6 @@
 
 #include "programs/admin/questions.h"
 #include "programs/observe/cluster_watcher.h"
-#include "runtime/base/visible.h"
 #include "schema/lock/view.h"
 
 namespace plumeria::observe {
@@ -99,8 +98,7 @@ class Eviction {
       TRY_STATUS(order());
     }
     if (takes_long && client->state == "evicted" && !std::exchange(has_told_, true)) {
-      options_.tell(absl::StrCat(visible(client_.label),
-                                 " has not given its lease up; it runs out in ",
+      options_.tell(absl::StrCat(client_.label, " has not given its lease up; it runs out in ",
                                  whole_milliseconds(client->lease_left) / 1000 + 1,
                                  " s (if its machine is surely down, see --now)"));
     }

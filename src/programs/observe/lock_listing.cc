@@ -7,7 +7,6 @@
 
 #include "lock_service/lockd/server.h"
 #include "programs/admin/questions.h"
-#include "runtime/base/visible.h"
 
 namespace plumeria::observe {
 namespace {
@@ -44,8 +43,7 @@ class Listing {
       if (server.address.empty() || server.groups == 0) continue;
       error_may_pass_ = true;
       const auto status = inquiry_.ask(server.address, admin::AskStatus(), list_timeout);
-      if (!status)
-        return fail(status.error().code, "the lock server at " + visible(server.address));
+      if (!status) return fail(status.error().code, "the lock server at " + server.address);
       TRY_STATUS(gather_pages(server.address));
       list.is_incomplete |= status->member && status->member->rebuilding;
     }
@@ -64,7 +62,7 @@ class Listing {
   Result<lockd::LockServerStatus> status_of_coordinator(const std::string& address) {
     TRY(const admin::StatusReport status, inquiry_.ask(address, admin::AskStatus(), list_timeout));
     if (status.member) {
-      return fail(Errc::invalid, absl::StrCat("this is the ", visible(status.what),
+      return fail(Errc::invalid, absl::StrCat("this is the ", status.what,
                                               "; ask the latter, which is `plumeria serve`"));
     }
     if (!status.server) return {};

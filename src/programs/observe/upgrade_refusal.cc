@@ -4,7 +4,6 @@
 #include <absl/strings/str_join.h>
 
 #include "runtime/base/number.h"
-#include "runtime/base/visible.h"
 
 namespace plumeria::observe {
 namespace {
@@ -12,7 +11,7 @@ namespace {
 std::string list_of_parties(const std::vector<lockd::UpgradeReport::Party>& parties) {
   return absl::StrJoin(
       parties, ", ", [](std::string* text, const lockd::UpgradeReport::Party& one) {
-        absl::StrAppend(text, "the ", one.role, one.name.empty() ? "" : " ", visible(one.name));
+        absl::StrAppend(text, "the ", one.role, one.name.empty() ? "" : " ", one.name);
         if (one.lease != lock::LeaseNumber::none)
           absl::StrAppend(text, " (lease ", raw(one.lease), ")");
       });

@@ -1,6 +1,7 @@
 add_layer(base
   SOURCES buffer_pool.cc bytes.cc check.cc checksum.cc result.cc rights.cc coro/frame_pool.cc
     coro/task.cc log/limited_log.cc log/log.cc testing/no_fault.cc testing/rare.cc version.cc
+    visible.cc
   LINKS absl::any_invocable absl::strings PkgConfig::XXHASH stdc++exp)  # for <stacktrace>
 # tests/lint/symbols.py allows it more than the other sources, and knows it by its name.
 set_source_files_properties(check.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
@@ -14,5 +15,5 @@ add_unit_tests(base
   SOURCES buffer_pool_test.cc bytes_test.cc result_test.cc
     containers/number_set_test.cc containers/packed_map_test.cc
     coro/async_test.cc coro/frame_pool_test.cc coro/scoped_executor_test.cc coro/task_test.cc
-    codec_test.cc log/limited_log_test.cc testing/rare_test.cc
+    codec_test.cc log/limited_log_test.cc testing/rare_test.cc visible_test.cc
   LINKS absl::btree absl::flat_hash_map)

@@ -1,8 +1,13 @@
 #include "runtime/json/json.h"
 
+#include <absl/strings/str_cat.h>
+
 #include <algorithm>
+#include <charconv>
 #include <chrono>
 #include <nlohmann/json.hpp>
+
+#include "runtime/base/visible.h"
 
 namespace plumeria::json {
 namespace {
@@ -17,6 +22,57 @@ bool fits(const nlohmann::json& node, std::int64_t) { return node.is_number_inte
 bool fits(const nlohmann::json& node, double) { return node.is_number(); }
 bool fits(const nlohmann::json& node, const std::string&) { return node.is_string(); }
 
+constexpr std::string_view replacement = "\uFFFD", byte_mark = "\uFFFDx";
+
+std::string with_marked_bytes(std::string_view text) {
+  std::string marked;
+  while (!text.empty()) {
+    const auto [bytes, kind] = take_character(text);
+    if (kind != Character::Kind::invalid && bytes != replacement) {
+      marked += bytes;
+      continue;
+    }
+    for (const char byte : bytes) absl::StrAppend(&marked, std::string(byte_mark), absl::Hex(byte));
+  }
+  return marked;
+}
+
+std::string without_marks(std::string_view text) {
+  constexpr std::size_t marked_size = byte_mark.size() + 2;
+  std::string bytes;
+  while (!text.empty()) {
+    unsigned char byte = 0;
+    if (text.size() >= marked_size && text.starts_with(byte_mark)) {
+      std::from_chars(text.data() + byte_mark.size(), text.data() + marked_size, byte, 16);
+    }
+    const bool is_marked = byte >= 0x80;
+    bytes += is_marked ? static_cast<char>(byte) : text.front();
+    text.remove_prefix(is_marked ? marked_size : 1);
+  }
+  return bytes;
+}
+
+void respell_strings(nlohmann::json& node, std::string (*respell)(std::string_view)) {
+  if (node.is_string()) node = respell(node.get_ref<const std::string&>());
+  if (!node.is_structured()) return;
+  for (nlohmann::json& child : node) respell_strings(child, respell);
+}
+
+// The library escapes either only the controls below the space, or all that is not ASCII.
+std::string with_hidden_escaped(std::string_view document) {
+  std::string text;
+  while (!document.empty()) {
+    const auto [bytes, kind] = take_character(document);
+    if (kind == Character::Kind::plain || bytes == "\n") {
+      text += bytes;
+      continue;
+    }
+    const std::string quoted = nlohmann::json(bytes).dump(-1, ' ', /*ensure_ascii=*/true);
+    text.append(quoted, 1, quoted.size() - 2);
+  }
+  return text;
+}
+
 }  // namespace
 
 template <class T>
@@ -25,6 +81,7 @@ void Coder::scalar(T& content) const {
     *node_ = content;
   } else if (fits(*node_, content)) {
     content = node_->get<T>();
+    if constexpr (std::is_same_v<T, std::string>) content = without_marks(content);
   }
 }
 template void Coder::scalar(bool&) const;
@@ -76,10 +133,9 @@ void code(Coder coder, WallTime& value) {
 std::string write(Visit visit, Layout layout) {
   nlohmann::json document;
   visit(Coder(&document, /*is_reading=*/false));
-  const bool is_line = layout == Layout::line;
-  constexpr auto replace = nlohmann::json::error_handler_t::replace;
-  return document.dump(is_line ? -1 : 2, ' ', /*ensure_ascii=*/false, replace) +
-         (is_line ? "" : "\n");
+  respell_strings(document, layout == Layout::for_page ? visible : with_marked_bytes);
+  return with_hidden_escaped(layout == Layout::indented ? document.dump(2) + "\n"
+                                                        : document.dump());
 }
 
 bool read(std::string_view text, Visit visit) {

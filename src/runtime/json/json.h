@@ -2,8 +2,11 @@
 //
 // A structure lists its fields in a method `void json_fields(json::Coder)`. A type that should not
 // know JSON gets an overload `void code(Coder, T&)` in this namespace instead. Neither is a
-// template, and only json.cc compiles the JSON library. Members are written in alphabetical order,
-// and bytes that are not UTF-8 are replaced.
+// template, and only json.cc compiles the JSON library. Members are written in alphabetical order.
+//
+// A string may have any bytes, and is read back as it was. JSON has only Unicode, so a byte that is
+// no UTF-8 is written as U+FFFD followed by xNN, and so are the bytes of a U+FFFD itself. The text
+// is safe to print, because what visible() would escape is written as \uNNNN.
 //
 // Threads  Any.
 // Errors   None. The JSON may come from a peer: a member that is missing or of another type keeps
@@ -130,6 +133,7 @@ void code(Coder coder, std::vector<T>& values) {
 enum class Layout {
   line,      // without a newline
   indented,  // with a final newline
+  for_page,  // a line in which each string is as visible() shows it
 };
 using Visit = absl::FunctionRef<void(Coder)>;
 

@@ -2,6 +2,10 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+
+#include "runtime/base/testing/test_random.h"
+
 namespace plumeria::json::json_test {
 namespace {
 
@@ -30,6 +34,19 @@ TEST(Json, AbsentNullAndPresentMembersStayApart) {
 TEST(Json, AMemberOfAnotherTypeKeepsItsDefault) {
   const auto sample = decode<Sample>(R"({"count": -1, "lease": [], "names": 3, "slot": "x"})");
   EXPECT_EQ(encode(sample.value()), encode(Sample()));
+}
+
+TEST(Json, AnyBytesComeBackAndStayText) {
+  const std::vector<std::string> parts = {"a",    "x",    "ff",     "\\",     "\n",        "\x7f",
+                                          "\xff", "\xc2", "\u009b", "\uFFFD", "\U000e0001"};
+  SeededRandom random(1);
+  for (int round = 0; round < 5000; ++round) {
+    std::string name;
+    while (random() % 6 != 0) name += parts[random() % parts.size()];
+    const std::string text = encode(Sample{.names = {name}});
+    ASSERT_TRUE(std::ranges::all_of(text, [](char c) { return c >= ' ' && c <= '~'; })) << text;
+    ASSERT_EQ(decode<Sample>(text).value().names.front(), name) << text;
+  }
 }
 
 TEST(Json, OnlyAnObjectIsADocument) {

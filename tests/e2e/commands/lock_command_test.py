@@ -187,7 +187,7 @@ class Locks(harness.Case):
             self.holder("exclusive", name, "sleep 100", "--table", "names")
         self.holder("shared", os.fsdecode(b"\xff"), "sleep 100", "--table", "bytes")
         self.assertEqual({lock["name"] for lock in self.locks("--table", "names")}, {long, odd})
-        self.assertEqual([lock["name"] for lock in self.locks("--table", "bytes")], ["\ufffd"])
+        self.assertEqual([lock["name"] for lock in self.locks("--table", "bytes")], ["\ufffdxff"])
         self.assertIn("bytes/", run(PLUMERIA, "locks", "--store", self.server.address).stdout)
 
     @harness.slow

@@ -154,7 +154,8 @@ class Rights(Certified):
     def test_a_client_cannot_forge_a_line_of_the_log(self):
         join = struct.pack("<BQq", 1, 5, 0) + wire.text(b"x\naudit: forged") + b"\0"
         self.client("reader", release=wire.RELEASE).say(join)
-        self.eventually(lambda: "x?audit: forged" in self.server.messages(), 30, "it is logged")
+        self.eventually(lambda: r"x\x0aaudit: forged" in self.server.messages(), 30,
+                        "it is logged")
 
     def issue_with_openssl(self, name, unit):
         directory = self.path(name)

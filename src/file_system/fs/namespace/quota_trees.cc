@@ -1,7 +1,5 @@
 #include "file_system/fs/namespace/quota_trees.h"
 
-#include <absl/strings/escaping.h>
-
 #include <algorithm>
 #include <set>
 
@@ -86,10 +84,10 @@ Task<Status> QuotaTrees::check_may_detach(QuotaId outer) {
   if (outer == QuotaId::none) co_return Status();
   CO_TRY(const Quota quota, co_await accounts_.read(outer));
   if (quota.is_removed || quota.limit == format::unlimited) co_return Status();
-  co_return fail_because(Errc::not_permitted,
-                         absl::StrCat("a quota of its own would take it out of the limit of ",
-                                      absl::Utf8SafeCEscape(quota.path),
-                                      "; lift that limit, or use `plumeria quota set --detach`"));
+  co_return fail_because(
+      Errc::not_permitted,
+      absl::StrCat("a quota of its own would take it out of the limit of ", quota.path,
+                   "; lift that limit, or use `plumeria quota set --detach`"));
 }
 
 // Makes the directory the root of a new tree, unless it is a root already. Returns the tree's id.

@@ -1,6 +1,5 @@
 #include "file_system/fsck/repair/directory_repair.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 
@@ -21,8 +20,7 @@ using format::Unit;
 constexpr std::uint8_t directory_entry_type = 4;  // S_IFDIR >> 12
 
 std::string name_of(const Node& directory, const Entry& entry) {
-  return absl::StrCat("directory ", directory.number, ", entry \"", absl::CEscape(entry.name),
-                      "\"");
+  return absl::StrCat("directory ", directory.number, ", entry \"", entry.name, "\"");
 }
 
 }  // namespace
@@ -62,7 +60,7 @@ std::string DirectoryRepair::path_of(const Node& directory, const std::string& n
   }
   const std::string top = node->number == root_inode ? "" : absl::StrCat("#", node->number);
   const std::string below = absl::StrJoin(upwards.rbegin(), upwards.rend(), "/");
-  return absl::StrCat(top, "/", absl::Utf8SafeCEscape(below));
+  return absl::StrCat(top, "/", below);
 }
 
 std::optional<std::string> DirectoryRepair::why_dropped(const Node& directory, const Entry& entry,

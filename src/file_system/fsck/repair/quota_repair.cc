@@ -1,6 +1,5 @@
 #include "file_system/fsck/repair/quota_repair.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include "file_system/fsck/scan/quota_scan.h"
@@ -44,8 +43,7 @@ Task<Status> repair_account(RepairParts& parts, QuotaId quota, const QuotaScan::
     if (root != after.root) CO_TRY_STATUS(co_await clear_quota_flags(parts, root));
   }
   if (tree.roots.empty() && before.limit != after.limit && !after.is_vacant()) {
-    parts.reporter.lost(absl::StrCat("the quota of ", absl::Utf8SafeCEscape(before.path),
-                                     ", whose directory is gone"));
+    parts.reporter.lost(absl::StrCat("the quota of ", before.path, ", whose directory is gone"));
   }
   if (!tree.account && after.is_vacant()) {  // Its number may be one that no account can have.
     const disk::Address to{disk::Segment{id.segment}, id.offset()};

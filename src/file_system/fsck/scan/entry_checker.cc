@@ -1,6 +1,5 @@
 #include "file_system/fsck/scan/entry_checker.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include <utility>
@@ -41,8 +40,8 @@ void EntryChecker::list(ListPlace place, ByteView area) {
         break;
       }
       if (entries[j].name == entry.name) {
-        findings_.problem(absl::StrCat(where, " has the name \"",
-                                       absl::CEscape(std::string(entry.name)), "\" twice"));
+        findings_.problem(
+            absl::StrCat(where, " has the name \"", std::string(entry.name), "\" twice"));
       }
     }
     inode_scan_.use_entry(directory_, entry);
@@ -53,13 +52,11 @@ void EntryChecker::list(ListPlace place, ByteView area) {
 void EntryChecker::check_entry(const std::string& where, const format::EntryView& entry) {
   const std::string name(entry.name);
   if (!is_possible_name(name)) {
-    findings_.problem(
-        absl::StrCat(where, " has the impossible name \"", absl::CEscape(name), "\""));
+    findings_.problem(absl::StrCat(where, " has the impossible name \"", name, "\""));
   }
   const std::uint64_t base = format::cookie_base(entry.name, hash_seed_);
   if (entry.cookie < base || entry.cookie >= base + format::cookie_collisions) {
-    findings_.problem(
-        absl::StrCat(where, " has a wrong cookie for the name \"", absl::CEscape(name), "\""));
+    findings_.problem(absl::StrCat(where, " has a wrong cookie for the name \"", name, "\""));
   }
 }
 

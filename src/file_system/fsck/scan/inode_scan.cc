@@ -1,6 +1,5 @@
 #include "file_system/fsck/scan/inode_scan.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -229,7 +228,7 @@ void InodeScan::use_entry(std::uint64_t directory, const format::EntryView& entr
   ++findings_.report().entries;
   const auto where = [&] {
     const std::string name(entry.name);
-    return absl::StrCat("directory ", directory, ", entry \"", absl::CEscape(name), "\"");
+    return absl::StrCat("directory ", directory, ", entry \"", name, "\"");
   };
   Counts* const inode = counts_of(entry.inode);
   const bool is_directory = inode != nullptr && inode->type == type_of_directories;
@@ -306,7 +305,7 @@ std::string InodeScan::path_of(std::uint64_t inode) const {
 }
 
 std::string InodeScan::describe(std::uint64_t inode) const {
-  return absl::StrCat("inode ", inode, " (", absl::Utf8SafeCEscape(path_of(inode)), ")");
+  return absl::StrCat("inode ", inode, " (", path_of(inode), ")");
 }
 
 void InodeScan::check_marked(Unit unit, std::uint64_t number, std::uint64_t inode) {

@@ -72,7 +72,7 @@ class InodeScan {
   const std::deque<std::pair<std::uint64_t, std::uint64_t>>& segments() const { return segments_; }
   // Has use_entry() remember what describe() needs for this file.
   void want_path(std::uint64_t inode) { names_.try_emplace(inode); }
-  // The path as far as that is known. describe() escapes it, and adds the inode's number.
+  // The path as far as that is known. describe() adds the inode's number.
   std::string path_of(std::uint64_t inode) const;
   std::string describe(std::uint64_t inode) const;
   // Notes that a metadata block of this inode is damaged.

@@ -1,6 +1,5 @@
 #include "lock_service/lockd/members/groups.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -520,13 +519,11 @@ lock::ProgramName Groups::called(LockName name) const {
   return names_.find(name).value_or(lock::ProgramName());
 }
 
-// Describes a lock on one line of the log, whatever bytes a program has chosen for its name.
 std::string Groups::describe(LockName name) const {
   constexpr std::size_t shown_max = 200;
   const auto called = names_.find(name);
   if (!called) return to_string(name);
-  return absl::Utf8SafeCHexEscape(
-      absl::StrCat(called->table, "/", called->name.substr(0, shown_max)));
+  return absl::StrCat(called->table, "/", called->name.substr(0, shown_max));
 }
 
 void Groups::send(LeaseNumber to, const lock::Item& item) {

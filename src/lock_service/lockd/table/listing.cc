@@ -9,7 +9,7 @@ namespace {
 
 constexpr std::size_t looks_max = 4000;  // locks examined for one page
 // Upper bounds on the size as text of an empty page, an empty lock, a party and an escaped byte.
-constexpr std::size_t page_size = 100, lock_size = 70, party_size = 200, escaped_size = 6;
+constexpr std::size_t page_size = 100, lock_size = 70, party_size = 200, escaped_size = 9;
 
 std::size_t size_of(const std::string& text) {
   std::size_t size = 0;

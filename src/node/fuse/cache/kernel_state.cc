@@ -1,6 +1,5 @@
 #include "node/fuse/cache/kernel_state.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 #include <sys/stat.h>
 
@@ -163,7 +162,7 @@ Task<bool> KernelState::wait_until_taken(Effect effect, fs::InodeNumber inode) {
 }
 
 void KernelState::warn(fs::InodeNumber inode, const std::string& text) {
-  log_.warn(now(), [&] { return absl::StrCat(absl::Utf8SafeCEscape(path_of(inode)), ": ", text); });
+  log_.warn(now(), [&] { return absl::StrCat(path_of(inode), ": ", text); });
 }
 
 void KernelState::report_failure(fs::InodeNumber inode, std::string_view what, int error) {

@@ -1,6 +1,5 @@
 #include "node/fuse/cache/page_cache.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -102,7 +101,7 @@ void PageCache::written(fs::InodeNumber inode) {
 
 void PageCache::note_contention(fs::InodeNumber inode) {
   if (!kernel_.handles.may_be_mapped(inode) || ++revokes_[inode] != revokes_worth_a_warning) return;
-  log_warning(absl::StrCat(absl::Utf8SafeCEscape(kernel_.path_of(inode)),
+  log_warning(absl::StrCat(kernel_.path_of(inode),
                            ": reading is slow, because the file is open O_RDWR here, and so its "
                            "pages cannot be shared with other machines; open it O_RDONLY if it is "
                            "only read (numpy.memmap: mode='r')"));

@@ -106,7 +106,7 @@ Status UnacknowledgedLosses::report(const fs::Author& caller) const {
   }
   if (paths.empty()) return fail_because(Errc::io, "changes were lost; see the mount's log");
   const char* const rest = has_more ? "\n  and more; see the mount's log" : "";
-  return fail_because(Errc::io, absl::StrCat("changes of these files were lost:", paths, rest));
+  return fail_because(Errc::io, absl::StrCat(std::string(list_heading), paths, rest));
 }
 
 void UnacknowledgedLosses::acknowledge(std::uint32_t uid) {

@@ -15,6 +15,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -42,6 +43,8 @@ class UnacknowledgedLosses {
   static constexpr std::size_t users_max = 512, sessions_max = 1024;
   // In bytes: the paths of all users, those of one, and the text of report().
   static constexpr std::size_t paths_max = 36'000, paths_of_user_max = 12'000, report_max = 16'000;
+  // In a report, the names of files follow this, each on a line of its own and escaped.
+  static constexpr std::string_view list_heading = "changes of these files were lost:";
 
   struct Session {
     std::uint32_t id = 0, uid = 0;

@@ -1,6 +1,5 @@
 #include "programs/cli/output/check_report.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 #include <absl/strings/str_join.h>
@@ -8,6 +7,7 @@
 #include <chrono>
 
 #include "programs/cli/output/short_bytes.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -45,7 +45,8 @@ void CheckProgress::data_progress(std::uint64_t done, std::uint64_t total) {
 std::string findings_text(const char* kind, const std::vector<std::string>& findings,
                           std::uint64_t count) {
   std::string text;
-  for (const std::string& finding : findings) absl::StrAppend(&text, kind, ": ", finding, "\n");
+  for (const std::string& finding : findings)
+    absl::StrAppend(&text, kind, ": ", visible(finding), "\n");
   if (count > findings.size()) {
     absl::StrAppend(&text, kind, ": … and ", count - findings.size(), " more\n");
   }
@@ -59,8 +60,9 @@ std::string unreadable_text(const fsck::Report& report) {
         absl::StrJoin(file.ranges, ", ", [](std::string* to, disk::Extent at) {
           absl::StrAppend(to, at.offset, "-", at.offset + at.length - 1);
         });
-    absl::StrAppend(&text, "unreadable: inode ", inode, " (", absl::Utf8SafeCEscape(file.path),
-                    "): ", ranges.empty() ? "" : "bytes " + ranges + ": ", file.reason, "\n");
+    absl::StrAppend(&text, "unreadable: inode ", inode, " (", visible(file.path),
+                    "): ", ranges.empty() ? "" : "bytes " + ranges + ": ", visible(file.reason),
+                    "\n");
   }
   return text;
 }

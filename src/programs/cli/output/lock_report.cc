@@ -91,7 +91,7 @@ std::string chain_to_text(const LockList& report, const std::string& table,
     append_chain(text, report, lock, "", seen);
   }
   if (text.empty()) {
-    text = absl::StrCat(table, "/", name,
+    text = absl::StrCat(visible(table), "/", visible(name),
                         report.is_incomplete ? ": nobody is known to hold it\n"
                                              : ": nobody holds it, nobody waits for it\n");
   }

@@ -1,6 +1,5 @@
 #include "programs/cli/output/log_report.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
@@ -10,6 +9,7 @@
 #include "file_system/fsck/scan/store_reader.h"
 #include "file_system/wal/log_reader.h"
 #include "runtime/base/number.h"
+#include "runtime/base/visible.h"
 #include "runtime/json/json.h"
 #include "schema/format/layout.h"
 #include "schema/format/log_chunk.h"
@@ -169,15 +169,15 @@ std::string log_text(const LogStart& log) {
   if (log.header->generation == 0) return result + "never used\n";
   result += name_of(log.header->state);
   if (log.owner) {
-    absl::StrAppend(&result, ", of lease ", raw(log.owner->lease), " (", log.owner->label, ", ",
-                    lock::state_name(log.owner->state), ")");
+    absl::StrAppend(&result, ", of lease ", raw(log.owner->lease), " (", visible(log.owner->label),
+                    ", ", lock::state_name(log.owner->state), ")");
   } else if (log.is_view_known && log.header->state == format::LogState::in_use) {
     result += ", but no lease has this slot: nothing in it counts";
   }
   absl::StrAppend(&result, "\n", header_text("valid", *log.header));
   if (log.other) result += header_text("older", *log.other);
   if (!log.other_damage.empty())
-    absl::StrAppend(&result, "  other header: ", log.other_damage, "\n");
+    absl::StrAppend(&result, "  other header: ", visible(log.other_damage), "\n");
   return result;
 }
 
@@ -201,7 +201,7 @@ std::string chunk_text(const DumpedChunk& chunk) {
   for (const DumpedRecord& record : chunk.records) {
     absl::StrAppend(&result, "    record ", record.number, ": ", count(record.bytes, "byte"), "\n");
     if (record.damage) {
-      absl::StrAppend(&result, "      damaged: ", *record.damage, "\n");
+      absl::StrAppend(&result, "      damaged: ", visible(*record.damage), "\n");
     }
     for (const DumpedChange& change : record.changes) absl::StrAppend(&result, change_text(change));
   }
@@ -212,7 +212,7 @@ std::string end_text(const LogEnd& end) {
   const std::string& ended = end.ended;
   if (ended == "never used") return {};
   std::string result = absl::StrCat("  ", ended);
-  if (ended == "damaged") absl::StrAppend(&result, ": ", end.damage, "; after");
+  if (ended == "damaged") absl::StrAppend(&result, ": ", visible(end.damage), "; after");
   if (ended == "torn") {
     absl::StrAppend(&result, ": a chunk was begun at position ", *end.position,
                     " and is not whole, as a crash leaves it; after");
@@ -236,8 +236,9 @@ class Printer {
       if (!view_damage.empty()) to.put("view_damage", view_damage);
     };
     if (json_) return print_(open(describe) + ", \"logs\": [");
-    print_(absl::StrCat("store ", store, ", logs of ", log_size, " bytes\n"));
-    if (!view_damage.empty()) print_("who owns which log is unknown: " + view_damage + "\n");
+    print_(absl::StrCat("store ", visible(store), ", logs of ", log_size, " bytes\n"));
+    if (!view_damage.empty())
+      print_("who owns which log is unknown: " + visible(view_damage) + "\n");
   }
   void begin_log(const LogStart& log) {
     if (!json_) return print_(log_text(log));

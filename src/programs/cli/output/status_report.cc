@@ -1,6 +1,5 @@
 #include "programs/cli/output/status_report.h"
 
-#include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 #include <absl/time/time.h>
@@ -16,6 +15,7 @@
 #include "programs/cli/output/short_bytes.h"
 #include "runtime/base/number.h"
 #include "runtime/base/rights.h"
+#include "runtime/base/visible.h"
 #include "schema/format/superblock.h"
 #include "schema/lock/layout.h"
 #include "schema/lock/store_history.h"
@@ -66,11 +66,8 @@ class StatusText {
   }
 
  private:
-  // Control characters are replaced, because labels come from other users.
   void line(const char* name, const auto&... parts) {
-    std::string value = absl::StrCat(parts...);
-    std::ranges::replace_if(value, absl::ascii_iscntrl, '?');
-    absl::StrAppendFormat(&text_, "%-12s %s\n", name, value);
+    absl::StrAppendFormat(&text_, "%-12s %s\n", name, visible(absl::StrCat(parts...)));
   }
   static std::string size(std::uint64_t bytes) { return short_bytes(static_cast<double>(bytes)); }
   static std::string seconds(Duration time) {

@@ -89,7 +89,7 @@ TEST_F(OverviewTest, ANameCannotEndAScriptElementOrSpoilTheEncoding) {
   view.clients[0].figures->contended.push_back({.path = "/</script><!--\xff", .conflicts = 1});
   overview_.saw_view(TimePoint(1s), view);
   EXPECT_THAT(text_at(1s), testing::Not(testing::HasSubstr("<")));
-  EXPECT_EQ(state_at(1s)["contended"][0]["path"], "/</script><!--\uFFFD");
+  EXPECT_EQ(state_at(1s)["contended"][0]["path"], "/</script><!--\\xff");
 }
 
 }  // namespace

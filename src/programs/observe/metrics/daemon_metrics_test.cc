@@ -52,7 +52,7 @@ TEST(DaemonMetrics, NoLabelCanBreakTheFormat) {
   DaemonSample sample{.mount = MountSample()};
   sample.mount->status.label = "host:/\"\n\xff";
   EXPECT_THAT(to_metrics_text(sample),
-              has_line(R"(mount_info{mount="host:/\\\"\\n\\xff",store=""} 1)"));
+              has_line(R"(mount_info{mount="host:/\"\\x0a\\xff",store=""} 1)"));
 }
 
 TEST(DaemonMetrics, AMountThatHasComeBackHasTwoLeasesAndOneSeries) {

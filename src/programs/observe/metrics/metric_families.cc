@@ -1,11 +1,12 @@
 #include "programs/observe/metrics/metric_families.h"
 
-#include <absl/strings/escaping.h>
 #include <prometheus/text_serializer.h>
 
 #include <algorithm>
 #include <chrono>
 #include <limits>
+
+#include "runtime/base/visible.h"
 
 namespace plumeria::observe {
 namespace {
@@ -54,7 +55,7 @@ prometheus::ClientMetric& MetricFamilies::add(std::string_view name, const char*
     family = families_.insert(family, prometheus::MetricFamily{full_name, help, type});
   }
   // Prometheus rejects the whole scrape if one value is not UTF-8, which a path need not be.
-  for (auto& label : labels) label.value = absl::CHexEscape(label.value);
+  for (auto& label : labels) label.value = visible(label.value);
   prometheus::ClientMetric& sample = family->metric.emplace_back();
   sample.label = std::move(labels);
   return sample;

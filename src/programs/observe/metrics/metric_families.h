@@ -18,7 +18,7 @@ namespace plumeria::observe {
 
 class MetricFamilies {
  public:
-  // A label's value may have any bytes. Those that are not printable ASCII are escaped as in C.
+  // A label's value may have any bytes. It is escaped by visible().
   using Labels = std::vector<prometheus::ClientMetric::Label>;
 
   // Each adds one sample to the family "plumeria_" + `name`. Requires: its labels differ from those

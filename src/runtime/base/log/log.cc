@@ -4,6 +4,7 @@
 #include <cstdio>
 
 #include "runtime/base/log/muted_log.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria {
 namespace {
@@ -19,7 +20,7 @@ std::atomic<LogSink> current_sink = to_stderr;
 
 LogSink set_log_sink(LogSink sink) { return current_sink.exchange(sink); }
 void log_line(Severity severity, std::string_view text) {
-  if (!MutedLog::is_muted()) current_sink.load()(severity, text);
+  if (!MutedLog::is_muted()) current_sink.load()(severity, visible(text));
 }
 
 }  // namespace plumeria

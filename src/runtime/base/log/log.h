@@ -1,6 +1,7 @@
 // Messages to the operator: one line each, with a severity; where they go is decided in main().
 //
-// The functions take finished text, not format strings: build it with absl::StrCat.
+// The functions take finished text, not format strings: build it with absl::StrCat. It may quote
+// any bytes, because the sink gets it escaped (base/visible.h).
 //
 // Threads    Any.
 #pragma once

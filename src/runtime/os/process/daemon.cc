@@ -1,7 +1,7 @@
 #include "runtime/os/process/daemon.h"
 
-#include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_replace.h>
 #include <fcntl.h>
 #include <linux/close_range.h>
 #include <malloc.h>
@@ -29,6 +29,7 @@
 #include <vector>
 
 #include "runtime/base/log/log.h"
+#include "runtime/base/visible.h"
 #include "runtime/os/file/host_file.h"
 #include "runtime/os/file/host_path.h"
 #include "runtime/os/process/log_writer.h"
@@ -60,12 +61,9 @@ void write_line(spdlog::logger& logger, const LogWriter::Line& line) {
 std::atomic<LogWriter*> log_writer = nullptr;
 int log_writer_depth = 0;  // fork_depth() of the process that has the writer's thread
 
-// Control characters are replaced, because a message may quote a peer, which must not be able to
-// add lines of its own to the log.
 void to_spdlog(Severity severity, std::string_view message) {
   if (!spdlog::should_log(level_of(severity))) return;
   LogWriter::Line line{std::chrono::system_clock::now(), severity, std::string(message)};
-  std::ranges::replace_if(line.text, absl::ascii_iscntrl, '?');
   LogWriter* const writer = log_writer;
   if (writer == nullptr) return write_line(*spdlog::default_logger_raw(), line);
   if (fork_depth() == log_writer_depth) writer->add(std::move(line));
@@ -101,12 +99,13 @@ void send_stderr_to_syslog() {
 }
 
 void open_log(const DaemonOptions& options) {
+  const std::string name = absl::StrReplaceAll(visible(options.name), {{"%", "%%"}});
   if (!options.foreground && options.log == "syslog") {
     spdlog::set_default_logger(spdlog::syslog_logger_mt("syslog", "plumeria", LOG_PID, LOG_DAEMON));
-    spdlog::set_pattern(absl::StrCat(options.name, " %v"));
+    spdlog::set_pattern(absl::StrCat(name, " %v"));
     send_stderr_to_syslog();
   } else {
-    log_to_stderr(options.name);
+    log_to_stderr(name);
   }
   spdlog::set_level(std::getenv("PLUMERIA_DEBUG") != nullptr ? spdlog::level::debug
                                                              : spdlog::level::info);
@@ -224,7 +223,7 @@ void pass_on_notes(std::string& told, Daemon::Complain complain) {
   const int exit_code = static_cast<unsigned char>(told[0]);
   const std::string message = told.substr(1);
   if (exit_code != EXIT_SUCCESS) complain(message);
-  if (exit_code == EXIT_SUCCESS && !message.empty()) std::printf("%s\n", message.c_str());
+  if (exit_code == EXIT_SUCCESS && !message.empty()) std::printf("%s\n", visible(message).c_str());
   std::fflush(stdout);
   ::_exit(exit_code);
 }

@@ -20,7 +20,7 @@ Result<Exit> run_move(MoveArguments& arguments, Invocation& invocation) {
                 arguments.store + " is not on a pool, so its server is its coordinator");
   }
   const Result<admin::CoordinatorReport> next = store->move_coordinator(arguments.to);
-  if (!next) return fail_because(next.error().code, visible(next.error().message()));
+  if (!next) return fail_because(next.error().code, next.error().message());
   const std::string text =
       absl::StrCat("the coordinator is now on ", visible(next->host.value_or("")), ", at ",
                    visible(next->address), "\n");

@@ -1,11 +1,11 @@
 // plumeria discover
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 
 #include "programs/access/served/discovery.h"
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
+#include "runtime/base/visible.h"
 #include "runtime/net/transport.h"
 #include "runtime/os/process/this_process.h"
 
@@ -28,10 +28,10 @@ void put_discovered(json::Coder to, const access::AnnouncedStore& store) {
 std::string discovered_as_text(const std::vector<access::AnnouncedStore>& found) {
   std::string text;
   for (const access::AnnouncedStore& store : found) {
-    const std::string label = store.label.empty() ? "-" : absl::Utf8SafeCHexEscape(store.label);
+    const std::string label = store.label.empty() ? "-" : visible(store.label);
     const bool is_foreign = store.protocol != net::protocol_version;
     absl::StrAppendFormat(&text, "%-16s  %-21s  %-8s  %s%s\n", label, store.addresses.front(),
-                          store.has_tls ? "tls" : "insecure", absl::CHexEscape(store.machine),
+                          store.has_tls ? "tls" : "insecure", visible(store.machine),
                           is_foreign ? "  (of another version)" : "");
   }
   return text;

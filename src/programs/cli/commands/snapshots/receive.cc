@@ -10,6 +10,7 @@
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/output/byte_meter.h"
 #include "programs/cli/output/short_bytes.h"
+#include "runtime/base/visible.h"
 #include "runtime/os/process/standard_streams.h"
 #include "runtime/os/process/this_process.h"
 
@@ -66,8 +67,8 @@ Result<Exit> receive_snapshot(std::string& named, Invocation& invocation) {
   };
   TRY_STATUS(access::run_restore(runtime, *store, "snapshot receive", job));
   const std::string text =
-      absl::StrFormat("snapshot %s: %s received into %s\n", header.snapshot.name,
-                      short_bytes(static_cast<double>(stream.size())), named);
+      absl::StrFormat("snapshot %s: %s received into %s\n", visible(header.snapshot.name),
+                      short_bytes(static_cast<double>(stream.size())), visible(named));
   return invocation.show(text, [&](json::Coder to) {
     to.put("name", header.snapshot.name);
     to.put("bytes", stream.size());

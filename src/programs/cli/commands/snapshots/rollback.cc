@@ -7,6 +7,7 @@
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/output/byte_meter.h"
 #include "programs/cli/output/short_bytes.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -31,7 +32,7 @@ Result<Exit> run_rollback(RollbackArguments& arguments, Invocation& invocation) 
   TRY_STATUS(access::run_restore(runtime, *store, "snapshot rollback", job));
   const std::string text =
       absl::StrFormat("snapshot %s: %s is restored, with %s written\n", arguments.name,
-                      arguments.store, short_bytes(static_cast<double>(written)));
+                      visible(arguments.store), short_bytes(static_cast<double>(written)));
   return invocation.show(text, [&](json::Coder to) {
     to.put("name", arguments.name);
     to.put("bytes", written);

@@ -8,6 +8,7 @@
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
 #include "runtime/base/check.h"
+#include "runtime/base/visible.h"
 #include "runtime/os/file/host_file.h"
 #include "runtime/os/file/host_path.h"
 
@@ -49,7 +50,8 @@ PeerRole role_asked_for(const CertArguments& arguments) {
 Result<Exit> run_cert_init(CertArguments& arguments, Invocation&) {
   TRY_STATUS(access::check_new_directory(arguments.authority, "name a directory to create"));
   TRY_STATUS(os::make_authority(arguments.authority, arguments.days));
-  return print(absl::StrCat("made ", arguments.authority, "; whoever has ca.key lets people in\n"));
+  return print(
+      absl::StrCat("made ", visible(arguments.authority), "; whoever has ca.key lets people in\n"));
 }
 
 Result<Exit> run_cert_issue(CertArguments& arguments, Invocation& invocation) {
@@ -72,8 +74,9 @@ Result<Exit> run_cert_issue(CertArguments& arguments, Invocation& invocation) {
         "that only mounts needs none");
   }
   const admin::CertificateReport made = access::report_certificate(facts);
-  const std::string text = absl::StrFormat("made %s for %s: %s, certificate %s\n",
-                                           arguments.directory, made.name, made.rights, made.id);
+  const std::string text =
+      absl::StrFormat("made %s for %s: %s, certificate %s\n", visible(arguments.directory),
+                      made.name, made.rights, made.id);
   return invocation.show_value(text, made);
 }
 
@@ -103,7 +106,7 @@ Result<Exit> run_cert_renew(CertArguments& arguments, Invocation& invocation) {
   const std::string text = absl::StrFormat(
       "certificate %s of %s now expires %s\n"
       "its machine needs %s as its node.crt, %sand no restart\n",
-      made.id, made.name, made.expires, renewed.file,
+      made.id, made.name, made.expires, visible(renewed.file),
       renewed.has_new_authority ? "the renewed ca.crt beside it, " : "");
   return invocation.show(text, [&](json::Coder to) {
     to.put(made);
@@ -135,8 +138,9 @@ Result<Exit> run_cert_revoke(CertArguments& arguments, Invocation& invocation) {
   if (arguments.authority.empty() && os::length_of("ca/ca.key")) arguments.authority = "ca";
   TRY(const auto revoked, access::revoke_certificate(*store, whom, arguments.authority));
   if (!revoked) {
-    return invocation.show(whom + " is revoked, with the certificates that it has issued\n",
-                           [&](json::Coder to) { to.put("user", whom); });
+    return invocation.show(
+        visible(whom) + " is revoked, with the certificates that it has issued\n",
+        [&](json::Coder to) { to.put("user", whom); });
   }
   std::string text = absl::StrFormat("certificate %s is revoked; leases ended: %d\n",
                                      revoked->certificate, revoked->ended_leases.size());

@@ -5,6 +5,7 @@
 
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
+#include "runtime/base/visible.h"
 #include "runtime/os/process/this_process.h"
 
 namespace plumeria::cli {
@@ -17,7 +18,7 @@ struct DestroyArguments {
 
 Status confirm(const DestroyArguments& arguments, const std::string& what) {
   if (arguments.yes) return {};
-  std::fprintf(stderr, "Remove %s for ever? [y/N] ", what.c_str());
+  std::fprintf(stderr, "Remove %s for ever? [y/N] ", visible(what).c_str());
   const std::string answer = absl::AsciiStrToLower(absl::StripAsciiWhitespace(os::read_line()));
   if (!os::is_terminal(stdin)) std::fputs("\n", stderr);
   if (answer == "y" || answer == "yes") return {};
@@ -29,7 +30,7 @@ Status confirm(const DestroyArguments& arguments, const std::string& what) {
 Result<Exit> run_destroy(DestroyArguments& arguments, Invocation& invocation) {
   TRY(const auto store, invocation.store(arguments.store, access::Naming::unchecked));
   TRY_STATUS(store->destroy([&](const std::string& what) { return confirm(arguments, what); }));
-  return print(store->name() + " is removed\n");
+  return print(visible(store->name()) + " is removed\n");
 }
 
 }  // namespace

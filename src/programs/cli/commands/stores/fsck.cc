@@ -11,6 +11,7 @@
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/output/check_report.h"
 #include "runtime/base/number.h"
+#include "runtime/base/visible.h"
 #include "runtime/os/process/this_process.h"
 
 namespace plumeria::cli {
@@ -67,7 +68,7 @@ class Fsck {
   Result<Exit> check() {
     TRY(open_, store_.open(runtime_, access::Purpose::read));
     TRY(const fsck::Report report, close_after(check_while_unused()));
-    show(absl::StrCat(store_.name(), ": ", verdict(report), "\n"), &report);
+    show(absl::StrCat(visible(store_.name()), ": ", verdict(report), "\n"), &report);
     return exit_for(report);
   }
 
@@ -76,7 +77,8 @@ class Fsck {
     TRY(open_, store_.open(runtime_, access::Purpose::read_snapshots));
     TRY(const disk::Snapshot snapshot, runtime_.run(mount::find_snapshot(open_->disk(), name)));
     TRY(const fsck::Report report, close_after(check_and_print(snapshot.id)));
-    show(absl::StrCat("snapshot ", name, " of ", store_.name(), ": ", verdict(report), "\n"),
+    show(absl::StrCat("snapshot ", name, " of ", visible(store_.name()), ": ", verdict(report),
+                      "\n"),
          &report);
     return exit_for(report);
   }
@@ -98,9 +100,10 @@ class Fsck {
       return repaired.has_changed() ? Exit::repaired : Exit::ok;
     }
     TRY_STATUS(after);
-    show(absl::StrCat(repaired.repairs, " repaired, ", repaired.losses, " lost, ", repaired.found,
-                      " put into lost+found\n", store_.name(), ": ", verdict(*after), "\n"),
-         &*after, &repaired);
+    show(
+        absl::StrCat(repaired.repairs, " repaired, ", repaired.losses, " lost, ", repaired.found,
+                     " put into lost+found\n", visible(store_.name()), ": ", verdict(*after), "\n"),
+        &*after, &repaired);
     return after->is_clean() && repaired.has_changed() ? Exit::repaired : exit_for(*after);
   }
 
@@ -144,7 +147,7 @@ class Fsck {
     if (invocation_.wants_json) return report;
     if (!half_damaged_.empty()) {
       std::printf("torn or damaged: %s: one of its two values; the other one serves\n",
-                  half_damaged_.c_str());
+                  visible(half_damaged_).c_str());
     }
     print(findings_text("damaged", report->problems, report->problem_count));
     print(unreadable_text(*report));
@@ -171,7 +174,7 @@ class Fsck {
     if (invocation_.wants_json) {
       actions_.emplace_back(line);
     } else {
-      print(std::string(line) + "\n");
+      print(visible(line) + "\n");
     }
     if (invocation_.wants_json || std::ferror(stdout) != 0) complain(line);
   }

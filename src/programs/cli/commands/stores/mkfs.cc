@@ -5,6 +5,7 @@
 #include "node/mount/mount.h"
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
+#include "runtime/base/visible.h"
 #include "runtime/os/file/host_directory.h"
 #include "schema/format/geometry.h"
 #include "schema/format/layout.h"
@@ -23,8 +24,9 @@ Result<Exit> run_mkfs(MkfsArguments& arguments, Invocation& invocation) {
   arguments.format.geometry.inode_size = static_cast<std::uint32_t>(arguments.inode_size);
   TRY(const auto store, invocation.store(arguments.store, access::Naming::unchecked));
   TRY_STATUS(store->create(arguments.format));
-  std::string text = absl::StrCat(arguments.store, " is a store now; mount it: plumeria mount ",
-                                  arguments.store, " DIR\n");
+  const std::string shown = visible(arguments.store);
+  std::string text =
+      absl::StrCat(shown, " is a store now; mount it: plumeria mount ", shown, " DIR\n");
   if (!store->traits().scrubs_its_data && !os::has_data_checksums(store->name())) {
     text += "note: the host's file system keeps no checksums of file data; see plumeria-scrub(1)\n";
   }

@@ -1,7 +1,6 @@
 // plumeria scrub STORE
 #include "programs/access/scrub.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 #include <absl/strings/str_join.h>
@@ -12,6 +11,7 @@
 #include "programs/cli/commands/commands.h"
 #include "programs/cli/output/check_report.h"
 #include "programs/cli/output/short_bytes.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -32,8 +32,8 @@ std::string scrub_text(const access::ScrubOutcome& outcome, const std::string& s
                                ? short_bytes(static_cast<double>(*result.bytes)) + " of data read"
                                : "their data are left to Ceph's deep scrub, or to --data";
   return absl::StrFormat("%s%d files checked in %.1f s; %s\n%s: %s\n", text, result.files,
-                         std::chrono::duration<double>(result.duration).count(), data, store,
-                         result.verdict());
+                         std::chrono::duration<double>(result.duration).count(), data,
+                         visible(store), result.verdict());
 }
 
 Result<Exit> run_scrub(ScrubArguments& arguments, Invocation& invocation) {

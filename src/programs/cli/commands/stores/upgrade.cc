@@ -3,6 +3,7 @@
 #include "programs/cli/command.h"
 #include "programs/cli/commands/commands.h"
 #include "programs/observe/upgrade_refusal.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -21,8 +22,8 @@ Result<Exit> run_upgrade(std::string& named, Invocation& invocation) {
   if (!offline.has_changed) {
     TRY(upgrade, store->upgrade());
   }
-  std::string text = named + " is up to date\n";
-  if (upgrade.has_changed) text = named + " is upgraded and up to date\n";
+  std::string text = visible(named) + " is up to date\n";
+  if (upgrade.has_changed) text = visible(named) + " is upgraded and up to date\n";
   if (offline.has_new_authority) text += "it has new keys, so issue its certificates again\n";
   if (upgrade.is_refused()) text.clear();
   invocation.show(text, [&](json::Coder to) {

@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include "runtime/base/log/log.h"
+#include "runtime/base/visible.h"
 
 namespace plumeria::daemon {
 namespace {
@@ -46,7 +47,7 @@ os::HttpResponse MetricsEndpoint::respond(std::string_view path) {
   if (path == "/healthz") {
     const std::string trouble = observe::trouble_of(*taken_);
     if (trouble.empty()) return {os::HttpResponse::ok, "ok\n"};
-    return {os::HttpResponse::unavailable, trouble + "\n"};
+    return {os::HttpResponse::unavailable, visible(trouble) + "\n"};
   }
   return {os::HttpResponse::ok, observe::to_metrics_text(*taken_),
           "text/plain; version=0.0.4; charset=utf-8"};

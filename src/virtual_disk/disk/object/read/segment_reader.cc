@@ -1,6 +1,5 @@
 #include "virtual_disk/disk/object/read/segment_reader.h"
 
-#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -297,8 +296,7 @@ Task<Result<SegmentReader::Page>> SegmentReader::siblings_from(ObjectId first,
     for (const auto& [key, value] : content->keys) {
       const std::optional<ObjectId> entry = index.child(key);
       if (!entry) {
-        co_return fail(Errc::corrupt,
-                       absl::StrCat("key ", absl::CHexEscape(key), " of object ", index.name()));
+        co_return fail(Errc::corrupt, absl::StrCat("key ", key, " of object ", index.name()));
       }
       page.entries.push_back(*entry);
       page.stamps.push_back(decode_stamp(value));
