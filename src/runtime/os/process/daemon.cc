@@ -113,8 +113,25 @@ void open_log(const DaemonOptions& options) {
   set_log_sink(to_spdlog);
 }
 
-int open_log_file(const std::string& path) {
-  return ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY, 0644);
+// The log names private files. Of the groups only root's is trusted with it, because any other may
+// have all users as members. The operator can admit one, in a log that is closed to others.
+constexpr mode_t log_mode_for(gid_t group) { return group == 0 ? 0640 : 0600; }
+
+// Returns false if others can still read the file.
+bool close_log_to_others(int file) {
+  struct stat found{};
+  if (::fstat(file, &found) != 0) return false;
+  if (!S_ISREG(found.st_mode) || (found.st_mode & S_IROTH) == 0) return true;
+  return ::fchmod(file, found.st_mode & log_mode_for(found.st_gid)) == 0;
+}
+
+Result<FileDescriptor> open_log_file(const std::string& path) {
+  FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY,
+                             log_mode_for(::getegid())));
+  if (file && close_log_to_others(file.get())) return file;
+  const char* const why =
+      file ? "all users can read it; have its owner run chmod o= on it" : std::strerror(errno);
+  return fail_because(Errc::access, absl::StrCat("log file ", path, ": ", why));
 }
 
 // As the XDG Base Directory Specification has it. Empty if the user has no such place.
@@ -133,7 +150,7 @@ std::string default_log() {
   if (directory.empty()) return "syslog";
   ::mkdir(directory.c_str(), 0700);
   const std::string path = directory + "/plumeria.log";
-  return FileDescriptor(open_log_file(path)) ? path : "syslog";
+  return open_log_file(path) ? path : "syslog";
 }
 
 // If the file cannot be opened, the old one stays in use.
@@ -141,27 +158,21 @@ void reopen_log_file(const PathToReopen& path) {
   if (const Status safe = path.check(); !safe) {
     return log_warning("the log file is not opened again: " + safe.error().what);
   }
-  const int file = open_log_file(path.name());
-  if (file < 0) {
-    return log_warning(absl::StrCat("log file ", path.name(), ": ", std::strerror(errno)));
-  }
-  ::dup2(file, STDERR_FILENO);
-  ::close(file);
+  const Result<FileDescriptor> file = open_log_file(path.name());
+  if (!file) return log_warning(file.error().message());
+  ::dup2(file->get(), STDERR_FILENO);
 }
 
 // Replaces the three standard descriptors. Returns an empty text or what went wrong.
 std::string redirect(const std::string& log) {
   const int null = ::open("/dev/null", O_RDWR | O_CLOEXEC);
   if (null < 0) return absl::StrCat("/dev/null: ", std::strerror(errno));
-  int messages = null;
-  if (log != "syslog") {
-    messages = open_log_file(log);
-    if (messages < 0) return absl::StrCat("log file ", log, ": ", std::strerror(errno));
-  }
+  Result<FileDescriptor> file;
+  if (log != "syslog") file = open_log_file(log);
+  if (!file) return file.error().message();
   ::dup2(null, STDIN_FILENO);
   ::dup2(null, STDOUT_FILENO);
-  ::dup2(messages, STDERR_FILENO);
-  if (messages != null) ::close(messages);
+  ::dup2(*file ? file->get() : null, STDERR_FILENO);
   ::close(null);
   return {};
 }
@@ -340,6 +351,8 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
   options_.pid_file = absolute(options_.pid_file);
   if (!options_.foreground && options_.log != "syslog") log_file_.emplace(options_.log);
   if (options_.foreground) standard_error_file_ = file_of_standard_error();
+  // That file may be another user's, who has then chosen its readers.
+  if (options_.foreground) (void)close_log_to_others(STDERR_FILENO);
   // A DetachedProcess, which a successor may be too, would otherwise have the name "exe".
   if (options_.is_detached || options_.predecessor != 0) {
     ::prctl(PR_SET_NAME, program_invocation_short_name);

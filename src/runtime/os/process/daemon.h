@@ -4,7 +4,8 @@
 // The constructor forks, unless the daemon runs in the foreground, and returns only in the daemon.
 // The original process waits for ready() or failed() and then exits. The daemon works in /, has no
 // standard input and, once ready, calls setsid(2). Its messages go to the log file or syslog, and
-// so does its standard error (a failed CHECK, for example).
+// so does its standard error (a failed CHECK, for example). The daemon closes a log file to
+// other users whenever it opens it.
 //
 // Priority    The daemon runs at nice level -10 if it may (CAP_SYS_NICE). On a busy machine a mount
 //             that waits for a CPU delays every mount that wants its locks, and can lose its lease.
