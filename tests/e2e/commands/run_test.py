@@ -28,9 +28,9 @@ class Run(harness.Case):
 
     def dashboard_in(self, said):
         """The page at the address that ./run has printed."""
-        port = re.search(r"The dashboard is at http://127\.0\.0\.1:(\d+)/\n", said)[1]
+        port, page = re.search(r"dashboard is at http://127\.0\.0\.1:(\d+)(/\w+/)\n", said).groups()
         return self.machine.sh(f"exec 3<>/dev/tcp/127.0.0.1/{port}\n"
-                               r"printf 'GET / HTTP/1.0\r\n\r\n' >&3; cat <&3")
+                               rf"printf 'GET {page} HTTP/1.0\r\n\r\n' >&3; cat <&3")
 
     def test_the_commands_of_the_readme(self):
         """All but those that run these tests and build the packages (tests/install)."""

@@ -74,13 +74,15 @@ class Daemons:
 class Dashboard(harness.Process):
     def __init__(self, world, store, *options):
         address = free_address()
-        self.url = f"http://{address}/"
+        self.public_url = f"http://{address}/"
         super().__init__(world, "dashboard", "dashboard", store, "--foreground",
                          "--listen", address, *options)
 
         def serves():
             assert self.alive(), self.messages()
-            return answers(self.url)
+            found = re.search(re.escape(self.public_url) + r"\w*/?(?=\s)", self.messages())
+            self.url = found and found[0]
+            return found and answers(self.url)
         harness.wait_until(serves, 60, "the dashboard serves its page")
 
     def state(self):

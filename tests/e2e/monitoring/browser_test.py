@@ -17,7 +17,7 @@ HOSTILE = {
     b"<img src=x onerror=document.title=1>": "<img src=x onerror=document.title=1>",
     b"\"'&amp;{{state}}${x}<!--": "\"'&amp;{{state}}${x}<!--",
     b"</script><script>document.title=2</script>": "</script><script>document.title=2</script>",
-    "new\nline\u202egpj.exe".encode() + b"\xff": "new\\u{a}line\\u{202e}gpj.exe\ufffd",
+    "new\nline\u202egpj.exe".encode() + b"\xff": r"new\x0aline\xe2\x80\xaegpj.exe\xff",
 }
 
 
@@ -125,6 +125,10 @@ class Page(harness.Case):
             self.assertRegex(self.browser.evaluate("return document.title"), "<b>label – Plumeria$")
             self.assertEqual(self.browser.messages(), [])
             self.browser.open(self.dashboard.url)
+
+        self.browser.open(self.dashboard.public_url)
+        self.wait_for("#contended td", "inode ")
+        self.wait_for("#nameless:not([hidden])", "Names of files")
 
         # Even a mistake in the page's script could not turn a string into markup.
         self.assertEqual(self.browser.evaluate(

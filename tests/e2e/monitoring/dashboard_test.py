@@ -32,7 +32,7 @@ class DashboardCommand(harness.Case):
                               "--log", self.world.directory / "log").stdout)
         self.addCleanup(lambda: pid_file.exists() and os.kill(said["pid"], signal.SIGKILL))
         url = said["url"]
-        self.assertEqual(url, "http://127.0.0.1:7480/")
+        self.assertRegex(url, r"^http://127\.0\.0\.1:7480/[0-9a-f]{32}/$")
 
         status, headers, page = web.request(url)
         self.assertEqual(status, 200)

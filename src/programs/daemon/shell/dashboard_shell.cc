@@ -22,7 +22,8 @@ class DashboardShell {
       : runtime_(runtime), store_(store) {}
 
   // `on_other_store` is called when the store has been restored from a copy, replaced or removed.
-  Status start(const std::string& address, std::function<void(const Error&)> on_other_store) {
+  Status start(const std::string& address, const std::string& token,
+               std::function<void(const Error&)> on_other_store) {
     TRY(reader_, store_.open(runtime_, access::Purpose::read_snapshots, {.checks_version = false}));
     poller_.emplace(runtime_.world(), reader_->disk(),
                     [this] { return runtime_.pool.run([this] { return watcher_.fetch(); }); });
@@ -34,10 +35,10 @@ class DashboardShell {
     }
     TRY_STATUS(runtime_.run(poller_->start(store_.traits().elects_coordinator)));
     tasks_.spawn(follow_server(std::move(on_other_store)));
-    const auto respond = [this](std::string_view path) {
-      return dashboard_response(path, [this]() -> std::optional<std::string> {
+    const auto respond = [this, token](std::string_view path) {
+      return dashboard_response(path, token, [this](bool with_names) -> std::optional<std::string> {
         if (!writing_state_.run(dashboard_state_timeout)) return std::nullopt;
-        return state_;
+        return with_names ? state_ : nameless_state_;
       });
     };
     TRY(server_, os::HttpServer::start(dashboard_http_options(address), respond));
@@ -47,6 +48,12 @@ class DashboardShell {
   const os::HttpServer& server() const { return *server_; }
 
  private:
+  // Both are written, because a call that has timed out may run during the next request.
+  void write_states() {
+    state_ = poller_->state(/*with_names=*/true);
+    nameless_state_ = poller_->state(/*with_names=*/false);
+  }
+
   Task<void> follow_server(std::function<void(const Error&)> on_other_store) {
     while (!reader_->is_replaced()) co_await sleep_for(runtime_.world(), 1s);
     on_other_store(fail_because(Errc::mismatch, store_.name() + " is another store now").error());
@@ -58,8 +65,8 @@ class DashboardShell {
   observe::ClusterWatcher watcher_{*inquiry_, /*with_quotas=*/true};  // on a thread of the pool
   std::unique_ptr<access::OpenStore> reader_;
   std::optional<observe::Poller> poller_;
-  std::string state_;  // from the executor to the server's thread
-  os::ExecutorCall writing_state_{runtime_.executor, [this] { state_ = poller_->state(); }};
+  std::string state_, nameless_state_;  // from the executor to the server's thread
+  os::ExecutorCall writing_state_{runtime_.executor, [this] { write_states(); }};
   std::unique_ptr<os::HttpServer> server_;
   TaskScope tasks_;
 };
@@ -89,16 +96,17 @@ Result<int> become_dashboard(access::Store& store, const std::string& listen,
   // The dashboard shows whichever store is found under the given name. So it restarts when that
   // becomes another store.
   const auto begin_again = [&launch](const Error& why) { launch->begin_again(why); };
-  if (const Status started = dashboard.start(listen, begin_again); !started) {
+  if (const Status started = dashboard.start(listen, launch->secret(), begin_again); !started) {
     if (launch->is_again()) begin_again(started.error());
     launch->die(started.error());
   }
   const std::string address = dashboard.server().address();
   if (!dashboard.server().is_on_loopback()) {
-    launch->still_waits(absl::StrCat("warning: everybody who reaches ", address,
-                                     " can read the page, which has names of files"));
+    launch->still_waits(
+        absl::StrCat("warning: the page at ", address,
+                     " is not encrypted, so the network can read its token and names of files"));
   }
-  launch->ready(announce(absl::StrCat("http://", address, "/")));
+  launch->ready(announce(absl::StrCat("http://", address, "/", launch->secret(), "/")));
   for (;;) process.runtime().executor.run();
 }
 

@@ -164,6 +164,23 @@ std::optional<std::uint64_t> Overview::used_by_store() const {
   return bytes;
 }
 
+Overview Overview::without_names() const {
+  Overview copy = *this;
+  copy.has_names_ = false;
+  for (stats::Quota& quota : copy.view_.quotas) quota.path.clear();
+  for (stats::ClientView& client : copy.view_.clients) {
+    if (!client.figures) continue;
+    client.figures->lost_paths.clear();
+    for (auto& one : client.figures->contended) one.path = absl::StrCat("inode ", one.inode);
+    for (stats::WaitingCall& call : client.figures->waiting) {
+      call.path = absl::StrCat("inode ", call.inode);
+      call.process = {};
+      call.holder.clear();
+    }
+  }
+  return copy;
+}
+
 Health Overview::health(TimePoint now) const {
   if (!is_stale(now)) return assess(view_, space_, scrub_);
   if (is_pool_silent(now)) {
@@ -187,10 +204,11 @@ std::string Overview::to_json_text(TimePoint now, WallTime wall) const {
     to.put("operations_per_second", point.operations_per_second);
     put_latencies(to, point.median, point.p99);
   };
-  const std::string text = json::write([&](Coder to) {
+  const auto describe = [&](Coder to) {
     put_view(to, view_);
     to.put("store", store_);
     to.put("label", label_);
+    to.put("names", has_names_);
     to.put("now", wall);
     to.put("stale", is_stale(now));
     to.put("space_error", space_error_);
@@ -209,7 +227,8 @@ std::string Overview::to_json_text(TimePoint now, WallTime wall) const {
     if (snapshots_) {
       snapshots.put_each(std::vector(snapshots_->rbegin(), snapshots_->rend()), put_snapshot);
     }
-  });
+  };
+  const std::string text = json::write(describe, json::Layout::for_page);
   return absl::StrReplaceAll(text, {{"<", "\\u003c"}});  // In JSON it occurs only within strings.
 }
 

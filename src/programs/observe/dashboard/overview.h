@@ -43,9 +43,12 @@ class Overview {
     if (scrub && (!*scrub || (*scrub)->finished != WallTime{})) scrub_ = *scrub;
   }
 
+  // A copy for those who may not learn the names of files and commands.
+  Overview without_names() const;
+
   Health health(TimePoint now) const;
   // The members are listed in plumeria-dashboard(1). `wall` is the same moment as `now`. The text
-  // is valid UTF-8 and has no "<", so it can stand in a script element.
+  // has no "<", so it can stand in a script element. Its strings are escaped by visible().
   std::string to_json_text(TimePoint now, WallTime wall) const;
 
  private:
@@ -60,6 +63,7 @@ class Overview {
 
   const std::string store_;
   std::string label_;
+  bool has_names_ = true;
   stats::ClusterView view_;
   TimePoint view_seen_at_;
   std::string view_error_;  // empty if the latest attempt has succeeded

@@ -84,6 +84,23 @@ TEST_F(OverviewTest, SnapshotsThatCannotBeListedAreNotNone) {
   EXPECT_EQ(state_at(0s)["snapshots_error"], "refused");
 }
 
+TEST_F(OverviewTest, WithoutNamesNoPathOrCommandIsLeft) {
+  stats::ClusterView view = two_live_mounts();
+  stats::MountFigures& figures = *view.clients[0].figures;
+  figures.contended = {{.inode = 7, .path = "/secret", .conflicts = 1}};
+  figures.lost_paths = {"/secret"};
+  figures.waiting = {{.path = "/secret",
+                      .process = {.pid = 1, .command = "secret"},
+                      .waited = 9s,
+                      .holder = "secret"}};
+  view.quotas = {{.id = 1, .path = "/secret"}};
+  overview_.saw_view(TimePoint(1s), view);
+  EXPECT_THAT(overview_.health(TimePoint(1s)).text, testing::HasSubstr("secret"));
+  EXPECT_THAT(
+      overview_.without_names().to_json_text(TimePoint(1s), {}),
+      testing::AllOf(testing::HasSubstr("inode 7"), testing::Not(testing::HasSubstr("secret"))));
+}
+
 TEST_F(OverviewTest, ANameCannotEndAScriptElementOrSpoilTheEncoding) {
   stats::ClusterView view = two_live_mounts();
   view.clients[0].figures->contended.push_back({.path = "/</script><!--\xff", .conflicts = 1});

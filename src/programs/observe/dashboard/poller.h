@@ -35,8 +35,9 @@ class Poller {
   }
 
   // See Overview::to_json_text(). Requires: start() has succeeded.
-  std::string state() const {
-    return overview_->to_json_text(world_.clock.now(), world_.clock.wall());
+  std::string state(bool with_names) const {
+    return (with_names ? *overview_ : overview_->without_names())
+        .to_json_text(world_.clock.now(), world_.clock.wall());
   }
 
  private:

@@ -1,5 +1,6 @@
 #include "runtime/os/process/daemon.h"
 
+#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_replace.h>
 #include <fcntl.h>
@@ -17,6 +18,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <cerrno>
 #include <csignal>
@@ -315,6 +317,7 @@ std::optional<PathToReopen> file_of_standard_error() {
 }
 
 constexpr const char* attempts_variable = "PLUMERIA_ATTEMPTS";
+constexpr const char* secret_variable = "PLUMERIA_SECRET";
 constexpr int pause_max = 30;  // seconds
 
 int count_attempts() {
@@ -322,6 +325,17 @@ int count_attempts() {
   const int attempts = text == nullptr ? 0 : std::atoi(text);
   ::unsetenv(attempts_variable);
   return attempts;
+}
+
+// Unlike the arguments of a process, its environment is closed to other users.
+std::string take_secret(bool is_again) {
+  const char* const kept = std::getenv(secret_variable);
+  std::array<char, 16> bytes{};
+  ::arc4random_buf(bytes.data(), bytes.size());
+  std::string secret =
+      is_again && kept != nullptr ? kept : absl::BytesToHexString({bytes.data(), bytes.size()});
+  ::unsetenv(secret_variable);
+  return secret;
 }
 
 // Pauses before the next attempt to start. A termination signal ends the process meanwhile.
@@ -345,7 +359,8 @@ std::vector<std::string> arguments_of_this_process() {
 Daemon::Daemon(DaemonOptions options, Complain complain)
     : options_(std::move(options)),
       started_in_(working_directory_or_root()),
-      attempts_(count_attempts()) {
+      attempts_(count_attempts()),
+      secret_(take_secret(is_again())) {
   if (options_.log.empty() && !options_.foreground) options_.log = default_log();
   options_.log = absolute(options_.log);
   options_.pid_file = absolute(options_.pid_file);
@@ -510,6 +525,7 @@ void Daemon::begin_again(const Error& error) {
   for (std::string& word : words) pointers.push_back(word.data());
   pointers.push_back(nullptr);
   ::setenv(attempts_variable, std::to_string(attempts_ + 1).c_str(), 1);
+  ::setenv(secret_variable, secret_.c_str(), 1);
   ::close_range(STDERR_FILENO + 1, ~0u, CLOSE_RANGE_CLOEXEC);
   // The other threads run on until execv() ends them. While it is under way, clone(2) fails with
   // EAGAIN for all that share this thread's working directory (copy_fs() in Linux's kernel/fork.c).

@@ -95,6 +95,8 @@ class Daemon {
   // Whether begin_again() started this run, and the daemon has not been ready() since. No command
   // waits for it, and errors may be transient.
   bool is_again() const { return attempts_ > 0; }
+  // 128 random bits in hexadecimal, which begin_again() keeps.
+  const std::string& secret() const { return secret_; }
 
  private:
   void tell(int exit_code, std::string_view message);
@@ -104,6 +106,7 @@ class Daemon {
   std::optional<PathToReopen> standard_error_file_;  // only in the foreground
   std::string started_in_;
   int attempts_ = 0;  // restarts since the daemon was last ready
+  std::string secret_;
   bool is_ready_ = false;
   int to_command_ = -1;  // pipe; -1 once the result was sent, and in the foreground
 };

@@ -7,12 +7,20 @@ namespace plumeria::daemon {
 namespace {
 
 os::HttpResponse response_for(std::string_view path) {
-  return dashboard_response(path, [] { return "[\"{{state}}\"]"; });
+  return dashboard_response(
+      path, "token", [](bool with_names) { return with_names ? "names" : "[\"{{state}}\"]"; });
 }
 
 TEST(DashboardSite, ThePageComesWithTheState) {
   EXPECT_THAT(response_for("/").body, testing::HasSubstr(">[\"{{state}}\"]</script>"));
   EXPECT_EQ(response_for("/state.json").body, "[\"{{state}}\"]");
+}
+
+TEST(DashboardSite, OnlyTheWholeTokenGivesNames) {
+  EXPECT_EQ(response_for("/token/state.json").body, "names");
+  for (const char* path : {"/toke/", "/tokem/", "/tokens/", "token/", "//state.json"}) {
+    EXPECT_EQ(response_for(path).status, os::HttpResponse::not_found) << path;
+  }
 }
 
 TEST(DashboardSite, NoOtherPathIsServed) {

@@ -1,6 +1,7 @@
 // Shows the state that came with the page, and then that of state.json every second.
 //
-// Strings of the state come from the store's users. They become text nodes, and nothing else.
+// Strings of the state come from the store's users, and arrive escaped. They become text nodes, and
+// nothing else.
 "use strict";
 
 const REFRESH_MS = 1000;
@@ -10,12 +11,6 @@ const QUOTAS_SHOWN = 12;
 const UNKNOWN = "–";
 
 // Values as text
-
-// Spells out control characters and invisible ones, with which a name could pose as another.
-function visible(text) {
-  return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu,
-                      (one) => `\\u{${one.codePointAt(0).toString(16)}}`);
-}
 
 function count(value) {
   return Math.round(value).toLocaleString("en-US");
@@ -55,14 +50,14 @@ const dateAndTime = (time) => new Date(time).toLocaleString("sv");
 function element(tag, className, ...children) {
   const made = document.createElement(tag);
   if (className) made.className = className;
-  made.append(...children.map((child) => (child instanceof Node ? child : visible(child))));
+  made.append(...children);
   return made;
 }
 
 // Leaves text that has not changed alone, so that it can be selected, and is not read aloud again.
 function setText(selector, text) {
   const target = document.querySelector(selector);
-  if (target.textContent !== visible(text)) target.textContent = visible(text);
+  if (target.textContent !== text) target.textContent = text;
 }
 
 function setTile(id, figure, note) {
@@ -180,7 +175,8 @@ function showHealth({level, text}, isStale) {
 
 function showHeader(state) {
   const mark = state.health.level === "ok" ? "" : "(!) ";
-  document.title = visible(`${mark}${state.label || state.store} – Plumeria`);
+  document.title = `${mark}${state.label || state.store} – Plumeria`;
+  document.getElementById("nameless").hidden = state.names;
   setText("#label", state.label);
   setText("#store", state.store);
   setText("#updated", `updated ${timeOfDay(state.now)}`);
@@ -282,7 +278,8 @@ function showQuotas({quotas}) {
   const more = quotas.length - QUOTAS_SHOWN;
   document.getElementById("quotas").hidden = quotas.length === 0;
   setTable("quotas", [
-    ["Directory", "path", (one) => (one.path ?? UNKNOWN) + (one.unfinished ? walk(one) : "")],
+    ["Directory", "path",
+     (one) => (one.path ?? `quota ${one.id}`) + (one.unfinished ? walk(one) : "")],
     ...columns("Size", "bytes_used", "bytes_limit", size),
     ...columns("Inodes", "inodes_used", "inodes_limit", count),
   ], quotas.slice(0, QUOTAS_SHOWN), more > 0 ? `And ${more} more.` : "");
