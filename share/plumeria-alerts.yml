@@ -204,5 +204,5 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.path }} in the store of {{ $labels.instance }} has less than a tenth of its
-            quota left.
+            Quota {{ $labels.id }}{{ with $labels.path }} ({{ . }}){{ end }} in the store of
+            {{ $labels.instance }} has less than a tenth left.

@@ -14,13 +14,13 @@ _plumeria_options() {
     upgrade) echo "$trust --json $ceph" ;;
     destroy) echo "--yes -y $ceph" ;;
     mount) echo "$trust -o --fake --cache-size --no-transfer --coordinator-listen --metrics" \
-      "--take-over $ceph $daemon" ;;
+      "--metrics-paths --take-over $ceph $daemon" ;;
     dashboard) echo "$trust --listen --json $ceph $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --no-announce --listen --lease --revoke-deadline --metrics" \
-      "--silence-limit $daemon" ;;
+      "--metrics-paths --silence-limit $daemon" ;;
     lockd) echo "$trust --store --listen --address --revoke-deadline --metrics" \
-      "--silence-limit $ceph $daemon" ;;
+      "--metrics-paths --silence-limit $ceph $daemon" ;;
     snapshot) echo "$trust" ;;
     cert | coordinator | quota | sync) ;;
     "quota set") echo "--bytes --inodes --detach --json" ;;
@@ -65,7 +65,7 @@ _plumeria_value() {
           syncclose nosnapdir idmap asyncdio noasyncdio allow_other onloss= subdir= ceph_conf=
           ceph_user= ceph_keyring= context= cache-size= timeout= tls= log= pid-file= nice= metrics=
           server-user= insecure coordinator-listen= no-transfer survive nosurvive events noevents trash
-          nosyncclose separate locallocks nolocallocks" \
+          nosyncclose separate locallocks nolocallocks metrics-paths" \
         -- "${current##*,}")
       ;;
     --log)

@@ -171,6 +171,8 @@ void add_metrics_option(Command command, daemon::LaunchOptions& options) {
       .option("--metrics", "ADDR:PORT", options.metrics,
               "offer metrics to Prometheus at this address; see plumeria-metrics(7)")
       .check(an_http_address);
+  command.flag("--metrics-paths", options.metrics_have_paths,
+               "label quotas by their paths too, for everybody who reaches that address");
 }
 
 void add_lock_options(Command command, std::string& store, std::string& table) {

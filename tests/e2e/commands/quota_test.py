@@ -126,7 +126,7 @@ class Embedded(harness.Case):
         state = dashboard.wait_for(
             lambda now: [one["bytes_used"] for one in now["quotas"]] == [5 * PAGE], "the usage", 90)
         self.assertEqual(state["quotas"], quota("list", self.tree))
-        sample = 'quota_used_bytes{id="1",path="/tree"}'
+        sample = 'quota_used_bytes{id="1"}'
         self.eventually(lambda: web.metrics(self.metrics).get(sample) == 5 * PAGE, 60, sample)
         quota("remove", self.tree)
         dashboard.wait_for(lambda now: not now["quotas"], "the quota is gone", 60)

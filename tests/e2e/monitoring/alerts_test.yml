@@ -369,25 +369,25 @@ tests:
 
   - interval: 1m
     input_series:
-      - series: 'plumeria_quota_used_bytes{path="/bytes", instance="bad"}'
+      - series: 'plumeria_quota_used_bytes{id="1", instance="bad"}'
         values: 91x20
-      - series: 'plumeria_quota_limit_bytes{path="/bytes", instance="bad"}'
+      - series: 'plumeria_quota_limit_bytes{id="1", instance="bad"}'
         values: 100x20
-      - series: 'plumeria_quota_used_inodes{path="/inodes", instance="bad"}'
+      - series: 'plumeria_quota_used_inodes{id="2", path="/inodes", instance="bad"}'
         values: 91x20
-      - series: 'plumeria_quota_limit_inodes{path="/inodes", instance="bad"}'
+      - series: 'plumeria_quota_limit_inodes{id="2", path="/inodes", instance="bad"}'
         values: 100x20
-      - series: 'plumeria_quota_used_bytes{path="/bytes", instance="good"}'
+      - series: 'plumeria_quota_used_bytes{id="1", instance="good"}'
         values: 89x20
-      - series: 'plumeria_quota_limit_bytes{path="/bytes", instance="good"}'
+      - series: 'plumeria_quota_limit_bytes{id="1", instance="good"}'
         values: 100x20
     alert_rule_test:
       - alertname: PlumeriaQuotaNearlyFull
         eval_time: 20m
         exp_alerts:
-          - exp_labels: {instance: bad, path: /bytes, severity: warning}
+          - exp_labels: {instance: bad, id: "1", severity: warning}
             exp_annotations:
-              summary: /bytes in the store of bad has less than a tenth of its quota left.
-          - exp_labels: {instance: bad, path: /inodes, severity: warning}
+              summary: Quota 1 in the store of bad has less than a tenth left.
+          - exp_labels: {instance: bad, id: "2", path: /inodes, severity: warning}
             exp_annotations:
-              summary: /inodes in the store of bad has less than a tenth of its quota left.
+              summary: Quota 2 (/inodes) in the store of bad has less than a tenth left.

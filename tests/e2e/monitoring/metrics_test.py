@@ -82,7 +82,7 @@ class Metrics(harness.Case):
             self.assertLess(daemons.metrics(name)[age], time.monotonic() - began + 1)
 
     def check_quota(self, daemons):
-        wanted = {f'quota_{name}{{id="1",path="/"}}': value for name, value in (
+        wanted = {f'quota_{name}{{id="1"}}': value for name, value in (
             ("used_bytes", 21 * 4096), ("limit_bytes", 1 << 30), ("used_inodes", 21),
             ("limit_inodes", 50))}
         for name in ("coordinator", "mount"):

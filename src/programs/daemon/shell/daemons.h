@@ -23,6 +23,7 @@ namespace plumeria::daemon {
 
 struct LaunchOptions : os::DaemonOptions {
   std::string metrics;  // the address at which Prometheus metrics are served; empty: none
+  bool metrics_have_paths = false;
   // How the program prints a message, and with which code it exits after an error.
   os::Daemon::Complain complain = nullptr;
   int (*exit_code_of)(const Error&) = nullptr;

@@ -74,6 +74,7 @@ void RealProcess::offer_metrics(std::function<observe::DaemonSample()> sample) {
   metrics_.offer([this, of_daemon = std::move(sample)] {
     observe::DaemonSample taken = of_daemon();
     if (launch_.tls() != nullptr) taken.certificate_expires = launch_.tls()->facts().end();
+    taken.has_paths = launch_.metrics_have_paths();
     taken.slow_steps = slow_steps_;
     return taken;
   });

@@ -30,6 +30,7 @@ class Launch final : public os::Daemon {
   [[noreturn]] void die(const Error& error) { Daemon::die(error, settings_.exit_code_of(error)); }
   int exit_code_of(const Error& error) const { return settings_.exit_code_of(error); }
   const std::string& metrics_address() const { return settings_.metrics; }
+  bool metrics_have_paths() const { return settings_.metrics_have_paths; }
   const access::Tls& tls() const { return tls_; }
   bool is_supervised() const { return settings_.foreground || !pid_file().empty(); }
   std::optional<int> nice() const { return settings_.nice; }

@@ -369,7 +369,8 @@ class MountShell final : public MountHost {
             .journal = journal_ != nullptr ? journal_->path() : "",
             .declines_survival = settings_.survives == false,
             .declines_syncclose = settings_.syncs_close == false || !settings_.point.wants_syncfs,
-            .wants_local_locks = settings_.wants_local_locks == true};
+            .wants_local_locks = settings_.wants_local_locks == true,
+            .metrics_have_paths = launch_.metrics_have_paths()};
   }
 
   Task<Status> take_device(Duration lease_margin) override {

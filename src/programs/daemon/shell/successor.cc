@@ -96,6 +96,7 @@ void fill_in(const Offer& old, MountSettings& settings, LaunchOptions& launch) {
   inherit(settings.coordinator_listen, old.coordinator_listen);
   inherit(launch.log, old.log);
   inherit(launch.pid_file, old.pid_file);
+  if (launch.metrics.empty()) launch.metrics_have_paths |= old.metrics_have_paths;
   inherit(launch.metrics, old.metrics);
   if (!launch.nice) launch.nice = old.nice;
   launch.predecessor = old.pid;

@@ -51,7 +51,7 @@ struct Offer {
   // -o nosurvive. Daemons of 1.3 do not send it, so their mounts get the default.
   bool declines_survival = false;
   bool declines_syncclose = false;  // -o nosyncclose or nosyncfs, which 1.3 does not send either
-  bool wants_local_locks = false;
+  bool wants_local_locks = false, metrics_have_paths = false;
 
   void sections(auto&& section) {
     section(2, pid, device, store, directory, snapshot, snapshot_id);
@@ -73,6 +73,7 @@ struct Offer {
     if (declines_syncclose || codec::is_decoding(section)) section(81, declines_syncclose);
     if (device.has_sync_page || codec::is_decoding(section)) section(82, device.has_sync_page);
     if (wants_local_locks || codec::is_decoding(section)) section(83, wants_local_locks);
+    if (metrics_have_paths || codec::is_decoding(section)) section(91, metrics_have_paths);
   }
 };
 

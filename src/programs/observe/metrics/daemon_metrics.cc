@@ -210,8 +210,9 @@ void add_scrub(MetricFamilies& to, const admin::ScrubResult& last) {
   to.gauge("last_scrub_findings", help, last.damaged, {{"kind", "damaged"}});
 }
 
-void add_quota(MetricFamilies& to, const stats::Quota& quota) {
-  const MetricFamilies::Labels labels = {{"id", std::to_string(quota.id)}, {"path", quota.path}};
+void add_quota(MetricFamilies& to, const stats::Quota& quota, bool with_path) {
+  MetricFamilies::Labels labels = {{"id", std::to_string(quota.id)}};
+  if (with_path) labels.push_back({"path", quota.path});
   const auto add = [&](const char* name, const char* help, std::optional<std::uint64_t> value) {
     if (value) to.gauge(name, help, *value, labels);
   };
@@ -261,7 +262,7 @@ std::string to_metrics_text(const DaemonSample& sample) {
               inodes.available);
     add_scrub(all, sample.scrub.value_or(admin::ScrubResult()));
   }
-  for (const stats::Quota& quota : sample.quotas) add_quota(all, quota);
+  for (const stats::Quota& quota : sample.quotas) add_quota(all, quota, sample.has_paths);
   return all.text();
 }
 

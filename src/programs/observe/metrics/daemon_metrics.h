@@ -1,6 +1,5 @@
 // The Prometheus metrics of a mount, a server or a lock server, as a pure function of a copy of its
-// state. plumeria-metrics(7) lists them. The only paths of the store that they reveal are those of
-// directories with a quota.
+// state. plumeria-metrics(7) lists them. They name no file of the store, unless that is asked for.
 #pragma once
 
 #include <cstdint>
@@ -45,6 +44,7 @@ struct DaemonSample {
   std::optional<disk::Space> space;
   std::optional<admin::ScrubResult> scrub;
   std::vector<stats::Quota> quotas;
+  bool has_paths = false;        // Quotas get their paths as labels.
   std::uint64_t slow_steps = 0;  // See os::RealExecutor::on_slow_step().
 };
 

@@ -79,11 +79,13 @@ TEST(DaemonMetrics, MountsWithOneLabelHaveASeriesEach) {
 
 TEST(DaemonMetrics, AQuotaHasOnlyTheLimitsThatAreSet) {
   const stats::Quota quota{.id = 3, .path = "/a", .bytes = {4096, 8192}, .inodes = {1}};
-  EXPECT_THAT(to_metrics_text({.quotas = {quota}}),
-              AllOf(has_line(R"(quota_used_bytes{id="3",path="/a"} 4096)"),
-                    has_line(R"(quota_limit_bytes{id="3",path="/a"} 8192)"),
-                    has_line(R"(quota_used_inodes{id="3",path="/a"} 1)"),
-                    Not(HasSubstr("quota_limit_inodes"))));
+  EXPECT_THAT(
+      to_metrics_text({.quotas = {quota}}),
+      AllOf(has_line(R"(quota_used_bytes{id="3"} 4096)"),
+            has_line(R"(quota_limit_bytes{id="3"} 8192)"),
+            has_line(R"(quota_used_inodes{id="3"} 1)"), Not(HasSubstr("quota_limit_inodes"))));
+  EXPECT_THAT(to_metrics_text({.quotas = {quota}, .has_paths = true}),
+              has_line(R"(quota_used_bytes{id="3",path="/a"} 4096)"));
 }
 
 TEST(DaemonMetrics, WhatIsNotKnownIsLeftOutAndNotZero) {

@@ -35,7 +35,7 @@ constexpr const char* options_variable = "PLUMERIA_OPTIONS";
 constexpr std::string_view actions[] = {"--remount", "--take-over", "--fake", "--snapshot"};
 // `snapshot mount` lacks these, and ignores them in the variable.
 constexpr std::string_view not_for_snapshots[] = {"--coordinator-listen", "--no-transfer",
-                                                  "--metrics"};
+                                                  "--metrics", "--metrics-paths"};
 
 using Options = std::vector<fuse::MountOption>;
 

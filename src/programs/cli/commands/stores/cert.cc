@@ -87,7 +87,7 @@ Result<Exit> run_authority_renewal(const CertArguments& arguments, const Invocat
   const std::string text = absl::StrFormat(
       "the authority now expires %s; its certificates and revocations stay valid\n"
       "every machine needs %s as its ca.crt, and no restart\n",
-      expires, renewed.file);
+      expires, visible(renewed.file));
   return invocation.show(text, [&](json::Coder to) {
     to.put("expires", expires);
     to.put("file", renewed.file);
