@@ -32,7 +32,7 @@ set(full
   posix/exec posix/failed_writes posix/new_files posix/offsets posix/overload posix/space_back
   posix/hosts
   security/cleartext security/containers security/expiry security/leaks security/rights
-  security/security)
+  security/names security/security)
 # These can also run side by side, but are too slow for ./test --full.
 set(slowest coherence/claims crash/damage)
 # They measure time, line calls up by it, or drop the caches of the whole machine.

@@ -1,6 +1,7 @@
 // An observe::Poller behind a real HTTP server.
 #include <absl/strings/str_cat.h>
 
+#include <atomic>
 #include <cstdlib>
 #include <functional>
 
@@ -37,8 +38,9 @@ class DashboardShell {
     tasks_.spawn(follow_server(std::move(on_other_store)));
     const auto respond = [this, token](std::string_view path) {
       return dashboard_response(path, token, [this](bool with_names) -> std::optional<std::string> {
+        with_names_ = with_names;
         if (!writing_state_.run(dashboard_state_timeout)) return std::nullopt;
-        return with_names ? state_ : nameless_state_;
+        return state_;
       });
     };
     TRY(server_, os::HttpServer::start(dashboard_http_options(address), respond));
@@ -48,12 +50,6 @@ class DashboardShell {
   const os::HttpServer& server() const { return *server_; }
 
  private:
-  // Both are written, because a call that has timed out may run during the next request.
-  void write_states() {
-    state_ = poller_->state(/*with_names=*/true);
-    nameless_state_ = poller_->state(/*with_names=*/false);
-  }
-
   Task<void> follow_server(std::function<void(const Error&)> on_other_store) {
     while (!reader_->is_replaced()) co_await sleep_for(runtime_.world(), 1s);
     on_other_store(fail_because(Errc::mismatch, store_.name() + " is another store now").error());
@@ -65,8 +61,10 @@ class DashboardShell {
   observe::ClusterWatcher watcher_{*inquiry_, /*with_quotas=*/true};  // on a thread of the pool
   std::unique_ptr<access::OpenStore> reader_;
   std::optional<observe::Poller> poller_;
-  std::string state_, nameless_state_;  // from the executor to the server's thread
-  os::ExecutorCall writing_state_{runtime_.executor, [this] { write_states(); }};
+  std::atomic<bool> with_names_ = false;  // from the server's thread to the executor
+  std::string state_;                     // from the executor to the server's thread
+  os::ExecutorCall writing_state_{runtime_.executor,
+                                  [this] { state_ = poller_->state(with_names_); }};
   std::unique_ptr<os::HttpServer> server_;
   TaskScope tasks_;
 };
