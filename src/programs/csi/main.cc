@@ -1,6 +1,5 @@
 // plumeria-csi: the driver for Kubernetes. It is a program of its own, so that plumeria does not
 // load gRPC.
-#include <absl/strings/ascii.h>
 #include <absl/strings/strip.h>
 #include <getopt.h>
 

@@ -286,7 +286,7 @@ class Errors(harness.Case):
         store = self.world.directory / odd
         run(PLUMERIA, "mkfs", store, "--label", f"{odd}\n\033[2J", errors="replace")
         self.assertEqual(self.world.status(store)["store"]["label"], "a@ \ufffdxe9\n\033[2J")
-        self.assertIn(r"a@ \xe9\x0a\x1b[2J", run(PLUMERIA, "status", store, errors="replace").stdout)
+        self.assertIn(r"a@ \xe9\x0a\x1b[2J", run(PLUMERIA, "status", store).stdout)
         mount = self.world.mount(store, "m")
         run(PLUMERIA, "snapshot", "create", mount.path, "one", "--timeout", "20")
         self.assertIn("one", run(PLUMERIA, "snapshot", "list", mount.path, "--json").stdout)

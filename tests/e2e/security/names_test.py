@@ -75,26 +75,26 @@ class Names(harness.Case):
         a = self.world.mount(server, closed, "--metrics", ports[closed])
         b = self.world.mount(server, wanted, "--metrics", ports[wanted], "-o", "metrics-paths")
         b.take_over()
-        (a / "secret").mkdir(0o700)
-        run(PLUMERIA, "quota", "set", a / "secret", "--bytes", "1G")
+        (a / "private").mkdir(0o700)
+        run(PLUMERIA, "quota", "set", a / "private", "--bytes", "1G")
         dashboard = web.Dashboard(self.world, server.address)
 
         def is_all_shown():
             for mount in a, b:
-                (mount / "secret/file").write_text("text")
+                (mount / "private/file").write_text("text")
             state = dashboard.state()
-            return (all("secret" in str(state[part]) for part in ("contended", "quotas")) and
+            return (all("private" in str(state[part]) for part in ("contended", "quotas")) and
                     all("quota_used" in web.metrics_text(port) for port in ports.values()))
         self.eventually(is_all_shown, 60, "the names are known")
-        self.assertIn('{id="1",path="/secret"}', web.metrics_text(ports[wanted]))
-        self.assertNotIn("secret", web.metrics_text(ports[closed]))
+        self.assertIn('{id="1",path="/private"}', web.metrics_text(ports[wanted]))
+        self.assertNotIn("private", web.metrics_text(ports[closed]))
         for page in "", "state.json":
             text = web.request(dashboard.public_url + page)[2]
             self.assertIn('"inode ', text)
-            self.assertNotIn("secret", text)
-        token = dashboard.url.split("/")[-2]
-        self.assertNotIn(token, pathlib.Path(f"/proc/{dashboard.popen.pid}/cmdline").read_text())
-        self.assertNotIn(token, web.Dashboard(self.world, server.address).url.split("/"))
+            self.assertNotIn("private", text)
+        secret = dashboard.url.split("/")[-2]
+        self.assertNotIn(secret, pathlib.Path(f"/proc/{dashboard.popen.pid}/cmdline").read_text())
+        self.assertNotIn(secret, web.Dashboard(self.world, server.address).url.split("/"))
 
     def test_every_report_gives_each_name_back(self):
         choices = random.Random(1)

@@ -23,7 +23,7 @@ class DashboardShell {
       : runtime_(runtime), store_(store) {}
 
   // `on_other_store` is called when the store has been restored from a copy, replaced or removed.
-  Status start(const std::string& address, const std::string& token,
+  Status start(const std::string& address, const std::string& secret,
                std::function<void(const Error&)> on_other_store) {
     TRY(reader_, store_.open(runtime_, access::Purpose::read_snapshots, {.checks_version = false}));
     poller_.emplace(runtime_.world(), reader_->disk(),
@@ -36,12 +36,14 @@ class DashboardShell {
     }
     TRY_STATUS(runtime_.run(poller_->start(store_.traits().elects_coordinator)));
     tasks_.spawn(follow_server(std::move(on_other_store)));
-    const auto respond = [this, token](std::string_view path) {
-      return dashboard_response(path, token, [this](bool with_names) -> std::optional<std::string> {
-        with_names_ = with_names;
-        if (!writing_state_.run(dashboard_state_timeout)) return std::nullopt;
-        return state_;
-      });
+    const auto respond = [this, secret](std::string_view path) {
+      return dashboard_response(path, secret,
+                                [this](bool with_names) -> std::optional<std::string> {
+                                  with_names_ = with_names;
+                                  if (!writing_state_.run(dashboard_state_timeout))
+                                    return std::nullopt;
+                                  return state_;
+                                });
     };
     TRY(server_, os::HttpServer::start(dashboard_http_options(address), respond));
     return {};
@@ -102,7 +104,7 @@ Result<int> become_dashboard(access::Store& store, const std::string& listen,
   if (!dashboard.server().is_on_loopback()) {
     launch->still_waits(
         absl::StrCat("warning: the page at ", address,
-                     " is not encrypted, so the network can read its token and names of files"));
+                     " is not encrypted, so the network can read its secret and names of files"));
   }
   launch->ready(announce(absl::StrCat("http://", address, "/", launch->secret(), "/")));
   for (;;) process.runtime().executor.run();

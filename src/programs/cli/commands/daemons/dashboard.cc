@@ -37,8 +37,8 @@ void add_dashboard(Command parent) {
   Command command = parent.add(
       "dashboard", "Serve a web page that shows how a store is doing",
       "Prints the page's address and returns; the daemon stays until SIGTERM. The page is\n"
-      "read-only, and shows names of files only with the random token in that address.\n"
-      "  plumeria dashboard 192.0.2.1:7411      # at http://127.0.0.1:7480/TOKEN/\n"
+      "read-only, and shows names of files only with the random secret in that address.\n"
+      "  plumeria dashboard 192.0.2.1:7411      # at http://127.0.0.1:7480/SECRET/\n"
       "  plumeria dashboard rados://plumeria/home --listen 127.0.0.1:8080\n");
   auto& arguments = command.runs(run_dashboard);
   command.argument("STORE", arguments.store,

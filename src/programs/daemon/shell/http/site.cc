@@ -33,10 +33,10 @@ os::HttpOptions dashboard_http_options(std::string address) {
 }
 
 HttpResponse dashboard_response(
-    std::string_view path, std::string_view token,
+    std::string_view path, std::string_view secret,
     const std::function<std::optional<std::string>(bool with_names)>& state) {
-  const bool has_token = path.starts_with('/') && begins_with_secret(path.substr(1), token);
-  if (has_token) path.remove_prefix(1 + token.size());
+  const bool has_secret = path.starts_with('/') && begins_with_secret(path.substr(1), secret);
+  if (has_secret) path.remove_prefix(1 + secret.size());
   constexpr unsigned ok = HttpResponse::ok;
   if (path == "/page.css") return {ok, observe::page::page_css, "text/css; charset=utf-8"};
   if (path == "/page.js") return {ok, observe::page::page_js, "text/javascript; charset=utf-8"};
@@ -46,7 +46,7 @@ HttpResponse dashboard_response(
             "The page is at the address that `plumeria dashboard` has printed at its last start, "
             "and without names of files at /.\n"};
   }
-  std::optional<std::string> text = state(has_token);
+  std::optional<std::string> text = state(has_secret);
   if (!text) return {HttpResponse::unavailable, "The dashboard does not answer.\n"};
   if (path == "/state.json") return {ok, *std::move(text), "application/json"};
   return {ok, absl::StrReplaceAll(observe::page::index_html, {{"{{state}}", *text}}),

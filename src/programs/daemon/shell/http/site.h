@@ -19,9 +19,9 @@ namespace plumeria::daemon {
 os::HttpOptions dashboard_http_options(std::string address);
 
 // `state` returns Overview::to_json_text(), or nothing if that is not to be had now. The response
-// then has status 503. The site is at /TOKEN/, and without the names of files and commands at /.
+// then has status 503. The site is at /SECRET/, and without the names of files and commands at /.
 os::HttpResponse dashboard_response(
-    std::string_view path, std::string_view token,
+    std::string_view path, std::string_view secret,
     const std::function<std::optional<std::string>(bool with_names)>& state);
 
 }  // namespace plumeria::daemon

@@ -8,7 +8,7 @@ namespace {
 
 os::HttpResponse response_for(std::string_view path) {
   return dashboard_response(
-      path, "token", [](bool with_names) { return with_names ? "names" : "[\"{{state}}\"]"; });
+      path, "secret", [](bool with_names) { return with_names ? "names" : "[\"{{state}}\"]"; });
 }
 
 TEST(DashboardSite, ThePageComesWithTheState) {
@@ -16,9 +16,9 @@ TEST(DashboardSite, ThePageComesWithTheState) {
   EXPECT_EQ(response_for("/state.json").body, "[\"{{state}}\"]");
 }
 
-TEST(DashboardSite, OnlyTheWholeTokenGivesNames) {
-  EXPECT_EQ(response_for("/token/state.json").body, "names");
-  for (const char* path : {"/toke/", "/tokem/", "/tokens/", "token/", "//state.json"}) {
+TEST(DashboardSite, OnlyTheWholeSecretGivesNames) {
+  EXPECT_EQ(response_for("/secret/state.json").body, "names");
+  for (const char* path : {"/secre/", "/secrex/", "/secrets/", "secret/", "//state.json"}) {
     EXPECT_EQ(response_for(path).status, os::HttpResponse::not_found) << path;
   }
 }
