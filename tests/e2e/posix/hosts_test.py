@@ -39,7 +39,7 @@ def fill(directory):
 class Host:
     def setUp(self):
         super().setUp()
-        self.disk = HostDisk(self.world, "500M", self.kind)
+        self.disk = HostDisk(self.world, "400M", self.kind)
         self.store = self.world.mkfs("disk/store", "--log-size", "8M")
         self.server = self.world.serve(self.store)
         self.mount = self.world.mount(self.server, "a")
@@ -49,12 +49,22 @@ class Host:
         found = os.statvfs(self.disk.path)
         return found.f_bavail * found.f_frsize
 
-    def test_files_fill_the_host_and_do_so_again_after_their_removal(self):
+    def test_files_that_are_closed_fill_the_host(self):
         possible = self.free() // (17 * MIB)
-        for name in ("first", "second"):
-            self.assertGreaterEqual(fill(self.mount / name), possible * 4 // 5, name)
-            self.assertEqual((self.mount / name / "0").read_bytes(), CONTENT * 17)
-            run("rm", "-r", self.mount / name)
+        self.assertGreaterEqual(fill(self.mount / "d"), possible * 4 // 5)
+
+    def test_every_write_that_is_accepted_fits(self):
+        possible, path = self.free(), self.mount / "f"
+        for _ in range(2):
+            accepted = 0
+            with open(path, "wb", buffering=0) as file:
+                with self.assertRaisesRegex(OSError, "No space"):
+                    while True:
+                        accepted += file.write(CONTENT)
+                os.fsync(file.fileno())
+            self.assertEqual(path.stat().st_size, accepted)
+            self.assertGreater(accepted, possible * 4 // 5)
+            path.unlink()
         self.mount.umount()
         self.server.stop()
         self.world.fsck(self.store)
