@@ -7,8 +7,10 @@ import mmap
 import os
 import signal
 import subprocess
+from unittest import mock
 
 import harness
+from harness.confined import ConfinedMount
 
 kept = {}  # in each process its own
 
@@ -24,6 +26,12 @@ def lock(path):
     fd = os.open(path, os.O_RDONLY)
     fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     return fd
+
+
+def tries_mkdir(path):
+    with contextlib.suppress(OSError):
+        os.mkdir(path)
+    return path.exists()
 
 
 def map_file(path):
@@ -74,6 +82,38 @@ class LostLocks(harness.Case):
             self.a.take_over()
         heir.do(os.close, fd)
         heir.do(os.mkdir, self.a / "heir")
+
+    def test_an_heir_whose_descriptors_are_hidden_is_stopped_too(self):
+        blind = ["setpriv", "--bounding-set=-sys_ptrace", "--inh-caps=-all", harness.PLUMERIA]
+        self.a = ConfinedMount(blind, self.world, self.server.address, "blind")
+        heir = self.hands()
+        fd = heir.do(lock_by_a_command, self.a / "lock")
+        self.assertNotEqual(harness.run(*blind[:-1], "readlink", f"/proc/{heir.process.pid}/fd/{fd}",
+                                        check=False).returncode, 0)
+        self.lose_the_lock()
+        self.assertErrno(errno.EIO, heir.do, os.mkdir, self.a / "heir")
+        heir.do(os.close, fd)
+        self.eventually(lambda: heir.do(tries_mkdir, self.a / "heir"), 30, "the heir goes on")
+
+    def test_the_unlock_of_a_lost_commit_does_not_return_if_no_signal_can_be_sent(self):
+        harness.run("mount", "--rbind", "--make-shared", self.world.directory, self.world.directory)
+        self.world.cleanups.append(lambda: harness.run("umount", "-l", self.world.directory))
+        with mock.patch.object(harness, "CONTAINED", True):
+            self.a = self.world.mount(self.server, "contained")
+        holder = self.hands()
+        fd = holder.do(os.open, self.a / "table", os.O_RDWR)
+        holder.do(fcntl.lockf, fd, fcntl.LOCK_EX)
+        holder.do(map_file, self.a / "table")
+        holder.do(store)
+        holder.do(synchronize)
+        with self.away(), open(self.b / "table", "r+") as file:
+            fcntl.lockf(file, fcntl.LOCK_EX)
+        holder.begin(fcntl.lockf, fd, fcntl.LOCK_UN)
+        self.eventually(lambda: holder.is_done() or "cannot be sent SIGBUS" in self.a.messages(),
+                        30, "the daemon has the unlock")
+        self.assertFalse(holder.is_done())
+        holder.kill()
+        self.assertEqual(holder.process.exitcode, -signal.SIGKILL)
 
     def stores_are_refused(self, take_lock, closes):
         holder, bystander = self.hands(), self.hands()

@@ -194,12 +194,13 @@ bool may_be_killed(std::uint32_t thread) {
   return status.field("SigPnd").empty() ? !has_ended(thread) : status.has_signal("SigPnd", SIGKILL);
 }
 
-void force_sigbus(std::uint32_t thread) {
+bool force_sigbus(std::uint32_t thread) {
   const std::uint32_t process = process_id_of(thread);
-  if (process == 0 || ::syscall(SYS_tgkill, process, thread, SIGBUS) != 0) return;
+  if (process == 0 || ::syscall(SYS_tgkill, process, thread, SIGBUS) != 0) return false;
   const StatusText status(thread, Need::certain);
-  if (status.has_signal("SigPnd", SIGBUS) && !status.has_signal("SigBlk", SIGBUS)) return;
+  if (status.has_signal("SigPnd", SIGBUS) && !status.has_signal("SigBlk", SIGBUS)) return true;
   ::syscall(SYS_tgkill, process, thread, SIGKILL);
+  return true;
 }
 
 std::uint64_t capabilities_of(std::uint32_t thread) { return StatusText(thread).mask("CapEff"); }

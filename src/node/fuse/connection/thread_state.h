@@ -61,8 +61,8 @@ bool is_exiting(std::uint32_t thread);
 bool may_be_killed(std::uint32_t thread);
 // Sends SIGBUS to a thread that waits for a reply. If the thread would not get the signal, as the
 // first process of a container does not, its process is killed, as the kernel does after a fault.
-// Does nothing if the thread cannot be seen.
-void force_sigbus(std::uint32_t thread);
+// Returns false if the thread cannot be seen, or the daemon may not signal it.
+bool force_sigbus(std::uint32_t thread);
 // Its effective capabilities, as bits; none if it cannot be seen.
 std::uint64_t capabilities_of(std::uint32_t thread);
 

@@ -1,6 +1,9 @@
 #include "node/fuse/handlers/lock_requests.h"
 
+#include <absl/strings/str_cat.h>
+
 #include "node/fuse/connection/thread_state.h"
+#include "runtime/base/log/log.h"
 #include "runtime/base/number.h"
 
 namespace plumeria::fuse {
@@ -67,17 +70,27 @@ Status LockRequests::check_holder(const clerk::FileLock& lock, fs::HandleId hand
 // caller has lost a change or a lock. Programs with mappings ignore that error, as SQLite does, and
 // get the signal by which Linux reports the failure of a mapping (mmap(2)).
 Status LockRequests::report_losses_to_unlock(const Request& request, const clerk::FileLock& lock,
-                                             fs::HandleId handle, Status done) {
+                                             fs::HandleId handle, Status done, bool& is_unheard) {
   const mount::LockHolder* const holder = holders_.find(lock);
   const bool may_commit = holder != nullptr && holder->has_had_write_lock;
   if (!done && may_commit && holder->has_stores && !replies_.is_killed(request.unique)) {
-    force_sigbus(request.thread);
+    is_unheard = !force_sigbus(request.thread);
   }
   if (done && may_commit && !losses_.unacknowledged().empty() &&
       losses_.is_stopped(losses_.author_of(request.thread, request.caller.uid))) {
     return fail_because(Errc::io, "an earlier change by the caller of an unlock was lost");
   }
   return done ? check_holder(lock, handle) : done;
+}
+
+// Any reply would let the caller acknowledge a commit that is lost.
+Task<void> LockRequests::wait_for_signal(Request request) {
+  log_warning(absl::StrCat("a process of user ", request.caller.uid, " has lost stores into inode ",
+                           raw(request.inode),
+                           " and cannot be sent SIGBUS, so its unlock waits until it is killed"));
+  suspended_.insert(request.unique);
+  while (!is_stopped_ && !replies_.is_interrupted(request.unique)) co_await resumed_.next();
+  suspended_.erase(request.unique);
 }
 
 // The lock server may grant the call of a killed caller, whose message is on its way. That lock is
@@ -105,7 +118,9 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
                                          : operations_.set_file_lock(lock, wait, request.unique);
   Status done = co_await call;
   meter(request, lock, done, began);
-  if (is_unlock) done = report_losses_to_unlock(request, lock, handle, done);
+  bool is_unheard = false;
+  if (is_unlock) done = report_losses_to_unlock(request, lock, handle, done, is_unheard);
+  if (is_unheard) co_await wait_for_signal(request);
   if (done && !is_unlock && !replies_.is_killed(request.unique)) {
     const fs::Author author = losses_.author_of(request.thread, uid_of_request);
     holders_.apply({LockHolders::granted, lock, handle, author, request.caller.uid});
@@ -166,6 +181,7 @@ void LockRequests::meter(const Request& request, const clerk::FileLock& lock, co
 
 void LockRequests::interrupt(std::uint64_t unique) {
   if (waiting_.contains(unique)) operations_.cancel_file_lock(unique);
+  if (suspended_.contains(unique)) resumed_.notify_all();
 }
 
 void LockRequests::suspend() {

@@ -75,7 +75,8 @@ class LockRequests {
   Task<void> drop_locks_of_handle(fs::InodeNumber inode, std::uint64_t handle);
   Status check_holder(const clerk::FileLock& lock, fs::HandleId handle) const;
   Status report_losses_to_unlock(const Request& request, const clerk::FileLock& lock,
-                                 fs::HandleId handle, Status done);
+                                 fs::HandleId handle, Status done, bool& is_unheard);
+  Task<void> wait_for_signal(Request request);
   void meter(const Request& request, const clerk::FileLock& lock, const Status& done,
              TimePoint began);
 

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <cstdlib>
 #include <set>
 #include <string>
@@ -39,20 +40,26 @@ std::vector<std::uint32_t> ancestors_in_session(std::uint32_t process) {
 }
 
 // The files of a FUSE connection of which the process has descriptors. `fdinfo` has no device. With
-// AT_STATX_DONT_SYNC the kernel answers from its cache, and asks no daemon.
-std::set<fs::InodeNumber> open_files(std::uint32_t process, std::uint32_t connection) {
+// AT_STATX_DONT_SYNC the kernel answers from its cache, and asks no daemon. Returns nothing if
+// the daemon may not see them.
+std::optional<std::set<fs::InodeNumber>> open_files(std::uint32_t process,
+                                                    std::uint32_t connection) {
   std::set<fs::InodeNumber> files;
   DIR* const descriptors = ::opendir(absl::StrCat("/proc/", process, "/fd").c_str());
-  if (descriptors == nullptr) return files;
-  while (const dirent* const entry = ::readdir(descriptors)) {
+  if (descriptors == nullptr) return std::nullopt;
+  bool is_hidden = false;
+  while (const dirent* const entry = is_hidden ? nullptr : ::readdir(descriptors)) {
     struct statx file{};
-    if (::statx(::dirfd(descriptors), entry->d_name, AT_STATX_DONT_SYNC, STATX_INO, &file) == 0 &&
-        (file.stx_dev_major << 20 | file.stx_dev_minor) == connection) {
+    if (::statx(::dirfd(descriptors), entry->d_name, AT_STATX_DONT_SYNC, STATX_INO, &file) != 0) {
+      char target{};  // The file itself may have refused, as another user's FUSE mount does.
+      is_hidden =
+          ::readlinkat(::dirfd(descriptors), entry->d_name, &target, 1) < 0 && errno == EACCES;
+    } else if ((file.stx_dev_major << 20 | file.stx_dev_minor) == connection) {
       files.insert(fs::InodeNumber{file.stx_ino});
     }
   }
   ::closedir(descriptors);
-  return files;
+  return is_hidden ? std::nullopt : std::optional(std::move(files));
 }
 
 }  // namespace
@@ -75,7 +82,7 @@ std::optional<bool> LockSharers::shares(const fs::Author& author) {
 Task<void> LockSharers::look_at(fs::Author author) {
   struct Seen {
     std::vector<std::uint32_t> ancestors;
-    std::set<fs::InodeNumber> files;
+    std::optional<std::set<fs::InodeNumber>> files;
   };
   const auto seen = std::make_shared<Seen>();
   const TimePoint began = connection_.now();
@@ -90,8 +97,9 @@ Task<void> LockSharers::look_at(fs::Author author) {
   const auto is_shared = [this, author](fs::InodeNumber file) {
     return holders_.lost_files().contains(file) && !holders_.holds(author, file);
   };
-  const bool shares =
-      std::ranges::any_of(seen->ancestors, is_loser) || std::ranges::any_of(seen->files, is_shared);
+  const bool shares = std::ranges::any_of(seen->ancestors, is_loser) ||
+                      (seen->files ? std::ranges::any_of(*seen->files, is_shared)
+                                   : holders_.may_inherit(author.uid));
   const TimePoint now = connection_.now();
   answers_[author.process] = {shares, holders_.losses(),
                               now + answer_lifetime + lifetime_per_look * (now - began)};

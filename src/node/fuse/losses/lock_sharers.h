@@ -5,7 +5,8 @@
 // Threads    The executor's. /proc is read by the connection's pool, because a process can have a
 //            million descriptors.
 // Ownership  Borrows the arguments of its constructor.
-// Errors     A process whose descriptors the daemon may not see counts as having none.
+// Errors     A process whose descriptors the daemon may not see shares every lost lock that it
+//            may have inherited (LockHolders::may_inherit()).
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

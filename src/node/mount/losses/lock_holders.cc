@@ -81,6 +81,7 @@ void LockHolders::count_lost(const LockHolder& holder, int step) {
   };
   const fs::Author& loser = holder.author;
   count(lost_files_, fs::InodeNumber{holder.owner.inode});
+  count(lost_by_, loser.uid);
   if (loser.process == 0) count(lost_users_, loser.uid);
   if (loser.process != 0) count(lost_processes_, loser.process);
   if (group_of(loser) != 0) count(lost_groups_, group_of(loser));

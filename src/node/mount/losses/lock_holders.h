@@ -69,6 +69,11 @@ class LockHolders {
   // Whether the author, or another process of its group, has lost a lock. Processes that the daemon
   // cannot see count as one group for each user.
   bool has_lost(const fs::Author& author) const;
+  // Whether a process of this user may have inherited the descriptor of a lost lock: its holder is
+  // of the same user, or of root, whose children can become anybody.
+  bool may_inherit(std::uint32_t uid) const {
+    return lost_by_.contains(uid) || lost_by_.contains(0);
+  }
   // Errc::io if the handle has lost a lock. The same if its holder has lost one on another file,
   // because that one may have guarded this file too.
   Status check(fs::InodeNumber inode, fs::HandleId handle) const;
@@ -97,6 +102,7 @@ class LockHolders {
   // How many holders have lost their locks, by their process, their group, and the user of those
   // that the daemon cannot see.
   absl::btree_map<std::uint32_t, std::size_t> lost_processes_, lost_groups_, lost_users_;
+  absl::btree_map<std::uint32_t, std::size_t> lost_by_;  // the user of every such holder
   std::uint64_t losses_ = 0;
   std::function<void(const Event&)> observer_;
 };
