@@ -11,6 +11,7 @@ namespace {
 constexpr Duration access_report_interval = 1s;
 // A sync or an unmount that needs nothing else of the coordinator is not held up for longer.
 constexpr Duration access_report_timeout = 3s;
+constexpr std::size_t unsent_accesses_max = 1u << 20;  // about 32 MiB
 
 }  // namespace
 
@@ -101,6 +102,7 @@ bool AccessPages::note(const lock::Access& access) {
   (void)request(access.inode);
   const auto page = pages_.find(lock::access_page_of(access.inode));
   if (page == pages_.end()) return false;
+  if (unsent_.size() >= unsent_accesses_max && !unsent_.contains(access.inode)) return false;
   merge(page->second, access);
   unsent_[access.inode] = access.last;
   next_repetition_.set(world_.clock.now() + access_report_interval);

@@ -44,7 +44,8 @@ class AccessPages {
     listener_ = std::move(listener);
   }
 
-  // Records a read, and reports it within a second. Returns false if the store has no table.
+  // Records a read, and reports it within a second. Returns false if the store has no table, or if
+  // the coordinator has left too many reads unanswered. The next read of the file then tries again.
   bool note(const lock::Access& access);
   bool has_unstored() const { return !unsent_.empty() || !sent_.accesses.empty(); }
   // Reports now, and waits until the reads so far are stored. Errc::unavailable if the coordinator
