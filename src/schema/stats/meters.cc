@@ -38,10 +38,10 @@ void FileLockOwners::changed(TimePoint now, const lock::FileLock& lock, std::uin
   const auto [entry, is_new] = owners_.try_emplace(key, Owner{lock.pid, uid, now, {}});
   Owner& owner = entry->second;
   if (is_new) ++owners_by_file_[{lock.inode, uid}];
-  std::size_t& ranges = ranges_by_user_[owner.uid];
-  ranges -= owner.held.size();
+  const std::size_t before = owner.held.size();
   lock::apply(owner.held, lock);
-  ranges += owner.held.size();
+  ranges_by_user_[owner.uid] += owner.held.size() - before;
+  ranges_ += owner.held.size() - before;
   if (owner.held.empty()) dropped(key);
 }
 
@@ -50,6 +50,7 @@ void FileLockOwners::dropped(const Key& key) {
   if (entry.empty()) return;
   const Owner& owner = entry.mapped();
   if ((ranges_by_user_[owner.uid] -= owner.held.size()) == 0) ranges_by_user_.erase(owner.uid);
+  ranges_ -= owner.held.size();
   const std::pair file(std::get<0>(key), owner.uid);
   if (--owners_by_file_[file] == 0) owners_by_file_.erase(file);
 }

@@ -65,11 +65,13 @@ class FileLockOwners {
   // many of the user's lock owners have locks on one file.
   std::size_t ranges_of(std::uint32_t uid) const;
   std::size_t owners_of(std::uint64_t inode, std::uint32_t uid) const;
+  std::size_t ranges() const { return ranges_; }  // of all users
   const std::map<Key, Owner>& all() const { return owners_; }
 
  private:
   std::map<Key, Owner> owners_;
   std::map<std::uint32_t, std::size_t> ranges_by_user_;
+  std::size_t ranges_ = 0;
   // The key is the inode and the user.
   std::map<std::pair<std::uint64_t, std::uint32_t>, std::size_t> owners_by_file_;
 };

@@ -31,7 +31,8 @@ void LockRequests::note_owner(fs::InodeNumber inode, std::uint64_t owner, std::u
 // if it would add a range or an owner. Even an unlock can add a range, by splitting one in two.
 bool LockRequests::has_room_for(std::uint32_t uid, const clerk::FileLock& lock) const {
   const stats::FileLockOwners& held = replies_.meters().file_locks;
-  const bool has_ranges = held.ranges_of(uid) < ranges_of_user_max;
+  const bool has_ranges =
+      held.ranges_of(uid) < (held.ranges() < ranges_max ? ranges_of_user_max : ranges_min);
   const bool has_owners = held.owners_of(lock.inode, uid) < owners_of_file_max;
   if (has_ranges && has_owners) return true;
   const auto own = held.all().find({lock.inode, lock.is_flock, lock.owner});

@@ -28,6 +28,8 @@ class LockRequests {
   // The bounds, which count only what is on this mount. One user may have `waiters_of_user_max`
   // waiting calls, but only `waiters_min` while all users together have `waiters_max` or more.
   static constexpr std::size_t ranges_of_user_max = 65'536, owners_of_file_max = 4096;
+  // Likewise for ranges, so that delegated files cannot take the mount beyond its server's bound.
+  static constexpr std::size_t ranges_max = 524'288, ranges_min = 16;
   static constexpr std::size_t waiters_of_user_max = 1024, waiters_max = 2048, waiters_min = 16;
 
   LockRequests(Executor& executor, fs::Operations& operations, Replies& replies,
